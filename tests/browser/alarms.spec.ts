@@ -5,7 +5,8 @@ import { violations } from './axe';
 import { expect, type LabPage, test } from './lab-page';
 import { getJson, post, nodeUrls, inject, isMock, withSite } from './nodes';
 
-// Each test uses its own alarm, because one that is raised three times in a minute chatters and is announced only once.
+// Each test uses its own alarm, because one that is raised three times in a minute chatters and is
+// announced only once.
 const HELIUM = 'magnet/magnet-1/helium_level/low';
 const SHIELD = 'cryo/cryostat-1/shield/range';
 const OXYGEN = 'gas/gas-1/oxygen/range';
@@ -13,11 +14,14 @@ const TOO_COLD = 'cryo/cryostat-1/cold_head/too_cold';
 
 const [NODE = ''] = nodeUrls();
 const row = (lab: LabPage, alarm: string) => lab.page.locator(`tr[data-alarm="${alarm}"]`);
-const button = (container: LabPage['page'] | Locator, name: string | RegExp) => container.getByRole('button', { name });
+const button = (container: LabPage['page'] | Locator, name: string | RegExp) =>
+  container.getByRole('button', { name });
 
 /** Returns the alarm's state from the API, independently of the UI. */
 async function stateOf(alarm: string): Promise<string> {
-  const { alarms } = await getJson<{ alarms: { alarm: string; state: string }[] }>('/api/v1/alarms?all=true');
+  const { alarms } = await getJson<{ alarms: { alarm: string; state: string }[] }>(
+    '/api/v1/alarms?all=true',
+  );
   return alarms.find((each) => each.alarm === alarm)?.state ?? '';
 }
 
@@ -25,7 +29,9 @@ test.afterEach(async () => {
   for (const alarm of [HELIUM, SHIELD, OXYGEN, TOO_COLD]) await inject('clear', alarm);
 });
 
-test('the alarm line shows the live value, also on a page without that tag, and a phone shows the alarm once', async ({ lab }) => {
+test('the alarm line shows the live value, also on a page without that tag, and a phone shows the alarm once', async ({
+  lab,
+}) => {
   const BOTTLE = 'gas/gas-1/argon_bottle/low';
   const line = lab.page.locator('footer');
   await lab.open(NODE, 'audit');
@@ -92,7 +98,9 @@ test('only the displayed occurrence is acknowledged', async ({ lab }) => {
   await expect.poll(() => stateOf(TOO_COLD)).toBe('acknowledged');
 });
 
-test('shelving expires, and an alarm that is still active needs acknowledgement', async ({ lab }) => {
+test('shelving expires, and an alarm that is still active needs acknowledgement', async ({
+  lab,
+}) => {
   await inject('raise', SHIELD);
   await lab.open(NODE, `alarms?of=${SHIELD}`);
   await button(lab.page, 'Other').click();
@@ -102,9 +110,15 @@ test('shelving expires, and an alarm that is still active needs acknowledgement'
   await button(lab.page, /^Shelve until/).click();
   await expect(row(lab, SHIELD)).toHaveCount(0);
   await button(lab.page, 'Shelved 1').click();
-  await expect(lab.page.getByRole('listitem').filter({ hasText: 'operator: calibration' })).toContainText(/\d s left, until \d\d:\d\d/);
+  await expect(
+    lab.page.getByRole('listitem').filter({ hasText: 'operator: calibration' }),
+  ).toContainText(/\d s left, until \d\d:\d\d/);
   // Shorten the time only now, so that a slow browser has seen the entry.
-  await post('alarms/shelve', { alarm: SHIELD, untilUnixNs: `${Date.now() + 5_000}000000`, reason: 'calibration' });
+  await post('alarms/shelve', {
+    alarm: SHIELD,
+    untilUnixNs: `${Date.now() + 5_000}000000`,
+    reason: 'calibration',
+  });
   await expect(lab.page.getByText('Nothing is shelved.')).toBeVisible();
   await expect.poll(() => stateOf(SHIELD)).toBe('unacknowledged');
   await button(lab.page, /^Active/).click();
@@ -115,12 +129,16 @@ test('shelving expires, and an alarm that is still active needs acknowledgement'
   await expect.poll(() => stateOf(SHIELD)).toBe('normal');
 });
 
-test('alarms sound after the first user interaction, and m silences them for a minute', async ({ lab }) => {
+test('alarms sound after the first user interaction, and m silences them for a minute', async ({
+  lab,
+}) => {
   // The browser counts each Playwright query as user activation. Here only key presses count.
   await lab.page.addInitScript(() => {
     let hasBeenActive = false;
     addEventListener('keydown', () => (hasBeenActive = true), true);
-    Object.defineProperty(Navigator.prototype, 'userActivation', { get: () => ({ hasBeenActive }) });
+    Object.defineProperty(Navigator.prototype, 'userActivation', {
+      get: () => ({ hasBeenActive }),
+    });
   });
   await inject('raise', SHIELD);
   await lab.open(NODE, 'alarms');

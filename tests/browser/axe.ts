@@ -15,7 +15,9 @@ interface Violation {
 export async function violations(lab: LabPage): Promise<string[]> {
   if (!(await lab.page.evaluate(() => 'axe' in globalThis))) await lab.page.evaluate(AXE);
   const found = await lab.page.evaluate(async () => {
-    const { axe } = globalThis as unknown as { axe: { run(options: object): Promise<{ violations: Violation[] }> } };
+    const { axe } = globalThis as unknown as {
+      axe: { run(options: object): Promise<{ violations: Violation[] }> };
+    };
     // Without this option, axe also describes every element that passes.
     return (await axe.run({ resultTypes: ['violations'] })).violations;
   });

@@ -1,5 +1,6 @@
-// Performance budgets of the web UI, on three real nodes with 10,000 tags that all change ten times a second. `make budgets` runs this with
-// optimised nodes, prints the results, and fails if a budget is exceeded.
+// Performance budgets of the web UI, on three real nodes with 10,000 tags that all change ten times
+// a second. `make budgets` runs this with optimised nodes, prints the results, and fails if a
+// budget is exceeded.
 
 import type { Browser, BrowserContext, CDPSession, Page } from '@playwright/test';
 import { type Measurement, record } from './results';
@@ -14,7 +15,10 @@ const MINUTE = 60_000;
 const MINUTES = Number(process.env['LABKEEPER_MINUTES'] ?? 10);
 /** Number of repetitions. The worst result counts. */
 const ROUNDS = 5;
-/** Slow links, with the time allowed for loading all tags, in ms. The slower one cannot carry all changes. */
+/**
+ * Slow links, with the time allowed for loading all tags, in ms. The slower one cannot carry all
+ * changes.
+ */
 const LINKS = [
   { mbit: 4, allMs: 10_000, isSaturated: false },
   { mbit: 0.6, allMs: 60_000, isSaturated: true },
@@ -37,7 +41,9 @@ const trackFirstValue = (page: Page) =>
     requestAnimationFrame(poll);
   });
 const firstValueTime = (page: Page) =>
-  page.waitForFunction(() => (globalThis as unknown as { first?: number }).first).then((first) => first.jsonValue() as Promise<number>);
+  page
+    .waitForFunction(() => (globalThis as unknown as { first?: number }).first)
+    .then((first) => first.jsonValue() as Promise<number>);
 
 /** Loads a page several times, and returns the times until its first value. */
 async function firstValueTimes(browser: Browser, at: string): Promise<number[]> {
@@ -57,10 +63,17 @@ async function firstValueTimes(browser: Browser, at: string): Promise<number[]> 
 test('the first value appears quickly', async ({ browser }) => {
   test.setTimeout(2 * MINUTE);
   const values = await firstValueTimes(browser, 'tags');
-  checkBudget({ label: 'page load: time to the first live value', unit: 'ms', values, budget: 1_500 });
+  checkBudget({
+    label: 'page load: time to the first live value',
+    unit: 'ms',
+    values,
+    budget: 1_500,
+  });
 });
 
-test('with ten thousand tags, only visible rows are rendered and any tag can be found', async ({ lab }) => {
+test('with ten thousand tags, only visible rows are rendered and any tag can be found', async ({
+  lab,
+}) => {
   await lab.open(NODE);
   await expect(lab.page.getByTestId('count')).toHaveText(/^10\D?002\b/);
   const rowCount = () => lab.rows.count();
@@ -80,14 +93,22 @@ test('with ten thousand tags, only visible rows are rendered and any tag can be 
     await expect(lab.rows).toHaveCount(1);
     delays.push(Date.now() - began);
   }
-  checkBudget({ label: 'search among 10,000 tags: time to the result', unit: 'ms', values: delays, budget: 500 });
+  checkBudget({
+    label: 'search among 10,000 tags: time to the result',
+    unit: 'ms',
+    values: delays,
+    budget: 500,
+  });
 });
 
 /** Returns the CPU time of the browser's renderers and of all its processes, in s. */
 async function cpuTime(browser: CDPSession): Promise<{ pages: number; all: number }> {
   const { processInfo } = await browser.send('SystemInfo.getProcessInfo');
   const sum = (of: typeof processInfo) => of.reduce((total, { cpuTime }) => total + cpuTime, 0);
-  return { pages: sum(processInfo.filter(({ type }) => type === 'renderer')), all: sum(processInfo) };
+  return {
+    pages: sum(processInfo.filter(({ type }) => type === 'renderer')),
+    all: sum(processInfo),
+  };
 }
 
 /** Measures the CPU use of an open page, and fails if it exceeds a quarter of a core. */
@@ -103,11 +124,23 @@ async function checkCpu(browser: Browser, page: Page, subject: string): Promise<
     rendererPercent!.push((100 * (after.pages - before.pages)) / seconds);
     browserPercent!.push((100 * (after.all - before.all)) / seconds);
   }
-  record({ label: 'the same, for the whole browser, without a GPU', unit: '% of a core', values: browserPercent! });
-  checkBudget({ label: `${subject}: renderer CPU`, unit: '% of a core', values: rendererPercent!, budget: 25 });
+  record({
+    label: 'the same, for the whole browser, without a GPU',
+    unit: '% of a core',
+    values: browserPercent!,
+  });
+  checkBudget({
+    label: `${subject}: renderer CPU`,
+    unit: '% of a core',
+    values: rendererPercent!,
+    budget: 25,
+  });
 }
 
-test('ten thousand tags that all change, with a trend, take a quarter of a core', async ({ lab, browser }) => {
+test('ten thousand tags that all change, with a trend, take a quarter of a core', async ({
+  lab,
+  browser,
+}) => {
   test.setTimeout(2 * MINUTE);
   await lab.open(NODE, `tags?of=${RECORDED_TAG}`);
   await expect(lab.page.getByTestId('trend').getByRole('img')).toBeVisible();
@@ -142,24 +175,49 @@ for (const { mbit, allMs, isSaturated } of LINKS)
     for (let round = 0; round < 20; round++) {
       await lab.page.waitForTimeout(1_000);
       const shownValue = numberIn(await shown.textContent());
-      const { tags } = await getJson<{ tags: { sample: { value: { unsigned: string } } }[] }>(`/api/v1/tags?selector=${tag}`);
+      const { tags } = await getJson<{ tags: { sample: { value: { unsigned: string } } }[] }>(
+        `/api/v1/tags?selector=${tag}`,
+      );
       // The register increases by one every 10 ms.
       lags.push((Number(tags[0]?.sample.value.unsigned) - shownValue) * 10);
       await expect(lab.link, 'a slow link must not count as a dead leader').toContainText('leads');
     }
     if (isSaturated) await expect(lab.link).toContainText('slow link');
-    record({ label: `page load over ${mbit} Mbit/s: time to the first live value`, unit: 'ms', values: [first] });
-    checkBudget({ label: 'the same: time to load all 10,000 tags', unit: 'ms', values: [all], budget: allMs });
-    checkBudget({ label: 'the same: age of values that change at 10 Hz', unit: 'ms', values: lags, budget: 3_000 });
-    checkBudget({ label: 'the same: additional memory on the leader', unit: 'MB', values: [(await memory()) - before], budget: 20 });
+    record({
+      label: `page load over ${mbit} Mbit/s: time to the first live value`,
+      unit: 'ms',
+      values: [first],
+    });
+    checkBudget({
+      label: 'the same: time to load all 10,000 tags',
+      unit: 'ms',
+      values: [all],
+      budget: allMs,
+    });
+    checkBudget({
+      label: 'the same: age of values that change at 10 Hz',
+      unit: 'ms',
+      values: lags,
+      budget: 3_000,
+    });
+    checkBudget({
+      label: 'the same: additional memory on the leader',
+      unit: 'MB',
+      values: [(await memory()) - before],
+      budget: 20,
+    });
   });
 
-// These tests follow those of slow links, because their import of history changes the leader's memory use.
+// These tests follow those of slow links, because their import of history changes the leader's
+// memory use.
 test.describe('a screen with 20 cards, of which 8 are trends of 24 hours', () => {
   const SCREEN = 'screens/large';
   const DAY_S = 86_400;
 
-  /** Imports a sample of each tag for every ten seconds of the day that ended an hour ago, before the nodes began to record. */
+  /**
+   * Imports a sample of each tag for every ten seconds of the day that ended an hour ago, before
+   * the nodes began to record.
+   */
   async function importDay(tags: readonly string[]): Promise<void> {
     const end = Date.now() - 60 * MINUTE;
     const rows = Array.from({ length: DAY_S / 10 }, (_, i) => {
@@ -178,19 +236,30 @@ test.describe('a screen with 20 cards, of which 8 are trends of 24 hours', () =>
     const racks = ['north', 'middle', 'south'].map((segment) => `${segment}/rack-${segment}`);
     await importDay(racks.map((rack) => `${rack}/recorded`));
     const recorded = (i: number) => `${racks[i % racks.length]}/recorded`;
-    const trends = Array.from({ length: 8 }, (_, i) => ({ type: 'trend', width: 1, windowS: DAY_S, traces: [{ tag: recorded(i) }] }));
+    const trends = Array.from({ length: 8 }, (_, i) => ({
+      type: 'trend',
+      width: 1,
+      windowS: DAY_S,
+      traces: [{ tag: recorded(i) }],
+    }));
     const values = Array.from({ length: 8 }, (_, i) => ({ type: 'value', tag: recorded(i) }));
     const tables = racks.map((rack) => ({ type: 'table', tags: [`${rack}/value-000?`] }));
     const cards = [...values, ...trends, ...tables, { type: 'alarms' }];
     // A worker that restarts after a failed test finds the screen saved.
     const { screens = [] } = await getJson<{ screens?: unknown[] }>('/api/v1/screens');
-    if (screens.length === 0) await post('screens/save', { name: 'large', screen: { cards }, id: crypto.randomUUID() });
+    if (screens.length === 0)
+      await post('screens/save', { name: 'large', screen: { cards }, id: crypto.randomUUID() });
   });
 
   test('shows its first value quickly', async ({ browser }) => {
     test.setTimeout(2 * MINUTE);
     const values = await firstValueTimes(browser, SCREEN);
-    checkBudget({ label: 'a screen with 20 cards: time to the first live value', unit: 'ms', values, budget: 1_500 });
+    checkBudget({
+      label: 'a screen with 20 cards: time to the first live value',
+      unit: 'ms',
+      values,
+      budget: 1_500,
+    });
   });
 
   test('takes a quarter of a core', async ({ lab, browser }) => {
@@ -230,22 +299,38 @@ test.describe('a lost leader', () => {
         await lab.link.evaluate((link, term) => {
           const poll = () => {
             const now = Number(/leads, term (\d+)/.exec(link.textContent ?? '')?.[1] ?? 0);
-            if (now > term && !('liveAt' in globalThis)) Object.assign(globalThis, { liveAt: Date.now() });
+            if (now > term && !('liveAt' in globalThis))
+              Object.assign(globalThis, { liveAt: Date.now() });
           };
-          new MutationObserver(poll).observe(link, { characterData: true, childList: true, subtree: true });
+          new MutationObserver(poll).observe(link, {
+            characterData: true,
+            childList: true,
+            subtree: true,
+          });
         }, Number(term));
         const others = nodes.filter(({ name }) => name !== leader).map(({ http }) => http);
         const began = Date.now();
         await inject(verb, leader);
         const electedAt = await waitForElection(others, Number(term));
-        const live = await lab.page.waitForFunction(() => (globalThis as unknown as { liveAt?: number }).liveAt);
+        const live = await lab.page.waitForFunction(
+          () => (globalThis as unknown as { liveAt?: number }).liveAt,
+        );
         const liveAt = (await live.jsonValue()) as number;
         delaysAfterElection.push(Math.max(0, liveAt - electedAt));
         outages.push(liveAt - began);
         await restore();
       }
-      record({ label: `the leader is ${label}: time until the UI shows its successor's values`, unit: 'ms', values: outages });
-      checkBudget({ label: `the same, from the end of the election`, unit: 'ms', values: delaysAfterElection, budget: 300 });
+      record({
+        label: `the leader is ${label}: time until the UI shows its successor's values`,
+        unit: 'ms',
+        values: outages,
+      });
+      checkBudget({
+        label: `the same, from the end of the election`,
+        unit: 'ms',
+        values: delaysAfterElection,
+        budget: 300,
+      });
     });
   }
 });
@@ -255,8 +340,13 @@ async function waitForElection(urls: readonly string[], term: number): Promise<n
   const end = Date.now() + 10_000;
   while (Date.now() < end) {
     for (const url of urls) {
-      const status = (await (await fetch(`${url}/api/v1/cluster`)).json()) as { leader: string; term: string; answeredBy: string };
-      if (Number(status.term) > term && status.leader !== '' && status.leader === status.answeredBy) return Date.now();
+      const status = (await (await fetch(`${url}/api/v1/cluster`)).json()) as {
+        leader: string;
+        term: string;
+        answeredBy: string;
+      };
+      if (Number(status.term) > term && status.leader !== '' && status.leader === status.answeredBy)
+        return Date.now();
     }
   }
   throw new Error('no leader was elected');
@@ -264,7 +354,8 @@ async function waitForElection(urls: readonly string[], term: number): Promise<n
 
 /** Returns the least-squares slope of `y` over `x`. */
 function slope(points: readonly (readonly [x: number, y: number])[]): number {
-  const mean = (of: (point: readonly [number, number]) => number) => points.reduce((sum, point) => sum + of(point), 0) / points.length;
+  const mean = (of: (point: readonly [number, number]) => number) =>
+    points.reduce((sum, point) => sum + of(point), 0) / points.length;
   const [x, y] = [mean(([x]) => x), mean(([, y]) => y)];
   return mean((point) => (point[0] - x) * (point[1] - y)) / mean((point) => (point[0] - x) ** 2);
 }
@@ -281,8 +372,17 @@ async function checkHeap(context: BrowserContext, page: Page, subject: string): 
     points.push([(Date.now() - began) / 3_600_000, usedSize / 1e6]);
     await page.waitForTimeout(10_000);
   }
-  record({ label: 'heap size after each garbage collection', unit: 'MB', values: points.map(([, megabytes]) => megabytes) });
-  checkBudget({ label: `heap growth of ${subject} that is open for ${MINUTES} min`, unit: 'MB/h', values: [slope(points)], budget: 5 });
+  record({
+    label: 'heap size after each garbage collection',
+    unit: 'MB',
+    values: points.map(([, megabytes]) => megabytes),
+  });
+  checkBudget({
+    label: `heap growth of ${subject} that is open for ${MINUTES} min`,
+    unit: 'MB/h',
+    values: [slope(points)],
+    budget: 5,
+  });
 }
 
 test('memory does not grow while the page stays open', async ({ lab, context }) => {

@@ -3,7 +3,8 @@
 import { fileURLToPath } from 'node:url';
 
 const DISABLED_FEATURES = [
-  // The address bar's popups are web pages. Loading them takes 1.7 s of processor time for each test.
+  // The address bar's popups are web pages. Loading them takes 1.7 s of processor time for each
+  // test.
   'WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup',
   // Playwright's own list, because Chromium reads only the last `--disable-features`.
   'AvoidUnnecessaryBeforeUnloadCheckSync,DestroyProfileOnBrowserClose,HttpsUpgrades,HttpsFirstBalancedModeAutoEnable,LensOverlay',

@@ -1,21 +1,36 @@
 // The cluster, supervision and audit pages.
 
 import { expect, test } from './lab-page';
-import { getJson, cluster, isMock, leaderAndFollower, nodeUrls, post, restore, inject } from './nodes';
+import {
+  getJson,
+  cluster,
+  isMock,
+  leaderAndFollower,
+  nodeUrls,
+  post,
+  restore,
+  inject,
+} from './nodes';
 import { timeBound } from './timing';
 
 test.describe('a node that dies', () => {
   test.use({ expectsNodeFailures: true });
   test.afterEach(restore);
 
-  test('has its segments taken over, and the timeline shows the duration of each step', async ({ lab }) => {
+  test('has its segments taken over, and the timeline shows the duration of each step', async ({
+    lab,
+  }) => {
     const { leader: url } = await leaderAndFollower();
     const { nodes, leader, segments } = await cluster();
-    const lost = nodes.find(({ name }) => name !== leader && segments.some(({ owner }) => owner === name))!.name;
+    const lost = nodes.find(
+      ({ name }) => name !== leader && segments.some(({ owner }) => owner === name),
+    )!.name;
     const moved = segments.filter(({ owner }) => owner === lost);
     await lab.open(url, 'cluster');
     await inject('fail', lost);
-    await expect(lab.page.getByRole('article', { name: `Node ${lost}` })).toContainText(/Not responding.*last seen \d\d:\d\d:\d\d.*then /);
+    await expect(lab.page.getByRole('article', { name: `Node ${lost}` })).toContainText(
+      /Not responding.*last seen \d\d:\d\d:\d\d.*then /,
+    );
     // An earlier test may have killed the same node while it owned other segments.
     const timeline = lab.page
       .getByRole('region', { name: `${lost} was lost` })
@@ -27,28 +42,38 @@ test.describe('a node that dies', () => {
         .getByRole('row', { name: new RegExp(`^${name} `) })
         .getByRole('cell')
         .allTextContents();
-      const times = steps.slice(2, 6).map((step) => Number(/^([\d\s]+) ms$/.exec(step)?.[1]?.replace(/\s/g, '')));
+      const times = steps
+        .slice(2, 6)
+        .map((step) => Number(/^([\d\s]+) ms$/.exec(step)?.[1]?.replace(/\s/g, '')));
       expect(times[0], `${name}: ${steps.join()}`).toBeGreaterThan(0);
       expect([...times].sort((a, b) => a - b)).toEqual(times);
       // The node that the test asks may be behind the leader.
-      const reported = async () => (await cluster()).takeovers?.find(({ segment, from }) => segment === name && from === lost);
+      const reported = async () =>
+        (await cluster()).takeovers?.find(({ segment, from }) => segment === name && from === lost);
       await expect.poll(async () => (await reported())?.enabledMs).toBeDefined();
       const takeover = await reported();
       expect(times, `${name}: the times that the leader reports`).toEqual(
-        [takeover?.assignedMs, takeover?.connectedMs, takeover?.readMs, takeover?.enabledMs].map(Number),
+        [takeover?.assignedMs, takeover?.connectedMs, takeover?.readMs, takeover?.enabledMs].map(
+          Number,
+        ),
       );
       if (isMock || !takeover) continue;
-      // The new owner logs the takeover after the grant and before it connects. Times are truncated to whole ms.
+      // The new owner logs the takeover after the grant and before it connects. Times are truncated
+      // to whole ms.
       const line = (await inject('log', takeover.to))
         .split('\n')
         .findLast((each) => each.includes('taking a segment over') && each.includes(`"${name}"`));
-      const tookMs = Date.parse((JSON.parse(line ?? '{}') as { timestamp: string }).timestamp) - Number(takeover.beganUnixMs);
+      const tookMs =
+        Date.parse((JSON.parse(line ?? '{}') as { timestamp: string }).timestamp) -
+        Number(takeover.beganUnixMs);
       expect(tookMs, line).toBeGreaterThanOrEqual(times[0]!);
       expect(tookMs, line).toBeLessThanOrEqual(times[1]! + 1);
     }
   });
 
-  test('while it is the leader has the election in its timeline, and is listed in the connection history', async ({ lab }) => {
+  test('while it is the leader has the election in its timeline, and is listed in the connection history', async ({
+    lab,
+  }) => {
     test.skip(isMock, 'the mock has no elections');
     const { leader } = await cluster();
     await lab.open((await leaderAndFollower()).follower, 'cluster');
@@ -56,9 +81,15 @@ test.describe('a node that dies', () => {
     await lab.page.getByTestId('notice-switched').getByRole('button', { name: 'Dismiss' }).click();
     // The UI has found the new leader, but the node that the test asks may not have yet.
     let next = await cluster();
-    await expect.poll(async () => (next = await cluster()).leader).toMatch(new RegExp(`^(?!${leader}$).`));
-    await expect(lab.page.getByRole('region', { name: `${leader} was lost` }).first()).toContainText(
-      new RegExp(`${next.leader} called an election after [\\d\\s]+ ms, and led term ${next.term} after [\\d\\s]+ ms`),
+    await expect
+      .poll(async () => (next = await cluster()).leader)
+      .toMatch(new RegExp(`^(?!${leader}$).`));
+    await expect(
+      lab.page.getByRole('region', { name: `${leader} was lost` }).first(),
+    ).toContainText(
+      new RegExp(
+        `${next.leader} called an election after [\\d\\s]+ ms, and led term ${next.term} after [\\d\\s]+ ms`,
+      ),
     );
     await expect(lab.page.getByRole('region', { name: 'This browser’s connection' })).toContainText(
       `Lost ${leader}; live on ${next.leader}`,
@@ -81,18 +112,27 @@ test('a drain shows a preview, and does nothing until it is confirmed', async ({
   await lab.page.keyboard.press('Enter');
   await lab.page.keyboard.type(' in rack 2');
   await expect(review.getByLabel('Reason')).toHaveValue('new fan in rack 2');
-  expect((await cluster()).segments.filter(({ owner }) => owner === name)).toHaveLength(owned.length);
+  expect((await cluster()).segments.filter(({ owner }) => owner === name)).toHaveLength(
+    owned.length,
+  );
   await lab.page.keyboard.press('Control+Enter');
   // The UI shows the change within a second.
   const [first = ''] = owned;
-  const ownerOf = async () => (await cluster()).segments.find((segment) => segment.name === first)?.owner;
+  const ownerOf = async () =>
+    (await cluster()).segments.find((segment) => segment.name === first)?.owner;
   await expect.poll(ownerOf, { intervals: [50] }).not.toBe(name);
-  const row = lab.page.getByRole('table', { name: 'Segment owners' }).getByRole('row', { name: first });
+  const row = lab.page
+    .getByRole('table', { name: 'Segment owners' })
+    .getByRole('row', { name: first });
   await expect(row.getByRole('cell').first()).not.toHaveText(name, { timeout: timeBound(1_000) });
   await expect(card).toContainText('Drained');
-  await expect.poll(async () => (await cluster()).segments.filter(({ owner }) => owner === name)).toHaveLength(0);
+  await expect
+    .poll(async () => (await cluster()).segments.filter(({ owner }) => owner === name))
+    .toHaveLength(0);
   await card.getByRole('button', { name: 'Undrain' }).click();
-  await expect(lab.page.getByRole('region', { name: `Undrain ${name}` }).getByLabel('Reason')).toBeFocused();
+  await expect(
+    lab.page.getByRole('region', { name: `Undrain ${name}` }).getByLabel('Reason'),
+  ).toBeFocused();
   await lab.page.keyboard.press('Control+Enter');
   await restore();
   // Both operations are in the audit log, with the reason.
@@ -101,7 +141,9 @@ test('a drain shows a preview, and does nothing until it is confirmed', async ({
   await expect(lab.rows.first()).toContainText(`drain ${name}`);
 });
 
-test('a manual restart increases the task’s restart count, and the task runs again', async ({ lab }) => {
+test('a manual restart increases the task’s restart count, and the task runs again', async ({
+  lab,
+}) => {
   await lab.open(nodeUrls()[0] as string, 'supervision');
   const tree = lab.page.getByRole('tree', { name: 'Tasks' });
   await lab.page.getByLabel('Search').fill('relay');
@@ -118,7 +160,9 @@ test('a manual restart increases the task’s restart count, and the task runs a
   await expect(task).toContainText('running');
 });
 
-test('a task that a user quarantines is listed as failing, with the reason, until it is released', async ({ lab }) => {
+test('a task that a user quarantines is listed as failing, with the reason, until it is released', async ({
+  lab,
+}) => {
   await lab.open(nodeUrls()[0] as string, 'supervision');
   await lab.page.getByLabel('Search').fill('laser');
   const tree = lab.page.getByRole('tree', { name: 'Tasks' });
@@ -138,7 +182,9 @@ test('a task that a user quarantines is listed as failing, with the reason, unti
   try {
     await expect(task).toContainText(/quarantined.*it smells/s);
     await lab.page.getByRole('button', { name: 'Only failing' }).click();
-    await expect(tree.getByRole('treeitem').filter({ hasText: 'it smells' })).toContainText('quarantined');
+    await expect(tree.getByRole('treeitem').filter({ hasText: 'it smells' })).toContainText(
+      'quarantined',
+    );
   } finally {
     await act('Release');
   }
@@ -150,11 +196,19 @@ test.describe('a task that is killed', () => {
 
   const NODE = 'lab-a';
   const tasks = async () =>
-    (await getJson<{ tree: { children: { path: string; state: string }[] } }>(`/api/v1/tree?node=${NODE}`)).tree.children;
+    (
+      await getJson<{ tree: { children: { path: string; state: string }[] } }>(
+        `/api/v1/tree?node=${NODE}`,
+      )
+    ).tree.children;
   const act = (path: string, action: string) =>
     post('tree/control', { node: NODE, path, action: `CHILD_ACTION_${action}`, reason: 'a drill' });
   const waitUntilRunning = (path: string) =>
-    expect.poll(async () => (await tasks()).find((task) => task.path === path)?.state, { intervals: [50] }).toBe('CHILD_STATE_RUNNING');
+    expect
+      .poll(async () => (await tasks()).find((task) => task.path === path)?.state, {
+        intervals: [50],
+      })
+      .toBe('CHILD_STATE_RUNNING');
 
   /** Kills a task repeatedly, each time as soon as it runs again. */
   async function kill(path: string, times: number): Promise<void> {
@@ -172,26 +226,36 @@ test.describe('a task that is killed', () => {
       // After seven failures, the backoff is several seconds.
       await kill(path, 7);
       const row = lab.page.locator(`[data-task="${path.replace('node', NODE)}"]`);
-      await expect(row).toContainText(/failed, retry in \d.*recently 7 of 12.*killed by test: a drill/s);
+      await expect(row).toContainText(
+        /failed, retry in \d.*recently 7 of 12.*killed by test: a drill/s,
+      );
       // Use only the keyboard to open the last visible task.
       await lab.page.getByRole('tree', { name: 'Tasks' }).focus();
       await lab.page.keyboard.press('End');
       for (const name of ['Restart history', 'Log'])
-        await expect(lab.page.getByRole('list', { name }).getByText('failed: killed by test')).toHaveCount(7);
+        await expect(
+          lab.page.getByRole('list', { name }).getByText('failed: killed by test'),
+        ).toHaveCount(7);
       await expect(lab.page.getByText(/^Woken \d+ times a second/)).toBeVisible();
     } finally {
       await act(path, 'RESTART');
     }
   });
 
-  test('too often escalates to its supervisor, which restarts with all its children', async ({ lab }) => {
+  test('too often escalates to its supervisor, which restarts with all its children', async ({
+    lab,
+  }) => {
     await lab.open(nodeUrls()[1] as string, `supervision?of=${NODE}/telemetry`);
     const chosen = lab.page.getByRole('complementary', { name: 'Selected task' });
     await kill('node/telemetry/rate', 5);
-    await expect(lab.page.locator(`[data-task="${NODE}/telemetry/rate"]`)).toContainText('recently 5 of 5');
+    await expect(lab.page.locator(`[data-task="${NODE}/telemetry/rate"]`)).toContainText(
+      'recently 5 of 5',
+    );
     await expect(chosen).toContainText('No exits');
     await kill('node/telemetry/rate', 1);
-    await expect(lab.page.locator(`[data-task="${NODE}/telemetry"]`)).toContainText(/one for one.*escalated.*1, recently 1 of 5/s);
+    await expect(lab.page.locator(`[data-task="${NODE}/telemetry"]`)).toContainText(
+      /one for one.*escalated.*1, recently 1 of 5/s,
+    );
     await expect(chosen.getByRole('list', { name: 'Restart history' })).toContainText(
       'gave up: restart 6 within 30s exceeds the limit; rate',
     );

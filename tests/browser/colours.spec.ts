@@ -5,10 +5,16 @@ import { clearAlarms, isMock, nodeUrls, inject } from './nodes';
 
 const [NODE = ''] = nodeUrls();
 
-/** Minimum chroma that counts as colour: the difference between the largest and smallest RGB component, from 0 to 255. */
+/**
+ * Minimum chroma that counts as colour: the difference between the largest and smallest RGB
+ * component, from 0 to 255.
+ */
 const CHROMA_MIN = 48;
 
-/** Returns the colours in a screenshot that are neither grey nor allowed, in CSS notation with their pixel counts. */
+/**
+ * Returns the colours in a screenshot that are neither grey nor allowed, in CSS notation with their
+ * pixel counts.
+ */
 async function unexpectedColours(lab: LabPage, allowed: readonly string[]): Promise<string[]> {
   const screenshot = (await lab.page.screenshot({ animations: 'disabled' })).toString('base64');
   const blank = await lab.page.context().newPage();
@@ -16,11 +22,20 @@ async function unexpectedColours(lab: LabPage, allowed: readonly string[]): Prom
     async ([screenshot, allowed, chromaMin]) => {
       const hueOf = (r: number, g: number, b: number) => {
         const [brightest, chroma] = [Math.max(r, g, b), Math.max(r, g, b) - Math.min(r, g, b)];
-        const sector = brightest === r ? (g - b) / chroma : brightest === g ? 2 + (b - r) / chroma : 4 + (r - g) / chroma;
+        const sector =
+          brightest === r
+            ? (g - b) / chroma
+            : brightest === g
+              ? 2 + (b - r) / chroma
+              : 4 + (r - g) / chroma;
         return (sector * 60 + 360) % 360;
       };
-      const hues = allowed.map((colour) => hueOf(...((colour.match(/\d+/g) ?? []).map(Number) as [number, number, number])));
-      const image = await createImageBitmap(await (await fetch(`data:image/png;base64,${screenshot}`)).blob());
+      const hues = allowed.map((colour) =>
+        hueOf(...((colour.match(/\d+/g) ?? []).map(Number) as [number, number, number])),
+      );
+      const image = await createImageBitmap(
+        await (await fetch(`data:image/png;base64,${screenshot}`)).blob(),
+      );
       const canvas = new OffscreenCanvas(image.width, image.height).getContext('2d')!;
       canvas.drawImage(image, 0, 0);
       const { data } = canvas.getImageData(0, 0, image.width, image.height);
@@ -32,7 +47,9 @@ async function unexpectedColours(lab: LabPage, allowed: readonly string[]): Prom
         if (hues.some((hue) => Math.abs(((hueOf(r, g, b) - hue + 540) % 360) - 180) < 12)) continue;
         counts.set(`rgb(${r} ${g} ${b})`, (counts.get(`rgb(${r} ${g} ${b})`) ?? 0) + 1);
       }
-      return [...counts].sort(([, a], [, b]) => b - a).map(([colour, count]) => `${colour}: ${count}`);
+      return [...counts]
+        .sort(([, a], [, b]) => b - a)
+        .map(([colour, count]) => `${colour}: ${count}`);
     },
     [screenshot, allowed, CHROMA_MIN] as const,
   );
@@ -44,13 +61,17 @@ async function unexpectedColours(lab: LabPage, allowed: readonly string[]): Prom
 const coloursOf = (lab: LabPage, names: readonly string[]) =>
   lab.page.evaluate((names) => {
     const probe = document.body.appendChild(document.createElement('i'));
-    const colours = names.map((name) => ((probe.style.color = `var(--${name})`), getComputedStyle(probe).color));
+    const colours = names.map(
+      (name) => ((probe.style.color = `var(--${name})`), getComputedStyle(probe).color),
+    );
     probe.remove();
     return colours;
   }, names);
 
 for (const colorScheme of ['light', 'dark'] as const) {
-  test(`normal operation is grey, except for curves and setpoints, ${colorScheme}`, async ({ lab }) => {
+  test(`normal operation is grey, except for curves and setpoints, ${colorScheme}`, async ({
+    lab,
+  }) => {
     test.skip(isMock, 'the mock starts with alarms');
     // It checks every pixel of ten pages.
     test.slow();
@@ -68,7 +89,9 @@ for (const colorScheme of ['light', 'dark'] as const) {
   });
 }
 
-test('reduced motion stops all animation, and forced colours keep every state visible', async ({ lab }) => {
+test('reduced motion stops all animation, and forced colours keep every state visible', async ({
+  lab,
+}) => {
   const alarm = 'gas/gas-1/oxygen/range';
   await inject('raise', alarm);
   try {
@@ -77,14 +100,20 @@ test('reduced motion stops all animation, and forced colours keep every state vi
     await expect(lab.page.locator(`tr[data-alarm="${alarm}"]`)).toBeVisible();
     for (const at of await lab.pages()) {
       await lab.goTo(at);
-      const runningAnimations = () => document.getAnimations().filter(({ playState }) => playState === 'running').length;
+      const runningAnimations = () =>
+        document.getAnimations().filter(({ playState }) => playState === 'running').length;
       expect(await lab.page.evaluate(runningAnimations), at).toBe(0);
       // Forced colours would hide anything that is shown only by a background colour.
       const invisibleAreas = await lab.page.evaluate(() =>
         [...document.querySelectorAll('main i')].flatMap((area) => {
           const { backgroundColor, borderStyle, forcedColorAdjust } = getComputedStyle(area);
-          const isArea = area instanceof HTMLElement && area.offsetWidth > 0 && backgroundColor !== 'rgba(0, 0, 0, 0)';
-          return isArea && forcedColorAdjust !== 'none' && borderStyle === 'none' ? [area.className] : [];
+          const isArea =
+            area instanceof HTMLElement &&
+            area.offsetWidth > 0 &&
+            backgroundColor !== 'rgba(0, 0, 0, 0)';
+          return isArea && forcedColorAdjust !== 'none' && borderStyle === 'none'
+            ? [area.className]
+            : [];
         }),
       );
       expect(invisibleAreas, at).toEqual([]);

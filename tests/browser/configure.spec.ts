@@ -25,12 +25,16 @@ interface Version {
   actor: string;
   reason?: string;
 }
-const versions = async () => (await getJson<{ versions: Version[] }>('/api/v1/site/versions')).versions;
+const versions = async () =>
+  (await getJson<{ versions: Version[] }>('/api/v1/site/versions')).versions;
 const activeVersion = async () => Number((await versions())[0]?.number);
 
 /** Changes one key through the API, as another user's form would. */
 async function edit(key: string, value: unknown): Promise<void> {
-  await post('site/edit', { baseVersion: await activeVersion(), edits: [{ path: key.split('.'), json: JSON.stringify(value) }] });
+  await post('site/edit', {
+    baseVersion: await activeVersion(),
+    edits: [{ path: key.split('.'), json: JSON.stringify(value) }],
+  });
 }
 
 /** Sends a request with the token of the page's user, and returns the HTTP status. */
@@ -39,7 +43,11 @@ async function statusOfOwnRequest(page: Page, path: string, body: object): Promi
   await page.reload();
   const headers = await (await sent).allHeaders();
   const token = headers['labkeeper-token'] ?? headers['authorization']?.replace('Bearer ', '');
-  const request = { method: 'POST', headers: { authorization: `Bearer ${token}` }, body: JSON.stringify(body) };
+  const request = {
+    method: 'POST',
+    headers: { authorization: `Bearer ${token}` },
+    body: JSON.stringify(body),
+  };
   return (await fetch(`${nodeUrls()[0]}/api/v1/${path}`, request)).status;
 }
 
@@ -63,7 +71,9 @@ async function apply(page: Page): Promise<void> {
   expect(await activeVersion()).toBe(before + 1);
 }
 
-test('an alarm limit is changed from its tag, although the leader dies during the save', async ({ lab }) => {
+test('an alarm limit is changed from its tag, although the leader dies during the save', async ({
+  lab,
+}) => {
   const { page } = lab;
   await logIn(lab, 'ada', `tags?of=${TAG}`);
   await lab.panel.getByRole('link', { name: 'Change' }).first().click();
@@ -87,11 +97,14 @@ test('an alarm limit is changed from its tag, although the leader dies during th
   await killLeaderDuring(lab, 'site/edit', 'response');
   await apply(page);
   expect((await versions())[0]).toMatchObject({ actor: 'ada', reason: MARKUP });
-  const raised = async () => (await getJson<{ alarms?: { alarm: string; action: string }[] }>('/api/v1/alarms')).alarms;
-  await expect.poll(raised).toContainEqual(expect.objectContaining({ alarm: `${TAG}/too_warm`, action: MARKUP }));
-  expect((await getJson<{ entries: object[] }>('/api/v1/audit?actions=site')).entries).toContainEqual(
-    expect.objectContaining({ actor: 'ada', reason: MARKUP }),
-  );
+  const raised = async () =>
+    (await getJson<{ alarms?: { alarm: string; action: string }[] }>('/api/v1/alarms')).alarms;
+  await expect
+    .poll(raised)
+    .toContainEqual(expect.objectContaining({ alarm: `${TAG}/too_warm`, action: MARKUP }));
+  expect(
+    (await getJson<{ entries: object[] }>('/api/v1/audit?actions=site')).entries,
+  ).toContainEqual(expect.objectContaining({ actor: 'ada', reason: MARKUP }));
   await restore();
 
   await link(page, 'Undo').click();
@@ -99,7 +112,9 @@ test('an alarm limit is changed from its tag, although the leader dies during th
   await killLeaderDuring(lab, 'site/edit', 'request');
   await apply(page);
   await link(page, 'Done').click();
-  await expect(page.getByRole('list', { name: 'Versions' }).getByText(MARKUP, { exact: true })).toBeVisible();
+  await expect(
+    page.getByRole('list', { name: 'Versions' }).getByText(MARKUP, { exact: true }),
+  ).toBeVisible();
   await expect(page.locator('main img')).toHaveCount(0);
   await restore();
 });
@@ -125,7 +140,9 @@ test('an alarm is added and listed, and neither editor overwrites the other', as
   await edit('devices.cryostat-1.tags.cold_head.alarms.quench.limit', 7);
   const theirs = await activeVersion();
   await button(page, 'Apply').click();
-  await expect(review(page)).toContainText('Someone has changed this while you were editing: Limit is now 7.');
+  await expect(review(page)).toContainText(
+    'Someone has changed this while you were editing: Limit is now 7.',
+  );
   expect(await activeVersion()).toBe(theirs);
   await button(page, 'Review').click();
   await expect(review(page)).toContainText('limit: 7 → 8');
@@ -135,13 +152,17 @@ test('an alarm is added and listed, and neither editor overwrites the other', as
   await button(page, 'Apply').click();
   await expect(review(page)).toContainText('Not saved: version');
   await apply(page);
-  expect(await labkeeper('site', 'show')).toMatch(/Gas store[^]*name = "quench", type = "hi", limit = 8/);
+  expect(await labkeeper('site', 'show')).toMatch(
+    /Gas store[^]*name = "quench", type = "hi", limit = 8/,
+  );
 });
 
 test('a link and the Back button ask before they discard a form', async ({ lab }) => {
   const { page } = lab;
   const question = page.getByRole('dialog', { name: 'Unsaved changes' });
-  const sidebar = page.getByRole('navigation', { name: 'Pages' }).getByRole('link', { name: 'Configure' });
+  const sidebar = page
+    .getByRole('navigation', { name: 'Pages' })
+    .getByRole('link', { name: 'Configure' });
   await logIn(lab, 'ada', `tags?of=${TAG}`);
   await link(page, 'Edit tag').click();
   await field(page, 'Title').fill('Head');
@@ -159,7 +180,9 @@ test('a link and the Back button ask before they discard a form', async ({ lab }
   await expect(page.getByRole('grid', { name: 'Configured alarms' })).toBeVisible();
 });
 
-test('a Modbus device is probed and added, and a later probe uses its owner’s connection', async ({ lab }) => {
+test('a Modbus device is probed and added, and a later probe uses its owner’s connection', async ({
+  lab,
+}) => {
   const { page } = lab;
   const device = new ModbusDevice();
   const address = await device.start();
@@ -173,7 +196,9 @@ test('a Modbus device is probed and added, and a later probe uses its owner’s 
     await field(page, 'Address').fill(address);
     await field(page, 'Registers').fill('40001');
     await page.keyboard.press('Enter');
-    await expect(page.getByText('40001 in a manual is holding:0, and 30001 is input:0').last()).toHaveClass(/error-text/);
+    await expect(
+      page.getByText('40001 in a manual is holding:0, and 30001 is input:0').last(),
+    ).toHaveClass(/error-text/);
     await field(page, 'Registers').fill('');
     await button(page, 'Probe').click();
     // The shortcut of the Tags page does not leave the form.
@@ -215,15 +240,21 @@ test('a Modbus device is probed and added, and a later probe uses its owner’s 
     await apply(page);
     await expect.poll(() => labkeeper('get', 'cryo/bath/holding_4')).toMatch(/ 42(\.0*)? /);
     expect([...device.functions]).toEqual([3]);
-    const { entries } = await getJson<{ entries: { detail?: string; actor: string }[] }>('/api/v1/audit');
-    expect(entries.filter(({ detail, actor }) => detail === 'ExploreDevice' && actor === 'ada').length).toBeGreaterThan(0);
+    const { entries } = await getJson<{ entries: { detail?: string; actor: string }[] }>(
+      '/api/v1/audit',
+    );
+    expect(
+      entries.filter(({ detail, actor }) => detail === 'ExploreDevice' && actor === 'ada').length,
+    ).toBeGreaterThan(0);
   } finally {
     await edit('devices.bath', undefined);
     device.stop();
   }
 });
 
-test('a computed tag has a live preview, and a title, digits and a route are edited', async ({ lab }) => {
+test('a computed tag has a live preview, and a title, digits and a route are edited', async ({
+  lab,
+}) => {
   const { page } = lab;
   await logIn(lab, 'ada', 'configure?tab=devices');
   await link(page, 'Add computed tag').click();
@@ -275,19 +306,30 @@ test('an engineer of one area can neither edit nor probe', async ({ lab }) => {
   await expect(review(page)).toContainText('Needs the role engineer for the whole site.');
   await expect(button(page, 'Review')).toBeDisabled();
   const baseVersion = await activeVersion();
-  expect(await statusOfOwnRequest(page, 'site/edit', { baseVersion, edits: [{ path: ['site', 'name'], json: '"Mine"' }] })).toBe(403);
+  expect(
+    await statusOfOwnRequest(page, 'site/edit', {
+      baseVersion,
+      edits: [{ path: ['site', 'name'], json: '"Mine"' }],
+    }),
+  ).toBe(403);
   expect(await statusOfOwnRequest(page, 'site/explore', { json: '{}' })).toBe(403);
   expect(await activeVersion()).toBe(baseVersion);
 });
 
-test('a site file is warned of edits, pulls them with its comments, and switches editing off', async ({ lab }) => {
+test('a site file is warned of edits, pulls them with its comments, and switches editing off', async ({
+  lab,
+}) => {
   const { page } = lab;
   const folder = await mkdtemp(join(tmpdir(), 'labkeeper-pull-'));
   const file = join(folder, 'site.toml');
-  const text = (await labkeeper('site', 'show')).replace('limit = 50.0, ', 'limit = 50, ').replace('[segments.cryo]', '# Ask Ann.\n$&');
+  const text = (await labkeeper('site', 'show'))
+    .replace('limit = 50.0, ', 'limit = 50, ')
+    .replace('[segments.cryo]', '# Ask Ann.\n$&');
   await writeFile(file, text);
   await edit('devices.magnet-1.tags.helium_level.alarms.low.limit', 45.5);
-  await expect(labkeeper('site', 'apply', file, '--yes')).rejects.toThrow(/undoes an edit in the browser[^]*site pull/);
+  await expect(labkeeper('site', 'apply', file, '--yes')).rejects.toThrow(
+    /undoes an edit in the browser[^]*site pull/,
+  );
   expect(await labkeeper('site', 'pull', file)).toContain('limit: 50 -> 45.5');
   expect(await readFile(file, 'utf8')).toBe(text.replace('limit = 50, ', 'limit = 45.5, '));
   expect(await labkeeper('site', 'apply', file, '--yes')).toContain('no changes');
@@ -299,7 +341,9 @@ test('a site file is warned of edits, pulls them with its comments, and switches
   await writeFile(file, text.replace('[site]', '$&\nbrowser_editing = false'));
   await labkeeper('site', 'apply', file, '--yes', '--overwrite');
   await button(page, 'Apply').click();
-  await expect(review(page).getByRole('alert')).toContainText('this site is configured only through its site.toml');
+  await expect(review(page).getByRole('alert')).toContainText(
+    'this site is configured only through its site.toml',
+  );
   await expect(button(page, 'Review')).toBeDisabled();
   expect(await labkeeper('site', 'show')).not.toContain('"Head"');
   await writeFile(file, text);
@@ -307,13 +351,17 @@ test('a site file is warned of edits, pulls them with its comments, and switches
   await rm(folder, { recursive: true });
 });
 
-test('the first values do not wait for the editors, which can be opened on another node', async ({ lab }) => {
+test('the first values do not wait for the editors, which can be opened on another node', async ({
+  lab,
+}) => {
   const { page } = lab;
   const { leader, nodes } = await cluster();
   const follower = nodes.find(({ name }) => name !== leader);
   let resolve = () => {};
   const isDead = new Promise<void>((done) => (resolve = done));
-  await page.route(`${follower?.http}/assets/editors-*.js`, (route) => isDead.then(() => route.continue()));
+  await page.route(`${follower?.http}/assets/editors-*.js`, (route) =>
+    isDead.then(() => route.continue()),
+  );
   await logIn(lab, 'ada', `tags?of=${TAG}`, follower?.http);
   await expect(lab.panel.getByTestId('chosen-value')).toHaveText(/\d/);
   await inject('fail', follower?.name ?? '');

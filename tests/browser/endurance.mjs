@@ -1,5 +1,5 @@
-// Keeps the UI open throughout `make endurance`. Each line on standard input is an expected value of the tag. Once the UI shows that
-// value, the script prints the connection status as one line.
+// Keeps the UI open throughout `make endurance`. Each line on standard input is an expected value
+// of the tag. Once the UI shows that value, the script prints the connection status as one line.
 
 import { chromium, expect as defaultExpect } from '@playwright/test';
 import { createInterface } from 'node:readline';
@@ -14,7 +14,11 @@ const errors = [];
 page.on('pageerror', (error) => errors.push(error.message));
 page.on('console', (message) => {
   // The browser itself logs each request that fails or is refused.
-  if (message.type() === 'error' && !/WebSocket connection|Failed to load resource/.test(message.text())) errors.push(message.text());
+  if (
+    message.type() === 'error' &&
+    !/WebSocket connection|Failed to load resource/.test(message.text())
+  )
+    errors.push(message.text());
 });
 await page.goto(url);
 page.on('load', () => errors.push('the page was loaded again'));
@@ -37,7 +41,13 @@ for await (const value of createInterface({ input: process.stdin })) {
   // While its node is not a member, the other nodes refuse the UI as a foreign origin.
   const previousOriginId = originId;
   originId = await originNodeId();
-  expect(errors.splice(0).filter((error) => originId === previousOriginId || !error.includes('blocked by CORS policy'))).toEqual([]);
+  expect(
+    errors
+      .splice(0)
+      .filter(
+        (error) => originId === previousOriginId || !error.includes('blocked by CORS policy'),
+      ),
+  ).toEqual([]);
   console.log(JSON.stringify(await link.textContent()));
 }
 await browser.close();

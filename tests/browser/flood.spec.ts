@@ -1,4 +1,5 @@
-// An alarm flood. On the mock this runs last, because the UI keeps reporting a flood for ten minutes.
+// An alarm flood. On the mock this runs last, because the UI keeps reporting a flood for ten
+// minutes.
 
 import { expect, test } from './lab-page';
 import { getJson, isMock, nodeUrls, inject } from './nodes';
@@ -10,16 +11,23 @@ test.afterEach(async () => {
   for (const alarm of ['flood', BOTTLE]) await inject('clear', alarm);
 });
 
-test('in a flood of 200, the matrix filters quickly and no hidden alarm is acknowledged', async ({ lab }) => {
+test('in a flood of 200, the matrix filters quickly and no hidden alarm is acknowledged', async ({
+  lab,
+}) => {
   await inject('raise', 'flood');
   await lab.open(nodeUrls()[0] as string, 'alarms');
-  await expect(lab.page.getByRole('region', { name: 'Flood' })).toContainText(/Flood: 2\d\d alarms in .* of them in cryo/);
+  await expect(lab.page.getByRole('region', { name: 'Flood' })).toContainText(
+    /Flood: 2\d\d alarms in .* of them in cryo/,
+  );
   const rows = lab.page.locator('tr[data-alarm]');
-  await expect(lab.page.getByRole('rowheader', { name: /^\S+ cryo, \d+ alarms, the first: / }).first()).toBeVisible();
+  await expect(
+    lab.page.getByRole('rowheader', { name: /^\S+ cryo, \d+ alarms, the first: / }).first(),
+  ).toBeVisible();
   expect(await rows.count()).toBeLessThan(30);
   const cell = lab.page.getByRole('button', { name: /^\d+ high in laser/ });
   const shownCount = async () => Number.parseInt((await cell.textContent()) ?? '');
-  // The flood card counts the journal, which can be ahead of the list. The laser has 90 of the alarms.
+  // The flood card counts the journal, which can be ahead of the list. The laser has 90 of the
+  // alarms.
   if (!isMock) await expect.poll(shownCount).toBeGreaterThanOrEqual(90);
   const count = await shownCount();
   // Measure from the click to the paint. Take the best of five, because the machine is shared.
@@ -39,9 +47,13 @@ test('in a flood of 200, the matrix filters quickly and no hidden alarm is ackno
   const inView = Number(/\d+/.exec((await acknowledge.textContent()) ?? '')?.[0]);
   await expect(rows).toHaveCount(inView);
   await acknowledge.click();
-  await expect(cell).toHaveAccessibleName(`${count} high in laser, ${count - inView} not acknowledged`);
+  await expect(cell).toHaveAccessibleName(
+    `${count} high in laser, ${count - inView} not acknowledged`,
+  );
   const acknowledgedAlarms = async () => {
-    const { alarms } = await getJson<{ alarms: { alarm: string; acknowledged?: boolean }[] }>('/api/v1/alarms');
+    const { alarms } = await getJson<{ alarms: { alarm: string; acknowledged?: boolean }[] }>(
+      '/api/v1/alarms',
+    );
     return alarms.filter(({ alarm, acknowledged }) => alarm.includes('/drill_') && acknowledged);
   };
   await expect.poll(acknowledgedAlarms).toHaveLength(inView);
@@ -60,11 +72,17 @@ test('the performance metrics of a day match its journal', async ({ lab }) => {
   const card = (name: string) => lab.page.getByRole('region', { name, exact: true });
   await expect(async () => {
     const { entries } = await getJson<{ entries: Entry[] }>('/api/v1/alarms/journal?limit=1000');
-    const raised = entries.filter(({ transition, announced }) => transition === 'RAISED' && announced);
+    const raised = entries.filter(
+      ({ transition, announced }) => transition === 'RAISED' && announced,
+    );
     expect(raised.length).toBeGreaterThan(0);
     const waitOptions = { timeout: 3_000 };
     await expect(card('New alarms')).toContainText(`${raised.length} in total`, waitOptions);
-    const high = (100 * raised.filter(({ priority }) => priority === 'high').length) / raised.length;
-    await expect(card('By priority')).toContainText(new RegExp(`high\\s*${Math.round(high)} %`), waitOptions);
+    const high =
+      (100 * raised.filter(({ priority }) => priority === 'high').length) / raised.length;
+    await expect(card('By priority')).toContainText(
+      new RegExp(`high\\s*${Math.round(high)} %`),
+      waitOptions,
+    );
   }).toPass();
 });

@@ -1,5 +1,6 @@
-// An OpenID Connect provider on the loopback interface: the package `oidc-provider` with a login page of our own, because its stock page
-// loads a font from the internet. A test can change the claims of its ID tokens, replace its key, and make it unreachable.
+// An OpenID Connect provider on the loopback interface: the package `oidc-provider` with a login
+// page of our own, because its stock page loads a font from the internet. A test can change the
+// claims of its ID tokens, replace its key, and make it unreachable.
 
 import { createSign, generateKeyPairSync, type KeyObject, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
@@ -25,7 +26,9 @@ const encode = (part: object) => Buffer.from(JSON.stringify(part)).toString('bas
 export class IdentityProvider {
   /** The groups of each account. The provider sends them only from its userinfo endpoint. */
   groups: Record<string, string[]> = {};
-  /** If set, each ID token gets these claims, and is signed again with this key or the current one. */
+  /**
+   * If set, each ID token gets these claims, and is signed again with this key or the current one.
+   */
   forged: { claims?: object; key?: Key } | undefined;
   isDown = false;
   issuer = '';
@@ -35,13 +38,17 @@ export class IdentityProvider {
   private redirectUris: string[] = [];
   private readonly server = createServer((request, response) => {
     if (this.isDown) request.socket.destroy();
-    else if (request.url?.startsWith('/interaction/')) this.interact(request, response).catch((error) => response.end(String(error)));
+    else if (request.url?.startsWith('/interaction/'))
+      this.interact(request, response).catch((error) => response.end(String(error)));
     else void this.provider.callback()(request, response);
   });
 
   async start(redirectUris: string[]): Promise<void> {
     await once(this.server.listen(0, '127.0.0.1'), 'listening');
-    [this.issuer, this.redirectUris] = [`http://127.0.0.1:${(this.server.address() as AddressInfo).port}`, redirectUris];
+    [this.issuer, this.redirectUris] = [
+      `http://127.0.0.1:${(this.server.address() as AddressInfo).port}`,
+      redirectUris,
+    ];
     this.configure();
   }
 
@@ -92,22 +99,28 @@ export class IdentityProvider {
         }),
       }),
     });
-    this.provider.use(async (context: { body?: { id_token?: string } }, next: () => Promise<void>) => {
-      await next();
-      if (this.forged && context.body?.id_token) context.body.id_token = this.forge(context.body.id_token);
-    });
+    this.provider.use(
+      async (context: { body?: { id_token?: string } }, next: () => Promise<void>) => {
+        await next();
+        if (this.forged && context.body?.id_token)
+          context.body.id_token = this.forge(context.body.id_token);
+      },
+    );
   }
 
   private forge(token: string): string {
     const { claims, key = this.key } = this.forged ?? {};
-    const original = JSON.parse(Buffer.from(token.split('.')[1] ?? '', 'base64url').toString()) as object;
+    const original = JSON.parse(
+      Buffer.from(token.split('.')[1] ?? '', 'base64url').toString(),
+    ) as object;
     const message = `${encode({ alg: 'RS256', kid: key.kid })}.${encode({ ...original, ...claims })}`;
     return `${message}.${createSign('RSA-SHA256').update(message).sign(key.privateKey, 'base64url')}`;
   }
 
   /** Shows the login page, which accepts any account without a password. */
   private async interact(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    if (request.method === 'GET') return void response.setHeader('content-type', 'text/html').end(LOGIN_PAGE);
+    if (request.method === 'GET')
+      return void response.setHeader('content-type', 'text/html').end(LOGIN_PAGE);
     const form = new URLSearchParams(await text(request));
     if (form.has('deny'))
       return this.provider.interactionFinished(request, response, {

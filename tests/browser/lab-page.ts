@@ -5,26 +5,31 @@ import { readFile } from 'node:fs/promises';
 
 export { expect };
 
-/** A test that fails on any error that the page logs, such as a violation of its content security policy. */
-export const test = base.extend<{ lab: LabPage; expectsNodeFailures: boolean; isRefused: boolean }>({
-  /** Whether nodes die in the test. The browser itself logs each request to a dead node. */
-  expectsNodeFailures: [false, { option: true }],
-  /** Whether a node refuses a request. The browser logs that too. */
-  isRefused: [false, { option: true }],
-  lab: async ({ page, expectsNodeFailures, isRefused }, use) => {
-    const errors: string[] = [];
-    const isExpected = (text: string) =>
-      text.includes('WebSocket connection') ||
-      (expectsNodeFailures && text.includes('net::ERR_')) ||
-      (isRefused && text.includes('responded with a status'));
-    page.on('pageerror', (error) => errors.push(error.message));
-    page.on('console', (message) => {
-      if (message.type() === 'error' && !isExpected(message.text())) errors.push(message.text());
-    });
-    await use(new LabPage(page));
-    expect(errors).toEqual([]);
+/**
+ * A test that fails on any error that the page logs, such as a violation of its content security
+ * policy.
+ */
+export const test = base.extend<{ lab: LabPage; expectsNodeFailures: boolean; isRefused: boolean }>(
+  {
+    /** Whether nodes die in the test. The browser itself logs each request to a dead node. */
+    expectsNodeFailures: [false, { option: true }],
+    /** Whether a node refuses a request. The browser logs that too. */
+    isRefused: [false, { option: true }],
+    lab: async ({ page, expectsNodeFailures, isRefused }, use) => {
+      const errors: string[] = [];
+      const isExpected = (text: string) =>
+        text.includes('WebSocket connection') ||
+        (expectsNodeFailures && text.includes('net::ERR_')) ||
+        (isRefused && text.includes('responded with a status'));
+      page.on('pageerror', (error) => errors.push(error.message));
+      page.on('console', (message) => {
+        if (message.type() === 'error' && !isExpected(message.text())) errors.push(message.text());
+      });
+      await use(new LabPage(page));
+      expect(errors).toEqual([]);
+    },
   },
-});
+);
 
 export class LabPage {
   readonly link: Locator;
@@ -49,7 +54,9 @@ export class LabPage {
 
   /** Checks that the UI's two fonts have loaded, and that no element asks for another. */
   async usesOwnFonts(): Promise<void> {
-    await expect.poll(() => this.page.evaluate(() => [...document.fonts].map(({ status }) => status))).toEqual(['loaded', 'loaded']);
+    await expect
+      .poll(() => this.page.evaluate(() => [...document.fonts].map(({ status }) => status)))
+      .toEqual(['loaded', 'loaded']);
     const others = await this.page.evaluate(() =>
       [...document.querySelectorAll('body *')]
         .filter((each) => each.textContent || each.matches('input, textarea'))
@@ -61,13 +68,22 @@ export class LabPage {
 
   /** Returns the titles of all pages in the navigation. */
   async pages(): Promise<string[]> {
-    const titles = await this.page.getByRole('navigation', { name: 'Pages' }).locator('> a').allTextContents();
+    const titles = await this.page
+      .getByRole('navigation', { name: 'Pages' })
+      .locator('> a')
+      .allTextContents();
     return titles.map((title) => title.trim());
   }
 
-  /** Goes to a page with its digit key or a click event, because on a phone its tab may be behind "More". */
+  /**
+   * Goes to a page with its digit key or a click event, because on a phone its tab may be behind
+   * "More".
+   */
   async goTo(title: string): Promise<void> {
-    const tab = this.page.getByRole('navigation', { name: 'Pages' }).locator('> a').filter({ hasText: title });
+    const tab = this.page
+      .getByRole('navigation', { name: 'Pages' })
+      .locator('> a')
+      .filter({ hasText: title });
     const digit = await tab.getAttribute('aria-keyshortcuts');
     await (digit ? this.page.keyboard.press(digit) : tab.dispatchEvent('click'));
     await expect(this.page.getByRole('heading', { level: 1 }).first()).toHaveText(title);
@@ -75,7 +91,10 @@ export class LabPage {
 
   /** Clicks a button, and returns the file that it downloads. */
   async saved(name: string): Promise<string> {
-    const [file] = await Promise.all([this.page.waitForEvent('download'), this.page.getByRole('button', { name, exact: true }).click()]);
+    const [file] = await Promise.all([
+      this.page.waitForEvent('download'),
+      this.page.getByRole('button', { name, exact: true }).click(),
+    ]);
     return readFile(await file.path(), 'utf8');
   }
 
@@ -88,7 +107,10 @@ export class LabPage {
     return this.page.locator(`[data-row="${tag}"]`);
   }
 
-  /** Double-clicks a tag's name. The first click opens the panel, which can remove other columns during the second click. */
+  /**
+   * Double-clicks a tag's name. The first click opens the panel, which can remove other columns
+   * during the second click.
+   */
   async doubleClickRow(tag: string): Promise<void> {
     await this.row(tag).dblclick({ position: { x: 60, y: 10 } });
   }

@@ -17,14 +17,19 @@ interface Shown {
 
 /** Returns the chiller's running time from the API, in s. */
 async function runningTime(): Promise<number> {
-  const { tags } = await getJson<{ tags: { sample: { value: { unsigned: string } } }[] }>(`/api/v1/tags?selector=${RUNNING}`);
+  const { tags } = await getJson<{ tags: { sample: { value: { unsigned: string } } }[] }>(
+    `/api/v1/tags?selector=${RUNNING}`,
+  );
   return Number(tags[0]?.sample.value.unsigned);
 }
 /** Parses a number with thousands separators. */
 const numberIn = (text: string | null) => Number(text?.replace(/\D/g, ''));
-const age = async (lab: LabPage) => Number.parseFloat((await lab.cell(FLOW, 'age').textContent()) ?? '');
+const age = async (lab: LabPage) =>
+  Number.parseFloat((await lab.cell(FLOW, 'age').textContent()) ?? '');
 
-test('a device that stops responding is shown with its age, and so is its recovery', async ({ lab }) => {
+test('a device that stops responding is shown with its age, and so is its recovery', async ({
+  lab,
+}) => {
   await lab.open(NODE);
   await expect(lab.cell(FLOW, 'quality')).toHaveText('Good');
   await inject('silence', 'chiller-1');
@@ -39,7 +44,9 @@ test('a device that stops responding is shown with its age, and so is its recove
   await expect(lab.cell(FLOW, 'quality')).toHaveText('Good');
 });
 
-test('a computed tag shows its expression and a live value, and turns bad when its input goes silent', async ({ lab }) => {
+test('a computed tag shows its expression and a live value, and turns bad when its input goes silent', async ({
+  lab,
+}) => {
   test.skip(isMock, 'the mock has no computed tags');
   await lab.open(NODE, `tags?filter=totals&of=${COMPUTED}`);
   await expect(lab.panel.getByTestId('expression')).toHaveText(FLOW);
@@ -57,7 +64,10 @@ test('a computed tag shows its expression and a live value, and turns bad when i
   await expect(value).toHaveText(litresPerHour);
 });
 
-test('a suspended tab shows the current values without replaying old ones', async ({ lab, context }) => {
+test('a suspended tab shows the current values without replaying old ones', async ({
+  lab,
+  context,
+}) => {
   const sleepS = isLong ? 60 : 4;
   const browser = await context.newCDPSession(lab.page);
   const seconds = lab.cell(RUNNING, 'value');
@@ -66,7 +76,9 @@ test('a suspended tab shows the current values without replaying old ones', asyn
   await expect(seconds).toHaveText(/^\d/);
   await seconds.evaluate((cell) => {
     const shown: Shown[] = [];
-    new MutationObserver(() => shown.push({ text: cell.textContent, at: performance.now() })).observe(cell, {
+    new MutationObserver(() =>
+      shown.push({ text: cell.textContent, at: performance.now() }),
+    ).observe(cell, {
       characterData: true,
       childList: true,
       subtree: true,
@@ -76,19 +88,30 @@ test('a suspended tab shows the current values without replaying old ones', asyn
   const before = await runningTime();
   await browser.send('Debugger.enable');
   await browser.send('Debugger.pause');
-  await expect.poll(runningTime, { message: 'the lab keeps running', timeout: sleepS * 1_000 + WAIT_MS }).toBeGreaterThan(before + sleepS);
+  await expect
+    .poll(runningTime, { message: 'the lab keeps running', timeout: sleepS * 1_000 + WAIT_MS })
+    .toBeGreaterThan(before + sleepS);
   const now = await runningTime();
   await browser.send('Debugger.resume');
   await expect.poll(async () => numberIn(await seconds.textContent())).toBeGreaterThanOrEqual(now);
   const shown = await lab.page.evaluate(() => (globalThis as unknown as { shown: Shown[] }).shown);
   // Queued messages may be painted, but in a burst and not at the lab's rate of one a second.
-  const old = shown.filter(({ text }) => numberIn(text) > before + 1 && numberIn(text) < now).map(({ at }) => at);
-  expect(old.length > 0 ? Math.max(...old) - Math.min(...old) : 0, JSON.stringify(shown)).toBeLessThan(timeBound(500));
+  const old = shown
+    .filter(({ text }) => numberIn(text) > before + 1 && numberIn(text) < now)
+    .map(({ at }) => at);
+  expect(
+    old.length > 0 ? Math.max(...old) - Math.min(...old) : 0,
+    JSON.stringify(shown),
+  ).toBeLessThan(timeBound(500));
   // A page that replayed them at the lab's rate would never catch up.
-  await expect.poll(async () => (await runningTime()) - numberIn(await seconds.textContent())).toBeLessThanOrEqual(1);
+  await expect
+    .poll(async () => (await runningTime()) - numberIn(await seconds.textContent()))
+    .toBeLessThanOrEqual(1);
 });
 
-test('a page that acknowledges nothing gets only heartbeats, and then the latest values', async ({ lab }) => {
+test('a page that acknowledges nothing gets only heartbeats, and then the latest values', async ({
+  lab,
+}) => {
   test.skip(isMock, 'the mock has no flow control');
   /** The first byte of a message identifies its kind. */
   const [ACK, HEARTBEAT] = [0x10, 0x22];
@@ -113,5 +136,7 @@ test('a page that acknowledges nothing gets only heartbeats, and then the latest
   link.isStuck = false;
   link.release();
   await lab.filter(RUNNING);
-  await expect.poll(async () => numberIn(await lab.cell(RUNNING, 'value').textContent())).toBeGreaterThanOrEqual(now);
+  await expect
+    .poll(async () => numberIn(await lab.cell(RUNNING, 'value').textContent()))
+    .toBeGreaterThanOrEqual(now);
 });

@@ -1,8 +1,20 @@
-// The logbook: writing and editing notes, pins on devices and in reviews, marks in trends, and drafts that survive failures.
+// The logbook: writing and editing notes, pins on devices and in reviews, marks in trends, and
+// drafts that survive failures.
 
 import { violations } from './axe';
 import { expect, type LabPage, test } from './lab-page';
-import { cluster, getJson, inject, isMock, leaderAndFollower, nodeUrls, post, restore, setpointAt, WRITABLE_TAG } from './nodes';
+import {
+  cluster,
+  getJson,
+  inject,
+  isMock,
+  leaderAndFollower,
+  nodeUrls,
+  post,
+  restore,
+  setpointAt,
+  WRITABLE_TAG,
+} from './nodes';
 
 test.skip(isMock, 'the mock stores no notes');
 
@@ -10,7 +22,8 @@ const DEVICE = 'cryo/chiller-1';
 const HOUR = 3_600_000;
 
 const dialogOf = (lab: LabPage) => lab.page.getByRole('dialog', { name: /^(New|Edit) note/ });
-const textField = (lab: LabPage) => dialogOf(lab).getByRole('textbox', { name: 'Note', exact: true });
+const textField = (lab: LabPage) =>
+  dialogOf(lab).getByRole('textbox', { name: 'Note', exact: true });
 const button = (lab: LabPage, name: string) => lab.page.getByRole('button', { name, exact: true });
 const entries = (lab: LabPage) => lab.page.locator('li[data-kind]');
 
@@ -18,14 +31,17 @@ interface Entry {
   number: string;
   content: { text: string; atUnixMs: string; about?: string[]; trend?: string };
 }
-const stored = async (search: string) => (await getJson<{ entries?: Entry[] }>(`/api/v1/logbook?search=${search}`)).entries ?? [];
+const stored = async (search: string) =>
+  (await getJson<{ entries?: Entry[] }>(`/api/v1/logbook?search=${search}`)).entries ?? [];
 
 async function save(lab: LabPage): Promise<void> {
   await button(lab, 'Save').click();
   await expect(dialogOf(lab)).toBeHidden();
 }
 
-test('a note pinned from a phone appears on its device and in the review, as plain text, until it is unpinned', async ({ lab }) => {
+test('a note pinned from a phone appears on its device and in the review, as plain text, until it is unpinned', async ({
+  lab,
+}) => {
   test.slow();
   const text = 'leak test until 17:00 <img src=x onerror=alert(1)>';
   const desktop = lab.page.viewportSize()!;
@@ -49,7 +65,9 @@ test('a note pinned from a phone appears on its device and in the review, as pla
   await expect(lab.page.getByRole('region', { name: 'Reviewed, not sent' })).toContainText(text);
 
   await lab.open(nodeUrls()[1]!, `trends?of=${DEVICE}/flow`);
-  await expect(lab.page.getByRole('list', { name: 'Events' }).getByRole('button', { name: text })).toBeVisible();
+  await expect(
+    lab.page.getByRole('list', { name: 'Events' }).getByRole('button', { name: text }),
+  ).toBeVisible();
 
   await lab.open(nodeUrls()[1]!, `devices?of=${DEVICE}`);
   await button(lab, 'Unpin').click();
@@ -57,7 +75,9 @@ test('a note pinned from a phone appears on its device and in the review, as pla
   expect(await stored('leak')).toHaveLength(1);
 });
 
-test('the page merges notes, reasons and comments, and searches, exports and shows new entries', async ({ lab }) => {
+test('the page merges notes, reasons and comments, and searches, exports and shows new entries', async ({
+  lab,
+}) => {
   await post('logbook/add', { content: { text: '=cooldown planned' } });
   await post('commands', {
     id: crypto.randomUUID(),
@@ -75,7 +95,12 @@ test('the page merges notes, reasons and comments, and searches, exports and sho
   await expect(entries(lab)).toHaveText([/cable moved/, /cooldown 42/, /cooldown planned/]);
   expect(await violations(lab)).toEqual([]);
   const rows = (await lab.saved('CSV')).trim().split('\n');
-  expect(rows.map((row) => row.split(',')[9])).toEqual(['text', "'=cooldown planned", 'cooldown 42', 'cable moved for the cooldown']);
+  expect(rows.map((row) => row.split(',')[9])).toEqual([
+    'text',
+    "'=cooldown planned",
+    'cooldown 42',
+    'cable moved for the cooldown',
+  ]);
 
   await post('logbook/add', {
     content: {
@@ -88,7 +113,9 @@ test('the page merges notes, reasons and comments, and searches, exports and sho
   await expect(entries(lab)).toHaveText([/New\s+cooldown began yesterday/]);
 });
 
-test('an edit keeps the old text, and does not overwrite another user’s edit unseen', async ({ lab }) => {
+test('an edit keeps the old text, and does not overwrite another user’s edit unseen', async ({
+  lab,
+}) => {
   await post('logbook/add', { content: { text: 'sample 7 mounted' } });
   await lab.open(nodeUrls()[0]!, 'logbook?filter=sample');
   await entries(lab)
@@ -104,14 +131,20 @@ test('an edit keeps the old text, and does not overwrite another user’s edit u
   await button(lab, 'Continue with my text').click();
   await save(lab);
   await entries(lab).getByText('Edited by').click();
-  await expect(entries(lab).locator('.text')).toHaveText(['sample 8 mounted', 'sample 7 mounted', 'sample 7 glued']);
+  await expect(entries(lab).locator('.text')).toHaveText([
+    'sample 8 mounted',
+    'sample 7 mounted',
+    'sample 7 glued',
+  ]);
 });
 
 test.describe('with failures', () => {
   test.use({ expectsNodeFailures: true, isRefused: true });
   test.afterEach(restore);
 
-  test('a draft survives a refusal, a lost response, a reload and the leader’s death, and is saved once', async ({ lab }) => {
+  test('a draft survives a refusal, a lost response, a reload and the leader’s death, and is saved once', async ({
+    lab,
+  }) => {
     test.slow();
     const { leader } = await cluster();
     await lab.open((await leaderAndFollower()).follower, 'logbook');
@@ -148,7 +181,9 @@ test.describe('with failures', () => {
 });
 
 test('the logbook warns of a gap in the audit archive', async ({ lab }) => {
-  await lab.page.route('**/api/v1/logbook?*', (route) => route.fulfill({ json: { hasAuditGap: true } }));
+  await lab.page.route('**/api/v1/logbook?*', (route) =>
+    route.fulfill({ json: { hasAuditGap: true } }),
+  );
   await lab.open(nodeUrls()[0]!, 'logbook');
   await expect(lab.page.getByRole('main')).toContainText('audit archive has a gap');
 });

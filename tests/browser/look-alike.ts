@@ -1,5 +1,6 @@
-// Compares every page with its reference screenshot. It runs on the mock with a frozen clock, so that all values and curves are the same.
-// `npm run look-alike` compares, and `npm run look-alike -- --update-snapshots` accepts intended changes.
+// Compares every page with its reference screenshot. It runs on the mock with a frozen clock, so
+// that all values and curves are the same. `npm run look-alike` compares, and
+// `npm run look-alike -- --update-snapshots` accepts intended changes.
 
 import { expect, test } from './lab-page';
 import { nodeUrls } from './nodes';
@@ -23,8 +24,11 @@ for (const colorScheme of ['light', 'dark'] as const) {
           ),
       );
       await lab.usesOwnFonts();
-      // `toHaveScreenshot` waits only until two screenshots are equal. A page that waits for its curves is just as still.
-      await expect(() => expect(page).toHaveScreenshot(`${title.toLowerCase()}-${colorScheme}.png`)).toPass();
+      // `toHaveScreenshot` waits only until two screenshots are equal. A page that waits for its
+      // curves is just as still.
+      await expect(() =>
+        expect(page).toHaveScreenshot(`${title.toLowerCase()}-${colorScheme}.png`),
+      ).toPass();
     }
   });
 }

@@ -6,8 +6,13 @@ import { violations } from './axe';
 import { expect, type LabPage, test } from './lab-page';
 import { hasHarness, isMock, nodeUrls, withSite, WRITABLE_TAG } from './nodes';
 
-/** Tags whose values and setpoints are −115.5 and 45 000. Nodes that the tests did not start may not have them. */
-const LONG_VALUE_TAGS = hasHarness ? ['magnet/magnet-1/current', 'vacuum/stand-1/turbo_speed'] : [WRITABLE_TAG];
+/**
+ * Tags whose values and setpoints are −115.5 and 45 000. Nodes that the tests did not start may not
+ * have them.
+ */
+const LONG_VALUE_TAGS = hasHarness
+  ? ['magnet/magnet-1/current', 'vacuum/stand-1/turbo_speed']
+  : [WRITABLE_TAG];
 
 for (const colorScheme of ['light', 'dark'] as const) {
   test(`no accessibility violations, ${colorScheme}`, async ({ lab }) => {
@@ -39,8 +44,8 @@ for (const colorScheme of ['light', 'dark'] as const) {
 }
 
 /**
- * Resizes the viewport, and waits until the layout has settled. Tables and trees measure themselves after a resize and lay out again, which
- * takes several frames.
+ * Resizes the viewport, and waits until the layout has settled. Tables and trees measure themselves
+ * after a resize and lay out again, which takes several frames.
  */
 async function resize(lab: LabPage, width: number): Promise<void> {
   await lab.page.setViewportSize({ width, height: 720 });
@@ -48,7 +53,11 @@ async function resize(lab: LabPage, width: number): Promise<void> {
     const STABLE_FRAMES = 3;
     const layout = () => {
       const measured = [...document.querySelectorAll<HTMLElement>('[role=grid], [role=tree]')];
-      const sizes = measured.map(({ clientWidth, className, style }) => [clientWidth, className, style.getPropertyValue('--tracks')]);
+      const sizes = measured.map(({ clientWidth, className, style }) => [
+        clientWidth,
+        className,
+        style.getPropertyValue('--tracks'),
+      ]);
       return JSON.stringify([document.documentElement.scrollWidth, sizes]);
     };
     let previous = '';
@@ -67,7 +76,10 @@ test('nothing is cut off at any width', async ({ lab }) => {
     await lab.goTo(at);
     for (const width of [1280, 800, 400, 360]) {
       await resize(lab, width);
-      expect(await lab.page.evaluate(() => document.documentElement.scrollWidth), `${at} at ${width}`).toBe(width);
+      expect(
+        await lab.page.evaluate(() => document.documentElement.scrollWidth),
+        `${at} at ${width}`,
+      ).toBe(width);
     }
   }
 });
@@ -78,9 +90,13 @@ function truncatedCells(lab: LabPage): Promise<string[]> {
     [...document.querySelectorAll('[role=gridcell]')].flatMap((cell) => {
       const range = document.createRange();
       range.selectNodeContents(cell);
-      const [text, box, table] = [range, cell, cell.closest('[role=grid]') as Element].map((each) => each.getBoundingClientRect());
+      const [text, box, table] = [range, cell, cell.closest('[role=grid]') as Element].map((each) =>
+        each.getBoundingClientRect(),
+      );
       if (!text || !box || !table || text.width === 0) return [];
-      const fits = text.left >= Math.max(box.left, table.left) - 1 && text.right <= Math.min(box.right, table.right) + 1;
+      const fits =
+        text.left >= Math.max(box.left, table.left) - 1 &&
+        text.right <= Math.min(box.right, table.right) + 1;
       return fits ? [] : [`${cell.className}: ${cell.textContent}`];
     }),
   );
@@ -111,11 +127,17 @@ test('no number, sign or state is truncated at any width', async ({ lab }) => {
   await checkAllWidths('a device');
 });
 
-/** Returns the texts that end in an ellipsis. Descriptions, comments and the details of log entries may. */
+/**
+ * Returns the texts that end in an ellipsis. Descriptions, comments and the details of log entries
+ * may.
+ */
 function cutNames(lab: LabPage): Promise<string[]> {
   return lab.page.evaluate(() =>
     [...document.querySelectorAll('main *')]
-      .filter((each) => getComputedStyle(each).textOverflow === 'ellipsis' && each.scrollWidth > each.clientWidth)
+      .filter(
+        (each) =>
+          getComputedStyle(each).textOverflow === 'ellipsis' && each.scrollWidth > each.clientWidth,
+      )
       .filter((each) => !each.closest('[data-prose]'))
       .map((each) => each.textContent ?? ''),
   );
@@ -128,7 +150,8 @@ test('no name is cut at 1280 px, also with a panel open', async ({ lab }) => {
   await withSite(
     ({ devices }) => {
       for (const { tags } of Object.values(devices))
-        for (const [name, tag] of Object.entries(tags)) tag.display = { title: `Second stage of the cold head, ${name}` };
+        for (const [name, tag] of Object.entries(tags))
+          tag.display = { title: `Second stage of the cold head, ${name}` };
       const { tags } = devices['cryostat-1']!;
       tags['radiation_shield_temperature_of_the_second_stage'] = { ...tags['shield'], alarms: [] };
     },
@@ -142,7 +165,9 @@ test('no name is cut at 1280 px, also with a panel open', async ({ lab }) => {
       }
       for (const at of ['', 'tags', 'devices', 'trends']) {
         await lab.open(nodeUrls()[0] as string, `${at}?of=${WRITABLE_TAG}`);
-        await expect(lab.page.getByText('Second stage of the cold head, temperature_setpoint').first()).toBeVisible();
+        await expect(
+          lab.page.getByText('Second stage of the cold head, temperature_setpoint').first(),
+        ).toBeVisible();
         await resize(lab, 1280);
         expect(await cutNames(lab), `${at} with a selected tag`).toEqual([]);
       }
@@ -163,18 +188,23 @@ test('a phone shows the whole trend of a tag', async ({ lab }) => {
   expect(await bottom(plot)).toBeLessThan(await bottom(lab.panel));
 });
 
-test('the UI’s own fonts have every character of its source and of common units', async ({ lab }) => {
+test('the UI’s own fonts have every character of its source and of common units', async ({
+  lab,
+}) => {
   const folder = new URL('../../ui/src/', import.meta.url);
   const source = readdirSync(folder, { recursive: true, encoding: 'utf8' })
     .filter((name) => /(?<!\.test|\.d)\.(ts|svelte|css)$/.test(name))
     .map((name) => readFileSync(new URL(name, folder), 'utf8'))
     .join('')
-    .replace(/\\u([\da-f]{4})/gi, (_, hex: string) => String.fromCharCode(Number.parseInt(hex, 16)));
+    .replace(/\\u([\da-f]{4})/gi, (_, hex: string) =>
+      String.fromCharCode(Number.parseInt(hex, 16)),
+    );
   // Micro and ohm each have two code points.
   const characters = new Set(`${source}\u00b5\u03bc\u03a9\u2126°Å±²³⁻₂‰√Δ`.match(/[^\0-\x7f]/gu));
   await lab.open(nodeUrls()[0] as string, 'commands');
   await lab.usesOwnFonts();
-  // `fonts.conf` leaves the browser no other font, so a missing character looks like a code point that is not assigned.
+  // `fonts.conf` leaves the browser no other font, so a missing character looks like a code point
+  // that is not assigned.
   const missing = await lab.page.evaluate(
     (characters) => {
       const imageOf = (character: string) => {
@@ -190,7 +220,9 @@ test('the UI’s own fonts have every character of its source and of common unit
   expect(missing, 'only the Chinese character, which shows that the check works').toEqual(['温']);
 });
 
-test('a canvas is first painted when the font has loaded, and its digits have one width', async ({ lab }) => {
+test('a canvas is first painted when the font has loaded, and its digits have one width', async ({
+  lab,
+}) => {
   // Stop the page's timers, so that it waits for its fonts however busy the machine is.
   await lab.page.clock.install({ time: 0 });
   await lab.page.clock.pauseAt(Date.now());
@@ -204,8 +236,12 @@ test('a canvas is first painted when the font has loaded, and its digits have on
     const { fillText } = prototype;
     prototype.fillText = function () {
       prototype.fillText = fillText;
-      const widths = new Set([...'0123456789'].map((digit) => this.measureText(digit.repeat(3)).width)).size;
-      Object.assign(globalThis, { firstText: { font: this.font, isLoaded: document.fonts.check(this.font), widths } });
+      const widths = new Set(
+        [...'0123456789'].map((digit) => this.measureText(digit.repeat(3)).width),
+      ).size;
+      Object.assign(globalThis, {
+        firstText: { font: this.font, isLoaded: document.fonts.check(this.font), widths },
+      });
     };
   });
   await lab.page.goto(`${nodeUrls()[0]}/trends?of=${WRITABLE_TAG}`);

@@ -1,4 +1,5 @@
-// A site's life cycle, in this order: a rolling upgrade, a clock offset, and a node that joins and leaves.
+// A site's life cycle, in this order: a rolling upgrade, a clock offset, and a node that joins and
+// leaves.
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,9 +9,12 @@ import { getJson, cluster, leaderAndFollower, nodeUrls, post, inject } from './n
 test.use({ expectsNodeFailures: true });
 test.describe.configure({ mode: 'serial' });
 
-const cardOf = (lab: LabPage, node: string) => lab.page.getByRole('article', { name: `Node ${node}` });
+const cardOf = (lab: LabPage, node: string) =>
+  lab.page.getByRole('article', { name: `Node ${node}` });
 
-test('the UI survives a rolling upgrade, reports it, and raises the feature level afterwards', async ({ lab }) => {
+test('the UI survives a rolling upgrade, reports it, and raises the feature level afterwards', async ({
+  lab,
+}) => {
   const built = join(test.info().file, '../../../target/released/labkeeper-0.1.0');
   const isMissing = !process.env['LABKEEPER_RELEASED'] && !existsSync(built);
   // The Rust test that starts the nodes reports the skip to `make test`.
@@ -32,16 +36,24 @@ test('the UI survives a rolling upgrade, reports it, and raises the feature leve
   await expect(members).toContainText('Its feature level is 4.');
 });
 
-test('a clock offset of 0.15 s is reported until it is corrected, even on the leader', async ({ lab }) => {
+test('a clock offset of 0.15 s is reported until it is corrected, even on the leader', async ({
+  lab,
+}) => {
   const { leader, nodes } = await cluster();
   const states = async () => {
-    const { alarms = [] } = await getJson<{ alarms?: { alarm: string; state: string }[] }>('/api/v1/alarms');
-    return alarms.filter(({ alarm }) => alarm.startsWith('system/clock/')).map(({ alarm, state }) => `${alarm} ${state}`);
+    const { alarms = [] } = await getJson<{ alarms?: { alarm: string; state: string }[] }>(
+      '/api/v1/alarms',
+    );
+    return alarms
+      .filter(({ alarm }) => alarm.startsWith('system/clock/'))
+      .map(({ alarm, state }) => `${alarm} ${state}`);
   };
   await lab.open(nodeUrls()[0] as string, 'cluster');
   await inject('advance', leader);
   await expect.poll(states).toEqual([`system/clock/${leader} unacknowledged`]);
-  await expect(cardOf(lab, leader)).toContainText(/clock 1[45]\d ms ahead, [\d.\s]+ of [\d.\s]+ GB free/);
+  await expect(cardOf(lab, leader)).toContainText(
+    /clock 1[45]\d ms ahead, [\d.\s]+ of [\d.\s]+ GB free/,
+  );
   const other = nodes.find(({ name }) => name !== leader)!.name;
   await expect(cardOf(lab, other)).toContainText(/round trip [\d.]+ ms.*clock (within 1|\d) ms/);
   await inject('retard', leader);
@@ -69,7 +81,9 @@ test.describe('a new node', () => {
     await post('cluster/drain', { node: 'lab-d' });
     await expect(cardOf(lab, 'lab-d')).toContainText('Drained');
     await cardOf(lab, 'lab-d').getByRole('button', { name: 'Remove' }).click();
-    await expect(lab.page.getByRole('region', { name: 'Remove lab-d' })).toContainText('permanently');
+    await expect(lab.page.getByRole('region', { name: 'Remove lab-d' })).toContainText(
+      'permanently',
+    );
     await lab.page.keyboard.press('Control+Enter');
     await expect(cardOf(lab, 'lab-d')).toHaveCount(0);
     await expect.poll(async () => (await cluster()).nodes).toHaveLength(3);

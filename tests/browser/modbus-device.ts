@@ -1,4 +1,5 @@
-// A Modbus TCP device with eight holding registers. It records its connections and the functions that it is asked for.
+// A Modbus TCP device with eight holding registers. It records its connections and the functions
+// that it is asked for.
 
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
@@ -36,9 +37,21 @@ export class ModbusDevice {
   private respond(request: Buffer): Buffer {
     const code = request.readUInt8(7);
     this.functions.add(code);
-    const [from, count] = request.length === REQUEST_BYTES ? [request.readUInt16BE(8), request.readUInt16BE(10)] : [0, 0];
+    const [from, count] =
+      request.length === REQUEST_BYTES
+        ? [request.readUInt16BE(8), request.readUInt16BE(10)]
+        : [0, 0];
     const data = this.registers.subarray(2 * from, 2 * (from + count));
-    const body = code === READ_HOLDING && data.length === 2 * count ? [code, data.length, ...data] : [code | 0x80, ILLEGAL_ADDRESS];
-    return Buffer.from([...request.subarray(0, 4), 0, body.length + 1, request.readUInt8(6), ...body]);
+    const body =
+      code === READ_HOLDING && data.length === 2 * count
+        ? [code, data.length, ...data]
+        : [code | 0x80, ILLEGAL_ADDRESS];
+    return Buffer.from([
+      ...request.subarray(0, 4),
+      0,
+      body.length + 1,
+      request.readUInt8(6),
+      ...body,
+    ]);
   }
 }

@@ -6,7 +6,10 @@ import { WAIT_MS } from './timing';
 
 export const isMock = process.env['LABKEEPER_MOCK'] === '1';
 
-/** The fault injection endpoint of the harness that started the real nodes. Undefined if the nodes were started separately. */
+/**
+ * The fault injection endpoint of the harness that started the real nodes. Undefined if the nodes
+ * were started separately.
+ */
 const HARNESS = process.env['LABKEEPER_STAGE'];
 export const hasHarness = isMock || HARNESS !== undefined;
 
@@ -14,7 +17,8 @@ export const hasHarness = isMock || HARNESS !== undefined;
 export const isLong = process.env['LABKEEPER_LONG'] === '1';
 
 /** A tag whose setpoint may be changed within its limits, and that reads back the written value. */
-export const WRITABLE_TAG = process.env['LABKEEPER_WRITABLE_TAG'] ?? 'cryo/chiller-1/temperature_setpoint';
+export const WRITABLE_TAG =
+  process.env['LABKEEPER_WRITABLE_TAG'] ?? 'cryo/chiller-1/temperature_setpoint';
 
 /** An admin token, for a site with authentication. */
 const TOKEN = process.env['LABKEEPER_TOKEN'];
@@ -23,8 +27,21 @@ const headers = TOKEN ? { authorization: `Bearer ${TOKEN}` } : {};
 export interface Cluster {
   leader: string;
   term: string;
-  nodes: { name: string; http: string; grpc: string; role: string; draining?: boolean; session?: { renewedUnixMs: string } }[];
-  segments: { name: string; owner: string; home: string; epoch: string; held?: { tag: string }[] }[];
+  nodes: {
+    name: string;
+    http: string;
+    grpc: string;
+    role: string;
+    draining?: boolean;
+    session?: { renewedUnixMs: string };
+  }[];
+  segments: {
+    name: string;
+    owner: string;
+    home: string;
+    epoch: string;
+    held?: { tag: string }[];
+  }[];
   /** Newest first. Times are in ms since the former owner was lost. */
   takeovers: {
     segment: string;
@@ -47,7 +64,10 @@ export interface Tag {
 /** URLs of the nodes, without a trailing slash. */
 export function nodeUrls(): string[] {
   const urls = (process.env['LABKEEPER_HTTP'] ?? '').split(',').filter((url) => url !== '');
-  if (urls.length === 0) throw new Error('LABKEEPER_HTTP must list the nodes, such as http://127.0.0.1:7680,http://127.0.0.1:7681');
+  if (urls.length === 0)
+    throw new Error(
+      'LABKEEPER_HTTP must list the nodes, such as http://127.0.0.1:7680,http://127.0.0.1:7681',
+    );
   return urls.map((url) => url.trim().replace(/\/$/, ''));
 }
 
@@ -63,7 +83,10 @@ export async function inject(verb: string, target: string): Promise<string> {
   return text;
 }
 
-/** After this time without a response, the next node is asked too, in ms. A frozen node accepts the request and never responds. */
+/**
+ * After this time without a response, the next node is asked too, in ms. A frozen node accepts the
+ * request and never responds.
+ */
 const NEXT_NODE_MS = 2_000;
 
 /** Returns the response of the first node that has one. */
@@ -76,7 +99,10 @@ export async function getJson<T>(path: string): Promise<T> {
   const requests: Promise<T>[] = [];
   for (const url of nodeUrls()) {
     requests.push(get(url));
-    const response = await Promise.race([Promise.any(requests).catch(() => undefined), sleep(NEXT_NODE_MS)]);
+    const response = await Promise.race([
+      Promise.any(requests).catch(() => undefined),
+      sleep(NEXT_NODE_MS),
+    ]);
     if (response) return response;
   }
   return Promise.any(requests).catch(({ errors }: AggregateError) => {
@@ -87,7 +113,8 @@ export async function getJson<T>(path: string): Promise<T> {
 export const cluster = () => getJson<Cluster>('/api/v1/cluster');
 
 /**
- * Resets the cluster for the next test: heals and undrains all nodes, then waits until they agree on a leader and every segment is at home.
+ * Resets the cluster for the next test: heals and undrains all nodes, then waits until they agree
+ * on a leader and every segment is at home.
  */
 export async function restore(): Promise<void> {
   for (const { name } of (await cluster()).nodes) await inject('heal', name);
@@ -97,17 +124,35 @@ export async function restore(): Promise<void> {
     for (const { name, draining } of (await cluster()).nodes)
       if (draining) await post('cluster/undrain', { node: name, reason: 'the next test' });
     const statuses = await Promise.all(
-      nodeUrls().map(async (url) => (await (await fetch(`${url}/api/v1/cluster`, { headers })).json()) as Cluster),
+      nodeUrls().map(
+        async (url) =>
+          (await (await fetch(`${url}/api/v1/cluster`, { headers })).json()) as Cluster,
+      ),
     );
-    expect(new Set(statuses.map(({ leader, term }) => `${leader} in term ${term}`)).size, 'leaders').toBe(1);
-    const [nodes, segments] = [statuses.flatMap((each) => each.nodes), statuses.flatMap((each) => each.segments)];
-    // A node that has just restarted still reports its old session, and so do the others until its lease expires.
     expect(
-      nodes.filter(({ session }) => !(Number(session?.renewedUnixMs) >= healed)).map(({ name }) => name),
+      new Set(statuses.map(({ leader, term }) => `${leader} in term ${term}`)).size,
+      'leaders',
+    ).toBe(1);
+    const [nodes, segments] = [
+      statuses.flatMap((each) => each.nodes),
+      statuses.flatMap((each) => each.segments),
+    ];
+    // A node that has just restarted still reports its old session, and so do the others until its
+    // lease expires.
+    expect(
+      nodes
+        .filter(({ session }) => !(Number(session?.renewedUnixMs) >= healed))
+        .map(({ name }) => name),
       'not renewed',
     ).toEqual([]);
-    expect(nodes.filter(({ role }) => !['NODE_ROLE_LEADER', 'NODE_ROLE_FOLLOWER'].includes(role)).map(({ name }) => name)).toEqual([]);
-    expect(segments.filter(({ owner, home }) => owner !== home).map(({ name }) => name)).toEqual([]);
+    expect(
+      nodes
+        .filter(({ role }) => !['NODE_ROLE_LEADER', 'NODE_ROLE_FOLLOWER'].includes(role))
+        .map(({ name }) => name),
+    ).toEqual([]);
+    expect(segments.filter(({ owner, home }) => owner !== home).map(({ name }) => name)).toEqual(
+      [],
+    );
   }).toPass({ intervals: [100] });
   // Dangerous tags stay held until a user confirms them, even after they have returned home.
   for (const { tag } of (await cluster()).segments.flatMap(({ held = [] }) => held)) {
@@ -118,23 +163,41 @@ export async function restore(): Promise<void> {
 /** Acknowledges all alarms, and waits until none is listed. */
 export async function clearAlarms(): Promise<void> {
   await expect(async () => {
-    const { alarms = [] } = await getJson<{ alarms?: { alarm: string; occurrence: string; acknowledged?: boolean }[] }>('/api/v1/alarms');
-    for (const { alarm, occurrence, acknowledged } of alarms) if (!acknowledged) await post('alarms/acknowledge', { alarm, occurrence });
+    const { alarms = [] } = await getJson<{
+      alarms?: { alarm: string; occurrence: string; acknowledged?: boolean }[];
+    }>('/api/v1/alarms');
+    for (const { alarm, occurrence, acknowledged } of alarms)
+      if (!acknowledged) await post('alarms/acknowledge', { alarm, occurrence });
     expect(alarms.map(({ alarm }) => alarm)).toEqual([]);
   }).toPass({ intervals: [500] });
 }
 
-/** Sends an operation through the API, bypassing the UI. `sender` is empty for a request that names no actor. */
-export async function post(path: string, request: object, sender: object = { actor: 'test' }): Promise<void> {
+/**
+ * Sends an operation through the API, bypassing the UI. `sender` is empty for a request that names
+ * no actor.
+ */
+export async function post(
+  path: string,
+  request: object,
+  sender: object = { actor: 'test' },
+): Promise<void> {
   const body = JSON.stringify({ ...request, ...sender });
-  const response = await fetch(`${nodeUrls()[0]}/api/v1/${path}`, { method: 'POST', headers, body });
+  const response = await fetch(`${nodeUrls()[0]}/api/v1/${path}`, {
+    method: 'POST',
+    headers,
+    body,
+  });
   expect(response.ok, `${path} ${body}: ${response.status}`).toBe(true);
 }
 
-/** Returns the URLs of the leader and of a follower, once both exist. On a stalling machine, the leader can be briefly unconfirmed. */
+/**
+ * Returns the URLs of the leader and of a follower, once both exist. On a stalling machine, the
+ * leader can be briefly unconfirmed.
+ */
 export async function leaderAndFollower(): Promise<{ leader: string; follower: string }> {
   let nodes: Cluster['nodes'] = [];
-  const urlOf = (role: string) => nodes.find((node) => node.role === `NODE_ROLE_${role}`)?.http ?? '';
+  const urlOf = (role: string) =>
+    nodes.find((node) => node.role === `NODE_ROLE_${role}`)?.http ?? '';
   await expect(async () => {
     ({ nodes } = await cluster());
     expect([urlOf('LEADER'), urlOf('FOLLOWER')], JSON.stringify(nodes)).not.toContain('');
@@ -144,7 +207,9 @@ export async function leaderAndFollower(): Promise<{ leader: string; follower: s
 
 /** Returns the setpoint at this fraction of the tag's range, rounded to a tenth. */
 export async function setpointAt(fraction: number): Promise<number> {
-  const { tags } = await getJson<{ tags: Tag[] }>(`/api/v1/tags?selector=${encodeURIComponent(WRITABLE_TAG)}`);
+  const { tags } = await getJson<{ tags: Tag[] }>(
+    `/api/v1/tags?selector=${encodeURIComponent(WRITABLE_TAG)}`,
+  );
   const tag = tags.find((each) => each.tag === WRITABLE_TAG);
   if (!tag) throw new Error(`the site has no tag ${WRITABLE_TAG}; set LABKEEPER_WRITABLE_TAG`);
   const { min = 0, max } = tag.limits;
@@ -157,11 +222,17 @@ export interface SiteConfig {
   phoneWrites?: boolean;
   resumeWithinMs?: string;
   classes?: Record<string, object>;
-  devices: Record<string, { tags: Record<string, { display?: object; alarms?: { class?: string }[] }> }>;
+  devices: Record<
+    string,
+    { tags: Record<string, { display?: object; alarms?: { class?: string }[] }> }
+  >;
 }
 
 /** Runs `body` with a changed site configuration, and restores the configuration afterwards. */
-export async function withSite(change: (site: SiteConfig) => void, body: () => Promise<void>): Promise<void> {
+export async function withSite(
+  change: (site: SiteConfig) => void,
+  body: () => Promise<void>,
+): Promise<void> {
   const { site } = await getJson<{ site: SiteConfig }>('/api/v1/site');
   const changed = structuredClone(site);
   change(changed);

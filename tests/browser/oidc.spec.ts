@@ -1,5 +1,5 @@
-// Logins through an OpenID Connect provider: in the web UI, behind a proxy, from the CLI and from Python. Also tokens that must be refused,
-// and a provider that is down during a failover.
+// Logins through an OpenID Connect provider: in the web UI, behind a proxy, from the CLI and from
+// Python. Also tokens that must be refused, and a provider that is down during a failover.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -28,7 +28,10 @@ const children: ChildProcess[] = [];
 const forwarder = createProxyServer({});
 const proxy = createServer((request, response) => {
   request.url = request.url?.replace('/lab/', '/');
-  const target = (request.url?.endsWith('/oidc/finish') ? OTHER_NODE : NODE).replace('https:', 'http:');
+  const target = (request.url?.endsWith('/oidc/finish') ? OTHER_NODE : NODE).replace(
+    'https:',
+    'http:',
+  );
   forwarder.web(request, response, { target }).catch(() => response.destroy());
 });
 let proxyUrl = '';
@@ -40,13 +43,15 @@ function run(program: string, args: string[], env: object = {}, input = '') {
     output: '',
     status: once(child, 'close').then(([status]) => status as number),
   };
-  for (const stream of [child.stdout, child.stderr]) stream.on('data', (data) => (result.output += data));
+  for (const stream of [child.stdout, child.stderr])
+    stream.on('data', (data) => (result.output += data));
   child.stdin.end(input);
   children.push(child);
   return result;
 }
 
-const button = (page: Page, name: string | RegExp) => page.getByRole('button', { name, exact: true });
+const button = (page: Page, name: string | RegExp) =>
+  page.getByRole('button', { name, exact: true });
 const loginError = (page: Page) => page.getByRole('dialog', { name: 'Log in' }).getByRole('alert');
 
 async function logInAs(page: Page, account: string): Promise<void> {
@@ -58,16 +63,25 @@ async function logInAs(page: Page, account: string): Promise<void> {
 test.beforeAll(async () => {
   await once(proxy.listen(0, '127.0.0.1'), 'listening');
   proxyUrl = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/lab`;
-  const { redirect_uris: advertised } = JSON.parse(await labkeeper('oidc', 'show', '--json')) as { redirect_uris: string[] };
+  const { redirect_uris: advertised } = JSON.parse(await labkeeper('oidc', 'show', '--json')) as {
+    redirect_uris: string[];
+  };
   await provider.start([...advertised, ...[...nodeUrls(), proxyUrl].map((url) => `${url}/oidc`)]);
   provider.groups = {
     ada: ['/lab/cryo', '/choir'],
     bob: ['/lab/cryo'],
     guest: ['/choir'],
   };
-  const set = run(LABKEEPER_BIN, ['oidc', 'set', provider.issuer, '--client-id', CLIENT_ID, '--label', 'the institute'], {}, CLIENT_SECRET);
+  const set = run(
+    LABKEEPER_BIN,
+    ['oidc', 'set', provider.issuer, '--client-id', CLIENT_ID, '--label', 'the institute'],
+    {},
+    CLIENT_SECRET,
+  );
   expect(await set.status, set.output).toBe(0);
-  expect(await labkeeper('oidc', 'grant', '/lab/cryo', 'operator@segment/cryo')).toContain('/lab/cryo: operator@segment/cryo');
+  expect(await labkeeper('oidc', 'grant', '/lab/cryo', 'operator@segment/cryo')).toContain(
+    '/lab/cryo: operator@segment/cryo',
+  );
 });
 
 test.afterAll(() => {
@@ -77,12 +91,17 @@ test.afterAll(() => {
   proxy.closeAllConnections();
 });
 
-test('an admin maps a group, and its member is not the local user with the same name', async ({ lab, browser }) => {
+test('an admin maps a group, and its member is not the local user with the same name', async ({
+  lab,
+  browser,
+}) => {
   await logIn(lab, 'ada', 'people');
   const guest = await browser.newPage();
   await guest.goto(`${NODE}/`);
   await logInAs(guest, 'guest');
-  await expect(loginError(guest)).toContainText(/LAB8027 .* "groups" lists "\/choir"; these claims arrived: .*"preferred_username"/);
+  await expect(loginError(guest)).toContainText(
+    /LAB8027 .* "groups" lists "\/choir"; these claims arrived: .*"preferred_username"/,
+  );
   expect(await violations(new LabPage(guest))).toEqual([]);
 
   await button(lab.page, 'Add a group').click();
@@ -93,10 +112,15 @@ test('an admin maps a group, and its member is not the local user with the same 
   await logInAs(guest, 'ada');
   await expect(button(guest, /^ada-2/)).toBeVisible();
   const users = lab.page.getByRole('table', { name: 'Users' });
-  await expect(users.getByRole('row', { name: 'ada-2' })).toContainText(/viewer, operator@segment\/cryo\s*oidc/);
+  await expect(users.getByRole('row', { name: 'ada-2' })).toContainText(
+    /viewer, operator@segment\/cryo\s*oidc/,
+  );
   await guest.close();
 
-  const shown = JSON.stringify([await getJson('/api/v1/oidc'), await getJson('/api/v1/audit?limit=1000')]);
+  const shown = JSON.stringify([
+    await getJson('/api/v1/oidc'),
+    await getJson('/api/v1/audit?limit=1000'),
+  ]);
   expect(shown).toContain(`provider ${provider.issuer}`);
   expect(shown).not.toContain(CLIENT_SECRET);
 });
@@ -125,17 +149,25 @@ test('each wrong token is refused, and a new key works at once', async ({ lab: {
   await expect(button(page, /^bob/)).toBeVisible();
 });
 
-test('a link with the code of another login does not log in, and no login returns to a foreign address', async ({ lab: { page } }) => {
+test('a link with the code of another login does not log in, and no login returns to a foreign address', async ({
+  lab: { page },
+}) => {
   await page.goto(`${NODE}/`);
   await button(page, 'Log in with the institute').click();
   await page.getByLabel('Account').waitFor();
   await page.goto(`${NODE}/oidc?code=other&state=other`);
-  await expect(loginError(page)).toContainText('LAB8026 this browser tab has not started the login');
+  await expect(loginError(page)).toContainText(
+    'LAB8026 this browser tab has not started the login',
+  );
   const body = JSON.stringify({ redirectUri: 'https://elsewhere.test/oidc' });
-  expect(await (await fetch(`${NODE}/api/v1/access/oidc/start`, { method: 'POST', body })).text()).toContain('not an address of this site');
+  expect(
+    await (await fetch(`${NODE}/api/v1/access/oidc/start`, { method: 'POST', body })).text(),
+  ).toContain('not an address of this site');
 });
 
-test('behind a proxy, a login ends at another node and returns to its page', async ({ lab: { page } }) => {
+test('behind a proxy, a login ends at another node and returns to its page', async ({
+  lab: { page },
+}) => {
   await page.goto(`${proxyUrl}/alarms?filter=cryo`);
   await logInAs(page, 'bob');
   await expect(button(page, /^bob/)).toBeVisible();
@@ -143,7 +175,9 @@ test('behind a proxy, a login ends at another node and returns to its page', asy
   expect(page.url()).toBe(`${proxyUrl}/alarms?filter=cryo`);
 });
 
-test('the CLI and Python log in with a code, and a second user countersigns in the browser', async ({ lab }) => {
+test('the CLI and Python log in with a code, and a second user countersigns in the browser', async ({
+  lab,
+}) => {
   const { page } = lab;
   const folder = await mkdtemp(join(tmpdir(), 'labkeeper-login-'));
   const env = (user: string) => ({
@@ -166,7 +200,11 @@ test('the CLI and Python log in with a code, and a second user countersigns in t
     // The second user stays logged in.
     if (account === 'bob') await page.evaluate(() => sessionStorage.clear());
   }
-  const set = run(LABKEEPER_BIN, ['set', TAG, '120', '--select', '--yes', '--wait', 'verified'], env('bob'));
+  const set = run(
+    LABKEEPER_BIN,
+    ['set', TAG, '120', '--select', '--yes', '--wait', 'verified'],
+    env('bob'),
+  );
   await page.goto(new URL(`tags?of=${TAG}`, page.url()).href);
   await button(page, 'Countersign as ada-2').click();
   expect(await set.status, set.output).toBe(0);
@@ -176,7 +214,10 @@ test('the CLI and Python log in with a code, and a second user countersigns in t
 });
 
 // This test must be last, because it leaves a node dead.
-test('without the provider, a session survives a failover and a local admin logs in', async ({ lab, browser }) => {
+test('without the provider, a session survives a failover and a local admin logs in', async ({
+  lab,
+  browser,
+}) => {
   const { leader, nodes } = await cluster();
   const survivor = nodes.find(({ name }) => name !== leader)?.http.replace('http:', 'https:');
   await lab.page.goto(`${survivor}/people`);
@@ -196,7 +237,9 @@ test('without the provider, a session survives a failover and a local admin logs
 
   await admin.page.goto(`${survivor}/`);
   await button(admin.page, 'Log in with the institute').click();
-  await expect(loginError(admin.page)).toContainText(/LAB8025 .*local users and existing sessions still work/s);
+  await expect(loginError(admin.page)).toContainText(
+    /LAB8025 .*local users and existing sessions still work/s,
+  );
   await logIn(admin, 'ada', '', survivor);
   await admin.page.close();
 });

@@ -1,8 +1,19 @@
-// Every kind of tag can be operated by keyboard alone, and blockers are shown before the user types.
+// Every kind of tag can be operated by keyboard alone, and blockers are shown before the user
+// types.
 
 import type { Locator } from '@playwright/test';
 import { expect, type LabPage, test } from './lab-page';
-import { getJson, cluster, isMock, nodeUrls, post, restore, setpointAt, inject, withSite } from './nodes';
+import {
+  getJson,
+  cluster,
+  isMock,
+  nodeUrls,
+  post,
+  restore,
+  setpointAt,
+  inject,
+  withSite,
+} from './nodes';
 
 const [NODE = ''] = nodeUrls();
 
@@ -18,7 +29,10 @@ async function openControl(lab: LabPage, device: string, reading: string): Promi
   await keyboard.press('Enter');
   const row = lab.rows.filter({ hasText: reading });
   await expect(row).toBeVisible();
-  const steps = await lab.rows.evaluateAll((rows, name) => rows.findIndex((each) => each.textContent?.includes(name)), reading);
+  const steps = await lab.rows.evaluateAll(
+    (rows, name) => rows.findIndex((each) => each.textContent?.includes(name)),
+    reading,
+  );
   for (let i = 0; i <= steps; i++) await keyboard.press('ArrowDown');
   await expect(row).toHaveAttribute('aria-selected', 'true');
   return lab.page.getByRole('region', { name: reading, exact: true }).last();
@@ -30,15 +44,21 @@ test('a switch marks the device’s state, and offers the other', async ({ lab }
   await expect(card.getByRole('button', { pressed: true })).toHaveText(/^\s*(On|Off)$/);
   await keyboard.press('Enter');
   await expect(card.locator('button:focus')).toHaveText(/Turn (on|off)/);
-  const target = ((await card.locator('button:focus').textContent()) ?? '').trim().replace('Turn ', '');
+  const target = ((await card.locator('button:focus').textContent()) ?? '')
+    .trim()
+    .replace('Turn ', '');
   await keyboard.press('Enter');
-  await expect(card.getByTestId('review'), 'it proposes the opposite state').toHaveText(target === 'off' ? /on → off/ : /off → on/);
+  await expect(card.getByTestId('review'), 'it proposes the opposite state').toHaveText(
+    target === 'off' ? /on → off/ : /off → on/,
+  );
   await keyboard.press('Enter');
   await expect(card.getByTestId('progress'), 'Enter never writes').toHaveCount(0);
   await keyboard.press('Control+Enter');
   await expect(card).toContainText(`set to ${target}`);
   await expect(card.getByTestId('outcome')).toHaveClass(/\bdone\b/);
-  await expect(card.getByRole('button', { pressed: true })).toHaveText(target === 'on' ? 'On' : 'Off');
+  await expect(card.getByRole('button', { pressed: true })).toHaveText(
+    target === 'on' ? 'On' : 'Off',
+  );
   await expect(card.getByRole('listitem'), 'the steps are folded').toHaveCount(0);
   await card.getByTestId('outcome').click();
   await expect(card.getByRole('listitem')).toHaveCount(4);
@@ -59,7 +79,9 @@ test('an action is run once, and counted by its probe', async ({ lab }) => {
   await expect.poll(count).toBe(before + 1);
 });
 
-test('a select-before-operate tag shows the selection’s remaining time, and is then written', async ({ lab }) => {
+test('a select-before-operate tag shows the selection’s remaining time, and is then written', async ({
+  lab,
+}) => {
   const card = await openControl(lab, 'magnet-1', 'Current');
   const { keyboard } = lab.page;
   await keyboard.press('Enter');
@@ -99,7 +121,9 @@ test('a ramp shows its progress, and can be held, resumed and stopped', async ({
   await expect(runningRamps).toHaveCount(0);
 });
 
-test('Stop runs the stop action, and reports a device that does not come to rest', async ({ lab }) => {
+test('Stop runs the stop action, and reports a device that does not come to rest', async ({
+  lab,
+}) => {
   test.skip(isMock, 'the mock has one site configuration');
   const flag = { type: 'bool', scale: 1, access: 'ACCESS_READ_WRITE' };
   const axis = {
@@ -113,8 +137,14 @@ test('Stop runs the stop action, and reports a device that does not come to rest
       const card = await openControl(lab, 'stand-1', 'Lift');
       const stop = card.getByRole('button', { name: 'Stop', exact: true });
       await stop.click();
-      await expect(card.getByRole('alert')).toContainText('may still be moving: idle is false', { timeout: 60_000 });
-      await post('commands', { id: crypto.randomUUID(), tag: 'vacuum/stand-1/idle', value: { boolean: true } });
+      await expect(card.getByRole('alert')).toContainText('may still be moving: idle is false', {
+        timeout: 60_000,
+      });
+      await post('commands', {
+        id: crypto.randomUUID(),
+        tag: 'vacuum/stand-1/idle',
+        value: { boolean: true },
+      });
       await stop.click();
       await expect(stop).toBeEnabled();
       await expect(card.getByRole('alert')).toHaveCount(0);
@@ -123,12 +153,16 @@ test('Stop runs the stop action, and reports a device that does not come to rest
 });
 
 test('Stop is offered for a stop action that only the node knows', async ({ lab }) => {
-  await lab.page.route(/\/explain/, (route) => route.fulfill({ json: { stopAction: 'laser/laser-1/halt' } }));
+  await lab.page.route(/\/explain/, (route) =>
+    route.fulfill({ json: { stopAction: 'laser/laser-1/halt' } }),
+  );
   const card = await openControl(lab, 'laser-1', 'Power');
   await expect(card.getByRole('button', { name: 'Stop', exact: true })).toBeEnabled();
 });
 
-test('an interlock refuses a typed value, and then blocks before the user types', async ({ lab }) => {
+test('an interlock refuses a typed value, and then blocks before the user types', async ({
+  lab,
+}) => {
   const card = await openControl(lab, 'laser-1', 'Power');
   const { keyboard } = lab.page;
   await keyboard.press('Enter');
@@ -137,20 +171,28 @@ test('an interlock refuses a typed value, and then blocks before the user types'
   await expect(card.getByTestId('review')).toContainText('1.200 → 1.500 W (+0.3000)');
   await inject('trip', 'laser_water');
   try {
-    await expect(card.getByTestId('obstacle')).toContainText(/LAB7201 .*its requirement is not met: \S.*Restore its required condition/s);
+    await expect(card.getByTestId('obstacle')).toContainText(
+      /LAB7201 .*its requirement is not met: \S.*Restore its required condition/s,
+    );
     await keyboard.press('Control+Enter');
-    await expect(card.getByTestId('progress')).toContainText(/Rejected.*LAB7201.*restore the required condition/s);
+    await expect(card.getByTestId('progress')).toContainText(
+      /Rejected.*LAB7201.*restore the required condition/s,
+    );
     await keyboard.press('Enter');
     await expect(card.getByLabel('New value')).toHaveCount(0);
     await expect(card.getByRole('button', { name: /^To the safe value, 0/ })).toBeEnabled();
-    if (!isMock) await expect(card).toContainText(/\(lost\).*the interlock laser_water wrote the safe value/s);
+    if (!isMock)
+      await expect(card).toContainText(/\(lost\).*the interlock laser_water wrote the safe value/s);
     await inject('mend', 'laser_water');
     await lab.page.getByTestId('interlock').getByRole('button', { name: 'Reset' }).click();
     await expect(card.getByRole('button', { name: /^Set/ })).toBeEnabled();
     await expect(card.getByTestId('obstacle')).toHaveCount(0);
   } finally {
     await inject('mend', 'laser_water');
-    await fetch(`${NODE}/api/v1/interlocks/reset`, { method: 'POST', body: JSON.stringify({ interlock: 'laser_water' }) });
+    await fetch(`${NODE}/api/v1/interlocks/reset`, {
+      method: 'POST',
+      body: JSON.stringify({ interlock: 'laser_water' }),
+    });
   }
 });
 
@@ -166,7 +208,9 @@ test('control can be requested from another user', async ({ lab }) => {
     await expect(card.getByTestId('control')).toContainText('ann has control of device/laser-1');
     await expect(card.getByRole('button', { name: /^Set/ })).toBeDisabled();
     await card.getByRole('button', { name: 'Request control' }).click();
-    await expect(card.getByTestId('control')).toContainText('You have requested it. It can be taken from');
+    await expect(card.getByTestId('control')).toContainText(
+      'You have requested it. It can be taken from',
+    );
     await expect(card.getByRole('button', { name: 'Take control' })).toBeDisabled();
   } finally {
     await control('give', 'ann');
@@ -193,7 +237,9 @@ test.describe('the chiller', () => {
     expect(await writes()).toBe(before + 1);
   });
 
-  test('never receives a setpoint whose deadline passed while it was not responding', async ({ lab }) => {
+  test('never receives a setpoint whose deadline passed while it was not responding', async ({
+    lab,
+  }) => {
     test.skip(isMock, 'the mock’s silent devices still accept writes');
     const card = await draft(lab, 0.35);
     const before = await writes();
@@ -205,7 +251,9 @@ test.describe('the chiller', () => {
     expect(await writes()).toBe(before);
     await lab.goTo('Audit');
     await lab.filter('chiller-1');
-    await expect(lab.rows.nth(0)).toContainText(/outcome.*unknown: setpoint .* by operator: LAB3017/s);
+    await expect(lab.rows.nth(0)).toContainText(
+      /outcome.*unknown: setpoint .* by operator: LAB3017/s,
+    );
     await expect(lab.rows.nth(1)).toContainText(/setpoint.*Outcome unknown:/s);
   });
 });
@@ -227,30 +275,47 @@ test.describe('after a takeover', () => {
 
   for (const choice of [/^Stay at \d+\.\d+ °C$/, /^Continue to 900\.25 °C$/]) {
     const stays = choice.source.includes('Stay');
-    test(`a stalled ramp raises an alarm until the operator decides to ${stays ? 'stay' : 'continue'}`, async ({ lab }) => {
+    test(`a stalled ramp raises an alarm until the operator decides to ${stays ? 'stay' : 'continue'}`, async ({
+      lab,
+    }) => {
       test.skip(isMock, 'the mock has no alarms about the site itself');
       // It includes a takeover and the return of the lost node.
       test.slow();
       const tag = 'furnace/furnace-1/temperature_setpoint';
-      const { site } = await getJson<{ site: { devices: Record<string, { tags: Record<string, object> }> } }>('/api/v1/site');
+      const { site } = await getJson<{
+        site: { devices: Record<string, { tags: Record<string, object> }> };
+      }>('/api/v1/site');
       const siteWithHold = structuredClone(site);
-      Object.assign(siteWithHold.devices['furnace-1']!.tags['temperature_setpoint']!, { takeover: 'TAKEOVER_HOLD' });
+      Object.assign(siteWithHold.devices['furnace-1']!.tags['temperature_setpoint']!, {
+        takeover: 'TAKEOVER_HOLD',
+      });
       await post('site/apply', { site: siteWithHold });
       const card = await openControl(lab, 'furnace-1', 'Temperature setpoint');
       const ramp = card.getByTestId('ramp');
       const isAlarmActive = async () => {
-        const { alarms = [] } = await getJson<{ alarms?: { alarm: string; active?: boolean }[] }>('/api/v1/alarms');
-        return alarms.some(({ alarm, active }) => alarm === 'system/ramp-stalled/furnace-1' && active);
+        const { alarms = [] } = await getJson<{ alarms?: { alarm: string; active?: boolean }[] }>(
+          '/api/v1/alarms',
+        );
+        return alarms.some(
+          ({ alarm, active }) => alarm === 'system/ramp-stalled/furnace-1' && active,
+        );
       };
       await post('commands', { id: crypto.randomUUID(), tag, value: { number: 900.25 } });
       await expect(ramp).toContainText('min left');
-      await inject('fail', (await cluster()).segments.find(({ name }) => name === 'furnace')!.owner);
+      await inject(
+        'fail',
+        (await cluster()).segments.find(({ name }) => name === 'furnace')!.owner,
+      );
       await expect.poll(isAlarmActive).toBe(true);
       await expect(ramp).toContainText('Stalled');
       await card.getByRole('button', { name: choice }).click();
       await expect.poll(isAlarmActive).toBe(false);
       if (stays) await expect(ramp).toHaveCount(0);
-      else await ramp.filter({ hasText: 'min left' }).getByRole('button', { name: 'Stop here' }).click();
+      else
+        await ramp
+          .filter({ hasText: 'min left' })
+          .getByRole('button', { name: 'Stop here' })
+          .click();
       await restore();
       await post('site/apply', { site });
     });
@@ -270,7 +335,9 @@ test.describe('on a phone', () => {
     await expect(card.getByRole('button')).toHaveCount(0);
   });
 
-  test('with phone_writes a ramp is started at a typed rate, and without it the ramp can only be held or stopped', async ({ lab }) => {
+  test('with phone_writes a ramp is started at a typed rate, and without it the ramp can only be held or stopped', async ({
+    lab,
+  }) => {
     test.skip(isMock, 'the mock has one site configuration');
     const card = lab.page.getByRole('region', { name: 'Temperature setpoint', exact: true }).last();
     await withSite(
@@ -282,7 +349,9 @@ test.describe('on a phone', () => {
         await card.getByLabel('Rate').fill('90');
         await card.getByLabel('Per', { exact: true }).selectOption('h');
         await card.getByRole('button', { name: 'Review' }).click();
-        await expect(card.getByRole('group', { name: 'Review' })).toContainText('Ramps at 90.00 °C/h');
+        await expect(card.getByRole('group', { name: 'Review' })).toContainText(
+          'Ramps at 90.00 °C/h',
+        );
         await card.getByRole('button', { name: /^Confirm/ }).click();
         await expect(card.getByTestId('ramp')).toContainText('1.500 °C/min');
       },

@@ -1,4 +1,5 @@
-// The overview lists the work that is paused after an outage, and an operator resumes or ends it there.
+// The overview lists the work that is paused after an outage, and an operator resumes or ends it
+// there.
 
 import { violations } from './axe';
 import { expect, test } from './lab-page';
@@ -8,7 +9,8 @@ test.skip(isMock, 'the mock pauses no work');
 
 const FURNACE = 'furnace/furnace-1/temperature_setpoint';
 
-const setpoint = async () => (await getJson<{ tags: Tag[] }>(`/api/v1/tags?selector=${FURNACE}`)).tags[0]?.setpoint;
+const setpoint = async () =>
+  (await getJson<{ tags: Tag[] }>(`/api/v1/tags?selector=${FURNACE}`)).tags[0]?.setpoint;
 const writes = async () => (JSON.parse(await inject('writes', 'furnace-1')) as number[][]).length;
 
 test.afterEach(async () => {
@@ -16,7 +18,9 @@ test.afterEach(async () => {
   await restore();
 });
 
-test('a ramp whose device was off for too long is resumed or ended on the overview', async ({ lab }) => {
+test('a ramp whose device was off for too long is resumed or ended on the overview', async ({
+  lab,
+}) => {
   test.slow();
   const dialog = lab.page.getByRole('dialog', { name: 'Paused after an outage' });
   const item = dialog.getByRole('article');
@@ -39,7 +43,12 @@ test('a ramp whose device was off for too long is resumed or ended on the overvi
     (site) => (site.resumeWithinMs = '1'),
     async () => {
       await lab.open(nodeUrls()[0]!, '');
-      await post('commands', { id: crypto.randomUUID(), tag: FURNACE, value: { number: 1200 }, rampPerS: 0.01 });
+      await post('commands', {
+        id: crypto.randomUUID(),
+        tag: FURNACE,
+        value: { number: 1200 },
+        rampPerS: 0.01,
+      });
       await expect.poll(setpoint).toMatchObject({ state: 'COMMAND_STATE_DISPATCHED' });
       await decideAfterOutage('Resume');
       const before = await writes();

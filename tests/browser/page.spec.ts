@@ -35,13 +35,21 @@ test('shows the leader, the nodes and each node’s segments', async ({ lab }) =
     const { leader, term, nodes, segments } = await cluster();
     const waitOptions = { timeout: 1000 };
     await expect(lab.link).toContainText(`${leader} leads, term ${term}`, waitOptions);
-    await expect(lab.page.getByText(`${segments.length} of ${segments.length} segments controlled`)).toBeVisible(waitOptions);
+    await expect(
+      lab.page.getByText(`${segments.length} of ${segments.length} segments controlled`),
+    ).toBeVisible(waitOptions);
     for (const { name } of nodes) {
       const card = lab.page.getByRole('article', { name: `Node ${name}` });
-      await expect(card).toContainText(name === leader ? new RegExp(`Leader.*term ${term},`) : 'Follower', waitOptions);
+      await expect(card).toContainText(
+        name === leader ? new RegExp(`Leader.*term ${term},`) : 'Follower',
+        waitOptions,
+      );
     }
     for (const { name, owner, epoch } of segments) {
-      const cells = lab.page.getByRole('table', { name: 'Segment owners' }).getByRole('row', { name }).getByRole('cell');
+      const cells = lab.page
+        .getByRole('table', { name: 'Segment owners' })
+        .getByRole('row', { name })
+        .getByRole('cell');
       await expect(cells.nth(0)).toHaveText(owner, waitOptions);
       await expect(cells.nth(2)).toHaveText(epoch, waitOptions);
     }
@@ -81,7 +89,9 @@ test('a selected tag’s history is drawn as far back as it was recorded', async
   await expect(trend).toContainText('The last 10 minutes');
   await trend.getByRole('button', { name: '1 h' }).click();
   await expect(trend).toContainText('The last hour');
-  await expect(trend.getByTestId('gap').first()).toHaveAccessibleName(/no data is retained for this period/);
+  await expect(trend.getByTestId('gap').first()).toHaveAccessibleName(
+    /no data is retained for this period/,
+  );
 });
 
 test('the filter narrows the table and is kept in the URL', async ({ lab }) => {

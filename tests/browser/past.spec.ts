@@ -18,7 +18,9 @@ const ago = (ms: number) => `${new Date(Date.now() - ms).toISOString().slice(0, 
 /** Returns a tag's recorded value at a time, from the API's CSV export. */
 async function valueAt(tag: string, moment: string): Promise<number> {
   const ms = Date.parse(moment);
-  const csv = await (await fetch(`${NODE}/api/v1/history?selector=${tag}&from=${ms}&to=${ms + 1}&format=csv`)).text();
+  const csv = await (
+    await fetch(`${NODE}/api/v1/history?selector=${tag}&from=${ms}&to=${ms + 1}&format=csv`)
+  ).text();
   return Number(csv.trim().split('\n').at(-1)?.split(',')[2]);
 }
 
@@ -37,18 +39,22 @@ test('every page shows the chosen time and is read-only', async ({ lab }) => {
   for (const title of await lab.pages()) {
     await lab.goTo(title);
     await expect(strip).toBeVisible();
-    const buttons = page
-      .locator('main')
-      .getByRole('button', { name: /^(Acknowledge|Set|On|Off|Run|Confirm|Shelve|Take control|Drain|Restart)\b/ });
+    const buttons = page.locator('main').getByRole('button', {
+      name: /^(Acknowledge|Set|On|Off|Run|Confirm|Shelve|Take control|Drain|Restart)\b/,
+    });
     await expect(buttons, title).toHaveCount(0);
   }
   await lab.goTo('Overview');
   await expect(page.getByRole('region', { name: 'Segment cryo' })).toContainText(/\d K/);
   // The alarm was raised later, so the banner must not show it. Only the live alarm line does.
-  await expect(page.getByRole('region', { name: 'Site status' })).not.toContainText('Cold head too warm');
+  await expect(page.getByRole('region', { name: 'Site status' })).not.toContainText(
+    'Cold head too warm',
+  );
   await page.keyboard.press('n');
   await expect(strip).toHaveCount(0);
-  await expect(page.getByRole('region', { name: 'Site status' })).toContainText('Cold head too warm');
+  await expect(page.getByRole('region', { name: 'Site status' })).toContainText(
+    'Cold head too warm',
+  );
   expect(posted).toEqual([]);
 });
 

@@ -1,4 +1,5 @@
-// Retakes the pictures of the README and the manual from a new `labkeeper demo`. Run it with `make pictures`, and look at the results.
+// Retakes the pictures of the README and the manual from a new `labkeeper demo`. Run it with
+// `make pictures`, and look at the results.
 
 import { chromium } from '@playwright/test';
 import { spawn } from 'node:child_process';
@@ -59,7 +60,11 @@ class Lab {
 
   /** Opens a page in a new browser profile, so that it has no draft from an earlier picture. */
   async open(path, height) {
-    const page = await this.browser.newPage({ viewport: { width: 1280, height }, deviceScaleFactor: 1.5, reducedMotion: 'reduce' });
+    const page = await this.browser.newPage({
+      viewport: { width: 1280, height },
+      deviceScaleFactor: 1.5,
+      reducedMotion: 'reduce',
+    });
     // On a busy machine, a page or a screenshot can take longer than the default of 30 s.
     page.setDefaultTimeout(WARM_UP_MS_MAX);
     await page.goto(`${this.address}/${path}`);
@@ -113,7 +118,9 @@ async function showNormalOperation(lab) {
     'furnace/furnace-1/zone1_temperature:lane2',
     'furnace/furnace-1/zone1_output:lane2:right',
   ];
-  await lab.picture('trends', `trends?of=${traces.join()}&window=1h`, 800, (page) => page.locator('canvas').first().waitFor());
+  await lab.picture('trends', `trends?of=${traces.join()}&window=1h`, 800, (page) =>
+    page.locator('canvas').first().waitFor(),
+  );
 }
 
 /** The demo has its procedure only if LABKEEPER_PYTHON has the package. */
@@ -147,12 +154,17 @@ async function showRuns(lab) {
   for (const id of [4, 3, 2]) await lab.post('runs/stop', { actor: USER, id });
 }
 
-/** Runs in the page. Replaces it with a static copy once the pumps are hatched, because a screenshot can take longer than the takeover. */
+/**
+ * Runs in the page. Replaces it with a static copy once the pumps are hatched, because a screenshot
+ * can take longer than the takeover.
+ */
 function freezeIfHatched() {
   if (!document.querySelector('[data-symbol=pump] pattern')) return false;
   const copy = document.body.cloneNode(true);
   const plots = document.querySelectorAll('canvas');
-  copy.querySelectorAll('canvas').forEach((canvas, index) => canvas.getContext('2d').drawImage(plots[index], 0, 0));
+  copy
+    .querySelectorAll('canvas')
+    .forEach((canvas, index) => canvas.getContext('2d').drawImage(plots[index], 0, 0));
   document.body.replaceWith(copy);
   return true;
 }
@@ -190,13 +202,24 @@ async function showAlarm(lab) {
   await lab.picture('alarms', `alarms?of=${ALARM}`, 620, (page) =>
     page.locator(`tr[data-alarm="${ALARM}"]`).waitFor({ timeout: WARM_UP_MS_MAX }),
   );
-  await lab.picture('overview', 'overview', 720, (page) => page.getByText('Look whether the chiller runs').first().waitFor());
-  await lab.post('alarms/comment', { actor: USER, alarm: ALARM, reason: 'expected while the shield warms up' });
+  await lab.picture('overview', 'overview', 720, (page) =>
+    page.getByText('Look whether the chiller runs').first().waitFor(),
+  );
+  await lab.post('alarms/comment', {
+    actor: USER,
+    alarm: ALARM,
+    reason: 'expected while the shield warms up',
+  });
   await lab.post('logbook/add', {
     actor: USER,
-    content: { text: 'Leak test in progress. Do not open the vent valve.', about: ['vacuum/stand-1'] },
+    content: {
+      text: 'Leak test in progress. Do not open the vent valve.',
+      about: ['vacuum/stand-1'],
+    },
   });
-  await lab.picture('logbook', 'logbook', 660, (page) => page.getByText('Leak test').first().waitFor());
+  await lab.picture('logbook', 'logbook', 660, (page) =>
+    page.getByText('Leak test').first().waitFor(),
+  );
 }
 
 /** Edits the demo's configuration, so it comes last. */
@@ -217,14 +240,28 @@ async function showEditing(lab) {
     await page.getByLabel('Tag name').fill('outlet_temperature');
     await page.getByLabel('Unit', { exact: true }).fill('degC');
   });
-  const edits = [{ path: ['devices', 'chiller-1', 'tags', 'outlet_temperature', 'alarms', 'warm', 'hi'], json: '28' }];
-  await lab.post('site/edit', { actor: USER, reason: 'warmer water in summer', baseVersion: version, edits });
-  await lab.picture('versions', 'configure?tab=versions', 560, (page) => page.getByText('warmer water').waitFor());
+  const edits = [
+    {
+      path: ['devices', 'chiller-1', 'tags', 'outlet_temperature', 'alarms', 'warm', 'hi'],
+      json: '28',
+    },
+  ];
+  await lab.post('site/edit', {
+    actor: USER,
+    reason: 'warmer water in summer',
+    baseVersion: version,
+    edits,
+  });
+  await lab.picture('versions', 'configure?tab=versions', 560, (page) =>
+    page.getByText('warmer water').waitFor(),
+  );
 }
 
 const dir = await mkdtemp(join(tmpdir(), 'labkeeper-pictures-'));
 const browser = await chromium.launch(launchOptions);
-const demo = spawn(BINARY, ['demo', '--dir', dir, '--base-port', BASE_PORT], { stdio: ['ignore', 'ignore', 'pipe'] });
+const demo = spawn(BINARY, ['demo', '--dir', dir, '--base-port', BASE_PORT], {
+  stdio: ['ignore', 'ignore', 'pipe'],
+});
 const exited = once(demo, 'exit');
 try {
   const lab = new Lab(browser, await addressOf(demo));

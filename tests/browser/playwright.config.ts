@@ -1,5 +1,6 @@
-// Runs the browser tests one at a time in Debian's Chromium, against the nodes in LABKEEPER_HTTP or, with `npm run test:mock`, against the
-// UI's mock. Nodes that were started separately are only read and given setpoints, and are never killed.
+// Runs the browser tests one at a time in Debian's Chromium, against the nodes in LABKEEPER_HTTP
+// or, with `npm run test:mock`, against the UI's mock. Nodes that were started separately are only
+// read and given setpoints, and are never killed.
 
 import { readdirSync } from 'node:fs';
 import { defineConfig } from '@playwright/test';
@@ -12,9 +13,17 @@ const WITHOUT_FAULTS = ['page.spec.ts', 'setpoint.spec.ts', 'look.spec.ts'];
 /** The first spec needs a quiet lab. The last causes a flood, which takes ten minutes to end. */
 const [FIRST, LAST] = ['colours.spec.ts', 'flood.spec.ts'];
 /** The specs that run on a site with users. */
-const WITH_USERS = readdirSync(new URL('sites', import.meta.url)).map((file) => file.replace('.toml', '.spec.ts'));
+const WITH_USERS = readdirSync(new URL('sites', import.meta.url)).map((file) =>
+  file.replace('.toml', '.spec.ts'),
+);
 /** The specs that need a different site from the mock's. */
-const REAL_NODES_ONLY = ['budgets.spec.ts', 'closed.spec.ts', 'members.spec.ts', 'screens.spec.ts', ...WITH_USERS];
+const REAL_NODES_ONLY = [
+  'budgets.spec.ts',
+  'closed.spec.ts',
+  'members.spec.ts',
+  'screens.spec.ts',
+  ...WITH_USERS,
+];
 /** The spec for which `tests/tests/browser` has started nodes. */
 const SPEC = process.env['LABKEEPER_SPEC'] ?? '';
 /** The file that takes screenshots. */
@@ -58,7 +67,8 @@ export default defineConfig({
     launchOptions,
   },
   ...(isMock && {
-    // The mock takes free ports. Playwright passes the named group to the tests as an environment variable.
+    // The mock takes free ports. Playwright passes the named group to the tests as an environment
+    // variable.
     webServer: {
       command: 'node ../../ui/mock/server.mjs',
       env: { LABKEEPER_MOCK_PORT: '0' },

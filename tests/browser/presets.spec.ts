@@ -1,8 +1,19 @@
-// Presets: save, compare, restore and undo, refusals in the review, and a restore whose leader dies.
+// Presets: save, compare, restore and undo, refusals in the review, and a restore whose leader
+// dies.
 
 import { violations } from './axe';
 import { expect, type LabPage, test } from './lab-page';
-import { cluster, getJson, inject, isMock, leaderAndFollower, nodeUrls, post, restore, type Tag } from './nodes';
+import {
+  cluster,
+  getJson,
+  inject,
+  isMock,
+  leaderAndFollower,
+  nodeUrls,
+  post,
+  restore,
+  type Tag,
+} from './nodes';
 
 test.skip(isMock, 'the mock stores no presets');
 
@@ -13,15 +24,23 @@ const TURBO = 'vacuum/stand-1/turbo_speed';
 const button = (lab: LabPage, name: string) => lab.page.getByRole('button', { name, exact: true });
 const rowOf = (lab: LabPage, table: string | RegExp, tag: string) =>
   lab.page.getByRole('table', { name: table }).getByRole('row').filter({ hasText: tag });
-const latest = (lab: LabPage) => lab.page.getByRole('list', { name: 'Restores' }).getByRole('listitem').first();
-const writes = async (tag: string) => (JSON.parse(await inject('writes', tag.split('/')[1]!)) as number[][]).length;
-const setpointOf = async (tag: string) => (await getJson<{ tags: Tag[] }>(`/api/v1/tags?selector=${tag}`)).tags[0]?.setpoint;
+const latest = (lab: LabPage) =>
+  lab.page.getByRole('list', { name: 'Restores' }).getByRole('listitem').first();
+const writes = async (tag: string) =>
+  (JSON.parse(await inject('writes', tag.split('/')[1]!)) as number[][]).length;
+const setpointOf = async (tag: string) =>
+  (await getJson<{ tags: Tag[] }>(`/api/v1/tags?selector=${tag}`)).tags[0]?.setpoint;
 const savePreset = (name: string, values: Record<string, number>) =>
-  post('presets/save', { name, preset: { rows: Object.entries(values).map(([tag, number]) => ({ tag, value: { number } })) } });
+  post('presets/save', {
+    name,
+    preset: { rows: Object.entries(values).map(([tag, number]) => ({ tag, value: { number } })) },
+  });
 
 async function set(tag: string, number: number): Promise<void> {
   await post('commands', { id: crypto.randomUUID(), tag, value: { number } });
-  await expect.poll(() => setpointOf(tag)).toMatchObject({ value: { number }, state: 'COMMAND_STATE_VERIFIED' });
+  await expect
+    .poll(() => setpointOf(tag))
+    .toMatchObject({ value: { number }, state: 'COMMAND_STATE_VERIFIED' });
 }
 
 test('a preset is saved, compared after a change, restored and undone', async ({ lab }) => {
@@ -33,7 +52,9 @@ test('a preset is saved, compared after a change, restored and undone', async ({
   await lab.page.getByLabel('Description').fill('<img src=x onerror=alert(1)>');
   await lab.page.getByLabel('Tags', { exact: true }).fill('cryo/** magnet/** vacuum/**');
   await expect(rowOf(lab, 'Values to save', CHILLER)).toContainText('12.55 °C');
-  await expect(lab.page.getByRole('list', { name: 'Omitted tags' })).toContainText('magnet/magnet-1/current is omitted');
+  await expect(lab.page.getByRole('list', { name: 'Omitted tags' })).toContainText(
+    'magnet/magnet-1/current is omitted',
+  );
   await rowOf(lab, 'Values to save', 'gate_valve_open').getByRole('checkbox').uncheck();
   await lab.page.reload();
   await expect(lab.page.getByLabel('Name', { exact: true })).toHaveValue('Night shift');
@@ -65,7 +86,9 @@ test('a preset is saved, compared after a change, restored and undone', async ({
 test.describe('with a refused request', () => {
   test.use({ isRefused: true });
 
-  test('an edit survives a reload and a conflict, and a refused row blocks the restore until it is unticked', async ({ lab }) => {
+  test('an edit survives a reload and a conflict, and a refused row blocks the restore until it is unticked', async ({
+    lab,
+  }) => {
     await savePreset('edited', { [CHILLER]: 11, [TURBO]: 100 });
     await lab.open(nodeUrls()[0]!, 'presets?of=edited');
     await button(lab, 'Edit').click();
@@ -94,9 +117,12 @@ test.describe('with a failing node', () => {
   test.use({ expectsNodeFailures: true, isRefused: true });
   test.afterEach(restore);
 
-  test('a restore continues after the leader is killed, and writes each row once', async ({ lab }) => {
+  test('a restore continues after the leader is killed, and writes each row once', async ({
+    lab,
+  }) => {
     test.slow();
-    // The furnace starts at 614 °C and ramps by 0.5 K/s, so the second row takes 16 s. The leader must die within that time.
+    // The furnace starts at 614 °C and ramps by 0.5 K/s, so the second row takes 16 s. The leader
+    // must die within that time.
     await savePreset('failover', { [CHILLER]: 17, [FURNACE]: 622, [TURBO]: 4_000 });
     const before = [await writes(CHILLER), await writes(TURBO)];
     const { follower } = await leaderAndFollower();

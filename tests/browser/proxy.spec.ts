@@ -1,17 +1,29 @@
-// The UI under a path of a reverse proxy that is set up like nginx in docs/guides/secure.md, and other cases in which it cannot reach the
-// leader.
+// The UI under a path of a reverse proxy that is set up like nginx in docs/guides/secure.md, and
+// other cases in which it cannot reach the leader.
 
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { createProxyServer } from 'httpxy';
 import { expect, LabPage, test } from './lab-page';
-import { cluster, isMock, leaderAndFollower, post, restore, setpointAt, inject, WRITABLE_TAG } from './nodes';
+import {
+  cluster,
+  isMock,
+  leaderAndFollower,
+  post,
+  restore,
+  setpointAt,
+  inject,
+  WRITABLE_TAG,
+} from './nodes';
 
 const PATH = '/behind/a/proxy';
 
 let server: Server | undefined;
 
-/** Starts a proxy for a node, and returns its URL. No node advertises that origin, so the other nodes refuse its pages. */
+/**
+ * Starts a proxy for a node, and returns its URL. No node advertises that origin, so the other
+ * nodes refuse its pages.
+ */
 async function startProxy(node: string): Promise<string> {
   const proxy = createProxyServer({ target: node });
   const stripPath = (url = '') => url.replace(PATH, '');
@@ -42,7 +54,10 @@ test('all initial requests go to the proxy’s path', async ({ lab }) => {
   lab.page.on('websocket', (socket) => requests.push(socket.url().replace('ws:', 'http:')));
   await lab.open(url, '');
   // Later, the UI also calls the nodes at their advertised addresses.
-  const initialRequests = requests.slice(0, 1 + requests.findIndex((each) => each.endsWith('/api/v1/live')));
+  const initialRequests = requests.slice(
+    0,
+    1 + requests.findIndex((each) => each.endsWith('/api/v1/live')),
+  );
   expect(initialRequests.filter((each) => !each.startsWith(`${url}/`))).toEqual([]);
   expect(initialRequests.some((each) => each.endsWith('/api/v1/live'))).toBe(true);
 });
@@ -55,7 +70,11 @@ test('a deep link works behind the proxy', async ({ lab }) => {
 
 test('a screen opens, and opens again after a reload, behind the proxy', async ({ lab }) => {
   test.skip(isMock, 'the mock has no screens');
-  await post('screens/save', { name: 'stand', screen: { cards: [{ type: 'value', tag: WRITABLE_TAG }] }, id: crypto.randomUUID() });
+  await post('screens/save', {
+    name: 'stand',
+    screen: { cards: [{ type: 'value', tag: WRITABLE_TAG }] },
+    id: crypto.randomUUID(),
+  });
   const url = await startProxy((await leaderAndFollower()).leader);
   await lab.open(url, '');
   await lab.page.getByRole('navigation').getByRole('link', { name: 'stand' }).click();
@@ -73,7 +92,9 @@ test.describe('a page that reaches only one follower', () => {
     const { follower } = await leaderAndFollower();
     const { leader, term, nodes } = await cluster();
     await lab.open(await startProxy(follower));
-    await expect(lab.link).toContainText(`${leader} leads, term ${term}, via ${nodes.find(({ http }) => http === follower)?.name}`);
+    await expect(lab.link).toContainText(
+      `${leader} leads, term ${term}, via ${nodes.find(({ http }) => http === follower)?.name}`,
+    );
     await lab.filter(WRITABLE_TAG);
     await lab.doubleClickRow(WRITABLE_TAG);
     await lab.panel.getByLabel('New value').fill(String(await setpointAt(0.35)));
@@ -88,22 +109,33 @@ test.describe('a page that reaches only one follower', () => {
   test('is not live once that follower is alone', async ({ lab }) => {
     const { follower } = await leaderAndFollower();
     await lab.open(await startProxy(follower));
-    for (const { name, http } of (await cluster()).nodes) if (http !== follower) await inject('freeze', name);
+    for (const { name, http } of (await cluster()).nodes)
+      if (http !== follower) await inject('freeze', name);
     await expect(lab.page.getByTestId('notice-no-leader')).toContainText('writing is disabled');
   });
 
-  test('stays live if the browser blocks the other nodes’ address space, and says why', async ({ playwright, launchOptions }) => {
+  test('stays live if the browser blocks the other nodes’ address space, and says why', async ({
+    playwright,
+    launchOptions,
+  }) => {
     const { follower } = await leaderAndFollower();
     // This browser treats only the follower's address as public.
-    const args = [...(launchOptions.args ?? []), `--ip-address-space-overrides=${new URL(follower).host}=public`];
+    const args = [
+      ...(launchOptions.args ?? []),
+      `--ip-address-space-overrides=${new URL(follower).host}=public`,
+    ];
     const browser = await playwright.chromium.launch({ ...launchOptions, args });
     try {
       const lab = new LabPage(await browser.newPage());
       await lab.open(follower, 'cluster');
-      await expect(lab.page.getByTestId('spaces')).toContainText(/different\s+address\s+spaces.*LocalNetworkAccessAllowedForUrls/s);
+      await expect(lab.page.getByTestId('spaces')).toContainText(
+        /different\s+address\s+spaces.*LocalNetworkAccessAllowedForUrls/s,
+      );
       await lab.goTo('Tags');
       await expectLiveValues(lab);
-      await expect(lab.page.getByTestId('notice-relay')).toContainText(`cannot reach ${(await cluster()).leader}`);
+      await expect(lab.page.getByTestId('notice-relay')).toContainText(
+        `cannot reach ${(await cluster()).leader}`,
+      );
     } finally {
       await browser.close();
     }

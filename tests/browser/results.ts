@@ -12,8 +12,16 @@ export interface Measurement {
 
 export function record({ label, unit, values, budget }: Measurement): void {
   const sorted = [...values].sort((a, b) => a - b);
-  const format = (value = NaN) => value.toFixed(Math.abs(value) < 100 && !Number.isInteger(value) ? 1 : 0);
-  const row = [label, unit, values.length, format(sorted[Math.floor(sorted.length / 2)]), format(sorted.at(-1)), budget ?? ''];
+  const format = (value = NaN) =>
+    value.toFixed(Math.abs(value) < 100 && !Number.isInteger(value) ? 1 : 0);
+  const row = [
+    label,
+    unit,
+    values.length,
+    format(sorted[Math.floor(sorted.length / 2)]),
+    format(sorted.at(-1)),
+    budget ?? '',
+  ];
   const line = `| ${row.join(' | ')} |`;
   console.log(line);
   const file = process.env['LABKEEPER_FIGURES'];

@@ -1,4 +1,5 @@
-// Actions and procedures on a site with authentication: their forms, refusals, bad input, Stop on a phone, and a leader that dies.
+// Actions and procedures on a site with authentication: their forms, refusals, bad input, Stop on a
+// phone, and a leader that dies.
 
 import { readFile } from 'node:fs/promises';
 import type { Locator } from '@playwright/test';
@@ -15,12 +16,15 @@ test.use({ ...siteWithUsers(), viewport: DESKTOP });
 // Later tests use the runs of earlier ones, and a new worker would install the devices again.
 test.describe.configure({ mode: 'serial' });
 
-const button = (container: Pick<Locator, 'getByRole'>, name: string | RegExp) => container.getByRole('button', { name, exact: true });
+const button = (container: Pick<Locator, 'getByRole'>, name: string | RegExp) =>
+  container.getByRole('button', { name, exact: true });
 const region = ({ page }: LabPage, name: string) => page.getByRole('region', { name, exact: true });
 
 /** Returns what the device itself reports. */
 async function readingOf(tag: string): Promise<unknown> {
-  const { tags } = await getJson<{ tags: { sample?: { value?: object } }[] }>(`/api/v1/tags?selector=${tag}`);
+  const { tags } = await getJson<{ tags: { sample?: { value?: object } }[] }>(
+    `/api/v1/tags?selector=${tag}`,
+  );
   return Object.values(tags[0]?.sample?.value ?? {})[0];
 }
 
@@ -36,7 +40,10 @@ async function recordsOf(label: string) {
   return runs;
 }
 
-/** Checks accessibility, and that the page fits a phone. `LABKEEPER_PICTURES` names a folder for screenshots in both themes. */
+/**
+ * Checks accessibility, and that the page fits a phone. `LABKEEPER_PICTURES` names a folder for
+ * screenshots in both themes.
+ */
 async function checkLayout(lab: LabPage, name: string): Promise<void> {
   const { page } = lab;
   const folder = process.env['LABKEEPER_PICTURES'];
@@ -44,7 +51,12 @@ async function checkLayout(lab: LabPage, name: string): Promise<void> {
   expect(await violations(lab), name).toEqual([]);
   for (const size of [DESKTOP, PHONE]) {
     await page.setViewportSize(size);
-    await expect.poll(() => page.locator('main').evaluate((main) => main.scrollWidth - main.clientWidth), name).toBe(0);
+    await expect
+      .poll(
+        () => page.locator('main').evaluate((main) => main.scrollWidth - main.clientWidth),
+        name,
+      )
+      .toBe(0);
     for (const colorScheme of folder ? (['dark', 'light'] as const) : []) {
       await page.emulateMedia({ colorScheme });
       await page.screenshot({ path: `${folder}/${name}-${size.width}-${colorScheme}.png` });
@@ -66,10 +78,14 @@ async function reviewRun({ page }: LabPage, fields: Record<string, string>): Pro
 
 test.beforeAll(async () => {
   await addPythonDevices('bench', { 'cryo/stage': 'Stage', 'cryo/sweep': 'Sweep' });
-  await expect.poll(() => Promise.all(['cryo/stage/moving', 'cryo/sweep/state'].map(readingOf))).toEqual([false, 'idle']);
+  await expect
+    .poll(() => Promise.all(['cryo/stage/moving', 'cryo/sweep/state'].map(readingOf)))
+    .toEqual([false, 'idle']);
 });
 
-test('an action refuses bad arguments, and runs once with good ones although the leader dies', async ({ lab }) => {
+test('an action refuses bad arguments, and runs once with good ones although the leader dies', async ({
+  lab,
+}) => {
   await logIn(lab, 'olga', 'devices?of=cryo/stage');
   await expect(region(lab, 'Connection: good')).toBeVisible();
   const card = region(lab, 'Acquire');
@@ -88,7 +104,11 @@ test('an action refuses bad arguments, and runs once with good ones although the
   await card.getByLabel('exposure').fill('0,25');
   await checkLayout(lab, 'action-form');
   await button(card, 'Review').click();
-  await expect(card.getByRole('group', { name: 'Arguments' }).locator('dd')).toHaveText(['0.25', '4', `"${MARKUP}"`]);
+  await expect(card.getByRole('group', { name: 'Arguments' }).locator('dd')).toHaveText([
+    '0.25',
+    '4',
+    `"${MARKUP}"`,
+  ]);
   // The device must keep its process, because that process counts the calls.
   await makeLeader('lab-b');
   await killLeaderDuring(lab, 'commands/run', 'response');
@@ -98,7 +118,9 @@ test('an action refuses bad arguments, and runs once with good ones although the
   await expect.poll(() => readingOf('cryo/stage/acquired')).toBe('1');
 });
 
-test('a procedure starts once from its form although the leader dies, and its queue can be changed', async ({ lab }) => {
+test('a procedure starts once from its form although the leader dies, and its queue can be changed', async ({
+  lab,
+}) => {
   const { page } = lab;
   await logIn(lab, 'olga', 'runs');
   const program = region(lab, 'Procedure sweep');
@@ -114,7 +136,9 @@ test('a procedure starts once from its form although the leader dies, and its qu
   await killLeaderDuring(lab, 'runs/start', 'response');
   await button(dialog, 'Start sweep').click();
   await expect(program.getByTestId('step')).toContainText('waiting until');
-  await expect(page.getByRole('img', { name: /^current \(mA\).* against bias \(V\).*: 4 points$/ })).toBeVisible();
+  await expect(
+    page.getByRole('img', { name: /^current \(mA\).* against bias \(V\).*: 4 points$/ }),
+  ).toBeVisible();
   await restore();
   expect(await recordsOf(MARKUP)).toMatchObject([{ id: '1', state: 'running', user: 'olga' }]);
   expect(await readingOf(WRITABLE_TAG)).toBe(21.5);
@@ -142,18 +166,23 @@ test('a procedure starts once from its form although the leader dies, and its qu
 
   await program.getByRole('link', { name: 'sweep', exact: true }).click();
   await expect(region(lab, 'Run')).toContainText('heat');
-  await expect(page.getByRole('main')).not.toContainText(/Progress|Journal full|[0-9a-f]{8}-[0-9a-f]{4}/);
+  await expect(page.getByRole('main')).not.toContainText(
+    /Progress|Journal full|[0-9a-f]{8}-[0-9a-f]{4}/,
+  );
   await checkLayout(lab, 'run-device');
 });
 
-test('an operator of another area can start and stop nothing, and the site refuses a start under a control lock', async ({ lab }) => {
+test('an operator of another area can start and stop nothing, and the site refuses a start under a control lock', async ({
+  lab,
+}) => {
   await logIn(lab, 'felix', 'devices?of=cryo/stage');
   await expect(button(region(lab, 'Home'), 'Run')).toBeDisabled();
   await expect(button(region(lab, 'Home'), 'Stop')).toBeDisabled();
   await lab.goTo('Runs');
   const program = region(lab, 'Procedure sweep');
   await expect(program.getByTestId('lack')).toContainText('Needs the role operator for sweep');
-  for (const name of ['Queue …', 'Stop …', 'Resume …']) await expect(button(program, name)).toBeDisabled();
+  for (const name of ['Queue …', 'Stop …', 'Resume …'])
+    await expect(button(program, name)).toBeDisabled();
 
   await button(lab.page, /^felix/).click();
   await button(lab.page, 'Log out').click();
@@ -170,7 +199,9 @@ test('an operator of another area can start and stop nothing, and the site refus
   expect(await recordsOf('refused')).toEqual([]);
 });
 
-test('the overview shows what is running, and a phone stops it but starts nothing', async ({ lab }) => {
+test('the overview shows what is running, and a phone stops it but starts nothing', async ({
+  lab,
+}) => {
   const { page } = lab;
   await logIn(lab, 'olga', 'devices?of=cryo/stage');
   await button(region(lab, 'Home'), 'Run').click();
@@ -198,13 +229,24 @@ test('the overview shows what is running, and a phone stops it but starts nothin
   await expect(button(page, /^(Start|Queue|Resume|Run again) …/)).toHaveCount(0);
 });
 
-test('past runs are searched, overlaid and downloaded, and a failed run pauses the queue', async ({ lab }) => {
+test('past runs are searched, overlaid and downloaded, and a failed run pauses the queue', async ({
+  lab,
+}) => {
   const { page } = lab;
   await logIn(lab, 'olga', 'runs');
-  const [program, list, chosen] = [region(lab, 'Procedure sweep'), region(lab, 'All runs'), region(lab, 'Chosen run')];
+  const [program, list, chosen] = [
+    region(lab, 'Procedure sweep'),
+    region(lab, 'All runs'),
+    region(lab, 'Chosen run'),
+  ];
   await button(program, 'Resume …').click();
   await button(page.getByRole('dialog'), 'Resume the queue').click();
-  await expect(list.getByTestId('run-state')).toHaveText(['Cancelled', 'Done', 'Failed', 'Stopped']);
+  await expect(list.getByTestId('run-state')).toHaveText([
+    'Cancelled',
+    'Done',
+    'Failed',
+    'Stopped',
+  ]);
   await list.getByRole('link', { name: /unlucky/ }).click();
   await expect(chosen).toContainText('<b>13</b> is unlucky');
   await expect(program).toContainText('Queue paused');
@@ -218,13 +260,21 @@ test('past runs are searched, overlaid and downloaded, and a failed run pauses t
   await page.getByText('Settings at the start').click();
   await expect(page.getByRole('group', { name: 'Settings' })).toContainText(WRITABLE_TAG);
   expect(await lab.saved('CSV')).toMatch(/,3(\.0)?,75(\.0)?[,\r\n]/);
-  const [file] = await Promise.all([page.waitForEvent('download'), button(chosen, 'Parquet').click()]);
-  expect([file.suggestedFilename(), (await readFile(await file.path())).toString('latin1', 0, 4)]).toEqual(['run-3.parquet', 'PAR1']);
+  const [file] = await Promise.all([
+    page.waitForEvent('download'),
+    button(chosen, 'Parquet').click(),
+  ]);
+  expect([
+    file.suggestedFilename(),
+    (await readFile(await file.path())).toString('latin1', 0, 4),
+  ]).toEqual(['run-3.parquet', 'PAR1']);
   await list.getByLabel('Overlay run 1').check();
   await expect(chosen.getByRole('img', { name: /^current \(mA\).*: 7 points$/ })).toBeVisible();
   await checkLayout(lab, 'run-overlay');
   await chosen.getByLabel('Vertical axis').selectOption('trace');
-  await expect(chosen.getByRole('img', { name: /^trace \(0 to 25\) against index.*: 6 points$/ })).toBeVisible();
+  await expect(
+    chosen.getByRole('img', { name: /^trace \(0 to 25\) against index.*: 6 points$/ }),
+  ).toBeVisible();
 });
 
 test('a procedure that needs a selection is selected in its confirmation', async ({ lab }) => {

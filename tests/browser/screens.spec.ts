@@ -3,40 +3,73 @@
 import type { Locator, Page } from '@playwright/test';
 import { violations } from './axe';
 import { expect, LabPage, test } from './lab-page';
-import { cluster, getJson, inject, leaderAndFollower, nodeUrls, post, restore, withSite, WRITABLE_TAG } from './nodes';
+import {
+  cluster,
+  getJson,
+  inject,
+  leaderAndFollower,
+  nodeUrls,
+  post,
+  restore,
+  withSite,
+  WRITABLE_TAG,
+} from './nodes';
 
 const [NODE = '', OTHER_NODE = ''] = nodeUrls();
 const COLD_HEAD = 'cryo/cryostat-1/cold_head';
 
 interface Stored {
-  screen: { title: string; cards: { type: string; width: number; tag?: string; traces?: { tag: string; log?: boolean }[] }[] };
+  screen: {
+    title: string;
+    cards: {
+      type: string;
+      width: number;
+      tag?: string;
+      traces?: { tag: string; log?: boolean }[];
+    }[];
+  };
   revision: string;
 }
 
 /** The largest version makes a node catch up before it answers. */
-const stored = (name: string) => getJson<Stored>(`/api/v1/screens/get?name=${name}&min_version=${Number.MAX_SAFE_INTEGER}`);
-const saveScreen = (name: string, screen: object) => post('screens/save', { name, screen, id: crypto.randomUUID() });
+const stored = (name: string) =>
+  getJson<Stored>(`/api/v1/screens/get?name=${name}&min_version=${Number.MAX_SAFE_INTEGER}`);
+const saveScreen = (name: string, screen: object) =>
+  post('screens/save', { name, screen, id: crypto.randomUUID() });
 
-const button = (within: Page | Locator, name: string | RegExp) => within.getByRole('button', { name, exact: true });
+const button = (within: Page | Locator, name: string | RegExp) =>
+  within.getByRole('button', { name, exact: true });
 const card = (page: Page, name: string) => page.getByRole('article', { name, exact: true });
 const titleField = (page: Page) => page.getByLabel('Title of the screen');
-const screenTitle = (page: Page, name: string) => page.getByRole('heading', { level: 2, name, exact: true });
+const screenTitle = (page: Page, name: string) =>
+  page.getByRole('heading', { level: 2, name, exact: true });
 const expectCards = (page: Page, titles: string[]) =>
-  expect.poll(() => page.locator('main article').evaluateAll((cards) => cards.map(({ ariaLabel }) => ariaLabel))).toEqual(titles);
+  expect
+    .poll(() =>
+      page.locator('main article').evaluateAll((cards) => cards.map(({ ariaLabel }) => ariaLabel)),
+    )
+    .toEqual(titles);
 
-/** Adds a card as a user does: one click, a search and Enter. The search box must have the focus by itself. */
+/**
+ * Adds a card as a user does: one click, a search and Enter. The search box must have the focus by
+ * itself.
+ */
 async function addCard(page: Page, type: string, search: string): Promise<void> {
   await button(page.getByRole('group', { name: 'Add a card' }), type).click();
   await pickTag(page, search);
 }
 
 async function pickTag(page: Page, search: string): Promise<void> {
-  await expect(page.getByRole('listbox', { name: 'Matching tags' }).getByRole('option', { selected: true })).toBeVisible();
+  await expect(
+    page.getByRole('listbox', { name: 'Matching tags' }).getByRole('option', { selected: true }),
+  ).toBeVisible();
   await page.keyboard.type(search);
   await page.keyboard.press('Enter');
 }
 
-test('a screen with two plots and a valve is built, arranged, saved and operated', async ({ lab }) => {
+test('a screen with two plots and a valve is built, arranged, saved and operated', async ({
+  lab,
+}) => {
   test.slow();
   const { page } = lab;
   await lab.open(NODE, 'screens');
@@ -67,7 +100,9 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
     return counter;
   });
   await page.mouse.down();
-  await page.mouse.move((target?.x ?? 0) + (target?.width ?? 0) - 20, (target?.y ?? 0) + 60, { steps: 10 });
+  await page.mouse.move((target?.x ?? 0) + (target?.width ?? 0) - 20, (target?.y ?? 0) + 60, {
+    steps: 10,
+  });
   await expectCards(page, [head, gauge, valve]);
   // The cards keep their order under a resting pointer. Sortable checks the pointer every 50 ms.
   await page.waitForTimeout(300);
@@ -94,10 +129,9 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
 
   await lab.open(OTHER_NODE, 'screens/pump-down');
   await expect(page).toHaveURL(`${OTHER_NODE}/screens/pump-down`);
-  await expect(page.getByRole('list', { name: 'Screens' }).getByRole('link', { name: 'Pump-down' })).toHaveAttribute(
-    'aria-current',
-    'page',
-  );
+  await expect(
+    page.getByRole('list', { name: 'Screens' }).getByRole('link', { name: 'Pump-down' }),
+  ).toHaveAttribute('aria-current', 'page');
   await expect(page.getByTestId('trend-card').locator('canvas')).toHaveCount(2);
   const state = card(page, valve).getByTestId('value');
   await expect(state).toHaveText(/^(on|off)$/);
@@ -114,10 +148,18 @@ test('a screen with two plots and a valve is built, arranged, saved and operated
   await expect(screenTitle(page, 'Pump-down')).toBeVisible();
 });
 
-test('unticking Log makes a trace linear although its tag has a logarithmic display', async ({ lab }) => {
+test('unticking Log makes a trace linear although its tag has a logarithmic display', async ({
+  lab,
+}) => {
   const { page } = lab;
   await withSite(
-    ({ devices }) => void (devices['stand-1']!.tags['gauge_high']!.display = { title: 'Ion gauge', log: true, min: 1e-9, max: 1 }),
+    ({ devices }) =>
+      void (devices['stand-1']!.tags['gauge_high']!.display = {
+        title: 'Ion gauge',
+        log: true,
+        min: 1e-9,
+        max: 1,
+      }),
     async () => {
       await lab.open(NODE, 'screens?tab=new');
       await titleField(page).fill('Linear');
@@ -126,12 +168,16 @@ test('unticking Log makes a trace linear although its tag has a logarithmic disp
       await page.getByLabel('Log scale').uncheck();
       await button(page, 'Save').click();
       await expect(screenTitle(page, 'Linear')).toBeVisible();
-      expect((await stored('linear')).screen.cards[0]?.traces).toEqual([{ tag: 'vacuum/stand-1/gauge_high', lane: 1 }]);
+      expect((await stored('linear')).screen.cards[0]?.traces).toEqual([
+        { tag: 'vacuum/stand-1/gauge_high', lane: 1 },
+      ]);
     },
   );
 });
 
-test('a screen from a device becomes the start page, also on a kiosk, in a replay and on a phone', async ({ lab }) => {
+test('a screen from a device becomes the start page, also on a kiosk, in a replay and on a phone', async ({
+  lab,
+}) => {
   test.slow();
   const { page } = lab;
   await lab.open(NODE, 'screens?tab=new');
@@ -163,7 +209,10 @@ test('a screen from a device becomes the start page, also on a kiosk, in a repla
     expect(await violations(lab), colorScheme).toEqual([]);
   }
 
-  for (const query of ['kiosk=1', `past=${new Date(Date.now() - 1_200_000).toISOString().slice(0, 19)}Z`]) {
+  for (const query of [
+    'kiosk=1',
+    `past=${new Date(Date.now() - 1_200_000).toISOString().slice(0, 19)}Z`,
+  ]) {
     await lab.open(NODE, `screens/chiller?${query}`);
     await expect(card(page, 'Cold head').getByTestId('value'), query).toHaveText(/\d/);
     await expect(button(page.getByRole('main'), /^(Set|Edit)\b/), query).toHaveCount(0);
@@ -172,9 +221,13 @@ test('a screen from a device becomes the start page, also on a kiosk, in a repla
   await page.setViewportSize({ width: 390, height: 720 });
   await lab.open(NODE, '');
   await expect(card(page, 'Cold head')).toBeVisible();
-  const columns = await page.getByRole('article').evaluateAll((cards) => cards.map((each) => each.getBoundingClientRect().left));
+  const columns = await page
+    .getByRole('article')
+    .evaluateAll((cards) => cards.map((each) => each.getBoundingClientRect().left));
   expect(new Set(columns).size).toBe(1);
-  expect(await page.getByRole('main').evaluate((main) => main.scrollWidth - main.clientWidth)).toBe(0);
+  expect(await page.getByRole('main').evaluate((main) => main.scrollWidth - main.clientWidth)).toBe(
+    0,
+  );
 });
 
 test('hostile text stays text, and an unknown tag is a fault of its card', async ({ lab }) => {
@@ -191,20 +244,33 @@ test('hostile text stays text, and an unknown tag is a fault of its card', async
   await expect(page.getByRole('main').getByText(hostile, { exact: true })).toHaveCount(4);
   await expect(page.getByRole('navigation').getByRole('link', { name: hostile })).toBeVisible();
   await expect(page.locator('#app :is(img, script)')).toHaveCount(0);
-  await expect(card(page, 'Renamed').getByTestId('card-fault')).toHaveText('Unknown tag: cryo/chiller-1/gone');
-  await expect(card(page, 'Partly').getByTestId('card-fault')).toHaveText('Unknown tag: cryo/gone-*/*');
+  await expect(card(page, 'Renamed').getByTestId('card-fault')).toHaveText(
+    'Unknown tag: cryo/chiller-1/gone',
+  );
+  await expect(card(page, 'Partly').getByTestId('card-fault')).toHaveText(
+    'Unknown tag: cryo/gone-*/*',
+  );
   await expect(card(page, 'Partly').getByTestId('value')).toHaveText(/\d/);
 });
 
 test.describe('a save that fails', () => {
   test.use({ isRefused: true, expectsNodeFailures: true });
 
-  test('keeps the draft when another browser has saved first, or a limit is exceeded', async ({ lab, browser }) => {
+  test('keeps the draft when another browser has saved first, or a limit is exceeded', async ({
+    lab,
+    browser,
+  }) => {
     test.slow();
     const { page } = lab;
-    await saveScreen('shared', { title: 'Shared', cards: [{ type: 'setpoint', tag: WRITABLE_TAG }] });
+    await saveScreen('shared', {
+      title: 'Shared',
+      cards: [{ type: 'setpoint', tag: WRITABLE_TAG }],
+    });
     const other = new LabPage(await (await browser.newContext()).newPage());
-    await Promise.all([lab.open(NODE, 'screens/shared?tab=edit'), other.open(OTHER_NODE, 'screens/shared?tab=edit')]);
+    await Promise.all([
+      lab.open(NODE, 'screens/shared?tab=edit'),
+      other.open(OTHER_NODE, 'screens/shared?tab=edit'),
+    ]);
     await titleField(page).fill('Mine');
     await titleField(other.page).fill('Theirs');
     await button(other.page, 'Save').click();
@@ -240,7 +306,9 @@ test.describe('a save that fails', () => {
     await other.page.context().close();
   });
 
-  test('is retried under the same id when the leader dies before its response arrives', async ({ lab }) => {
+  test('is retried under the same id when the leader dies before its response arrives', async ({
+    lab,
+  }) => {
     test.slow();
     const { page } = lab;
     await saveScreen('failover', { title: 'Failover', cards: [{ type: 'value', tag: COLD_HEAD }] });
@@ -248,7 +316,8 @@ test.describe('a save that fails', () => {
     await addCard(page, 'Value', 'shield');
     const ids: string[] = [];
     await page.route('**/api/v1/screens/save', async (route) => {
-      if (ids.push((route.request().postDataJSON() as { id: string }).id) > 1) return route.fallback();
+      if (ids.push((route.request().postDataJSON() as { id: string }).id) > 1)
+        return route.fallback();
       // The save is committed, and its response is lost with the leader.
       expect((await route.fetch()).ok()).toBe(true);
       await inject('fail', (await cluster()).leader);
@@ -260,7 +329,10 @@ test.describe('a save that fails', () => {
       await expect(card(page, 'Shield').getByTestId('value')).toHaveText(/\d/);
       expect(ids.length).toBeGreaterThan(1);
       expect(new Set(ids).size).toBe(1);
-      expect(await stored('failover')).toMatchObject({ revision: '2', screen: { cards: [{}, {}] } });
+      expect(await stored('failover')).toMatchObject({
+        revision: '2',
+        screen: { cards: [{}, {}] },
+      });
     } finally {
       await restore();
     }
@@ -289,8 +361,14 @@ test('a valve is drawn with its pipe, and operated from the drawing', async ({ l
 
   const sheet = page.getByTestId('drawing');
   await sheet.scrollIntoViewIfNeeded();
-  const { x, y, width, height } = (await sheet.boundingBox()) ?? { x: NaN, y: NaN, width: NaN, height: NaN };
-  const at = (across: number, down: number) => [x + (across * width) / 100, y + (down * height) / 100] as const;
+  const { x, y, width, height } = (await sheet.boundingBox()) ?? {
+    x: NaN,
+    y: NaN,
+    width: NaN,
+    height: NaN,
+  };
+  const at = (across: number, down: number) =>
+    [x + (across * width) / 100, y + (down * height) / 100] as const;
   await page.mouse.move(...at(50, 40));
   await page.mouse.down();
   await page.mouse.move(...at(30.6, 19.5), { steps: 3 });
@@ -298,12 +376,14 @@ test('a valve is drawn with its pipe, and operated from the drawing', async ({ l
   await page.keyboard.press('ArrowRight');
   await page.keyboard.press('r');
   await button(palette, 'Pipe').click();
-  for (const position of [at(32, 6), at(33, 50), at(80, 52), at(80, 52)]) await page.mouse.click(...position);
+  for (const position of [at(32, 6), at(33, 50), at(80, 52), at(80, 52)])
+    await page.mouse.click(...position);
   expect(await violations(lab), 'the editor').toEqual([]);
   await button(page, 'Save').click();
   await expect(page).toHaveURL(`${NODE}/screens/beamline`);
   const points = [{ x: 32, y: 6 }, { x: 32, y: 50 }, { x: 80, y: 50 }]; // prettier-ignore
-  const items = [{ symbol: 'pipe', points }, { symbol: 'valve', tag: VALVE_TAG, x: 32, y: 20, rotation: 90 }]; // prettier-ignore
+  // prettier-ignore
+  const items = [{ symbol: 'pipe', points }, { symbol: 'valve', tag: VALVE_TAG, x: 32, y: 20, rotation: 90 }];
   expect((await stored('beamline')).screen.cards).toMatchObject([{ type: 'drawing', items }]);
 
   const wasOpen = (await valve.getAttribute('aria-label'))?.endsWith(': open');
@@ -311,7 +391,10 @@ test('a valve is drawn with its pipe, and operated from the drawing', async ({ l
   await button(lab.panel, wasOpen ? 'Turn off' : 'Turn on').click();
   await button(lab.panel, /^Confirm/).click();
   await expect(valve).toHaveAccessibleName(`Gate valve open: ${wasOpen ? 'closed' : 'open'}`);
-  await expect(page.locator('[data-symbol=valve]')).toHaveAttribute('data-state', wasOpen ? 'off' : 'on');
+  await expect(page.locator('[data-symbol=valve]')).toHaveAttribute(
+    'data-state',
+    wasOpen ? 'off' : 'on',
+  );
 });
 
 test('a drawing’s symbol without a reliable value is hatched and says why', async ({ lab }) => {
@@ -333,7 +416,9 @@ test('a drawing’s symbol without a reliable value is hatched and says why', as
     await expect(page.locator('[data-symbol=valve]')).toContainText(/(open|closed)\s*$/);
     const hatched = page.locator('[data-symbol]:has(pattern)');
     await expect
-      .poll(() => hatched.evaluateAll((symbols) => symbols.map((each) => each.getAttribute('data-symbol'))))
+      .poll(() =>
+        hatched.evaluateAll((symbols) => symbols.map((each) => each.getAttribute('data-symbol'))),
+      )
       .toEqual(['pump', 'lamp']);
     for (const colorScheme of ['light', 'dark'] as const) {
       await page.emulateMedia({ colorScheme });
@@ -344,17 +429,26 @@ test('a drawing’s symbol without a reliable value is hatched and says why', as
   }
 });
 
-test('a drawing’s image is shown, its script does not run, and a bad file is refused', async ({ lab }) => {
+test('a drawing’s image is shown, its script does not run, and a bad file is refused', async ({
+  lab,
+}) => {
   const { page } = lab;
   await newDrawing(lab, 'Background');
   const upload = (name: string, text: string) =>
-    page.locator('input[type=file]').setInputFiles({ name, mimeType: 'image/svg+xml', buffer: Buffer.from(text) });
+    page
+      .locator('input[type=file]')
+      .setInputFiles({ name, mimeType: 'image/svg+xml', buffer: Buffer.from(text) });
   await upload('large.svg', ' '.repeat(512 * 1024 + 1));
-  await expect(page.getByRole('main').getByRole('alert')).toContainText('large.svg has 513 KiB, and the limit is 512 KiB');
+  await expect(page.getByRole('main').getByRole('alert')).toContainText(
+    'large.svg has 513 KiB, and the limit is 512 KiB',
+  );
   await upload('page.svg', '<html><script>alert(1)</script></html>');
-  await expect(page.getByRole('main').getByRole('alert')).toContainText('page.svg is not an SVG, PNG or JPEG image');
+  await expect(page.getByRole('main').getByRole('alert')).toContainText(
+    'page.svg is not an SVG, PNG or JPEG image',
+  );
 
-  // The script would turn the blue rectangle red. The fixture also fails the test if the page's policy has to block the script.
+  // The script would turn the blue rectangle red. The fixture also fails the test if the page's
+  // policy has to block the script.
   const script = "document.querySelector('rect').style.fill = 'red'";
   const svg = `<svg xmlns="http://www.w3.org/2000/svg" width="200" height="50" onload="${script}"><style>rect { fill: blue }</style>
     <rect width="200" height="50"/><script>${script}</script></svg>`;
@@ -365,7 +459,10 @@ test('a drawing’s image is shown, its script does not run, and a bad file is r
 
   await lab.open(OTHER_NODE, 'screens/background');
   const image = page.getByTestId('drawing').locator('img');
-  await expect(image).toHaveAttribute('src', `data:image/svg+xml;base64,${Buffer.from(svg).toString('base64')}`);
+  await expect(image).toHaveAttribute(
+    'src',
+    `data:image/svg+xml;base64,${Buffer.from(svg).toString('base64')}`,
+  );
   const pixel = await image.evaluate(async (element: HTMLImageElement) => {
     await element.decode();
     const canvas = new OffscreenCanvas(200, 50).getContext('2d');
@@ -373,18 +470,31 @@ test('a drawing’s image is shown, its script does not run, and a bad file is r
     return [...(canvas?.getImageData(100, 25, 1, 1).data ?? [])];
   });
   expect(pixel).toEqual([0, 0, 255, 255]);
-  await expect.poll(() => image.evaluate((element) => Math.round(element.clientWidth / element.clientHeight))).toBe(4);
+  await expect
+    .poll(() => image.evaluate((element) => Math.round(element.clientWidth / element.clientHeight)))
+    .toBe(4);
 
-  await lab.open(OTHER_NODE, `screens/background?past=${new Date(Date.now() - 60_000).toISOString()}`);
+  await lab.open(
+    OTHER_NODE,
+    `screens/background?past=${new Date(Date.now() - 60_000).toISOString()}`,
+  );
   await expect(page.getByTestId('notice-past')).toBeVisible();
   await expect(image).toBeVisible();
 });
 
-test('a closed valve on an image is white in both themes, and a symbol operates another tag', async ({ lab }) => {
+test('a closed valve on an image is white in both themes, and a symbol operates another tag', async ({
+  lab,
+}) => {
   const { page } = lab;
-  const imageData = Buffer.from('<svg xmlns="http://www.w3.org/2000/svg" width="200" height="80"/>').toString('base64');
-  const items = [{ symbol: 'valve', tag: COLD_HEAD, operate: VALVE_TAG, onAbove: 1e6, x: 50, y: 40 }];
-  await saveScreen('paper', { cards: [{ type: 'drawing', width: 2, image: 'paper.svg', imageData, items }] });
+  const imageData = Buffer.from(
+    '<svg xmlns="http://www.w3.org/2000/svg" width="200" height="80"/>',
+  ).toString('base64');
+  const items = [
+    { symbol: 'valve', tag: COLD_HEAD, operate: VALVE_TAG, onAbove: 1e6, x: 50, y: 40 },
+  ];
+  await saveScreen('paper', {
+    cards: [{ type: 'drawing', width: 2, image: 'paper.svg', imageData, items }],
+  });
   await lab.open(NODE, 'screens/paper');
   await expect(page.getByTestId('drawing').locator('img')).toBeVisible();
   const valve = page.locator('[data-symbol=valve][data-state=off]');

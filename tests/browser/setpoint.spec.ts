@@ -3,10 +3,13 @@
 import { expect, LabPage, test } from './lab-page';
 import { isMock, leaderAndFollower, nodeUrls, setpointAt, WRITABLE_TAG } from './nodes';
 
-/** Checks that the table shows the committed setpoint as verified, and the value that was read back. */
+/**
+ * Checks that the table shows the committed setpoint as verified, and the value that was read back.
+ */
 async function expectSettled(lab: LabPage, target: number): Promise<void> {
   await expect(lab.cell(WRITABLE_TAG, 'setpoint')).toContainText('verified');
-  const number = async (column: 'value' | 'setpoint') => Number.parseFloat((await lab.cell(WRITABLE_TAG, column).textContent()) ?? '');
+  const number = async (column: 'value' | 'setpoint') =>
+    Number.parseFloat((await lab.cell(WRITABLE_TAG, column).textContent()) ?? '');
   await expect.poll(() => number('setpoint')).toBeCloseTo(target, 1);
   await expect.poll(() => number('value')).toBeCloseTo(target, 1);
 }
@@ -26,9 +29,13 @@ test('a setpoint is written by mouse, at the leader', async ({ lab }) => {
   await lab.isVerified();
   await expectSettled(lab, target);
   // The mock does not record the time. The date is shown if midnight has passed since.
-  const origin = isMock ? 'by operator' : /by operator at (\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\d \S+: browser test/;
+  const origin = isMock
+    ? 'by operator'
+    : /by operator at (\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\d \S+: browser test/;
   await expect(lab.panel.getByTestId('setpoint')).toContainText(origin);
-  await expect(lab.page.getByRole('region', { name: 'Recent commands' }).getByRole('listitem').first()).toContainText('verified');
+  await expect(
+    lab.page.getByRole('region', { name: 'Recent commands' }).getByRole('listitem').first(),
+  ).toContainText('verified');
 });
 
 test('a setpoint is written by keyboard alone, at a follower', async ({ lab }) => {
@@ -52,7 +59,9 @@ test('a setpoint is written by keyboard alone, at a follower', async ({ lab }) =
   await expectSettled(lab, target);
 });
 
-test('a value outside the limits is refused with a code and a remedy, and nothing changes', async ({ lab }) => {
+test('a value outside the limits is refused with a code and a remedy, and nothing changes', async ({
+  lab,
+}) => {
   await lab.open(nodeUrls()[0] as string);
   await lab.filter(WRITABLE_TAG);
   const before = await lab.cell(WRITABLE_TAG, 'setpoint').textContent();
@@ -102,7 +111,9 @@ test('the second of two operators is notified of the conflict', async ({ lab, co
   await draft(other, target + 0.1);
   await other.panel.getByRole('button', { name: /^Confirm/ }).click();
   await other.isVerified();
-  await expect(lab.panel).toContainText(/changed while you were typing: it is [\d.]+\s+°C, set by operator/);
+  await expect(lab.panel).toContainText(
+    /changed while you were typing: it is [\d.]+\s+°C, set by operator/,
+  );
   await lab.panel.getByRole('button', { name: /^Confirm/ }).click();
   await expect(lab.panel.getByTestId('progress')).toContainText('LAB3007');
   if (!isMock) await expect(lab.panel.getByTestId('progress')).toContainText('operator set it to');

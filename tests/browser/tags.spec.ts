@@ -6,9 +6,12 @@ import { isMock, nodeUrls, withSite, WRITABLE_TAG } from './nodes';
 const [NODE = ''] = nodeUrls();
 const [COLD_HEAD, SHIELD] = ['cryo/cryostat-1/cold_head', 'cryo/cryostat-1/shield'];
 
-const order = (lab: LabPage) => lab.rows.evaluateAll((rows) => rows.map((row) => row.getAttribute('data-row') ?? ''));
+const order = (lab: LabPage) =>
+  lab.rows.evaluateAll((rows) => rows.map((row) => row.getAttribute('data-row') ?? ''));
 
-test('clicking a heading sorts the table, keeps the selection, and stores the order in the URL', async ({ lab }) => {
+test('clicking a heading sorts the table, keeps the selection, and stores the order in the URL', async ({
+  lab,
+}) => {
   await lab.open(NODE, `tags?filter=cryo/*&of=${SHIELD}`);
   // About 4 K, 20 degrees and 40 K. Sorting by name or as text would give another order.
   const ascendingTags = [COLD_HEAD, WRITABLE_TAG, SHIELD];
@@ -30,11 +33,18 @@ test('clicking a heading sorts the table, keeps the selection, and stores the or
 test('columns are chosen, and this browser remembers them', async ({ lab }) => {
   await lab.open(NODE);
   await lab.page.getByRole('button', { name: 'Columns' }).press('Enter');
-  for (const name of ['Age', 'Setpoint', 'Title']) await lab.page.getByRole('checkbox', { name }).press('Space');
+  for (const name of ['Age', 'Setpoint', 'Title'])
+    await lab.page.getByRole('checkbox', { name }).press('Space');
   await lab.page.getByLabel('Sort by').selectOption('Tag, descending');
   await expect(lab.rows.first()).toHaveAttribute('data-row', /^vacuum/);
   await lab.page.reload();
-  await expect(lab.page.getByRole('columnheader')).toHaveText(['Tag', 'Value', 'Unit', 'Quality', 'Owner']);
+  await expect(lab.page.getByRole('columnheader')).toHaveText([
+    'Tag',
+    'Value',
+    'Unit',
+    'Quality',
+    'Owner',
+  ]);
   await expect(lab.rows.first().getByRole('gridcell')).toHaveCount(4);
 });
 
@@ -45,7 +55,8 @@ test('a pinned tag stays in view despite scrolling and filters', async ({ lab })
   await keyboard.press('p');
   await keyboard.press('End');
   await expect(lab.rows.last()).toHaveAttribute('aria-selected', 'true');
-  for (const row of [lab.row(SHIELD), lab.rows.last()]) await expect(row).toBeInViewport({ ratio: 0.9 });
+  for (const row of [lab.row(SHIELD), lab.rows.last()])
+    await expect(row).toBeInViewport({ ratio: 0.9 });
   await lab.open(NODE, 'tags?filter=cold_head');
   await expect.poll(() => order(lab)).toEqual([SHIELD, COLD_HEAD]);
   await lab.row(SHIELD).click();
@@ -63,7 +74,9 @@ test('several tags are ticked and drawn together', async ({ lab }) => {
   await expect(lab.page).toHaveURL(`${NODE}/trends?of=${SHIELD},${COLD_HEAD}`);
 });
 
-test('g followed by a letter opens a segment’s devices, and a device links to its supervisor', async ({ lab }) => {
+test('g followed by a letter opens a segment’s devices, and a device links to its supervisor', async ({
+  lab,
+}) => {
   await lab.open(NODE, '');
   await expect(lab.page.getByRole('region', { name: 'Segment furnace' })).toBeVisible();
   // After g, other shortcuts are disabled.
@@ -79,10 +92,15 @@ test('g followed by a letter opens a segment’s devices, and a device links to 
 test.describe('in another time zone', () => {
   test.use({ timezoneId: 'Asia/Kolkata' });
 
-  test('times are shown and typed in the zone of the site, of the browser, or in UTC', async ({ lab }) => {
+  test('times are shown and typed in the zone of the site, of the browser, or in UTC', async ({
+    lab,
+  }) => {
     test.skip(isMock, 'the mock has one site configuration');
     const { page } = lab;
-    const [banner, field] = [page.getByRole('banner'), page.getByLabel('See all pages as they were at')];
+    const [banner, field] = [
+      page.getByRole('banner'),
+      page.getByLabel('See all pages as they were at'),
+    ];
     await withSite(
       (site) => (site.timezone = 'Europe/Berlin'),
       async () => {
@@ -100,10 +118,15 @@ test.describe('in another time zone', () => {
           ['UTC', '01:30:00', 'UTC'],
         ] as const) {
           await page.getByRole('button', { name: 'Your name?' }).click();
-          await page.getByRole('group', { name: 'Time zone' }).getByRole('button', { name: choice }).click();
+          await page
+            .getByRole('group', { name: 'Time zone' })
+            .getByRole('button', { name: choice })
+            .click();
           await page.reload();
           await expect(page.getByTestId('notice-past')).toContainText(time);
-          await expect(banner.locator('button:has(time)')).toHaveText(new RegExp(`\\d\\s${label.replace('+', '\\+')}\\s*$`));
+          await expect(banner.locator('button:has(time)')).toHaveText(
+            new RegExp(`\\d\\s${label.replace('+', '\\+')}\\s*$`),
+          );
         }
       },
     );
@@ -116,7 +139,10 @@ test('a tag is shown with its title, its decimals and the labels of a bool', asy
   await withSite(
     ({ devices }) => {
       devices['cryostat-1']!.tags['cold_head']!.display = { title: 'Second stage', decimals: 5 };
-      devices['stand-1']!.tags['gate_valve_open']!.display = { falseLabel: 'shut', trueLabel: 'open' };
+      devices['stand-1']!.tags['gate_valve_open']!.display = {
+        falseLabel: 'shut',
+        trueLabel: 'open',
+      };
     },
     async () => {
       await lab.open(NODE, 'tags?filter=second');
@@ -125,7 +151,9 @@ test('a tag is shown with its title, its decimals and the labels of a bool', asy
       await lab.open(NODE, `tags?of=${VALVE}`);
       await expect(lab.panel.getByTestId('chosen-value')).toHaveText(/^(shut|open)$/);
       const isShut = (await lab.panel.getByTestId('chosen-value').textContent())?.trim() === 'shut';
-      await lab.panel.getByRole('button', { name: isShut ? 'Shut' : 'Set to shut', exact: true }).click();
+      await lab.panel
+        .getByRole('button', { name: isShut ? 'Shut' : 'Set to shut', exact: true })
+        .click();
       await expect(lab.panel.getByTestId('review')).toContainText('→ shut');
     },
   );

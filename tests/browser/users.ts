@@ -1,5 +1,5 @@
-// Helpers for the specs that have a file in `sites`, and so run on a site with authentication: users, the command line, Python devices, and
-// a leader that dies during a request.
+// Helpers for the specs that have a file in `sites`, and so run on a site with authentication:
+// users, the command line, Python devices, and a leader that dies during a request.
 
 import { execFile } from 'node:child_process';
 import { createHash, X509Certificate } from 'node:crypto';
@@ -28,7 +28,10 @@ const PASSWORD = 'helium boils at 4.2';
 /** Returns launch options that trust chains with this certificate's key. */
 export function trustCertificate({ publicKey }: X509Certificate) {
   const key = createHash('sha256').update(publicKey.export({ type: 'spki', format: 'der' }));
-  return { ...launchOptions, args: [...launchOptions.args, `--ignore-certificate-errors-spki-list=${key.digest('base64')}`] };
+  return {
+    ...launchOptions,
+    args: [...launchOptions.args, `--ignore-certificate-errors-spki-list=${key.digest('base64')}`],
+  };
 }
 
 /** The options of such a spec: `test.use(siteWithUsers())`. */
@@ -38,9 +41,15 @@ export function siteWithUsers() {
 }
 
 /** Opens a page and logs in. The user is created at the first login. */
-export async function logIn(lab: LabPage, name: keyof typeof GRANTS, at = '', node = nodeUrls()[0]): Promise<void> {
+export async function logIn(
+  lab: LabPage,
+  name: keyof typeof GRANTS,
+  at = '',
+  node = nodeUrls()[0],
+): Promise<void> {
   const { people = [] } = await getJson<{ people?: { name: string }[] }>('/api/v1/people');
-  if (!people.some((person) => person.name === name)) await post('people', { name, grants: [GRANTS[name]], password: PASSWORD }, {});
+  if (!people.some((person) => person.name === name))
+    await post('people', { name, grants: [GRANTS[name]], password: PASSWORD }, {});
   await lab.page.goto(`${node}/${at}`);
   const dialog = lab.page.getByRole('dialog', { name: 'Log in' });
   await dialog.getByLabel('Name', { exact: true }).fill(name);
@@ -54,8 +63,14 @@ export async function labkeeper(...args: string[]): Promise<string> {
   return (await promisify(execFile)(process.env['LABKEEPER_BIN'] ?? '', args)).stdout;
 }
 
-/** Installs the code in `drivers/FOLDER`, and adds a device for each entry, such as `{ 'cryo/stage': 'Stage' }`. */
-export async function addPythonDevices(folder: string, classes: Record<string, string>): Promise<void> {
+/**
+ * Installs the code in `drivers/FOLDER`, and adds a device for each entry, such as
+ * `{ 'cryo/stage': 'Stage' }`.
+ */
+export async function addPythonDevices(
+  folder: string,
+  classes: Record<string, string>,
+): Promise<void> {
   const code = fileURLToPath(new URL(`drivers/${folder}`, import.meta.url));
   const scratch = await mkdtemp(join(tmpdir(), 'labkeeper-site-'));
   const file = join(scratch, 'site.toml');
@@ -63,17 +78,36 @@ export async function addPythonDevices(folder: string, classes: Record<string, s
   await writeFile(file, await labkeeper('site', 'show'));
   for (const [path, name] of Object.entries(classes)) {
     const [segment = '', device = ''] = path.split('/');
-    await labkeeper('driver', 'tags', code, '--class', name, '--site', file, '--segment', segment, '--device', device, '--link', 'own');
+    await labkeeper(
+      'driver',
+      'tags',
+      code,
+      '--class',
+      name,
+      '--site',
+      file,
+      '--segment',
+      segment,
+      '--device',
+      device,
+      '--link',
+      'own',
+    );
   }
   await labkeeper('site', 'apply', file, '--yes');
   await rm(scratch, { recursive: true });
 }
 
 /**
- * Kills the leader during the page's next POST to `path`, such as "site/apply". The request is lost with the leader, or the site executes it
- * and the response is lost. `restore()` starts the node again.
+ * Kills the leader during the page's next POST to `path`, such as "site/apply". The request is lost
+ * with the leader, or the site executes it and the response is lost. `restore()` starts the node
+ * again.
  */
-export async function killLeaderDuring(lab: LabPage, path: string, lost: 'request' | 'response'): Promise<void> {
+export async function killLeaderDuring(
+  lab: LabPage,
+  path: string,
+  lost: 'request' | 'response',
+): Promise<void> {
   const { leader } = await cluster();
   let isKilled = false;
   await lab.page.route(`**/api/v1/${path}`, async (route: Route) => {

@@ -3,7 +3,11 @@
 // It only has to be plausible. The real rules are in the node.
 
 import { create } from '@bufbuild/protobuf';
-import { GetClusterStatusResponseSchema, GrantCause, NodeRole } from '../src/gen/labkeeper/v1/cluster_pb.js';
+import {
+  GetClusterStatusResponseSchema,
+  GrantCause,
+  NodeRole,
+} from '../src/gen/labkeeper/v1/cluster_pb.js';
 import { CommandKind, CommandSchema, CommandState } from '../src/gen/labkeeper/v1/command_pb.js';
 import { Access } from '../src/gen/labkeeper/v1/site_pb.js';
 import { TagHoldReason } from '../src/gen/labkeeper/v1/tag_pb.js';
@@ -29,7 +33,14 @@ const refused = (code, message, remedy) => ({ code, message, remedy });
 
 /** Builds a takeover from some minutes before the mock's start. */
 const pastTakeover = ({ name, epoch, owner }) => ({
-  ...{ segment: name, from: NAMES[1], to: owner, epoch, cause: GrantCause.SESSION_EXPIRED, beganUnixMs: BigInt(Date.now() - 450_000) },
+  ...{
+    segment: name,
+    from: NAMES[1],
+    to: owner,
+    epoch,
+    cause: GrantCause.SESSION_EXPIRED,
+    beganUnixMs: BigInt(Date.now() - 450_000),
+  },
   ...{ endedMs: 600n, assignedMs: 610n, connectedMs: 700n, readMs: 790n, enabledMs: 800n },
 });
 
@@ -75,13 +86,24 @@ export class Cluster {
   addInitialSetpoint({ tag, type, setpoint, lastRamp }) {
     const id = `before-${tag}`;
     const value = { kind: kindOf({ type, value: setpoint }) };
-    const steps = lastRamp ? [{ state: CommandState.COMMITTED, timeUnixNs: ns(Date.now() - lastRamp.since) }] : [];
-    const command = create(CommandSchema, { id, tag, value, actor: 'ann', revision: 1n, state: CommandState.VERIFIED, steps });
+    const steps = lastRamp
+      ? [{ state: CommandState.COMMITTED, timeUnixNs: ns(Date.now() - lastRamp.since) }]
+      : [];
+    const command = create(CommandSchema, {
+      id,
+      tag,
+      value,
+      actor: 'ann',
+      revision: 1n,
+      state: CommandState.VERIFIED,
+      steps,
+    });
     this.setpoints.set(tag, command);
     if (lastRamp) this.commands.set(id, command);
   }
 
-  isControlled = (name) => !this.quorumLostAt && this.segments.find((segment) => segment.name === name).owner !== '';
+  isControlled = (name) =>
+    !this.quorumLostAt && this.segments.find((segment) => segment.name === name).owner !== '';
 
   /** Kills a node. The server closes its sockets. */
   fail(name) {
@@ -101,8 +123,16 @@ export class Cluster {
   failOver(name) {
     for (const segment of this.segments.filter(({ owner }) => owner === name)) {
       const now = Date.now();
-      Object.assign(segment, { owner: '', lost: { by: name, at: now }, since: now, cause: GrantCause.SESSION_EXPIRED });
-      setTimeout(() => this.move(segment, this.successorOf(name), GrantCause.SESSION_EXPIRED), TAKEOVER_MS);
+      Object.assign(segment, {
+        owner: '',
+        lost: { by: name, at: now },
+        since: now,
+        cause: GrantCause.SESSION_EXPIRED,
+      });
+      setTimeout(
+        () => this.move(segment, this.successorOf(name), GrantCause.SESSION_EXPIRED),
+        TAKEOVER_MS,
+      );
     }
   }
 
@@ -121,24 +151,44 @@ export class Cluster {
   nodeOf = (name) => this.nodes.find((node) => node.name === name);
 
   /** Returns the node that takes over this node's segments: the last eligible one. */
-  successorOf = (name) => this.nodes.findLast((node) => node.up && !node.isDraining && node.name !== name)?.name;
+  successorOf = (name) =>
+    this.nodes.findLast((node) => node.up && !node.isDraining && node.name !== name)?.name;
 
   failBack(name) {
     if (this.nodeOf(name).isDraining) return;
-    const displacedSegments = this.segments.filter(({ home, owner }) => home === name && owner !== name);
-    for (const segment of displacedSegments) setTimeout(() => this.move(segment, name, GrantCause.HOME_RETURN), TAKEOVER_MS);
+    const displacedSegments = this.segments.filter(
+      ({ home, owner }) => home === name && owner !== name,
+    );
+    for (const segment of displacedSegments)
+      setTimeout(() => this.move(segment, name, GrantCause.HOME_RETURN), TAKEOVER_MS);
   }
 
-  /** Hands a node's segments over one at a time. Returns the segments that it still owns, or an error. */
+  /**
+   * Hands a node's segments over one at a time. Returns the segments that it still owns, or an
+   * error.
+   */
   drain({ node: name, actor, reason }) {
     const left = this.segments.filter(({ owner }) => owner === name);
     if (left.length > 0 && !this.successorOf(name))
-      return refused('LAB4014', `${name} is the only node that can own ${left.map((each) => each.name).join(', ')}`, 'Start another node.');
+      return refused(
+        'LAB4014',
+        `${name} is the only node that can own ${left.map((each) => each.name).join(', ')}`,
+        'Start another node.',
+      );
     this.nodeOf(name).isDraining = true;
-    this.audit.record({ actor, action: 'drain', target: name, detail: 'hands over its segments', reason });
+    this.audit.record({
+      actor,
+      action: 'drain',
+      target: name,
+      detail: 'hands over its segments',
+      reason,
+    });
     left.forEach((segment, i) => {
       segment.successor = this.successorOf(name);
-      setTimeout(() => this.move(segment, segment.successor, GrantCause.DRAINED), HAND_OVER_MS * (i + 1));
+      setTimeout(
+        () => this.move(segment, segment.successor, GrantCause.DRAINED),
+        HAND_OVER_MS * (i + 1),
+      );
     });
     this.onChange();
     return { left: left.map((each) => each.name) };
@@ -146,7 +196,13 @@ export class Cluster {
 
   undrain({ node: name, actor, reason }) {
     this.nodeOf(name).isDraining = false;
-    this.audit.record({ actor, action: 'drain', target: name, detail: 'takes segments again', reason });
+    this.audit.record({
+      actor,
+      action: 'drain',
+      target: name,
+      detail: 'takes segments again',
+      reason,
+    });
     this.failBack(name);
     this.onChange();
   }
@@ -159,7 +215,14 @@ export class Cluster {
   move(segment, owner, cause) {
     if (!owner || segment.owner === owner) return;
     const { by: from, at: began } = segment.lost ?? { by: segment.owner, at: Date.now() };
-    Object.assign(segment, { owner, epoch: segment.epoch + 1n, lost: undefined, successor: '', since: Date.now(), cause });
+    Object.assign(segment, {
+      owner,
+      epoch: segment.epoch + 1n,
+      lost: undefined,
+      successor: '',
+      since: Date.now(),
+      cause,
+    });
     this.audit.record({
       actor: 'labkeeper',
       action: 'ownership',
@@ -167,7 +230,15 @@ export class Cluster {
       detail: `${from} -> ${owner} (epoch ${segment.epoch}): it was moved`,
     });
     const assignedMs = BigInt(Date.now() - began);
-    const takeover = { segment: segment.name, from, to: owner, epoch: segment.epoch, cause, beganUnixMs: BigInt(began), assignedMs };
+    const takeover = {
+      segment: segment.name,
+      from,
+      to: owner,
+      epoch: segment.epoch,
+      cause,
+      beganUnixMs: BigInt(began),
+      assignedMs,
+    };
     this.takeovers = [takeover, ...this.takeovers].slice(0, TAKEOVERS_MAX);
     setTimeout(() => this.enableControl(takeover), READ_MS);
     this.onChange();
@@ -176,7 +247,12 @@ export class Cluster {
   enableControl(takeover) {
     const after = (ms) => takeover.assignedMs + BigInt(ms);
     const devices = this.devicesOf(takeover.segment);
-    const steps = { endedMs: after(0), connectedMs: after(CONNECT_MS), readMs: after(READ_MS), enabledMs: after(READ_MS) };
+    const steps = {
+      endedMs: after(0),
+      connectedMs: after(CONNECT_MS),
+      readMs: after(READ_MS),
+      enabledMs: after(READ_MS),
+    };
     Object.assign(takeover, steps, { devices, devicesReached: devices });
     const { segment, from, to, epoch, enabledMs, assignedMs } = takeover;
     const detail = `${from} -> ${to} (epoch ${epoch}): it was moved; in control again after ${enabledMs} ms: assigned +${assignedMs}`;
@@ -184,20 +260,38 @@ export class Cluster {
     this.onChange();
   }
 
-  devicesOf = (segment) => new Set(this.lab.tags.map(({ device }) => device).filter((device) => device.startsWith(`${segment}/`))).size;
+  devicesOf = (segment) =>
+    new Set(
+      this.lab.tags
+        .map(({ device }) => device)
+        .filter((device) => device.startsWith(`${segment}/`)),
+    ).size;
 
   /** Returns the reasons for and against each node as the owner of a segment. */
   placement({ owner, home }) {
     const why = ({ name, up, isDraining }) =>
-      !up ? 'has no session' : isDraining ? 'is being drained' : name === owner ? 'owns it' : name === home ? 'is its home' : 'can take it';
+      !up
+        ? 'has no session'
+        : isDraining
+          ? 'is being drained'
+          : name === owner
+            ? 'owns it'
+            : name === home
+              ? 'is its home'
+              : 'can take it';
     return {
       choice: owner,
-      candidates: this.nodes.map((node) => ({ node: node.name, eligible: node.up && !node.isDraining, why: why(node) })),
+      candidates: this.nodes.map((node) => ({
+        node: node.name,
+        eligible: node.up && !node.isDraining,
+        why: why(node),
+      })),
     };
   }
 
   status(answeredBy, why = false) {
-    const rate = (name) => this.lab.tags.filter(({ device }) => this.ownerOf(device) === name).length * (1000 / POLL_MS);
+    const rate = (name) =>
+      this.lab.tags.filter(({ device }) => this.ownerOf(device) === name).length * (1000 / POLL_MS);
     return create(GetClusterStatusResponseSchema, {
       leader: this.leader,
       term: BigInt(this.term),
@@ -213,7 +307,11 @@ export class Cluster {
         id: BigInt(i + 1),
         http: url,
         grpc: `${name}:7600`,
-        role: !up ? NodeRole.UNREACHABLE : name === this.leader ? NodeRole.LEADER : NodeRole.FOLLOWER,
+        role: !up
+          ? NodeRole.UNREACHABLE
+          : name === this.leader
+            ? NodeRole.LEADER
+            : NodeRole.FOLLOWER,
         reach: ['*'],
         version: up ? '0.1.0' : '',
         appliedIndex: up ? this.index : 0n,
@@ -226,7 +324,10 @@ export class Cluster {
           renewedUnixMs: BigInt(up ? (this.quorumLostAt ?? Date.now()) : since),
         },
         draining: isDraining,
-        ...(up && { clockAheadMs: [0, 2.3, -0.4][i], disk: { freeBytes: BigInt(181 + 7 * i) * 10n ** 9n, totalBytes: 250n * 10n ** 9n } }),
+        ...(up && {
+          clockAheadMs: [0, 2.3, -0.4][i],
+          disk: { freeBytes: BigInt(181 + 7 * i) * 10n ** 9n, totalBytes: 250n * 10n ** 9n },
+        }),
         roundTripMs: up && name !== this.leader ? 0.4 : undefined,
       })),
       segments: this.segments.map((segment) => {
@@ -234,7 +335,8 @@ export class Cluster {
         const devices = this.devicesOf(name);
         return {
           ...{ name, home, owner, epoch, successor, cause, devices, rungs: { F1: devices } },
-          leaseRemainingMs: owner && !this.quorumLostAt ? BigInt(LEASE_MS - (Date.now() % RENEW_MS)) : undefined,
+          leaseRemainingMs:
+            owner && !this.quorumLostAt ? BigInt(LEASE_MS - (Date.now() % RENEW_MS)) : undefined,
           devicesOnline: owner ? devices : 0,
           sinceUnixMs: BigInt(since),
           held: this.heldIn(segment),
@@ -246,12 +348,20 @@ export class Cluster {
   }
 
   heldIn({ name }) {
-    const held = this.lab.tags.filter(({ device, dangerous }) => dangerous && device.startsWith(`${name}/`) && this.isAway(device));
+    const held = this.lab.tags.filter(
+      ({ device, dangerous }) => dangerous && device.startsWith(`${name}/`) && this.isAway(device),
+    );
     return held.map(({ tag }) => ({ tag, hold: { reason: TagHoldReason.DANGEROUS } }));
   }
 
-  /** Checks whether a node other than its home owns the device. Dangerous tags are then held until a user confirms. */
-  isAway = (device) => this.segments.some(({ name, owner, home }) => name === device.split('/')[0] && owner !== '' && owner !== home);
+  /**
+   * Checks whether a node other than its home owns the device. Dangerous tags are then held until a
+   * user confirms.
+   */
+  isAway = (device) =>
+    this.segments.some(
+      ({ name, owner, home }) => name === device.split('/')[0] && owner !== '' && owner !== home,
+    );
 
   ownerOf = (device) => this.segments.find(({ name }) => name === device.split('/')[0]).owner;
 
@@ -278,15 +388,28 @@ export class Cluster {
       ...(error && { error }),
     });
     this.commands.set(command.id, command);
-    const [from, to] = [this.setpoints.get(request.tag)?.value, request.value].map((value) => String(value?.kind.value ?? 'unset'));
-    const operation = { actor: request.actor, action: 'setpoint', target: request.tag, reason: request.reason, commandId: request.id };
-    this.audit.record(error ? { ...operation, detail: error.message, refused: error.code } : { ...operation, detail: `${from} -> ${to}`, before: from, after: to }); // prettier-ignore
+    const [from, to] = [this.setpoints.get(request.tag)?.value, request.value].map((value) =>
+      String(value?.kind.value ?? 'unset'),
+    );
+    const operation = {
+      actor: request.actor,
+      action: 'setpoint',
+      target: request.tag,
+      reason: request.reason,
+      commandId: request.id,
+    };
+    // prettier-ignore
+    this.audit.record(error ? { ...operation, detail: error.message, refused: error.code } : { ...operation, detail: `${from} -> ${to}`, before: from, after: to });
     this.setState(command, error ? CommandState.REJECTED : CommandState.COMMITTED);
     if (error) return command;
     if (!isAction) this.setpoints.set(command.tag, command);
-    const after = (ms, run) => setTimeout(() => command.state !== CommandState.CANCELLED && run(), ms);
+    const after = (ms, run) =>
+      setTimeout(() => command.state !== CommandState.CANCELLED && run(), ms);
     after(DISPATCH_MS, () => {
-      this.setState(Object.assign(command, { owner: this.ownerOf(request.tag) }), CommandState.DISPATCHED);
+      this.setState(
+        Object.assign(command, { owner: this.ownerOf(request.tag) }),
+        CommandState.DISPATCHED,
+      );
       if (tag.rampPerS) this.operate.ramp(command, tag);
     });
     if (tag.rampPerS) return command;
@@ -300,7 +423,10 @@ export class Cluster {
     const command = this.commands.get(id);
     if (command?.state !== CommandState.COMMITTED)
       return { error: refused('LAB3024', `command ${id} was begun`, 'See what became of it.') };
-    command.error = { $typeName: 'labkeeper.v1.Error', ...refused('LAB3016', `withdrawn by ${actor}`, '') };
+    command.error = {
+      $typeName: 'labkeeper.v1.Error',
+      ...refused('LAB3016', `withdrawn by ${actor}`, ''),
+    };
     this.setState(command, CommandState.CANCELLED);
     return { command };
   }
@@ -325,8 +451,14 @@ export class Cluster {
     const { tag, value, expectedRevision } = request;
     const known = this.lab.byName.get(tag);
     const revision = this.setpoints.get(tag)?.revision ?? 0n;
-    if (!known) return refused('LAB3001', `${tag} is not a tag of this site`, 'Look at the names with `labkeeper get`.');
-    if (known.access === Access.READ) return refused('LAB3002', `${tag} can only be read`, 'Choose a tag with access "rw".');
+    if (!known)
+      return refused(
+        'LAB3001',
+        `${tag} is not a tag of this site`,
+        'Look at the names with `labkeeper get`.',
+      );
+    if (known.access === Access.READ)
+      return refused('LAB3002', `${tag} can only be read`, 'Choose a tag with access "rw".');
     const refusal = this.operate.refusal(known, request);
     if (refusal) return refusal;
     if (expectedRevision !== undefined && expectedRevision !== revision)
@@ -355,7 +487,11 @@ export class Cluster {
 
   setState(command, state) {
     command.state = state;
-    command.steps.push({ $typeName: 'labkeeper.v1.CommandStep', state, timeUnixNs: ns(Date.now()) });
+    command.steps.push({
+      $typeName: 'labkeeper.v1.CommandStep',
+      state,
+      timeUnixNs: ns(Date.now()),
+    });
     this.onCommand(command);
   }
 }

@@ -1,4 +1,5 @@
-// A small simulated lab for UI development: the values that its devices read, and their response to writes.
+// A small simulated lab for UI development: the values that its devices read, and their response to
+// writes.
 //
 // It does not depend on nodes, commands, alarms or sockets.
 
@@ -10,7 +11,10 @@ import { SEGMENTS } from './site.mjs';
 export const POLL_MS = 100;
 
 export class Lab {
-  /** Whether the lab is free of faults. By default it has some, so that the UI has something to show. */
+  /**
+   * Whether the lab is free of faults. By default it has some, so that the UI has something to
+   * show.
+   */
   isNormal = false;
   /** The writes to devices, in order. */
   writes = [];
@@ -21,17 +25,37 @@ export class Lab {
   constructor(bulkTags = 0) {
     this.tags = Object.entries(SEGMENTS).flatMap(([segment, { devices }]) =>
       Object.entries(devices).flatMap(([device, { tags }]) =>
-        Object.entries(tags).map(([name, tag]) => ({ ...tag, device: `${segment}/${device}`, tag: `${segment}/${device}/${name}` })),
+        Object.entries(tags).map(([name, tag]) => ({
+          ...tag,
+          device: `${segment}/${device}`,
+          tag: `${segment}/${device}/${name}`,
+        })),
       ),
     );
     for (let i = 0; i < bulkTags; i++) {
       const device = `bulk/unit-${String(Math.floor(i / 50)).padStart(3, '0')}`;
       const step = (_, t, phase) => 12 + 4 * Math.sin(t / 1000 / (3 + (i % 17)) + phase);
       const tag = `${device}/input_${String(i % 50).padStart(2, '0')}`;
-      this.tags.push({ tag, device, unit: 'mA', first: 4, step, description: '', type: 'f32', access: Access.READ });
+      this.tags.push({
+        tag,
+        device,
+        unit: 'mA',
+        first: 4,
+        step,
+        description: '',
+        type: 'f32',
+        access: Access.READ,
+      });
     }
     this.tags.sort((a, b) => (a.tag < b.tag ? -1 : 1));
-    this.tags.forEach((tag, i) => Object.assign(tag, { value: tag.first, at: 0, quality: Quality.BAD_NOT_YET_READ, phase: i * 1.7 }));
+    this.tags.forEach((tag, i) =>
+      Object.assign(tag, {
+        value: tag.first,
+        at: 0,
+        quality: Quality.BAD_NOT_YET_READ,
+        phase: i * 1.7,
+      }),
+    );
     this.byName = new Map(this.tags.map((tag) => [tag.tag, tag]));
   }
 
@@ -40,13 +64,19 @@ export class Lab {
     for (const tag of this.tags) {
       const segment = tag.device.split('/')[0];
       if (!isControlled(segment)) continue;
-      const context = { value: (name) => this.byName.get(`${tag.device}/${name}`).value, isNormal: this.isNormal };
+      const context = {
+        value: (name) => this.byName.get(`${tag.device}/${name}`).value,
+        isNormal: this.isNormal,
+      };
       tag.value = tag.step(tag.value, now, tag.phase, context);
       // Read each tag at least once, so that it has a timestamp.
-      const isSilent = ((tag.fails === 'silent' && !this.isNormal) || this.silent.has(tag.device.split('/')[1])) && tag.at > 0;
+      const isSilent =
+        ((tag.fails === 'silent' && !this.isNormal) || this.silent.has(tag.device.split('/')[1])) &&
+        tag.at > 0;
       if (isSilent) tag.quality = Quality.BAD_TIMEOUT;
       // A stuck tag is not updated for half of each minute.
-      else if (tag.fails !== 'stuck' || this.isNormal || now % 60_000 < 30_000) Object.assign(tag, { quality: Quality.GOOD, at: now });
+      else if (tag.fails !== 'stuck' || this.isNormal || now % 60_000 < 30_000)
+        Object.assign(tag, { quality: Quality.GOOD, at: now });
     }
   }
 

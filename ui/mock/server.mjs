@@ -1,5 +1,5 @@
-// A mock cluster of three nodes for UI development. Run `npm run dev:mock` and open http://127.0.0.1:7780, or also run `npm run dev` for
-// hot reloading.
+// A mock cluster of three nodes for UI development. Run `npm run dev:mock` and open
+// http://127.0.0.1:7780, or also run `npm run dev` for hot reloading.
 //
 //   LABKEEPER_MOCK_PORT        the first of three ports (7780), or 0 for any free ports
 //   LABKEEPER_UI_DIST          the folder of the built UI (../dist)
@@ -71,12 +71,20 @@ if (process.env.LABKEEPER_MOCK_AT) {
 const BASE_PORT = Number(process.env.LABKEEPER_MOCK_PORT ?? 7780);
 const HEARTBEAT_MS = 200;
 const DIST = process.env.LABKEEPER_UI_DIST ?? new URL('../dist/', import.meta.url).pathname;
-const TYPES = { '.html': 'text/html', '.js': 'text/javascript', '.css': 'text/css', '.svg': 'image/svg+xml', '.woff2': 'font/woff2' };
+const TYPES = {
+  '.html': 'text/html',
+  '.js': 'text/javascript',
+  '.css': 'text/css',
+  '.svg': 'image/svg+xml',
+  '.woff2': 'font/woff2',
+};
 // As strict as a node's policy, so that violations also show up here.
 const CSP =
   "default-src 'none'; script-src 'self'; style-src 'self'; font-src 'self'; img-src 'self' data:; connect-src *; base-uri 'none'; form-action 'self'; require-trusted-types-for 'script'";
 
-const servers = [0, 1, 2].map((i) => createServer().listen(BASE_PORT && BASE_PORT + i, '127.0.0.1'));
+const servers = [0, 1, 2].map((i) =>
+  createServer().listen(BASE_PORT && BASE_PORT + i, '127.0.0.1'),
+);
 await Promise.all(servers.map((server) => once(server, 'listening')));
 const urls = servers.map((server) => `http://127.0.0.1:${server.address().port}`);
 
@@ -90,7 +98,8 @@ const clients = new Set();
 const isLeader = (node) => cluster.leader === node.name;
 
 function onCommand(command) {
-  for (const client of clients) if (isLeader(client.node)) client.socket.send(encode('command', command));
+  for (const client of clients)
+    if (isLeader(client.node)) client.socket.send(encode('command', command));
   if (command.state >= CommandState.COMMITTED) for (const client of clients) sendSnapshots(client);
 }
 
@@ -123,7 +132,14 @@ function sendSnapshots(client) {
   for (const subscription of client.subscriptions) {
     subscription.generation = client.generation += 1;
     const { name, generation, tags } = subscription;
-    client.socket.send(encode('snapshot', { term: BigInt(cluster.term), generation, name, tags: readings(tags, cluster) }));
+    client.socket.send(
+      encode('snapshot', {
+        term: BigInt(cluster.term),
+        generation,
+        name,
+        tags: readings(tags, cluster),
+      }),
+    );
   }
 }
 
@@ -133,7 +149,9 @@ function pushAudit(client) {
   const { lastNumber } = audit.list(new URLSearchParams('limit=1'));
   const isFirst = client.auditFrom === 0n;
   if (!isFirst && client.auditFrom > lastNumber) return;
-  const entries = isFirst ? [] : audit.list(new URLSearchParams({ from: client.auditFrom })).entries;
+  const entries = isFirst
+    ? []
+    : audit.list(new URLSearchParams({ from: client.auditFrom })).entries;
   client.auditFrom = (entries.at(-1)?.number ?? lastNumber) + 1n;
   client.socket.send(encode('audit', { entries, lastNumber }));
 }
@@ -153,10 +171,14 @@ setInterval(() => {
   }
 }, POLL_MS);
 setInterval(() => {
-  for (const { socket } of clients) socket.send(encode('heartbeat', { term: BigInt(cluster.term), timeUnixMs: BigInt(Date.now()) }));
+  for (const { socket } of clients)
+    socket.send(
+      encode('heartbeat', { term: BigInt(cluster.term), timeUnixMs: BigInt(Date.now()) }),
+    );
 }, HEARTBEAT_MS);
 setInterval(() => {
-  for (const { socket, node } of clients) if (isLeader(node)) socket.send(encode('cluster', cluster.status(node.name)));
+  for (const { socket, node } of clients)
+    if (isLeader(node)) socket.send(encode('cluster', cluster.status(node.name)));
   if (cluster.operate.isRamping()) for (const client of clients) sendSnapshots(client);
 }, 1000);
 
@@ -168,24 +190,44 @@ const QUERIES = {
   '/api/v1/programs': () => ({}),
   '/api/v1/runs/list': () => ({}),
   '/api/v1/alarms': (_, params) =>
-    toJsonMessage(ListAlarmsResponseSchema, { alarms: alarms.list(params.get('all') === 'true'), logIndex: cluster.index }),
+    toJsonMessage(ListAlarmsResponseSchema, {
+      alarms: alarms.list(params.get('all') === 'true'),
+      logIndex: cluster.index,
+    }),
   '/api/v1/alarms/journal': (_, params) =>
     toJsonMessage(ListAlarmJournalResponseSchema, {
       entries: alarms.entries(Number(params.get('limit')), BigInt(params.get('before') ?? 0)),
     }),
-  '/api/v1/site': () => toJsonMessage(GetSiteResponseSchema, { site: siteConfig(cluster), version: 3n }),
-  '/api/v1/cluster': (node, params) => toJson(GetClusterStatusResponseSchema, cluster.status(node.name, params.get('why') === 'true')),
+  '/api/v1/site': () =>
+    toJsonMessage(GetSiteResponseSchema, { site: siteConfig(cluster), version: 3n }),
+  '/api/v1/cluster': (node, params) =>
+    toJson(GetClusterStatusResponseSchema, cluster.status(node.name, params.get('why') === 'true')),
   '/api/v1/audit': (_, params) => toJson(ListAuditResponseSchema, audit.list(params)),
-  '/api/v1/tree': (node, params) => toJson(GetTreeResponseSchema, trees.get(params.get('node') || node.name)),
-  '/api/v1/tree/task': (_, params) => toJsonMessage(GetTaskResponseSchema, trees.task(params.get('node'), params.get('path'))),
+  '/api/v1/tree': (node, params) =>
+    toJson(GetTreeResponseSchema, trees.get(params.get('node') || node.name)),
+  '/api/v1/tree/task': (_, params) =>
+    toJsonMessage(GetTaskResponseSchema, trees.task(params.get('node'), params.get('path'))),
   '/api/v1/tags': (_, params) =>
-    toJsonMessage(GetTagsResponseSchema, { tags: readings(selected(lab, params.getAll('selector')), cluster) }),
-  '/api/v1/commands': () => toJsonMessage(ListCommandsResponseSchema, { commands: [...cluster.commands.values()].reverse() }),
+    toJsonMessage(GetTagsResponseSchema, {
+      tags: readings(selected(lab, params.getAll('selector')), cluster),
+    }),
+  '/api/v1/commands': () =>
+    toJsonMessage(ListCommandsResponseSchema, {
+      commands: [...cluster.commands.values()].reverse(),
+    }),
 };
 /** Operations on nodes and tasks: the request schema, the response schema and the handler. */
 const OPERATIONS = {
-  '/api/v1/cluster/drain': [DrainNodeRequestSchema, DrainNodeResponseSchema, (request) => cluster.drain(request)],
-  '/api/v1/cluster/undrain': [UndrainNodeRequestSchema, UndrainNodeResponseSchema, (request) => cluster.undrain(request)],
+  '/api/v1/cluster/drain': [
+    DrainNodeRequestSchema,
+    DrainNodeResponseSchema,
+    (request) => cluster.drain(request),
+  ],
+  '/api/v1/cluster/undrain': [
+    UndrainNodeRequestSchema,
+    UndrainNodeResponseSchema,
+    (request) => cluster.undrain(request),
+  ],
   '/api/v1/cluster/transfer-leader': [
     TransferLeaderRequestSchema,
     TransferLeaderResponseSchema,
@@ -194,7 +236,11 @@ const OPERATIONS = {
       return { leader: node, term: BigInt(cluster.term) };
     },
   ],
-  '/api/v1/tree/control': [ControlChildRequestSchema, ControlChildResponseSchema, (request) => trees.control(request)],
+  '/api/v1/tree/control': [
+    ControlChildRequestSchema,
+    ControlChildResponseSchema,
+    (request) => trees.control(request),
+  ],
 };
 /** The request schemas of alarm operations, by the last part of the path. */
 const ALARM_OPS = { acknowledge: AcknowledgeAlarmRequestSchema, shelve: ShelveAlarmRequestSchema };
@@ -203,12 +249,22 @@ async function respond(node, request, url) {
   const path = url.pathname;
   if (path.startsWith('/mock/')) return handleMockControl(path);
   // Every path without a dot is a route of the UI.
-  if (!path.startsWith('/api/')) return serveFile(path.includes('.') ? path.slice(1) : 'index.html');
+  if (!path.startsWith('/api/'))
+    return serveFile(path.includes('.') ? path.slice(1) : 'index.html');
   // Reads are served from the node's own replica, with or without a leader.
   if (request.method === 'POST' && !cluster.leader)
-    return [503, { code: 'LAB4001', message: 'no leader', remedy: 'Wait for the election, or start more nodes.' }];
+    return [
+      503,
+      {
+        code: 'LAB4001',
+        message: 'no leader',
+        remedy: 'Wait for the election, or start more nodes.',
+      },
+    ];
   if (path === '/api/v1/commands' && request.method === 'POST') {
-    const command = cluster.set(fromJson(SetSetpointRequestSchema, JSON.parse(await bodyOf(request))));
+    const command = cluster.set(
+      fromJson(SetSetpointRequestSchema, JSON.parse(await bodyOf(request))),
+    );
     return [200, toJsonMessage(SetSetpointResponseSchema, { command })];
   }
   if (OPERATIONS[path] && request.method === 'POST') {
@@ -218,26 +274,37 @@ async function respond(node, request, url) {
   }
   if (path.startsWith('/api/v1/alarms/') && request.method === 'POST') {
     const op = path.split('/').pop();
-    const { alarm, error } = alarms.operation(op, fromJson(ALARM_OPS[op] ?? AlarmDeedRequestSchema, JSON.parse(await bodyOf(request))));
-    return error ? [409, error] : [200, toJsonMessage(AlarmDeedResponseSchema, { alarm, logIndex: ++cluster.index })];
+    const { alarm, error } = alarms.operation(
+      op,
+      fromJson(ALARM_OPS[op] ?? AlarmDeedRequestSchema, JSON.parse(await bodyOf(request))),
+    );
+    return error
+      ? [409, error]
+      : [200, toJsonMessage(AlarmDeedResponseSchema, { alarm, logIndex: ++cluster.index })];
   }
   const handler = operationRoute(cluster, request.method, path);
   if (handler) {
-    const result = handler(request.method === 'POST' ? JSON.parse(await bodyOf(request)) : url.searchParams);
+    const result = handler(
+      request.method === 'POST' ? JSON.parse(await bodyOf(request)) : url.searchParams,
+    );
     if (request.method === 'POST') for (const client of clients) sendSnapshots(client);
     return result;
   }
   if (path === '/api/v1/history') {
     const { error, csv, response } = history.respond(url.searchParams);
     if (error) return [404, error];
-    return csv === undefined ? [200, toJson(QueryHistoryResponseSchema, response)] : [200, csv, 'text/csv; charset=utf-8'];
+    return csv === undefined
+      ? [200, toJson(QueryHistoryResponseSchema, response)]
+      : [200, csv, 'text/csv; charset=utf-8'];
   }
   if (QUERIES[path]) return [200, QUERIES[path](node, url.searchParams)];
   const command = cluster.commands.get(path.split('/').pop());
-  if (!command) return [404, { code: 'LAB3014', message: 'no such command', remedy: 'Check the id.' }];
+  if (!command)
+    return [404, { code: 'LAB3014', message: 'no such command', remedy: 'Check the id.' }];
   for (
     const end = Date.now() + Number(url.searchParams.get('wait_ms_max') ?? 0);
-    command.state < CommandState[url.searchParams.get('wait')?.toUpperCase() ?? 'VERIFIED'] && Date.now() < end;
+    command.state < CommandState[url.searchParams.get('wait')?.toUpperCase() ?? 'VERIFIED'] &&
+    Date.now() < end;
   ) {
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
@@ -264,15 +331,24 @@ function handleMockControl(path) {
     lab.silence(name, verb === 'silence');
     return [200, {}];
   }
-  if (verb === 'writes') return [200, lab.writes.filter(({ device }) => device.endsWith(`/${name}`)).map(({ value }) => [value])];
-  if (!['fail', 'heal'].includes(verb) || !cluster.nodes.some((node) => node.name === name)) return [404, {}];
+  if (verb === 'writes')
+    return [
+      200,
+      lab.writes.filter(({ device }) => device.endsWith(`/${name}`)).map(({ value }) => [value]),
+    ];
+  if (!['fail', 'heal'].includes(verb) || !cluster.nodes.some((node) => node.name === name))
+    return [404, {}];
   cluster[verb](name);
   return [200, {}];
 }
 
 async function serveFile(path) {
   try {
-    return [200, await readFile(join(DIST, normalize(`/${path}`))), TYPES[extname(path)] ?? 'application/octet-stream'];
+    return [
+      200,
+      await readFile(join(DIST, normalize(`/${path}`))),
+      TYPES[extname(path)] ?? 'application/octet-stream',
+    ];
   } catch {
     return [404, { message: 'not found; is the web UI built? (npm run build)' }];
   }
@@ -289,13 +365,18 @@ for (const [i, node] of cluster.nodes.entries()) {
   server.on('request', async (request, response) => {
     // A dead node accepts only the mock's own control requests.
     if (!node.up && !request.url.startsWith('/mock/')) return request.socket.destroy();
-    const [status, body, type] = request.method === 'OPTIONS' ? [204, ''] : await respond(node, request, new URL(request.url, node.url));
+    const [status, body, type] =
+      request.method === 'OPTIONS'
+        ? [204, '']
+        : await respond(node, request, new URL(request.url, node.url));
     response.writeHead(status, {
       'content-type': type ?? 'application/json',
       'content-security-policy': CSP,
       'access-control-allow-origin': '*',
       'access-control-allow-headers': 'content-type',
-      ...(type?.startsWith('text/csv') && { 'content-disposition': 'attachment; filename="history.csv"' }),
+      ...(type?.startsWith('text/csv') && {
+        'content-disposition': 'attachment; filename="history.csv"',
+      }),
     });
     response.end(type || status === 204 ? body : JSON.stringify(body));
   });
@@ -313,9 +394,11 @@ function accept(node, socket) {
   sendWelcome(client);
   socket.on('message', (data) => {
     const { also, auditFrom, ...first } = fromBinary(LiveRequestSchema, data).kind.value;
-    client.subscriptions = [{ ...first, name: '' }, ...also].map(({ name, selectors, rateHzMax }) => ({
-      ...{ name, tags: selected(lab, selectors), everyMs: 1_000 / (rateHzMax || 10) },
-    }));
+    client.subscriptions = [{ ...first, name: '' }, ...also].map(
+      ({ name, selectors, rateHzMax }) => ({
+        ...{ name, tags: selected(lab, selectors), everyMs: 1_000 / (rateHzMax || 10) },
+      }),
+    );
     client.auditFrom = auditFrom || client.auditFrom || auditFrom;
     sendSnapshots(client);
   });

@@ -6,34 +6,63 @@ import { Access } from '../src/gen/labkeeper/v1/site_pb.js';
 const drift =
   (normal, amplitude, seconds, abnormal = normal) =>
   (_, t, phase, { isNormal }) =>
-    (isNormal ? normal : abnormal) + amplitude * Math.sin(t / 1000 / seconds + phase) + amplitude * 0.02 * Math.sin(t / 37 + phase);
+    (isNormal ? normal : abnormal) +
+    amplitude * Math.sin(t / 1000 / seconds + phase) +
+    amplitude * 0.02 * Math.sin(t / 37 + phase);
 /** Like `drift`, on a logarithmic scale. */
 const logDrift =
   (normal, amplitude, seconds, abnormal = normal) =>
   (_, t, phase, { isNormal }) =>
     (isNormal ? normal : abnormal) * 10 ** (amplitude * Math.sin(t / 1000 / seconds + phase));
 /** Follows another tag with a lag, as water follows a chiller's setpoint. */
-const follow = (name, rate) => (value, t, phase, lab) => value + (lab.value(name) - value) * rate + 0.01 * Math.sin(t / 83 + phase);
+const follow = (name, rate) => (value, t, phase, lab) =>
+  value + (lab.value(name) - value) * rate + 0.01 * Math.sin(t / 83 + phase);
 const constant = (value) => value;
 
-const tag = (access, type) => (description, unit, first, step, more) => ({ description, unit, first, step, type, access, ...more });
+const tag = (access, type) => (description, unit, first, step, more) => ({
+  description,
+  unit,
+  first,
+  step,
+  type,
+  access,
+  ...more,
+});
 const read = tag(Access.READ, 'f32');
 const write = (description, unit, first, min, max, more) =>
-  tag(Access.READ_WRITE, 'f32')(description, unit, first, constant, { limits: { min, max }, ...more });
+  tag(Access.READ_WRITE, 'f32')(description, unit, first, constant, {
+    limits: { min, max },
+    ...more,
+  });
 const state = tag(Access.READ, 'bool');
 
 /**
- * One minute, in ms. Times below count back from the mock's start. A tag's `lost` is a period without a response. `lastRamp` is its
- * setpoint until `since`, with the rate at which it then moved.
+ * One minute, in ms. Times below count back from the mock's start. A tag's `lost` is a period
+ * without a response. `lastRamp` is its setpoint until `since`, with the rate at which it then
+ * moved.
  */
 const MIN = 60_000;
 /**
- * Defines an alarm. `since` is how long before the mock's start it was raised (ms), or 0. `acknowledgedBy` is the user who
- * acknowledged it, and `ended` is how long before the start it cleared.
+ * Defines an alarm. `since` is how long before the mock's start it was raised (ms), or 0.
+ * `acknowledgedBy` is the user who acknowledged it, and `ended` is how long before the start it
+ * cleared.
  */
-const alarm = (name, type, limit, priority, since, guidance, more) => ({ name, type, limit, priority, since, guidance, ...more });
+const alarm = (name, type, limit, priority, since, guidance, more) => ({
+  name,
+  type,
+  limit,
+  priority,
+  since,
+  guidance,
+  ...more,
+});
 
-const ZONE_ALARMS = [alarm('range', 'levels', undefined, 'medium', 0, 'Look at the heater of the zone.', { lo: 590, hi: 640 })];
+const ZONE_ALARMS = [
+  alarm('range', 'levels', undefined, 'medium', 0, 'Look at the heater of the zone.', {
+    lo: 590,
+    hi: 640,
+  }),
+];
 
 export const SITE_NAME = 'Mock laboratory';
 
@@ -51,17 +80,30 @@ export const SEGMENTS = {
         tags: {
           cold_head: read('Cold head', 'K', 5.62, drift(4.21, 0.02, 9, 5.62), {
             alarms: [
-              alarm('too_warm', 'hi', 5, 'critical', 4 * MIN, 'Ramp magnet-1 to zero, then check the water valve of chiller-1.', {
-                consequence: 'The magnet quenches and the helium boils off.',
-                responseTimeMs: 15 * MIN,
-                class: 'cooling',
-              }),
+              alarm(
+                'too_warm',
+                'hi',
+                5,
+                'critical',
+                4 * MIN,
+                'Ramp magnet-1 to zero, then check the water valve of chiller-1.',
+                {
+                  consequence: 'The magnet quenches and the helium boils off.',
+                  responseTimeMs: 15 * MIN,
+                  class: 'cooling',
+                },
+              ),
               alarm('too_cold', 'lo', 3.8, 'low', 0, 'Look at its heater.'),
             ],
           }),
           shield: read('Shield', 'K', 41.8, drift(41.8, 0.3, 21), {
             lost: { since: 3.3 * MIN, ended: 1.8 * MIN },
-            alarms: [alarm('range', 'levels', undefined, 'medium', 0, 'Look at the cold head.', { lo: 32, hi: 46 })],
+            alarms: [
+              alarm('range', 'levels', undefined, 'medium', 0, 'Look at the cold head.', {
+                lo: 32,
+                hi: 46,
+              }),
+            ],
           }),
         },
       },
@@ -70,19 +112,46 @@ export const SEGMENTS = {
         tags: {
           flow: read('Water flow', 'L/min', 3.1, drift(15, 0.2, 5, 3.1), {
             alarms: [
-              alarm('low', 'lo', 6, 'high', 6 * MIN, 'Open the water valve of chiller-1; look for air in the filter.', {
-                consequence: 'The compressor stops by itself.',
-                responseTimeMs: 20 * MIN,
-              }),
+              alarm(
+                'low',
+                'lo',
+                6,
+                'high',
+                6 * MIN,
+                'Open the water valve of chiller-1; look for air in the filter.',
+                {
+                  consequence: 'The compressor stops by itself.',
+                  responseTimeMs: 20 * MIN,
+                },
+              ),
             ],
           }),
-          inlet_temperature: read('Water coming back from the cryostats', 'degC', 24, drift(24, 0.8, 11)),
-          outlet_temperature: read('Water leaving the chiller', 'degC', 18, follow('temperature_setpoint', 0.02)),
-          running_time: tag(Access.READ, 'u32')('Time since midnight that it has run', 's', 0, (_, t) =>
-            Math.floor((t % 86_400_000) / 1000),
+          inlet_temperature: read(
+            'Water coming back from the cryostats',
+            'degC',
+            24,
+            drift(24, 0.8, 11),
+          ),
+          outlet_temperature: read(
+            'Water leaving the chiller',
+            'degC',
+            18,
+            follow('temperature_setpoint', 0.02),
+          ),
+          running_time: tag(Access.READ, 'u32')(
+            'Time since midnight that it has run',
+            's',
+            0,
+            (_, t) => Math.floor((t % 86_400_000) / 1000),
           ),
           pump_running: state('Circulation pump', '', 1, () => 1),
-          temperature_setpoint: write('Temperature of the water leaving the chiller', 'degC', 20, 5, 40),
+          temperature_setpoint: write(
+            'Temperature of the water leaving the chiller',
+            'degC',
+            20,
+            5,
+            40,
+          ),
         },
       },
     },
@@ -111,19 +180,36 @@ export const SEGMENTS = {
       'furnace-1': {
         description: 'Tube furnace',
         tags: {
-          zone1_temperature: read('Zone 1', 'degC', 612.4, drift(612.4, 0.6, 17), { alarms: ZONE_ALARMS }),
-          zone2_temperature: read('Zone 2', 'degC', 611.8, drift(611.8, 0.5, 23), { alarms: ZONE_ALARMS }),
+          zone1_temperature: read('Zone 1', 'degC', 612.4, drift(612.4, 0.6, 17), {
+            alarms: ZONE_ALARMS,
+          }),
+          zone2_temperature: read('Zone 2', 'degC', 611.8, drift(611.8, 0.5, 23), {
+            alarms: ZONE_ALARMS,
+          }),
           zone3_temperature: read('Zone 3', 'degC', 606.9, drift(606.9, 0.6, 13), {
             alarms: [
               // It lagged for seven minutes, and is still unacknowledged.
-              alarm('lags', 'lo', 590, 'medium', 22 * MIN, 'Look at the heater of zone 3 before the next run.', { ended: 15 * MIN }),
+              alarm(
+                'lags',
+                'lo',
+                590,
+                'medium',
+                22 * MIN,
+                'Look at the heater of zone 3 before the next run.',
+                { ended: 15 * MIN },
+              ),
             ],
           }),
           heater_power: read('Heater power', '%', 42, drift(42, 1.5, 7)),
           tube_pressure: read('Tube pressure', 'mbar', -115.5, drift(-115.5, 0.8, 12)),
-          temperature_setpoint: write('Temperature of all zones', 'degC', 614, 20, 1200, { setpoint: 614, rampPerS: 0.5 }),
+          temperature_setpoint: write('Temperature of all zones', 'degC', 614, 20, 1200, {
+            setpoint: 614,
+            rampPerS: 0.5,
+          }),
           runs: tag(Access.READ, 'u32')('Runs so far', '', 412, constant),
-          start_run: tag(Access.READ_WRITE, 'bool')('Starts a run', '', 0, constant, { action: { probe: 'runs' } }),
+          start_run: tag(Access.READ_WRITE, 'bool')('Starts a run', '', 0, constant, {
+            action: { probe: 'runs' },
+          }),
         },
       },
     },
@@ -136,7 +222,15 @@ export const SEGMENTS = {
         tags: {
           gauge_high: read('Ion gauge', 'mbar', 8.8e-7, logDrift(3.1e-8, 0.03, 19, 8.8e-7), {
             alarms: [
-              alarm('high', 'hi', 5e-7, 'high', 32 * MIN, 'Close the gate valve, then look for the leak.', { acknowledgedBy: 'ann' }),
+              alarm(
+                'high',
+                'hi',
+                5e-7,
+                'high',
+                32 * MIN,
+                'Close the gate valve, then look for the leak.',
+                { acknowledgedBy: 'ann' },
+              ),
             ],
           }),
           gauge_low: read('Fore line', 'mbar', 2.1e-2, logDrift(2.1e-2, 0.1, 9)),
@@ -150,8 +244,19 @@ export const SEGMENTS = {
               setpoint: 45_000n,
             },
           ),
-          gate_valve_open: tag(Access.READ_WRITE, 'bool')('Gate valve to the beamline', '', 1, constant, { dangerous: true }),
-          backing_pump_mode: tag(Access.READ, 'string(12)')('What the backing pump says', '', 'auto', constant),
+          gate_valve_open: tag(Access.READ_WRITE, 'bool')(
+            'Gate valve to the beamline',
+            '',
+            1,
+            constant,
+            { dangerous: true },
+          ),
+          backing_pump_mode: tag(Access.READ, 'string(12)')(
+            'What the backing pump says',
+            '',
+            'auto',
+            constant,
+          ),
         },
       },
     },
@@ -163,11 +268,22 @@ export const SEGMENTS = {
         description: 'Bottles and recovery',
         tags: {
           argon_bottle: read('Argon bottle', 'bar', 18, drift(164, 0.1, 40, 18), {
-            alarms: [alarm('low', 'lo', 20, 'medium', 107 * MIN, 'Change the bottle.', { acknowledgedBy: 'ben' })],
+            alarms: [
+              alarm('low', 'lo', 20, 'medium', 107 * MIN, 'Change the bottle.', {
+                acknowledgedBy: 'ben',
+              }),
+            ],
           }),
-          helium_return: read('Helium return', 'bar', 1.08, drift(1.08, 0.02, 15), { fails: 'silent' }),
+          helium_return: read('Helium return', 'bar', 1.08, drift(1.08, 0.02, 15), {
+            fails: 'silent',
+          }),
           oxygen: read('Oxygen', '%', 20.8, drift(20.8, 0.06, 8), {
-            alarms: [alarm('range', 'levels', undefined, 'critical', 0, 'Leave the room.', { lo: 19.5, hi: 22 })],
+            alarms: [
+              alarm('range', 'levels', undefined, 'critical', 0, 'Leave the room.', {
+                lo: 19.5,
+                hi: 22,
+              }),
+            ],
           }),
         },
       },
@@ -192,7 +308,11 @@ export const SEGMENTS = {
             2004,
             (_, __, ___, { isNormal }) => (isNormal ? 12 : 2004),
             {
-              alarms: [alarm('due', 'hi', 2000, 'low', 440 * MIN, 'Change the filter at the next stop.', { acknowledgedBy: 'ann' })],
+              alarms: [
+                alarm('due', 'hi', 2000, 'low', 440 * MIN, 'Change the filter at the next stop.', {
+                  acknowledgedBy: 'ann',
+                }),
+              ],
             },
           ),
         },

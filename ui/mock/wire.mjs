@@ -1,4 +1,5 @@
-// Converts the mock's lab and cluster to the messages of proto/, so that it sends the same bytes as a node.
+// Converts the mock's lab and cluster to the messages of proto/, so that it sends the same bytes as
+// a node.
 
 import { create, toBinary } from '@bufbuild/protobuf';
 import { AlarmSchema, SiteSchema } from '../src/gen/labkeeper/v1/site_pb.js';
@@ -11,21 +12,60 @@ import { CLASSES, INTERLOCKS, SEGMENTS, SITE_NAME } from './site.mjs';
 export const kindOf = ({ type, value }) => {
   if (typeof value === 'string') return { case: 'text', value };
   if (type === 'bool') return { case: 'boolean', value: value !== 0 };
-  return type.startsWith('u') ? { case: 'unsigned', value: BigInt(value) } : { case: 'number', value };
+  return type.startsWith('u')
+    ? { case: 'unsigned', value: BigInt(value) }
+    : { case: 'number', value };
 };
 
 /** Returns the site configuration. */
 export function siteConfig(cluster) {
   const alarms = (all = []) =>
-    all.map(({ name, type, limit, lo, hi, priority, guidance, consequence, responseTimeMs, class: className }) =>
-      create(AlarmSchema, { name, type, limit, lo, hi, priority, guidance, consequence, class: className, ...(responseTimeMs && { responseTimeMs: BigInt(responseTimeMs) }) })); // prettier-ignore
-  const tag = ({ description, type, access, unit, limits, dangerous, alarms: tagAlarms, action, rampPerS, selectMs, safe }) => ({
-    ...{ description, type, access, unit, limits, dangerous, alarms: alarms(tagAlarms), action, rampPerS },
+    all.map(
+      ({
+        name,
+        type,
+        limit,
+        lo,
+        hi,
+        priority,
+        guidance,
+        consequence,
+        responseTimeMs,
+        class: className,
+      }) =>
+        // prettier-ignore
+        create(AlarmSchema, { name, type, limit, lo, hi, priority, guidance, consequence, class: className, ...(responseTimeMs && { responseTimeMs: BigInt(responseTimeMs) }) }),
+    );
+  const tag = ({
+    description,
+    type,
+    access,
+    unit,
+    limits,
+    dangerous,
+    alarms: tagAlarms,
+    action,
+    rampPerS,
+    selectMs,
+    safe,
+  }) => ({
+    ...{
+      description,
+      type,
+      access,
+      unit,
+      limits,
+      dangerous,
+      alarms: alarms(tagAlarms),
+      action,
+      rampPerS,
+    },
     display: displayOf({ description, action }),
     ...(selectMs && { selectMs: BigInt(selectMs) }),
     ...(safe !== undefined && { safe: { kind: kindOf({ type, value: safe }) } }),
   });
-  const mapValues = (all, to) => Object.fromEntries(Object.entries(all).map(([name, item]) => [name, to(item, name)]));
+  const mapValues = (all, to) =>
+    Object.fromEntries(Object.entries(all).map(([name, item]) => [name, to(item, name)]));
   const device = (segment) => (item) => ({
     segment,
     description: item.description,
@@ -34,21 +74,45 @@ export function siteConfig(cluster) {
     pollMs: BigInt(POLL_MS),
     tags: mapValues(item.tags, tag),
   });
-  const devices = Object.entries(SEGMENTS).map(([segment, item]) => mapValues(item.devices, device(segment)));
+  const devices = Object.entries(SEGMENTS).map(([segment, item]) =>
+    mapValues(item.devices, device(segment)),
+  );
   const home = (name) => cluster.segments.find((segment) => segment.name === name).home;
-  const segments = mapValues(SEGMENTS, ({ description }, name) => ({ description, home: home(name) }));
-  const classes = mapValues(CLASSES, (item) => ({ ...item, maxShelveMs: BigInt(item.maxShelveMs) }));
-  const interlocks = mapValues(INTERLOCKS, ({ description, stage, require, tags }) => ({ description, stage, require, tags }));
-  return create(SiteSchema, { name: SITE_NAME, classes, segments, devices: Object.assign({}, ...devices), interlocks });
+  const segments = mapValues(SEGMENTS, ({ description }, name) => ({
+    description,
+    home: home(name),
+  }));
+  const classes = mapValues(CLASSES, (item) => ({
+    ...item,
+    maxShelveMs: BigInt(item.maxShelveMs),
+  }));
+  const interlocks = mapValues(INTERLOCKS, ({ description, stage, require, tags }) => ({
+    description,
+    stage,
+    require,
+    tags,
+  }));
+  return create(SiteSchema, {
+    name: SITE_NAME,
+    classes,
+    segments,
+    devices: Object.assign({}, ...devices),
+    interlocks,
+  });
 }
 
 /** Returns the tags that match one of the globs, or all tags if there are no globs. */
 export function selected(lab, selectors) {
   // A selector with fewer than three parts matches everything below it.
-  const pattern = (glob) => (glob.includes('**') || glob.split('/').length > 2 ? glob : `${glob}/**`);
+  const pattern = (glob) =>
+    glob.includes('**') || glob.split('/').length > 2 ? glob : `${glob}/**`;
   const wildcards = { '**': '.*', '*': '[^/]*', '?': '[^/]', '.': '\\.' };
-  const globs = selectors.map((glob) => new RegExp(`^${pattern(glob).replace(/\*\*|[*?.]/g, (part) => wildcards[part])}$`));
-  return globs.length === 0 ? lab.tags : lab.tags.filter(({ tag }) => globs.some((glob) => glob.test(tag)));
+  const globs = selectors.map(
+    (glob) => new RegExp(`^${pattern(glob).replace(/\*\*|[*?.]/g, (part) => wildcards[part])}$`),
+  );
+  return globs.length === 0
+    ? lab.tags
+    : lab.tags.filter(({ tag }) => globs.some((glob) => glob.test(tag)));
 }
 
 /** Returns the tags with their values, owners and setpoints. */
@@ -69,7 +133,13 @@ export function readings(tags, cluster) {
       ...(cluster.operate.isHeld(tag) && { hold: { reason: TagHoldReason.DANGEROUS } }),
       ...(ramp && { ramp }),
       ...(tag.limits && { limits: tag.limits }),
-      ...(tag.at && { sample: { timeUnixNs: BigInt(tag.at) * 1_000_000n, quality: tag.quality, value: { kind: kindOf(tag) } } }),
+      ...(tag.at && {
+        sample: {
+          timeUnixNs: BigInt(tag.at) * 1_000_000n,
+          quality: tag.quality,
+          value: { kind: kindOf(tag) },
+        },
+      }),
       ...(setpoint && {
         setpoint: {
           value: setpoint.value,
@@ -96,7 +166,9 @@ export function frame(all, term, generation, now) {
     values: tags.map(({ value }) => (typeof value === 'string' ? NaN : value)),
     dtMs: tags.map(({ at }) => at - now),
     qualities: tags.map(({ quality }) => quality),
-    texts: Object.fromEntries(ids.flatMap((id) => (typeof all[id].value === 'string' ? [[id, all[id].value]] : []))),
+    texts: Object.fromEntries(
+      ids.flatMap((id) => (typeof all[id].value === 'string' ? [[id, all[id].value]] : [])),
+    ),
   });
 }
 

@@ -1,9 +1,13 @@
-// Checks that only the editors are a script of their own, because a dead node cannot serve one, and that the web UI lists its licences.
+// Checks that only the editors are a script of their own, because a dead node cannot serve one, and
+// that the web UI lists its licences.
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { gzipSync } from 'node:zlib';
 
-/** Over three times the scripts' size. It only catches an accident, such as a bundled test tool or source map. */
+/**
+ * Over three times the scripts' size. It only catches an accident, such as a bundled test tool or
+ * source map.
+ */
 const GZIP_BYTES_MAX = 1_000_000;
 
 const folder = new URL('../dist/assets/', import.meta.url);
@@ -11,10 +15,15 @@ const scripts = readdirSync(folder).filter((name) => name.endsWith('.js'));
 const index = readFileSync(new URL('../index.html', folder), 'utf8');
 const later = scripts.filter((name) => !index.includes(name));
 if (scripts.length !== 2 || later.length !== 1 || !later[0].startsWith('editors-')) {
-  console.error(`the web UI must be one script for the pages and one for the editors, found ${scripts.join(', ')}`);
+  console.error(
+    `the web UI must be one script for the pages and one for the editors, found ${scripts.join(', ')}`,
+  );
   process.exit(1);
 }
-const bytes = scripts.reduce((sum, name) => sum + gzipSync(readFileSync(new URL(name, folder)), { level: 9 }).length, 0);
+const bytes = scripts.reduce(
+  (sum, name) => sum + gzipSync(readFileSync(new URL(name, folder)), { level: 9 }).length,
+  0,
+);
 const summary = `${scripts.join(' and ')}: ${bytes} bytes gzipped of at most ${GZIP_BYTES_MAX}`;
 if (bytes > GZIP_BYTES_MAX) {
   console.error(`too large: ${summary}`);

@@ -1,4 +1,5 @@
-// Adapter for the browser's APIs. This is the only module that uses real clocks, storage and sockets.
+// Adapter for the browser's APIs. This is the only module that uses real clocks, storage and
+// sockets.
 
 import { type PendingLogin, REDIRECT_PAGE } from './access/oidc';
 import type { Socket, SocketEnv } from './live/sockets';
@@ -6,12 +7,14 @@ import { baseOf, routeOf } from './view/route';
 
 const PEERS_KEY = 'peers';
 
-/** Debounce time for the address bar, in ms. A key that is held down repeats thirty times a second. */
+/**
+ * Debounce time for the address bar, in ms. A key that is held down repeats thirty times a second.
+ */
 const ADDRESS_MS = 100;
 
 /**
- * A message between tabs. `has` announces the sender's token, or requests the others' if it is empty. `left` is a token that was logged
- * out.
+ * A message between tabs. `has` announces the sender's token, or requests the others' if it is
+ * empty. `left` is a token that was logged out.
  */
 export interface TabMessage {
   has?: string;
@@ -29,7 +32,10 @@ export interface Tab {
   takeTicket(): string | undefined;
   /** Keeps a login while the tab shows the provider's pages. */
   keepLogin(pending: PendingLogin): void;
-  /** If the provider has sent the tab back, returns its reply and the kept login, and restores the URL at which the login began. */
+  /**
+   * If the provider has sent the tab back, returns its reply and the kept login, and restores the
+   * URL at which the login began.
+   */
   takeLogin(): { query: URLSearchParams; pending: PendingLogin | undefined } | undefined;
   /** Navigates to another URL. */
   go(url: string): void;
@@ -45,13 +51,18 @@ export interface Browser extends SocketEnv {
   save(name: string, value: string): void;
   /** Returns the full current URL. */
   address(): string;
-  /** Sets the address bar to a relative URL. With `isPush`, adds an entry to the browser's history. */
+  /**
+   * Sets the address bar to a relative URL. With `isPush`, adds an entry to the browser's history.
+   */
   show(address: string, isPush: boolean): void;
   /** UTC, ms. */
   localMs(): number;
   nextFrame(run: () => void): void;
   every(ms: number, run: () => void): void;
-  /** Plays tones in sequence (Hz; 0 is a rest). Returns false if the browser blocks audio, as it does until the user interacts. */
+  /**
+   * Plays tones in sequence (Hz; 0 is a rest). Returns false if the browser blocks audio, as it
+   * does until the user interacts.
+   */
   play(tones: readonly number[]): boolean;
 }
 
@@ -96,7 +107,10 @@ function createTab({ location, history }: Window): Tab {
     keepLogin: (pending) => write(loginName, JSON.stringify(pending), 'sessionStorage'),
     takeLogin() {
       if (routeOf(location.href).page !== REDIRECT_PAGE) return undefined;
-      const [query, kept] = [new URLSearchParams(location.search), read(loginName, 'sessionStorage')];
+      const [query, kept] = [
+        new URLSearchParams(location.search),
+        read(loginName, 'sessionStorage'),
+      ];
       const pending = kept ? (JSON.parse(kept) as PendingLogin) : undefined;
       write(loginName, '', 'sessionStorage');
       history.replaceState(null, '', pending?.address ?? `${base}/`);
@@ -113,7 +127,8 @@ function tonePlayer(): Browser['play'] {
   let audio: AudioContext | undefined;
   return (tones) => {
     // Before the first user interaction, the browser would log an error for each attempt.
-    if (typeof AudioContext === 'undefined' || navigator.userActivation?.hasBeenActive === false) return false;
+    if (typeof AudioContext === 'undefined' || navigator.userActivation?.hasBeenActive === false)
+      return false;
     audio ??= new AudioContext();
     if (audio.state !== 'running') {
       void audio.resume();
@@ -135,7 +150,10 @@ function tonePlayer(): Browser['play'] {
   };
 }
 
-/** Updates the address bar, debouncing replacements. Browsers reject more than a few hundred changes in ten seconds. */
+/**
+ * Updates the address bar, debouncing replacements. Browsers reject more than a few hundred changes
+ * in ten seconds.
+ */
 function addressBar(history: History): Browser['show'] {
   let pending: string | undefined;
   let timer: ReturnType<typeof setTimeout> | undefined;

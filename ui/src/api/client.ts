@@ -1,6 +1,14 @@
 // Typed client for the HTTP API in proto/. Takes and returns messages, and sends canonical JSON.
 
-import { create, type DescMessage, fromJson, type JsonValue, type MessageInitShape, type MessageShape, toJson } from '@bufbuild/protobuf';
+import {
+  create,
+  type DescMessage,
+  fromJson,
+  type JsonValue,
+  type MessageInitShape,
+  type MessageShape,
+  toJson,
+} from '@bufbuild/protobuf';
 import {
   AcknowledgeAlarmRequestSchema,
   AlarmDeedRequestSchema,
@@ -30,7 +38,11 @@ import {
 import { type Error as SiteError, ErrorSchema } from '../gen/labkeeper/v1/error_pb.js';
 import { QueryHistoryResponseSchema } from '../gen/labkeeper/v1/history_pb.js';
 import { GetRunResponseSchema } from '../gen/labkeeper/v1/run_pb.js';
-import { GetTagsResponseSchema, MeasureTagsRequestSchema, MeasureTagsResponseSchema } from '../gen/labkeeper/v1/tag_pb.js';
+import {
+  GetTagsResponseSchema,
+  MeasureTagsRequestSchema,
+  MeasureTagsResponseSchema,
+} from '../gen/labkeeper/v1/tag_pb.js';
 import {
   ControlChildRequestSchema,
   ControlChildResponseSchema,
@@ -53,23 +65,34 @@ const READ_OPTIONS = { ignoreUnknownFields: true };
 export const FOLLOW_MS_MAX = 5_000;
 /** Timeout for a request that is forwarded to another node, in ms. Connecting takes up to 1.5 s. */
 const FORWARD_MS = 2_000;
-/** Timeout for stopping a task, in ms. The task has five seconds to stop, and its node has eight seconds to respond. */
+/**
+ * Timeout for stopping a task, in ms. The task has five seconds to stop, and its node has eight
+ * seconds to respond.
+ */
 const TASK_MS_MAX = FORWARD_MS + 8_000;
 /** Timeout for a leadership transfer, in ms. It allows for three elections. */
 const TRANSFER_MS_MAX = 3_000;
 /** Timeout for a membership change, in ms. A joining node first receives the whole state. */
 const MEMBERS_MS_MAX = 120_000;
-/** A history query gets 1 ms of timeout for this many ms of its time span, up to `HISTORY_MS_MAX`. */
+/**
+ * A history query gets 1 ms of timeout for this many ms of its time span, up to `HISTORY_MS_MAX`.
+ */
 const SPAN_PER_TIMEOUT_MS = 10_000;
 const HISTORY_MS_MAX = 9_000;
 /** Timeout for a query that reads every sample, such as a CSV export of ten tags. */
 const CSV_MS_MAX = 10 * HISTORY_MS_MAX;
-/** How long a device may take for a requested reading, in ms. It is the longest wait that a node accepts. */
+/**
+ * How long a device may take for a requested reading, in ms. It is the longest wait that a node
+ * accepts.
+ */
 const MEASURE_MS_MAX = 60_000;
 /** Length of the list of recent commands. */
 export const RECENT_MAX = 50;
 
-/** How long the demo retries commands after it has killed the leader, in ms, including the time to choose a command. */
+/**
+ * How long the demo retries commands after it has killed the leader, in ms, including the time to
+ * choose a command.
+ */
 const OUTAGE_MS_MAX = 65_000;
 
 /** The demo's measurements, counted from the leader's death. */
@@ -113,17 +136,26 @@ export class Client {
 
   getCluster = () => this.get(GetClusterStatusResponseSchema, 'api/v1/cluster');
 
-  /** Returns the cluster status with the reasons for and against each node as the owner of each segment. */
+  /**
+   * Returns the cluster status with the reasons for and against each node as the owner of each
+   * segment.
+   */
   explainCluster = () => this.get(GetClusterStatusResponseSchema, 'api/v1/cluster?why=true');
 
   drainNode = (request: MessageInitShape<typeof DrainNodeRequestSchema>) =>
     this.post(DrainNodeRequestSchema, DrainNodeResponseSchema, 'api/v1/cluster/drain', request);
 
   undrainNode = (request: MessageInitShape<typeof UndrainNodeRequestSchema>) =>
-    this.post(UndrainNodeRequestSchema, UndrainNodeResponseSchema, 'api/v1/cluster/undrain', request);
+    this.post(
+      UndrainNodeRequestSchema,
+      UndrainNodeResponseSchema,
+      'api/v1/cluster/undrain',
+      request,
+    );
 
   transferLeader = (node: string) =>
-    this.post(TransferLeaderRequestSchema, TransferLeaderResponseSchema, 'api/v1/cluster/transfer-leader', { node }, { waitMs: TRANSFER_MS_MAX, noRetry: true }); // prettier-ignore
+    // prettier-ignore
+    this.post(TransferLeaderRequestSchema, TransferLeaderResponseSchema, 'api/v1/cluster/transfer-leader', { node }, { waitMs: TRANSFER_MS_MAX, noRetry: true });
 
   /** Makes the node that served the UI, which has no site yet, join the site of node `to`. */
   joinCluster = (to: string) => this.changeMembers('join', { to });
@@ -134,13 +166,22 @@ export class Client {
 
   /** Asks the demo at this URL to kill the leader. Resolves once a command has succeeded again. */
   killLeader = (demoUrl: string) => {
-    const call: Call = { method: 'POST', path: 'kill-leader', waitMs: OUTAGE_MS_MAX, noRetry: true };
+    const call: Call = {
+      method: 'POST',
+      path: 'kill-leader',
+      waitMs: OUTAGE_MS_MAX,
+      noRetry: true,
+    };
     return callAny(this.caller, { ...call, at: demoUrl, token: '' }) as Promise<Outage>;
   };
 
   /** Returns a node's supervision tree. */
   getTree = (node: string) =>
-    this.call(GetTreeResponseSchema, { method: 'GET', path: `api/v1/tree?${new URLSearchParams({ node })}`, waitMs: FORWARD_MS });
+    this.call(GetTreeResponseSchema, {
+      method: 'GET',
+      path: `api/v1/tree?${new URLSearchParams({ node })}`,
+      waitMs: FORWARD_MS,
+    });
 
   /** Returns a task's exits and log lines. */
   getTask = (node: string, path: string) =>
@@ -152,14 +193,22 @@ export class Client {
 
   /** Acts on a task. The request has no id, so it is not retried. */
   controlChild = (request: MessageInitShape<typeof ControlChildRequestSchema>) =>
-    this.post(ControlChildRequestSchema, ControlChildResponseSchema, 'api/v1/tree/control', request, {
-      waitMs: TASK_MS_MAX,
-      noRetry: true,
-    });
+    this.post(
+      ControlChildRequestSchema,
+      ControlChildResponseSchema,
+      'api/v1/tree/control',
+      request,
+      {
+        waitMs: TASK_MS_MAX,
+        noRetry: true,
+      },
+    );
 
   /** Returns audit entries starting at number `from`, or the newest entries if it is 0. */
   listAudit = (from: bigint, limit: number, filter: AuditFilter = {}) => {
-    const params = new URLSearchParams(Object.entries({ from, limit, ...filter }).map(([name, value]) => [name, String(value)]));
+    const params = new URLSearchParams(
+      Object.entries({ from, limit, ...filter }).map(([name, value]) => [name, String(value)]),
+    );
     return this.get(ListAuditResponseSchema, `api/v1/audit?${params}`);
   };
 
@@ -172,71 +221,158 @@ export class Client {
   measure = async (selectors: string[]) => {
     const request = { selectors, waitMsMax: MEASURE_MS_MAX };
     const options = { waitMs: MEASURE_MS_MAX, noRetry: true };
-    return (await this.post(MeasureTagsRequestSchema, MeasureTagsResponseSchema, 'api/v1/tags/measure', request, options)).tags;
+    return (
+      await this.post(
+        MeasureTagsRequestSchema,
+        MeasureTagsResponseSchema,
+        'api/v1/tags/measure',
+        request,
+        options,
+      )
+    ).tags;
   };
 
   /** Returns the latest array of an array tag, or undefined if its owner has none. */
   getArray = async (tag: string) => {
-    const call: Call = { method: 'GET', path: `api/v1/array?${new URLSearchParams({ tag })}`, waitMs: FORWARD_MS, isBinary: true };
+    const call: Call = {
+      method: 'GET',
+      path: `api/v1/array?${new URLSearchParams({ tag })}`,
+      waitMs: FORWARD_MS,
+      isBinary: true,
+    };
     return decodeArray((await callAny(this.caller, call)) as ArrayBuffer);
   };
 
   /** Returns a tag's history in at most `points` rows, or slightly more raw samples. */
   getHistory = async (tag: string, { from, to }: Span, points: number) => {
-    const params = new URLSearchParams({ selector: tag, from: `${Math.floor(from)}`, to: `${Math.floor(to)}`, points: `${points}` });
+    const params = new URLSearchParams({
+      selector: tag,
+      from: `${Math.floor(from)}`,
+      to: `${Math.floor(to)}`,
+      points: `${points}`,
+    });
     const waitMs = Math.min(HISTORY_MS_MAX, (to - from) / SPAN_PER_TIMEOUT_MS);
-    return (await this.call(QueryHistoryResponseSchema, { method: 'GET', path: `api/v1/history?${params}`, waitMs })).tags;
+    return (
+      await this.call(QueryHistoryResponseSchema, {
+        method: 'GET',
+        path: `api/v1/history?${params}`,
+        waitMs,
+      })
+    ).tags;
   };
 
-  /** Returns the statistics of all samples of a tag, with one message for each unit that the tag had. */
+  /**
+   * Returns the statistics of all samples of a tag, with one message for each unit that the tag
+   * had.
+   */
   getSummary = async (tag: string, { from, to }: Span) => {
-    const params = new URLSearchParams({ selector: tag, from: `${Math.floor(from)}`, to: `${Math.floor(to)}`, format: 'summary' });
-    return (await this.call(QueryHistoryResponseSchema, { method: 'GET', path: `api/v1/history?${params}`, waitMs: CSV_MS_MAX })).tags;
+    const params = new URLSearchParams({
+      selector: tag,
+      from: `${Math.floor(from)}`,
+      to: `${Math.floor(to)}`,
+      format: 'summary',
+    });
+    return (
+      await this.call(QueryHistoryResponseSchema, {
+        method: 'GET',
+        path: `api/v1/history?${params}`,
+        waitMs: CSV_MS_MAX,
+      })
+    ).tags;
   };
 
-  /** Returns the value at time `ms` of each tag that matches the globs. A glob that ends in "@setpoint" selects the setpoint. */
+  /**
+   * Returns the value at time `ms` of each tag that matches the globs. A glob that ends in
+   * "@setpoint" selects the setpoint.
+   */
   getValuesAt = async (globs: readonly string[], ms: number) => {
     const params = new URLSearchParams(globs.map((glob) => ['selector', glob]));
-    for (const [name, time] of Object.entries({ from: Math.floor(ms), to: Math.floor(ms) + 1 })) params.set(name, `${time}`);
+    for (const [name, time] of Object.entries({ from: Math.floor(ms), to: Math.floor(ms) + 1 }))
+      params.set(name, `${time}`);
     const call: Call = { method: 'GET', path: `api/v1/history?${params}`, waitMs: HISTORY_MS_MAX };
     return (await this.call(QueryHistoryResponseSchema, call)).tags;
   };
 
-  /** Returns a tag's history, and its setpoint history if it is writable. A node of another version may not support the latter. */
+  /**
+   * Returns a tag's history, and its setpoint history if it is writable. A node of another version
+   * may not support the latter.
+   */
   getTrend = async (tag: string, span: Span, points: number, isWritable: boolean) => {
-    const commanded = isWritable ? this.getHistory(`${tag}@setpoint`, span, points).catch(() => []) : [];
+    const commanded = isWritable
+      ? this.getHistory(`${tag}@setpoint`, span, points).catch(() => [])
+      : [];
     return { read: await this.getHistory(tag, span, points), commanded: await commanded };
   };
 
-  /** Returns history as CSV: a row per sample up to `points` rows, or a column per tag with a row each `every` ms. */
-  getCsv = (tags: readonly string[], { from, to }: Span, rows: { points: number } | { every: number }) => {
+  /**
+   * Returns history as CSV: a row per sample up to `points` rows, or a column per tag with a row
+   * each `every` ms.
+   */
+  getCsv = (
+    tags: readonly string[],
+    { from, to }: Span,
+    rows: { points: number } | { every: number },
+  ) => {
     const params = new URLSearchParams(tags.map((tag) => ['selector', tag]));
-    const query = { from: Math.floor(from), to: Math.ceil(to), ...rows, format: 'every' in rows ? 'wide' : 'csv' };
+    const query = {
+      from: Math.floor(from),
+      to: Math.ceil(to),
+      ...rows,
+      format: 'every' in rows ? 'wide' : 'csv',
+    };
     for (const [name, value] of Object.entries(query)) params.set(name, String(value));
-    return callAny(this.caller, { method: 'GET', path: `api/v1/history?${params}`, waitMs: CSV_MS_MAX, isText: true }) as Promise<string>;
+    return callAny(this.caller, {
+      method: 'GET',
+      path: `api/v1/history?${params}`,
+      waitMs: CSV_MS_MAX,
+      isText: true,
+    }) as Promise<string>;
   };
 
-  getSite = () => (this.caller.access?.isRemote ? this.getTags([]).then(inferSite) : this.getWholeSite());
+  getSite = () =>
+    this.caller.access?.isRemote ? this.getTags([]).then(inferSite) : this.getWholeSite();
 
-  private getWholeSite = async () => decodeSite((await callAny(this.caller, { method: 'GET', path: 'api/v1/site' })) as JsonValue);
+  private getWholeSite = async () =>
+    decodeSite((await callAny(this.caller, { method: 'GET', path: 'api/v1/site' })) as JsonValue);
 
-  /** Returns a program's run with `limit` steps, starting at number `from`. Without `from`, these are the latest steps. */
+  /**
+   * Returns a program's run with `limit` steps, starting at number `from`. Without `from`, these
+   * are the latest steps.
+   */
   getRun = (device: string, limit: number, from?: number) => {
-    const params = new URLSearchParams({ device, limit: `${limit}`, ...(from !== undefined && { from: `${from}` }) });
+    const params = new URLSearchParams({
+      device,
+      limit: `${limit}`,
+      ...(from !== undefined && { from: `${from}` }),
+    });
     return this.get(GetRunResponseSchema, `api/v1/runs?${params}`);
   };
 
   listAlarms = () => this.get(ListAlarmsResponseSchema, 'api/v1/alarms');
 
-  /** Returns at most `limit` alarm journal entries before number `before`, newest first. 0n starts at the newest. */
+  /**
+   * Returns at most `limit` alarm journal entries before number `before`, newest first. 0n starts
+   * at the newest.
+   */
   listAlarmJournal = async (limit: number, before: bigint) =>
-    (await this.get(ListAlarmJournalResponseSchema, `api/v1/alarms/journal?limit=${limit}&before=${before}`)).entries;
+    (
+      await this.get(
+        ListAlarmJournalResponseSchema,
+        `api/v1/alarms/journal?limit=${limit}&before=${before}`,
+      )
+    ).entries;
 
   /** Sends an alarm operation. It is idempotent by request id, on any node. */
   sendAlarmOp = <Op extends AlarmOp>(op: Op, request: AlarmRequest<Op>) =>
-    this.post<DescMessage, typeof AlarmDeedResponseSchema>(ALARM_OPS[op], AlarmDeedResponseSchema, `api/v1/alarms/${op}`, request);
+    this.post<DescMessage, typeof AlarmDeedResponseSchema>(
+      ALARM_OPS[op],
+      AlarmDeedResponseSchema,
+      `api/v1/alarms/${op}`,
+      request,
+    );
 
-  listCommands = async () => (await this.get(ListCommandsResponseSchema, `api/v1/commands?limit=${RECENT_MAX}`)).commands;
+  listCommands = async () =>
+    (await this.get(ListCommandsResponseSchema, `api/v1/commands?limit=${RECENT_MAX}`)).commands;
 
   /** Sends a command. It is idempotent by id, on any node. */
   async setSetpoint(request: SetSetpointRequest): Promise<Command | undefined> {
@@ -245,8 +381,15 @@ export class Client {
     return (await this.call(SetSetpointResponseSchema, call)).command;
   }
 
-  /** Waits up to `waitMs` for a command to finish, and returns its state. Returns undefined if no node knows it. */
-  async followCommand(id: string, isVerified = true, waitMs = FOLLOW_MS_MAX): Promise<Command | undefined> {
+  /**
+   * Waits up to `waitMs` for a command to finish, and returns its state. Returns undefined if no
+   * node knows it.
+   */
+  async followCommand(
+    id: string,
+    isVerified = true,
+    waitMs = FOLLOW_MS_MAX,
+  ): Promise<Command | undefined> {
     const wait = isVerified ? 'verified' : 'written';
     const path = `api/v1/commands/${encodeURIComponent(id)}?wait=${wait}&wait_ms_max=${waitMs}`;
     try {
@@ -282,7 +425,13 @@ export class Client {
 
   /** Sends a membership change. The result appears in the cluster status. */
   private changeMembers(op: string, body: Record<string, string>): Promise<unknown> {
-    return callAny(this.caller, { method: 'POST', path: `api/v1/cluster/${op}`, body, waitMs: MEMBERS_MS_MAX, noRetry: true });
+    return callAny(this.caller, {
+      method: 'POST',
+      path: `api/v1/cluster/${op}`,
+      body,
+      waitMs: MEMBERS_MS_MAX,
+      noRetry: true,
+    });
   }
 
   async call<Desc extends DescMessage>(schema: Desc, call: Call): Promise<MessageShape<Desc>> {
@@ -296,7 +445,11 @@ export function describeError(failure: unknown): Pick<SiteError, 'code' | 'messa
     try {
       return fromJson(ErrorSchema, failure.body as JsonValue, READ_OPTIONS);
     } catch {
-      return { code: '', message: `The node answered ${failure.message}.`, remedy: 'Try again. If it persists, check the node’s log.' };
+      return {
+        code: '',
+        message: `The node answered ${failure.message}.`,
+        remedy: 'Try again. If it persists, check the node’s log.',
+      };
     }
   }
   const message = failure instanceof Error ? failure.message : String(failure);

@@ -45,23 +45,37 @@ export class LogbookApi {
   /** Returns up to `pages` pages of entries, and more where a page ends within a restore. */
   async list(filter: LogbookFilter, pages = 1): Promise<LogbookList> {
     const params = new URLSearchParams(
-      Object.entries(filter).flatMap(([name, value]) => (value === undefined ? [] : [[name, `${value}`]])),
+      Object.entries(filter).flatMap(([name, value]) =>
+        value === undefined ? [] : [[name, `${value}`]],
+      ),
     );
     const list = { entries: [] as LogbookEntry[], hasMore: true, hasAuditGap: false, timeMs: 0 };
     // A node ends a page early after a long search of the audit archive.
-    const isSearching = () => Boolean(params.get('search') || filter.from || filter.to) && list.entries.length === 0;
-    // A restore is shown with the number of its commands, so all of them must be loaded. Its start precedes them in the audit log.
+    const isSearching = () =>
+      Boolean(params.get('search') || filter.from || filter.to) && list.entries.length === 0;
+    // A restore is shown with the number of its commands, so all of them must be loaded. Its start
+    // precedes them in the audit log.
     let restores: bigint[] = [];
     const isWithinRestore = () => {
       const oldest = list.entries.findLast(({ kind }) => kind !== 'note')?.number ?? 0n;
       return restores.some((start) => start + 1n < oldest);
     };
-    for (let fetched = 0; list.hasMore && (fetched < pages || isSearching() || isWithinRestore()); fetched++) {
-      const call = { method: 'GET', path: `api/v1/logbook?${params}`, waitMs: SEARCH_MS_MAX } as const;
-      const page = await this.client.call(ListLogbookResponseSchema, call).catch((error: unknown) => {
-        // A node of an earlier version has no logbook, so its site has no notes.
-        if (!(error instanceof Refusal && error.status === 404)) throw error;
-      });
+    for (
+      let fetched = 0;
+      list.hasMore && (fetched < pages || isSearching() || isWithinRestore());
+      fetched++
+    ) {
+      const call = {
+        method: 'GET',
+        path: `api/v1/logbook?${params}`,
+        waitMs: SEARCH_MS_MAX,
+      } as const;
+      const page = await this.client
+        .call(ListLogbookResponseSchema, call)
+        .catch((error: unknown) => {
+          // A node of an earlier version has no logbook, so its site has no notes.
+          if (!(error instanceof Refusal && error.status === 404)) throw error;
+        });
       list.entries.push(...(page?.entries ?? []));
       if (fetched < pages) restores = list.entries.map(({ restore }) => restore).filter(Boolean);
       list.hasMore = Boolean(page?.nextPageToken);

@@ -1,7 +1,8 @@
-// An API client that answers the usual queries as of a past time, so that views need no code for replay.
+// An API client that answers the usual queries as of a past time, so that views need no code for
+// replay.
 //
-// It answers only from recorded data. It refuses any other query, so that live state is never mistaken for past state. It also refuses
-// every operation.
+// It answers only from recorded data. It refuses any other query, so that live state is never
+// mistaken for past state. It also refuses every operation.
 
 import { create } from '@bufbuild/protobuf';
 import { hasSetpoint } from '../command/entry';
@@ -23,7 +24,10 @@ export interface ConfigLookup {
 const COMMANDS_MAX = 20;
 
 /** Imitates a node's rejection. */
-const refuse = async () => new Response(JSON.stringify({ message: 'This is not recorded, and a replay is read-only.' }), { status: 409 });
+const refuse = async () =>
+  new Response(JSON.stringify({ message: 'This is not recorded, and a replay is read-only.' }), {
+    status: 409,
+  });
 
 export class ReplayClient extends Client {
   private readonly journal: Journal;
@@ -41,7 +45,9 @@ export class ReplayClient extends Client {
   }
 
   override getHistory: Client['getHistory'] = (tag, { from, to }, points) =>
-    this.cached(`${tag} ${from} ${to} ${points}`, () => this.live.getHistory(tag, { from, to }, points));
+    this.cached(`${tag} ${from} ${to} ${points}`, () =>
+      this.live.getHistory(tag, { from, to }, points),
+    );
 
   override getCluster = () =>
     this.cached('cluster', async () => {
@@ -52,11 +58,18 @@ export class ReplayClient extends Client {
       return clusterAt(this.ms, cluster, moves);
     });
 
-  /** Finds the commands in the audit log, and then fetches their steps, which are retained for a day. */
+  /**
+   * Finds the commands in the audit log, and then fetches their steps, which are retained for a
+   * day.
+   */
   override listCommands = async () => {
     const { entries } = await this.listAudit(0n, COMMANDS_MAX, { actions: COMMAND_ACTIONS });
     const commands = entries.map(async (entry) => {
-      const retained = entry.commandId && (await this.cached(entry.commandId, () => this.live.followCommand(entry.commandId, true, 0)));
+      const retained =
+        entry.commandId &&
+        (await this.cached(entry.commandId, () =>
+          this.live.followCommand(entry.commandId, true, 0),
+        ));
       return retained ? commandAt(this.ms, retained) : commandOf(entry);
     });
     return (await Promise.all(commands)).reverse();
@@ -66,31 +79,44 @@ export class ReplayClient extends Client {
     const isGlob = (selector: string) => /[*?]/.test(selector);
     // A node rejects a query that contains an unknown tag name.
     const known = selectors.filter((selector) => isGlob(selector) || this.config.tagOf(selector));
-    const withSetpoints = known.filter((selector) => isGlob(selector) || hasSetpoint(this.config.tagOf(selector)));
-    const query = (globs: readonly string[]) => (globs.length > 0 ? this.live.getValuesAt(globs, this.ms) : []);
+    const withSetpoints = known.filter(
+      (selector) => isGlob(selector) || hasSetpoint(this.config.tagOf(selector)),
+    );
+    const query = (globs: readonly string[]) =>
+      globs.length > 0 ? this.live.getValuesAt(globs, this.ms) : [];
     const [cluster, ...results] = await Promise.all([
       this.getCluster(),
       query(known),
       query(withSetpoints.map((selector) => selector + SETPOINT)),
     ]);
-    const ownerOf = (segment: string) => cluster.segments.find(({ name }) => name === segment)?.owner ?? '';
+    const ownerOf = (segment: string) =>
+      cluster.segments.find(({ name }) => name === segment)?.owner ?? '';
     return readingsAt(this.ms, results.flat(), this.config.site(), ownerOf);
   };
 
   override listAlarms = () =>
     this.cached('alarms', async () => {
-      const [present, recent] = await Promise.all([this.live.listAlarms(), this.journal.read(this.ms)]);
+      const [present, recent] = await Promise.all([
+        this.live.listAlarms(),
+        this.journal.read(this.ms),
+      ]);
       const before = new Set(recent.filter(this.isBefore).map(({ alarm }) => alarm));
       // If an alarm has changed since the replay time, its previous change may be much older.
       const isComplete = [...changedSince(this.ms, recent)].every((alarm) => before.has(alarm));
       const journal = isComplete ? recent : await this.journal.read(0);
       const oldest = journal.at(-1);
-      if (oldest && oldest.number > 1n && !this.isBefore(oldest)) throw new Error('the alarm journal does not go back that far');
+      if (oldest && oldest.number > 1n && !this.isBefore(oldest))
+        throw new Error('the alarm journal does not go back that far');
       const configOf = (path: string) => {
-        const [alarm, tag] = [this.config.alarmOf(path), this.config.tagOf(path.replace(/\/[^/]*$/, ''))];
+        const [alarm, tag] = [
+          this.config.alarmOf(path),
+          this.config.tagOf(path.replace(/\/[^/]*$/, '')),
+        ];
         return alarm && { alarm, unit: tag?.unit ?? '' };
       };
-      return create(ListAlarmsResponseSchema, { alarms: alarmsAt(this.ms, present.alarms, journal, configOf) });
+      return create(ListAlarmsResponseSchema, {
+        alarms: alarmsAt(this.ms, present.alarms, journal, configOf),
+      });
     });
 
   override listAlarmJournal: Client['listAlarmJournal'] = (limit, before) =>

@@ -1,7 +1,10 @@
 // The HTTP calls for runs: their records, the queues of programs, and their data.
 
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import { GetRunDocumentResponseSchema, ReadRunRowsResponseSchema } from '../gen/labkeeper/v1/run_data_pb.js';
+import {
+  GetRunDocumentResponseSchema,
+  ReadRunRowsResponseSchema,
+} from '../gen/labkeeper/v1/run_data_pb.js';
 import {
   EditRunRequestSchema,
   ListProgramsResponseSchema,
@@ -24,11 +27,13 @@ const query = (path: string, params: Params, waitMs = 0) =>
   ({ method: 'GET', path: `api/v1/${path}?${new URLSearchParams(params)}`, waitMs }) as const;
 
 export const runsApi = (client: Client) => ({
-  programs: async (program = '') => (await client.call(ListProgramsResponseSchema, query('programs', { program }))).programs,
+  programs: async (program = '') =>
+    (await client.call(ListProgramsResponseSchema, query('programs', { program }))).programs,
 
   list: (params: Params) => client.call(ListRunsResponseSchema, query('runs/list', params)),
 
-  get: async (id: string) => (await client.call(RunRecordResponseSchema, query('runs/record', { id }))).run,
+  get: async (id: string) =>
+    (await client.call(RunRecordResponseSchema, query('runs/record', { id }))).run,
 
   start: (request: MessageInitShape<typeof StartRunRequestSchema>) =>
     client.post(StartRunRequestSchema, RunRecordResponseSchema, 'api/v1/runs/start', request),
@@ -40,14 +45,28 @@ export const runsApi = (client: Client) => ({
     client.post(EditRunRequestSchema, RunRecordResponseSchema, 'api/v1/runs/edit', request),
 
   setPaused: (request: MessageInitShape<typeof SetQueuePausedRequestSchema>) =>
-    client.post(SetQueuePausedRequestSchema, SetQueuePausedResponseSchema, 'api/v1/runs/pause', request),
+    client.post(
+      SetQueuePausedRequestSchema,
+      SetQueuePausedResponseSchema,
+      'api/v1/runs/pause',
+      request,
+    ),
 
   rows: (id: bigint, params: Record<string, string>) =>
-    client.call(ReadRunRowsResponseSchema, query('runs/rows', { run: `${id}`, ...params }, READ_MS_MAX)),
+    client.call(
+      ReadRunRowsResponseSchema,
+      query('runs/rows', { run: `${id}`, ...params }, READ_MS_MAX),
+    ),
 
   /** Returns a document as JSON text, which is empty if the run has no such document. */
   document: async (id: bigint, name: string) =>
-    (await client.call(GetRunDocumentResponseSchema, query('runs/document', { run: `${id}`, name }, READ_MS_MAX))).json,
+    (
+      await client.call(
+        GetRunDocumentResponseSchema,
+        query('runs/document', { run: `${id}`, name }, READ_MS_MAX),
+      )
+    ).json,
 
-  download: (id: bigint, format: FileFormat) => client.getFile(query('runs/download', { run: `${id}`, format }, READ_MS_MAX)),
+  download: (id: bigint, format: FileFormat) =>
+    client.getFile(query('runs/download', { run: `${id}`, format }, READ_MS_MAX)),
 });

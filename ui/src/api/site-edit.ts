@@ -1,4 +1,5 @@
-// API calls that read and change single keys of the site configuration. Tables and values are those of site.toml.
+// API calls that read and change single keys of the site configuration. Tables and values are those
+// of site.toml.
 
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import {
@@ -15,7 +16,10 @@ import type { Client } from './client';
 
 export type EditRequest = MessageInitShape<typeof EditSiteRequestSchema>;
 
-/** How long a node may take to read or check a configuration, in ms. A site with 100,000 tags needs a few seconds. */
+/**
+ * How long a node may take to read or check a configuration, in ms. A site with 100,000 tags needs
+ * a few seconds.
+ */
 const SITE_MS_MAX = 8_000;
 /** How long a probe may take, in ms. A node waits eight seconds for the owner of the segment. */
 const PROBE_MS_MAX = 10_000;
@@ -24,16 +28,31 @@ export class SiteEditApi {
   constructor(private readonly client: Client) {}
 
   schema = async () =>
-    (await this.client.call(GetSiteSchemaResponseSchema, { method: 'GET', path: 'api/v1/site/schema', waitMs: SITE_MS_MAX })).json;
+    (
+      await this.client.call(GetSiteSchemaResponseSchema, {
+        method: 'GET',
+        path: 'api/v1/site/schema',
+        waitMs: SITE_MS_MAX,
+      })
+    ).json;
 
   keys = (path: readonly string[]) =>
-    this.client.post(GetSiteKeysRequestSchema, GetSiteKeysResponseSchema, 'api/v1/site/keys', { path: [...path] }, { waitMs: SITE_MS_MAX });
+    this.client.post(
+      GetSiteKeysRequestSchema,
+      GetSiteKeysResponseSchema,
+      'api/v1/site/keys',
+      { path: [...path] },
+      { waitMs: SITE_MS_MAX },
+    );
 
-  versions = async () => (await this.client.get(ListSiteVersionsResponseSchema, 'api/v1/site/versions')).versions;
+  versions = async () =>
+    (await this.client.get(ListSiteVersionsResponseSchema, 'api/v1/site/versions')).versions;
 
   /** It is idempotent on any node, because it names the version that it changes. */
   edit = (request: EditRequest) =>
-    this.client.post(EditSiteRequestSchema, EditSiteResponseSchema, 'api/v1/site/edit', request, { waitMs: SITE_MS_MAX });
+    this.client.post(EditSiteRequestSchema, EditSiteResponseSchema, 'api/v1/site/edit', request, {
+      waitMs: SITE_MS_MAX,
+    });
 
   /** It goes to one node only, because an instrument may treat a query as a command. */
   explore = (json: string, query: string) =>

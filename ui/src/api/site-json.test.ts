@@ -4,8 +4,13 @@ import { GetSiteResponseSchema } from '../gen/labkeeper/v1/site_pb.js';
 import { decodeSite, SLICE_TAGS } from './site-json';
 
 const siteJson = () => {
-  const tags = Object.fromEntries(Array.from({ length: 2 * SLICE_TAGS + 1 }, (_, i) => [`tag-${i}`, { unit: 'K', scale: i }]));
-  return { version: '3', site: { name: 'Lab', devices: { oven: { segment: 'hall', tags }, spare: { segment: 'hall' } } } };
+  const tags = Object.fromEntries(
+    Array.from({ length: 2 * SLICE_TAGS + 1 }, (_, i) => [`tag-${i}`, { unit: 'K', scale: i }]),
+  );
+  return {
+    version: '3',
+    site: { name: 'Lab', devices: { oven: { segment: 'hall', tags }, spare: { segment: 'hall' } } },
+  };
 };
 
 test('a site that is decoded in slices equals one that is decoded at once', async () => {

@@ -30,9 +30,13 @@ describe('the arguments of an action', () => {
     let seed = 1;
     const random = (below: number) => (seed = (seed * 48_271) % 2_147_483_647) % below;
     for (let round = 0; round < 5_000; round++) {
-      const text = Array.from({ length: 1 + random(6) }, () => pieces[random(pieces.length)]).join('');
+      const text = Array.from({ length: 1 + random(6) }, () => pieces[random(pieces.length)]).join(
+        '',
+      );
       const isSent = text.trim() !== '' && !parseArguments(typed(text)).problem;
-      expect(Object.keys(JSON.parse(argumentsJson(typed(text)))), text).toEqual(isSent ? ['a'] : []);
+      expect(Object.keys(JSON.parse(argumentsJson(typed(text)))), text).toEqual(
+        isSent ? ['a'] : [],
+      );
     }
   });
 

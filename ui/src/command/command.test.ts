@@ -6,7 +6,18 @@ import { Access } from '../gen/labkeeper/v1/site_pb.js';
 import { TagReadingSchema } from '../gen/labkeeper/v1/tag_pb.js';
 import { submitAndFollow } from './submit';
 import { deltaOf, formatSetpoint, formatValue, parseEntry, warningOf } from './entry';
-import { announcement, back, begin, confirm, edit, fail, type Flow, applyUpdate, hasConflict, review } from './flow';
+import {
+  announcement,
+  back,
+  begin,
+  confirm,
+  edit,
+  fail,
+  type Flow,
+  applyUpdate,
+  hasConflict,
+  review,
+} from './flow';
 import { isFinal, later, stepsOf } from './progress';
 import { withUpdate, mergeCommands } from './recent';
 import { uuidV7 } from './uuid';
@@ -26,7 +37,9 @@ const reading = (revision = 4n) =>
 
 describe('an id', () => {
   it('is a version 7 UUID that contains its timestamp', () => {
-    expect(uuidV7(0x0189_0a5d_ac96, new Uint8Array(10).fill(0xff))).toBe('01890a5d-ac96-7fff-bfff-ffffffffffff');
+    expect(uuidV7(0x0189_0a5d_ac96, new Uint8Array(10).fill(0xff))).toBe(
+      '01890a5d-ac96-7fff-bfff-ffffffffffff',
+    );
     expect(uuidV7(1, new Uint8Array(10))).toBe('00000000-0001-7000-8000-000000000000');
     expect(uuidV7(Date.now())).not.toBe(uuidV7(Date.now()));
   });
@@ -35,14 +48,19 @@ describe('an id', () => {
 describe('an entry', () => {
   const check = (text: string, type: string, shown: string) => {
     const entry = parseEntry(text, type);
-    expect(entry.value ? `${entry.value.kind.case} ${formatValue(entry.value)}` : entry.problem).toBe(shown);
+    expect(
+      entry.value ? `${entry.value.kind.case} ${formatValue(entry.value)}` : entry.problem,
+    ).toBe(shown);
   };
   it('accepts a label for a code, and shows an unlabelled code as a number', () => {
     const labels = { 0: 'off', 4: 'auto' };
-    const reviewOf = (text: string) => review(edit(begin({ ...reading(), type: 'u16', labels }), { text }));
+    const reviewOf = (text: string) =>
+      review(edit(begin({ ...reading(), type: 'u16', labels }), { text }));
     expect(reviewOf(' Off')).toMatchObject({ value: { kind: { case: 'unsigned', value: 0n } } });
     expect(reviewOf('hand')).toMatchObject({ problem: 'Type off, auto or a code.' });
-    expect(['4', '5'].map((code) => formatValue(parseEntry(code, 'u16', labels).value, labels))).toEqual(['auto', '5']);
+    expect(
+      ['4', '5'].map((code) => formatValue(parseEntry(code, 'u16', labels).value, labels)),
+    ).toEqual(['auto', '5']);
   });
   it('is parsed according to the tag’s type', () => {
     check(' 4.5 ', 'f32', 'number 4.500');
@@ -66,13 +84,19 @@ describe('an entry', () => {
     check('2', 'bool', 'Type on or off.');
   });
   it('gets a warning outside the limits, but is not refused', () => {
-    const warn = (text: string) => warningOf(parseEntry(text, 'f32').value!, { min: 5, max: 40 } as never, 'degC');
+    const warn = (text: string) =>
+      warningOf(parseEntry(text, 'f32').value!, { min: 5, max: 40 } as never, 'degC');
     expect([warn('5'), warn('40')]).toEqual(['', '']);
     expect(warn('40.1')).toBe('Outside 5 to 40 °C: the site will refuse it.');
   });
   it('shows the difference from the current setpoint', () => {
-    const delta = (from: string, to: string, type = 'f32') => deltaOf(parseEntry(from, type).value, parseEntry(to, type).value!);
-    expect([delta('20', '22.5'), delta('on', 'off', 'bool'), delta('', '1')]).toEqual(['+2.500', '', '']);
+    const delta = (from: string, to: string, type = 'f32') =>
+      deltaOf(parseEntry(from, type).value, parseEntry(to, type).value!);
+    expect([delta('20', '22.5'), delta('on', 'off', 'bool'), delta('', '1')]).toEqual([
+      '+2.500',
+      '',
+      '',
+    ]);
   });
 });
 
@@ -110,7 +134,11 @@ describe('the flow', () => {
   it('sends nothing that was not reviewed', () => {
     const draft = edit(begin(reading()), { text: '22.5' });
     expect(confirm(draft, { id: ID, actor: '', siteMs: 0 })).toBe(draft);
-    expect(review(edit(draft, { text: 'x' }))).toMatchObject({ stage: 'editing', problem: 'This is not a number.', text: 'x' });
+    expect(review(edit(draft, { text: 'x' }))).toMatchObject({
+      stage: 'editing',
+      problem: 'This is not a number.',
+      text: 'x',
+    });
   });
   it('keeps the draft when going back from the review', () => {
     expect(back(reviewed())).toMatchObject({ stage: 'editing', text: '22.5', reason: 'warm-up' });
@@ -120,33 +148,50 @@ describe('the flow', () => {
     expect(fresh).toMatchObject({ text: '', seen: { revision: 0n } });
   });
   it('detects a concurrent change of the setpoint', () => {
-    expect([hasConflict(reviewed(), reading(4n)), hasConflict(reviewed(), reading(5n))]).toEqual([false, true]);
+    expect([hasConflict(reviewed(), reading(4n)), hasConflict(reviewed(), reading(5n))]).toEqual([
+      false,
+      true,
+    ]);
   });
   it('only moves forward, even if updates arrive out of order', () => {
     let flow: Flow = sent();
-    for (const state of [CommandState.WRITTEN, CommandState.COMMITTED]) flow = applyUpdate(flow, command(state));
+    for (const state of [CommandState.WRITTEN, CommandState.COMMITTED])
+      flow = applyUpdate(flow, command(state));
     expect(flow).toMatchObject({ command: { state: CommandState.WRITTEN }, finished: false });
     flow = applyUpdate(flow, command(CommandState.VERIFIED));
     expect(flow).toMatchObject({ finished: true });
-    expect(announcement(flow)).toBe('Setpoint 22.50 of cryo/chiller-1/temperature_setpoint: verified');
+    expect(announcement(flow)).toBe(
+      'Setpoint 22.50 of cryo/chiller-1/temperature_setpoint: verified',
+    );
     expect(fail(flow, ID, { code: '', message: 'gone', remedy: '' }, true)).toBe(flow);
   });
   it('ignores updates for other commands', () => {
     const flow = sent();
-    expect(applyUpdate(flow, create(CommandSchema, { id: 'other', state: CommandState.VERIFIED }))).toBe(flow);
+    expect(
+      applyUpdate(flow, create(CommandSchema, { id: 'other', state: CommandState.VERIFIED })),
+    ).toBe(flow);
     expect(fail(flow, 'other', { code: '', message: '', remedy: '' }, true)).toBe(flow);
   });
   it('clears its error when an update arrives', () => {
     const flow = fail(sent(), ID, { code: '', message: 'no answer from n1', remedy: '' }, false);
     expect(announcement(flow)).toContain('no answer from n1');
-    expect(applyUpdate(flow, command(CommandState.COMMITTED))).toMatchObject({ error: undefined, finished: false });
+    expect(applyUpdate(flow, command(CommandState.COMMITTED))).toMatchObject({
+      error: undefined,
+      finished: false,
+    });
   });
 });
 
 describe('progress', () => {
-  const shown = (given: Command) => stepsOf(given, 500).map(({ name, state, detail }) => [name, state, detail].join(' ').trim());
+  const shown = (given: Command) =>
+    stepsOf(given, 500).map(({ name, state, detail }) => [name, state, detail].join(' ').trim());
   it('shows four steps', () => {
-    expect(shown(command(CommandState.RECEIVED))).toEqual(['Requested done', 'Committed current', 'Written waiting', 'Verified waiting']);
+    expect(shown(command(CommandState.RECEIVED))).toEqual([
+      'Requested done',
+      'Committed current',
+      'Written waiting',
+      'Verified waiting',
+    ]);
     expect(shown(command(CommandState.DISPATCHED, { logIndex: 9n, owner: 'n2' }))).toEqual([
       'Requested done',
       'Committed done entry 9',
@@ -163,18 +208,35 @@ describe('progress', () => {
       'Written waiting',
       'Verified waiting',
     ]);
-    const steps = [at(CommandState.COMMITTED, 1), at(CommandState.WRITTEN, 2), at(CommandState.VERIFY_FAILED, 3)];
-    expect(shown(command(CommandState.VERIFY_FAILED, { steps, error }))[3]).toBe('Not verified failed LAB3005');
-    expect(shown(command(CommandState.EXPIRED, { steps: steps.slice(0, 1) }))[2]).toBe('Expired failed');
+    const steps = [
+      at(CommandState.COMMITTED, 1),
+      at(CommandState.WRITTEN, 2),
+      at(CommandState.VERIFY_FAILED, 3),
+    ];
+    expect(shown(command(CommandState.VERIFY_FAILED, { steps, error }))[3]).toBe(
+      'Not verified failed LAB3005',
+    );
+    expect(shown(command(CommandState.EXPIRED, { steps: steps.slice(0, 1) }))[2]).toBe(
+      'Expired failed',
+    );
   });
   it('gives each step its time', () => {
-    const steps = stepsOf(command(CommandState.WRITTEN, { steps: [at(CommandState.COMMITTED, 700), at(CommandState.WRITTEN, 900)] }), 500);
+    const steps = stepsOf(
+      command(CommandState.WRITTEN, {
+        steps: [at(CommandState.COMMITTED, 700), at(CommandState.WRITTEN, 900)],
+      }),
+      500,
+    );
     expect(steps.map(({ atMs }) => atMs)).toEqual([500, 700, 900, undefined]);
   });
   it('identifies final states', () => {
-    const final = Object.values(CommandState).filter((state) => typeof state === 'number' && isFinal(state));
+    const final = Object.values(CommandState).filter(
+      (state) => typeof state === 'number' && isFinal(state),
+    );
     expect(final).toHaveLength(8);
-    expect(later(command(CommandState.REJECTED), command(CommandState.COMMITTED)).state).toBe(CommandState.REJECTED);
+    expect(later(command(CommandState.REJECTED), command(CommandState.COMMITTED)).state).toBe(
+      CommandState.REJECTED,
+    );
   });
 });
 
@@ -203,11 +265,19 @@ describe('submitting a command', () => {
     return { log, now };
   }
   it('submits, then follows until the final state', async () => {
-    const { log } = await run([command(CommandState.COMMITTED), command(CommandState.WRITTEN), command(CommandState.VERIFIED)]);
+    const { log } = await run([
+      command(CommandState.COMMITTED),
+      command(CommandState.WRITTEN),
+      command(CommandState.VERIFIED),
+    ]);
     expect(log).toEqual(['set', 'COMMITTED', 'follow', 'WRITTEN', 'follow', 'VERIFIED']);
   });
   it('resubmits with growing backoff while no node responds', async () => {
-    const { log, now } = await run([new Unreachable([]), new Unreachable([]), command(CommandState.VERIFIED)]);
+    const { log, now } = await run([
+      new Unreachable([]),
+      new Unreachable([]),
+      command(CommandState.VERIFIED),
+    ]);
     expect(log.filter((line) => line === 'set')).toHaveLength(3);
     expect(now).toBe(600 + 1_200);
   });
@@ -241,19 +311,27 @@ describe('submitting a command', () => {
 });
 
 describe('recent commands', () => {
-  const makeCommand = (id: string, state: CommandState, ms: number) => create(CommandSchema, { id, state, steps: [at(state, ms)] });
+  const makeCommand = (id: string, state: CommandState, ms: number) =>
+    create(CommandSchema, { id, state, steps: [at(state, ms)] });
   it('are deduplicated, sorted newest first and limited in number', () => {
-    const list = withUpdate([makeCommand('a', CommandState.COMMITTED, 1)], makeCommand('b', CommandState.COMMITTED, 2), 2);
+    const list = withUpdate(
+      [makeCommand('a', CommandState.COMMITTED, 1)],
+      makeCommand('b', CommandState.COMMITTED, 2),
+      2,
+    );
     expect(list.map(({ id }) => id)).toEqual(['b', 'a']);
-    expect(withUpdate(list, makeCommand('a', CommandState.VERIFIED, 3), 2).map(({ state }) => state)).toEqual([
-      CommandState.COMMITTED,
-      CommandState.VERIFIED,
-    ]);
-    expect(withUpdate(list, makeCommand('c', CommandState.COMMITTED, 4), 2).map(({ id }) => id)).toEqual(['c', 'b']);
+    expect(
+      withUpdate(list, makeCommand('a', CommandState.VERIFIED, 3), 2).map(({ state }) => state),
+    ).toEqual([CommandState.COMMITTED, CommandState.VERIFIED]);
+    expect(
+      withUpdate(list, makeCommand('c', CommandState.COMMITTED, 4), 2).map(({ id }) => id),
+    ).toEqual(['c', 'b']);
   });
   it('do not regress when an old update arrives late', () => {
     const list = [makeCommand('a', CommandState.VERIFIED, 3)];
-    expect(withUpdate(list, makeCommand('a', CommandState.COMMITTED, 1), 2).map(({ state }) => state)).toEqual([CommandState.VERIFIED]);
+    expect(
+      withUpdate(list, makeCommand('a', CommandState.COMMITTED, 1), 2).map(({ state }) => state),
+    ).toEqual([CommandState.VERIFIED]);
   });
   it('keep updates that arrived while the list was loading', () => {
     const merged = mergeCommands(

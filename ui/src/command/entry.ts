@@ -3,7 +3,15 @@
 // The UI only warns about limits. The site enforces them at commit, in one place for all clients.
 
 import { create } from '@bufbuild/protobuf';
-import { formatBound, formatDelta, formatExact, formatNumber, formatUnit, formatTagValue, type TagFormat } from '../format/number';
+import {
+  formatBound,
+  formatDelta,
+  formatExact,
+  formatNumber,
+  formatUnit,
+  formatTagValue,
+  type TagFormat,
+} from '../format/number';
 import type { Setpoint } from '../gen/labkeeper/v1/command_pb.js';
 import { Access, type Limits, type Tag } from '../gen/labkeeper/v1/site_pb.js';
 import type { TagReading } from '../gen/labkeeper/v1/tag_pb.js';
@@ -27,7 +35,10 @@ export function isWritable({ access }: Pick<TagReading, 'access'>): boolean {
   return access === Access.READ_WRITE || access === Access.WRITE;
 }
 
-/** Checks whether a tag can have a setpoint. An action has none, and a node rejects a query for its setpoints. */
+/**
+ * Checks whether a tag can have a setpoint. An action has none, and a node rejects a query for its
+ * setpoints.
+ */
 export function hasSetpoint(config: Pick<Tag, 'access' | 'action'> | undefined): boolean {
   return config !== undefined && isWritable(config) && !config.action;
 }
@@ -35,7 +46,8 @@ export function hasSetpoint(config: Pick<Tag, 'access' | 'action'> | undefined):
 /** Parses a text according to the tag's type and labels. */
 export function parseEntry(text: string, type: string, labels: Labels = {}): Entry {
   const trimmed = text.trim();
-  if (type.startsWith('string')) return { value: valueOf({ case: 'text', value: text }), problem: '' };
+  if (type.startsWith('string'))
+    return { value: valueOf({ case: 'text', value: text }), problem: '' };
   if (trimmed === '') return { value: undefined, problem: 'Type a value.' };
   if (type === 'bool') return parseBoolean(trimmed, labels);
   const codes = Object.keys(labels);
@@ -44,7 +56,9 @@ export function parseEntry(text: string, type: string, labels: Labels = {}): Ent
   const { number, plain, problem } = parseNumber(trimmed);
   if (codes.length > 0 && !/^[+-]?\d+$/.test(plain))
     return { value: undefined, problem: `Type ${Object.values(labels).join(', ')} or a code.` };
-  return problem ? { value: undefined, problem } : { value: integerOrReal(plain, number, type), problem: '' };
+  return problem
+    ? { value: undefined, problem }
+    : { value: integerOrReal(plain, number, type), problem: '' };
 }
 
 /** Returns a warning to show before sending, or an empty string. */
@@ -59,7 +73,10 @@ export function formatRange({ min, max }: Limits, unit: string): string {
   return `${formatBound(min)} to ${formatBound(max)} ${formatUnit(unit)}`.trim();
 }
 
-/** Formats the signed difference between two values, such as "+0.300". Empty if they are not numeric. */
+/**
+ * Formats the signed difference between two values, such as "+0.300". Empty if they are not
+ * numeric.
+ */
 export function deltaOf(from: Value | undefined, to: Value): string {
   const delta = numberOf(to) - numberOf(from);
   if (Number.isNaN(delta) || to.kind.case === 'boolean') return '';
@@ -76,14 +93,26 @@ export function formatMeasured(value: Value | undefined, tag: TagFormat | undefi
   return formatValue(value, tag?.labels, (number) => formatTagValue(number, tag));
 }
 
-/** Says who set a setpoint, when and why: "by ann at 16:24:05 CET: cool down". Unknown parts are left out. */
+/**
+ * Says who set a setpoint, when and why: "by ann at 16:24:05 CET: cool down". Unknown parts are
+ * left out.
+ */
 export function describeOrigin({ actor, setUnixMs, reason }: Setpoint, nowMs: number): string {
-  const origin = [actor && `by ${actor}`, setUnixMs > 0n && `at ${formatMoment(Number(setUnixMs), nowMs)}`].filter(Boolean).join(' ');
+  const origin = [
+    actor && `by ${actor}`,
+    setUnixMs > 0n && `at ${formatMoment(Number(setUnixMs), nowMs)}`,
+  ]
+    .filter(Boolean)
+    .join(' ');
   return reason ? `${origin}: ${reason}` : origin;
 }
 
 /** Formats a value, using its label if it has one. A missing value is an em dash. */
-export function formatValue(value: Value | undefined, labels?: Labels, format = formatNumber): string {
+export function formatValue(
+  value: Value | undefined,
+  labels?: Labels,
+  format = formatNumber,
+): string {
   const label = labels?.[numberOf(value)];
   if (label) return label;
   switch (value?.kind.case) {
@@ -117,11 +146,15 @@ function parseBoolean(text: string, { 0: whenFalse = 'off', 1: whenTrue = 'on' }
     : { value: valueOf({ case: 'boolean', value }), problem: '' };
 }
 
-/** Integers for integer registers keep all their digits. Scaled registers also accept real numbers. */
+/**
+ * Integers for integer registers keep all their digits. Scaled registers also accept real numbers.
+ */
 function integerOrReal(text: string, number: number, type: string): Value {
   const isInteger = /^[+-]?\d+$/.test(text);
-  if (isInteger && type.startsWith('u') && number >= 0) return valueOf({ case: 'unsigned', value: BigInt(text.replace('+', '')) });
-  if (isInteger && type.startsWith('i')) return valueOf({ case: 'integer', value: BigInt(text.replace('+', '')) });
+  if (isInteger && type.startsWith('u') && number >= 0)
+    return valueOf({ case: 'unsigned', value: BigInt(text.replace('+', '')) });
+  if (isInteger && type.startsWith('i'))
+    return valueOf({ case: 'integer', value: BigInt(text.replace('+', '')) });
   return valueOf({ case: 'number', value: number });
 }
 

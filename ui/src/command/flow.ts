@@ -1,4 +1,5 @@
-// The state machine for writing to one tag, from the operator's first keystroke to the outcome. This module does no I/O.
+// The state machine for writing to one tag, from the operator's first keystroke to the outcome.
+// This module does no I/O.
 //
 //              begin             review                 confirm              finished
 //   (none) ----------> editing ----------> review -----------------> sent ----------> sent, final
@@ -7,9 +8,10 @@
 //                         |                     +---- selection expired ---+              |
 //                         +------------------------------ begin --------------------------+
 //
-// Setpoints, switches and actions differ in their input and request, but share this flow. Each tag has its own flow, so switching tags
-// loses no input. The requested value is never shown as the tag's value; only the site reports that. This module does not depend on HTTP,
-// the DOM or other tags.
+// Setpoints, switches and actions differ in their input and request, but share this flow. Each tag
+// has its own flow, so switching tags loses no input. The requested value is never shown as the
+// tag's value; only the site reports that. This module does not depend on HTTP, the DOM or other
+// tags.
 
 import { create } from '@bufbuild/protobuf';
 import { numberOf } from '../data/store';
@@ -30,9 +32,15 @@ import { formatSetpoint, type Labels, parseEntry, takesSetpoint } from './entry'
 import { isFinished, later } from './progress';
 import { isRampActive, RATE_UNITS, type RateUnit } from './ramp';
 
-/** How long a command stays valid, in ms: three times an election (1 s) plus a takeover (2 s). It is never executed later. */
+/**
+ * How long a command stays valid, in ms: three times an election (1 s) plus a takeover (2 s). It is
+ * never executed later.
+ */
 export const DEADLINE_MS = 10_000;
-/** How long a node may wait for the commit before it responds, in ms. It allows for one election. Later states are polled. */
+/**
+ * How long a node may wait for the commit before it responds, in ms. It allows for one election.
+ * Later states are polled.
+ */
 export const COMMIT_MS_MAX = 1_000;
 
 /** A target value, one of two states, or an action that must not be repeated. */
@@ -61,11 +69,17 @@ interface Draft {
   /** The typed ramp rate, or an empty string for the tag's own. */
   rate: string;
   rateUnit: RateUnit;
-  /** The setpoint (or else the readback) that the operator saw at the start. A different revision later is a conflict. */
+  /**
+   * The setpoint (or else the readback) that the operator saw at the start. A different revision
+   * later is a conflict.
+   */
   seen: { value: Value | undefined; revision: bigint };
 }
 
-/** A select-before-operate reservation. The site knows the value to be written and blocks other writers. */
+/**
+ * A select-before-operate reservation. The site knows the value to be written and blocks other
+ * writers.
+ */
 export interface Selection {
   /** The id of the command that will follow. */
   id: string;
@@ -81,7 +95,12 @@ interface RequestContext {
   siteMs: number;
 }
 
-type ReviewFlow = { stage: 'review'; value: Value; selection?: Selection; error?: ErrorInfo } & Draft;
+type ReviewFlow = {
+  stage: 'review';
+  value: Value;
+  selection?: Selection;
+  error?: ErrorInfo;
+} & Draft;
 
 export type Flow =
   | ({ stage: 'editing'; problem: string } & Draft)
@@ -99,7 +118,10 @@ export type Flow =
       /** When the operator confirmed, by the site's clock: UTC, ms. */
       requestedMs: number;
       command: Command | undefined;
-      /** Why the state after `command` is unknown. Either no node responded, or no node accepted the request. */
+      /**
+       * Why the state after `command` is unknown. Either no node responded, or no node accepted the
+       * request.
+       */
       error: ErrorInfo | undefined;
       /** Whether no more updates will come. */
       finished: boolean;
@@ -111,23 +133,35 @@ export function kindOf(type: string, config: Pick<TagConfig, 'action'> | undefin
 }
 
 /**
- * Checks whether a draft may begin. The tag must accept setpoints, and no command may be in flight, except a ramp, which a new target
- * replaces.
+ * Checks whether a draft may begin. The tag must accept setpoints, and no command may be in flight,
+ * except a ramp, which a new target replaces.
  */
 export function canStart(reading: TagReading, flow: Flow | undefined): boolean {
   if (!takesSetpoint(reading)) return false;
   return !flow || (flow.stage === 'sent' && (flow.finished || isRampActive(reading.ramp)));
 }
 
-/** Starts a draft from the current setpoint. Without a setpoint, the difference is computed from the readback. */
-export function begin(reading: TagReading, readback?: Value, config?: TagConfig, previous?: Flow): Flow {
+/**
+ * Starts a draft from the current setpoint. Without a setpoint, the difference is computed from the
+ * readback.
+ */
+export function begin(
+  reading: TagReading,
+  readback?: Value,
+  config?: TagConfig,
+  previous?: Flow,
+): Flow {
   const { tag, type, labels, setpoint } = reading;
-  const argumentTexts = new Map(namedParameters(reading).map((name) => [name, previous?.argumentTexts.get(name) ?? '']));
+  const argumentTexts = new Map(
+    namedParameters(reading).map((name) => [name, previous?.argumentTexts.get(name) ?? '']),
+  );
   const kind = reading.parameters.length > 0 ? 'action' : kindOf(type, config);
   const seen = { value: setpoint?.value ?? readback, revision: setpoint?.revision ?? 0n };
-  const needsValue = argumentTexts.size === 0 && (config?.action?.needsValue || reading.parameters.length > 0);
+  const needsValue =
+    argumentTexts.size === 0 && (config?.action?.needsValue || reading.parameters.length > 0);
   const actionText = needsValue ? '' : defaultActionValue(type);
-  const text = kind === 'action' ? actionText : setpoint?.value ? editable(setpoint.value, labels) : '';
+  const text =
+    kind === 'action' ? actionText : setpoint?.value ? editable(setpoint.value, labels) : '';
   return {
     stage: 'editing',
     tag,
@@ -147,12 +181,18 @@ export function begin(reading: TagReading, readback?: Value, config?: TagConfig,
 
 /** Completes a draft that began before the configuration was loaded. */
 export function configure(flow: Flow, config: TagConfig | undefined): Flow {
-  return flow.stage === 'sent' || flow.config || !config ? flow : { ...flow, config, kind: kindOf(flow.type, config) };
+  return flow.stage === 'sent' || flow.config || !config
+    ? flow
+    : { ...flow, config, kind: kindOf(flow.type, config) };
 }
 
 /** Applies the operator's input. During review, only the reason can change. */
-export function edit(flow: Flow, change: Partial<Pick<Draft, 'text' | 'argumentTexts' | 'reason' | 'rate' | 'rateUnit'>>): Flow {
-  if (flow.stage === 'review') return change.reason === undefined ? flow : { ...flow, reason: change.reason };
+export function edit(
+  flow: Flow,
+  change: Partial<Pick<Draft, 'text' | 'argumentTexts' | 'reason' | 'rate' | 'rateUnit'>>,
+): Flow {
+  if (flow.stage === 'review')
+    return change.reason === undefined ? flow : { ...flow, reason: change.reason };
   return flow.stage === 'editing' ? { ...flow, ...change, problem: '' } : flow;
 }
 
@@ -163,11 +203,17 @@ export function review(flow: Flow): Flow {
   const { problem } = parseArguments(flow.argumentTexts);
   if (problem) return { ...flow, problem };
   const entry = parseEntry(flow.text, flow.type, flow.labels);
-  if (entry.value && Number.isNaN(requestedRate(flow))) return { ...flow, problem: 'Type a rate above 0, or leave it empty.' };
-  return entry.value ? { ...draft, stage: 'review', value: entry.value } : { ...flow, problem: entry.problem };
+  if (entry.value && Number.isNaN(requestedRate(flow)))
+    return { ...flow, problem: 'Type a rate above 0, or leave it empty.' };
+  return entry.value
+    ? { ...draft, stage: 'review', value: entry.value }
+    : { ...flow, problem: entry.problem };
 }
 
-/** Returns the typed ramp rate in units per second. It is undefined if none was typed, and NaN if it is invalid. */
+/**
+ * Returns the typed ramp rate in units per second. It is undefined if none was typed, and NaN if it
+ * is invalid.
+ */
 export function requestedRate({ rate, rateUnit }: Draft): number | undefined {
   if (rate.trim() === '') return undefined;
   const perS = numberOf(parseEntry(rate, 'f64').value) / RATE_UNITS[rateUnit];
@@ -181,7 +227,10 @@ export function back(flow: Flow): Flow {
   return { ...draft, stage: 'editing', problem: '' };
 }
 
-/** Checks whether the tag must be selected before this write. The safe value never needs a selection. */
+/**
+ * Checks whether the tag must be selected before this write. The safe value never needs a
+ * selection.
+ */
 export function needsSelection({ config, value }: ReviewFlow): boolean {
   return config?.selectMs !== undefined && !isSafe(value, config);
 }
@@ -193,26 +242,41 @@ export function selectedMs({ selection }: ReviewFlow, siteMs: number): number {
 
 /** Requests a selection, with the id of the command that will follow. */
 export function select(flow: Flow, { id, actor, siteMs }: RequestContext): Flow {
-  if (flow.stage !== 'review' || !needsSelection(flow) || isSelecting(flow) || selectedMs(flow, siteMs) > 0) return flow;
+  if (
+    flow.stage !== 'review' ||
+    !needsSelection(flow) ||
+    isSelecting(flow) ||
+    selectedMs(flow, siteMs) > 0
+  )
+    return flow;
   const { error: _, ...reviewed } = flow;
   return { ...reviewed, selection: { id, actor, untilMs: undefined } };
 }
 
 /** Checks whether a selection request is pending. */
 export function isSelecting(flow: Flow): boolean {
-  return flow.stage === 'review' && flow.selection !== undefined && flow.selection.untilMs === undefined;
+  return (
+    flow.stage === 'review' && flow.selection !== undefined && flow.selection.untilMs === undefined
+  );
 }
 
 /** Applies the result of a selection request: its expiry, or an error. */
-export function applySelection(flow: Flow, id: string, result: { untilMs: number } | ErrorInfo): Flow {
+export function applySelection(
+  flow: Flow,
+  id: string,
+  result: { untilMs: number } | ErrorInfo,
+): Flow {
   if (flow.stage !== 'review' || flow.selection?.id !== id) return flow;
   const { selection, error: _, ...reviewed } = flow;
-  return 'untilMs' in result ? { ...reviewed, selection: { ...selection, untilMs: result.untilMs } } : { ...reviewed, error: result };
+  return 'untilMs' in result
+    ? { ...reviewed, selection: { ...selection, untilMs: result.untilMs } }
+    : { ...reviewed, error: result };
 }
 
 /** Builds the request for the command that the operator confirmed. */
 export function confirm(flow: Flow, context: RequestContext): Flow {
-  if (flow.stage !== 'review' || (needsSelection(flow) && selectedMs(flow, context.siteMs) === 0)) return flow;
+  if (flow.stage !== 'review' || (needsSelection(flow) && selectedMs(flow, context.siteMs) === 0))
+    return flow;
   const { tag, kind, config, value, seen, reason, argumentTexts } = flow;
   const fields = {
     id: flow.selection?.id ?? context.id,
@@ -233,8 +297,13 @@ export function confirm(flow: Flow, context: RequestContext): Flow {
     request:
       kind === 'action'
         ? create(RunActionRequestSchema, fields)
-        : create(SetSetpointRequestSchema, { ...fields, expectedRevision: seen.revision, rampPerS: requestedRate(flow) }),
-    isVerified: config?.verify !== undefined || (kind !== 'action' && config?.access !== Access.WRITE),
+        : create(SetSetpointRequestSchema, {
+            ...fields,
+            expectedRevision: seen.revision,
+            rampPerS: requestedRate(flow),
+          }),
+    isVerified:
+      config?.verify !== undefined || (kind !== 'action' && config?.access !== Access.WRITE),
     requestedMs: context.siteMs,
     command: undefined,
     error: undefined,
@@ -246,10 +315,18 @@ export function confirm(flow: Flow, context: RequestContext): Flow {
 export function applyUpdate(flow: Flow, command: Command): Flow {
   if (flow.stage !== 'sent' || flow.request.id !== command.id) return flow;
   const latest = later(flow.command, command);
-  return { ...flow, command: latest, error: undefined, finished: isFinished(latest, flow.isVerified) };
+  return {
+    ...flow,
+    command: latest,
+    error: undefined,
+    finished: isFinished(latest, flow.isVerified),
+  };
 }
 
-/** Records an error. `finished` means that no more updates will come. A finished flow does not change. */
+/**
+ * Records an error. `finished` means that no more updates will come. A finished flow does not
+ * change.
+ */
 export function fail(flow: Flow, id: string, error: ErrorInfo, finished: boolean): Flow {
   if (flow.stage !== 'sent' || flow.request.id !== id || flow.finished) return flow;
   return { ...flow, error, finished };
@@ -264,7 +341,10 @@ export function hasConflict(flow: Flow, { setpoint }: TagReading): boolean {
 export function announcement(flow: Flow): string {
   if (flow.stage !== 'sent') return '';
   const { command, error } = flow;
-  const subject = flow.kind === 'action' ? `Action ${flow.tag}` : `Setpoint ${formatSetpoint(flow.request.value)} of ${flow.tag}`;
+  const subject =
+    flow.kind === 'action'
+      ? `Action ${flow.tag}`
+      : `Setpoint ${formatSetpoint(flow.request.value)} of ${flow.tag}`;
   if (error) return `${subject}: ${error.message}`;
   const suffix = command?.error ? `. ${command.error.code} ${command.error.message}` : '';
   return `${subject}: ${STATE_ANNOUNCEMENTS[command?.state ?? CommandState.RECEIVED]}${suffix}`;
@@ -291,7 +371,9 @@ const STATE_ANNOUNCEMENTS: Record<CommandState, string> = {
 export function isSafe(value: Value, config: Pick<TagConfig, 'safe'> | undefined): boolean {
   const safe = config?.safe;
   if (!safe) return false;
-  return value.kind.case === 'text' ? value.kind.value === safe.kind.value : numberOf(value) === numberOf(safe);
+  return value.kind.case === 'text'
+    ? value.kind.value === safe.kind.value
+    : numberOf(value) === numberOf(safe);
 }
 
 /** Returns the default value that an action writes. */

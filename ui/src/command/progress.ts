@@ -7,9 +7,19 @@
 //
 // The states come from the site (CommandState). This module only maps them to steps.
 
-import { type Command, CommandKind, CommandState, type Setpoint } from '../gen/labkeeper/v1/command_pb.js';
+import {
+  type Command,
+  CommandKind,
+  CommandState,
+  type Setpoint,
+} from '../gen/labkeeper/v1/command_pb.js';
 
-export type Step = { name: string; state: 'done' | 'current' | 'waiting' | 'failed'; atMs: number | undefined; detail: string };
+export type Step = {
+  name: string;
+  state: 'done' | 'current' | 'waiting' | 'failed';
+  atMs: number | undefined;
+  detail: string;
+};
 
 /** The steps, each with the command state that completes it. */
 const STEPS = [
@@ -46,12 +56,21 @@ export function isFinal(state: CommandState): boolean {
   return state >= CommandState.VERIFIED;
 }
 
-/** Checks whether a command has finished. Without a readback, which is the default for actions, it finishes when it is written. */
-export function isFinished({ state, kind }: Command, isVerified = kind !== CommandKind.ACTION): boolean {
+/**
+ * Checks whether a command has finished. Without a readback, which is the default for actions, it
+ * finishes when it is written.
+ */
+export function isFinished(
+  { state, kind }: Command,
+  isVerified = kind !== CommandKind.ACTION,
+): boolean {
   return isFinal(state) || (!isVerified && state === CommandState.WRITTEN);
 }
 
-/** Checks whether a command is known to be in progress. An old command whose outcome was not retained has an error that says so. */
+/**
+ * Checks whether a command is known to be in progress. An old command whose outcome was not
+ * retained has an error that says so.
+ */
 export function isPending(command: Command): boolean {
   return !isFinished(command) && command.error === undefined;
 }
@@ -61,15 +80,26 @@ export function isFailure(state: CommandState): boolean {
   return state > CommandState.VERIFIED;
 }
 
-/** Returns a command's four steps, or three without a readback. `requestedMs` is when this UI sent it (UTC, ms), if it did. */
-export function stepsOf(command: Command, requestedMs: number | undefined, isVerified = command.kind !== CommandKind.ACTION): Step[] {
-  const times = new Map(command.steps.map(({ state, timeUnixNs }) => [state, Number(timeUnixNs / 1_000_000n)]));
+/**
+ * Returns a command's four steps, or three without a readback. `requestedMs` is when this UI sent
+ * it (UTC, ms), if it did.
+ */
+export function stepsOf(
+  command: Command,
+  requestedMs: number | undefined,
+  isVerified = command.kind !== CommandKind.ACTION,
+): Step[] {
+  const times = new Map(
+    command.steps.map(({ state, timeUnixNs }) => [state, Number(timeUnixNs / 1_000_000n)]),
+  );
   const reached = lastReachedStep(command);
   const failed = isFailure(command.state);
   const steps: Step[] = STEPS.map(({ name, state }, i) => ({
     name,
     state: i <= reached ? 'done' : i === reached + 1 ? 'current' : 'waiting',
-    atMs: times.get(state) ?? (i === 0 ? (requestedMs ?? times.get(CommandState.VALIDATED)) : undefined),
+    atMs:
+      times.get(state) ??
+      (i === 0 ? (requestedMs ?? times.get(CommandState.VALIDATED)) : undefined),
     detail: i <= reached || i === reached + 1 ? detailOf(command, state, i <= reached) : '',
   }));
   const next = steps[reached + 1];
@@ -83,21 +113,31 @@ export function stepsOf(command: Command, requestedMs: number | undefined, isVer
   return isVerified ? steps : steps.slice(0, -1);
 }
 
-/** Returns the name of each state after the first, and how long after the first it was reached, in ms. */
+/**
+ * Returns the name of each state after the first, and how long after the first it was reached, in
+ * ms.
+ */
 export function stagesOf({ steps }: Command): { name: string; afterMs: number }[] {
   const began = steps[0]?.timeUnixNs ?? 0n;
-  return steps.slice(1).map(({ state, timeUnixNs }) => ({ name: nameOf(state), afterMs: Number((timeUnixNs - began) / 1_000_000n) }));
+  return steps.slice(1).map(({ state, timeUnixNs }) => ({
+    name: nameOf(state),
+    afterMs: Number((timeUnixNs - began) / 1_000_000n),
+  }));
 }
 
 /**
- * Checks whether a command can still be cancelled because no owner has started it. For a setpoint, this is certain only if its segment
- * never had an owner: a lost owner may have written it without reporting that.
+ * Checks whether a command can still be cancelled because no owner has started it. For a setpoint,
+ * this is certain only if its segment never had an owner: a lost owner may have written it without
+ * reporting that.
  */
 export function isCancellable({ state, kind }: Command, epoch: bigint): boolean {
   return state === CommandState.COMMITTED && (kind === CommandKind.ACTION || epoch === 0n);
 }
 
-/** Returns the more advanced of two updates for one command. States only move forward, but updates can arrive out of order. */
+/**
+ * Returns the more advanced of two updates for one command. States only move forward, but updates
+ * can arrive out of order.
+ */
 export function later(a: Command | undefined, b: Command): Command {
   if (!a) return b;
   if (isFinal(a.state) !== isFinal(b.state)) return isFinal(a.state) ? a : b;
@@ -106,14 +146,18 @@ export function later(a: Command | undefined, b: Command): Command {
 
 /** Returns the index of the last step reached. A command can fail after any step. */
 function lastReachedStep(command: Command): number {
-  const states = [command.state, ...command.steps.map((step) => step.state)].filter((state) => state <= CommandState.VERIFIED);
+  const states = [command.state, ...command.steps.map((step) => step.state)].filter(
+    (state) => state <= CommandState.VERIFIED,
+  );
   const furthest = Math.max(CommandState.RECEIVED, ...states);
   return STEPS.findLastIndex((step) => step.state <= furthest);
 }
 
 function detailOf(command: Command, state: CommandState, done: boolean): string {
-  if (state === CommandState.COMMITTED && done && command.logIndex > 0n) return `entry ${command.logIndex}`;
-  if (state === CommandState.WRITTEN && command.owner) return done ? `by ${command.owner}` : `in progress on ${command.owner}`;
+  if (state === CommandState.COMMITTED && done && command.logIndex > 0n)
+    return `entry ${command.logIndex}`;
+  if (state === CommandState.WRITTEN && command.owner)
+    return done ? `by ${command.owner}` : `in progress on ${command.owner}`;
   return '';
 }
 
@@ -121,13 +165,20 @@ export function capitalised(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
-/** Names the state of a setpoint. One that the device has not kept is lost, although its command was verified. */
+/**
+ * Names the state of a setpoint. One that the device has not kept is lost, although its command was
+ * verified.
+ */
 export function nameOfSetpoint({ state, lost }: Setpoint): string {
   return lost ? 'lost' : nameOf(state);
 }
 
-/** Returns a setpoint's state in brackets, or nothing if the device has the setpoint or the state is unknown. */
+/**
+ * Returns a setpoint's state in brackets, or nothing if the device has the setpoint or the state is
+ * unknown.
+ */
 export function remarkOnSetpoint(setpoint: Setpoint): string {
-  const isSettled = !setpoint.lost && [CommandState.UNSPECIFIED, CommandState.VERIFIED].includes(setpoint.state);
+  const isSettled =
+    !setpoint.lost && [CommandState.UNSPECIFIED, CommandState.VERIFIED].includes(setpoint.state);
   return isSettled ? '' : `(${nameOfSetpoint(setpoint)})`;
 }

@@ -1,4 +1,5 @@
-// Computes the progress, remaining time and available controls of a setpoint ramp. This module does no I/O.
+// Computes the progress, remaining time and available controls of a setpoint ramp. This module does
+// no I/O.
 
 import { numberOf } from '../data/store';
 import { formatNumber, formatUnit } from '../format/number';
@@ -10,15 +11,24 @@ export type RateUnit = keyof typeof RATE_UNITS;
 
 /** Checks whether the ramp is still active: running, paused or stopping. */
 export function isRampActive(ramp: Ramp | undefined): boolean {
-  return ramp !== undefined && [RampState.RAMPING, RampState.HELD, RampState.STOPPING].includes(ramp.state);
+  return (
+    ramp !== undefined &&
+    [RampState.RAMPING, RampState.HELD, RampState.STOPPING].includes(ramp.state)
+  );
 }
 
 /** Returns the ramp's controls, and whether each is enabled in its current state. */
-export function rampControls({ state }: Ramp): { how: RampSteer; text: string; isEnabled: boolean }[] {
+export function rampControls({
+  state,
+}: Ramp): { how: RampSteer; text: string; isEnabled: boolean }[] {
   return [
     { how: RampSteer.HOLD, text: 'Hold', isEnabled: state === RampState.RAMPING },
     { how: RampSteer.RESUME, text: 'Resume', isEnabled: state === RampState.HELD },
-    { how: RampSteer.STOP, text: 'Stop here', isEnabled: state === RampState.RAMPING || state === RampState.HELD },
+    {
+      how: RampSteer.STOP,
+      text: 'Stop here',
+      isEnabled: state === RampState.RAMPING || state === RampState.HELD,
+    },
   ];
 }
 
@@ -30,7 +40,11 @@ export function rampProgress({ start, target }: Ramp, value: number): number {
 }
 
 /** Formats a ramp rate, such as "5.000 °C/min". */
-export function formatRate(perS: number, unit: string, per: RateUnit = perS >= 1 ? 's' : perS * 60 >= 0.1 ? 'min' : 'h'): string {
+export function formatRate(
+  perS: number,
+  unit: string,
+  per: RateUnit = perS >= 1 ? 's' : perS * 60 >= 0.1 ? 'min' : 'h',
+): string {
   return `${formatNumber(perS * RATE_UNITS[per])} ${formatUnit(unit)}/${per}`;
 }
 

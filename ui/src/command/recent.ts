@@ -1,4 +1,5 @@
-// Maintains the list of recent commands, newest first and without duplicates, from a node's list and live updates.
+// Maintains the list of recent commands, newest first and without duplicates, from a node's list
+// and live updates.
 
 import type { Command } from '../gen/labkeeper/v1/command_pb.js';
 import { later } from './progress';
@@ -11,7 +12,11 @@ export function withUpdate(list: readonly Command[], command: Command, max: numb
 }
 
 /** Merges a node's list with the live updates received meanwhile. */
-export function mergeCommands(list: readonly Command[], updates: readonly Command[], max: number): Command[] {
+export function mergeCommands(
+  list: readonly Command[],
+  updates: readonly Command[],
+  max: number,
+): Command[] {
   const known = new Map(updates.map((command) => [command.id, command]));
   const merged = list.map((command) => later(known.get(command.id), command));
   const missing = updates.filter(({ id }) => !list.some((command) => command.id === id));
@@ -20,5 +25,7 @@ export function mergeCommands(list: readonly Command[], updates: readonly Comman
 
 /** Returns the time of a command's first step (UTC, ms), or 0 if it has no steps. */
 export function startOf({ steps }: Command): number {
-  return steps.length === 0 ? 0 : Math.min(...steps.map(({ timeUnixNs }) => Number(timeUnixNs / 1_000_000n)));
+  return steps.length === 0
+    ? 0
+    : Math.min(...steps.map(({ timeUnixNs }) => Number(timeUnixNs / 1_000_000n)));
 }

@@ -7,17 +7,24 @@
 //       |     deadline      +-- unknown to all nodes: resubmit before the deadline; after it, the request never arrived
 //       +-- refused, or submitted without an id: done
 //
-// Every attempt uses the same id, so the operation is idempotent even if a response is lost. Nothing is submitted after the deadline: no
-// owner would start the command, and the user has stopped waiting for other kinds of operation.
+// Every attempt uses the same id, so the operation is idempotent even if a response is lost.
+// Nothing is submitted after the deadline: no owner would start the command, and the user has
+// stopped waiting for other kinds of operation.
 
 import { describeError } from '../api/client';
 import { Refusal } from '../api/nodes';
 import { DEADLINE_MS, type ErrorInfo } from './flow';
 
-/** Backoff between unanswered attempts, in ms. It doubles, so a dead site is polled every five seconds. */
+/**
+ * Backoff between unanswered attempts, in ms. It doubles, so a dead site is polled every five
+ * seconds.
+ */
 const PAUSE_MS_MIN = 300;
 const PAUSE_MS_MAX = 5_000;
-/** How long after the deadline a command can still appear, in ms. A node that held it responds within its own timeout. */
+/**
+ * How long after the deadline a command can still appear, in ms. A node that held it responds
+ * within its own timeout.
+ */
 const GRACE_MS = DEADLINE_MS / 2;
 
 /** An operation with its own request id. */
@@ -25,9 +32,15 @@ export interface Submission<Result> {
   /** UTC at the site, ms. */
   deadlineMs: number;
   submit(): Promise<Result | undefined>;
-  /** Set if the request has no id. It is then submitted once, and the user decides what to do if the response is lost. */
+  /**
+   * Set if the request has no id. It is then submitted once, and the user decides what to do if the
+   * response is lost.
+   */
   noRetry?: boolean;
-  /** Fetches the outcome, or undefined if no node knows the request. Omitted if the first response is final. */
+  /**
+   * Fetches the outcome, or undefined if no node knows the request. Omitted if the first response
+   * is final.
+   */
   follow?(): Promise<Result | undefined>;
   isFinished(result: Result): boolean;
 }
@@ -75,16 +88,22 @@ export async function submitAndFollow<Result>(
     if (!inTime && !submission.follow) return listener.onError(OUTCOME_UNKNOWN, true);
     try {
       const result: Result | undefined =
-        submission.follow && (isSubmitted || !inTime) ? await submission.follow() : await submission.submit();
+        submission.follow && (isSubmitted || !inTime)
+          ? await submission.follow()
+          : await submission.submit();
       isSubmitted = result !== undefined;
       if (result !== undefined) listener.onResult(result);
       if (result !== undefined && submission.isFinished(result)) return;
-      if (result === undefined && clock.siteMs() >= deadlineMs + GRACE_MS) return listener.onError(NEVER_ARRIVED, true);
-      // Pause even after a response, so that immediate non-final responses do not cause a busy loop.
+      if (result === undefined && clock.siteMs() >= deadlineMs + GRACE_MS)
+        return listener.onError(NEVER_ARRIVED, true);
+      // Pause even after a response, so that immediate non-final responses do not cause a busy
+      // loop.
       pauseMs = PAUSE_MS_MIN;
     } catch (error) {
-      // An expired login does not undo a submitted operation. Following continues after the next login.
-      const isRefused = error instanceof Refusal && error.status < 500 && !(isSubmitted && error.status === 401);
+      // An expired login does not undo a submitted operation. Following continues after the next
+      // login.
+      const isRefused =
+        error instanceof Refusal && error.status < 500 && !(isSubmitted && error.status === 401);
       const finished = submission.noRetry === true || isRefused;
       listener.onError(describeError(error), finished);
       if (finished) return;

@@ -17,7 +17,10 @@ const VERBS = new Map([
   ['unlocked', 'Unlock'],
 ]);
 
-/** Returns a button's text: the name of the state if the device is in it, and otherwise the verb that leads to it. */
+/**
+ * Returns a button's text: the name of the state if the device is in it, and otherwise the verb
+ * that leads to it.
+ */
 export function switchText(state: 'on' | 'off', labels: Labels, isCurrent: boolean): string {
   const name = labels[state === 'on' ? 1 : 0] ?? state;
   return isCurrent ? capitalised(name) : (VERBS.get(name.toLowerCase()) ?? `Set to ${name}`);

@@ -1,4 +1,5 @@
-// Finds where to respond to an alarm: the relevant devices, their owners, and the users who have control of them. This module does no I/O.
+// Finds where to respond to an alarm: the relevant devices, their owners, and the users who have
+// control of them. This module does no I/O.
 
 import { controlOf } from '../command/control';
 import { hasSetpoint } from '../command/entry';
@@ -31,8 +32,9 @@ export function presetOfAlarm({ alarm }: AlarmStatus): string | undefined {
 }
 
 /**
- * Returns the tag to operate for an alarm. On the target device it prefers a tag that the guidance names, then one with the alarm's unit,
- * then one with a ramp, then any writable one. Otherwise it returns the alarm's own tag.
+ * Returns the tag to operate for an alarm. On the target device it prefers a tag that the guidance
+ * names, then one with the alarm's unit, then one with a ramp, then any writable one. Otherwise it
+ * returns the alarm's own tag.
  */
 export function tagToOperate(alarm: AlarmStatus, site: Site | undefined): string {
   const target = alarmTargetOf(alarm, site);
@@ -41,14 +43,23 @@ export function tagToOperate(alarm: AlarmStatus, site: Site | undefined): string
   const [, device = '', tagName = ''] = alarm.alarm.split('/');
   const unit = site?.devices[device]?.tags[tagName]?.unit;
   const rankOf = ([name, tag]: [string, Tag]) =>
-    guidance.includes(name.replace(/_/g, ' ')) ? 0 : unit && tag.unit === unit ? 1 : tag.rampPerS ? 2 : 3;
+    guidance.includes(name.replace(/_/g, ' '))
+      ? 0
+      : unit && tag.unit === unit
+        ? 1
+        : tag.rampPerS
+          ? 2
+          : 3;
   const [first] = Object.entries(site?.devices[target.name]?.tags ?? {})
     .filter(([, tag]) => hasSetpoint(tag) && tag.type !== 'bool')
     .sort((a, b) => rankOf(a) - rankOf(b));
   return first ? `${target.path}/${first[0]}` : tagOfAlarm(alarm.alarm);
 }
 
-/** Returns text such as "cryostat-1 and magnet-1 are owned by lab-b. ben has control of magnet-1." Unknown facts are omitted. */
+/**
+ * Returns text such as "cryostat-1 and magnet-1 are owned by lab-b. ben has control of magnet-1."
+ * Unknown facts are omitted.
+ */
 export function describeOwners(
   alarm: AlarmStatus,
   site: Site | undefined,
@@ -57,13 +68,20 @@ export function describeOwners(
 ): string {
   const devices = devicesOf(alarm, site);
   if (!cluster || devices.length === 0) return '';
-  const ownerOf = (device: string) => cluster.segments.find(({ name }) => name === site?.devices[device]?.segment)?.owner ?? '';
+  const ownerOf = (device: string) =>
+    cluster.segments.find(({ name }) => name === site?.devices[device]?.segment)?.owner ?? '';
   const owners = [...new Set(devices.map(ownerOf))].map((owner) => {
     const owned = devices.filter((device) => ownerOf(device) === owner);
-    return owner ? `${formatList(owned)} ${owned.length > 1 ? 'are' : 'is'} owned by ${owner}.` : `No node owns ${formatList(owned)}.`;
+    return owner
+      ? `${formatList(owned)} ${owned.length > 1 ? 'are' : 'is'} owned by ${owner}.`
+      : `No node owns ${formatList(owned)}.`;
   });
   const held = devices.flatMap((device) => {
-    const holder = controlOf(control ?? [], `${site?.devices[device]?.segment}/${device}`, site)?.holder;
+    const holder = controlOf(
+      control ?? [],
+      `${site?.devices[device]?.segment}/${device}`,
+      site,
+    )?.holder;
     return holder ? [`${holder} has control of ${device}.`] : [];
   });
   return [...owners, ...(control && held.length === 0 ? ['Not locked.'] : held)].join(' ');
@@ -72,8 +90,13 @@ export function describeOwners(
 /** Returns the alarm's device, followed by the devices that its guidance names. */
 function devicesOf({ alarm, action }: AlarmStatus, site: Site | undefined): string[] {
   const [, ownDevice = ''] = alarm
-    .replace(/^system\/(ramp-\w+|(setpoint|samples)-lost|total-incomplete|not-(evaluated|safe|writable|subscribed)|lease-loss)/, '')
+    .replace(
+      /^system\/(ramp-\w+|(setpoint|samples)-lost|total-incomplete|not-(evaluated|safe|writable|subscribed)|lease-loss)/,
+      '',
+    )
     .split('/');
   const words = action.split(/[^\w.-]+/).map((word) => word.replace(/\.+$/, ''));
-  return [...new Set([ownDevice, ...words])].filter((word) => site && Object.hasOwn(site.devices, word));
+  return [...new Set([ownDevice, ...words])].filter(
+    (word) => site && Object.hasOwn(site.devices, word),
+  );
 }

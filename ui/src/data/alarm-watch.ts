@@ -1,4 +1,5 @@
-// Maintains the alarm list from the live socket's messages, which are a snapshot followed by changes. This module does no I/O.
+// Maintains the alarm list from the live socket's messages, which are a snapshot followed by
+// changes. This module does no I/O.
 
 import { create } from '@bufbuild/protobuf';
 import { priorityOf, PRIORITIES } from '../format/alarm';
@@ -22,8 +23,18 @@ export class AlarmWatch {
     this.continues = false;
   }
 
-  /** Applies a message, and returns the list as a node would. Returns undefined while parts are missing. */
-  apply({ snapshot, alarms, removed, floods, logIndex, more }: WatchAlarmsResponse): ListAlarmsResponse | undefined {
+  /**
+   * Applies a message, and returns the list as a node would. Returns undefined while parts are
+   * missing.
+   */
+  apply({
+    snapshot,
+    alarms,
+    removed,
+    floods,
+    logIndex,
+    more,
+  }: WatchAlarmsResponse): ListAlarmsResponse | undefined {
     if (snapshot) this.byPath.clear();
     // Floods are in the first message of a batch.
     if (!this.continues) this.floods = floods;
@@ -34,25 +45,47 @@ export class AlarmWatch {
       else this.byPath.set(alarm.alarm, alarm);
     }
     if (more) return undefined;
-    return create(ListAlarmsResponseSchema, { alarms: [...this.byPath.values()].sort(byUrgency), floods: this.floods, logIndex });
+    return create(ListAlarmsResponseSchema, {
+      alarms: [...this.byPath.values()].sort(byUrgency),
+      floods: this.floods,
+      logIndex,
+    });
   }
 }
 
 /** Checks whether an alarm is entirely normal, and so is not listed. */
-function isIdle({ state, active, badQuality, chattering, outOfServiceAsked }: AlarmStatus): boolean {
-  return state === 'normal' && !active && badQuality === '' && !chattering && outOfServiceAsked === undefined;
+function isIdle({
+  state,
+  active,
+  badQuality,
+  chattering,
+  outOfServiceAsked,
+}: AlarmStatus): boolean {
+  return (
+    state === 'normal' &&
+    !active &&
+    badQuality === '' &&
+    !chattering &&
+    outOfServiceAsked === undefined
+  );
 }
 
 /**
- * Sorts as nodes do: shelved, suppressed and out-of-service alarms last; then unacknowledged first, by priority, active first, oldest
- * first.
+ * Sorts as nodes do: shelved, suppressed and out-of-service alarms last; then unacknowledged first,
+ * by priority, active first, oldest first.
  */
 function byUrgency(a: AlarmStatus, b: AlarmStatus): number {
   const rank = ({ letter, acknowledged, priority, active, raisedUnixNs }: AlarmStatus) =>
-    [['E', 'F', 'G'].includes(letter), acknowledged, priorityOf(priority) ?? PRIORITIES.length + 1, !active, raisedUnixNs ?? Infinity].map(
-      Number,
-    );
+    [
+      ['E', 'F', 'G'].includes(letter),
+      acknowledged,
+      priorityOf(priority) ?? PRIORITIES.length + 1,
+      !active,
+      raisedUnixNs ?? Infinity,
+    ].map(Number);
   const rankOfB = rank(b);
-  const comparisons = rank(a).flatMap((each, at) => (each === rankOfB[at] ? [] : [each < (rankOfB[at] ?? 0) ? -1 : 1]));
+  const comparisons = rank(a).flatMap((each, at) =>
+    each === rankOfB[at] ? [] : [each < (rankOfB[at] ?? 0) ? -1 : 1],
+  );
   return comparisons[0] ?? (a.alarm < b.alarm ? -1 : 1);
 }

@@ -5,7 +5,12 @@ import { AlarmStatusSchema } from '../gen/labkeeper/v1/alarm_pb.js';
 import { summaryOf, worstByTag, worstFirst } from './alarms';
 
 const alarm = (path: string, priority: string, state: string) =>
-  create(AlarmStatusSchema, { alarm: path, priority, state, acknowledged: !['unacknowledged', 'returned'].includes(state) });
+  create(AlarmStatusSchema, {
+    alarm: path,
+    priority,
+    state,
+    acknowledged: !['unacknowledged', 'returned'].includes(state),
+  });
 
 const ALARMS = [
   alarm('cryo/cryostat-1/cold_head/too_warm', 'critical', 'unacknowledged'),
@@ -42,14 +47,23 @@ describe('alarm sorting', () => {
       row('shelved', 'critical', { active: true, state: 'shelved' }),
       row('worst', 'critical', { acknowledged: true, active: true, raisedUnixNs: 9n }),
     ];
-    expect(worstFirst(rows).map(({ alarm }) => alarm)).toEqual(['worst', 'early', 'late', 'cleared', 'acknowledged', 'low priority']);
+    expect(worstFirst(rows).map(({ alarm }) => alarm)).toEqual([
+      'worst',
+      'early',
+      'late',
+      'cleared',
+      'acknowledged',
+      'low priority',
+    ]);
   });
 });
 
 describe('an alarm', () => {
   it('is described by its problem and location', () => {
     const description = (path: string) => Object.values(describeAlarm(path)).join(' at ');
-    expect(description('cryo/cryostat-1/cold_head/too_warm')).toBe('Cold head too warm at cryostat-1');
+    expect(description('cryo/cryostat-1/cold_head/too_warm')).toBe(
+      'Cold head too warm at cryostat-1',
+    );
     expect(description('cryo/chiller-1/comm-fault')).toBe('Not responding at chiller-1');
     expect(description('system/node-lost/lab-a')).toBe('Node lost at lab-a');
     expect(description('interlock/furnace-door/tripped')).toBe('Interlock tripped at furnace-door');
@@ -59,7 +73,14 @@ describe('an alarm', () => {
     expect(tagOfAlarm('cryo/chiller-1/comm-fault')).toBe('');
   });
   it('has one of four priorities, or none', () => {
-    expect(['critical', 'high', 'medium', 'low', 'diagnostic', 'new'].map(priorityOf)).toEqual([1, 2, 3, 4, undefined, undefined]);
+    expect(['critical', 'high', 'medium', 'low', 'diagnostic', 'new'].map(priorityOf)).toEqual([
+      1,
+      2,
+      3,
+      4,
+      undefined,
+      undefined,
+    ]);
     expect(priorityName(2)).toBe('high');
   });
 });

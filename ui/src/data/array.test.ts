@@ -8,7 +8,11 @@ describe('an array response', () => {
   const header = { element: 'i16', shape: [2], reading: { sample: { timeUnixNs: '5000000' } } };
 
   it('is decoded, even if its data contains a line feed', () => {
-    expect(decodeArray(body(header, 10, 0, 255, 255))).toEqual({ shape: [2], values: new Int16Array([10, -1]), timeMs: 5 });
+    expect(decodeArray(body(header, 10, 0, 255, 255))).toEqual({
+      shape: [2],
+      values: new Int16Array([10, -1]),
+      timeMs: 5,
+    });
   });
 
   it('has no array if the owner has none, and is rejected if it is incomplete', () => {

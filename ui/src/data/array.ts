@@ -27,7 +27,10 @@ const TYPED_ARRAYS: Record<string, (data: ArrayBuffer) => ArrayLike<number>> = {
   f64: (data) => new Float64Array(data),
 };
 
-/** Decodes the body of `GET /api/v1/array`: a line of JSON, then the elements. Returns undefined if the owner has no array. */
+/**
+ * Decodes the body of `GET /api/v1/array`: a line of JSON, then the elements. Returns undefined if
+ * the owner has no array.
+ */
 export function decodeArray(body: ArrayBuffer): TagArray | undefined {
   const lineEnd = new Uint8Array(body).indexOf(0x0a);
   const header = JSON.parse(new TextDecoder().decode(body.slice(0, lineEnd))) as {
@@ -38,7 +41,8 @@ export function decodeArray(body: ArrayBuffer): TagArray | undefined {
   if (!header.element) return undefined;
   const shape = header.shape ?? [];
   const values = TYPED_ARRAYS[header.element]?.(body.slice(lineEnd + 1));
-  if (values?.length !== product(shape)) throw new Error('the array is incomplete, or has an unknown element type');
+  if (values?.length !== product(shape))
+    throw new Error('the array is incomplete, or has an unknown element type');
   return { shape, values, timeMs: Number(header.reading?.sample?.timeUnixNs ?? 0) / 1e6 };
 }
 
@@ -62,16 +66,24 @@ function rangeOf(values: ArrayLike<number>): [number, number] {
 /**
  * Returns the SVG path of a curve, with its axes. Without `xs`, a point's x is its index.
  *
- * Consecutive points in one column are reduced to their minimum and maximum, so a narrow peak stays visible. A value that is not finite
- * interrupts the curve.
+ * Consecutive points in one column are reduced to their minimum and maximum, so a narrow peak stays
+ * visible. A value that is not finite interrupts the curve.
  */
-export function curveOf(ys: ArrayLike<number>, xs?: ArrayLike<number>): { path: string; x: Axis; y: Axis } {
+export function curveOf(
+  ys: ArrayLike<number>,
+  xs?: ArrayLike<number>,
+): { path: string; x: Axis; y: Axis } {
   const [left, right] = xs ? rangeOf(xs) : [0, ys.length - 1];
-  const x = left <= right ? { bottom: left, top: right, isLog: false } : { bottom: 0, top: 1, isLog: false };
+  const x =
+    left <= right
+      ? { bottom: left, top: right, isLog: false }
+      : { bottom: 0, top: 1, isLog: false };
   const y = axisOf(rangeOf(ys));
   const parts: string[] = [];
   const toY = (value: number) => (HEIGHT * (1 - heightOf(value, y))).toFixed(1);
-  let run: { column: number; min: number; max: number; isRising: boolean; startsLine: boolean } | undefined;
+  let run:
+    | { column: number; min: number; max: number; isRising: boolean; startsLine: boolean }
+    | undefined;
   const endRun = () => {
     if (!run) return;
     const [first, last] = run.isRising ? [run.min, run.max] : [run.max, run.min];
@@ -97,9 +109,11 @@ export function curveOf(ys: ArrayLike<number>, xs?: ArrayLike<number>): { path: 
 }
 
 /**
- * Returns an array with two or more dimensions as grey RGBA pixels, with at most `sideMax` on a side. Black is the lowest value.
+ * Returns an array with two or more dimensions as grey RGBA pixels, with at most `sideMax` on a
+ * side. Black is the lowest value.
  *
- * A pixel shows the largest of the values that it covers, so a small bright spot stays visible. It is transparent if none is finite.
+ * A pixel shows the largest of the values that it covers, so a small bright spot stays visible. It
+ * is transparent if none is finite.
  */
 export function imageOf({ shape, values }: TagArray, sideMax: number) {
   const [rows = 0, columns = 0] = shape;

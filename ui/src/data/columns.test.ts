@@ -26,7 +26,9 @@ describe('the columns of a table', () => {
     expect(shown(0)).toBe('tag value age owner');
   });
   it('are never narrower than their content', () => {
-    expect(layOut(COLUMNS, 900, 10).tracks).toBe('minmax(212px, 312px) minmax(92px, 8fr) minmax(72px, 6fr) minmax(112px, 10fr)');
+    expect(layOut(COLUMNS, 900, 10).tracks).toBe(
+      'minmax(212px, 312px) minmax(92px, 8fr) minmax(72px, 6fr) minmax(112px, 10fr)',
+    );
     expect(layOut(COLUMNS, 100, 10).tracks).toBe('minmax(max-content, 1fr)');
   });
 });

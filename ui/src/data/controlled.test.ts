@@ -4,7 +4,10 @@ import { GetClusterStatusResponseSchema, NodeRole } from '../gen/labkeeper/v1/cl
 import { isControlled } from './controlled';
 
 /** Checks whether `cryo`, owned by n1 in epoch 3, is controlled. */
-function controlled(segment: object = {}, { role = NodeRole.FOLLOWER, isTakenOver = true } = {}): boolean {
+function controlled(
+  segment: object = {},
+  { role = NodeRole.FOLLOWER, isTakenOver = true } = {},
+): boolean {
   const cluster = create(GetClusterStatusResponseSchema, {
     nodes: [{ name: 'n1', role }],
     segments: [{ name: 'cryo', owner: 'n1', epoch: 3n, leaseRemainingMs: 1_200n, ...segment }],

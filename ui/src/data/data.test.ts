@@ -5,8 +5,17 @@ import { parseFilter } from './filter';
 import { OVERSCAN, rowsInView, scrollToRow } from './window';
 
 describe('the filter', () => {
-  const tag = create(TagReadingSchema, { tag: 'cryo/chiller-1/outlet_temperature', owner: 'n1', description: 'Water leaving the chiller' });
-  const check = (text: string, expected: boolean, trust: 'good' | 'bad' | 'stale' = 'good', acknowledged?: boolean) => {
+  const tag = create(TagReadingSchema, {
+    tag: 'cryo/chiller-1/outlet_temperature',
+    owner: 'n1',
+    description: 'Water leaving the chiller',
+  });
+  const check = (
+    text: string,
+    expected: boolean,
+    trust: 'good' | 'bad' | 'stale' = 'good',
+    acknowledged?: boolean,
+  ) => {
     const alarm = acknowledged === undefined ? undefined : { acknowledged };
     const context = { trust: () => trust, alarm: () => alarm, device: () => 'Cools the cryostat' };
     expect(parseFilter(text).test(tag, context), text).toBe(expected);
@@ -58,7 +67,10 @@ describe('the filter', () => {
 describe('the window of rows', () => {
   it('is bounded by the view, not by the number of tags', () => {
     expect(rowsInView(0, 560, 28, 10_000)).toEqual({ from: 0, to: 20 + OVERSCAN });
-    expect(rowsInView(28_000, 560, 28, 10_000)).toEqual({ from: 1_000 - OVERSCAN, to: 1_020 + OVERSCAN });
+    expect(rowsInView(28_000, 560, 28, 10_000)).toEqual({
+      from: 1_000 - OVERSCAN,
+      to: 1_020 + OVERSCAN,
+    });
     const { from, to } = rowsInView(28_013, 560, 28, 10_000);
     expect(to - from).toBeLessThanOrEqual(21 + 2 * OVERSCAN);
   });
@@ -83,6 +95,7 @@ it('the filter matches groups from the site file, across segments', () => {
     device: () => '',
     isInGroup: (group: string) => group === 'cooling',
   };
-  const matches = (text: string) => parseFilter(text).test({ tag: 'a/b/c', description: '', owner: '' }, context);
+  const matches = (text: string) =>
+    parseFilter(text).test({ tag: 'a/b/c', description: '', owner: '' }, context);
   expect([matches('group:Cooling'), matches('group:pumps')]).toEqual([true, false]);
 });

@@ -1,5 +1,5 @@
-// Tracks the tags that are updated at a higher rate, such as those on screen, and maps them to their index among all tags. This module does
-// no I/O.
+// Tracks the tags that are updated at a higher rate, such as those on screen, and maps them to
+// their index among all tags. This module does no I/O.
 
 export class FastTags {
   /** The generation of these tags' frames. Undefined while there are no such tags. */
@@ -11,7 +11,12 @@ export class FastTags {
   private readonly followed = new Set<number>();
 
   /** Loads the list of tags, or its next part. */
-  load(generation: number, first: number, tags: readonly string[], indexOf: (tag: string) => number | undefined): void {
+  load(
+    generation: number,
+    first: number,
+    tags: readonly string[],
+    indexOf: (tag: string) => number | undefined,
+  ): void {
     this.tags = [...this.tags.slice(0, first), ...tags];
     this.generation = generation;
     this.reindex(indexOf);
@@ -31,7 +36,10 @@ export class FastTags {
     this.reindex(() => undefined);
   }
 
-  /** Maps an index in this list to the index among all tags. Returns undefined if the tag is not there. */
+  /**
+   * Maps an index in this list to the index among all tags. Returns undefined if the tag is not
+   * there.
+   */
   indexOf(fastIndex: number): number | undefined {
     return this.indexes[fastIndex];
   }

@@ -1,4 +1,5 @@
-// Parses the filter of the tag table. A filter is a list of words separated by spaces, and a tag must match all of them:
+// Parses the filter of the tag table. A filter is a list of words separated by spaces, and a tag
+// must match all of them:
 //
 //   temp              its name, title or description, or its device's description contains "temp" (any case)
 //   cryo/*/outlet_?   its name matches the glob: * is any run of characters, ? is one
@@ -25,12 +26,17 @@ export interface TagContext {
 }
 
 /** A predicate on a tag. */
-export type Test = (reading: Pick<TagReading, 'tag' | 'description' | 'owner' | 'display'>, context: TagContext) => boolean;
+export type Test = (
+  reading: Pick<TagReading, 'tag' | 'description' | 'owner' | 'display'>,
+  context: TagContext,
+) => boolean;
 
 /** A parsed filter. */
 export interface Filter {
   test: Test;
-  /** Whether the result depends on live values, and so can change while the list of tags does not. */
+  /**
+   * Whether the result depends on live values, and so can change while the list of tags does not.
+   */
   followsValues: boolean;
 }
 
@@ -52,7 +58,9 @@ function parseWord(word: string): Test {
   if (key === 'group') return (_, { isInGroup }) => isInGroup?.(operand) === true;
   if (key === 'owner') return ({ owner }) => owner.toLowerCase().startsWith(operand);
   if (key === 'quality') return (_, { trust }) => trust().startsWith(operand);
-  if (key === 'alarm') return (_, { alarm }) => (operand.startsWith('unack') ? alarm()?.acknowledged === false : alarm() !== undefined);
+  if (key === 'alarm')
+    return (_, { alarm }) =>
+      operand.startsWith('unack') ? alarm()?.acknowledged === false : alarm() !== undefined;
   const matches = matcher(key === 'name' ? operand : word);
   if (key === 'name') return ({ tag }) => matches(tag.slice(tag.lastIndexOf('/') + 1));
   return /[*?]/.test(word)

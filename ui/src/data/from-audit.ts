@@ -1,11 +1,17 @@
-// Reconstructs commands and takeovers from the audit log, which goes back further than the lists of recent ones. This module does no I/O.
+// Reconstructs commands and takeovers from the audit log, which goes back further than the lists of
+// recent ones. This module does no I/O.
 //
 // An entry's `detail` is hashed and never reworded, so it is safe to parse.
 
 import { create } from '@bufbuild/protobuf';
 import type { AuditEntry, ListAuditResponse } from '../gen/labkeeper/v1/audit_pb.js';
 import { type TakeoverStatus, TakeoverStatusSchema } from '../gen/labkeeper/v1/cluster_pb.js';
-import { type Command, CommandKind, CommandSchema, CommandState } from '../gen/labkeeper/v1/command_pb.js';
+import {
+  type Command,
+  CommandKind,
+  CommandSchema,
+  CommandState,
+} from '../gen/labkeeper/v1/command_pb.js';
 import type { Value } from '../gen/labkeeper/v1/value_pb.js';
 import { timeOf } from './journal';
 
@@ -17,7 +23,10 @@ const NO_OWNER = ['nobody', '(none)'];
 /** Maximum number of entries in one response. */
 export const ENTRIES_MAX = 1_000;
 
-/** Returns the time (UTC, ms) from which a response with the newest `ENTRIES_MAX` entries is complete. */
+/**
+ * Returns the time (UTC, ms) from which a response with the newest `ENTRIES_MAX` entries is
+ * complete.
+ */
 export function completeSince({ entries, keptFromUnixMs = 0n }: ListAuditResponse): number {
   return entries[0] && entries.length === ENTRIES_MAX ? timeOf(entries[0]) : Number(keptFromUnixMs);
 }
@@ -27,12 +36,22 @@ export function detailOf({ rewordedDetail, detail }: AuditEntry): string {
   return rewordedDetail || detail;
 }
 
-/** Builds a command from its audit entry, which records only that it was accepted, or why it was refused. */
+/**
+ * Builds a command from its audit entry, which records only that it was accepted, or why it was
+ * refused.
+ */
 export function commandOf(entry: AuditEntry): Command {
   const { number, commandId, action, target, after, actor, reason, refused, timeUnixNs } = entry;
   const state = refused ? CommandState.REJECTED : CommandState.COMMITTED;
   return create(CommandSchema, {
-    ...{ id: commandId || `${number}`, tag: target, actor, reason, state, steps: [{ state, timeUnixNs }] },
+    ...{
+      id: commandId || `${number}`,
+      tag: target,
+      actor,
+      reason,
+      state,
+      steps: [{ state, timeUnixNs }],
+    },
     kind: action === 'action' ? CommandKind.ACTION : CommandKind.SETPOINT,
     ...(after && { value: { kind: valueOf(after) } }),
     error: { code: refused, message: refused ? detailOf(entry) : 'Its outcome was not retained.' },
@@ -41,21 +60,36 @@ export function commandOf(entry: AuditEntry): Command {
 
 function valueOf(text: string): Value['kind'] {
   if (text === 'true' || text === 'false') return { case: 'boolean', value: text === 'true' };
-  return Number.isNaN(Number(text)) ? { case: 'text', value: text.replace(/^"|"$/g, '') } : { case: 'number', value: Number(text) };
+  return Number.isNaN(Number(text))
+    ? { case: 'text', value: text.replace(/^"|"$/g, '') }
+    : { case: 'number', value: Number(text) };
 }
 
-/** Merges the `listed` takeovers with those in the audit entries, without duplicates, newest first. */
-export function takeoversIn(entries: readonly AuditEntry[], listed: readonly TakeoverStatus[]): TakeoverStatus[] {
+/**
+ * Merges the `listed` takeovers with those in the audit entries, without duplicates, newest first.
+ */
+export function takeoversIn(
+  entries: readonly AuditEntry[],
+  listed: readonly TakeoverStatus[],
+): TakeoverStatus[] {
   const all = new Map<string, TakeoverStatus>();
   for (const entry of entries) {
     const [, from = '', to, epoch] = /^(\S+) -> (\S+) \(epoch (\d+)\):/.exec(entry.detail) ?? [];
     if (!to || !epoch || NO_OWNER.includes(to)) continue;
-    // A takeover has one entry for the grant and one for its completion. The second has the times of both, relative to the start.
-    const [, enabled, assigned = 0] = /again after (\d+) ms: assigned \+(\d+)/.exec(entry.detail) ?? [];
+    // A takeover has one entry for the grant and one for its completion. The second has the times
+    // of both, relative to the start.
+    const [, enabled, assigned = 0] =
+      /again after (\d+) ms: assigned \+(\d+)/.exec(entry.detail) ?? [];
     const id = `${entry.target} ${epoch}`;
     const grant = all.get(id);
-    const beganUnixMs = grant ? grant.beganUnixMs - BigInt(assigned) : BigInt(timeOf(entry)) - BigInt(enabled ?? 0);
-    const times = { beganUnixMs, assignedMs: BigInt(assigned), ...(enabled && { enabledMs: BigInt(enabled) }) };
+    const beganUnixMs = grant
+      ? grant.beganUnixMs - BigInt(assigned)
+      : BigInt(timeOf(entry)) - BigInt(enabled ?? 0);
+    const times = {
+      beganUnixMs,
+      assignedMs: BigInt(assigned),
+      ...(enabled && { enabledMs: BigInt(enabled) }),
+    };
     all.set(
       id,
       create(TakeoverStatusSchema, {
@@ -68,5 +102,7 @@ export function takeoversIn(entries: readonly AuditEntry[], listed: readonly Tak
     );
   }
   for (const takeover of listed) all.set(`${takeover.segment} ${takeover.epoch}`, takeover);
-  return [...all.values()].sort((a, b) => Number(b.beganUnixMs - a.beganUnixMs || b.epoch - a.epoch));
+  return [...all.values()].sort((a, b) =>
+    Number(b.beganUnixMs - a.beganUnixMs || b.epoch - a.epoch),
+  );
 }

@@ -1,4 +1,5 @@
-// Remembers each node's last status, because the cluster status has no details for an unreachable node. This module does no I/O.
+// Remembers each node's last status, because the cluster status has no details for an unreachable
+// node. This module does no I/O.
 
 import { NodeRole, type NodeStatus } from '../gen/labkeeper/v1/cluster_pb.js';
 
@@ -8,7 +9,10 @@ export interface LastStatus {
   ms: number;
 }
 
-/** Returns the status of each node by name: the new one if the node is reachable, otherwise the previous one. */
+/**
+ * Returns the status of each node by name: the new one if the node is reachable, otherwise the
+ * previous one.
+ */
 export function updateLastStatus(
   before: ReadonlyMap<string, LastStatus>,
   nodes: readonly NodeStatus[],

@@ -1,13 +1,20 @@
-// Buffers a tag's live samples until they are available from recorded history. This module does no I/O.
+// Buffers a tag's live samples until they are available from recorded history. This module does no
+// I/O.
 
 import { RECORDING_DELAY_MS, type Sample } from './series';
 
-/** Maximum number of buffered samples: ten minutes at 10 Hz. History is normally fetched at least once a minute. */
+/**
+ * Maximum number of buffered samples: ten minutes at 10 Hz. History is normally fetched at least
+ * once a minute.
+ */
 const SAMPLES_MAX = 6_000;
 
 export class LiveSamples {
   samples: Sample[] = [];
-  /** The times at which samples resumed after an interruption. The buffer has no data for the interruptions. */
+  /**
+   * The times at which samples resumed after an interruption. The buffer has no data for the
+   * interruptions.
+   */
   private resumedAt: number[] = [];
   private isInterrupted = true;
 
@@ -19,14 +26,18 @@ export class LiveSamples {
   /** Adds a sample, unless it is old or a duplicate. */
   add(sample: Sample): void {
     const last = this.samples.at(-1);
-    if (last && (sample.at < last.at || (sample.at === last.at && sample.quality === last.quality))) return;
+    if (last && (sample.at < last.at || (sample.at === last.at && sample.quality === last.quality)))
+      return;
     if (this.isInterrupted) this.resumedAt.push(sample.at);
     this.isInterrupted = false;
     this.samples.push(sample);
     if (this.samples.length > SAMPLES_MAX) this.samples.splice(0, SAMPLES_MAX / 2);
   }
 
-  /** Drops the samples that are covered by the history fetched up to time `to`, allowing for the recording delay. */
+  /**
+   * Drops the samples that are covered by the history fetched up to time `to`, allowing for the
+   * recording delay.
+   */
   trim(to: number): void {
     const cut = Math.max(this.resumedAt.findLast((at) => at <= to) ?? 0, to - RECORDING_DELAY_MS);
     // Keep the last sample before the cut, because its value is still in effect.

@@ -28,17 +28,31 @@ function history(
 }
 
 describe('a tag at the replay time', () => {
-  const read = (...messages: ReturnType<typeof history>[]) => readingsAt(AT, messages, undefined, () => 'lab-a');
+  const read = (...messages: ReturnType<typeof history>[]) =>
+    readingsAt(AT, messages, undefined, () => 'lab-a');
 
   it('has the value and setpoint in effect then, however old their records are', () => {
-    const [reading] = read(history('cryo/a/t', [[-50_000, 4.2], [10, 9]]), history('cryo/a/t@setpoint', [[-9_000_000, 4]])); // prettier-ignore
-    expect(reading).toMatchObject({ tag: 'cryo/a/t', unit: 'K', owner: 'lab-a', setpoint: { value: { kind: { value: 4 } } } });
-    expect(reading?.sample).toMatchObject({ timeUnixNs: ns(AT), quality: Quality.GOOD, value: { kind: { value: 4.2 } } });
+    // prettier-ignore
+    const [reading] = read(history('cryo/a/t', [[-50_000, 4.2], [10, 9]]), history('cryo/a/t@setpoint', [[-9_000_000, 4]]));
+    expect(reading).toMatchObject({
+      tag: 'cryo/a/t',
+      unit: 'K',
+      owner: 'lab-a',
+      setpoint: { value: { kind: { value: 4 } } },
+    });
+    expect(reading?.sample).toMatchObject({
+      timeUnixNs: ns(AT),
+      quality: Quality.GOOD,
+      value: { kind: { value: 4.2 } },
+    });
   });
 
   it('never has good quality where no value was recorded', () => {
-    const gap = (reason: HistoryGapReason) => ({ gaps: [{ fromUnixMs: BigInt(AT - 5), toUnixMs: BigInt(AT + 5), reason }] });
-    const quality = (...[rows, more]: [Parameters<typeof history>[1], Parameters<typeof history>[2]?]) => read(history('a/b/c', rows, more))[0]?.sample?.quality; // prettier-ignore
+    const gap = (reason: HistoryGapReason) => ({
+      gaps: [{ fromUnixMs: BigInt(AT - 5), toUnixMs: BigInt(AT + 5), reason }],
+    });
+    // prettier-ignore
+    const quality = (...[rows, more]: [Parameters<typeof history>[1], Parameters<typeof history>[2]?]) => read(history('a/b/c', rows, more))[0]?.sample?.quality;
     expect(quality([[-10, 4]], gap(HistoryGapReason.NO_OWNER))).toBe(Quality.BAD_NOT_OWNED);
     expect(quality([[-10, 4]], gap(HistoryGapReason.EXPIRED))).toBe(Quality.UNSPECIFIED);
     expect(quality([])).toBe(Quality.UNSPECIFIED);
@@ -50,8 +64,18 @@ describe('a tag at the replay time', () => {
 
 describe('alarms at the replay time', () => {
   const entry = (alarm: string, at: number, transition: string, state: string, more = {}) =>
-    create(AlarmJournalEntrySchema, { alarm, timeUnixNs: ns(AT + at), transition, state, priority: 'high', occurrence: 1n, ...more });
-  const present = [create(AlarmStatusSchema, { alarm: 'a/b/c/old', state: 'acknowledged', priority: 'low' })];
+    create(AlarmJournalEntrySchema, {
+      alarm,
+      timeUnixNs: ns(AT + at),
+      transition,
+      state,
+      priority: 'high',
+      occurrence: 1n,
+      ...more,
+    });
+  const present = [
+    create(AlarmStatusSchema, { alarm: 'a/b/c/old', state: 'acknowledged', priority: 'low' }),
+  ];
   const config = () => ({ alarm: create(AlarmSchema, { guidance: 'Look.' }), unit: 'K' });
   // Newest first.
   const journal = [
@@ -65,41 +89,76 @@ describe('alarms at the replay time', () => {
   it('have the state that they had then, and exclude later alarms', () => {
     const alarms = alarmsAt(AT, present, journal, config);
     expect(alarms.map(({ alarm }) => alarm)).toEqual(['a/b/c/hi', 'a/b/c/old']);
-    expect(alarms[0]).toMatchObject({ active: true, acknowledged: false, raisedUnixNs: ns(AT - 2_000), action: 'Look.', unit: 'K' });
-    expect(alarmsAt(AT + 4_500, present, journal, config)[0]).toMatchObject({ acknowledged: true, acknowledgedBy: 'ann', active: true });
-    expect(alarmsAt(AT - 2_500, present, journal, config).map(({ alarm }) => alarm)).toEqual(['a/b/c/old']);
+    expect(alarms[0]).toMatchObject({
+      active: true,
+      acknowledged: false,
+      raisedUnixNs: ns(AT - 2_000),
+      action: 'Look.',
+      unit: 'K',
+    });
+    expect(alarmsAt(AT + 4_500, present, journal, config)[0]).toMatchObject({
+      acknowledged: true,
+      acknowledgedBy: 'ann',
+      active: true,
+    });
+    expect(alarmsAt(AT - 2_500, present, journal, config).map(({ alarm }) => alarm)).toEqual([
+      'a/b/c/old',
+    ]);
   });
 
   it('are unacknowledged again after an escalation', () => {
-    const steps = [[-100, 'ESCALATED', 'unacknowledged'], [-200, 'ACK', 'acknowledged'], [-300, 'RAISED', 'unacknowledged']] as const; // prettier-ignore
+    // prettier-ignore
+    const steps = [[-100, 'ESCALATED', 'unacknowledged'], [-200, 'ACK', 'acknowledged'], [-300, 'RAISED', 'unacknowledged']] as const;
     const escalated = [
       entry('a/b/c/hi', 500, 'ACK', 'acknowledged'),
       ...steps.map(([at, transition, state]) => entry('a/b/c/hi', at, transition, state)),
     ];
-    expect([-150, 0].map((ms) => alarmsAt(AT + ms, [], escalated, config)[0]?.acknowledged)).toEqual([true, false]);
+    expect(
+      [-150, 0].map((ms) => alarmsAt(AT + ms, [], escalated, config)[0]?.acknowledged),
+    ).toEqual([true, false]);
   });
 
   it('include the expiry of a shelved alarm', () => {
-    const shelf = [entry('a/b/c/hi', 7_000, 'UNSHELVED-AUTO', 'normal'), entry('a/b/c/hi', -100, 'SHELVED', 'shelved', { actor: 'ben', text: 'tests' })]; // prettier-ignore
-    expect(alarmsAt(AT, [], shelf, config)[0]?.shelf).toMatchObject({ by: 'ben', reason: 'tests', untilUnixNs: ns(AT + 7_000) });
+    // prettier-ignore
+    const shelf = [entry('a/b/c/hi', 7_000, 'UNSHELVED-AUTO', 'normal'), entry('a/b/c/hi', -100, 'SHELVED', 'shelved', { actor: 'ben', text: 'tests' })];
+    expect(alarmsAt(AT, [], shelf, config)[0]?.shelf).toMatchObject({
+      by: 'ben',
+      reason: 'tests',
+      untilUnixNs: ns(AT + 7_000),
+    });
   });
 });
 
 describe('a segment’s owner at the replay time', () => {
   const segments = [{ name: 'cryo', owner: 'lab-b', sinceUnixMs: BigInt(AT + 300) }];
   const takeovers = [
-    { segment: 'cryo', from: 'lab-a', to: 'lab-b', epoch: 9n, beganUnixMs: BigInt(AT), assignedMs: 300n, enabledMs: 800n },
+    {
+      segment: 'cryo',
+      from: 'lab-a',
+      to: 'lab-b',
+      epoch: 9n,
+      beganUnixMs: BigInt(AT),
+      assignedMs: 300n,
+      enabledMs: 800n,
+    },
   ];
   const cluster = create(GetClusterStatusResponseSchema, { segments, takeovers });
   const owners = (times: number[], moves: MessageInitShape<typeof ListAuditResponseSchema> = {}) =>
-    times.map((ms) => clusterAt(AT + ms, cluster, create(ListAuditResponseSchema, moves)).segments[0]?.owner);
+    times.map(
+      (ms) =>
+        clusterAt(AT + ms, cluster, create(ListAuditResponseSchema, moves)).segments[0]?.owner,
+    );
 
   it('is empty from the loss of one owner until the next has control', () => {
     expect(owners([-1, 100, 500, 1_000])).toEqual(['lab-a', '', '', 'lab-b']);
   });
 
   it('comes from the audit log before the recent takeovers, as far back as it is retained', () => {
-    const entry = (ms: number, detail: string) => ({ target: 'cryo', timeUnixNs: ns(AT + ms), detail });
+    const entry = (ms: number, detail: string) => ({
+      target: 'cryo',
+      timeUnixNs: ns(AT + ms),
+      detail,
+    });
     const entries = [
       entry(-8_000, "lab-c -> nobody (epoch 7): the owner's session ran out"),
       entry(-6_000, '(none) -> lab-a (epoch 8): the owner stopped responding'),
@@ -109,6 +168,12 @@ describe('a segment’s owner at the replay time', () => {
       ),
     ];
     const moves = { entries, keptFromUnixMs: BigInt(AT - 20_000) };
-    expect(owners([-20_001, -9_001, -9_000, -5_801, -5_800], moves)).toEqual(['an unknown node', 'lab-c', '', '', 'lab-a']);
+    expect(owners([-20_001, -9_001, -9_000, -5_801, -5_800], moves)).toEqual([
+      'an unknown node',
+      'lab-c',
+      '',
+      '',
+      'lab-a',
+    ]);
   });
 });

@@ -1,8 +1,12 @@
-// Decodes the columns of a run, and reduces two of them to a curve of bounded size. This module does no I/O.
+// Decodes the columns of a run, and reduces two of them to a curve of bounded size. This module
+// does no I/O.
 
 import type { RunColumn } from '../gen/labkeeper/v1/run_data_pb.js';
 
-/** Each bucket keeps two points. Half this many buckets still give a point for each pixel of a wide plot. */
+/**
+ * Each bucket keeps two points. Half this many buckets still give a point for each pixel of a wide
+ * plot.
+ */
 const BUCKETS_MAX = 2_000;
 const NS_PER_S = 1e9;
 
@@ -28,7 +32,10 @@ export function isPlottable({ element, innerShape }: RunColumn): boolean {
   return READERS.has(element) && innerShape.length === 0;
 }
 
-/** Returns all elements of a column's page. A row without a value gives one NaN, and a time is in seconds since 1970. */
+/**
+ * Returns all elements of a column's page. A row without a value gives one NaN, and a time is in
+ * seconds since 1970.
+ */
 export function numbersOf({ element, lengths, data }: RunColumn): number[] {
   const [bytes, read] = READERS.get(element) ?? [0, () => NaN];
   const view = new DataView(data.buffer, data.byteOffset, data.byteLength);
@@ -42,7 +49,10 @@ export function numbersOf({ element, lengths, data }: RunColumn): number[] {
 }
 
 type Point = readonly [index: number, x: number, y: number];
-/** The points of a bucket with the lowest and the highest y. A bucket without a valid point is undefined. */
+/**
+ * The points of a bucket with the lowest and the highest y. A bucket without a valid point is
+ * undefined.
+ */
 type Bucket = readonly [lowest: Point, highest: Point] | undefined;
 
 function merge(a: Bucket, b: Bucket): Bucket {
@@ -50,7 +60,10 @@ function merge(a: Bucket, b: Bucket): Bucket {
   return [b[0][2] < a[0][2] ? b[0] : a[0], b[1][2] >= a[1][2] ? b[1] : a[1]];
 }
 
-/** A curve that grows by one point at a time. A long one keeps only the extremes of equal groups of points, so no peak is lost. */
+/**
+ * A curve that grows by one point at a time. A long one keeps only the extremes of equal groups of
+ * points, so no peak is lost.
+ */
 export class ReducedCurve {
   /** The number of points that were added. */
   count = 0;
@@ -64,17 +77,24 @@ export class ReducedCurve {
   add(x: number, y: number): void {
     if (this.count === BUCKETS_MAX * this.bucketSize) {
       const { buckets } = this;
-      this.buckets = Array.from({ length: BUCKETS_MAX / 2 }, (_, at) => merge(buckets[2 * at], buckets[2 * at + 1]));
+      this.buckets = Array.from({ length: BUCKETS_MAX / 2 }, (_, at) =>
+        merge(buckets[2 * at], buckets[2 * at + 1]),
+      );
       this.bucketSize *= 2;
     }
     const point: Point = [this.count, x, y];
     const at = Math.floor(this.count++ / this.bucketSize);
-    this.buckets[at] = merge(this.buckets[at], Number.isFinite(x) && Number.isFinite(y) ? [point, point] : undefined);
+    this.buckets[at] = merge(
+      this.buckets[at],
+      Number.isFinite(x) && Number.isFinite(y) ? [point, point] : undefined,
+    );
   }
 
   /** Returns the points in their order. A missing point is NaN, which breaks the line. */
   points(): { x: number[]; y: number[] } {
-    const points = this.buckets.flatMap((bucket): Point[] => (bucket ? [...new Set(bucket)].sort((a, b) => a[0] - b[0]) : [[0, NaN, NaN]]));
+    const points = this.buckets.flatMap((bucket): Point[] =>
+      bucket ? [...new Set(bucket)].sort((a, b) => a[0] - b[0]) : [[0, NaN, NaN]],
+    );
     return { x: points.map((point) => point[1]), y: points.map((point) => point[2]) };
   }
 }

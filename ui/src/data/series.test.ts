@@ -1,9 +1,21 @@
 import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { HistoryGapSchema, type TagHistory, TagHistorySchema } from '../gen/labkeeper/v1/history_pb.js';
+import {
+  HistoryGapSchema,
+  type TagHistory,
+  TagHistorySchema,
+} from '../gen/labkeeper/v1/history_pb.js';
 import { Quality } from '../gen/labkeeper/v1/value_pb.js';
 import { LiveSamples } from './live-samples';
-import { statsOf, joinSeries, RECORDING_DELAY_MS, rowAt, type Series, seriesOf, type Span } from './series';
+import {
+  statsOf,
+  joinSeries,
+  RECORDING_DELAY_MS,
+  rowAt,
+  type Series,
+  seriesOf,
+  type Span,
+} from './series';
 
 const { GOOD, BAD_TIMEOUT } = Quality;
 const reals = (numbers: number[]) => new Uint8Array(new Float64Array(numbers).buffer);
@@ -11,14 +23,20 @@ const times = (numbers: number[]) => new Uint8Array(new BigInt64Array(numbers.ma
 
 type Rows = [at: number, value: number, quality?: Quality, min?: number, max?: number][];
 function history(rows: Rows, intervalMs = 0, gaps: [number, number][] = []): TagHistory {
-  const column = (of: (row: Rows[number]) => number | undefined) => reals(rows.map((row) => of(row) ?? NaN));
+  const column = (of: (row: Rows[number]) => number | undefined) =>
+    reals(rows.map((row) => of(row) ?? NaN));
   return create(TagHistorySchema, {
     timeMs: times(rows.map(([at]) => at)),
     value: column(([, value]) => value),
-    ...(intervalMs > 0 && { min: column(([, value, , min = value]) => min), max: column(([, value, , , max = value]) => max) }),
+    ...(intervalMs > 0 && {
+      min: column(([, value, , min = value]) => min),
+      max: column(([, value, , , max = value]) => max),
+    }),
     quality: new Uint8Array(rows.map(([, , quality = GOOD]) => quality)),
     intervalMs: BigInt(intervalMs),
-    gaps: gaps.map(([from, to]) => create(HistoryGapSchema, { fromUnixMs: BigInt(from), toUnixMs: BigInt(to), why: 'no owner' })),
+    gaps: gaps.map(([from, to]) =>
+      create(HistoryGapSchema, { fromUnixMs: BigInt(from), toUnixMs: BigInt(to), why: 'no owner' }),
+    ),
   });
 }
 const brief = ({ rows, gaps }: Series) => ({
@@ -120,15 +138,26 @@ describe('live samples', () => {
     live.interrupt();
     live.add({ at: 20_000, value: 5, quality: GOOD });
     const span = { from: 0, to: 20_500 };
-    const before = joinSeries(recorded([[0, 1]], { from: 0, to: 10_000 }), live.samples, span, STALE_MS);
+    const before = joinSeries(
+      recorded([[0, 1]], { from: 0, to: 10_000 }),
+      live.samples,
+      span,
+      STALE_MS,
+    );
     expect(rowAt(before, 15_000), 'no data for it yet').toBeUndefined();
     live.trim(20_200);
-    const after = joinSeries(recorded([[0, 1], [14_000, 3]], { from: 0, to: 20_200 }), live.samples, span, STALE_MS); // prettier-ignore
+    // prettier-ignore
+    const after = joinSeries(recorded([[0, 1], [14_000, 3]], { from: 0, to: 20_200 }), live.samples, span, STALE_MS);
     expect([15_000, 19_999, 20_100].map((time) => rowAt(after, time)?.value)).toEqual([3, 3, 5]);
   });
 
   it('expire when they become stale', () => {
-    const { rows } = joinSeries(undefined, liveSamples([1_000, 7]).samples, { from: 0, to: 60_000 }, STALE_MS);
+    const { rows } = joinSeries(
+      undefined,
+      liveSamples([1_000, 7]).samples,
+      { from: 0, to: 60_000 },
+      STALE_MS,
+    );
     expect(rows.map(({ from, to }) => [from, to])).toEqual([[1_000, 3_000]]);
   });
 });

@@ -1,5 +1,6 @@
-// Alarm sounds. The most urgent unacknowledged alarm sounds repeatedly. Each priority has its own tune: a more urgent one has more tones, a
-// higher pitch and a shorter interval. This module does no I/O.
+// Alarm sounds. The most urgent unacknowledged alarm sounds repeatedly. Each priority has its own
+// tune: a more urgent one has more tones, a higher pitch and a shorter interval. This module does
+// no I/O.
 
 import { priorityOf, type Priority } from '../format/alarm';
 import type { AlarmStatus } from '../gen/labkeeper/v1/alarm_pb.js';
@@ -19,7 +20,10 @@ export const TONE_PATTERNS: Record<Priority, TonePattern> = {
   4: { tones: [392], everyMs: 60_000 },
 };
 
-/** How long alarms stay silenced, in ms. This is long enough for a conversation, but too short to forget the alarm. */
+/**
+ * How long alarms stay silenced, in ms. This is long enough for a conversation, but too short to
+ * forget the alarm.
+ */
 export const SILENCE_MS = 60_000;
 
 /** Silences this priority and less urgent ones until `untilMs` (site time, UTC). */
@@ -37,6 +41,10 @@ export function soundingPriority(alarms: readonly AlarmStatus[]): Priority | und
 }
 
 /** Checks whether a silence applies. It does not apply to a more urgent priority. */
-export function isSilenced(priority: Priority, silence: Silence | undefined, nowMs: number): boolean {
+export function isSilenced(
+  priority: Priority,
+  silence: Silence | undefined,
+  nowMs: number,
+): boolean {
   return silence !== undefined && nowMs < silence.untilMs && priority >= silence.priority;
 }

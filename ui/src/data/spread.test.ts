@@ -7,9 +7,18 @@ import { TagStore } from './store';
 
 function shownAfter(values: number[], display = {}): string {
   const store = new TagStore();
-  store.loadSnapshot(create(LiveSnapshotSchema, { tags: [{ tag: 'a/b/c', type: 'f64', display }] }));
+  store.loadSnapshot(
+    create(LiveSnapshotSchema, { tags: [{ tag: 'a/b/c', type: 'f64', display }] }),
+  );
   for (const [i, value] of values.entries())
-    store.applyFrame(create(LiveFrameSchema, { baseUnixMs: BigInt(i * 2_000), ids: [0], values: [value], qualities: [Quality.GOOD] }));
+    store.applyFrame(
+      create(LiveFrameSchema, {
+        baseUnixMs: BigInt(i * 2_000),
+        ids: [0],
+        values: [value],
+        qualities: [Quality.GOOD],
+      }),
+    );
   return formatReading(store, 0, 0).value;
 }
 

@@ -1,6 +1,10 @@
-// Tracks how much a live reading varies, so that its default format can keep the digits that change.
+// Tracks how much a live reading varies, so that its default format can keep the digits that
+// change.
 
-/** The minimum length of a period. In a shorter one, the digits would flicker. In a longer one, a step would hide small changes for long. */
+/**
+ * The minimum length of a period. In a shorter one, the digits would flicker. In a longer one, a
+ * step would hide small changes for long.
+ */
 const PERIOD_MS = 60_000;
 const PERIOD_CHANGES = 10;
 

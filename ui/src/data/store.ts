@@ -1,8 +1,8 @@
-// Stores the latest value of every tag in columns. 10,000 tags at 10 Hz are 100,000 numbers a second, and typed arrays hold them without
-// allocating objects.
+// Stores the latest value of every tag in columns. 10,000 tags at 10 Hz are 100,000 numbers a
+// second, and typed arrays hold them without allocating objects.
 //
-// A tag's id is its position in the last snapshot, so a snapshot can change every id. A frame from another generation uses other ids and is
-// ignored, unless it belongs to the fast subscription.
+// A tag's id is its position in the last snapshot, so a snapshot can change every id. A frame from
+// another generation uses other ids and is ignored, unless it belongs to the fast subscription.
 
 import { create } from '@bufbuild/protobuf';
 import { FastTags } from './fast-tags';
@@ -49,12 +49,15 @@ export class TagStore {
   goodValueOf(tag: string): Value | undefined {
     const id = this.ids.get(tag);
     const value = this.values[id ?? -1];
-    if (id === undefined || value === undefined || this.qualities[id] !== Quality.GOOD) return undefined;
+    if (id === undefined || value === undefined || this.qualities[id] !== Quality.GOOD)
+      return undefined;
     const text = this.texts.get(id);
     if (text !== undefined) return create(ValueSchema, { kind: { case: 'text', value: text } });
     if (Number.isNaN(value)) return undefined;
     const isSwitch = this.readings[id]?.type === 'bool';
-    return create(ValueSchema, { kind: isSwitch ? { case: 'boolean', value: value !== 0 } : { case: 'number', value } });
+    return create(ValueSchema, {
+      kind: isSwitch ? { case: 'boolean', value: value !== 0 } : { case: 'number', value },
+    });
   }
 
   /** Ignores frames until the next snapshot. Call when another node starts sending. */
@@ -65,8 +68,9 @@ export class TagStore {
   }
 
   /**
-   * Loads a snapshot, and returns whether the tags' names or order changed. Returns undefined while parts are missing. The old tags stay
-   * until the last part arrives, but an empty store shows the first part at once.
+   * Loads a snapshot, and returns whether the tags' names or order changed. Returns undefined while
+   * parts are missing. The old tags stay until the last part arrives, but an empty store shows the
+   * first part at once.
    */
   loadSnapshot({ generation, tags, first, total, name }: LiveSnapshot): boolean | undefined {
     if (name !== '') {
@@ -100,11 +104,20 @@ export class TagStore {
   }
 
   /**
-   * Loads tags, also from an HTTP response. Frames stay ignored until a snapshot arrives. Tags for which `isNewer` holds keep their value.
+   * Loads tags, also from an HTTP response. Frames stay ignored until a snapshot arrives. Tags for
+   * which `isNewer` holds keep their value.
    */
   load(tags: readonly TagReading[], isNewer = (_id: number) => false): boolean {
-    const before = { ids: this.ids, values: this.values, times: this.times, qualities: this.qualities, texts: this.texts };
-    const same = tags.length === this.readings.length && tags.every((tag, id) => tag.tag === this.readings[id]?.tag);
+    const before = {
+      ids: this.ids,
+      values: this.values,
+      times: this.times,
+      qualities: this.qualities,
+      texts: this.texts,
+    };
+    const same =
+      tags.length === this.readings.length &&
+      tags.every((tag, id) => tag.tag === this.readings[id]?.tag);
     this.readings = tags;
     this.values = new Float64Array(tags.length).fill(NaN);
     this.times = new Float64Array(tags.length);
@@ -121,7 +134,8 @@ export class TagStore {
       this.put(id, reading.sample);
       const old = before.ids.get(reading.tag);
       if (old === undefined || !(this.isUnread(id) || isNewer(id)) || !before.times[old]) return;
-      // A new leader may have no data from the owner yet. The last value with its age is more useful than none.
+      // A new leader may have no data from the owner yet. The last value with its age is more
+      // useful than none.
       this.values[id] = before.values[old] ?? NaN;
       this.times[id] = before.times[old] ?? 0;
       this.qualities[id] = before.qualities[old] ?? 0;
@@ -142,7 +156,8 @@ export class TagStore {
       if (id >= this.values.length || (!isFast && this.fast.has(id))) continue;
       const from = this.values[id] ?? NaN;
       const to = values[i] ?? NaN;
-      if (from !== to && Number.isFinite(to - from)) (this.spreads[id] ??= new Spread()).record(from, to, base);
+      if (from !== to && Number.isFinite(to - from))
+        (this.spreads[id] ??= new Spread()).record(from, to, base);
       this.values[id] = to;
       this.times[id] = base + (dtMs[i] ?? 0);
       this.qualities[id] = qualities[i] ?? Quality.UNSPECIFIED;
@@ -191,8 +206,13 @@ export class TagStore {
   }
 }
 
-/** Converts a value to a number, or NaN for a text or a missing value. Integers beyond 2^53 lose precision, as they do in frames. */
+/**
+ * Converts a value to a number, or NaN for a text or a missing value. Integers beyond 2^53 lose
+ * precision, as they do in frames.
+ */
 export function numberOf(value: Value | undefined): number {
   const kind = value?.kind;
-  return kind === undefined || kind.case === undefined || kind.case === 'text' ? NaN : Number(kind.value);
+  return kind === undefined || kind.case === undefined || kind.case === 'text'
+    ? NaN
+    : Number(kind.value);
 }

@@ -16,7 +16,11 @@ it('uses a selector that matches nothing if no view needs tags', () => {
 });
 
 it('selects named and visible tags for the fast rate', () => {
-  expect(fastSelectors([['**'], ['gas/*/flow', 'cryo/a/b']], ['laser/a/x', 'cryo/a/b'])).toEqual(['cryo/a/b', 'gas/*/flow', 'laser/a/x']);
+  expect(fastSelectors([['**'], ['gas/*/flow', 'cryo/a/b']], ['laser/a/x', 'cryo/a/b'])).toEqual([
+    'cryo/a/b',
+    'gas/*/flow',
+    'laser/a/x',
+  ]);
   const rows = Array.from({ length: 100 }, (_, i) => `gas/a/${i}`);
   expect(fastSelectors([['**'], ['cryo/a/b']], rows)).toEqual(['cryo/a/b', ...rows.slice(0, 63)]);
 });

@@ -29,17 +29,29 @@ export interface Curve {
 const WIDTH = 1000;
 const HEIGHT = 100;
 
-/** Draws a tag's history and its setpoint history. The scale also covers the values in `extraValues`. */
+/**
+ * Draws a tag's history and its setpoint history. The scale also covers the values in
+ * `extraValues`.
+ */
 export function curve(
   messages: readonly TagHistory[],
   span: Span,
   setpoint: readonly TagHistory[] = [],
   extraValues: readonly number[] = [],
 ): Curve {
-  return draw(seriesOf(messages, span), seriesOf(setpoint, span).rows, span, undefined, extraValues);
+  return draw(
+    seriesOf(messages, span),
+    seriesOf(setpoint, span).rows,
+    span,
+    undefined,
+    extraValues,
+  );
 }
 
-/** Draws a series and its setpoints on an axis. Without an axis, the scale covers their values and those in `extraValues`. */
+/**
+ * Draws a series and its setpoints on an axis. Without an axis, the scale covers their values and
+ * those in `extraValues`.
+ */
 export function draw(
   { rows, gaps }: Series,
   setpoints: readonly Row[],
@@ -52,15 +64,21 @@ export function draw(
   const [dataMin, dataMax] = hasData ? extentOf(all) : [NaN, NaN];
   const [lowest, highest] = [Math.min(dataMin, ...extraValues), Math.max(dataMax, ...extraValues)];
   const scale = axis ?? { bottom: lowest, top: highest, isLog: false };
-  const x = (time: number) => ((Math.max(span.from, Math.min(span.to, time)) - span.from) / (span.to - span.from)) * WIDTH;
+  const x = (time: number) =>
+    ((Math.max(span.from, Math.min(span.to, time)) - span.from) / (span.to - span.from)) * WIDTH;
   const y = (value: number) => (1 - heightOf(value, scale)) * HEIGHT;
   const path = (rows: readonly Row[]) => {
     const step = (row: Row, at: number) =>
       `${rows[at - 1]?.to === row.from ? 'L' : 'M'}${point(x(row.from), y(row.value))}H${round(x(row.to))}`;
     return rows.map(step).join('');
   };
-  const box = (row: Row) => `M${point(x(row.from), y(row.max))}H${round(x(row.to))}V${round(y(row.min))}H${round(x(row.from))}Z`;
-  const placeGap = (gap: Gap): CurveGap => ({ ...gap, left: x(gap.from) / WIDTH, width: (x(gap.to) - x(gap.from)) / WIDTH });
+  const box = (row: Row) =>
+    `M${point(x(row.from), y(row.max))}H${round(x(row.to))}V${round(y(row.min))}H${round(x(row.from))}Z`;
+  const placeGap = (gap: Gap): CurveGap => ({
+    ...gap,
+    left: x(gap.from) / WIDTH,
+    width: (x(gap.to) - x(gap.from)) / WIDTH,
+  });
   return {
     line: path(rows.filter(({ isUncertain }) => !isUncertain)),
     uncertain: path(rows.filter(({ isUncertain }) => isUncertain)),
@@ -77,7 +95,10 @@ export function draw(
 
 /** Returns the smallest and the largest value of the rows. */
 export function extentOf(rows: readonly Row[]): [number, number] {
-  return rows.reduce(([lowest, highest], { min, max }) => [Math.min(lowest, min), Math.max(highest, max)], [Infinity, -Infinity]);
+  return rows.reduce(
+    ([lowest, highest], { min, max }) => [Math.min(lowest, min), Math.max(highest, max)],
+    [Infinity, -Infinity],
+  );
 }
 
 /** Returns the difference between the highest and the lowest value. */

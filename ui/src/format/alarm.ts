@@ -27,24 +27,41 @@ export function titleOf(path: string, site?: Pick<Site, 'devices'>): string {
 }
 
 /**
- * "cryo/cryostat-1/cold_head/too_warm" is "Cold head too warm" at "cryostat-1"; "system/node-lost/lab-a" is "Node lost" at "lab-a".
+ * "cryo/cryostat-1/cold_head/too_warm" is "Cold head too warm" at "cryostat-1";
+ * "system/node-lost/lab-a" is "Node lost" at "lab-a".
  */
-export function describeAlarm(path: string, site?: Pick<Site, 'devices'>): { displayName: string; source: string } {
+export function describeAlarm(
+  path: string,
+  site?: Pick<Site, 'devices'>,
+): { displayName: string; source: string } {
   const parts = path.split('/');
   const [first = '', second = '', third = '', fourth] = parts;
-  if (fourth !== undefined) return { displayName: `${nameOfTag(second, third, site)} ${humanize(fourth).toLowerCase()}`, source: second };
+  if (fourth !== undefined)
+    return {
+      displayName: `${nameOfTag(second, third, site)} ${humanize(fourth).toLowerCase()}`,
+      source: second,
+    };
   if (first === 'system') return { displayName: humanize(second), source: third };
   if (first === 'interlock') return { displayName: humanize(`interlock ${third}`), source: second };
-  return { displayName: third === 'comm-fault' ? 'Not responding' : humanize(third), source: second };
+  return {
+    displayName: third === 'comm-fault' ? 'Not responding' : humanize(third),
+    source: second,
+  };
 }
 
 /** "cryo/cryostat-1/cold_head" is "Cold head" at "cryostat-1". */
-export function describeTag(path: string, site?: Pick<Site, 'devices'>): { displayName: string; source: string } {
+export function describeTag(
+  path: string,
+  site?: Pick<Site, 'devices'>,
+): { displayName: string; source: string } {
   const [, source = '', name = path] = path.split('/');
   return { displayName: nameOfTag(source, name, site), source };
 }
 
-/** Returns the tag that an alarm belongs to, or an empty string for a device, node or interlock alarm. */
+/**
+ * Returns the tag that an alarm belongs to, or an empty string for a device, node or interlock
+ * alarm.
+ */
 export function tagOfAlarm(path: string): string {
   return path.split('/').length === 4 ? path.slice(0, path.lastIndexOf('/')) : '';
 }

@@ -3,7 +3,8 @@ import { expect, it } from 'vitest';
 import { AlarmSchema } from '../gen/labkeeper/v1/site_pb.js';
 import { describeLimit } from './limit';
 
-const limit = (alarm: MessageInitShape<typeof AlarmSchema>, value = 0, unit = '') => describeLimit(create(AlarmSchema, alarm), value, unit);
+const limit = (alarm: MessageInitShape<typeof AlarmSchema>, value = 0, unit = '') =>
+  describeLimit(create(AlarmSchema, alarm), value, unit);
 
 it('states the side of the limit', () => {
   expect(limit({ type: 'hi', limit: 5 }, 5.6, 'degC')).toBe('above 5 °C');
@@ -23,7 +24,10 @@ it('names the outermost exceeded level, or the normal range', () => {
 
 it('names the nearest level while the deadband keeps the alarm active', () => {
   const levels = create(AlarmSchema, { type: 'levels', lo: 5, lolo: 2, hi: 40, hihi: 45 });
-  expect([39.8, 5.1].map((value) => describeLimit(levels, value, '', true))).toEqual(['above 40', 'below 5']);
+  expect([39.8, 5.1].map((value) => describeLimit(levels, value, '', true))).toEqual([
+    'above 40',
+    'below 5',
+  ]);
 });
 
 it('describes the other alarm types', () => {

@@ -10,10 +10,15 @@ import { formatAge } from './time';
 export type ExceededLimit = Pick<Bound, 'at' | 'side'>;
 
 /**
- * Returns the outermost limit that `value` exceeds. While the alarm is active, a value within the deadband counts as exceeding the nearest
- * limit. Returns undefined for alarm types without a single limit.
+ * Returns the outermost limit that `value` exceeds. While the alarm is active, a value within the
+ * deadband counts as exceeding the nearest limit. Returns undefined for alarm types without a
+ * single limit.
  */
-export function exceededLimit({ type, limit, lolo, lo, hi, hihi }: Alarm, value: number, isActive = false): ExceededLimit | undefined {
+export function exceededLimit(
+  { type, limit, lolo, lo, hi, hihi }: Alarm,
+  value: number,
+  isActive = false,
+): ExceededLimit | undefined {
   if (type === 'hi' || type === 'hihi') return { side: 'above', at: limit };
   if (type === 'lo' || type === 'lolo') return { side: 'below', at: limit };
   if (type !== 'levels') return undefined;
@@ -26,7 +31,10 @@ export function exceededLimit({ type, limit, lolo, lo, hi, hihi }: Alarm, value:
   return levels.sort((a, b) => Math.abs(a.at - value) - Math.abs(b.at - value))[0];
 }
 
-/** Describes an alarm's limit, with the unit if one is given. Returns an empty string if the alarm has no limit. */
+/**
+ * Describes an alarm's limit, with the unit if one is given. Returns an empty string if the alarm
+ * has no limit.
+ */
 export function describeLimit(alarm: Alarm, value: number, unit = '', isActive = false): string {
   const withUnit = (limit: number) => `${formatBound(limit)} ${formatUnit(unit)}`.trim();
   const exceeded = exceededLimit(alarm, value, isActive);
@@ -53,8 +61,13 @@ export function describeLimit(alarm: Alarm, value: number, unit = '', isActive =
 }
 
 /** Describes the normal range of an alarm with several levels. */
-function describeNormal({ lolo, lo, hi, hihi }: Alarm, withUnit: (limit: number) => string): string {
+function describeNormal(
+  { lolo, lo, hi, hihi }: Alarm,
+  withUnit: (limit: number) => string,
+): string {
   const [from, to] = [lo ?? lolo, hi ?? hihi];
   if (from === undefined) return to === undefined ? '' : `normal up to ${withUnit(to)}`;
-  return to === undefined ? `normal from ${withUnit(from)}` : `normal from ${formatBound(from)} to ${withUnit(to)}`;
+  return to === undefined
+    ? `normal from ${withUnit(from)}`
+    : `normal from ${formatBound(from)} to ${withUnit(to)}`;
 }

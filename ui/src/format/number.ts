@@ -1,4 +1,5 @@
-// Formats numbers for operators: at least four significant digits, at a width that stays the same for small changes.
+// Formats numbers for operators: at least four significant digits, at a width that stays the same
+// for small changes.
 
 import type { TagDisplay } from '../gen/labkeeper/v1/site_pb.js';
 
@@ -8,14 +9,20 @@ const PLAIN_MIN = 1e-2;
 const PLAIN_MAX = 1e6;
 /** A limit has few digits, so it can have more leading zeros. */
 const BOUND_MIN = 1e-4;
-/** Without configured digits, a number below this keeps all digits before the point. This covers a counter for microwaves. */
+/**
+ * Without configured digits, a number below this keeps all digits before the point. This covers a
+ * counter for microwaves.
+ */
 const WHOLE_MAX = 1e12;
 /** The reliable digits of a 32-bit and a 64-bit float. */
 const F32_DIGITS = 7;
 const F64_DIGITS = 15;
 /** A number with at most this many digits was typed or sent as text. Arithmetic leaves more. */
 const DECIMAL_DIGITS_MAX = 12;
-/** The number of steps into which the digits must divide the spread of a curve. An axis has about as many. */
+/**
+ * The number of steps into which the digits must divide the spread of a curve. An axis has about as
+ * many.
+ */
 const SPREAD_STEPS = 5;
 /** The width of a column of real numbers, in characters: −1.234e−10. */
 export const REAL_WIDTH = 10;
@@ -27,11 +34,15 @@ export function formatNumber(value: number, digits = DIGITS): string {
   if (Number.isNaN(value)) return '—';
   if (!Number.isFinite(value)) return value > 0 ? '∞' : '−∞';
   const magnitude = Math.abs(value);
-  if (magnitude !== 0 && (magnitude < PLAIN_MIN || magnitude >= WHOLE_MAX)) return withMinusSigns(value.toExponential(digits - 1));
+  if (magnitude !== 0 && (magnitude < PLAIN_MIN || magnitude >= WHOLE_MAX))
+    return withMinusSigns(value.toExponential(digits - 1));
   return withMinusSigns(value.toFixed(Math.max(1, digits - 1 - exponentOf(value))));
 }
 
-/** Returns the digits that tell a value from others within `spread` of it. A spread that is only rounding noise adds none. */
+/**
+ * Returns the digits that tell a value from others within `spread` of it. A spread that is only
+ * rounding noise adds none.
+ */
 function digitsFor(value: number, spread: number, type: string | undefined): number {
   if (!value || !spread) return DIGITS;
   const needed = 1 + exponentOf(value) - exponentOf(spread / SPREAD_STEPS);
@@ -39,12 +50,21 @@ function digitsFor(value: number, spread: number, type: string | undefined): num
   return type === 'f32' ? Math.min(needed, F32_DIGITS) : needed;
 }
 
-/** Formats a setpoint with every digit that was typed. It uses the format of a reading if that loses no digits. */
+/**
+ * Formats a setpoint with every digit that was typed. It uses the format of a reading if that loses
+ * no digits.
+ */
 export function formatExact(value: number): string {
-  // A longer number was not typed. It was read from a 32-bit register or scaled, and its last digits are binary noise.
-  const exact = String(value).length > 15 ? Number(value.toPrecision(Math.fround(value) === value ? F32_DIGITS : F64_DIGITS)) : value;
+  // A longer number was not typed. It was read from a 32-bit register or scaled, and its last
+  // digits are binary noise.
+  const exact =
+    String(value).length > 15
+      ? Number(value.toPrecision(Math.fround(value) === value ? F32_DIGITS : F64_DIGITS))
+      : value;
   const formatted = formatNumber(exact);
-  return !Number.isFinite(exact) || Number(formatted.replaceAll('−', '-')) === exact ? formatted : withMinusSigns(String(exact));
+  return !Number.isFinite(exact) || Number(formatted.replaceAll('−', '-')) === exact
+    ? formatted
+    : withMinusSigns(String(exact));
 }
 
 /** Formats an integer with thin spaces between groups of three digits: 48 213. */
@@ -54,7 +74,12 @@ export function formatInteger(value: number | bigint): string {
 }
 
 /** Formats a number according to its tag's type: "on", 48 213, 4.200. */
-export function formatTyped(value: number, type: string, labels?: Readonly<Record<string, string>>, spread = 0): string {
+export function formatTyped(
+  value: number,
+  type: string,
+  labels?: Readonly<Record<string, string>>,
+  spread = 0,
+): string {
   const label = labels?.[value];
   if (label !== undefined) return label;
   if (type === 'bool' && (value === 0 || value === 1)) return value === 0 ? 'off' : 'on';
@@ -63,7 +88,10 @@ export function formatTyped(value: number, type: string, labels?: Readonly<Recor
     : formatNumber(value, digitsFor(value, spread, type));
 }
 
-/** The settings that determine how a tag's values are shown. Both a `Tag` and a `TagReading` have them. */
+/**
+ * The settings that determine how a tag's values are shown. Both a `Tag` and a `TagReading` have
+ * them.
+ */
 export interface TagFormat {
   type?: string;
   labels?: Readonly<Record<string, string>>;
@@ -71,21 +99,31 @@ export interface TagFormat {
 }
 
 /**
- * Formats a value of a tag with the tag's labels, digits or decimals. A bool is 0 or 1. For a value of a curve, `spread` is the curve's
- * maximum minus its minimum. The default format then keeps the digits that vary.
+ * Formats a value of a tag with the tag's labels, digits or decimals. A bool is 0 or 1. For a value
+ * of a curve, `spread` is the curve's maximum minus its minimum. The default format then keeps the
+ * digits that vary.
  */
 export function formatTagValue(value: number, tag: TagFormat | undefined, spread = 0): string {
   const { digits, decimals } = tag?.display ?? {};
-  if ((digits ?? decimals) === undefined || !Number.isFinite(value) || tag?.labels?.[value] !== undefined)
+  if (
+    (digits ?? decimals) === undefined ||
+    !Number.isFinite(value) ||
+    tag?.labels?.[value] !== undefined
+  )
     return formatTyped(value, tag?.type ?? '', tag?.labels, spread);
   const text = digits === undefined ? value.toFixed(decimals) : withDigits(value, digits);
   return withMinusSigns(Number(text) === 0 ? text.replace('-', '') : text);
 }
 
-/** Formats a live reading. The default format reaches the first digit that varies within `spread`, as far as a column has room. */
+/**
+ * Formats a live reading. The default format reaches the first digit that varies within `spread`,
+ * as far as a column has room.
+ */
 export function formatLive(value: number, tag: TagFormat | undefined, spread = 0): string {
   const text = formatTagValue(value, tag, spread * SPREAD_STEPS);
-  return text.length <= REAL_WIDTH || text === formatTagValue(value, tag) ? text : formatLive(value, tag, spread * 10);
+  return text.length <= REAL_WIDTH || text === formatTagValue(value, tag)
+    ? text
+    : formatLive(value, tag, spread * 10);
 }
 
 /** Rounds to significant digits. The digits before the point are never replaced with zeros. */
@@ -98,9 +136,14 @@ function withDigits(value: number, digits: number): string {
 
 /** Formats a configured limit without adding digits. */
 export function formatBound(value: number): string {
-  const isDecimal = Math.fround(value) !== value && Number(value.toPrecision(DECIMAL_DIGITS_MAX)) === value;
-  const rounded = isDecimal ? value : Number(Math.abs(value) < 1e5 ? value.toPrecision(6) : value.toFixed(1));
-  return withMinusSigns(rounded !== 0 && Math.abs(rounded) < BOUND_MIN ? rounded.toExponential() : String(rounded));
+  const isDecimal =
+    Math.fround(value) !== value && Number(value.toPrecision(DECIMAL_DIGITS_MAX)) === value;
+  const rounded = isDecimal
+    ? value
+    : Number(Math.abs(value) < 1e5 ? value.toPrecision(6) : value.toFixed(1));
+  return withMinusSigns(
+    rounded !== 0 && Math.abs(rounded) < BOUND_MIN ? rounded.toExponential() : String(rounded),
+  );
 }
 
 /** A difference, always with its sign. */

@@ -1,4 +1,5 @@
-// Maps a value's quality and age to a trust level, with a label and a glyph. Colour is never the only signal.
+// Maps a value's quality and age to a trust level, with a label and a glyph. Colour is never the
+// only signal.
 
 import { Quality } from '../gen/labkeeper/v1/value_pb.js';
 
@@ -26,7 +27,10 @@ const QUALITIES: Record<Quality, { text: string; trust: Trust }> = {
 /** A good value has no glyph, so that normal operation looks calm. */
 export const GLYPHS: Record<Trust, string> = { good: '', uncertain: '~', stale: '◷', bad: '?' };
 
-/** Minimum age at which a value is stale, in ms: twice the longest interval between updates of an unchanged value. */
+/**
+ * Minimum age at which a value is stale, in ms: twice the longest interval between updates of an
+ * unchanged value.
+ */
 const STALE_MS_MIN = 2_000;
 /** A reading that is this many polls late counts as missed. */
 const STALE_POLLS = 3;
@@ -42,7 +46,11 @@ export function staleMsOf(pollMs: number): number {
 }
 
 /** Combines a sample's quality and age into a trust level and a label. */
-export function trustOf(quality: number, ageMs: number, pollMs: number): { trust: Trust; text: string } {
+export function trustOf(
+  quality: number,
+  ageMs: number,
+  pollMs: number,
+): { trust: Trust; text: string } {
   const info = qualityInfo(quality);
   const late = ageMs > staleMsOf(pollMs);
   return info.trust !== 'bad' && late ? { trust: 'stale', text: 'Stale' } : info;

@@ -1,4 +1,5 @@
-// Formats ages and times, and parses typed times. Times are passed as Unix time in ms, and are shown in the chosen zone (`zone.svelte.ts`).
+// Formats ages and times, and parses typed times. Times are passed as Unix time in ms, and are
+// shown in the chosen zone (`zone.svelte.ts`).
 
 import { zone } from './zone.svelte';
 
@@ -7,7 +8,10 @@ const MINUTE = 60 * SECOND;
 const HOUR = 60 * MINUTE;
 const DAY = 24 * HOUR;
 
-/** Formats an age in at most seven characters. All ages below a second look the same, to avoid flicker. */
+/**
+ * Formats an age in at most seven characters. All ages below a second look the same, to avoid
+ * flicker.
+ */
 export function formatAge(ms: number): string {
   if (ms < SECOND) return '< 1 s';
   if (ms < 10 * SECOND) return `${(Math.floor(ms / 100) / 10).toFixed(1)} s`;
@@ -16,7 +20,10 @@ export function formatAge(ms: number): string {
   return ms < 2 * DAY ? `${Math.floor(ms / HOUR)} h` : `${Math.floor(ms / DAY)} d`;
 }
 
-/** Formats a duration in tenths of a second, such as "0.8 s". From one minute, it is formatted as an age. */
+/**
+ * Formats a duration in tenths of a second, such as "0.8 s". From one minute, it is formatted as an
+ * age.
+ */
 export function formatSpan(ms: number): string {
   return ms < MINUTE ? `${(ms / SECOND).toFixed(1)} s` : formatAge(ms);
 }
@@ -52,27 +59,41 @@ export function formatLocalInput(unixMs: number): string {
 }
 
 /**
- * Parses the value of a `datetime-local` or `date` field. Returns NaN if it is not a time. A time that occurs twice is the earlier one,
- * and a time that the clocks skip moves forward by the skipped span. `parts/TimeField.svelte` asks the user in both cases.
+ * Parses the value of a `datetime-local` or `date` field. Returns NaN if it is not a time. A time
+ * that occurs twice is the earlier one, and a time that the clocks skip moves forward by the
+ * skipped span. `parts/TimeField.svelte` asks the user in both cases.
  */
 export function parseLocalInput(text: string): number {
   const local = parseAsUtc(text);
   return localTimeCandidates(text)[0] ?? local - offsetMs(local - DAY);
 }
 
-/** Returns the times that a field's value can mean, in order: two when the clocks go back, and none when they skip it. */
+/**
+ * Returns the times that a field's value can mean, in order: two when the clocks go back, and none
+ * when they skip it.
+ */
 export function localTimeCandidates(text: string): number[] {
   const local = parseAsUtc(text);
   const offsets = new Set([offsetMs(local - DAY), offsetMs(local + DAY)]);
-  return [...offsets].map((offset) => local - offset).filter((time) => time + offsetMs(time) === local);
+  return [...offsets]
+    .map((offset) => local - offset)
+    .filter((time) => time + offsetMs(time) === local);
 }
 
-/** Returns the start of the local day that contains a time. With `days`, it returns the start of a later or an earlier day. */
+/**
+ * Returns the start of the local day that contains a time. With `days`, it returns the start of a
+ * later or an earlier day.
+ */
 export function startOfDay(unixMs: number, days = 0): number {
-  return parseLocalInput(new Date(unixMs + offsetMs(unixMs) + days * DAY).toISOString().slice(0, 10));
+  return parseLocalInput(
+    new Date(unixMs + offsetMs(unixMs) + days * DAY).toISOString().slice(0, 10),
+  );
 }
 
-/** Returns the IANA name of the chosen zone. It is UTC if this browser does not know the site's zone. */
+/**
+ * Returns the IANA name of the chosen zone. It is UTC if this browser does not know the site's
+ * zone.
+ */
 export function currentZone(): string {
   const name = zone.choice === 'own' ? zone.own : zone.choice === 'site' ? zone.site : '';
   return name && isKnownZone(name) ? name : 'UTC';
@@ -100,7 +121,8 @@ export function zoneLabel(unixMs = Date.now()): string {
 /** Returns how far the chosen zone is ahead of UTC at a time, in ms. */
 export function offsetMs(unixMs: number): number {
   if (currentZone() === 'UTC' || Number.isNaN(unixMs)) return 0;
-  const [, sign = '+', hours = '0', minutes = '0'] = /([+-])(\d+):(\d+)/.exec(zoneName(unixMs, 'en-US', 'longOffset')) ?? [];
+  const [, sign = '+', hours = '0', minutes = '0'] =
+    /([+-])(\d+):(\d+)/.exec(zoneName(unixMs, 'en-US', 'longOffset')) ?? [];
   return (sign === '-' ? -1 : 1) * (Number(hours) * HOUR + Number(minutes) * MINUTE);
 }
 
@@ -109,7 +131,9 @@ function localIso(unixMs: number): string {
 }
 
 function parseAsUtc(text: string): number {
-  return /^\d{4}-\d\d-\d\d(T|$)/.test(text) ? Date.parse(text.includes('T') ? `${text}Z` : text) : NaN;
+  return /^\d{4}-\d\d-\d\d(T|$)/.test(text)
+    ? Date.parse(text.includes('T') ? `${text}Z` : text)
+    : NaN;
 }
 
 /** Zones change their offset only at multiples of this span. */
@@ -124,7 +148,10 @@ function zoneName(unixMs: number, locale: string, timeZoneName: 'short' | 'longO
   });
 }
 
-/** Enough for the offsets of a month. `Intl` is too slow to be called for each cell of a table in each frame. */
+/**
+ * Enough for the offsets of a month. `Intl` is too slow to be called for each cell of a table in
+ * each frame.
+ */
 const CACHE_SIZE_MAX = 4_000;
 const cache = new Map<string, unknown>();
 

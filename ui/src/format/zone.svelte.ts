@@ -1,4 +1,5 @@
-// The time zone in which the UI shows and reads times. It is reactive, so every formatted time follows a change of the zone.
+// The time zone in which the UI shows and reads times. It is reactive, so every formatted time
+// follows a change of the zone.
 
 /** The zones between which a browser can choose. */
 export const ZONE_CHOICES = ['site', 'own', 'utc'] as const;

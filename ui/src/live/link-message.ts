@@ -3,7 +3,10 @@
 import type { LiveResponse } from '../gen/labkeeper/v1/live_pb.js';
 import type { LinkMessage } from './link';
 
-/** Returns undefined for message kinds that do not affect the link, or that this version does not know. */
+/**
+ * Returns undefined for message kinds that do not affect the link, or that this version does not
+ * know.
+ */
 export function toLinkMessage({ kind }: LiveResponse): LinkMessage | undefined {
   switch (kind.case) {
     case 'welcome': {

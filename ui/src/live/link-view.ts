@@ -22,14 +22,20 @@ export interface LinkView {
   /** URL of the node that sends the data. Empty if there is none. */
   url: string;
   term: number;
-  /** Time since the leader's last message (live), or time without a leader (lost, connecting), in ms. */
+  /**
+   * Time since the leader's last message (live), or time without a leader (lost, connecting), in
+   * ms.
+   */
   sinceMs: number;
   /** Number of nodes that respond, and number of known nodes. */
   reachable: number;
   known: number;
   /** URLs of the responding nodes, starting with the one that served the UI. */
   urls: readonly string[];
-  /** Whether several nodes are known, each was tried more than once, and only one has ever responded. */
+  /**
+   * Whether several nodes are known, each was tried more than once, and only one has ever
+   * responded.
+   */
   isOnlyReachable?: boolean;
   /** Whether the leader is alive but its messages arrive late. */
   isSlow: boolean;

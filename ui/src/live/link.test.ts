@@ -30,10 +30,13 @@ class Harness {
 
   applyEffects(effects: Effect[]): void {
     for (const effect of effects) {
-      if (effect.do === 'remember') this.savedPeers.splice(0, this.savedPeers.length, ...effect.urls);
-      else if (effect.do === 'resubscribe') this.relaying = ALL.filter((url) => this.link.isRelay(url));
+      if (effect.do === 'remember')
+        this.savedPeers.splice(0, this.savedPeers.length, ...effect.urls);
+      else if (effect.do === 'resubscribe')
+        this.relaying = ALL.filter((url) => this.link.isRelay(url));
       else if (effect.do === 'close') this.open.delete(effect.url);
-      else if (this.dead.has(effect.url)) this.applyEffects(this.link.handleClose(effect.url, this.now));
+      else if (this.dead.has(effect.url))
+        this.applyEffects(this.link.handleClose(effect.url, this.now));
       else {
         this.open.add(effect.url);
         this.link.handleOpen(effect.url, this.now);
@@ -48,12 +51,28 @@ class Harness {
   }
 
   welcome(url: string, term: number, isLeader: boolean, node = NAMES.get(url) ?? url): void {
-    this.receive(url, { kind: 'welcome', node, isLeader, leader: '', relays: false, term, peers: ALL });
+    this.receive(url, {
+      kind: 'welcome',
+      node,
+      isLeader,
+      leader: '',
+      relays: false,
+      term,
+      peers: ALL,
+    });
   }
 
   /** A follower reports its leader. */
   reportLeader(url: string, leader: string, term: number, relays = false): void {
-    this.receive(url, { kind: 'welcome', node: NAMES.get(url) ?? url, isLeader: false, leader, relays, term, peers: ALL });
+    this.receive(url, {
+      kind: 'welcome',
+      node: NAMES.get(url) ?? url,
+      isLeader: false,
+      leader,
+      relays,
+      term,
+      peers: ALL,
+    });
   }
 
   data = (url: string, term: number) => this.receive(url, { kind: 'data', term });
@@ -112,7 +131,15 @@ describe('sockets', () => {
 
   it('closes the socket to a node that has left the site', () => {
     const harness = settled();
-    harness.receive(N1, { kind: 'welcome', node: 'n1', isLeader: true, leader: 'n1', relays: false, term: 8, peers: [N1, N2] });
+    harness.receive(N1, {
+      kind: 'welcome',
+      node: 'n1',
+      isLeader: true,
+      leader: 'n1',
+      relays: false,
+      term: 8,
+      peers: [N1, N2],
+    });
     expect([...harness.open].sort()).toEqual([N1, N2]);
   });
 
@@ -162,7 +189,14 @@ describe('leader tracking', () => {
     harness.welcome(N1, 8, true);
     expect(harness.view().phase).toBe('connecting');
     harness.data(N1, 8);
-    expect(harness.view()).toMatchObject({ phase: 'live', node: 'n1', term: 8, reachable: 1, known: 3, switched: undefined });
+    expect(harness.view()).toMatchObject({
+      phase: 'live',
+      node: 'n1',
+      term: 8,
+      reachable: 1,
+      known: 3,
+      switched: undefined,
+    });
   });
 
   it('switches when the leader is killed, and reports the outage', () => {
@@ -173,7 +207,12 @@ describe('leader tracking', () => {
     expect(harness.view()).toMatchObject({ phase: 'lost', node: 'n1', sinceMs: 400, reachable: 2 });
     harness.welcome(N2, 9, true);
     expect(harness.data(N2, 9)).toBe(true);
-    expect(harness.view()).toMatchObject({ phase: 'live', node: 'n2', term: 9, switched: { from: 'n1', to: 'n2', outageMs: 400 } });
+    expect(harness.view()).toMatchObject({
+      phase: 'live',
+      node: 'n2',
+      term: 9,
+      switched: { from: 'n1', to: 'n2', outageMs: 400 },
+    });
     harness.link.dismissSwitch();
     expect(harness.view().switched).toBeUndefined();
   });
@@ -238,7 +277,9 @@ describe('leader tracking', () => {
 
 describe('the retry backoff', () => {
   it('doubles from 150..300 ms to 2.5..5 s', () => {
-    expect([1, 2, 3, 4, 5, 6, 100].map((n) => retryPause(n, 0))).toEqual([150, 300, 600, 1200, 2400, 2500, 2500]);
+    expect([1, 2, 3, 4, 5, 6, 100].map((n) => retryPause(n, 0))).toEqual([
+      150, 300, 600, 1200, 2400, 2500, 2500,
+    ]);
     expect([1, 2, 100].map((n) => retryPause(n, 1))).toEqual([300, 600, 5000]);
   });
 });
@@ -307,7 +348,11 @@ describe('an unreachable leader', () => {
     expect(harness.view().phase).toBe('lost');
     harness.reportLeader(N2, 'n4', 9, true);
     harness.data(N2, 9);
-    expect(harness.view()).toMatchObject({ phase: 'live', via: 'n2', switched: { from: 'n1', to: 'n4' } });
+    expect(harness.view()).toMatchObject({
+      phase: 'live',
+      via: 'n2',
+      switched: { from: 'n1', to: 'n4' },
+    });
   });
 
   it('is requested from the next follower if the first does not start relaying', () => {

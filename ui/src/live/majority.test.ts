@@ -21,7 +21,11 @@ const status = (roles: NodeRole[], agoMs: number, answeredBy = 'a') =>
 const { FOLLOWER, UNREACHABLE } = NodeRole;
 
 test('a leader without a majority counts as lost after an election timeout', () => {
-  expect(withMajority(LIVE, status([UNREACHABLE, UNREACHABLE], 9_000), NOW)).toMatchObject({ phase: 'lost', sinceMs: 9_000, node: 'a' });
+  expect(withMajority(LIVE, status([UNREACHABLE, UNREACHABLE], 9_000), NOW)).toMatchObject({
+    phase: 'lost',
+    sinceMs: 9_000,
+    node: 'a',
+  });
   expect(withMajority(LIVE, status([UNREACHABLE, UNREACHABLE], 300), NOW)).toBe(LIVE);
 });
 

@@ -1,12 +1,16 @@
 import { expect, it } from 'vitest';
 import { Pace } from './pace';
 
-/** Simulates three seconds with `hz` updates a second, of three messages each, for 1,000 tags that are polled at `readHz`. */
+/**
+ * Simulates three seconds with `hz` updates a second, of three messages each, for 1,000 tags that
+ * are polled at `readHz`.
+ */
 function paceOf(hz: number, readHz: number): Pace {
   const pace = new Pace();
   const skipped = Math.max(0, 1_000 * (readHz / hz - 1));
   for (let update = 0; update < 3 * hz; update++) {
-    for (let part = 0; part < 3; part++) pace.record((1_000 * update) / hz + 20 * part, 333, Math.round(skipped * update));
+    for (let part = 0; part < 3; part++)
+      pace.record((1_000 * update) / hz + 20 * part, 333, Math.round(skipped * update));
   }
   return pace;
 }
@@ -25,7 +29,8 @@ it('reports nothing if no samples are skipped, or updates arrive at the requeste
 it('does not report a slow link after a suspension or a new socket', () => {
   expect(paceOf(3, 10).slowHz(7_000)).toBeUndefined();
   const resumed = new Pace();
-  for (let update = 0; update < 10; update++) resumed.record(10_000 + 100 * update, 1_000, update < 5 ? 0 : 90_000);
+  for (let update = 0; update < 10; update++)
+    resumed.record(10_000 + 100 * update, 1_000, update < 5 ? 0 : 90_000);
   expect(resumed.slowHz(11_000), 'samples skipped during the suspension').toBeUndefined();
   const pace = paceOf(3, 10);
   pace.record(3_000, 1_000, 0);

@@ -1,9 +1,14 @@
-// Measures the rate of tag updates when the link is too slow for all changes. This module does no I/O.
+// Measures the rate of tag updates when the link is too slow for all changes. This module does no
+// I/O.
 //
-// A node sends each tag's latest value whenever the link has room, and counts the samples that it skipped. Any link skips some if devices
-// are polled faster than the UI is updated. A link is slow if most samples are skipped and updates are infrequent.
+// A node sends each tag's latest value whenever the link has room, and counts the samples that it
+// skipped. Any link skips some if devices are polled faster than the UI is updated. A link is slow
+// if most samples are skipped and updates are infrequent.
 
-/** Measurement window, in ms. It covers several updates even on a link that carries only one update a second. */
+/**
+ * Measurement window, in ms. It covers several updates even on a link that carries only one update
+ * a second.
+ */
 const WINDOW_MS = 3_000;
 /** The UI subscribes at 10 Hz. Half of that still looks immediate. */
 const HZ_MIN = 5;
@@ -32,7 +37,9 @@ export class Pace {
     if (!first || !last) return undefined;
     const received = later.reduce((sum, { samples }) => sum + samples, 0);
     // One update can span several messages, which have the same skipped count.
-    const updates = later.filter(({ skipped }, at) => skipped > (later[at - 1] ?? first).skipped).length;
+    const updates = later.filter(
+      ({ skipped }, at) => skipped > (later[at - 1] ?? first).skipped,
+    ).length;
     const hz = (updates * 1_000) / (last.at - first.at);
     return updates > 1 && last.skipped - first.skipped > received && hz < HZ_MIN ? hz : undefined;
   }

@@ -1,16 +1,21 @@
-// Chooses which follower should relay the data of an unreachable leader, and when to ask it. This module does no I/O.
+// Chooses which follower should relay the data of an unreachable leader, and when to ask it. This
+// module does no I/O.
 
 import type { Peer } from './peer';
 
 /**
- * How long to try a leader directly after a follower has reported it, in ms. This allows for two long-distance round trips, and is a third
- * of the time budget for showing the first value.
+ * How long to try a leader directly after a follower has reported it, in ms. This allows for two
+ * long-distance round trips, and is a third of the time budget for showing the first value.
  */
 export const DIRECT_MS = 500;
-/** Like `DIRECT_MS`, for a leader that was just lost. It is probably slow or dead, and a follower detects its death after two seconds. */
+/**
+ * Like `DIRECT_MS`, for a leader that was just lost. It is probably slow or dead, and a follower
+ * detects its death after two seconds.
+ */
 export const LOST_LEADER_MS = 2_500;
 /**
- * How long a follower has to start relaying before another is asked, in ms. A partitioned follower, or one of version 0.1, never starts.
+ * How long a follower has to start relaying before another is asked, in ms. A partitioned follower,
+ * or one of version 0.1, never starts.
  */
 export const BEGIN_MS = 1_000;
 
@@ -25,10 +30,14 @@ export class Relay {
     this.lost = { node, at };
   }
 
-  /** Returns the next follower to ask, and when. It must report a leader of a later term than `term`. */
+  /**
+   * Returns the next follower to ask, and when. It must report a leader of a later term than
+   * `term`.
+   */
   next(peers: Iterable<Peer>, term: number): { peer: Peer; at: number } | undefined {
     const candidates = [...peers].filter(
-      (peer) => peer.phase === 'open' && peer.follows !== '' && peer.term > term && peer.url !== this.url,
+      (peer) =>
+        peer.phase === 'open' && peer.follows !== '' && peer.term > term && peer.url !== this.url,
     );
     const [peer] = candidates.sort((a, b) => b.term - a.term || a.welcomedAt - b.welcomedAt);
     if (!peer) return undefined;

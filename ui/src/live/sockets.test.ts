@@ -7,7 +7,9 @@ import { type Socket, Sockets, type SocketEnv } from './sockets';
 const N1 = 'http://10.1.0.5:7680';
 const N2 = 'http://10.2.0.5:7680';
 
-type ResponseKind = NonNullable<Exclude<MessageInitShape<typeof LiveResponseSchema>, { $typeName: string }>['kind']>;
+type ResponseKind = NonNullable<
+  Exclude<MessageInitShape<typeof LiveResponseSchema>, { $typeName: string }>['kind']
+>;
 
 class FakeSocket implements Socket {
   binaryType = '';
@@ -26,7 +28,9 @@ class FakeSocket implements Socket {
   }
   emit(kind: ResponseKind): void {
     const bytes = toBinary(LiveResponseSchema, create(LiveResponseSchema, { kind }));
-    this.onmessage?.({ data: bytes.buffer.slice(bytes.byteOffset, bytes.byteOffset + bytes.byteLength) });
+    this.onmessage?.({
+      data: bytes.buffer.slice(bytes.byteOffset, bytes.byteOffset + bytes.byteLength),
+    });
   }
 }
 
@@ -34,7 +38,12 @@ class FakeSocket implements Socket {
 function setup() {
   const opened: FakeSocket[] = [];
   const timer: { at: number; run: (() => void) | undefined } = { at: 0, run: undefined };
-  const state = { now: 0, savedPeers: [] as readonly string[], shown: [] as string[], timersArmed: 0 };
+  const state = {
+    now: 0,
+    savedPeers: [] as readonly string[],
+    shown: [] as string[],
+    timersArmed: 0,
+  };
   const env: SocketEnv = {
     connect: (url) => {
       const socket = new FakeSocket(url);
@@ -135,7 +144,8 @@ it('continues with the other nodes if the browser refuses to open a socket', () 
   const opened: string[] = [];
   const env: SocketEnv = {
     connect: (url) => {
-      if (url.startsWith('ws:')) throw new DOMException('a page over TLS opens no plain socket', 'SecurityError');
+      if (url.startsWith('ws:'))
+        throw new DOMException('a page over TLS opens no plain socket', 'SecurityError');
       opened.push(url);
       return new FakeSocket(url);
     },
@@ -151,14 +161,23 @@ it('continues with the other nodes if the browser refuses to open a socket', () 
   expect(sockets.view()).toMatchObject({ known: 2, phase: 'connecting' });
 });
 
-it.each([true, false])('acknowledges received bytes only to a node that supports it: %s', (paces) => {
-  const [socket] = setup().opened as [FakeSocket];
-  socket.onopen?.();
-  const messages: ResponseKind[] = [
-    { case: 'welcome', value: { node: 'n1', isLeader: true, term: 3n, paces } },
-    { case: 'frame', value: { term: 3n, values: Array<number>(2_000).fill(1) } },
-  ];
-  for (const kind of [...messages, frame(3n)]) socket.emit(kind);
-  const bytes = messages.reduce((sum, kind) => sum + toBinary(LiveResponseSchema, create(LiveResponseSchema, { kind })).length, 0);
-  expect(socket.sent.slice(1).map((sent) => fromBinary(LiveRequestSchema, sent).kind.value)).toEqual(paces ? [BigInt(bytes)] : []);
-});
+it.each([true, false])(
+  'acknowledges received bytes only to a node that supports it: %s',
+  (paces) => {
+    const [socket] = setup().opened as [FakeSocket];
+    socket.onopen?.();
+    const messages: ResponseKind[] = [
+      { case: 'welcome', value: { node: 'n1', isLeader: true, term: 3n, paces } },
+      { case: 'frame', value: { term: 3n, values: Array<number>(2_000).fill(1) } },
+    ];
+    for (const kind of [...messages, frame(3n)]) socket.emit(kind);
+    const bytes = messages.reduce(
+      (sum, kind) =>
+        sum + toBinary(LiveResponseSchema, create(LiveResponseSchema, { kind })).length,
+      0,
+    );
+    expect(
+      socket.sent.slice(1).map((sent) => fromBinary(LiveRequestSchema, sent).kind.value),
+    ).toEqual(paces ? [BigInt(bytes)] : []);
+  },
+);

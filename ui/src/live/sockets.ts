@@ -1,16 +1,24 @@
-// The I/O shell around `Link`. It owns the sockets and the timer, and decodes messages. All decisions are made by `Link`.
+// The I/O shell around `Link`. It owns the sockets and the timer, and decodes messages. All
+// decisions are made by `Link`.
 
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { isSecureUrl } from '../access/secure-url';
 import { EVERYTHING } from '../data/subscription';
-import { LiveRequestSchema, type LiveResponse, LiveResponseSchema } from '../gen/labkeeper/v1/live_pb.js';
+import {
+  LiveRequestSchema,
+  type LiveResponse,
+  LiveResponseSchema,
+} from '../gen/labkeeper/v1/live_pb.js';
 import { toLinkMessage } from './link-message';
 import { type Effect, Link } from './link';
 import type { LinkView } from './link-view';
 
 /** Frames per second. An operator cannot read faster. */
 const RATE_HZ_MAX = 10;
-/** Frames per second when all tags are subscribed. Few are visible at once, and 10,000 tags take 1 Mbit/s. */
+/**
+ * Frames per second when all tags are subscribed. Few are visible at once, and 10,000 tags take 1
+ * Mbit/s.
+ */
 const ALL_HZ_MAX = 1;
 /** The name of the fast subscription. */
 const FAST_SUBSCRIPTION = 'closer';
@@ -18,7 +26,10 @@ const PATH = 'api/v1/live';
 /** Received bytes are acknowledged at this interval, which is half of what the node requires. */
 const ACK_BYTES = 8_192;
 
-/** Flow control for one socket: bytes received, bytes acknowledged, and whether the node expects acknowledgements. */
+/**
+ * Flow control for one socket: bytes received, bytes acknowledged, and whether the node expects
+ * acknowledgements.
+ */
 interface FlowControl {
   bytes: number;
   acked: number;
@@ -55,7 +66,10 @@ export class Sockets {
   auditFrom = 0n;
   private cancelTimer: () => void = () => {};
 
-  /** `onData` receives the leader's messages with its URL. `onChange` is called after anything that may change the view. */
+  /**
+   * `onData` receives the leader's messages with its URL. `onChange` is called after anything that
+   * may change the view.
+   */
   constructor(
     private readonly link: Link,
     private readonly env: SocketEnv,
@@ -68,7 +82,9 @@ export class Sockets {
     this.applyEffects(this.link.start(this.env.now()));
   }
 
-  /** Reconnects all sockets, which is the only way to present a new token. A locked UI opens none. */
+  /**
+   * Reconnects all sockets, which is the only way to present a new token. A locked UI opens none.
+   */
   restart(): void {
     for (const url of [...this.sockets.keys()]) this.close(url);
     this.link.handleRestart(this.env.now());
@@ -81,8 +97,8 @@ export class Sockets {
   }
 
   /**
-   * Subscribes to globs over segment/device/tag, with the `fast` ones at a higher rate. Followers get the subscription too, so that they
-   * can send as soon as they become leader.
+   * Subscribes to globs over segment/device/tag, with the `fast` ones at a higher rate. Followers
+   * get the subscription too, so that they can send as soon as they become leader.
    */
   subscribe(selectors: readonly string[], fast: readonly string[]): void {
     [this.selectors, this.fast] = [selectors, fast];
@@ -91,7 +107,8 @@ export class Sockets {
 
   /** Resends the subscription. Streams that are already running continue. */
   resubscribe(): void {
-    for (const [url, socket] of this.sockets) if (this.open.has(socket)) socket.send(this.subscription(url));
+    for (const [url, socket] of this.sockets)
+      if (this.open.has(socket)) socket.send(this.subscription(url));
   }
 
   dismissSwitch(): void {
@@ -119,7 +136,9 @@ export class Sockets {
     const due = this.link.pollTimeout();
     if (due === undefined || this.access.isLocked) return;
     const wait = Math.max(0, due - this.env.now());
-    this.cancelTimer = this.env.after(wait, () => this.applyEffects(this.link.handleTimeout(this.env.now())));
+    this.cancelTimer = this.env.after(wait, () =>
+      this.applyEffects(this.link.handleTimeout(this.env.now())),
+    );
   }
 
   private openSocket(url: string): void {
@@ -131,12 +150,14 @@ export class Sockets {
     socket.onopen = () => {
       this.link.handleOpen(url, this.env.now());
       this.open.add(socket);
-      if (this.access.token) socket.send(encode({ kind: { case: 'token', value: this.access.token } }));
+      if (this.access.token)
+        socket.send(encode({ kind: { case: 'token', value: this.access.token } }));
       socket.send(this.subscription(url));
       this.arm();
     };
     const flow = { bytes: 0, acked: 0, isEnabled: false };
-    socket.onmessage = ({ data }) => data instanceof ArrayBuffer && this.handle(url, decodeAndAck(socket, data, flow));
+    socket.onmessage = ({ data }) =>
+      data instanceof ArrayBuffer && this.handle(url, decodeAndAck(socket, data, flow));
     socket.onclose = () => {
       if (this.sockets.get(url) !== socket) return;
       this.sockets.delete(url);
@@ -145,7 +166,10 @@ export class Sockets {
     };
   }
 
-  /** Opens a socket. Returns undefined if it would send a token without TLS, or if the browser refuses a plain URL from an HTTPS origin. */
+  /**
+   * Opens a socket. Returns undefined if it would send a token without TLS, or if the browser
+   * refuses a plain URL from an HTTPS origin.
+   */
   private connect(url: string): Socket | undefined {
     if (this.access.token && !isSecureUrl(url)) return undefined;
     try {
@@ -181,7 +205,10 @@ export class Sockets {
       paced: true,
       alarms: true,
       relay: this.link.isRelay(url),
-      also: this.fast.length === 0 ? [] : [{ name: FAST_SUBSCRIPTION, selectors: [...this.fast], rateHzMax: RATE_HZ_MAX }],
+      also:
+        this.fast.length === 0
+          ? []
+          : [{ name: FAST_SUBSCRIPTION, selectors: [...this.fast], rateHzMax: RATE_HZ_MAX }],
       auditFrom: this.auditFrom,
     };
     return encode({ kind: { case: 'subscribe', value } });
@@ -189,8 +216,8 @@ export class Sockets {
 }
 
 /**
- * Decodes a message and acknowledges its bytes, so that the node can send more. A node of version 0.1 would close the socket on an
- * acknowledgement.
+ * Decodes a message and acknowledges its bytes, so that the node can send more. A node of version
+ * 0.1 would close the socket on an acknowledgement.
  */
 function decodeAndAck(socket: Socket, data: ArrayBuffer, flow: FlowControl): LiveResponse {
   const message = fromBinary(LiveResponseSchema, new Uint8Array(data));

@@ -1,4 +1,5 @@
-// Finds the events that the user missed: those after the last audit entry that this browser displayed.
+// Finds the events that the user missed: those after the last audit entry that this browser
+// displayed.
 //
 //   painted, at most BOOKMARK_MS ago --> the bookmark advances
 //   painted again after ABSENCE_MS   --> the entries after the old bookmark were missed, and are fetched
@@ -14,11 +15,17 @@ import { Query, type Timer } from './query.svelte';
 import type { AuditFeed } from './audit-feed.svelte';
 import type { StatePart } from './part';
 
-/** How often the bookmark advances, in ms. Events from at most this period are reported as missed although they were shown. */
+/**
+ * How often the bookmark advances, in ms. Events from at most this period are reported as missed
+ * although they were shown.
+ */
 const BOOKMARK_MS = 10_000;
 /** Shorter absences are ignored, in ms. */
 const ABSENCE_MS = 60_000;
-/** Maximum number of entries to fetch from each list. This covers a busy week, and takes at most half a megabyte. */
+/**
+ * Maximum number of entries to fetch from each list. This covers a busy week, and takes at most
+ * half a megabyte.
+ */
 const ENTRIES_MAX = 1_000;
 
 export interface Missed {
@@ -52,10 +59,18 @@ export class Absence implements StatePart {
     private readonly log: Pick<AuditFeed, 'last'>,
   ) {}
 
-  /** Uses the leader's cluster status, which arrives every second, as the trigger to advance the bookmark. */
+  /**
+   * Uses the leader's cluster status, which arrives every second, as the trigger to advance the
+   * bookmark.
+   */
   handle({ kind }: LiveResponse): void {
     // The bookmark does not advance until the position of the audit log is known.
-    if (kind.case !== 'cluster' || this.log.last === 0n || this.timer.siteMs() - this.triedMs < BOOKMARK_MS) return;
+    if (
+      kind.case !== 'cluster' ||
+      this.log.last === 0n ||
+      this.timer.siteMs() - this.triedMs < BOOKMARK_MS
+    )
+      return;
     this.triedMs = this.timer.siteMs();
     this.browser.nextFrame(() => this.advance());
   }
@@ -64,13 +79,19 @@ export class Absence implements StatePart {
     const ms = this.timer.siteMs();
     const before = parseBookmark(this.browser.load('shown'));
     if (before && ms - before.ms > ABSENCE_MS) this.fetchMissed(before);
-    this.browser.save('shown', JSON.stringify({ entry: String(this.log.last), ms } satisfies Bookmark));
+    this.browser.save(
+      'shown',
+      JSON.stringify({ entry: String(this.log.last), ms } satisfies Bookmark),
+    );
   }
 
   private fetchMissed({ entry, ms }: Bookmark): void {
     const fetchData = async () => {
       const from = BigInt(entry) + 1n;
-      const [audit, alarms] = await Promise.all([this.client.listAudit(from, ENTRIES_MAX), this.client.listAlarmJournal(ENTRIES_MAX, 0n)]);
+      const [audit, alarms] = await Promise.all([
+        this.client.listAudit(from, ENTRIES_MAX),
+        this.client.listAlarmJournal(ENTRIES_MAX, 0n),
+      ]);
       const later = alarms.filter(({ timeUnixNs }) => Number(timeUnixNs / 1_000_000n) > ms);
       const isTruncated = audit.entries.length === ENTRIES_MAX || later.length === ENTRIES_MAX;
       return { audit: audit.entries, alarms: later, isTruncated };
@@ -84,7 +105,9 @@ export class Absence implements StatePart {
 function parseBookmark(text: string | undefined): Bookmark | undefined {
   try {
     const bookmark = JSON.parse(text ?? 'null') as Partial<Bookmark> | null;
-    return bookmark && /^\d+$/.test(String(bookmark.entry)) && Number.isFinite(bookmark.ms) ? (bookmark as Bookmark) : undefined;
+    return bookmark && /^\d+$/.test(String(bookmark.entry)) && Number.isFinite(bookmark.ms)
+      ? (bookmark as Bookmark)
+      : undefined;
   } catch {
     return undefined;
   }

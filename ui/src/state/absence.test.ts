@@ -4,21 +4,31 @@ import type { Client } from '../api/client';
 import { LiveResponseSchema } from '../gen/labkeeper/v1/live_pb.js';
 import { Absence } from './absence.svelte';
 
-const CLUSTER: MessageInitShape<typeof LiveResponseSchema> = { kind: { case: 'cluster', value: {} } };
+const CLUSTER: MessageInitShape<typeof LiveResponseSchema> = {
+  kind: { case: 'cluster', value: {} },
+};
 
 /** Fakes a browser with a clock and storage. It paints frames only while it is visible. */
 function setup(stored?: string) {
   const state = { ms: 1_000_000, stored, isVisible: true, requests: [] as bigint[] };
   const client = {
-    listAudit: async (from: bigint) => (state.requests.push(from), { lastNumber: 70n, entries: [] }),
-    listAlarmJournal: async () => [{ timeUnixNs: 1n }, { timeUnixNs: BigInt(state.ms) * 1_000_000n }],
+    listAudit: async (from: bigint) => (
+      state.requests.push(from),
+      { lastNumber: 70n, entries: [] }
+    ),
+    listAlarmJournal: async () => [
+      { timeUnixNs: 1n },
+      { timeUnixNs: BigInt(state.ms) * 1_000_000n },
+    ],
   } as unknown as Client;
   const browser = {
     load: () => state.stored,
     save: (_: string, value: string) => void (state.stored = value),
     nextFrame: (run: () => void) => void (state.isVisible && run()),
   };
-  const absence = new Absence(client, { after: () => () => {}, siteMs: () => state.ms }, browser, { last: 70n });
+  const absence = new Absence(client, { after: () => () => {}, siteMs: () => state.ms }, browser, {
+    last: 70n,
+  });
   const receive = async (afterMs: number) => {
     state.ms += afterMs;
     absence.handle(create(LiveResponseSchema, CLUSTER));

@@ -1,9 +1,11 @@
 // The authentication state of this tab: the user, their permissions and the session's expiry.
 //
-//   locked --password, provider, token, ticket, another tab--> logged in --logout, or the site reports that the session ended--> locked
+//   locked --password, provider, token, ticket, another tab--> logged in --logout, or the site
+//   reports that the session ended--> locked
 //
-// A site without authentication never locks the UI. While locked, the UI sends only `WhoAmI`, because every denied request would be audited.
-// A denial from one node does not lock the UI, since that node may lag. The UI checks with the site first, starting with the leader.
+// A site without authentication never locks the UI. While locked, the UI sends only `WhoAmI`,
+// because every denied request would be audited. A denial from one node does not lock the UI, since
+// that node may lag. The UI checks with the site first, starting with the leader.
 
 import { readReply } from '../access/oidc';
 import { type Call, denialReason } from '../access/permissions';
@@ -17,16 +19,25 @@ import type { Site } from '../gen/labkeeper/v1/site_pb.js';
 import { baseOf, routeOf } from '../view/route';
 import type { StatePart } from './part';
 
-/** Interval of `WhoAmI` requests, in ms. A changed grant is displayed this late, but enforced at once. */
+/**
+ * Interval of `WhoAmI` requests, in ms. A changed grant is displayed this late, but enforced at
+ * once.
+ */
 const CHECK_INTERVAL_MS = 5_000;
-/** Minimum interval between session renewals, in ms. It is a sixth of the idle timeout, and causes at most twelve log entries an hour. */
+/**
+ * Minimum interval between session renewals, in ms. It is a sixth of the idle timeout, and causes
+ * at most twelve log entries an hour.
+ */
 const RENEW_MS = 300_000;
 /** Storage key for a kiosk's token. A wall display must log in unattended after a power cut. */
 const KIOSK_TOKEN_KEY = 'wall';
 
 /** Access to the rest of the UI's state. */
 export interface AccessDeps {
-  auth(): Pick<AuthApi, 'whoAmI' | 'logIn' | 'logOut' | 'renew' | 'startOidcLogin' | 'finishOidcLogin'>;
+  auth(): Pick<
+    AuthApi,
+    'whoAmI' | 'logIn' | 'logOut' | 'renew' | 'startOidcLogin' | 'finishOidcLogin'
+  >;
   site(): Site | undefined;
   /** Called when the token changes, or the UI is locked or unlocked. */
   onchange(): void;
@@ -39,17 +50,25 @@ export class Access implements StatePart {
   isLocked = $state.raw(false);
   /** Whether the site is reachable from a network without authentication. */
   isExposed = $state.raw(false);
-  /** The user that the UI's state belongs to, even while waiting for them to log in again. Undefined before login and after logout. */
+  /**
+   * The user that the UI's state belongs to, even while waiting for them to log in again. Undefined
+   * before login and after logout.
+   */
   user = $state.raw<string>();
   /** Why the UI is locked, if there is a reason other than not having logged in. */
   lockReason = $state.raw('');
-  /** Why the last login through the OpenID Connect provider has failed. It is shown even if an earlier session still works. */
+  /**
+   * Why the last login through the OpenID Connect provider has failed. It is shown even if an
+   * earlier session still works.
+   */
   oidcError = $state.raw('');
 
   /** The authenticated user name, or an empty string. */
   readonly name = $derived(this.me?.name ?? '');
   readonly isSession = $derived(this.me?.proof === 'password' || this.me?.proof === 'oidc');
-  /** Whether this is the remote view, which has only values, alarms and part of the cluster status. */
+  /**
+   * Whether this is the remote view, which has only values, alarms and part of the cluster status.
+   */
   readonly isRemote = $derived(this.me?.remoteView === true);
 
   private checkedAt = 0;
@@ -74,7 +93,10 @@ export class Access implements StatePart {
     });
     if (ticket) await this.logIn({ ticket }, base).catch(this.showError);
     try {
-      if (returned) this.beginSession(await this.deps.auth().finishOidcLogin(base, readReply(returned.query, returned.pending)));
+      if (returned)
+        this.beginSession(
+          await this.deps.auth().finishOidcLogin(base, readReply(returned.query, returned.pending)),
+        );
     } catch (error) {
       this.showOidcError(error);
     }
@@ -88,7 +110,10 @@ export class Access implements StatePart {
     this.beginSession(await this.deps.auth().logIn(...credential));
   }
 
-  /** Leaves for the provider's login page. `init` finishes the login when the tab returns. `base` is the address of this web UI. */
+  /**
+   * Leaves for the provider's login page. `init` finishes the login when the tab returns. `base` is
+   * the address of this web UI.
+   */
   async startOidcLogin(base: string): Promise<void> {
     this.oidcError = '';
     const started = await this.deps.auth().startOidcLogin(base).catch(this.showOidcError);
@@ -101,10 +126,14 @@ export class Access implements StatePart {
   async useToken(token: string): Promise<void> {
     const me = await this.deps.auth().whoAmI(token);
     this.update(token, me);
-    if (this.isKiosk && !this.isSession && me.grants.every((grant) => grant.startsWith('view'))) this.browser.save(KIOSK_TOKEN_KEY, token);
+    if (this.isKiosk && !this.isSession && me.grants.every((grant) => grant.startsWith('view')))
+      this.browser.save(KIOSK_TOKEN_KEY, token);
   }
 
-  /** Logs out in all tabs. A session is ended. An API token is only forgotten, because it may be in use elsewhere. */
+  /**
+   * Logs out in all tabs. A session is ended. An API token is only forgotten, because it may be in
+   * use elsewhere.
+   */
   async logOut(): Promise<void> {
     const { token, isSession } = this;
     this.leave();
@@ -113,7 +142,11 @@ export class Access implements StatePart {
     await this.deps
       .auth()
       .logOut(token)
-      .catch(() => (this.lockReason = 'No node has confirmed the logout. The session expires after 30 minutes without use.'));
+      .catch(
+        () =>
+          (this.lockReason =
+            'No node has confirmed the logout. The session expires after 30 minutes without use.'),
+      );
   }
 
   /** Records user activity, which keeps the session alive. */
@@ -136,16 +169,22 @@ export class Access implements StatePart {
   };
 
   tick(): void {
-    if ((this.token || this.isLocked) && this.browser.now() - this.checkedAt >= CHECK_INTERVAL_MS) void this.check();
+    if ((this.token || this.isLocked) && this.browser.now() - this.checkedAt >= CHECK_INTERVAL_MS)
+      void this.check();
   }
 
   handle({ kind }: LiveResponse): void {
     if (kind.case === 'welcome') this.isExposed = kind.value.exposed;
   }
 
-  /** Returns why the user may not make this call, or undefined if they may. A site without authentication allows everything. */
+  /**
+   * Returns why the user may not make this call, or undefined if they may. A site without
+   * authentication allows everything.
+   */
   denial(call: Call, on: string | readonly string[] = []): string | undefined {
-    return this.me?.closed ? denialReason(this.me.grants, call, [on].flat(), this.deps.site()) : undefined;
+    return this.me?.closed
+      ? denialReason(this.me.grants, call, [on].flat(), this.deps.site())
+      : undefined;
   }
 
   private get isKiosk(): boolean {
@@ -173,7 +212,8 @@ export class Access implements StatePart {
   private showError = (error: unknown): void => {
     const { message, remedy } = describeError(error);
     // An expired credential needs no remedy, because the login form is shown below the message.
-    this.lockReason = error instanceof Refusal && error.status === 401 ? message : `${message} ${remedy}`;
+    this.lockReason =
+      error instanceof Refusal && error.status === 401 ? message : `${message} ${remedy}`;
   };
 
   private showOidcError = (error: unknown): void => {
@@ -197,7 +237,11 @@ export class Access implements StatePart {
     this.update('', this.me && { ...this.me, name: '', proof: '', grants: [], endsUnixMs: 0n });
   }
 
-  private update(token: string, me: WhoAmIResponse | undefined, isLocked = !me || (me.closed && !me.name)): void {
+  private update(
+    token: string,
+    me: WhoAmIResponse | undefined,
+    isLocked = !me || (me.closed && !me.name),
+  ): void {
     const hasChanged = token !== this.token || isLocked !== this.isLocked;
     [this.token, this.me, this.isLocked] = [token, me, isLocked];
     if (!isLocked) [this.user, this.lockReason] = [this.name, ''];

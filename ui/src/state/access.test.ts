@@ -52,10 +52,14 @@ it('a lagging node or an unreachable site does not log the user out, and no toke
   const { site, access } = await setup();
   for (const leader of [[200, ANN] as [number, object], undefined]) {
     site.requests = [];
-    site.respond = (url) => (url.startsWith(LEADER) ? leader : leader && [401, { code: 'LAB8002' }]);
+    site.respond = (url) =>
+      url.startsWith(LEADER) ? leader : leader && [401, { code: 'LAB8002' }];
     access.onUnauthorized();
     await settle();
-    expect([access.name, site.requests]).toEqual(['ann', [`${FOLLOWER}/access/me`, `${LEADER}/access/me`]]);
+    expect([access.name, site.requests]).toEqual([
+      'ann',
+      [`${FOLLOWER}/access/me`, `${LEADER}/access/me`],
+    ]);
   }
 });
 
@@ -63,7 +67,12 @@ it('an ended session shows the reason, keeps the user’s state and sends no req
   const { site, access, client } = await setup();
   site.respond = () => [401, { code: 'LAB8003', message: 'it was revoked' }];
   await client.getCluster().catch(settle);
-  expect([access.isLocked, access.token, access.user, access.lockReason]).toEqual([true, '', 'ann', 'it was revoked']);
+  expect([access.isLocked, access.token, access.user, access.lockReason]).toEqual([
+    true,
+    '',
+    'ann',
+    'it was revoked',
+  ]);
   site.requests = [];
   await expect(client.getCluster()).rejects.toMatchObject({ status: 401 });
   expect(site.requests).toEqual([]);

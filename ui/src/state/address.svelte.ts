@@ -34,8 +34,8 @@ export class Address {
   }
 
   /**
-   * Navigates. Changing the page, or entering or leaving replay, adds an entry to the browser's history. Changing a selection does not, nor
-   * does a kiosk's page rotation.
+   * Navigates. Changing the page, or entering or leaving replay, adds an entry to the browser's
+   * history. Changing a selection does not, nor does a kiosk's page rotation.
    */
   go(change: Partial<Route>): void {
     const next = applyChange(this.route, change);
@@ -53,7 +53,9 @@ export class Address {
 
   /** Holds a navigation that would discard an unsaved form. Returns whether it has done so. */
   private hold(route: Route, isPush: boolean): boolean {
-    const isHeld = this.hasUnsavedForm && (['page', 'tab', 'subject', 'past'] as const).some((key) => route[key] !== this.route[key]);
+    const isHeld =
+      this.hasUnsavedForm &&
+      (['page', 'tab', 'subject', 'past'] as const).some((key) => route[key] !== this.route[key]);
     if (isHeld) this.held = { route, isPush };
     return isHeld;
   }

@@ -9,7 +9,9 @@ import { Query, type Timer } from './query.svelte';
 import { Operations } from './operations.svelte';
 import type { StatePart } from './part';
 
-/** Refresh interval of the list, in ms. A node that does not push alarms is polled at this interval. */
+/**
+ * Refresh interval of the list, in ms. A node that does not push alarms is polled at this interval.
+ */
 const EVERY_MS = 1_000;
 
 /** The error code for acknowledging an occurrence that is not the current one. */
@@ -35,7 +37,10 @@ export class Alarms implements StatePart {
 
   private readonly runner: Operations;
   private readonly pushed = new AlarmWatch();
-  /** The list last pushed by the leader. Undefined if there is none, or if an operation was sent since. */
+  /**
+   * The list last pushed by the leader. Undefined if there is none, or if an operation was sent
+   * since.
+   */
   private latest: ListAlarmsResponse | undefined;
 
   constructor(
@@ -61,12 +66,16 @@ export class Alarms implements StatePart {
       this.latest = this.pushed.apply(kind.value);
       if (this.latest) this.query.start();
     } else if (kind.case === 'snapshot' && kind.value.first === 0 && this.query.error) {
-      // A leader is back, so retry the failed query at once. A leader of an earlier version does not push alarms.
+      // A leader is back, so retry the failed query at once. A leader of an earlier version does
+      // not push alarms.
       this.query.start();
     }
   }
 
-  /** Acknowledges this occurrence and no later one. The alarm is shown as acknowledged only after the site confirms it. */
+  /**
+   * Acknowledges this occurrence and no later one. The alarm is shown as acknowledged only after
+   * the site confirms it.
+   */
   async acknowledge(seen: AlarmStatus, actor: string, comment = ''): Promise<boolean> {
     const { alarm, occurrence } = seen;
     const now = this.all.find((each) => each.alarm === alarm);
@@ -77,14 +86,27 @@ export class Alarms implements StatePart {
     return this.act('acknowledge', alarm, { occurrence, actor, comment });
   }
 
-  /** Sends an alarm operation, one at a time per alarm, and retries if the leader is lost. Returns whether it succeeded. */
-  async act<Name extends AlarmOp>(op: Name, alarm: string, request: AlarmRequest<Name>): Promise<boolean> {
+  /**
+   * Sends an alarm operation, one at a time per alarm, and retries if the leader is lost. Returns
+   * whether it succeeded.
+   */
+  async act<Name extends AlarmOp>(
+    op: Name,
+    alarm: string,
+    request: AlarmRequest<Name>,
+  ): Promise<boolean> {
     if (this.operations.get(alarm)?.error === '') return false;
     this.setOperation(alarm, { error: '', hasChanged: false });
-    const isDone = await this.runner.run(alarm, (id) => this.client.sendAlarmOp(op, { ...request, alarm, id }));
+    const isDone = await this.runner.run(alarm, (id) =>
+      this.client.sendAlarmOp(op, { ...request, alarm, id }),
+    );
     const refusal = this.runner.all.get(alarm)?.error;
-    this.setOperation(alarm, refusal && { error: refusal.message, hasChanged: refusal.code === STALE_OCCURRENCE });
-    // After the last of several concurrent operations, fetch the list, because the socket's update may lag.
+    this.setOperation(
+      alarm,
+      refusal && { error: refusal.message, hasChanged: refusal.code === STALE_OCCURRENCE },
+    );
+    // After the last of several concurrent operations, fetch the list, because the socket's update
+    // may lag.
     if (![...this.operations.values()].some(({ error }) => error === '')) {
       this.latest = undefined;
       this.query.start();

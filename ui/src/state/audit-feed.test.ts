@@ -4,7 +4,11 @@ import { LiveResponseSchema } from '../gen/labkeeper/v1/live_pb.js';
 import { AuditFeed } from './audit-feed.svelte';
 
 function setup() {
-  const sockets = { auditFrom: 0n, resubscribed: 0, resubscribe: () => void (sockets.resubscribed += 1) };
+  const sockets = {
+    auditFrom: 0n,
+    resubscribed: 0,
+    resubscribe: () => void (sockets.resubscribed += 1),
+  };
   const log = new AuditFeed(sockets);
   const receive = (lastNumber: bigint, entries: [bigint, string][]) => {
     const value = { lastNumber, entries: entries.map(([number, action]) => ({ number, action })) };

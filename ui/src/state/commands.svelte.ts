@@ -47,10 +47,17 @@ export class Commands implements StatePart {
   private readonly withdrawn = new WeakSet<object>();
   private updates = $state.raw<readonly Command[]>([]);
   /** The latest commands of the whole site, newest first. */
-  readonly latest = $derived.by(() => mergeCommands(this.query.data ?? [], this.updates, RECENT_MAX));
+  readonly latest = $derived.by(() =>
+    mergeCommands(this.query.data ?? [], this.updates, RECENT_MAX),
+  );
   private longActionUpdates = $state.raw<readonly Command[]>([]);
-  /** The latest long actions, newest first. They have a list of their own, because a sweep fills `latest` within seconds. */
-  readonly longActions = $derived.by(() => mergeCommands(this.query.data?.filter(isLongAction) ?? [], this.longActionUpdates, RECENT_MAX));
+  /**
+   * The latest long actions, newest first. They have a list of their own, because a sweep fills
+   * `latest` within seconds.
+   */
+  readonly longActions = $derived.by(() =>
+    mergeCommands(this.query.data?.filter(isLongAction) ?? [], this.longActionUpdates, RECENT_MAX),
+  );
 
   constructor(
     private readonly client: Client,
@@ -62,7 +69,8 @@ export class Commands implements StatePart {
   }
 
   onStreamStart(): void {
-    // An action may have ended while there was no stream, and it may be too old for the node's list.
+    // An action may have ended while there was no stream, and it may be too old for the node's
+    // list.
     const running = this.longActions.filter(isPending);
     this.longActionUpdates = [];
     for (const { id } of running) {
@@ -81,16 +89,22 @@ export class Commands implements StatePart {
 
   /** Called when the configuration has arrived. An operator can start a draft before that. */
   onConfigLoaded(): void {
-    this.flows = new Map([...this.flows].map(([tag, flow]) => [tag, configure(flow, this.configOf(tag))]));
+    this.flows = new Map(
+      [...this.flows].map(([tag, flow]) => [tag, configure(flow, this.configOf(tag))]),
+    );
   }
 
   /** Starts a draft for the tag, unless it has one or accepts no setpoint. */
   startDraft(reading: TagReading, readback: Value | undefined): void {
     const previous = this.flows.get(reading.tag);
-    if (canStart(reading, previous)) this.setFlow(reading.tag, begin(reading, readback, this.configOf(reading.tag), previous));
+    if (canStart(reading, previous))
+      this.setFlow(reading.tag, begin(reading, readback, this.configOf(reading.tag), previous));
   }
 
-  /** Goes straight to review for a switch state, the safe value or an action. Without `text`, uses the draft's default. */
+  /**
+   * Goes straight to review for a switch state, the safe value or an action. Without `text`, uses
+   * the draft's default.
+   */
   propose(reading: TagReading, readback: Value | undefined, text?: string): void {
     this.startDraft(reading, readback);
     const flow = this.flows.get(reading.tag);
@@ -133,8 +147,9 @@ export class Commands implements StatePart {
   }
 
   /**
-   * Sends the reviewed commands of several tags one after another, so that they enter the log in this order. After a refusal or a timeout,
-   * the remaining commands stay in review. A non-empty `reason` replaces the reason of each.
+   * Sends the reviewed commands of several tags one after another, so that they enter the log in
+   * this order. After a refusal or a timeout, the remaining commands stay in review. A non-empty
+   * `reason` replaces the reason of each.
    */
   async sendAll(tags: readonly string[], actor: string, reason: string): Promise<void> {
     for (const tag of tags) {
@@ -142,18 +157,23 @@ export class Commands implements StatePart {
       if (flow && reason) this.setFlow(tag, edit(flow, { reason }));
     }
     const id = uuidV7(this.timer.siteMs());
-    for (const [at, tag] of tags.entries()) if (!(await this.send(tag, actor, labelOf(id, at, tags.length)))) return;
+    for (const [at, tag] of tags.entries())
+      if (!(await this.send(tag, actor, labelOf(id, at, tags.length)))) return;
   }
 
   /**
-   * Sends the reviewed command, and returns whether the site accepted it before the deadline. If the leader fails, retries with the next
-   * one until the deadline. `label` is appended to the reason.
+   * Sends the reviewed command, and returns whether the site accepted it before the deadline. If
+   * the leader fails, retries with the next one until the deadline. `label` is appended to the
+   * reason.
    */
   async send(tag: string, actor: string, label = ''): Promise<boolean> {
     const reviewed = this.flows.get(tag);
     if (reviewed?.stage !== 'review' || this.refuseWithoutLeader(reviewed)) return false;
     const siteMs = this.timer.siteMs();
-    const sent = confirm({ ...reviewed, reason: `${reviewed.reason} ${label}`.trim() }, { id: uuidV7(siteMs), actor, siteMs });
+    const sent = confirm(
+      { ...reviewed, reason: `${reviewed.reason} ${label}`.trim() },
+      { id: uuidV7(siteMs), actor, siteMs },
+    );
     if (sent.stage !== 'sent') return false;
     this.setFlow(tag, sent);
     const { request, isVerified } = sent;
@@ -180,13 +200,16 @@ export class Commands implements StatePart {
         if (flow) this.setFlow(tag, fail(flow, request.id, info, finished));
         if (finished || !isInTime()) resolve(false);
       };
-      submitAndFollow(submission, retryClockOf(this.timer), { onResult, onError }).catch((error: unknown) =>
-        onError(describeError(error), true),
+      submitAndFollow(submission, retryClockOf(this.timer), { onResult, onError }).catch(
+        (error: unknown) => onError(describeError(error), true),
       );
     });
   }
 
-  /** Ends the retries of the tag's command, which could otherwise arrive after a stop. Its outcome is still followed. */
+  /**
+   * Ends the retries of the tag's command, which could otherwise arrive after a stop. Its outcome
+   * is still followed.
+   */
   withdraw(tag: string): void {
     const flow = this.flows.get(tag);
     if (flow?.stage === 'sent') this.withdrawn.add(flow.request);
@@ -199,7 +222,10 @@ export class Commands implements StatePart {
     return true;
   }
 
-  /** Releases a selection when the user leaves the review, so that others can write. If the request is lost, the selection expires. */
+  /**
+   * Releases a selection when the user leaves the review, so that others can write. If the request
+   * is lost, the selection expires.
+   */
   private releaseSelection(before: Flow | undefined, after: Flow | undefined): void {
     if (before?.stage !== 'review' || !before.selection || isSelecting(before)) return;
     const { id, actor } = before.selection;
@@ -209,7 +235,8 @@ export class Commands implements StatePart {
 
   private onCommand = (command: Command): void => {
     this.updates = withUpdate(this.updates, command, RECENT_MAX);
-    if (isLongAction(command)) this.longActionUpdates = withUpdate(this.longActionUpdates, command, RECENT_MAX);
+    if (isLongAction(command))
+      this.longActionUpdates = withUpdate(this.longActionUpdates, command, RECENT_MAX);
     const flow = this.flows.get(command.tag);
     const next = flow && applyUpdate(flow, command);
     if (next && next !== flow) this.setFlow(command.tag, next);

@@ -11,7 +11,10 @@ import { Operations } from './operations.svelte';
 
 const TAG = 'furnace/furnace-1/start_run';
 
-/** Fakes a one-node site whose clock advances with each pause. It returns the responses in order; undefined is a lost response. */
+/**
+ * Fakes a one-node site whose clock advances with each pause. It returns the responses in order;
+ * undefined is a lost response.
+ */
 function fakeSite(...responses: (object | undefined)[]) {
   const posted: { path: string; id: string }[] = [];
   let now = 1_000;
@@ -49,12 +52,18 @@ it('completes a draft that began before the configuration was loaded', () => {
   expect(commands.flows.get(TAG)).toMatchObject({ stage: 'review', kind: 'switch' });
   isLoaded = true;
   commands.onConfigLoaded();
-  expect(commands.flows.get(TAG)).toMatchObject({ stage: 'review', kind: 'action', config: { selectMs: 10_000n } });
+  expect(commands.flows.get(TAG)).toMatchObject({
+    stage: 'review',
+    kind: 'action',
+    config: { selectMs: 10_000n },
+  });
 });
 
 describe('a double click or a lost response', () => {
   it('causes one write', async () => {
-    const written = { command: { id: '', tag: TAG, state: 'COMMAND_STATE_WRITTEN', kind: 'COMMAND_KIND_ACTION' } };
+    const written = {
+      command: { id: '', tag: TAG, state: 'COMMAND_STATE_WRITTEN', kind: 'COMMAND_KIND_ACTION' },
+    };
     const { client, timer, posted, settled } = fakeSite(undefined, written);
     const commands = new Commands(
       client,
@@ -66,7 +75,10 @@ describe('a double click or a lost response', () => {
     commands.send(TAG, 'ann');
     commands.send(TAG, 'ann');
     await settled();
-    expect(posted.map(({ path }) => path)).toEqual(['/api/v1/commands/run', '/api/v1/commands/run']);
+    expect(posted.map(({ path }) => path)).toEqual([
+      '/api/v1/commands/run',
+      '/api/v1/commands/run',
+    ]);
     expect(new Set(posted.map(({ id }) => id)).size, 'the retry has the id of the first').toBe(1);
   });
 
@@ -84,7 +96,10 @@ describe('a double click or a lost response', () => {
     void commands.select(TAG, 'ann');
     await settled();
     commands.send(TAG, 'ann');
-    expect(posted.map(({ path }) => path)).toEqual(['/api/v1/commands/select', '/api/v1/commands/run']);
+    expect(posted.map(({ path }) => path)).toEqual([
+      '/api/v1/commands/select',
+      '/api/v1/commands/run',
+    ]);
     expect(posted[0]?.id).toBe(posted[1]?.id);
   });
 
@@ -123,11 +138,16 @@ it('an unused selection is released', async () => {
   await commands.select(TAG, 'ann');
   commands.setFlow(TAG, undefined);
   await settled();
-  expect(posted.map(({ path }) => path)).toEqual(['/api/v1/commands/select', '/api/v1/commands/deselect']);
+  expect(posted.map(({ path }) => path)).toEqual([
+    '/api/v1/commands/select',
+    '/api/v1/commands/deselect',
+  ]);
 });
 
 it('a batch of commands is sent in order despite a lost response, and commands after a refused one stay in review', async () => {
-  const { client, timer, posted } = fakeSite(undefined, { command: { state: 'COMMAND_STATE_REJECTED' } });
+  const { client, timer, posted } = fakeSite(undefined, {
+    command: { state: 'COMMAND_STATE_REJECTED' },
+  });
   const commands = new Commands(
     client,
     timer,
@@ -146,11 +166,15 @@ it('an alarm operation is retried with the same id while no node responds', asyn
   // With this fake clock, the list would be polled forever.
   alarms.query.start = () => () => {};
   expect(await alarms.act('acknowledge', 'a/b/c/hi', { occurrence: 1n })).toBe(true);
-  expect([posted.length, new Set(posted.map(({ id }) => id)).size, alarms.operations.size]).toEqual([3, 1, 0]);
+  expect([posted.length, new Set(posted.map(({ id }) => id)).size, alarms.operations.size]).toEqual(
+    [3, 1, 0],
+  );
 });
 
 it('the rest of a batch is not sent if the site comes back long after the confirmation', async () => {
-  const { client, timer, posted, settled } = fakeSite(...Array<undefined>(8), { command: { state: 'COMMAND_STATE_WRITTEN' } });
+  const { client, timer, posted, settled } = fakeSite(...Array<undefined>(8), {
+    command: { state: 'COMMAND_STATE_WRITTEN' },
+  });
   const commands = new Commands(
     client,
     timer,
@@ -160,11 +184,16 @@ it('the rest of a batch is not sent if the site comes back long after the confir
   for (const tag of ['a/b/first', 'a/b/second']) commands.propose({ ...reading, tag }, undefined);
   await commands.sendAll(['a/b/first', 'a/b/second'], 'ann', '');
   await settled();
-  expect([new Set(posted.map(({ id }) => id)).size, commands.flows.get('a/b/second')?.stage]).toEqual([1, 'review']);
+  expect([
+    new Set(posted.map(({ id }) => id)).size,
+    commands.flows.get('a/b/second')?.stage,
+  ]).toEqual([1, 'review']);
 });
 
 it('does not retry a command after a stop', async () => {
-  const { client, timer, posted, settled } = fakeSite(undefined, { command: { tag: TAG, state: 'COMMAND_STATE_VERIFIED' } });
+  const { client, timer, posted, settled } = fakeSite(undefined, {
+    command: { tag: TAG, state: 'COMMAND_STATE_VERIFIED' },
+  });
   const commands = new Commands(
     client,
     timer,
@@ -190,11 +219,13 @@ it('a running action stays listed behind many later commands, and is asked for a
     commands.handle(create(LiveResponseSchema, { kind: { case: 'command', value } }));
   const running = { id: 'home', tag: TAG, state: CommandState.WRITTEN, actionTimeoutMs: 60_000n };
   push(running);
-  for (let step = 0; step < RECENT_MAX; step++) push({ id: `step ${step}`, state: CommandState.VERIFIED });
+  for (let step = 0; step < RECENT_MAX; step++)
+    push({ id: `step ${step}`, state: CommandState.VERIFIED });
   expect(commands.latest.map(({ id }) => id)).not.toContain('home');
   expect(commands.longActions).toMatchObject([running]);
   client.listCommands = async () => [];
-  client.followCommand = async () => create(CommandSchema, { ...running, state: CommandState.VERIFIED });
+  client.followCommand = async () =>
+    create(CommandSchema, { ...running, state: CommandState.VERIFIED });
   commands.onStreamStart();
   await settled();
   expect(commands.longActions).toMatchObject([{ id: 'home', state: CommandState.VERIFIED }]);

@@ -1,11 +1,15 @@
-// The list of control locks. All components share one query, which runs only while one of them shows the list.
+// The list of control locks. All components share one query, which runs only while one of them
+// shows the list.
 
 import type { ListControlResponse } from '../gen/labkeeper/v1/control_pb.js';
 import { Query, type Timer } from './query.svelte';
 import type { AuditFeed } from './audit-feed.svelte';
 import type { StatePart } from './part';
 
-/** Polling interval, in ms. Polling picks up renewals; other changes are pushed at once through the audit log. */
+/**
+ * Polling interval, in ms. Polling picks up renewals; other changes are pushed at once through the
+ * audit log.
+ */
 const EVERY_MS = 10_000;
 
 export class ControlHolders implements StatePart {
@@ -36,7 +40,8 @@ export class ControlHolders implements StatePart {
   }
 
   handle(): void {
-    if (this.subscribers > 0 && this.lastControlEntry !== this.log.lastControlEntry) this.query.start();
+    if (this.subscribers > 0 && this.lastControlEntry !== this.log.lastControlEntry)
+      this.query.start();
     this.lastControlEntry = this.log.lastControlEntry;
   }
 }

@@ -1,4 +1,5 @@
-// The logbook's UI state: the pinned notes, unsaved drafts, the time of the last visit, and queries that follow changes.
+// The logbook's UI state: the pinned notes, unsaved drafts, the time of the last visit, and queries
+// that follow changes.
 
 import { LogbookApi, type LogbookFilter, type LogbookList } from '../api/logbook';
 import type { Client } from '../api/client';
@@ -9,9 +10,15 @@ import type { AppState } from './page.svelte';
 import type { StatePart } from './part';
 import { Query, type Timer } from './query.svelte';
 
-/** Polling interval, in ms. Most changes arrive at once as audit entries, but a viewer does not receive those. */
+/**
+ * Polling interval, in ms. Most changes arrive at once as audit entries, but a viewer does not
+ * receive those.
+ */
 const POLL_MS = 15_000;
-/** A visit ends after the Logbook page has not been shown for this long, in ms. A reload or a look at a trend does not end it. */
+/**
+ * A visit ends after the Logbook page has not been shown for this long, in ms. A reload or a look
+ * at a trend does not end it.
+ */
 const VISIT_GAP_MS = 10 * 60_000;
 /** The largest page that a node returns. */
 export const PAGE_ENTRIES_MAX = 1_000;
@@ -27,7 +34,10 @@ export interface Draft {
   pinned: boolean;
   /** The revision on which an edit is based. */
   revision: number;
-  /** The request id of the last attempt to save this content. Reusing it after a lost response prevents a duplicate note. */
+  /**
+   * The request id of the last attempt to save this content. Reusing it after a lost response
+   * prevents a duplicate note.
+   */
   id?: string | undefined;
 }
 
@@ -48,11 +58,16 @@ export class Notes implements StatePart {
     private readonly user: () => string,
   ) {
     this.api = new LogbookApi(client);
-    this.pinned = new Query(() => this.api.list({ pinned: true, limit: PAGE_ENTRIES_MAX }, Infinity), timer, POLL_MS);
+    this.pinned = new Query(
+      () => this.api.list({ pinned: true, limit: PAGE_ENTRIES_MAX }, Infinity),
+      timer,
+      POLL_MS,
+    );
   }
 
   handle({ kind }: LiveResponse): void {
-    if (kind.case === 'audit' && kind.value.entries.some(({ action }) => action === 'note')) this.refresh();
+    if (kind.case === 'audit' && kind.value.entries.some(({ action }) => action === 'note'))
+      this.refresh();
   }
 
   /** Fetches all displayed notes again. */
@@ -80,13 +95,18 @@ export class Notes implements StatePart {
   }
 
   /**
-   * Records that the Logbook page shows the entries up to a site time, and reports when the previous visit ended. During the first visit,
-   * it reports the start of that visit. It waits for a paint, so a hidden tab records nothing.
+   * Records that the Logbook page shows the entries up to a site time, and reports when the
+   * previous visit ended. During the first visit, it reports the start of that visit. It waits for
+   * a paint, so a hidden tab records nothing.
    */
   recordVisit(shownMs: number, onvisit: (lastVisitMs: number) => void): void {
     this.browser.nextFrame(() => {
-      const stored = this.load<{ lastVisitMs: number; shownMs: number }>('visit') ?? { lastVisitMs: shownMs, shownMs };
-      const lastVisitMs = shownMs - stored.shownMs > VISIT_GAP_MS ? stored.shownMs : stored.lastVisitMs;
+      const stored = this.load<{ lastVisitMs: number; shownMs: number }>('visit') ?? {
+        lastVisitMs: shownMs,
+        shownMs,
+      };
+      const lastVisitMs =
+        shownMs - stored.shownMs > VISIT_GAP_MS ? stored.shownMs : stored.lastVisitMs;
       this.save('visit', { lastVisitMs, shownMs });
       onvisit(lastVisitMs);
     });
@@ -94,7 +114,10 @@ export class Notes implements StatePart {
 
   private load<T>(name: string): T | undefined {
     try {
-      return (JSON.parse(this.browser.load(`logbook ${name} ${this.user()}`) ?? 'null') as T | null) ?? undefined;
+      return (
+        (JSON.parse(this.browser.load(`logbook ${name} ${this.user()}`) ?? 'null') as T | null) ??
+        undefined
+      );
     } catch {
       return undefined;
     }
@@ -106,13 +129,22 @@ export class Notes implements StatePart {
 }
 
 /**
- * Returns a query that follows a filter and changes to notes. Call it while a component initializes. It fetches nothing while the filter
- * is undefined, or on the read-only port, which has no logbook.
+ * Returns a query that follows a filter and changes to notes. Call it while a component
+ * initializes. It fetches nothing while the filter is undefined, or on the read-only port, which
+ * has no logbook.
  */
-export function watchLogbook(page: AppState, filter: () => LogbookFilter | undefined, pages = () => 1): Query<LogbookList> {
+export function watchLogbook(
+  page: AppState,
+  filter: () => LogbookFilter | undefined,
+  pages = () => 1,
+): Query<LogbookList> {
   // The query restarts only when the filter's content changes.
   const json = $derived(page.access.isRemote ? undefined : JSON.stringify(filter()));
-  const query = new Query(() => page.notes.api.list(JSON.parse(json ?? '{}') as LogbookFilter, pages()), page.timer, POLL_MS);
+  const query = new Query(
+    () => page.notes.api.list(JSON.parse(json ?? '{}') as LogbookFilter, pages()),
+    page.timer,
+    POLL_MS,
+  );
   $effect(() => {
     void [page.notes.changes, pages()];
     return json === undefined ? undefined : query.start();
@@ -132,8 +164,9 @@ export interface NoteMark {
 }
 
 /**
- * Follows the notes in a period that are about some tags, about their devices, or about the whole site. Call it while a component
- * initializes. The result is newest first, and may include notes shortly outside the period.
+ * Follows the notes in a period that are about some tags, about their devices, or about the whole
+ * site. Call it while a component initializes. The result is newest first, and may include notes
+ * shortly outside the period.
  */
 export function watchNotes(
   page: AppState,
@@ -141,10 +174,13 @@ export function watchNotes(
 ): { readonly marks: readonly NoteMark[] } {
   const query = watchLogbook(page, () => {
     const { tags, from, to } = wanted();
-    // The period is rounded outwards, so that a moving trend does not cause a request in each frame.
+    // The period is rounded outwards, so that a moving trend does not cause a request in each
+    // frame.
     const step = 2 ** Math.ceil(Math.log2(Math.max(1_000, (to - from) / 4)));
     const period = { from: Math.floor(from / step) * step, to: Math.ceil(to / step) * step };
-    return tags.length > 0 && to > from ? { kinds: 'note', about: tags, general: true, ...period, limit: PAGE_ENTRIES_MAX } : undefined;
+    return tags.length > 0 && to > from
+      ? { kinds: 'note', about: tags, general: true, ...period, limit: PAGE_ENTRIES_MAX }
+      : undefined;
   });
   const marks = $derived(
     (query.data?.entries ?? []).map((note) => {

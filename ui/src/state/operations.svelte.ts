@@ -1,5 +1,6 @@
-// Tracks operations other than commands, such as pausing a ramp, taking control or confirming a hold. Each is pending until a node accepts
-// or refuses it. Its effect is shown only when the site reports it.
+// Tracks operations other than commands, such as pausing a ramp, taking control or confirming a
+// hold. Each is pending until a node accepts or refuses it. Its effect is shown only when the site
+// reports it.
 
 import { submitAndFollow } from '../command/submit';
 import { DEADLINE_MS, type ErrorInfo } from '../command/flow';
@@ -19,10 +20,15 @@ export class Operations {
   constructor(private readonly timer: Timer) {}
 
   /**
-   * Runs an operation once, and returns whether it succeeded. A second call while it is pending is ignored, and all retries use the same
-   * id. With `noRetry`, for requests without an id, there is only one attempt.
+   * Runs an operation once, and returns whether it succeeded. A second call while it is pending is
+   * ignored, and all retries use the same id. With `noRetry`, for requests without an id, there is
+   * only one attempt.
    */
-  async run<Result>(name: string, send: (id: string) => Promise<Result>, noRetry = false): Promise<boolean> {
+  async run<Result>(
+    name: string,
+    send: (id: string) => Promise<Result>,
+    noRetry = false,
+  ): Promise<boolean> {
     if (this.all.get(name)?.isPending) return false;
     const siteMs = this.timer.siteMs();
     const id = uuidV7(siteMs);
@@ -30,7 +36,12 @@ export class Operations {
     this.set(name, { isPending: true });
     // Wrap the result, because `send` may resolve to undefined although the request was accepted.
     const submit = async () => ({ response: await send(id) });
-    const submission = { deadlineMs: siteMs + DEADLINE_MS, submit, noRetry, isFinished: () => true };
+    const submission = {
+      deadlineMs: siteMs + DEADLINE_MS,
+      submit,
+      noRetry,
+      isFinished: () => true,
+    };
     await submitAndFollow(submission, retryClockOf(this.timer), {
       onResult: () => {
         isDone = true;
@@ -51,5 +62,8 @@ export class Operations {
 
 /** Adapts the UI's timer for `submitAndFollow`. */
 export function retryClockOf(timer: Timer) {
-  return { siteMs: timer.siteMs, pause: (ms: number) => new Promise<void>((resolve) => timer.after(ms, resolve)) };
+  return {
+    siteMs: timer.siteMs,
+    pause: (ms: number) => new Promise<void>((resolve) => timer.after(ms, resolve)),
+  };
 }

@@ -2,7 +2,10 @@ import { expect, test } from 'vitest';
 import { Operations } from './operations.svelte';
 
 test('an accepted operation is not resubmitted, even if its response is empty', async () => {
-  const operations = new Operations({ siteMs: () => 0, after: (_, run) => (run(), () => undefined) });
+  const operations = new Operations({
+    siteMs: () => 0,
+    after: (_, run) => (run(), () => undefined),
+  });
   let attempts = 0;
   const send = async () => {
     attempts += 1;

@@ -37,7 +37,8 @@ export class Operator {
     this.hasAlarmLine = browser.load('line') !== 'off';
     this.hasInternals = browser.load('internals') === 'on';
     zone.choice = ZONE_CHOICES.find((choice) => choice === browser.load('zone')) ?? 'site';
-    for (const list of ['pinned', 'hidden'] as const) this[list] = browser.load(list)?.match(/\S+/g) ?? [];
+    for (const list of ['pinned', 'hidden'] as const)
+      this[list] = browser.load(list)?.match(/\S+/g) ?? [];
   }
 
   /** The authenticated name if there is one, otherwise the entered name. */

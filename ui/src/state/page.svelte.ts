@@ -1,4 +1,5 @@
-// The UI's root state. It composes the state parts, and dispatches the leader's messages and timer ticks to them.
+// The UI's root state. It composes the state parts, and dispatches the leader's messages and timer
+// ticks to them.
 
 import { Client } from '../api/client';
 import type { Browser } from '../browser';
@@ -28,7 +29,8 @@ import { Tags } from './tags.svelte';
 import { Trends } from './trends.svelte';
 
 /**
- * Refresh interval for ages and the connection status, in ms. It is fast enough for ages in tenths of a second that are only glanced at.
+ * Refresh interval for ages and the connection status, in ms. It is fast enough for ages in tenths
+ * of a second that are only glanced at.
  */
 const TICK_MS = 500;
 /** Interval for polling the last known state over HTTP while there is no leader, in ms. */
@@ -76,20 +78,29 @@ export class AppState {
     this.access = access;
     this.operator = new Operator(browser, () => access.name);
     this.sockets = new Sockets(link, browser, this.onData, this.requestFrame, access);
-    this.site = new Site(browser, this.sockets, (generation) => this.tags.store.isFastest(generation));
-    const urls = () => [this.site.link.url, ...this.site.link.urls, base, ...browser.savedPeers].filter((url) => url !== '');
+    this.site = new Site(browser, this.sockets, (generation) =>
+      this.tags.store.isFastest(generation),
+    );
+    const urls = () =>
+      [this.site.link.url, ...this.site.link.urls, base, ...browser.savedPeers].filter(
+        (url) => url !== '',
+      );
     this.client = new Client({ fetch: browser.fetch, urls, access });
     this.tags = new Tags((selectors, fast) => this.sockets.subscribe(selectors, fast));
     this.timer = { after: browser.after, siteMs: this.site.live };
     this.alarms = new Alarms(this.client, this.timer, this.site.isLive);
-    this.sound = new Sound(browser, this.timer, () => (this.operator.hasSound ? this.alarms.all : []));
+    this.sound = new Sound(browser, this.timer, () =>
+      this.operator.hasSound ? this.alarms.all : [],
+    );
     this.config = new SiteConfig(this.client, this.timer, () => this.commands.onConfigLoaded());
     this.screens = new Screens(this.client.screens, this.timer, browser, () => access.isRemote);
     this.log = new AuditFeed(this.sockets);
     this.holders = new ControlHolders(this.client.operations.listControl, this.timer, this.log);
     this.absence = new Absence(this.client, this.timer, browser, this.log);
     this.notes = new Notes(this.client, this.timer, browser, () => access.user ?? '');
-    this.commands = new Commands(this.client, this.timer, this.site.canSend, (tag) => this.config.tagOf(tag));
+    this.commands = new Commands(this.client, this.timer, this.site.canSend, (tag) =>
+      this.config.tagOf(tag),
+    );
     this.operations = new Operations(this.timer);
     this.trends = new Trends(this.client, this.timer, this.tags, browser, () => !access.isRemote);
     // Order matters: `trends` reads from `tags`, and `holders` reads from `log`.
@@ -129,10 +140,17 @@ export class AppState {
     return this.replayMs === undefined && !this.address.route.kiosk && !this.access.isRemote;
   }
 
-  /** Opens the current view on another node. A ticket carries the login over. If none can be issued, the user must log in there. */
+  /**
+   * Opens the current view on another node. A ticket carries the login over. If none can be issued,
+   * the user must log in there.
+   */
   async moveTo(url: string): Promise<void> {
-    const issued = this.access.token ? await this.client.auth.issueTicket(url).catch(() => {}) : undefined;
-    this.browser.tab.go(`${new URL(url).origin}${pathOf(this.address.route, url)}${issued ? `#ticket=${issued.ticket}` : ''}`);
+    const issued = this.access.token
+      ? await this.client.auth.issueTicket(url).catch(() => {})
+      : undefined;
+    this.browser.tab.go(
+      `${new URL(url).origin}${pathOf(this.address.route, url)}${issued ? `#ticket=${issued.ticket}` : ''}`,
+    );
   }
 
   /** Clears the user's drafts and missed audit entries, so that the next user does not see them. */
@@ -150,8 +168,10 @@ export class AppState {
 
   private onData = (url: string, message: LiveResponse): void => {
     const view = this.sockets.view();
-    // A welcome in the middle of a stream changes nothing. At the start of a stream, frame ids are reassigned.
-    const isStreamStart = message.kind.case === 'welcome' && (view.phase !== 'live' || view.url !== url);
+    // A welcome in the middle of a stream changes nothing. At the start of a stream, frame ids are
+    // reassigned.
+    const isStreamStart =
+      message.kind.case === 'welcome' && (view.phase !== 'live' || view.url !== url);
     for (const part of this.parts) {
       if (isStreamStart) part.onStreamStart?.();
       part.handle(message);
@@ -177,8 +197,10 @@ export class AppState {
     this.tags.tick();
     this.trends.paint();
     const { phase, sinceMs, url } = this.site.link;
-    // A leader that has sent its welcome is about to send everything. Fetching the same data in parallel would only slow down a slow link.
-    const needsFallback = url === '' && (phase === 'connecting' || (phase === 'lost' && sinceMs > ELECTION_MS_MAX));
+    // A leader that has sent its welcome is about to send everything. Fetching the same data in
+    // parallel would only slow down a slow link.
+    const needsFallback =
+      url === '' && (phase === 'connecting' || (phase === 'lost' && sinceMs > ELECTION_MS_MAX));
     if (needsFallback && this.now() - this.fallbackAt >= FALLBACK_MS) {
       this.fallbackAt = this.now();
       void this.fetchWithoutLeader();

@@ -1,4 +1,5 @@
-// A reactive HTTP query. It retries until it has a result, and keeps the stale result while requests fail.
+// A reactive HTTP query. It retries until it has a result, and keeps the stale result while
+// requests fail.
 //
 //   start --> fetching --response--> done, or fetched again after `everyMs`
 //               ^  \
@@ -8,7 +9,10 @@
 import { untrack } from 'svelte';
 import { describeError } from '../api/client';
 
-/** Delay after a failed attempt, in ms. A restarting node is back after two delays, and polling a dead site stays cheap. */
+/**
+ * Delay after a failed attempt, in ms. A restarting node is back after two delays, and polling a
+ * dead site stays cheap.
+ */
 export const RETRY_MS = 2_000;
 
 /** The time source of a query. */
@@ -37,10 +41,14 @@ export class Query<T> {
     private readonly onResult?: () => void,
   ) {}
 
-  /** Fetches at once and ignores responses to earlier requests. Returns a function that stops the query. */
+  /**
+   * Fetches at once and ignores responses to earlier requests. Returns a function that stops the
+   * query.
+   */
   start = (): (() => void) => {
     this.stop();
-    // State that is read while fetching, such as the current leader, must not become a dependency of the calling effect.
+    // State that is read while fetching, such as the current leader, must not become a dependency
+    // of the calling effect.
     void untrack(() => this.attempt(this.generation));
     return this.stop;
   };
@@ -62,6 +70,7 @@ export class Query<T> {
       this.error = describeError(error).message;
       pauseMs = RETRY_MS;
     }
-    if (pauseMs !== undefined) this.cancelPause = this.timer.after(pauseMs, () => void this.attempt(generation));
+    if (pauseMs !== undefined)
+      this.cancelPause = this.timer.after(pauseMs, () => void this.attempt(generation));
   }
 }

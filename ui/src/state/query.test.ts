@@ -1,7 +1,10 @@
 import { expect, it } from 'vitest';
 import { RETRY_MS, Query } from './query.svelte';
 
-/** Sets up a query with a sequence of results (an Error is a failure) and timers that the test fires. */
+/**
+ * Sets up a query with a sequence of results (an Error is a failure) and timers that the test
+ * fires.
+ */
 function setup(responses: unknown[], everyMs?: number) {
   const pauses: { ms: number; run: () => void }[] = [];
   const fetchData = async () => {

@@ -1,5 +1,5 @@
-// The UI's state as of a past time. All lab data is fetched again for that time. The user, route and preferences are shared with the live
-// state.
+// The UI's state as of a past time. All lab data is fetched again for that time. The user, route
+// and preferences are shared with the live state.
 
 import { ReplayClient } from '../api/replay';
 import type { Browser } from '../browser';
@@ -69,7 +69,10 @@ export class ReplayState {
 
   /** Fetches the data that all views need, until the returned function is called. */
   start(): () => void {
-    const cluster = new Query(async () => this.page.site.load(await this.client.getCluster()), this.timer);
+    const cluster = new Query(
+      async () => this.page.site.load(await this.client.getCluster()),
+      this.timer,
+    );
     const stops = [cluster.start(), this.page.alarms.start(), this.page.commands.query.start()];
     return () => {
       for (const stop of stops) stop();

@@ -6,8 +6,16 @@ import { RunRows } from './run-rows';
 
 /** Returns a scalar column. An undefined value is a row without one. */
 function column(name: string, values: (number | undefined)[], unit = 'V') {
-  const data = new Uint8Array(Float64Array.from(values.filter((value) => value !== undefined)).buffer);
-  return create(RunColumnSchema, { name, unit, element: 'f64', lengths: values.map((value) => (value === undefined ? -1 : 1)), data });
+  const data = new Uint8Array(
+    Float64Array.from(values.filter((value) => value !== undefined)).buffer,
+  );
+  return create(RunColumnSchema, {
+    name,
+    unit,
+    element: 'f64',
+    lengths: values.map((value) => (value === undefined ? -1 : 1)),
+    data,
+  });
 }
 
 /** A run with one column, and the first row of each request for it. */
@@ -19,7 +27,12 @@ function follow(values: (number | undefined)[], unit = 'V') {
     const page = run.values.slice(first);
     const { attempt, ended } = run;
     const counts = { pageRows: page.length, rowCount: BigInt(run.values.length) };
-    return create(ReadRunRowsResponseSchema, { columns: [column('bias', page, unit)], attempt, ended, ...counts });
+    return create(ReadRunRowsResponseSchema, {
+      columns: [column('bias', page, unit)],
+      attempt,
+      ended,
+      ...counts,
+    });
   };
   return { run, rows: new RunRows({ rows }, 7n, { x: undefined, y: column('bias', []) }) };
 }
@@ -42,12 +55,16 @@ describe('the curve of a run', () => {
   });
 
   it('does not draw a column in another unit', async () => {
-    expect(await follow([1], 'mV').rows.fetch()).toMatchObject({ y: [NaN], problem: 'Run 7 has no column bias in V.' });
+    expect(await follow([1], 'mV').rows.fetch()).toMatchObject({
+      y: [NaN],
+      problem: 'Run 7 has no column bias in V.',
+    });
   });
 
   it('keeps the peaks of a million points in a few thousand, in their order', () => {
     const curve = new ReducedCurve();
-    for (let x = 0; x < 1_000_000; x++) curve.add(x, x === 17 ? 9 : x === 999_999 ? -9 : Math.sin(x));
+    for (let x = 0; x < 1_000_000; x++)
+      curve.add(x, x === 17 ? 9 : x === 999_999 ? -9 : Math.sin(x));
     const { x, y } = curve.points();
     expect(x.length).toBeLessThanOrEqual(4_000);
     expect([x[y.indexOf(9)], x[y.indexOf(-9)]]).toEqual([17, 999_999]);

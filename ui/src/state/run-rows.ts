@@ -4,7 +4,10 @@ import type { runsApi } from '../api/runs';
 import { numbersOf, ReducedCurve } from '../data/run-curve';
 import type { RunColumn } from '../gen/labkeeper/v1/run_data_pb.js';
 
-/** The columns of a plot. Without `x`, the horizontal axis has the number of the row, or the index in the array. */
+/**
+ * The columns of a plot. Without `x`, the horizontal axis has the number of the row, or the index
+ * in the array.
+ */
 export interface RunAxes {
   x: RunColumn | undefined;
   y: RunColumn;
@@ -25,7 +28,10 @@ export interface RunCurve {
 
 /** Returns the run's column, if it has the same name, kind and unit as the one on the axis. */
 function matching(columns: readonly RunColumn[], wanted: RunColumn): RunColumn | undefined {
-  return columns.find(({ name, unit, array }) => name === wanted.name && unit === wanted.unit && array === wanted.array);
+  return columns.find(
+    ({ name, unit, array }) =>
+      name === wanted.name && unit === wanted.unit && array === wanted.array,
+  );
 }
 
 export class RunRows {
@@ -44,7 +50,8 @@ export class RunRows {
 
   /** Fetches the next page, and returns the curve so far. Calls must not overlap. */
   async fetch(): Promise<RunCurve> {
-    if (!this.latest?.isFinal) this.latest = await (this.axes.y.array ? this.fetchWaveform() : this.fetchPage());
+    if (!this.latest?.isFinal)
+      this.latest = await (this.axes.y.array ? this.fetchWaveform() : this.fetchPage());
     return this.latest;
   }
 
@@ -74,7 +81,9 @@ export class RunRows {
     const row = this.row ?? Number(rowCount) - 1;
     const read = async (axis: RunColumn | undefined) => {
       if (!axis || !matching(columns, axis) || row < 0 || row >= rowCount) return [];
-      return (await this.api.rows(this.id, { column: axis.name, first_row: `${row}`, limit: '1' })).columns.flatMap(numbersOf);
+      return (
+        await this.api.rows(this.id, { column: axis.name, first_row: `${row}`, limit: '1' })
+      ).columns.flatMap(numbersOf);
     };
     const [xs, ys] = await Promise.all([read(this.axes.x), read(this.axes.y)]);
     this.curve = new ReducedCurve();
@@ -84,7 +93,9 @@ export class RunRows {
 
   private result(columns: readonly RunColumn[], rowsLeft: number, isFinal: boolean): RunCurve {
     const missing = [this.axes.x, this.axes.y].find((axis) => axis && !matching(columns, axis));
-    const problem = missing ? `Run ${this.id} has no column ${missing.name}${missing.unit && ` in ${missing.unit}`}.` : '';
+    const problem = missing
+      ? `Run ${this.id} has no column ${missing.name}${missing.unit && ` in ${missing.unit}`}.`
+      : '';
     return { ...this.curve.points(), isReduced: this.curve.isReduced, problem, rowsLeft, isFinal };
   }
 }

@@ -1,4 +1,5 @@
-// The site's screens. The list is polled, and a screen's cards are fetched when the list shows a new revision.
+// The site's screens. The list is polled, and a screen's cards are fetched when the list shows a
+// new revision.
 
 import { SvelteMap } from 'svelte/reactivity';
 import type { ScreensApi } from '../api/screens';
@@ -8,7 +9,10 @@ import type { SaveScreenRequest, Screen, ScreenSummary } from '../gen/labkeeper/
 import type { StatePart } from './part';
 import { Query, type Timer } from './query.svelte';
 
-/** Polling interval, in ms. A wall display follows a save this late. An unchanged list is a response of a few bytes. */
+/**
+ * Polling interval, in ms. A wall display follows a save this late. An unchanged list is a response
+ * of a few bytes.
+ */
 const EVERY_MS = 2_000;
 /** The feature level that introduced screens. */
 const FEATURE_LEVEL = 3;
@@ -21,7 +25,9 @@ export interface StoredScreen {
 export class Screens implements StatePart {
   readonly query: Query<readonly ScreenSummary[]>;
   /** The screens, ordered by title. */
-  readonly all = $derived.by(() => (this.query.data ?? []).toSorted((a, b) => screenTitle(a).localeCompare(screenTitle(b))));
+  readonly all = $derived.by(() =>
+    (this.query.data ?? []).toSorted((a, b) => screenTitle(a).localeCompare(screenTitle(b))),
+  );
   /** The name of the start page, if there is one. */
   readonly start = $derived(this.all.find(({ start }) => start)?.name);
   /** Whether the site's feature level has screens. Undefined until the level is known. */
@@ -40,7 +46,10 @@ export class Screens implements StatePart {
     timer: Timer,
     /** Stores the drafts. */
     readonly storage: Pick<Browser, 'load' | 'save'>,
-    /** The read-only view does not receive the feature level. It uses only the node that served it, which has the routes. */
+    /**
+     * The read-only view does not receive the feature level. It uses only the node that served it,
+     * which has the routes.
+     */
     private readonly isRemote: () => boolean,
   ) {
     this.query = new Query(this.fetchList, timer, EVERY_MS);
@@ -62,7 +71,9 @@ export class Screens implements StatePart {
     return this.summaryOf(name)?.current?.revision ?? 0n;
   }
 
-  /** Fetches a revision of a screen, with the list of its revisions. Revision 0 is the current one. */
+  /**
+   * Fetches a revision of a screen, with the list of its revisions. Revision 0 is the current one.
+   */
   fetchRevision = (name: string, revision: bigint) => this.api.get(name, revision, this.version);
 
   /** Fetches an image. This also works in a replay, whose own client fetches only recorded data. */
@@ -83,13 +94,25 @@ export class Screens implements StatePart {
     await this.refresh(version);
   }
 
-  async delete(name: string, { screen, revision }: StoredScreen, request: { id: string; actor: string; reason: string }): Promise<void> {
-    const { version } = await this.api.delete({ kind: 'screen', name, expectedRevision: revision, ...request });
+  async delete(
+    name: string,
+    { screen, revision }: StoredScreen,
+    request: { id: string; actor: string; reason: string },
+  ): Promise<void> {
+    const { version } = await this.api.delete({
+      kind: 'screen',
+      name,
+      expectedRevision: revision,
+      ...request,
+    });
     this.deleted = { name, screen };
     await this.refresh(version);
   }
 
-  /** Fetches the list after a change, so that the next page already shows the change. If that fails, a later poll does it. */
+  /**
+   * Fetches the list after a change, so that the next page already shows the change. If that fails,
+   * a later poll does it.
+   */
   private async refresh(version: bigint): Promise<void> {
     this.version = version;
     await this.fetchList().catch(() => {});
@@ -97,7 +120,10 @@ export class Screens implements StatePart {
 
   private fetchList = async (): Promise<readonly ScreenSummary[]> => {
     const asked = this.version;
-    const { screens, version, unchanged } = await this.api.list(asked, this.listedVersion === asked);
+    const { screens, version, unchanged } = await this.api.list(
+      asked,
+      this.listedVersion === asked,
+    );
     // A response that was requested before a save is outdated.
     if (!unchanged && (asked === this.version || version >= this.version)) {
       this.version = this.listedVersion = version;

@@ -12,7 +12,10 @@ import type { Sockets } from '../live/sockets';
 import type { StatePart } from './part';
 import { zone } from '../format/zone.svelte';
 
-/** How long a cluster status counts as fresh, in ms. It arrives every second, or every two seconds without a leader. */
+/**
+ * How long a cluster status counts as fresh, in ms. It arrives every second, or every two seconds
+ * without a leader.
+ */
 const FRESH_MS = 5_000;
 /** Number of connection losses to keep. This many fill one screen. */
 const SWITCHES_MAX = 20;
@@ -35,7 +38,10 @@ export class Site implements StatePart {
 
   /** When the cluster status arrived, in site time (UTC, ms). */
   private clusterMs = $state.raw(0);
-  /** Whether the cluster status is recent enough to show which nodes are alive and which own segments. */
+  /**
+   * Whether the cluster status is recent enough to show which nodes are alive and which own
+   * segments.
+   */
   readonly isFresh = $derived.by(() => this.ms - this.clusterMs < FRESH_MS);
 
   private readonly clock = new ServerClock();
@@ -72,10 +78,12 @@ export class Site implements StatePart {
       this.version = kind.value.version;
       this.firstVersion ||= this.version;
     }
-    if (kind.case === 'welcome' || kind.case === 'heartbeat') this.clock.observe(Number(kind.value.timeUnixMs), localMs);
+    if (kind.case === 'welcome' || kind.case === 'heartbeat')
+      this.clock.observe(Number(kind.value.timeUnixMs), localMs);
     else if (kind.case === 'frame') {
       this.clock.observe(Number(kind.value.baseUnixMs), localMs);
-      if (this.isFastest(kind.value.generation)) this.pace.record(this.browser.now(), kind.value.ids.length, Number(kind.value.skipped));
+      if (this.isFastest(kind.value.generation))
+        this.pace.record(this.browser.now(), kind.value.ids.length, Number(kind.value.skipped));
     } else if (kind.case === 'cluster') this.load(kind.value);
   }
 
@@ -114,7 +122,7 @@ export class Site implements StatePart {
 
 /** Checks whether two views differ in more than elapsed time. */
 function hasStateChanged(a: LinkView, b: LinkView): boolean {
-  return (['phase', 'node', 'via', 'url', 'term', 'reachable', 'known', 'originDown', 'switched'] as const).some(
-    (key) => a[key] !== b[key],
-  );
+  return (
+    ['phase', 'node', 'via', 'url', 'term', 'reachable', 'known', 'originDown', 'switched'] as const
+  ).some((key) => a[key] !== b[key]);
 }

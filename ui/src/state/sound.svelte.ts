@@ -1,7 +1,13 @@
 // Plays alarm sounds in this browser, on every page.
 
 import type { Browser } from '../browser';
-import { soundingPriority, isSilenced, type Silence, SILENCE_MS, TONE_PATTERNS } from '../data/sound';
+import {
+  soundingPriority,
+  isSilenced,
+  type Silence,
+  SILENCE_MS,
+  TONE_PATTERNS,
+} from '../data/sound';
 import type { Priority } from '../format/alarm';
 import type { AlarmStatus } from '../gen/labkeeper/v1/alarm_pb.js';
 import type { Timer } from './query.svelte';
@@ -25,7 +31,8 @@ export class Sound {
 
   /** Silences the current priority for a minute. */
   silence(): void {
-    if (this.sounding) this.silenced = { priority: this.sounding, untilMs: this.timer.siteMs() + SILENCE_MS };
+    if (this.sounding)
+      this.silenced = { priority: this.sounding, untilMs: this.timer.siteMs() + SILENCE_MS };
   }
 
   /** Plays the sound if it is due. Called twice a second. */

@@ -18,15 +18,23 @@ function setup() {
   const advance = (span: number) => {
     played.length = 0;
     for (const end = ms + span; ms < end; ms += 500) sound.tick();
-    return played.map(([at, tones]) => [at, PRIORITIES.find((priority) => TONE_PATTERNS[priority].tones === tones)]);
+    return played.map(([at, tones]) => [
+      at,
+      PRIORITIES.find((priority) => TONE_PATTERNS[priority].tones === tones),
+    ]);
   };
   return { lab, sound, advance };
 }
 
 it('the most urgent unacknowledged alarm sounds, and shelved ones do not', () => {
-  expect(soundingPriority([alarm('critical', 'acknowledged'), alarm('low'), alarm('high', 'returned'), alarm('critical', 'shelved')])).toBe(
-    2,
-  );
+  expect(
+    soundingPriority([
+      alarm('critical', 'acknowledged'),
+      alarm('low'),
+      alarm('high', 'returned'),
+      alarm('critical', 'shelved'),
+    ]),
+  ).toBe(2);
   expect(soundingPriority([alarm('high', 'acknowledged'), alarm('diagnostic')])).toBeUndefined();
 });
 

@@ -1,4 +1,5 @@
-// The tags that mounted views subscribe to, their latest values, and signals for the rows on screen.
+// The tags that mounted views subscribe to, their latest values, and signals for the rows on
+// screen.
 
 import { TagStore } from '../data/store';
 import { fastSelectors, EVERYTHING, mergeSelectors } from '../data/subscription';
@@ -7,7 +8,10 @@ import type { TagReading } from '../gen/labkeeper/v1/tag_pb.js';
 import type { StatePart } from './part';
 import { RowSignals } from './rows.svelte';
 
-/** With more values than this on a page of selected tags, they are shown at the clock's tick. Each update lays out the whole page. */
+/**
+ * With more values than this on a page of selected tags, they are shown at the clock's tick. Each
+ * update lays out the whole page.
+ */
 const FRAME_VALUES_MAX = 24;
 
 export class Tags implements StatePart {
@@ -16,7 +20,10 @@ export class Tags implements StatePart {
   /** Increases with each snapshot, which may change names, owners or setpoints. */
   snapshots = $state.raw(0);
 
-  /** Whether the store matches the subscription. Until then, an empty table does not mean that there are no tags. */
+  /**
+   * Whether the store matches the subscription. Until then, an empty table does not mean that there
+   * are no tags.
+   */
   loaded = $state.raw(false);
   /** The subscription: the union of the selectors of all views. */
   subscribed = mergeSelectors([]);
@@ -26,7 +33,9 @@ export class Tags implements StatePart {
   private fast: readonly string[] = [];
   private seen = '';
 
-  constructor(private readonly onchange: (selectors: readonly string[], fast: readonly string[]) => void) {
+  constructor(
+    private readonly onchange: (selectors: readonly string[], fast: readonly string[]) => void,
+  ) {
     onchange(this.subscribed, this.fast);
   }
 
@@ -46,7 +55,10 @@ export class Tags implements StatePart {
     return this.store.readings[this.store.idOf(tag) ?? -1];
   }
 
-  /** Updates the subscription in a microtask, so that leaving one page and entering another causes a single update. */
+  /**
+   * Updates the subscription in a microtask, so that leaving one page and entering another causes a
+   * single update.
+   */
   private resubscribe(): void {
     queueMicrotask(() => {
       const subscribed = mergeSelectors(this.requests);
@@ -102,7 +114,10 @@ export class Tags implements StatePart {
     if (this.subscribed === EVERYTHING && this.store.readings.length > 0) this.updateFastTags();
   }
 
-  /** When all tags are subscribed, requests the fast rate for those on screen, once they are the same for two frames. */
+  /**
+   * When all tags are subscribed, requests the fast rate for those on screen, once they are the
+   * same for two frames.
+   */
   private updateFastTags(): void {
     const onScreen = this.rows.watchedIds().flatMap((id) => this.store.readings[id]?.tag ?? []);
     const fast = fastSelectors(this.requests, onScreen);

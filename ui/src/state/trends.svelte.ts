@@ -1,5 +1,6 @@
-// The history of the plotted tags, joined with their live samples. Each plot has a feed. The feed of the trends page is kept when the user
-// leaves the page. History that was missed meanwhile, or without a leader, is fetched again.
+// The history of the plotted tags, joined with their live samples. Each plot has a feed. The feed
+// of the trends page is kept when the user leaves the page. History that was missed meanwhile, or
+// without a leader, is fetched again.
 
 import { type Client, describeError } from '../api/client';
 import { Refusal } from '../api/nodes';
@@ -15,12 +16,18 @@ import type { Tags } from './tags.svelte';
 
 /** Rows per query and tag: one for every one or two pixels of a wide screen. */
 const POINTS = 600;
-/** History is fetched again after a 60th of the displayed span, within these bounds in ms. Live samples cover the time between. */
+/**
+ * History is fetched again after a 60th of the displayed span, within these bounds in ms. Live
+ * samples cover the time between.
+ */
 const EVERY_MS_MIN = 10_000;
 const EVERY_MS_MAX = 60_000;
 /** A live plot scrolls at most this often, in ms. */
 const STEP_MS_MIN = 100;
-/** A plot that scrolls rarely also fetches rarely, but before the buffer of live samples is full at 10 Hz. */
+/**
+ * A plot that scrolls rarely also fetches rarely, but before the buffer of live samples is full at
+ * 10 Hz.
+ */
 const SLOW_EVERY_MS_MAX = 240_000;
 
 export interface TrendQuery {
@@ -88,11 +95,16 @@ export class Trends implements StatePart {
     for (const feed of this.active) feed.paint();
   }
 
-  /** Returns the route of the trends page with these tags added to the previous ones. It ends a zoom. */
+  /**
+   * Returns the route of the trends page with these tags added to the previous ones. It ends a
+   * zoom.
+   */
   with(...tags: string[]): Partial<Route> {
     const previous = (this.lastRoute?.subject ?? '').split(',').filter((trace) => trace !== '');
     const tagOf = (trace: string) => trace.split(':')[0] ?? '';
-    const added = tags.map((tag) => previous.find((trace) => tagOf(trace) === tag)?.replace(':hidden', '') ?? tag);
+    const added = tags.map(
+      (tag) => previous.find((trace) => tagOf(trace) === tag)?.replace(':hidden', '') ?? tag,
+    );
     const subject = [...previous.filter((trace) => !tags.includes(tagOf(trace))), ...added].join();
     return { ...this.lastRoute, page: 'trends', subject, from: '', to: '' };
   }
@@ -109,7 +121,10 @@ export class Trends implements StatePart {
 export class TrendFeed implements StatePart {
   /** The right edge of a live plot, in site time (UTC, ms). */
   now = $state.raw(0);
-  /** A live plot scrolls in steps of this length, in ms. A step shorter than a pixel would redraw the same picture. */
+  /**
+   * A live plot scrolls in steps of this length, in ms. A step shorter than a pixel would redraw
+   * the same picture.
+   */
   stepMs = STEP_MS_MIN;
 
   private query = $state.raw<Query<TrendHistory>>();
@@ -130,9 +145,16 @@ export class TrendFeed implements StatePart {
     private readonly active: Set<TrendFeed>,
   ) {}
 
-  /** Fetches the history of some tags and collects their live samples, until the returned function is called. */
+  /**
+   * Fetches the history of some tags and collects their live samples, until the returned function
+   * is called.
+   */
   follow(request: TrendQuery): () => void {
-    const everyMs = Math.max(EVERY_MS_MIN, Math.min(EVERY_MS_MAX, request.lengthMs / 60), Math.min(SLOW_EVERY_MS_MAX, this.stepMs));
+    const everyMs = Math.max(
+      EVERY_MS_MIN,
+      Math.min(EVERY_MS_MAX, request.lengthMs / 60),
+      Math.min(SLOW_EVERY_MS_MAX, this.stepMs),
+    );
     const names = request.tags.map(({ tag }) => tag);
     for (const tag of this.live.keys()) if (!names.includes(tag)) this.live.delete(tag);
     for (const tag of names) if (!this.live.has(tag)) this.live.set(tag, new LiveSamples());
@@ -151,7 +173,12 @@ export class TrendFeed implements StatePart {
   /** Returns a tag's recorded and live data in a span. */
   seriesOf(tag: string, span: Span): Series {
     const pollMs = Number(this.tags.readingOf(tag)?.pollMs ?? 0n);
-    return joinSeries(this.history.get(tag), this.live.get(tag)?.samples ?? [], span, staleMsOf(pollMs));
+    return joinSeries(
+      this.history.get(tag),
+      this.live.get(tag)?.samples ?? [],
+      span,
+      staleMsOf(pollMs),
+    );
   }
 
   onStreamStart(): void {
@@ -183,38 +210,71 @@ export class TrendFeed implements StatePart {
     for (const live of this.live.values()) live.interrupt();
   }
 
-  private async fetchAll({ tags, lengthMs, until, points = POINTS }: TrendQuery): Promise<TrendHistory> {
+  private async fetchAll({
+    tags,
+    lengthMs,
+    until,
+    points = POINTS,
+  }: TrendQuery): Promise<TrendHistory> {
     if (!this.hasHistory()) return this.latest;
     const to = until ?? this.timer.siteMs();
     const span = { from: to - lengthMs, to };
-    const trends = await Promise.all(tags.map(({ tag, isWritable }) => this.fetchTag(tag, span, points, isWritable)));
+    const trends = await Promise.all(
+      tags.map(({ tag, isWritable }) => this.fetchTag(tag, span, points, isWritable)),
+    );
     if (until === undefined) for (const live of this.live.values()) live.trim(to);
-    // The plot must reach the end of the new history, or a change that was just recorded would stay hidden for a step.
+    // The plot must reach the end of the new history, or a change that was just recorded would stay
+    // hidden for a step.
     if (until === undefined) this.now = Math.max(this.now, to);
     this.latest = new Map(tags.map(({ tag }, i) => [tag, trends[i] as TagTrend]));
     return this.latest;
   }
 
-  private async fetchTag(tag: string, span: Span, points: number, isWritable: boolean): Promise<TagTrend> {
+  private async fetchTag(
+    tag: string,
+    span: Span,
+    points: number,
+    isWritable: boolean,
+  ): Promise<TagTrend> {
     try {
       const { read, commanded } = await this.client.getTrend(tag, span, points, isWritable);
       const unit = read.at(-1)?.unit ?? '';
       const intervalMs = Math.max(0, ...read.map((message) => Number(message.intervalMs)));
-      return { ...span, ...seriesOf(read, span), unit, intervalMs, commanded: seriesOf(commanded, span).rows, error: '' };
+      return {
+        ...span,
+        ...seriesOf(read, span),
+        unit,
+        intervalMs,
+        commanded: seriesOf(commanded, span).rows,
+        error: '',
+      };
     } catch (error) {
       // A refusal affects only this tag. The others are still shown.
       if (!(error instanceof Refusal) || error.status >= 500) throw error;
-      return { ...span, rows: [], gaps: [], unit: '', intervalMs: 0, commanded: [], error: describeError(error).message };
+      return {
+        ...span,
+        rows: [],
+        gaps: [],
+        unit: '',
+        intervalMs: 0,
+        commanded: [],
+        error: describeError(error).message,
+      };
     }
   }
 }
 
-/** Parses and validates stored presets. An earlier version or another program may have stored arbitrary data. */
+/**
+ * Parses and validates stored presets. An earlier version or another program may have stored
+ * arbitrary data.
+ */
 function presetsOf(text = '[]'): Preset[] {
   try {
     const stored: unknown = JSON.parse(text);
     const isPreset = (item: Partial<Preset> | null): item is Preset =>
-      typeof item?.name === 'string' && Array.isArray(item.tags) && item.tags.every((tag) => typeof tag === 'string');
+      typeof item?.name === 'string' &&
+      Array.isArray(item.tags) &&
+      item.tags.every((tag) => typeof tag === 'string');
     return Array.isArray(stored) ? stored.filter(isPreset) : [];
   } catch {
     return [];

@@ -1,4 +1,6 @@
-<!-- The first unacknowledged alarm, shown below every page that does not list the live alarms itself. -->
+<!--
+  The first unacknowledged alarm, shown below every page that does not list the live alarms itself.
+-->
 <script lang="ts">
   import { isAnnunciated } from '../data/alarms';
   import { alarmTargetOf, isOutageAlarm, presetOfAlarm } from '../data/alarm-target';
@@ -22,14 +24,19 @@
   const target = $derived(alarm && alarmTargetOf(alarm, page.config.site));
   const tag = $derived(tagOfAlarm(alarm?.alarm ?? ''));
   $effect(() => (tag ? page.tags.subscribe([tag]) : undefined));
-  const age = $derived(alarm ? formatAge(Math.max(0, page.site.ms - Number((alarm.raisedUnixNs ?? 0n) / 1_000_000n))) : '');
+  const age = $derived(
+    alarm
+      ? formatAge(Math.max(0, page.site.ms - Number((alarm.raisedUnixNs ?? 0n) / 1_000_000n)))
+      : '',
+  );
 </script>
 
 {#if alarm && description && !(phone.current && !isReplay && isInView(alarm.alarm))}
   <footer aria-label="The first alarm to acknowledge">
     {#if priority}<PriorityMark {priority} unacknowledged />{/if}
     <span class="description">
-      {isReplay ? 'Now:' : ''} <b>{description.displayName}</b> <span class="quiet">{description.source}</span>
+      {isReplay ? 'Now:' : ''} <b>{description.displayName}</b>
+      <span class="quiet">{description.source}</span>
       {#if tag}<Value {page} {tag} />{` ${formatUnit(alarm.unit)}`.trimEnd()},{/if}
       {alarm.active ? `for ${age}` : `${age} ago, now normal`}
     </span>
@@ -37,11 +44,17 @@
     {#if isOutageAlarm(alarm)}
       <Link {page} to={{ page: 'overview', past: '' }} class="button">Go</Link>
     {:else if presetOfAlarm(alarm)}
-      <Link {page} to={{ page: 'presets', subject: presetOfAlarm(alarm) ?? '', past: '' }} class="button">Go</Link>
+      <Link
+        {page}
+        to={{ page: 'presets', subject: presetOfAlarm(alarm) ?? '', past: '' }}
+        class="button">Go</Link
+      >
     {:else if target === 'cluster'}
       <Link {page} to={{ page: 'cluster', past: '' }} class="button">Go</Link>
     {:else if target}
-      <Link {page} to={{ page: 'devices', subject: target.path, past: '' }} class="button">Go to {target.name}</Link>
+      <Link {page} to={{ page: 'devices', subject: target.path, past: '' }} class="button"
+        >Go to {target.name}</Link
+      >
     {/if}
   </footer>
 {/if}

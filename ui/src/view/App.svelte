@@ -32,13 +32,22 @@
 
   const { isLocked, isRemote, user } = $derived(page.access);
   const pages = $derived(pagesFor(page.access));
-  const current = $derived(pageNamed(pages, page.address.route.page || (page.screens.start ? 'screens' : '')));
+  const current = $derived(
+    pageNamed(pages, page.address.route.page || (page.screens.start ? 'screens' : '')),
+  );
   /** The replay time. A time in the future shows live data. */
-  const replayMs = $derived(!isRemote && (page.address.replayMs ?? Infinity) < page.site.ms ? page.address.replayMs : undefined);
-  const hasAlarmLine = $derived((page.operator.hasAlarmLine && !current.listsAlarms) || replayMs !== undefined);
+  const replayMs = $derived(
+    !isRemote && (page.address.replayMs ?? Infinity) < page.site.ms
+      ? page.address.replayMs
+      : undefined,
+  );
+  const hasAlarmLine = $derived(
+    (page.operator.hasAlarmLine && !current.listsAlarms) || replayMs !== undefined,
+  );
 
   function onKey(event: KeyboardEvent) {
-    const action = isTyping(event) || !page.operator.hasKeys ? undefined : actionOf(event, EVERYWHERE);
+    const action =
+      isTyping(event) || !page.operator.hasKeys ? undefined : actionOf(event, EVERYWHERE);
     if (!action) return;
     event.preventDefault();
     if (action === 'help') help?.open();
@@ -50,7 +59,8 @@
     else {
       const target = pages.find(({ digit }) => String(digit) === event.key);
       // A digit that misses its field must not discard the form.
-      if (target && !main?.querySelector('[data-unsaved=true]')) page.address.go({ page: target.name });
+      if (target && !main?.querySelector('[data-unsaved=true]'))
+        page.address.go({ page: target.name });
     }
   }
 
@@ -92,20 +102,31 @@
           <current.default {page} />
         {:else if current.replay === 'none'}
           <p class="card">
-            {current.title}: this page is not recorded. For operations up to that time, see the <Link {page} to={{ page: 'audit' }}
-              >audit</Link
+            {current.title}: this page is not recorded. For operations up to that time, see the <Link
+              {page}
+              to={{ page: 'audit' }}>audit</Link
             >.
           </p>
         {:else}
           {#key replayMs}
             <QueryResult query={page.config.query} subject="The site configuration">
-              {#snippet children()}<Replay {page} ms={replayMs} View={current.ReplayView} />{/snippet}
+              {#snippet children()}<Replay
+                  {page}
+                  ms={replayMs}
+                  View={current.ReplayView}
+                />{/snippet}
             </QueryResult>
           {/key}
         {/if}
       </main>
-      <div class="status-bar" class:operable={canOperate(page)} class:reserved={hasAlarmLine && canOperate(page)}>
-        <div class="notices"><NoticeStrip {page} {replayMs} place="bar" onlogin={() => (isLoginOpen = true)} /></div>
+      <div
+        class="status-bar"
+        class:operable={canOperate(page)}
+        class:reserved={hasAlarmLine && canOperate(page)}
+      >
+        <div class="notices">
+          <NoticeStrip {page} {replayMs} place="bar" onlogin={() => (isLoginOpen = true)} />
+        </div>
         {#if hasAlarmLine}<AlarmLine {page} isReplay={replayMs !== undefined} />{/if}
       </div>
       <div class="sr-only" role="status" aria-live="polite">{page.commands.announced}</div>
@@ -118,7 +139,12 @@
   <Approve {page} onlogin={() => (isLoginOpen = true)} />
 {/if}
 <Help {pages} pageKeys={current.keys ?? []} bind:this={help} />
-<UserDialog {page} bind:this={userDialog} onhelp={() => help?.open()} onlogin={() => (isLoginOpen = true)} />
+<UserDialog
+  {page}
+  bind:this={userDialog}
+  onhelp={() => help?.open()}
+  onlogin={() => (isLoginOpen = true)}
+/>
 {#if !isRemote}
   <GoTo {page} bind:this={goTo} />
   <ReplayDialog {page} bind:this={replayDialog} />
@@ -127,7 +153,9 @@
 <style>
   .frame {
     display: grid;
-    grid-template: 'top top' auto 'strip strip' auto 'rail main' minmax(0, 1fr) 'line line' auto / 152px minmax(0, 1fr);
+    grid-template:
+      'top top' auto 'strip strip' auto 'rail main' minmax(0, 1fr)
+      'line line' auto / 152px minmax(0, 1fr);
     height: 100dvh;
     min-height: 560px;
   }
@@ -160,7 +188,10 @@
     padding: 12px;
     overflow-y: auto;
   }
-  /* A kiosk has no user. Controls that show no information are hidden, and the other controls ignore clicks. */
+  /*
+   * A kiosk has no user. Controls that show no information are hidden, and the other controls
+   * ignore clicks.
+   */
   .kiosk {
     grid-template: 'top' auto 'strip' auto 'main' minmax(0, 1fr) 'line' auto / minmax(0, 1fr);
     pointer-events: none;
@@ -184,7 +215,10 @@
   }
   @media (max-width: 1199px) {
     .frame:not(.kiosk) {
-      grid-template: 'top' auto 'strip' auto 'rail' auto 'main' minmax(0, 1fr) 'line' auto / minmax(0, 1fr);
+      grid-template: 'top' auto 'strip' auto 'rail' auto 'main' minmax(0, 1fr) 'line' auto / minmax(
+          0,
+          1fr
+        );
     }
   }
   @media (max-width: 699px) {

@@ -1,4 +1,7 @@
-<!-- The title and the icon of the browser's tab. They show the unacknowledged alarms while the tab is in the background. -->
+<!--
+  The title and the icon of the browser's tab. They show the unacknowledged alarms while the tab is
+  in the background.
+-->
 <script lang="ts">
   import type { AppState } from '../state/page.svelte';
 

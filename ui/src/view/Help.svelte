@@ -6,7 +6,11 @@
   /** `pageKeys`: the current page's shortcuts. */
   let { pages, pageKeys }: { pages: readonly PageEntry[]; pageKeys: readonly Keys[] } = $props();
 
-  const digits = $derived(pages.flatMap(({ digit, title }) => (digit === undefined ? [] : `${digit}\u00a0${title}`)).join(', '));
+  const digits = $derived(
+    pages
+      .flatMap(({ digit, title }) => (digit === undefined ? [] : `${digit}\u00a0${title}`))
+      .join(', '),
+  );
 
   let dialog = $state<HTMLDialogElement>();
 

@@ -1,5 +1,7 @@
-<!-- The navigation in groups, with each page's icon. It is horizontal on narrow screens. On a phone, rarely used pages are behind
-     "More". -->
+<!--
+  The navigation in groups, with each page's icon. It is horizontal on narrow screens. On a phone,
+  rarely used pages are behind "More".
+-->
 <script lang="ts">
   import type { AppState } from '../state/page.svelte';
   import type { PageEntry } from './pages';
@@ -8,12 +10,19 @@
   import Link from './parts/Link.svelte';
   import ScreenLinks from './screens/ScreenLinks.svelte';
 
-  let { page, pages, current }: { page: AppState; pages: readonly PageEntry[]; current: PageEntry } = $props();
+  let {
+    page,
+    pages,
+    current,
+  }: { page: AppState; pages: readonly PageEntry[]; current: PageEntry } = $props();
 
   /** Number of tabs that fit on a phone. */
   const TABS_MAX = 5;
 
-  /** The groups, with the icon of each page. A page that is not listed here goes into the last group. */
+  /**
+   * The groups, with the icon of each page. A page that is not listed here goes into the last
+   * group.
+   */
   const GROUPS: Record<string, Record<string, IconName>> = {
     '': { overview: 'overview', screens: 'screen' },
     Lab: {
@@ -26,9 +35,16 @@
       presets: 'preset',
       logbook: 'logbook',
     },
-    System: { configure: 'edit', cluster: 'cluster', supervision: 'tree', audit: 'audit', people: 'user' },
+    System: {
+      configure: 'edit',
+      cluster: 'cluster',
+      supervision: 'tree',
+      audit: 'audit',
+      people: 'user',
+    },
   };
-  const groupOf = ({ name }: PageEntry) => Object.keys(GROUPS).find((group) => GROUPS[group]?.[name]) ?? 'System';
+  const groupOf = ({ name }: PageEntry) =>
+    Object.keys(GROUPS).find((group) => GROUPS[group]?.[name]) ?? 'System';
 
   const { route } = $derived(page.address);
   const shownScreen = $derived(route.page ? route.screen : page.screens.start);
@@ -56,7 +72,11 @@
     {/each}
   {/each}
   {#if hasMore}
-    <button aria-expanded={isOpen} class:current={isHidden(current)} onclick={() => (isOpen = !isOpen)}>
+    <button
+      aria-expanded={isOpen}
+      class:current={isHidden(current)}
+      onclick={() => (isOpen = !isOpen)}
+    >
       <Icon name="more" />{isOpen ? 'Less' : isHidden(current) ? current.title : 'More'}
     </button>
   {/if}

@@ -1,5 +1,8 @@
-<!-- Notices that last as long as the page's mode have rows at the top. Notices that can appear at any moment share the status bar, whose
-     space is reserved, so that they neither move nor cover a control. -->
+<!--
+  Notices that last as long as the page's mode have rows at the top. Notices that can appear at any
+  moment share the status bar, whose space is reserved, so that they neither move nor cover a
+  control.
+-->
 <script lang="ts">
   import { formatZonedClock } from '../format/time';
   import {
@@ -29,7 +32,10 @@
 
   const MINUTE = 60_000;
 
-  /** Dismissed notices. The relay notice can be dismissed because relaying is normal behind a proxy, and the top bar still shows it. */
+  /**
+   * Dismissed notices. The relay notice can be dismissed because relaying is normal behind a proxy,
+   * and the top bar still shows it.
+   */
   let dismissed = $state.raw<readonly string[]>([]);
 
   const { me, isLocked, isRemote, isExposed } = $derived(page.access);
@@ -45,14 +51,23 @@
   const notices = $derived.by((): Notice[] => {
     const { link, ms, version, firstVersion } = page.site;
     if (place === 'top') {
-      const modes = [replayMs !== undefined && replayNotice(replayMs, ms), isRemote ? remoteNotice(valuesAt) : isExposed && NO_AUTH_NOTICE];
+      const modes = [
+        replayMs !== undefined && replayNotice(replayMs, ms),
+        isRemote ? remoteNotice(valuesAt) : isExposed && NO_AUTH_NOTICE,
+      ];
       return modes.filter((notice) => notice !== false);
     }
     const all = [
       me && expiryNotice(me, ms),
       // The remote view always relays, so that needs no notice.
-      ...(isUninitialized || isLocked ? [] : noticesOf(isRemote ? { ...link, via: '' } : link, page.now(), valuesAt)),
-      me?.caFingerprint && link.isOnlyReachable && link.phase === 'live' && page.base.startsWith('https:') && trustNotice(me.caFingerprint),
+      ...(isUninitialized || isLocked
+        ? []
+        : noticesOf(isRemote ? { ...link, via: '' } : link, page.now(), valuesAt)),
+      me?.caFingerprint &&
+        link.isOnlyReachable &&
+        link.phase === 'live' &&
+        page.base.startsWith('https:') &&
+        trustNotice(me.caFingerprint),
       outdated.size > 0 && outdatedNotice(outdated.values()),
       version !== firstVersion && versionNotice(version),
     ];
@@ -81,17 +96,32 @@
   >
 {/if}
 {#each notices as { kind, id, title, detail, link } (id)}
-  <div class="strip {kind}" class:bar={place === 'bar'} role={kind === 'urgent' ? 'alert' : 'status'} data-testid="notice-{id}">
-    <span class="mark" aria-hidden="true">{kind === 'urgent' ? '!' : kind === 'warning' ? '△' : id === 'past' ? '◷' : '↔'}</span>
+  <div
+    class="strip {kind}"
+    class:bar={place === 'bar'}
+    role={kind === 'urgent' ? 'alert' : 'status'}
+    data-testid="notice-{id}"
+  >
+    <span class="mark" aria-hidden="true"
+      >{kind === 'urgent' ? '!' : kind === 'warning' ? '△' : id === 'past' ? '◷' : '↔'}</span
+    >
     <!-- svelte-ignore a11y_no_noninteractive_tabindex (the keyboard must be able to scroll a long text) -->
     <p tabindex={place === 'bar' ? 0 : undefined}>
       <b>{title}</b>
       {detail}
-      {#if link}<a href={new URL(link.url, `${page.base}/`).href} onclick={id === 'origin' ? openOnLeader : undefined}>{link.text}</a>.{/if}
-      {#if id === 'switched' && page.site.switches[0]}{describeRechecked(page.commands.flows.values(), page.site.switches[0])}{/if}
+      {#if link}<a
+          href={new URL(link.url, `${page.base}/`).href}
+          onclick={id === 'origin' ? openOnLeader : undefined}>{link.text}</a
+        >.{/if}
+      {#if id === 'switched' && page.site.switches[0]}{describeRechecked(
+          page.commands.flows.values(),
+          page.site.switches[0],
+        )}{/if}
     </p>
     {#if id === 'idle' || id === 'ending'}
-      <button onclick={id === 'idle' ? page.access.renew : onlogin}>{id === 'idle' ? 'Stay logged in' : 'Log in again'}</button>
+      <button onclick={id === 'idle' ? page.access.renew : onlogin}
+        >{id === 'idle' ? 'Stay logged in' : 'Log in again'}</button
+      >
     {:else if id === 'relay' || id === 'trust'}
       <button onclick={() => (dismissed = [...dismissed, id])}>Dismiss</button>
     {:else if id === 'switched'}
@@ -99,7 +129,11 @@
     {:else if id === 'past' && replayMs !== undefined}
       <span class="steps">
         <button title="A minute earlier" onclick={() => stepReplay(-MINUTE)}>−1 min</button>
-        <button title="A minute later" disabled={replayMs + MINUTE >= page.site.ms} onclick={() => stepReplay(MINUTE)}>+1 min</button>
+        <button
+          title="A minute later"
+          disabled={replayMs + MINUTE >= page.site.ms}
+          onclick={() => stepReplay(MINUTE)}>+1 min</button
+        >
         <button class="primary" onclick={() => page.address.go({ past: '' })}>Back to now</button>
       </span>
     {/if}

@@ -3,7 +3,8 @@
   import type { Component } from 'svelte';
   import type { AppState } from '../state/page.svelte';
 
-  let { page, ms, View }: { page: AppState; ms: number; View: Component<{ page: AppState }> } = $props();
+  let { page, ms, View }: { page: AppState; ms: number; View: Component<{ page: AppState }> } =
+    $props();
 
   // svelte-ignore state_referenced_locally (the component is re-created for another time)
   const replay = page.at(ms);

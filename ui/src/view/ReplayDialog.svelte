@@ -22,7 +22,10 @@
 </script>
 
 <dialog aria-label="Replay" bind:this={dialog}>
-  <form method="dialog" onsubmit={() => chosen !== undefined && page.address.go({ past: formatUrlTime(chosen) })}>
+  <form
+    method="dialog"
+    onsubmit={() => chosen !== undefined && page.address.go({ past: formatUrlTime(chosen) })}
+  >
     <label for="past-moment">See all pages as they were at</label>
     <TimeField
       id="past-moment"

@@ -6,24 +6,40 @@
   import Icon from './parts/Icon.svelte';
   import PriorityMark from './parts/PriorityMark.svelte';
 
-  let { page, onoperator, onreplay }: { page: AppState; onoperator: () => void; onreplay: () => void } = $props();
+  let {
+    page,
+    onoperator,
+    onreplay,
+  }: { page: AppState; onoperator: () => void; onreplay: () => void } = $props();
 
-  /** A silence of the leader is shown from this length on, in ms. A heartbeat arrives every 200 ms. */
+  /**
+   * A silence of the leader is shown from this length on, in ms. A heartbeat arrives every 200 ms.
+   */
   const QUIET_MS = 1_000;
 
   const { query } = $derived(page.alarms);
   const { counts, unacknowledged, shelved } = $derived(page.alarms.summary);
   const annunciated = $derived(counts.filter(({ count }) => count > 0));
   const alarmNote = $derived(
-    [unacknowledged > 0 && `${unacknowledged} to acknowledge`, shelved > 0 && `${shelved} shelved`].filter(Boolean).join(', '),
+    [unacknowledged > 0 && `${unacknowledged} to acknowledge`, shelved > 0 && `${shelved} shelved`]
+      .filter(Boolean)
+      .join(', '),
   );
 
-  const roles = $derived([...new Set(page.access.me?.grants.map((grant) => grant.split('@')[0]))].join(', '));
+  const roles = $derived(
+    [...new Set(page.access.me?.grants.map((grant) => grant.split('@')[0]))].join(', '),
+  );
 
   const segments = $derived(page.site.cluster?.segments ?? []);
-  const controlled = $derived(segments.filter((segment) => page.site.cluster && isControlled(segment, page.site.cluster)).length);
+  const controlled = $derived(
+    segments.filter((segment) => page.site.cluster && isControlled(segment, page.site.cluster))
+      .length,
+  );
 
-  /** The state of the connection, and the details that are shown only to users who have asked for internals. */
+  /**
+   * The state of the connection, and the details that are shown only to users who have asked for
+   * internals.
+   */
   const link = $derived.by(() => {
     const { phase, node, via, term, sinceMs, reachable, known } = page.site.link;
     if (page.access.isLocked) return { label: 'Not logged in' };
@@ -41,36 +57,57 @@
 </script>
 
 <header>
-  <svg class="logo" viewBox="0 0 16 16" aria-hidden="true"><rect width="16" height="16" rx="4" /><path d="M3 9h2l2-5 2 8 2-5h2" /></svg>
+  <svg class="logo" viewBox="0 0 16 16" aria-hidden="true"
+    ><rect width="16" height="16" rx="4" /><path d="M3 9h2l2-5 2 8 2-5h2" /></svg
+  >
   <b class="site">{page.site.cluster?.siteName || 'Labkeeper'}</b>
   {#if query.data === undefined}
     <span class="quiet">{query.error ? 'Alarms unknown' : ''}</span>
   {:else}
     <span class="counts" class:old={query.error} role="group" aria-label="Alarms">
-      {#each annunciated as { priority, count } (priority)}<span><PriorityMark {priority} small />{count}</span>{:else}<span class="none"
-          >No alarms</span
-        >{/each}
+      {#each annunciated as { priority, count } (priority)}<span
+          ><PriorityMark {priority} small />{count}</span
+        >{:else}<span class="none">No alarms</span>{/each}
       {#if query.error}<span class="none">as of {formatClock(query.fetchedMs)}</span>{/if}
     </span>
     {#if alarmNote}<span class="quiet wide">{alarmNote}</span>{/if}
   {/if}
   {#if segments.length > 0}
-    <span class="wide" class:quiet={controlled === segments.length} class:short={controlled < segments.length}>
-      {page.site.isFresh ? `${controlled} of ${segments.length} segments controlled` : 'Owners unknown'}
+    <span
+      class="wide"
+      class:quiet={controlled === segments.length}
+      class:short={controlled < segments.length}
+    >
+      {page.site.isFresh
+        ? `${controlled} of ${segments.length} segments controlled`
+        : 'Owners unknown'}
     </span>
   {/if}
   {#if page.sound.isBlocked}
-    <button class="who muted" title="The browser blocks alarm sounds until you click on the page">Muted</button>
+    <button class="who muted" title="The browser blocks alarm sounds until you click on the page"
+      >Muted</button
+    >
   {/if}
   <span class="gap"></span>
-  <span class="link" class:short={page.site.link.phase === 'lost'} data-testid="link" title={link.title}
-    >{link.label}<span class="quiet internals" hidden={!page.operator.hasInternals}>{link.internals}</span></span
+  <span
+    class="link"
+    class:short={page.site.link.phase === 'lost'}
+    data-testid="link"
+    title={link.title}
+    >{link.label}<span class="quiet internals" hidden={!page.operator.hasInternals}
+      >{link.internals}</span
+    ></span
   >
-  <button class="who" title="{formatDate(page.site.ms)}{page.access.isRemote ? '' : '. See all pages at a past time'}" onclick={onreplay}
-    ><Icon name="history" /><time>{formatClock(page.site.ms)}</time> {zoneLabel(page.site.ms)}</button
+  <button
+    class="who"
+    title="{formatDate(page.site.ms)}{page.access.isRemote ? '' : '. See all pages at a past time'}"
+    onclick={onreplay}
+    ><Icon name="history" /><time>{formatClock(page.site.ms)}</time>
+    {zoneLabel(page.site.ms)}</button
   >
   <button class="who" title="Your name and settings" onclick={onoperator}
-    ><Icon name="user" />{page.operator.name || (page.access.isRemote ? 'Guest' : 'Your name?')}<span class="wide quiet">{roles}</span
+    ><Icon name="user" />{page.operator.name ||
+      (page.access.isRemote ? 'Guest' : 'Your name?')}<span class="wide quiet">{roles}</span
     ></button
   >
 </header>

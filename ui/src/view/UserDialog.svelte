@@ -7,7 +7,8 @@
   import { currentZone, isKnownZone } from '../format/time';
   import { zone } from '../format/zone.svelte';
 
-  let { page, onhelp, onlogin }: { page: AppState; onhelp: () => void; onlogin: () => void } = $props();
+  let { page, onhelp, onlogin }: { page: AppState; onhelp: () => void; onlogin: () => void } =
+    $props();
 
   const ZONES = [
     { name: 'site', text: 'Site' },
@@ -38,14 +39,20 @@
   <form method="dialog" onsubmit={saveName} autocomplete="off">
     {#if name}
       <p class="both">
-        <span><b>{name}</b>: {me?.grants.join(', ')}</span><button type="button" onclick={() => closeAndRun(onlogin)}>Log in again</button
-        ><button type="button" onclick={() => closeAndRun(() => page.access.logOut())}>Log out</button>
+        <span><b>{name}</b>: {me?.grants.join(', ')}</span><button
+          type="button"
+          onclick={() => closeAndRun(onlogin)}>Log in again</button
+        ><button type="button" onclick={() => closeAndRun(() => page.access.logOut())}
+          >Log out</button
+        >
       </p>
     {:else if !isRemote}
       <label for="your-name">Your name</label>
       <input id="your-name" name="name" value={page.operator.name} />
       {#if me?.caFingerprint}<p class="both">
-          It is not authenticated. <button type="button" onclick={() => closeAndRun(onlogin)}>Log in</button>
+          It is not authenticated. <button type="button" onclick={() => closeAndRun(onlogin)}
+            >Log in</button
+          >
         </p>{/if}
     {/if}
     <span>Theme</span>
@@ -56,7 +63,12 @@
       onchoose={(theme) => page.operator.setTheme(theme)}
     />
     <span>Time zone</span>
-    <Tabs label="Time zone" options={ZONES} chosen={zone.choice} onchoose={(choice) => page.operator.setZone(choice)} />
+    <Tabs
+      label="Time zone"
+      options={ZONES}
+      chosen={zone.choice}
+      onchoose={(choice) => page.operator.setZone(choice)}
+    />
     <p class="quiet small" data-testid="zone">
       Times are shown and typed in {currentZone()}.
       {#if zone.site && !isKnownZone(zone.site)}This browser does not know the site’s zone, {zone.site}.{/if}
@@ -68,12 +80,24 @@
       onchange={(isOn) => page.operator.setInternals(isOn)}
     />
     <span>Alarm line</span>
-    <Check text="below every page" checked={page.operator.hasAlarmLine} onchange={(isOn) => page.operator.setAlarmLine(isOn)} />
+    <Check
+      text="below every page"
+      checked={page.operator.hasAlarmLine}
+      onchange={(isOn) => page.operator.setAlarmLine(isOn)}
+    />
     <span>Sound</span>
-    <Check text="play alarm sounds" checked={page.operator.hasSound} onchange={(isOn) => page.operator.setSound(isOn)} />
+    <Check
+      text="play alarm sounds"
+      checked={page.operator.hasSound}
+      onchange={(isOn) => page.operator.setSound(isOn)}
+    />
     <span>Keys</span>
     <span>
-      <Check text="single-key shortcuts" checked={page.operator.hasKeys} onchange={(isOn) => page.operator.setKeys(isOn)} />
+      <Check
+        text="single-key shortcuts"
+        checked={page.operator.hasKeys}
+        onchange={(isOn) => page.operator.setKeys(isOn)}
+      />
       <button type="button" onclick={() => closeAndRun(onhelp)}>Show keys</button>
     </span>
     <p class="quiet small">Stored in this browser. Your name is recorded with every operation.</p>

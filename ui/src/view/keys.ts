@@ -1,4 +1,5 @@
-// Keyboard shortcuts. The handlers and the help use the same tables, so they cannot disagree. This module does no I/O.
+// Keyboard shortcuts. The handlers and the help use the same tables, so they cannot disagree. This
+// module does no I/O.
 
 export interface Key<Action extends string = string> {
   action: Action;
@@ -14,10 +15,17 @@ export interface Keys<Action extends string = string> {
   keys: readonly Key<Action>[];
 }
 
-const keysOf = <Action extends string>(heading: string, keys: readonly Key<Action>[]): Keys<Action> => ({ heading, keys });
+const keysOf = <Action extends string>(
+  heading: string,
+  keys: readonly Key<Action>[],
+): Keys<Action> => ({ heading, keys });
 
 export const EVERYWHERE = keysOf('Everywhere', [
-  { action: 'page', keys: ['0', '1', '2', '3', '4', '5', '6', '7', '8', '9'], help: 'go to a page' },
+  {
+    action: 'page',
+    keys: ['0', '1', '2', '3', '4', '5', '6', '7', '8', '9'],
+    help: 'go to a page',
+  },
   { action: 'filter', keys: ['/'], help: 'filter' },
   { action: 'segment', keys: ['g'], help: 'then a letter: the devices of that segment' },
   { action: 'silence', keys: ['m'], help: 'silence the alarms for a minute' },
@@ -86,11 +94,18 @@ export const TAGS = keysOf('Tags', [
   { action: 'pin', keys: ['p'], help: 'pin or unpin them' },
 ]);
 
-/** Assigns a unique letter to each name while letters remain: its first letter, else another of its letters, else any. */
+/**
+ * Assigns a unique letter to each name while letters remain: its first letter, else another of its
+ * letters, else any.
+ */
 export function shortcutLetters(names: readonly string[]): ReadonlyMap<string, string> {
   const free = new Set('abcdefghijklmnopqrstuvwxyz');
   const letters = new Map<string, string>();
-  for (const candidatesOf of [(name: string) => name.slice(0, 1), (name: string) => name, () => free]) {
+  for (const candidatesOf of [
+    (name: string) => name.slice(0, 1),
+    (name: string) => name,
+    () => free,
+  ]) {
     for (const name of names.filter((name) => !letters.has(name))) {
       const letter = [...candidatesOf(name.toLowerCase())].find((each) => free.delete(each));
       if (letter) letters.set(name, letter);
@@ -100,7 +115,10 @@ export function shortcutLetters(names: readonly string[]): ReadonlyMap<string, s
 }
 
 /** Returns the action for a key event, if there is one. */
-export function actionOf<Action extends string>(event: KeyboardEvent, { keys }: Keys<Action>): Action | undefined {
+export function actionOf<Action extends string>(
+  event: KeyboardEvent,
+  { keys }: Keys<Action>,
+): Action | undefined {
   if (event.altKey || event.metaKey) return undefined;
   const pressed = event.ctrlKey ? `Ctrl+${event.key}` : event.key;
   return keys.find((key) => key.keys.includes(pressed))?.action;
@@ -108,7 +126,11 @@ export function actionOf<Action extends string>(event: KeyboardEvent, { keys }: 
 
 /** Checks whether the event's target accepts text. */
 export function isTyping({ target }: Event): boolean {
-  return target instanceof HTMLInputElement || target instanceof HTMLTextAreaElement || target instanceof HTMLSelectElement;
+  return (
+    target instanceof HTMLInputElement ||
+    target instanceof HTMLTextAreaElement ||
+    target instanceof HTMLSelectElement
+  );
 }
 
 /** Returns the label on a key. */

@@ -17,9 +17,11 @@ const live: LinkView = {
   switched: undefined,
 };
 const check = (view: Partial<LinkView>, expected: string[], now = 0) =>
-  expect(noticesOf({ ...live, ...view }, now, '16:24:05 UTC').map(({ kind, title, detail }) => `${kind}: ${title}. ${detail}`)).toEqual(
-    expected,
-  );
+  expect(
+    noticesOf({ ...live, ...view }, now, '16:24:05 UTC').map(
+      ({ kind, title, detail }) => `${kind}: ${title}. ${detail}`,
+    ),
+  ).toEqual(expected);
 
 describe('the strip', () => {
   it('is empty in normal operation and while first connecting', () => {
@@ -46,10 +48,17 @@ describe('the strip', () => {
     const switched = { from: 'n1', to: 'n2', term: 9, outageMs: 840, at: 5_000 };
     check({ switched }, ['info: Now on n2. n1 was lost; live again after 0.8 s.'], 35_000);
     check({ switched }, [], 35_001);
-    check({ switched: { ...switched, from: 'n2' } }, ['info: Back on n2. n2 was lost; live again after 0.8 s.'], 5_000);
+    check(
+      { switched: { ...switched, from: 'n2' } },
+      ['info: Back on n2. n2 was lost; live again after 0.8 s.'],
+      5_000,
+    );
   });
   it('offers a link to another node when the origin node is down', () => {
     const [notice] = noticesOf({ ...live, originDown: 'n1' }, 0, '');
-    expect(notice).toMatchObject({ id: 'origin', link: { url: 'http://n2', text: 'open it on n2' } });
+    expect(notice).toMatchObject({
+      id: 'origin',
+      link: { url: 'http://n2', text: 'open it on n2' },
+    });
   });
 });

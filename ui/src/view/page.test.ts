@@ -2,7 +2,13 @@ import { create, fromBinary, fromJson, type MessageInitShape, toBinary } from '@
 import { flushSync, mount, tick, unmount } from 'svelte';
 import { afterEach, describe, expect, it } from 'vitest';
 import { GrantCause, NodeRole } from '../gen/labkeeper/v1/cluster_pb.js';
-import { CommandKind, CommandSchema, CommandState, RampState, SetSetpointRequestSchema } from '../gen/labkeeper/v1/command_pb.js';
+import {
+  CommandKind,
+  CommandSchema,
+  CommandState,
+  RampState,
+  SetSetpointRequestSchema,
+} from '../gen/labkeeper/v1/command_pb.js';
 import { LiveRequestSchema, LiveResponseSchema } from '../gen/labkeeper/v1/live_pb.js';
 import { Access } from '../gen/labkeeper/v1/site_pb.js';
 import { TagReadingSchema } from '../gen/labkeeper/v1/tag_pb.js';
@@ -16,10 +22,15 @@ const N2 = 'http://n2:1';
 const AT = Date.UTC(2026, 10, 22, 16, 24, 5);
 const SETPOINT = 'cryo/chiller-1/temperature_setpoint';
 
-type ResponseKind = NonNullable<Exclude<MessageInitShape<typeof LiveResponseSchema>, { $typeName: string }>['kind']>;
+type ResponseKind = NonNullable<
+  Exclude<MessageInitShape<typeof LiveResponseSchema>, { $typeName: string }>['kind']
+>;
 type FakeResponse = [status: number, body: unknown] | undefined;
 
-/** A browser whose time, animation frames, sockets and HTTP responses are controlled by the test. It never waits for real time. */
+/**
+ * A browser whose time, animation frames, sockets and HTTP responses are controlled by the test. It
+ * never waits for real time.
+ */
 class FakeBrowser implements Browser {
   private location = `${N1}/tags`;
   readonly savedPeers = [];
@@ -40,12 +51,20 @@ class FakeBrowser implements Browser {
       this.subscribed.push(subscription?.selectors);
       this.fast = subscription?.also[0]?.selectors;
     };
-    const socket = { binaryType: '', onopen: null, onclose: null, onmessage: null, send, close: () => {} };
+    const socket = {
+      binaryType: '',
+      onopen: null,
+      onclose: null,
+      onmessage: null,
+      send,
+      close: () => {},
+    };
     this.sockets.set(url.replace('ws:', 'http:').replace('/api/v1/live', ''), socket);
     return socket;
   };
   fetch = (async (url: string, init?: RequestInit) => {
-    if (init?.method === 'POST') this.posted.push({ url, body: JSON.parse((init.body as string | undefined) ?? 'null') });
+    if (init?.method === 'POST')
+      this.posted.push({ url, body: JSON.parse((init.body as string | undefined) ?? 'null') });
     const response = this.respond(url);
     if (!response) throw new TypeError('refused');
     return new Response(JSON.stringify(response[1]), { status: response[0] });
@@ -97,7 +116,12 @@ class FakeBrowser implements Browser {
   }
 }
 
-const welcome = (node: string, isLeader: boolean, term: bigint, version = '0.2.0'): ResponseKind => ({
+const welcome = (
+  node: string,
+  isLeader: boolean,
+  term: bigint,
+  version = '0.2.0',
+): ResponseKind => ({
   case: 'welcome',
   value: { node, isLeader, term, peers: [N1, N2], timeUnixMs: BigInt(AT), version },
 });
@@ -112,19 +136,46 @@ const snapshot = (term: bigint, generation = 1): ResponseKind => ({
     term,
     generation,
     tags: [
-      { tag: 'vacuum/stand-1/gauge_high', unit: 'mbar', owner: 'n2', type: 'f32', access: Access.READ, sample: sample(3.1e-9) },
       {
-        ...{ tag: SETPOINT, unit: 'degC', owner: 'n1', type: 'f32', access: Access.READ_WRITE, sample: sample(20) },
+        tag: 'vacuum/stand-1/gauge_high',
+        unit: 'mbar',
+        owner: 'n2',
+        type: 'f32',
+        access: Access.READ,
+        sample: sample(3.1e-9),
+      },
+      {
+        ...{
+          tag: SETPOINT,
+          unit: 'degC',
+          owner: 'n1',
+          type: 'f32',
+          access: Access.READ_WRITE,
+          sample: sample(20),
+        },
         limits: { min: 5, max: 40 },
         rung: 'F1',
-        setpoint: { value: sample(20).value, revision: 3n, state: CommandState.VERIFIED, actor: 'ada' },
+        setpoint: {
+          value: sample(20).value,
+          revision: 3n,
+          state: CommandState.VERIFIED,
+          actor: 'ada',
+        },
       },
     ],
   },
 });
 const frame = (term: bigint, value: number): ResponseKind => ({
   case: 'frame',
-  value: { term, generation: 1, baseUnixMs: BigInt(AT), ids: [1], values: [value], dtMs: [100], qualities: [Quality.GOOD] },
+  value: {
+    term,
+    generation: 1,
+    baseUnixMs: BigInt(AT),
+    ids: [1],
+    values: [value],
+    dtMs: [100],
+    qualities: [Quality.GOOD],
+  },
 });
 
 let mounted: Record<string, never> | undefined;
@@ -151,19 +202,24 @@ async function open(): Promise<{ browser: FakeBrowser; page: AppState }> {
 
 const row = (tag: string) => document.querySelector<HTMLElement>(`[data-row="${tag}"]`);
 const cells = (tag: string) =>
-  [...(row(tag)?.querySelectorAll('[role=gridcell]') ?? [])].map((cell) => cell.textContent?.trim().replace(/\s+/g, ' '));
+  [...(row(tag)?.querySelectorAll('[role=gridcell]') ?? [])].map((cell) =>
+    cell.textContent?.trim().replace(/\s+/g, ' '),
+  );
 const press = (target: Element | null, key: string, more: KeyboardEventInit = {}) =>
-  target?.dispatchEvent(new KeyboardEvent('keydown', { key, bubbles: true, cancelable: true, ...more }));
+  target?.dispatchEvent(
+    new KeyboardEvent('keydown', { key, bubbles: true, cancelable: true, ...more }),
+  );
 const grid = () => document.querySelector('[role=grid]');
 const panel = () => document.querySelector<HTMLElement>('section[aria-label=Setpoint]');
 
 describe('the live table', () => {
   it('shows every tag with value, unit, quality, age, setpoint and owner, ordered by name', async () => {
     await open();
-    expect([...document.querySelectorAll('[data-row]')].map((each) => (each as HTMLElement).dataset['row'])).toEqual([
-      SETPOINT,
-      'vacuum/stand-1/gauge_high',
-    ]);
+    expect(
+      [...document.querySelectorAll('[data-row]')].map(
+        (each) => (each as HTMLElement).dataset['row'],
+      ),
+    ).toEqual([SETPOINT, 'vacuum/stand-1/gauge_high']);
     expect(cells(SETPOINT)).toEqual(['20.00', '°C', 'Good', '< 1 s', '20.00 verified', 'n1']);
     expect(document.querySelector('[data-testid=link]')?.textContent).toContain('n1 leads, term 3');
   });
@@ -192,7 +248,9 @@ describe('the live table', () => {
     browser.emit(N2, frame(4n, 21));
     await browser.advance(500);
     expect(cells(SETPOINT)[0]).toBe('21.00');
-    expect(document.querySelector('[data-testid=notice-switched]')?.textContent).toContain('Now on n2');
+    expect(document.querySelector('[data-testid=notice-switched]')?.textContent).toContain(
+      'Now on n2',
+    );
   });
 
   it('reports when the next leader runs another version', async () => {
@@ -235,7 +293,9 @@ describe('Confirm without a leader', () => {
 
   it('is reported as not sent during a longer outage', async () => {
     expect(await confirmAfter(20_000)).toEqual([]);
-    expect(panel()?.querySelector('[aria-label=Review] [role=alert]')?.textContent).toContain('Not sent');
+    expect(panel()?.querySelector('[aria-label=Review] [role=alert]')?.textContent).toContain(
+      'Not sent',
+    );
   });
 });
 
@@ -247,12 +307,31 @@ describe('a takeover', () => {
       leader: 'n1',
       nodes: [{ name: 'n1' }, { name: 'n2', draining: true }],
       segments: [
-        { name: 'cryo', owner: 'n2', epoch, leaseRemainingMs: 1_240n, devices: 2, devicesOnline: 2, cause: GrantCause.SESSION_EXPIRED },
+        {
+          name: 'cryo',
+          owner: 'n2',
+          epoch,
+          leaseRemainingMs: 1_240n,
+          devices: 2,
+          devicesOnline: 2,
+          cause: GrantCause.SESSION_EXPIRED,
+        },
       ],
-      takeovers: [{ segment: 'cryo', from: 'n1', to: 'n2', epoch: 3n, beganUnixMs: BigInt(AT - 12_000), assignedMs: 1_810n, ...more }],
+      takeovers: [
+        {
+          segment: 'cryo',
+          from: 'n1',
+          to: 'n2',
+          epoch: 3n,
+          beganUnixMs: BigInt(AT - 12_000),
+          assignedMs: 1_810n,
+          ...more,
+        },
+      ],
     },
   });
-  const text = (selector: string) => document.querySelector(selector)?.textContent?.trim().replace(/\s+/g, ' ');
+  const text = (selector: string) =>
+    document.querySelector(selector)?.textContent?.trim().replace(/\s+/g, ' ');
 
   it('shows the new owner, the gap in control, and the draining node', async () => {
     const { browser } = await open();
@@ -264,7 +343,16 @@ describe('a takeover', () => {
         cell.textContent?.trim().replace(/\s+/g, ' '),
       );
     expect(rowOf('Segment owners')).toEqual(['cryo', 'n2', '2', '', 'n1 was lost', 'taking over']);
-    expect(rowOf('Takeover at')).toEqual(['cryo', 'n2', '16:23:53.000', '1 810 ms', '–', '–', '–', '']);
+    expect(rowOf('Takeover at')).toEqual([
+      'cryo',
+      'n2',
+      '16:23:53.000',
+      '1 810 ms',
+      '–',
+      '–',
+      '–',
+      '',
+    ]);
     expect(text('[aria-label="Node n2"] h2')).toContain('Draining, 1 left');
     browser.emit(N1, cluster(3n, { enabledMs: 1_911n }));
     await browser.advance(16);
@@ -275,7 +363,8 @@ describe('a takeover', () => {
   it('keeps a tag held until a user confirms it', async () => {
     const { browser, page } = await open();
     const held = snapshot(3n);
-    if (held.case === 'snapshot') Object.assign(held.value.tags?.[1] ?? {}, { hold: { reason: 1 } });
+    if (held.case === 'snapshot')
+      Object.assign(held.value.tags?.[1] ?? {}, { hold: { reason: 1 } });
     browser.emit(N1, held);
     await browser.advance(16);
     expect(cells(SETPOINT)[4]).toBe('20.00 held');
@@ -283,14 +372,20 @@ describe('a takeover', () => {
     press(grid(), 'Enter');
     await browser.advance(0);
     expect(page.commands.flows.size, 'no draft begins').toBe(0);
-    expect(panel()?.querySelector('[data-testid=notice-tag]')?.textContent).toContain('until a user has checked it');
+    expect(panel()?.querySelector('[data-testid=notice-tag]')?.textContent).toContain(
+      'until a user has checked it',
+    );
     expect(panel()?.querySelector<HTMLButtonElement>('button.primary')?.disabled).toBe(true);
-    const confirmButton = [...(panel()?.querySelectorAll('button') ?? [])].find((button) => button.textContent?.includes('Allow writes'));
+    const confirmButton = [...(panel()?.querySelectorAll('button') ?? [])].find((button) =>
+      button.textContent?.includes('Allow writes'),
+    );
     browser.respond = (url) => (url.endsWith('/holds/confirm') ? [200, {}] : undefined);
     confirmButton?.click();
     confirmButton?.click();
     await browser.advance(0);
-    expect(browser.posted.map(({ body }) => body)).toMatchObject([{ tag: SETPOINT, actor: 'operator' }]);
+    expect(browser.posted.map(({ body }) => body)).toMatchObject([
+      { tag: SETPOINT, actor: 'operator' },
+    ]);
   });
 
   it.each([
@@ -299,8 +394,14 @@ describe('a takeover', () => {
   ])('shows no countdown for a stalled ramp, and offers to %s', async (choice, adopt) => {
     const { browser } = await open();
     const held = snapshot(3n);
-    const ramp = { state: RampState.RAMPING, target: sample(30.125).value, ratePerS: 0.5, timeToTargetS: 0 };
-    if (held.case === 'snapshot') Object.assign(held.value.tags?.[1] ?? {}, { hold: { reason: 1 }, ramp });
+    const ramp = {
+      state: RampState.RAMPING,
+      target: sample(30.125).value,
+      ratePerS: 0.5,
+      timeToTargetS: 0,
+    };
+    if (held.case === 'snapshot')
+      Object.assign(held.value.tags?.[1] ?? {}, { hold: { reason: 1 }, ramp });
     browser.emit(N1, held);
     await browser.advance(16);
     press(grid(), 'ArrowDown');
@@ -308,7 +409,9 @@ describe('a takeover', () => {
     expect(text('[data-testid=ramp]')).toContain('Stalled');
     expect(panel()?.textContent).not.toMatch(/left|done at|Allow writes/);
     browser.respond = (url) => (url.endsWith('/holds/confirm') ? [200, {}] : undefined);
-    [...(panel()?.querySelectorAll('button') ?? [])].find((button) => button.textContent?.trim() === choice)?.click();
+    [...(panel()?.querySelectorAll('button') ?? [])]
+      .find((button) => button.textContent?.trim() === choice)
+      ?.click();
     await browser.advance(0);
     expect(browser.posted.map(({ body }) => (body as { adopt?: boolean }).adopt)).toEqual([adopt]);
   });
@@ -317,7 +420,10 @@ describe('a takeover', () => {
 describe('setting a setpoint with the keyboard', () => {
   const command = (state: CommandState, id: string) =>
     ({ case: 'command', value: create(CommandSchema, { id, tag: SETPOINT, state }) }) as const;
-  const states = () => [...document.querySelectorAll('ol [data-state]')].map((step) => (step as HTMLElement).dataset['state']);
+  const states = () =>
+    [...document.querySelectorAll('ol [data-state]')].map(
+      (step) => (step as HTMLElement).dataset['state'],
+    );
 
   async function reviewed(text: string) {
     const { browser, page } = await open();
@@ -337,10 +443,14 @@ describe('setting a setpoint with the keyboard', () => {
 
   it('reviews first, sends once, and shows each step as the site reports it', async () => {
     const { browser } = await reviewed('22.5');
-    expect(document.querySelector('[data-testid=review]')?.textContent?.replace(/\s+/g, ' ').trim()).toBe('20.00 → 22.50 °C (+2.500)');
+    expect(
+      document.querySelector('[data-testid=review]')?.textContent?.replace(/\s+/g, ' ').trim(),
+    ).toBe('20.00 → 22.50 °C (+2.500)');
     expect(browser.posted).toEqual([]);
     browser.respond = (url) =>
-      url.endsWith('/commands') ? [200, { command: { id: '', tag: SETPOINT, state: 'COMMAND_STATE_COMMITTED' } }] : undefined;
+      url.endsWith('/commands')
+        ? [200, { command: { id: '', tag: SETPOINT, state: 'COMMAND_STATE_COMMITTED' } }]
+        : undefined;
     press(panel(), 'Enter', { ctrlKey: true });
     press(panel(), 'Enter', { ctrlKey: true });
     await browser.advance(0);
@@ -372,7 +482,9 @@ describe('setting a setpoint with the keyboard', () => {
     browser.respond = (url) => {
       const id = (browser.posted[0]?.body as { id: string }).id;
       const error = { code: 'LAB3005', message: '99 is outside 5 to 40', remedy: 'Choose less.' };
-      return url.endsWith('/commands') ? [200, { command: { id, tag: SETPOINT, state: 'COMMAND_STATE_REJECTED', error } }] : undefined;
+      return url.endsWith('/commands')
+        ? [200, { command: { id, tag: SETPOINT, state: 'COMMAND_STATE_REJECTED', error } }]
+        : undefined;
     };
     press(panel(), 'Enter', { ctrlKey: true });
     await browser.advance(0);
@@ -406,10 +518,17 @@ describe('setting a setpoint with the keyboard', () => {
 
 describe('alarms', () => {
   const alarm = (more: object = {}) => ({
-    ...{ alarm: `${SETPOINT}/high`, state: 'unacknowledged', priority: 'high', occurrence: '3', active: true },
+    ...{
+      alarm: `${SETPOINT}/high`,
+      state: 'unacknowledged',
+      priority: 'high',
+      occurrence: '3',
+      active: true,
+    },
     ...{ raisedUnixNs: `${AT - 240_000}000000`, value: { number: 31.5 }, unit: 'degC', ...more },
   });
-  const text = (selector: string) => document.querySelector(selector)?.textContent?.replace(/\s+/g, ' ').trim();
+  const text = (selector: string) =>
+    document.querySelector(selector)?.textContent?.replace(/\s+/g, ' ').trim();
   const openWith = async (...alarms: object[]) => {
     const { browser, page } = await open();
     browser.respond = (url) => (url.endsWith('/alarms') ? [200, { alarms }] : undefined);
@@ -429,10 +548,13 @@ describe('alarms', () => {
     await openWith(alarm());
     expect(text('[aria-label=Alarms]')).toBe('1');
     expect(text('header')).toContain('1 to acknowledge');
-    expect(row(SETPOINT)?.querySelector('svg')?.getAttribute('aria-label')).toBe('high, not acknowledged');
-    expect(text('footer'), 'the live value with its quality, not the one that raised the alarm').toContain(
-      'Temperature setpoint high chiller-1 20.00◷ °C, for 4 min',
+    expect(row(SETPOINT)?.querySelector('svg')?.getAttribute('aria-label')).toBe(
+      'high, not acknowledged',
     );
+    expect(
+      text('footer'),
+      'the live value with its quality, not the one that raised the alarm',
+    ).toContain('Temperature setpoint high chiller-1 20.00◷ °C, for 4 min');
   });
 
   it('are acknowledged once for the displayed occurrence, and shown as acknowledged after the site confirms', async () => {
@@ -443,10 +565,14 @@ describe('alarms', () => {
     button?.click();
     button?.click();
     await browser.advance(0);
-    expect(browser.posted.map(({ body }) => body)).toMatchObject([{ alarm: `${SETPOINT}/high`, occurrence: '3', actor: 'ann' }]);
+    expect(browser.posted.map(({ body }) => body)).toMatchObject([
+      { alarm: `${SETPOINT}/high`, occurrence: '3', actor: 'ann' },
+    ]);
     expect(text('footer'), 'the site has not confirmed it').toContain('Acknowledge');
     browser.respond = (url) =>
-      url.endsWith('/alarms') ? [200, { alarms: [alarm({ state: 'acknowledged', acknowledged: true })] }] : undefined;
+      url.endsWith('/alarms')
+        ? [200, { alarms: [alarm({ state: 'acknowledged', acknowledged: true })] }]
+        : undefined;
     browser.emit(N1, { case: 'heartbeat', value: { timeUnixMs: BigInt(AT) } });
     await browser.advance(1_000);
     expect(text('footer')).toBeUndefined();
@@ -455,8 +581,13 @@ describe('alarms', () => {
 
   it('show why an acknowledgement failed', async () => {
     const { browser } = await openWith(alarm());
-    const changed = { code: 'LAB7102', message: 'it has occurrence 4 by now', remedy: 'Look at it again.' };
-    browser.respond = (url) => (url.endsWith('/acknowledge') ? [409, changed] : [200, { alarms: [alarm()] }]);
+    const changed = {
+      code: 'LAB7102',
+      message: 'it has occurrence 4 by now',
+      remedy: 'Look at it again.',
+    };
+    browser.respond = (url) =>
+      url.endsWith('/acknowledge') ? [409, changed] : [200, { alarms: [alarm()] }];
     document.querySelector<HTMLButtonElement>('footer button')?.click();
     await browser.advance(0);
     expect(text('footer [role=alert]')).toBe('it has occurrence 4 by now');
@@ -507,7 +638,8 @@ describe('the trends', () => {
   const fakeHistory = (browser: FakeBrowser) => {
     const requests: string[] = [];
     browser.respond = (url) => {
-      if (url.includes('/history?') && !url.includes('format=summary')) requests.push(new URL(url).searchParams.get('selector') ?? '');
+      if (url.includes('/history?') && !url.includes('format=summary'))
+        requests.push(new URL(url).searchParams.get('selector') ?? '');
       return url.includes('/history?') ? [200, {}] : undefined;
     };
     return requests;
@@ -565,7 +697,11 @@ describe('the keys', () => {
     await open();
     press(document.body, '?');
     const listed = document.querySelector('dialog[open]')?.textContent?.replace(/\s+/g, ' ');
-    for (const line of ['0 to 9 go to a page: 1 Overview, 2 Devices', '↓j next row', 'Ctrl+Enter write the reviewed value'])
+    for (const line of [
+      '0 to 9 go to a page: 1 Overview, 2 Devices',
+      '↓j next row',
+      'Ctrl+Enter write the reviewed value',
+    ])
       expect(listed).toContain(line);
   });
 });
@@ -578,7 +714,13 @@ describe('blockers', () => {
     browser.respond = (url) => {
       if (!url.includes('/explain?')) return undefined;
       requests += 1;
-      return [200, { refused: true, reasons: [{ weight: 'refuses', about: 'interlock', code: 'LAB7201', message }] }];
+      return [
+        200,
+        {
+          refused: true,
+          reasons: [{ weight: 'refuses', about: 'interlock', code: 'LAB7201', message }],
+        },
+      ];
     };
     press(grid(), 'ArrowDown');
     await browser.advance(0);
@@ -620,7 +762,8 @@ describe('a draft', () => {
   it('of a tag that was never set shows the difference from its readback', async () => {
     const { browser } = await open();
     const withoutSetpoint = snapshot(3n);
-    if (withoutSetpoint.case === 'snapshot') Object.assign(withoutSetpoint.value.tags?.[1] ?? {}, { setpoint: undefined });
+    if (withoutSetpoint.case === 'snapshot')
+      Object.assign(withoutSetpoint.value.tags?.[1] ?? {}, { setpoint: undefined });
     browser.emit(N1, withoutSetpoint);
     await browser.advance(16);
     press(grid(), 'Home');
@@ -633,7 +776,9 @@ describe('a draft', () => {
     flushSync();
     entry.form?.requestSubmit();
     await browser.advance(0);
-    expect(document.querySelector('[data-testid=review]')?.textContent?.replace(/\s+/g, ' ').trim()).toBe('20.00 → 225.0 °C (+205.0)');
+    expect(
+      document.querySelector('[data-testid=review]')?.textContent?.replace(/\s+/g, ' ').trim(),
+    ).toBe('20.00 → 225.0 °C (+205.0)');
   });
 });
 
@@ -649,14 +794,26 @@ describe('a dead node', () => {
           { name: 'n1', role: NodeRole.LEADER, ...fields },
           { name: 'n2', role: NodeRole.UNREACHABLE, ...fields },
         ],
-        segments: [{ name: 'cryo', owner: 'n2', epoch: 3n, leaseRemainingMs: 0n, devices: 2, devicesOnline: 2 }],
+        segments: [
+          {
+            name: 'cryo',
+            owner: 'n2',
+            epoch: 3n,
+            leaseRemainingMs: 0n,
+            devices: 2,
+            devicesOnline: 2,
+          },
+        ],
       },
     });
     await browser.advance(16);
-    const card = (node: string) => document.querySelector(`[aria-label="Node ${node}"]`)?.textContent;
+    const card = (node: string) =>
+      document.querySelector(`[aria-label="Node ${node}"]`)?.textContent;
     expect(card('n1')).toContain('68 samples/s');
     expect(card('n2')).not.toMatch(/samples|entry/);
-    expect(document.querySelector('table[aria-label="Segment owners"]')?.textContent).toContain('not controlled');
+    expect(document.querySelector('table[aria-label="Segment owners"]')?.textContent).toContain(
+      'not controlled',
+    );
     expect(document.querySelector('header')?.textContent).toContain('0 of 1 segments controlled');
     browser.sockets.get(N1)?.onclose?.();
     await browser.advance(500);
@@ -666,13 +823,20 @@ describe('a dead node', () => {
 
 describe('the demo', () => {
   const DEMO_URL = 'http://127.0.0.1:7698';
-  const button = () => [...document.querySelectorAll('button')].find(({ textContent }) => textContent === 'Kill the leader');
-  const statusText = () => button()?.parentElement?.querySelector('[role=status]')?.textContent?.trim();
+  const button = () =>
+    [...document.querySelectorAll('button')].find(
+      ({ textContent }) => textContent === 'Kill the leader',
+    );
+  const statusText = () =>
+    button()?.parentElement?.querySelector('[role=status]')?.textContent?.trim();
 
   async function openCluster(demonstration: string) {
     const { browser } = await open();
     press(document.body, '7');
-    browser.emit(N1, { case: 'cluster', value: { leader: 'n1', nodes: [{ name: 'n1', role: NodeRole.LEADER }], demonstration } });
+    browser.emit(N1, {
+      case: 'cluster',
+      value: { leader: 'n1', nodes: [{ name: 'n1', role: NodeRole.LEADER }], demonstration },
+    });
     await browser.advance(16);
     return browser;
   }
@@ -738,27 +902,41 @@ it('a kiosk rotates through the pages and offers no operations', async () => {
   expect(seen).toEqual(['Overview', 'Devices', 'Trends', 'Alarms', 'Overview']);
   page.address.go({ page: 'tags', subject: SETPOINT });
   await browser.advance(0);
-  const buttons = [...document.querySelectorAll('main button')].map((button) => button.textContent?.trim());
+  const buttons = [...document.querySelectorAll('main button')].map((button) =>
+    button.textContent?.trim(),
+  );
   expect(buttons.filter((text) => /^(Set|Review|Take control)\b/.test(text ?? ''))).toEqual([]);
 });
 
 describe('the commands page', () => {
-  const button = (text: string) => [...document.querySelectorAll('main button')].find((each) => each.textContent?.includes(text));
+  const button = (text: string) =>
+    [...document.querySelectorAll('main button')].find((each) => each.textContent?.includes(text));
 
   it('confirms the reviewed commands of several tags together', async () => {
     const { browser, page } = await open();
     for (const tag of [SETPOINT, 'laser/laser-1/power'])
-      page.commands.propose(create(TagReadingSchema, { tag, type: 'f32', access: Access.READ_WRITE }), undefined, '7');
+      page.commands.propose(
+        create(TagReadingSchema, { tag, type: 'f32', access: Access.READ_WRITE }),
+        undefined,
+        '7',
+      );
     press(document.body, '6');
     await browser.advance(0);
     (button('Confirm all 2') as HTMLButtonElement).click();
     await browser.advance(0);
     // No node responds, so the first command goes to both with one id, and the second waits for it.
     const sent = () => [
-      ...new Map(browser.posted.map(({ body }) => body as { id: string; tag: string }).map(({ id, tag }) => [id, tag])).values(),
+      ...new Map(
+        browser.posted
+          .map(({ body }) => body as { id: string; tag: string })
+          .map(({ id, tag }) => [id, tag]),
+      ).values(),
     ];
     expect(sent()).toEqual([SETPOINT]);
-    browser.respond = (url) => (url.endsWith('/commands') ? [200, { command: { state: 'COMMAND_STATE_VERIFIED' } }] : undefined);
+    browser.respond = (url) =>
+      url.endsWith('/commands')
+        ? [200, { command: { state: 'COMMAND_STATE_VERIFIED' } }]
+        : undefined;
     await browser.advance(600);
     await browser.advance(0);
     expect(sent()).toEqual([SETPOINT, 'laser/laser-1/power']);
@@ -769,10 +947,16 @@ describe('the commands page', () => {
     const { browser, page } = await open();
     const tags = [SETPOINT, 'laser/laser-1/power', 'gas/gas-1/valve'];
     for (const tag of tags)
-      page.commands.propose(create(TagReadingSchema, { tag, type: 'f32', access: Access.READ_WRITE }), undefined, '7');
+      page.commands.propose(
+        create(TagReadingSchema, { tag, type: 'f32', access: Access.READ_WRITE }),
+        undefined,
+        '7',
+      );
     press(document.body, '6');
     await browser.advance(0);
-    const reason = document.querySelector<HTMLInputElement>('[aria-label="Reviewed, not sent"] input') as HTMLInputElement;
+    const reason = document.querySelector<HTMLInputElement>(
+      '[aria-label="Reviewed, not sent"] input',
+    ) as HTMLInputElement;
     reason.value = 'new sample';
     reason.dispatchEvent(new Event('input', { bubbles: true }));
     // The first is accepted and the second is refused.
@@ -787,9 +971,14 @@ describe('the commands page', () => {
     await browser.advance(0);
     await browser.advance(0);
     expect(browser.posted.map(({ body }) => body)).toMatchObject(
-      tags.slice(0, 2).map((tag, at) => ({ tag, reason: expect.stringMatching(`^new sample \\[set \\w{8}, ${at + 1} of 3]$`) })),
+      tags.slice(0, 2).map((tag, at) => ({
+        tag,
+        reason: expect.stringMatching(`^new sample \\[set \\w{8}, ${at + 1} of 3]$`),
+      })),
     );
-    const set = document.querySelector('[aria-label="Reviewed, not sent"]')?.textContent?.replace(/\s+/g, ' ');
+    const set = document
+      .querySelector('[aria-label="Reviewed, not sent"]')
+      ?.textContent?.replace(/\s+/g, ' ');
     expect(set).toMatch(/temperature_setpoint.*verified.*power.*LAB3005 too much.*valve/);
     expect(button('Confirm it')).toBeDefined();
   });
@@ -815,7 +1004,9 @@ describe('with nothing to show', () => {
   const cluster =
     (more: object) =>
     (url: string): FakeResponse =>
-      url.endsWith('/cluster') ? [200, { answeredBy: 'n1', nodes: [{ name: 'n1', grpc: '10.0.0.1:7600' }], ...more }] : undefined;
+      url.endsWith('/cluster')
+        ? [200, { answeredBy: 'n1', nodes: [{ name: 'n1', grpc: '10.0.0.1:7600' }], ...more }]
+        : undefined;
   async function empty(respond: FakeBrowser['respond']) {
     const browser = new FakeBrowser();
     browser.respond = respond;
@@ -827,7 +1018,9 @@ describe('with nothing to show', () => {
     return document.querySelector('[data-testid=empty]')?.textContent;
   }
   it('explains how to initialize a site', async () => {
-    expect(await empty(cluster({ initialised: false }))).toContain('labkeeper cluster init --endpoint 10.0.0.1:7600');
+    expect(await empty(cluster({ initialised: false }))).toContain(
+      'labkeeper cluster init --endpoint 10.0.0.1:7600',
+    );
   });
   it('explains how to configure devices', async () => {
     expect(await empty(cluster({ initialised: true, siteVersion: '0' }))).toContain(
@@ -844,7 +1037,10 @@ describe('authentication', () => {
     const { browser, page } = await open();
     const strip = () => document.querySelector('[data-testid=notice-open]');
     expect(strip()).toBeNull();
-    browser.emit(N1, { case: 'welcome', value: { node: 'n1', isLeader: true, term: 3n, exposed: true } });
+    browser.emit(N1, {
+      case: 'welcome',
+      value: { node: 'n1', isLeader: true, term: 3n, exposed: true },
+    });
     for (const name of ['tags', 'audit']) {
       page.address.go({ page: name });
       await browser.advance(16);
@@ -858,6 +1054,10 @@ describe('authentication', () => {
     browser.sockets.clear();
     await browser.advance(10_000);
     const dialog = document.querySelector('dialog[aria-label="Log in"]');
-    expect([dialog?.querySelector('a')?.href, dialog?.querySelector('input'), browser.sockets.size]).toEqual(['https://n1:1/', null, 0]);
+    expect([
+      dialog?.querySelector('a')?.href,
+      dialog?.querySelector('input'),
+      browser.sockets.size,
+    ]).toEqual(['https://n1:1/', null, 0]);
   });
 });

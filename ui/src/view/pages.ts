@@ -1,4 +1,5 @@
-// Discovers the pages. Each is a folder with a `View.svelte`, which exports its title and shortcut. There is no other list.
+// Discovers the pages. Each is a folder with a `View.svelte`, which exports its title and shortcut.
+// There is no other list.
 
 import type { Component } from 'svelte';
 import type { AppState } from '../state/page.svelte';
@@ -16,9 +17,15 @@ interface Module {
   isSecondary?: boolean;
   /** Whether it lists alarms itself, and so needs no alarm line. */
   listsAlarms?: boolean;
-  /** Replay support: `own` if it shows past times itself, `none` if it is not recorded. By default it is rendered with the replay state. */
+  /**
+   * Replay support: `own` if it shows past times itself, `none` if it is not recorded. By default
+   * it is rendered with the replay state.
+   */
   replay?: 'own' | 'none';
-  /** `viewers` also shows the page on the read-only port. `users` requires a login. By default, only the read-only port hides it. */
+  /**
+   * `viewers` also shows the page on the read-only port. `users` requires a login. By default, only
+   * the read-only port hides it.
+   */
   audience?: 'viewers' | 'users';
   /** Its own shortcuts, for the help. */
   keys?: readonly Keys[];
@@ -27,12 +34,18 @@ interface Module {
 export interface PageEntry extends Module {
   /** The folder's name, which is also the page's path in the URL. */
   name: string;
-  /** The component for replay: a `ReplayView.svelte` beside the view if only part of the page is recorded, otherwise the view itself. */
+  /**
+   * The component for replay: a `ReplayView.svelte` beside the view if only part of the page is
+   * recorded, otherwise the view itself.
+   */
   ReplayView: Module['default'];
 }
 
 const views = import.meta.glob<Module>('./*/View.svelte', { eager: true });
-const replayViews = import.meta.glob<Module['default']>('./*/ReplayView.svelte', { eager: true, import: 'default' });
+const replayViews = import.meta.glob<Module['default']>('./*/ReplayView.svelte', {
+  eager: true,
+  import: 'default',
+});
 
 /** By default, a page without a digit follows the pages for daily work. */
 const orderOf = ({ digit, order = 6.5 }: Module) => (digit === undefined ? order : digit || 10);
@@ -47,7 +60,9 @@ const PAGES: readonly PageEntry[] = Object.entries(views)
 
 /** Returns the pages that the current user can see. */
 export function pagesFor({ isRemote, user }: AppState['access']): PageEntry[] {
-  return PAGES.filter(({ audience }) => (isRemote ? audience === 'viewers' : audience !== 'users' || user));
+  return PAGES.filter(({ audience }) =>
+    isRemote ? audience === 'viewers' : audience !== 'users' || user,
+  );
 }
 
 /** Returns the page with this name, or the first page if there is none. */

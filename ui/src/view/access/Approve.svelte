@@ -1,4 +1,7 @@
-<!-- The dialog in which a user approves the login of `labkeeper login --browser`, by typing the code that it shows. -->
+<!--
+  The dialog in which a user approves the login of `labkeeper login --browser`, by typing the code
+  that it shows.
+-->
 <script lang="ts">
   import type { AppState } from '../../state/page.svelte';
   import Form from './Form.svelte';
@@ -14,7 +17,9 @@
   let isApproved = $state(false);
 
   const { me, isSession, name } = $derived(page.access);
-  const isRecent = $derived(isSession && me !== undefined && Number(me.timeUnixMs - me.beganUnixMs) < RECENT_LOGIN_MS);
+  const isRecent = $derived(
+    isSession && me !== undefined && Number(me.timeUnixMs - me.beganUnixMs) < RECENT_LOGIN_MS,
+  );
 
   $effect(() => {
     dialog.showModal();
@@ -38,13 +43,21 @@
 >
   <h1>Approve a login</h1>
   {#if isApproved}
-    <p role="status">Approved. If your terminal still waits after a few seconds, the code was mistyped.</p>
-    <p><button type="button" onclick={() => (isApproved = false)}>Type a code again</button> {@render close()}</p>
+    <p role="status">
+      Approved. If your terminal still waits after a few seconds, the code was mistyped.
+    </p>
+    <p>
+      <button type="button" onclick={() => (isApproved = false)}>Type a code again</button>
+      {@render close()}
+    </p>
   {:else if !isRecent}
     <p>An approval needs a login from the last 5 minutes.</p>
     <p><button class="primary" onclick={onlogin}>Log in</button> {@render close()}</p>
   {:else if isShown}
-    <p>Type the code from your own terminal. The program there then acts as <b>{name}</b>. Never type a code from another person.</p>
+    <p>
+      Type the code from your own terminal. The program there then acts as <b>{name}</b>. Never type
+      a code from another person.
+    </p>
     <Form title="Approve" fields={[CODE]} {send}>{@render close()}</Form>
   {/if}
 </dialog>

@@ -16,7 +16,9 @@
 
   const { access } = $derived(page);
   const { me } = $derived(access);
-  const fields = $derived(hasToken || access.isRemote ? [TOKEN] : [{ ...NAME, value: access.user ?? '' }, PASSWORD]);
+  const fields = $derived(
+    hasToken || access.isRemote ? [TOKEN] : [{ ...NAME, value: access.user ?? '' }, PASSWORD],
+  );
 
   $effect(() => {
     dialog.showModal();
@@ -52,15 +54,22 @@
         `, unless you log in with ${me.oidcLabel}`}.
     </p>{/if}
   {#if !isSecureUrl(page.base)}
-    <p>Others could read a password here. <a href="{page.base.replace('http:', 'https:')}/">Open this page over HTTPS</a>.</p>
+    <p>
+      Others could read a password here. <a href="{page.base.replace('http:', 'https:')}/"
+        >Open this page over HTTPS</a
+      >.
+    </p>
   {:else if isShown}
     {#if me?.oidcLabel && !access.isRemote}
-      <button class="primary" disabled={isLeaving} onclick={logInAtProvider}>Log in with {me.oidcLabel}</button>
+      <button class="primary" disabled={isLeaving} onclick={logInAtProvider}
+        >Log in with {me.oidcLabel}</button
+      >
       <p class="quiet small">Or with an account of this site:</p>
     {/if}
     {#key hasToken}
       <Form title="Log in" {fields} {send}>
-        {#if !access.isRemote}<button type="button" onclick={() => (hasToken = !hasToken)}>With a {hasToken ? 'password' : 'token'}</button
+        {#if !access.isRemote}<button type="button" onclick={() => (hasToken = !hasToken)}
+            >With a {hasToken ? 'password' : 'token'}</button
           >{/if}
         {#if !access.isLocked}<button type="button" onclick={onclose}>Cancel</button>{/if}
       </Form>
@@ -69,8 +78,9 @@
   {#if me?.caFingerprint && !access.isRemote}
     <details class="quiet small">
       <summary>Did the browser show a certificate warning?</summary>
-      Make it trust <a href="{page.base}/ca.crt">the site’s certificate</a>, if <code>labkeeper cluster status</code> shows the same
-      fingerprint: {me.caFingerprint}
+      Make it trust <a href="{page.base}/ca.crt">the site’s certificate</a>, if
+      <code>labkeeper cluster status</code>
+      shows the same fingerprint: {me.caFingerprint}
     </details>
   {/if}
 </dialog>

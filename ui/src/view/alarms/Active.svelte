@@ -1,4 +1,7 @@
-<!-- The active alarms: a matrix of counts, and a list with guidance. In a flood, the list is grouped by device. -->
+<!--
+  The active alarms: a matrix of counts, and a list with guidance. In a flood, the list is grouped
+  by device.
+-->
 <script lang="ts">
   import { tick } from 'svelte';
   import { isAnnunciated, quietTitleOf } from '../../data/alarms';
@@ -11,7 +14,13 @@
   import List from './List.svelte';
   import Matrix from './Matrix.svelte';
   import { parseMatrixFilter, formatMatrixFilter, isWithin } from './matrix';
-  import { chatteringAlarms, FLOOD_BEGINS_AT, floodOf, newAlarms, TEN_MINUTES } from './performance';
+  import {
+    chatteringAlarms,
+    FLOOD_BEGINS_AT,
+    floodOf,
+    newAlarms,
+    TEN_MINUTES,
+  } from './performance';
   import { timeOf } from '../../data/journal';
 
   interface Props {
@@ -23,7 +32,8 @@
   let { page, journal, isReadOnly }: Props = $props();
 
   /**
-   * How long the list ignores clicks after it has changed, in ms. A user cannot abort a click that quickly, and would hit another alarm.
+   * How long the list ignores clicks after it has changed, in ms. A user cannot abort a click that
+   * quickly, and would hit another alarm.
    */
   const CLICK_GUARD_MS = 300;
 
@@ -40,15 +50,18 @@
   const nowMs = $derived(Math.floor(page.site.ms / 5_000) * 5_000);
   const recent = $derived(journal.filter((entry) => timeOf(entry) > nowMs - TEN_MINUTES));
   const flood = $derived(floodOf(journal, nowMs));
-  const groups = $derived(groupsOf(annunciated.filter((alarm) => isWithin(alarm, choice)), flood !== undefined, expandedGroups, chosen)); // prettier-ignore
+  // prettier-ignore
+  const groups = $derived(groupsOf(annunciated.filter((alarm) => isWithin(alarm, choice)), flood !== undefined, expandedGroups, chosen));
   const shown = $derived(groups.flatMap((group) => group.shown));
 
   /**
-   * The alarms for bulk acknowledgement: the ticked ones as they were when ticked, or else the fully visible ones. Hidden alarms are never
-   * included.
+   * The alarms for bulk acknowledgement: the ticked ones as they were when ticked, or else the
+   * fully visible ones. Hidden alarms are never included.
    */
   const bulk = $derived.by(() => {
-    const unacknowledged = shown.filter(({ alarm, acknowledged }) => !acknowledged && !page.access.denial('AcknowledgeAlarm', alarm));
+    const unacknowledged = shown.filter(
+      ({ alarm, acknowledged }) => !acknowledged && !page.access.denial('AcknowledgeAlarm', alarm),
+    );
     const tickedAlarms = unacknowledged.flatMap(({ alarm }) => ticked.get(alarm) ?? []);
     return tickedAlarms.length > 0
       ? { scopeLabel: 'ticked', alarms: tickedAlarms }
@@ -65,7 +78,9 @@
   async function acknowledge(alarms: readonly AlarmStatus[]) {
     if (hasMoved) return;
     ticked = new Map();
-    const results = await Promise.all(alarms.map((alarm) => page.alarms.acknowledge(alarm, page.operator.actor, bulkComment)));
+    const results = await Promise.all(
+      alarms.map((alarm) => page.alarms.acknowledge(alarm, page.operator.actor, bulkComment)),
+    );
     if (results.every(Boolean)) bulkComment = '';
   }
 
@@ -118,13 +133,26 @@
   <section class="card list" aria-label="Active alarms">
     {#if !isReadOnly && bulk.alarms.length > 1}
       <div class="several">
-        <input aria-label="Action taken for all" placeholder="Action taken" autocomplete="off" maxlength="500" bind:value={bulkComment} />
-        <button onclick={() => void acknowledge(bulk.alarms)}>Acknowledge the {bulk.alarms.length} {bulk.scopeLabel}</button>
+        <input
+          aria-label="Action taken for all"
+          placeholder="Action taken"
+          autocomplete="off"
+          maxlength="500"
+          bind:value={bulkComment}
+        />
+        <button onclick={() => void acknowledge(bulk.alarms)}
+          >Acknowledge the {bulk.alarms.length} {bulk.scopeLabel}</button
+        >
       </div>
     {/if}
     {#if shown.length === 0 && groups.every(({ count }) => count === 0)}
-      <Empty icon="alarm" title={annunciated.length === 0 ? quietTitleOf(page.alarms.all) : 'No alarm matches.'}>
-        {#if annunciated.length > 0}<button onclick={() => page.address.go({ filter: '' })}>Show all {annunciated.length}</button>{/if}
+      <Empty
+        icon="alarm"
+        title={annunciated.length === 0 ? quietTitleOf(page.alarms.all) : 'No alarm matches.'}
+      >
+        {#if annunciated.length > 0}<button onclick={() => page.address.go({ filter: '' })}
+            >Show all {annunciated.length}</button
+          >{/if}
       </Empty>
     {:else}
       <List

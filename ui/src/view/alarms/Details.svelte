@@ -1,4 +1,7 @@
-<!-- The details of the selected alarm: guidance, response time and consequence, followed by its operations. -->
+<!--
+  The details of the selected alarm: guidance, response time and consequence, followed by its
+  operations.
+-->
 <script lang="ts">
   import { alarmTargetOf, isOutageAlarm, presetOfAlarm } from '../../data/alarm-target';
   import { numberOf } from '../../data/store';
@@ -28,7 +31,8 @@
 
   let shelveForm = $state<ShelveForm>();
   let comment = $state('');
-  // Remember the alarm's state when the details were opened. A user who then walks to the device has not seen later changes.
+  // Remember the alarm's state when the details were opened. A user who then walks to the device
+  // has not seen later changes.
   const currentAlarm = () => alarm;
   let seen = $state.raw(currentAlarm());
 
@@ -50,7 +54,10 @@
   export const shelve = (): void => shelveForm?.focus();
 
   async function addComment() {
-    if (await page.alarms.act('comment', alarm.alarm, { actor: page.operator.actor, reason: comment })) comment = '';
+    if (
+      await page.alarms.act('comment', alarm.alarm, { actor: page.operator.actor, reason: comment })
+    )
+      comment = '';
   }
 </script>
 
@@ -67,12 +74,19 @@
     {#if alarm.badQuality}<dt>Bad input</dt>
       <dd>{alarm.badQuality}: the alarm keeps its state</dd>{/if}
     <dt>Raised</dt>
-    <dd><ReplayLink {page} ms={msOf(alarm.raisedUnixNs)} text={formatWhen(msOf(alarm.raisedUnixNs), page.site.ms)} /></dd>
+    <dd>
+      <ReplayLink
+        {page}
+        ms={msOf(alarm.raisedUnixNs)}
+        text={formatWhen(msOf(alarm.raisedUnixNs), page.site.ms)}
+      />
+    </dd>
     {#if owner}<dt>Owner</dt>
       <dd>{owner}</dd>{/if}
     {#if alarm.link}<dt>Link</dt>
       <dd>
-        {#if /^https?:/.test(alarm.link)}<a href={alarm.link}>{alarm.link}</a>{:else}{alarm.link}{/if}
+        {#if /^https?:/.test(alarm.link)}<a href={alarm.link}>{alarm.link}</a
+          >{:else}{alarm.link}{/if}
       </dd>{/if}
     {#each alarm.comments as { timeUnixNs, by, text } (timeUnixNs)}
       <dt>{formatWhen(msOf(timeUnixNs), page.site.ms)}</dt>
@@ -82,9 +96,13 @@
   {#if isOutageAlarm(alarm)}
     <Link {page} to={{ page: 'overview' }}>Go to the paused work</Link>
   {:else if presetOfAlarm(alarm)}
-    <Link {page} to={{ page: 'presets', subject: presetOfAlarm(alarm) ?? '' }}>Go to the preset</Link>
+    <Link {page} to={{ page: 'presets', subject: presetOfAlarm(alarm) ?? '' }}
+      >Go to the preset</Link
+    >
   {:else if !tag && target}
-    <Link {page} to={target === 'cluster' ? { page: 'cluster' } : { page: 'devices', subject: target.path }}
+    <Link
+      {page}
+      to={target === 'cluster' ? { page: 'cluster' } : { page: 'devices', subject: target.path }}
       >Go to {target === 'cluster' ? 'the cluster' : target.name}</Link
     >
   {:else if tag}
@@ -100,7 +118,9 @@
           <Link {page} to={{ page: 'devices', subject: target.path }}>Go to {target.name}</Link>
         {/if}
         <Link {page} to={{ page: 'tags', subject: tag }}>Go to the tag</Link>
-        {#if page.config.alarmOf(alarm.alarm)}<EditLink {page} form="alarm" subject={alarm.alarm}>Change the alarm</EditLink>{/if}
+        {#if page.config.alarmOf(alarm.alarm)}<EditLink {page} form="alarm" subject={alarm.alarm}
+            >Change the alarm</EditLink
+          >{/if}
       </p>
     </div>
   {/if}
@@ -118,9 +138,17 @@
         onclick={() => void acknowledge()}>Acknowledge</GuardedButton
       >
     {/if}
-    <input aria-label="Comment" placeholder={needsComment ? 'Action taken (required)' : 'Action taken'} bind:value={comment} />
-    <GuardedButton {page} call="CommentAlarm" on={alarm.alarm} disabled={isBusy || !comment.trim()} onclick={() => void addComment()}
-      >Add comment</GuardedButton
+    <input
+      aria-label="Comment"
+      placeholder={needsComment ? 'Action taken (required)' : 'Action taken'}
+      bind:value={comment}
+    />
+    <GuardedButton
+      {page}
+      call="CommentAlarm"
+      on={alarm.alarm}
+      disabled={isBusy || !comment.trim()}
+      onclick={() => void addComment()}>Add comment</GuardedButton
     >
     {#if alarm.latched}
       <GuardedButton
@@ -129,7 +157,8 @@
         on={alarm.alarm}
         disabled={isBusy || alarm.active || !alarm.acknowledged}
         title="Available once it has cleared and is acknowledged"
-        onclick={() => void page.alarms.act('reset', alarm.alarm, { actor: page.operator.actor })}>Reset</GuardedButton
+        onclick={() => void page.alarms.act('reset', alarm.alarm, { actor: page.operator.actor })}
+        >Reset</GuardedButton
       >
     {/if}
   </div>

@@ -6,7 +6,8 @@
   import type { Flood } from './performance';
   import { controllingNode, formatWhen } from './describe';
 
-  let { page, flood, onopen }: { page: AppState; flood: Flood; onopen: (alarm: string) => void } = $props();
+  let { page, flood, onopen }: { page: AppState; flood: Flood; onopen: (alarm: string) => void } =
+    $props();
 
   const first = $derived(describeAlarm(flood.first, page.config.site));
   const owner = $derived(controllingNode(flood.first, page.site.cluster));
@@ -14,8 +15,16 @@
 
 <section class="card" aria-label="Flood">
   <div>
-    <h2>Flood: {flood.count} alarms in {formatAge(page.site.ms - flood.beganMs)}, {flood.areaCount} of them in {flood.area}.</h2>
-    <p>Begin with the first one: <b>{first.displayName}</b> at <span>{first.source}</span>, {formatWhen(flood.beganMs, page.site.ms)}.</p>
+    <h2>
+      Flood: {flood.count} alarms in {formatAge(page.site.ms - flood.beganMs)}, {flood.areaCount} of them
+      in {flood.area}.
+    </h2>
+    <p>
+      Begin with the first one: <b>{first.displayName}</b> at <span>{first.source}</span>, {formatWhen(
+        flood.beganMs,
+        page.site.ms,
+      )}.
+    </p>
     {#if owner}<p class="quiet">{first.source} is controlled by {owner}.</p>{/if}
   </div>
   {#if page.alarms.all.some(({ alarm }) => alarm === flood.first)}

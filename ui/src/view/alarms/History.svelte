@@ -33,7 +33,11 @@
   const span = $derived(longWindowNamed(window));
   const nowMs = $derived(Math.floor(page.site.ms / 10_000) * 10_000);
   const found = $derived(search(entries, nowMs - span.ms, filter, page.config.site));
-  const names = $derived([...new Set(found.map(({ alarm }) => alarm))].map((alarm) => describeAlarm(alarm, page.config.site)));
+  const names = $derived(
+    [...new Set(found.map(({ alarm }) => alarm))].map((alarm) =>
+      describeAlarm(alarm, page.config.site),
+    ),
+  );
   const columns = $derived(
     fitNames(
       COLUMNS,
@@ -50,7 +54,9 @@
       chosen={span.name}
       onchoose={(window) => page.address.go({ window })}
     />
-    <span class="quiet" data-testid="count">{found.length} {found.length === 1 ? 'entry' : 'entries'}</span>
+    <span class="quiet" data-testid="count"
+      >{found.length} {found.length === 1 ? 'entry' : 'entries'}</span
+    >
   </Filter>
   <Table
     label="Alarm journal"
@@ -73,10 +79,18 @@
           ><b>{description.displayName}</b> <span class="quiet">{description.source}</span></span
         >
       </span>
-      <span role="gridcell"><ReplayLink {page} ms={timeOf(entry)} text={formatWhen(timeOf(entry), page.site.ms)} /></span>
+      <span role="gridcell"
+        ><ReplayLink
+          {page}
+          ms={timeOf(entry)}
+          text={formatWhen(timeOf(entry), page.site.ms)}
+        /></span
+      >
       <span role="gridcell">{describeTransition(entry)}</span>
       <span role="gridcell" class="cut" title={entry.actor}>{entry.actor}</span>
-      {#if visibleColumns.has('text')}<span role="gridcell" class="cut" data-prose title={comment}>{comment}</span>{/if}
+      {#if visibleColumns.has('text')}<span role="gridcell" class="cut" data-prose title={comment}
+          >{comment}</span
+        >{/if}
     {/snippet}
     {#snippet none()}No entry in this span matches.{/snippet}
   </Table>

@@ -34,7 +34,12 @@
   });
   $effect(() => query.start());
 
-  const format = (value: number) => formatTagValue(value, page.config.tagOf(tag), query.data && query.data.highest - query.data.lowest);
+  const format = (value: number) =>
+    formatTagValue(
+      value,
+      page.config.tagOf(tag),
+      query.data && query.data.highest - query.data.lowest,
+    );
   const range = $derived(
     query.data && !Number.isNaN(query.data.lowest)
       ? `lowest ${format(query.data.lowest)}, highest ${format(query.data.highest)} ${formatUnit(unit)}`

@@ -1,4 +1,6 @@
-<!-- The alarm table. The selected alarm expands in place. In a narrow container, each row is a card. -->
+<!--
+  The alarm table. The selected alarm expands in place. In a narrow container, each row is a card.
+-->
 <script lang="ts">
   import { describeAlarm, priorityOf, tagOfAlarm } from '../../format/alarm';
   import { formatUnit } from '../../format/number';
@@ -26,7 +28,8 @@
     /** Called with the alarms whose rows are fully visible. */
     onview: (inView: ReadonlySet<string>) => void;
   }
-  let { page, groups, chosen, isReadOnly, ticked, onchoose, onmore, ontick, onview }: Props = $props();
+  let { page, groups, chosen, isReadOnly, ticked, onchoose, onmore, ontick, onview }: Props =
+    $props();
 
   const COLUMN_COUNT = 8;
 
@@ -38,7 +41,11 @@
   // Only visible rows are subscribed, and only fully visible ones can be acknowledged in bulk.
   const tags = $derived([...inView.keys()].map(tagOfAlarm).filter((tag) => tag !== ''));
   $effect(() => page.tags.subscribe(tags));
-  $effect(() => onview(new Set([...inView].flatMap(([alarm, isFullyVisible]) => (isFullyVisible ? [alarm] : [])))));
+  $effect(() =>
+    onview(
+      new Set([...inView].flatMap(([alarm, isFullyVisible]) => (isFullyVisible ? [alarm] : []))),
+    ),
+  );
 
   const FULLY_VISIBLE = 0.99;
   const observer = new IntersectionObserver(
@@ -81,7 +88,12 @@
   {@const config = page.config.alarmOf(alarm.alarm)}
   {@const description = describeAlarm(alarm.alarm, page.config.site)}
   {@const priority = priorityOf(alarm.priority)}
-  {@const error = describeOpError(page.alarms.operations.get(alarm.alarm), alarm, config, page.site.ms)}
+  {@const error = describeOpError(
+    page.alarms.operations.get(alarm.alarm),
+    alarm,
+    config,
+    page.site.ms,
+  )}
   <tr class:open={isOpen} data-alarm={alarm.alarm} {@attach trackVisibility}>
     <td class="priority"
       >{#if priority}<PriorityMark {priority} unacknowledged={!alarm.acknowledged} />{/if}</td
@@ -93,11 +105,17 @@
     </td>
     <td class="value"><Value {page} tag={tagOfAlarm(alarm.alarm)} /></td>
     <td class="unit quiet">{formatUnit(alarm.unit)}</td>
-    <td class="limit">{alarm.badQuality ? 'bad quality' : describeCondition(alarm, config, page.site.ms)}</td>
+    <td class="limit"
+      >{alarm.badQuality ? 'bad quality' : describeCondition(alarm, config, page.site.ms)}</td
+    >
     <td class="since quiet">{formatWhen(msOf(alarm.raisedUnixNs), page.site.ms)}</td>
     <td class="seen">
       {#if isReadOnly || isOpen}<span class="quiet"
-          >{alarm.acknowledged ? (alarm.acknowledgedBy ? `by ${alarm.acknowledgedBy}` : 'yes') : 'not yet'}</span
+          >{alarm.acknowledged
+            ? alarm.acknowledgedBy
+              ? `by ${alarm.acknowledgedBy}`
+              : 'yes'
+            : 'not yet'}</span
         >
       {:else}<Acknowledge {page} {alarm} isCompact />{/if}
     </td>
@@ -113,7 +131,11 @@
     </td>
   </tr>
   {#if isOpen}
-    <tr class="detail"><td colspan={COLUMN_COUNT}><Details {page} {alarm} {config} {isReadOnly} {error} bind:this={details} /></td></tr>
+    <tr class="detail"
+      ><td colspan={COLUMN_COUNT}
+        ><Details {page} {alarm} {config} {isReadOnly} {error} bind:this={details} /></td
+      ></tr
+    >
   {:else if error}
     <tr class="error-row"><td colspan={COLUMN_COUNT}><span role="alert">{error}</span></td></tr>
   {/if}
@@ -140,8 +162,10 @@
             {name.split('/')[1]}
             <span class="quiet">
               {name.split('/')[0]}, {count}
-              {count === 1 ? 'alarm' : 'alarms'}{#if first && count > 1}, the first: {describeAlarm(first.alarm, page.config.site)
-                  .displayName} at
+              {count === 1 ? 'alarm' : 'alarms'}{#if first && count > 1}, the first: {describeAlarm(
+                  first.alarm,
+                  page.config.site,
+                ).displayName} at
                 {formatWhen(msOf(first.raisedUnixNs), page.site.ms)}{/if}
             </span>
           </th>
@@ -151,7 +175,9 @@
       {#if shown.length < count}
         <tr class="more">
           <td></td>
-          <td colspan={COLUMN_COUNT - 1}><button onclick={() => onmore(name)}>{count - shown.length} more</button></td>
+          <td colspan={COLUMN_COUNT - 1}
+            ><button onclick={() => onmore(name)}>{count - shown.length} more</button></td
+          >
         </tr>
       {/if}
     </tbody>

@@ -1,4 +1,7 @@
-<!-- Alarm counts by segment and priority. Clicking a count filters the list, and a second click clears the filter. -->
+<!--
+  Alarm counts by segment and priority. Clicking a count filters the list, and a second click clears
+  the filter.
+-->
 <script lang="ts">
   import { type Priority, priorityName } from '../../format/alarm';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
@@ -16,7 +19,8 @@
   const rows = $derived(matrixOf(alarms, segments));
   const totals = $derived(cellsOf(alarms));
 
-  const isChosen = (area: string, priority: Priority | undefined) => choice.area === area && choice.priority === priority;
+  const isChosen = (area: string, priority: Priority | undefined) =>
+    choice.area === area && choice.priority === priority;
   const choose = (area: string, priority: Priority) =>
     onchoose(isChosen(area, priority) ? { area: '', priority: undefined } : { area, priority });
 </script>
@@ -28,7 +32,8 @@
         class="p{priority}"
         class:unseen={unacknowledged > 0}
         aria-pressed={isChosen(area, priority)}
-        aria-label="{count} {priorityName(priority)} in {area || 'all segments'}, {unacknowledged} not acknowledged"
+        aria-label="{count} {priorityName(priority)} in {area ||
+          'all segments'}, {unacknowledged} not acknowledged"
         onclick={() => choose(area, priority)}>{count}</button
       >
     {:else}<span aria-hidden="true">·</span><span class="sr-only">none</span>{/if}
@@ -41,7 +46,8 @@
       <tr>
         <th scope="col">Segment</th>
         {#each totals as { priority, count } (priority)}<th scope="col"
-            ><span aria-hidden="true"><PriorityMark {priority} quiet={count === 0} /></span>{priorityName(priority)}</th
+            ><span aria-hidden="true"><PriorityMark {priority} quiet={count === 0} /></span
+            >{priorityName(priority)}</th
           >{/each}
       </tr>
     </thead>

@@ -15,11 +15,19 @@
   const span = $derived(longWindowNamed(page.address.route.window));
   const to = $derived(Math.ceil(page.site.ms / 10_000) * 10_000);
   /** The journal may not go back that far. */
-  const from = $derived(Math.max(to - span.ms, Math.min(to - TEN_MINUTES, entries.length > 0 ? timeOf(entries.at(-1)!) : 0)));
+  const from = $derived(
+    Math.max(
+      to - span.ms,
+      Math.min(to - TEN_MINUTES, entries.length > 0 ? timeOf(entries.at(-1)!) : 0),
+    ),
+  );
   const metrics = $derived(metricsOf(entries, page.alarms.all, { from, to }));
   const max = $derived(Math.max(FLOOD_BEGINS_AT, ...metrics.perPeriod));
-  const bars = $derived(metrics.perPeriod.map((count, at) => (count ? `M${at + 0.5} ${max}v${-count}` : '')).join(''));
-  const formatPercent = (percent: number) => (percent > 0 && percent < 1 ? '< 1' : String(Math.round(percent)));
+  const bars = $derived(
+    metrics.perPeriod.map((count, at) => (count ? `M${at + 0.5} ${max}v${-count}` : '')).join(''),
+  );
+  const formatPercent = (percent: number) =>
+    percent > 0 && percent < 1 ? '< 1' : String(Math.round(percent));
 </script>
 
 {#snippet alarmList(alarms: readonly { alarm: string; count?: number }[], none: string)}
@@ -27,7 +35,8 @@
     {#each alarms as { alarm, count } (alarm)}
       {@const description = describeAlarm(alarm, page.config.site)}
       <li title={alarm}>
-        <span><b>{description.displayName}</b> <span class="quiet">{description.source}</span></span><b>{count ?? ''}</b>
+        <span><b>{description.displayName}</b> <span class="quiet">{description.source}</span></span
+        ><b>{count ?? ''}</b>
       </li>
     {:else}<li class="quiet">{none}</li>{/each}
   </ul>
@@ -41,10 +50,13 @@
 />
 <div class="cards">
   <Panel title="New alarms">
-    <p><b class="big">{metrics.rate.toFixed(1)}</b> in 10 min on average; one operator can handle {RATE_MAX}.</p>
     <p>
-      {metrics.count} in total, {metrics.floods === 0 ? 'no flood' : `${metrics.floods} periods of 10 min with a flood`} ({FLOOD_BEGINS_AT} or
-      more).
+      <b class="big">{metrics.rate.toFixed(1)}</b> in 10 min on average; one operator can handle {RATE_MAX}.
+    </p>
+    <p>
+      {metrics.count} in total, {metrics.floods === 0
+        ? 'no flood'
+        : `${metrics.floods} periods of 10 min with a flood`} ({FLOOD_BEGINS_AT} or more).
     </p>
     <svg
       viewBox="0 0 {metrics.perPeriod.length} {max}"
@@ -62,20 +74,25 @@
       {#each metrics.split as { priority, percent } (priority)}
         <li>
           <span class="mark-and"><PriorityMark {priority} /> {priorityName(priority)}</span><span
-            ><b>{formatPercent(percent)} %</b> <span class="quiet">target {TARGETS[priority]} %</span></span
+            ><b>{formatPercent(percent)} %</b>
+            <span class="quiet">target {TARGETS[priority]} %</span></span
           >
         </li>
       {/each}
     </ul>
   </Panel>
-  <Panel title="Most frequent" subtitle="top ten">{@render alarmList(metrics.top, 'No new alarms.')}</Panel>
+  <Panel title="Most frequent" subtitle="top ten"
+    >{@render alarmList(metrics.top, 'No new alarms.')}</Panel
+  >
   <Panel title="Chattering" subtitle="three times in a minute"
     >{@render alarmList(
       metrics.chattering.map((alarm) => ({ alarm })),
       'None.',
     )}</Panel
   >
-  <Panel title="Stale" subtitle="for more than a day">{@render alarmList(metrics.stale, 'None.')}</Panel>
+  <Panel title="Stale" subtitle="for more than a day"
+    >{@render alarmList(metrics.stale, 'None.')}</Panel
+  >
 </div>
 
 <style>

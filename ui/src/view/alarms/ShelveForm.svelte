@@ -1,5 +1,7 @@
-<!-- A form to shelve an alarm for a time that its class allows, or to take it out of service until a user returns it. Both need a
-     reason. -->
+<!--
+  A form to shelve an alarm for a time that its class allows, or to take it out of service until a
+  user returns it. Both need a reason.
+-->
 <script lang="ts">
   import { parseNumber } from '../../format/parse-number';
   import { formatAge } from '../../format/time';
@@ -34,7 +36,10 @@
   let reason = $state('');
 
   const maxMs = $derived(maxShelveMs(config, page.config.site?.classes ?? {}));
-  const durationOptions = $derived([...DURATIONS.filter(({ name }) => Number(name) * MINUTE <= maxMs), CUSTOM]);
+  const durationOptions = $derived([
+    ...DURATIONS.filter(({ name }) => Number(name) * MINUTE <= maxMs),
+    CUSTOM,
+  ]);
   const minutes = $derived(parseNumber(duration === CUSTOM.name ? customMinutes : duration).number);
   const isValid = $derived(minutes > 0 && minutes * MINUTE <= maxMs);
   const hasReason = $derived(reason.trim() !== '');
@@ -45,7 +50,11 @@
 
   async function shelve() {
     const untilMs = page.site.live() + minutes * MINUTE;
-    const request = { actor: page.operator.actor, reason, untilUnixNs: BigInt(Math.floor(untilMs)) * 1_000_000n };
+    const request = {
+      actor: page.operator.actor,
+      reason,
+      untilUnixNs: BigInt(Math.floor(untilMs)) * 1_000_000n,
+    };
     if (await page.alarms.act('shelve', alarm.alarm, request)) reason = '';
   }
 </script>
@@ -53,12 +62,25 @@
 <div>
   {#if maxMs > 0}
     <span>Shelve for</span>
-    <Tabs label="Shelve for" options={durationOptions} chosen={duration} onchoose={(name) => (duration = name)} />
+    <Tabs
+      label="Shelve for"
+      options={durationOptions}
+      chosen={duration}
+      onchoose={(name) => (duration = name)}
+    />
     {#if duration === CUSTOM.name}
-      <label><input class="own" aria-label="Minutes" inputmode="numeric" bind:value={customMinutes} /> min</label>
+      <label
+        ><input class="own" aria-label="Minutes" inputmode="numeric" bind:value={customMinutes} /> min</label
+      >
     {/if}
   {/if}
-  <input class="reason" aria-label="Reason" placeholder="Reason (required)" bind:this={reasonInput} bind:value={reason} />
+  <input
+    class="reason"
+    aria-label="Reason"
+    placeholder="Reason (required)"
+    bind:this={reasonInput}
+    bind:value={reason}
+  />
   {#if maxMs > 0}
     <GuardedButton
       {page}
@@ -66,7 +88,9 @@
       on={alarm.alarm}
       disabled={isBusy || !hasReason || !isValid}
       onclick={() => void shelve()}
-      >Shelve{isValid ? ` until ${formatMinute(page.site.ms + minutes * MINUTE, page.site.ms)}` : ''}</GuardedButton
+      >Shelve{isValid
+        ? ` until ${formatMinute(page.site.ms + minutes * MINUTE, page.site.ms)}`
+        : ''}</GuardedButton
     >
   {/if}
   <GuardedButton
@@ -74,12 +98,14 @@
     call="TakeAlarmOutOfService"
     on={alarm.alarm}
     disabled={isBusy || !hasReason}
-    onclick={() => void page.alarms.act('out-of-service', alarm.alarm, { actor: page.operator.actor, reason })}
+    onclick={() =>
+      void page.alarms.act('out-of-service', alarm.alarm, { actor: page.operator.actor, reason })}
     >Out of service</GuardedButton
   >
 </div>
 <p class="quiet small">
-  {#if maxMs > 0}It can be shelved for at most {formatAge(maxMs)}.{:else}This alarm’s class does not allow shelving.{/if}
+  {#if maxMs > 0}It can be shelved for at most {formatAge(maxMs)}.{:else}This alarm’s class does not
+    allow shelving.{/if}
 </p>
 
 <style>

@@ -1,4 +1,7 @@
-<!-- Shelved, suppressed and out-of-service alarms, each with the user, the reason, the end time and a button that ends the state. -->
+<!--
+  Shelved, suppressed and out-of-service alarms, each with the user, the reason, the end time and a
+  button that ends the state.
+-->
 <script lang="ts">
   import { describeAlarm, priorityOf } from '../../format/alarm';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
@@ -23,13 +26,18 @@
     {#each alarms as alarm (alarm.alarm)}
       {@const description = describeAlarm(alarm.alarm, page.config.site)}
       {@const priority = priorityOf(alarm.priority)}
-      {@const { statusText, by, reason, op } = suppressionOf(alarm, page.site.ms, page.config.alarmOf(alarm.alarm)?.suppressWhen)}
+      {@const { statusText, by, reason, op } = suppressionOf(
+        alarm,
+        page.site.ms,
+        page.config.alarmOf(alarm.alarm)?.suppressWhen,
+      )}
       {@const pending = page.alarms.operations.get(alarm.alarm)}
       <li data-alarm={alarm.alarm}>
         {#if priority}<PriorityMark {priority} />{/if}
         <span class="name"
           ><b>{description.displayName}</b>
-          <span class="quiet">{description.source}{alarm.active ? ', active' : ', normal now'}</span></span
+          <span class="quiet">{description.source}{alarm.active ? ', active' : ', normal now'}</span
+          ></span
         >
         <span>{statusText}</span>
         <span class="why">{by && `${by}: `}{reason}</span>
@@ -39,8 +47,11 @@
             call={op.name === 'unshelve' ? 'UnshelveAlarm' : 'ReturnAlarmToService'}
             on={alarm.alarm}
             disabled={pending?.error === ''}
-            onclick={() => void page.alarms.act(op.name, alarm.alarm, { actor: page.operator.actor, reason: op.reason })}
-            >{op.text}</GuardedButton
+            onclick={() =>
+              void page.alarms.act(op.name, alarm.alarm, {
+                actor: page.operator.actor,
+                reason: op.reason,
+              })}>{op.text}</GuardedButton
           >
         {/if}
         {#if pending?.error}<span class="error" role="alert">{pending.error}</span>{/if}

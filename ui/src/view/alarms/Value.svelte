@@ -1,4 +1,6 @@
-<!-- A tag's live value. The value stored with an alarm is old, and would be mistaken for a live one. -->
+<!--
+  A tag's live value. The value stored with an alarm is old, and would be mistaken for a live one.
+-->
 <script lang="ts">
   import type { AppState } from '../../state/page.svelte';
   import { RowSignal } from '../../state/rows.svelte';
@@ -18,7 +20,11 @@
 
 {#if shown}
   <span class={shown.trust} title={shown.hint || undefined}
-    >{shown.value}{#if shown.glyph}<span class="mark {shown.trust}" role="img" aria-label={shown.quality}>{shown.glyph}</span>{/if}</span
+    >{shown.value}{#if shown.glyph}<span
+        class="mark {shown.trust}"
+        role="img"
+        aria-label={shown.quality}>{shown.glyph}</span
+      >{/if}</span
   >
 {/if}
 

@@ -32,7 +32,11 @@
 
   const alarms = $derived(page.alarms.all);
   const shelved = $derived(alarms.filter(({ state }) => state === 'shelved'));
-  const inactive = $derived(alarms.filter((alarm) => ['suppressed', 'out_of_service'].includes(alarm.state) || alarm.outOfServiceAsked));
+  const inactive = $derived(
+    alarms.filter(
+      (alarm) => ['suppressed', 'out_of_service'].includes(alarm.state) || alarm.outOfServiceAsked,
+    ),
+  );
   const tabs = $derived([
     { name: '', text: `Active ${alarms.filter(isAnnunciated).length}` },
     { name: 'shelved', text: `Shelved ${shelved.length}` },
@@ -47,8 +51,13 @@
   const tab = $derived(page.address.route.tab);
 
   const journalCache = $derived(new Journal(page.client.listAlarmJournal));
-  const backMs = $derived(longWindowNamed(['history', 'performance'].includes(tab) ? page.address.route.window : '1 h').ms);
-  const journal = $derived(new Query(() => journalCache.read(page.site.live() - backMs), page.timer, EVERY_MS));
+  const backMs = $derived(
+    longWindowNamed(['history', 'performance'].includes(tab) ? page.address.route.window : '1 h')
+      .ms,
+  );
+  const journal = $derived(
+    new Query(() => journalCache.read(page.site.live() - backMs), page.timer, EVERY_MS),
+  );
   $effect(() => {
     void backMs;
     return journal.start();
@@ -56,18 +65,32 @@
 </script>
 
 <div class="bar">
-  <Tabs label="Which alarms" options={tabs} chosen={tab} onchoose={(tab) => page.address.go({ tab, subject: '', filter: '' })} />
+  <Tabs
+    label="Which alarms"
+    options={tabs}
+    chosen={tab}
+    onchoose={(tab) => page.address.go({ tab, subject: '', filter: '' })}
+  />
   {#if page.isOperable}<Link {page} to={{ page: 'configure' }}>All alarms and limits</Link>{/if}
   {#if page.isOperable}<SoundBar {page} />{/if}
 </div>
 {#if tab === 'history'}
-  <QueryResult query={journal} subject="The journal">{#snippet children(entries)}<History {page} {entries} />{/snippet}</QueryResult>
+  <QueryResult query={journal} subject="The journal"
+    >{#snippet children(entries)}<History {page} {entries} />{/snippet}</QueryResult
+  >
 {:else if tab === 'performance'}
-  <QueryResult query={journal} subject="The journal">{#snippet children(entries)}<Performance {page} {entries} />{/snippet}</QueryResult>
+  <QueryResult query={journal} subject="The journal"
+    >{#snippet children(entries)}<Performance {page} {entries} />{/snippet}</QueryResult
+  >
 {:else}
   <QueryResult query={page.alarms.query} subject="The list of alarms">
     {#snippet children()}
-      {#if tab === 'shelved'}<Suppressed {page} alarms={shelved} {isReadOnly} none="Nothing is shelved." />
+      {#if tab === 'shelved'}<Suppressed
+          {page}
+          alarms={shelved}
+          {isReadOnly}
+          none="Nothing is shelved."
+        />
       {:else if tab === 'out'}<Suppressed
           {page}
           alarms={inactive}

@@ -6,14 +6,21 @@ import { groupsOf } from './groups';
 import { Journal } from '../../data/journal';
 import { describeEntry, search } from './journal';
 import { cellsOf, parseMatrixFilter, formatMatrixFilter, isWithin, matrixOf } from './matrix';
-import { suppressionOf, describeCondition, maxShelveMs, timeLeft, describeOpError } from './describe';
+import {
+  suppressionOf,
+  describeCondition,
+  maxShelveMs,
+  timeLeft,
+  describeOpError,
+} from './describe';
 
 const AT = Date.UTC(2026, 10, 22, 16, 24, 0);
 const MINUTE = 60_000;
 const ns = (ms: number) => BigInt(ms) * 1_000_000n;
 type AlarmOverrides = Exclude<MessageInitShape<typeof AlarmStatusSchema>, { $typeName: string }>;
 const alarm = (path: string, more: AlarmOverrides = {}) =>
-  create(AlarmStatusSchema, { alarm: path, priority: 'high', state: 'unacknowledged', active: true, occurrence: 3n, raisedUnixNs: ns(AT - 4 * MINUTE), ...more }); // prettier-ignore
+  // prettier-ignore
+  create(AlarmStatusSchema, { alarm: path, priority: 'high', state: 'unacknowledged', active: true, occurrence: 3n, raisedUnixNs: ns(AT - 4 * MINUTE), ...more });
 
 const FLOW = alarm('cryo/chiller-1/flow/low');
 const ALARMS = [
@@ -26,7 +33,12 @@ const ALARMS = [
 describe('the matrix', () => {
   it('counts by area and priority, with a row for each segment', () => {
     const lines = matrixOf(ALARMS, ['cryo', 'gas']);
-    expect(lines.map(({ area, cells }) => [area, ...cells.map(({ count, unacknowledged }) => `${count}/${unacknowledged}`)])).toEqual([
+    expect(
+      lines.map(({ area, cells }) => [
+        area,
+        ...cells.map(({ count, unacknowledged }) => `${count}/${unacknowledged}`),
+      ]),
+    ).toEqual([
       ['cryo', '1/1', '2/1', '0/0', '0/0'],
       ['gas', '0/0', '0/0', '0/0', '0/0'],
       ['system', '0/0', '0/0', '1/1', '0/0'],
@@ -34,8 +46,10 @@ describe('the matrix', () => {
     expect(cellsOf(ALARMS).map(({ count }) => count)).toEqual([1, 2, 1, 0]);
   });
   it('filters by the selected cell, which round-trips through the URL', () => {
-    for (const filter of ['cryo high', 'cryo', 'high', '']) expect(formatMatrixFilter(parseMatrixFilter(filter))).toBe(filter);
-    const matchCount = (filter: string) => ALARMS.filter((each) => isWithin(each, parseMatrixFilter(filter))).length;
+    for (const filter of ['cryo high', 'cryo', 'high', ''])
+      expect(formatMatrixFilter(parseMatrixFilter(filter))).toBe(filter);
+    const matchCount = (filter: string) =>
+      ALARMS.filter((each) => isWithin(each, parseMatrixFilter(filter))).length;
     expect(['cryo high', 'cryo', 'medium', 'gas', ''].map(matchCount)).toEqual([2, 3, 1, 0, 4]);
   });
 });
@@ -52,15 +66,21 @@ describe('the list', () => {
   });
   it('is truncated, but always shows the selected alarm and expanded groups', () => {
     const many = Array.from({ length: 50 }, (_, i) => alarm(`cryo/chiller-1/t${i}/high`));
-    const shown = (isFlood: boolean, opened: string[], chosen = '') => groupsOf(many, isFlood, new Set(opened), chosen)[0]?.shown.length;
-    expect([shown(false, []), shown(true, []), shown(true, [], 'cryo/chiller-1/t44/high'), shown(true, ['cryo/chiller-1'])]).toEqual([40, 3, 4, 50]); // prettier-ignore
+    const shown = (isFlood: boolean, opened: string[], chosen = '') =>
+      groupsOf(many, isFlood, new Set(opened), chosen)[0]?.shown.length;
+    // prettier-ignore
+    expect([shown(false, []), shown(true, []), shown(true, [], 'cryo/chiller-1/t44/high'), shown(true, ['cryo/chiller-1'])]).toEqual([40, 3, 4, 50]);
   });
 });
 
 describe('an alarm’s description', () => {
   const config = create(AlarmSchema, { type: 'levels', lo: 5, lolo: 2, hi: 40, hihi: 45 });
   const conditionAt = (value: number, severity: number) =>
-    describeCondition(alarm('a/b/c/d', { severity, value: { kind: { case: 'number', value } } }), config, AT);
+    describeCondition(
+      alarm('a/b/c/d', { severity, value: { kind: { case: 'number', value } } }),
+      config,
+      AT,
+    );
 
   it('names the exceeded limit, or the time of the return to normal', () => {
     expect([conditionAt(41, 1), conditionAt(46, 2), conditionAt(4, 1), conditionAt(1, 2)]).toEqual([
@@ -69,27 +89,42 @@ describe('an alarm’s description', () => {
       'below 5',
       'below 2',
     ]);
-    expect(describeCondition(alarm('a/b/c/d', { active: false, sinceUnixNs: ns(AT) }), config, AT)).toBe('normal since 16:24');
+    expect(
+      describeCondition(alarm('a/b/c/d', { active: false, sinceUnixNs: ns(AT) }), config, AT),
+    ).toBe('normal since 16:24');
   });
   it('shows the remaining response time', () => {
-    expect(timeLeft(alarm('a/b/c/d', { responseTimeMs: 900_000n }), AT)).toBe('15 min of the alarm: 11 min left');
-    expect(timeLeft(alarm('a/b/c/d', { responseTimeMs: 60_000n }), AT)).toBe('1 min of the alarm: overdue by 3 min');
+    expect(timeLeft(alarm('a/b/c/d', { responseTimeMs: 900_000n }), AT)).toBe(
+      '15 min of the alarm: 11 min left',
+    );
+    expect(timeLeft(alarm('a/b/c/d', { responseTimeMs: 60_000n }), AT)).toBe(
+      '1 min of the alarm: overdue by 3 min',
+    );
     expect(timeLeft(FLOW, AT)).toBe('');
   });
   it('shows the new state if the alarm changed before it was acknowledged', () => {
     const type = create(AlarmSchema, { type: 'lo', limit: 6 });
-    const errorText = (op: Parameters<typeof describeOpError>[0]) => describeOpError(op, FLOW, type, AT);
+    const errorText = (op: Parameters<typeof describeOpError>[0]) =>
+      describeOpError(op, FLOW, type, AT);
     expect(errorText({ error: 'stale', hasChanged: true })).toBe(
       'The alarm has changed, and is now occurrence 3, below 6, since 16:20:00. Nothing was acknowledged.',
     );
-    expect([errorText({ error: 'no reason', hasChanged: false }), errorText(undefined)]).toEqual(['no reason', '']);
+    expect([errorText({ error: 'no reason', hasChanged: false }), errorText(undefined)]).toEqual([
+      'no reason',
+      '',
+    ]);
   });
   it('limits shelving to what its class allows', () => {
     const classes = {
       cooling: create(AlarmClassSchema, { shelvable: true, maxShelveMs: 3_600_000n }),
-      safety: create(AlarmClassSchema, { shelvable: true, highlyManaged: true, maxShelveMs: 3_600_000n }),
+      safety: create(AlarmClassSchema, {
+        shelvable: true,
+        highlyManaged: true,
+        maxShelveMs: 3_600_000n,
+      }),
     };
-    const hours = (name: string) => maxShelveMs(create(AlarmSchema, { class: name }), classes) / 3_600_000;
+    const hours = (name: string) =>
+      maxShelveMs(create(AlarmSchema, { class: name }), classes) / 3_600_000;
     expect([hours('cooling'), hours('safety'), hours('')]).toEqual([1, 0, 8]);
   });
   it('shows who shelved it, for how long, and the operation that unshelves it', () => {
@@ -111,7 +146,8 @@ describe('an alarm’s description', () => {
 
 describe('the journal', () => {
   const entry = (number: number, more: object = {}) =>
-    create(AlarmJournalEntrySchema, { number: BigInt(number), timeUnixNs: ns(number * MINUTE), alarm: 'cryo/chiller-1/flow/low', transition: 'RAISED', ...more }); // prettier-ignore
+    // prettier-ignore
+    create(AlarmJournalEntrySchema, { number: BigInt(number), timeUnixNs: ns(number * MINUTE), alarm: 'cryo/chiller-1/flow/low', transition: 'RAISED', ...more });
 
   /** Fakes a node with `count` journal entries, and records the requests. */
   function fakeNode(count: number) {
@@ -123,8 +159,10 @@ describe('the journal', () => {
     };
     return { state, journal: new Journal(fetchData) };
   }
-  const numbers = async (read: Promise<readonly { number: bigint }[]>) => (await read).map(({ number }) => Number(number));
-  const descending = (from: number, to: number) => Array.from({ length: from - to + 1 }, (_, i) => from - i);
+  const numbers = async (read: Promise<readonly { number: bigint }[]>) =>
+    (await read).map(({ number }) => Number(number));
+  const descending = (from: number, to: number) =>
+    Array.from({ length: from - to + 1 }, (_, i) => from - i);
 
   it('is read back as far as needed, and then incrementally', async () => {
     const { state, journal } = fakeNode(1_500);
@@ -148,12 +186,20 @@ describe('the journal', () => {
       entry(7, { alarm: 'gas/gas-1/argon/low', transition: 'ACK', actor: 'ben' }),
       entry(1, { actor: 'ann' }),
     ];
-    const found = (filter: string) => search(entries, 5 * MINUTE, filter).map(({ number }) => Number(number));
-    expect(['', 'ann', 'by:ann', 'acknowledged gas', 'flow low'].map(found)).toEqual([[9, 8, 7], [9, 8], [9], [7], [9, 8]]); // prettier-ignore
+    const found = (filter: string) =>
+      search(entries, 5 * MINUTE, filter).map(({ number }) => Number(number));
+    // prettier-ignore
+    expect(['', 'ann', 'by:ann', 'acknowledged gas', 'flow low'].map(found)).toEqual([[9, 8, 7], [9, 8], [9], [7], [9, 8]]);
   });
 });
 
 it('the journal shows the raising value by its label, or as a code if it has none', () => {
-  const raised = (value: bigint) => create(AlarmJournalEntrySchema, { transition: 'RAISED', value: { kind: { case: 'unsigned', value } } });
-  expect([4n, 5n].map((code) => describeEntry(raised(code), { labels: { 4: 'fault' }, unit: '' }))).toEqual(['fault', '5']);
+  const raised = (value: bigint) =>
+    create(AlarmJournalEntrySchema, {
+      transition: 'RAISED',
+      value: { kind: { case: 'unsigned', value } },
+    });
+  expect(
+    [4n, 5n].map((code) => describeEntry(raised(code), { labels: { 4: 'fault' }, unit: '' })),
+  ).toEqual(['fault', '5']);
 });

@@ -1,4 +1,5 @@
-// Describes one alarm: its exceeded limit, its changes, its remaining response time and how it is shelved. This module does no I/O.
+// Describes one alarm: its exceeded limit, its changes, its remaining response time and how it is
+// shelved. This module does no I/O.
 
 import type { AlarmOp } from '../../api/client';
 import { isControlled } from '../../data/controlled';
@@ -24,38 +25,72 @@ export function formatMinute(ms: number, nowMs: number): string {
   return Math.abs(nowMs - ms) < DAY ? formatClock(ms).slice(0, 5) : formatDay(ms);
 }
 
-/** Describes the condition, such as "above 5", or when it returned to normal. Empty if the configuration is unknown. */
-export function describeCondition(status: AlarmStatus, config: Alarm | undefined, nowMs: number): string {
+/**
+ * Describes the condition, such as "above 5", or when it returned to normal. Empty if the
+ * configuration is unknown.
+ */
+export function describeCondition(
+  status: AlarmStatus,
+  config: Alarm | undefined,
+  nowMs: number,
+): string {
   if (!status.active) return `normal since ${formatMinute(msOf(status.sinceUnixNs), nowMs)}`;
   if (config?.type === 'changed') return 'changed';
   return config ? describeLimit(config, numberOf(status.value), '', true) : '';
 }
 
 /** Describes the current occurrence, such as "occurrence 4, above 5, since 16:20:11". */
-export function describeOccurrence(status: AlarmStatus, config: Alarm | undefined, nowMs: number): string {
+export function describeOccurrence(
+  status: AlarmStatus,
+  config: Alarm | undefined,
+  nowMs: number,
+): string {
   const condition = status.active ? describeCondition(status, config, nowMs) : 'now normal';
   const raised = `since ${formatWhen(msOf(status.raisedUnixNs), nowMs)}`;
-  return [`occurrence ${status.occurrence}`, status.severity > 1 && 'more severe', condition, raised].filter(Boolean).join(', ');
+  return [
+    `occurrence ${status.occurrence}`,
+    status.severity > 1 && 'more severe',
+    condition,
+    raised,
+  ]
+    .filter(Boolean)
+    .join(', ');
 }
 
 /** Describes the response time and how much of it is left. Empty if none is configured. */
-export function timeLeft({ responseTimeMs, raisedUnixNs, active }: AlarmStatus, nowMs: number): string {
+export function timeLeft(
+  { responseTimeMs, raisedUnixNs, active }: AlarmStatus,
+  nowMs: number,
+): string {
   if (responseTimeMs === undefined) return '';
   const deadlineText = `${formatAge(Number(responseTimeMs))} of the alarm`;
   const left = msOf(raisedUnixNs) + Number(responseTimeMs) - nowMs;
   if (!active) return deadlineText;
-  return left > 0 ? `${deadlineText}: ${formatAge(left)} left` : `${deadlineText}: overdue by ${formatAge(-left)}`;
+  return left > 0
+    ? `${deadlineText}: ${formatAge(left)} left`
+    : `${deadlineText}: overdue by ${formatAge(-left)}`;
 }
 
-/** Returns the node that controls the alarm's segment, or "no node". Empty if the alarm has no segment. */
-export function controllingNode(alarm: string, cluster: GetClusterStatusResponse | undefined): string {
+/**
+ * Returns the node that controls the alarm's segment, or "no node". Empty if the alarm has no
+ * segment.
+ */
+export function controllingNode(
+  alarm: string,
+  cluster: GetClusterStatusResponse | undefined,
+): string {
   const segment = cluster?.segments.find(({ name }) => name === areaOf({ alarm }));
   if (!cluster || !segment) return '';
   return isControlled(segment, cluster) ? segment.owner : 'no node';
 }
 
 /** Returns why an alarm operation failed. Empty if it succeeded or is pending. */
-export function describeOpError(op: AlarmOpState | undefined, status: AlarmStatus, config: Alarm | undefined, nowMs: number): string {
+export function describeOpError(
+  op: AlarmOpState | undefined,
+  status: AlarmStatus,
+  config: Alarm | undefined,
+  nowMs: number,
+): string {
   if (!op?.hasChanged) return op?.error ?? '';
   if (status.acknowledged) return '';
   return `The alarm has changed, and is now ${describeOccurrence(status, config, nowMs)}. Nothing was acknowledged.`;
@@ -63,11 +98,19 @@ export function describeOpError(op: AlarmOpState | undefined, status: AlarmStatu
 
 const SHIFT_MS = DAY / 3;
 
-/** Returns the maximum shelving time in ms, or 0 if shelving is not allowed. An alarm without a class can be shelved for one shift. */
-export function maxShelveMs(config: Alarm | undefined, classes: Readonly<Record<string, AlarmClass>>): number {
+/**
+ * Returns the maximum shelving time in ms, or 0 if shelving is not allowed. An alarm without a
+ * class can be shelved for one shift.
+ */
+export function maxShelveMs(
+  config: Alarm | undefined,
+  classes: Readonly<Record<string, AlarmClass>>,
+): number {
   const alarmClass = classes[config?.class ?? ''];
   if (!alarmClass) return SHIFT_MS;
-  return alarmClass.shelvable && !alarmClass.highlyManaged ? Math.min(DAY, Number(alarmClass.maxShelveMs)) : 0;
+  return alarmClass.shelvable && !alarmClass.highlyManaged
+    ? Math.min(DAY, Number(alarmClass.maxShelveMs))
+    : 0;
 }
 
 /** How an alarm is shelved, suppressed or out of service, by whom and why. */
@@ -93,7 +136,9 @@ export function suppressionOf(
     return {
       statusText: 'suppressed',
       by: '',
-      reason: condition ? `Suppressed by ${condition}, or by a takeover.` : 'Suppressed by a site rule or a takeover.',
+      reason: condition
+        ? `Suppressed by ${condition}, or by a takeover.`
+        : 'Suppressed by a site rule or a takeover.',
     };
   if (shelf) {
     const { by, reason, untilUnixNs, oneShot } = shelf;

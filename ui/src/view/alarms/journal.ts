@@ -40,18 +40,29 @@ export function describeEntry(
   tag: Pick<Tag, 'labels' | 'unit' | 'display'> | undefined,
 ): string {
   const isRaised = ['RAISED', 'ESCALATED'].includes(transition);
-  const valueText = isRaised && value ? `${formatMeasured(value, tag)} ${formatUnit(tag?.unit ?? '')}`.trim() : '';
+  const valueText =
+    isRaised && value ? `${formatMeasured(value, tag)} ${formatUnit(tag?.unit ?? '')}`.trim() : '';
   return [valueText, text].filter(Boolean).join(': ');
 }
 
-/** Returns the entries since `fromMs` that contain each word in the alarm's name, the user or the text. `by:` matches only the user. */
-export function search(entries: readonly AlarmJournalEntry[], fromMs: number, filter: string, site?: Site): AlarmJournalEntry[] {
+/**
+ * Returns the entries since `fromMs` that contain each word in the alarm's name, the user or the
+ * text. `by:` matches only the user.
+ */
+export function search(
+  entries: readonly AlarmJournalEntry[],
+  fromMs: number,
+  filter: string,
+  site?: Site,
+): AlarmJournalEntry[] {
   const words = filter.toLowerCase().split(/\s+/);
   return entries.filter((entry) => {
     if (timeOf(entry) < fromMs) return false;
     const actor = entry.actor.toLowerCase();
     const searchText =
       `${entry.alarm} ${describeAlarm(entry.alarm, site).displayName} ${entry.text} ${describeTransition(entry)} ${actor}`.toLowerCase();
-    return words.every((word) => (word.startsWith('by:') ? actor.startsWith(word.slice(3)) : searchText.includes(word)));
+    return words.every((word) =>
+      word.startsWith('by:') ? actor.startsWith(word.slice(3)) : searchText.includes(word),
+    );
   });
 }

@@ -1,6 +1,8 @@
-// Counts alarms by area and priority, and filters them by the selected cell. This module does no I/O.
+// Counts alarms by area and priority, and filters them by the selected cell. This module does no
+// I/O.
 //
-// An area is a segment, "system" or "interlock". The selection is stored in the URL as words: "cryo high".
+// An area is a segment, "system" or "interlock". The selection is stored in the URL as words: "cryo
+// high".
 
 import { PRIORITIES, type Priority, priorityOf, priorityName } from '../../format/alarm';
 import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
@@ -26,22 +28,35 @@ export function areaOf({ alarm }: Pick<AlarmStatus, 'alarm'>): string {
   return alarm.slice(0, alarm.indexOf('/'));
 }
 
-/** Returns the matrix rows. Every segment has one, so that the layout is stable. Other areas have one only while they have alarms. */
+/**
+ * Returns the matrix rows. Every segment has one, so that the layout is stable. Other areas have
+ * one only while they have alarms.
+ */
 export function matrixOf(alarms: readonly AlarmStatus[], segments: readonly string[]): MatrixRow[] {
   const areas = new Set([...segments, ...alarms.map(areaOf).sort()]);
-  return [...areas].map((area) => ({ area, cells: cellsOf(alarms.filter((alarm) => areaOf(alarm) === area)) }));
+  return [...areas].map((area) => ({
+    area,
+    cells: cellsOf(alarms.filter((alarm) => areaOf(alarm) === area)),
+  }));
 }
 
 export function cellsOf(alarms: readonly AlarmStatus[]): Cell[] {
   return PRIORITIES.map((priority) => {
     const matching = alarms.filter((alarm) => priorityOf(alarm.priority) === priority);
-    return { priority, count: matching.length, unacknowledged: matching.filter(({ acknowledged }) => !acknowledged).length };
+    return {
+      priority,
+      count: matching.length,
+      unacknowledged: matching.filter(({ acknowledged }) => !acknowledged).length,
+    };
   });
 }
 
 export function parseMatrixFilter(filter: string): MatrixFilter {
   const words = filter.split(' ').filter((word) => word !== '');
-  return { area: words.find((word) => !priorityOf(word)) ?? '', priority: words.flatMap((word) => priorityOf(word) ?? [])[0] };
+  return {
+    area: words.find((word) => !priorityOf(word)) ?? '',
+    priority: words.flatMap((word) => priorityOf(word) ?? [])[0],
+  };
 }
 
 export function formatMatrixFilter({ area, priority }: MatrixFilter): string {
@@ -49,5 +64,8 @@ export function formatMatrixFilter({ area, priority }: MatrixFilter): string {
 }
 
 export function isWithin(alarm: AlarmStatus, { area, priority }: MatrixFilter): boolean {
-  return (area === '' || areaOf(alarm) === area) && (priority === undefined || priorityOf(alarm.priority) === priority);
+  return (
+    (area === '' || areaOf(alarm) === area) &&
+    (priority === undefined || priorityOf(alarm.priority) === priority)
+  );
 }

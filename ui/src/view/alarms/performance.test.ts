@@ -7,7 +7,12 @@ const MINUTE = 60_000;
 const ns = (minute: number) => BigInt(Math.round(minute * MINUTE)) * 1_000_000n;
 
 /** A journal event. Lists of them are in chronological order. */
-type JournalEvent = readonly [minute: number, alarm: string, transition?: string, priority?: string];
+type JournalEvent = readonly [
+  minute: number,
+  alarm: string,
+  transition?: string,
+  priority?: string,
+];
 const journal = (...events: readonly JournalEvent[]) =>
   events
     .map(([minute, alarm, transition = 'RAISED', priority = 'low'], i) =>
@@ -27,7 +32,10 @@ const HEAD = 'cryo/cryostat-1/cold_head/too_warm';
 const GAUGE = 'vacuum/stand-1/gauge/high';
 const DOOR = 'gas/gas-1/door/open';
 
-/** One hour with ten alarms in its third ten minutes, one chattering alarm, and one alarm from before. */
+/**
+ * One hour with ten alarms in its third ten minutes, one chattering alarm, and one alarm from
+ * before.
+ */
 const HOUR: readonly JournalEvent[] = [
   [-5, DOOR],
   [1, FLOW, 'RAISED', 'high'],
@@ -50,14 +58,21 @@ describe('the metrics of an hour', () => {
   const metrics = metricsOf(journal(...HOUR), alarms, { from: 0, to: 60 * MINUTE });
 
   it('count new alarms per ten minutes and on average', () => {
-    expect([metrics.count, metrics.perPeriod, metrics.floods]).toEqual([15, [2, 0, 10, 0, 3, 0], 1]);
+    expect([metrics.count, metrics.perPeriod, metrics.floods]).toEqual([
+      15,
+      [2, 0, 10, 0, 3, 0],
+      1,
+    ]);
     expect(metrics.rate).toBeCloseTo(2.5);
   });
   it('give the distribution of priorities', () => {
-    expect(metrics.split.map(({ percent }) => Math.round(percent * 10) / 10)).toEqual([6.7, 13.3, 20, 60]);
+    expect(metrics.split.map(({ percent }) => Math.round(percent * 10) / 10)).toEqual([
+      6.7, 13.3, 20, 60,
+    ]);
   });
   it('list the ten most frequent alarms', () => {
-    expect(metrics.top.slice(0, 3)).toEqual([{ alarm: GAUGE, count: 3 }, { alarm: FLOW, count: 2 }, { alarm: HEAD, count: 1 }]); // prettier-ignore
+    // prettier-ignore
+    expect(metrics.top.slice(0, 3)).toEqual([{ alarm: GAUGE, count: 3 }, { alarm: FLOW, count: 2 }, { alarm: HEAD, count: 1 }]);
     expect(metrics.top).toHaveLength(10);
   });
   it('list chattering alarms, and alarms active for over a day', () => {
@@ -65,7 +80,13 @@ describe('the metrics of an hour', () => {
     expect(metrics.stale.map(({ alarm }) => alarm)).toEqual([DOOR]);
   });
   it('are zero without events', () => {
-    expect(metricsOf([], [], { from: 0, to: 20 * MINUTE })).toMatchObject({ count: 0, rate: 0, perPeriod: [0, 0], top: [], stale: [] });
+    expect(metricsOf([], [], { from: 0, to: 20 * MINUTE })).toMatchObject({
+      count: 0,
+      rate: 0,
+      perPeriod: [0, 0],
+      top: [],
+      stale: [],
+    });
   });
 });
 
@@ -77,16 +98,26 @@ it('three occurrences in more than a minute are not chattering', () => {
 describe('a flood', () => {
   const burst = (from: number, count: number, area = 'gas') =>
     Array.from({ length: count }, (_, i): JournalEvent => [from + i / 10, `${area}/x/t${i}/a`]);
-  const floodAt = (minute: number, ...events: readonly JournalEvent[]) => floodOf(journal(...events), minute * MINUTE);
+  const floodAt = (minute: number, ...events: readonly JournalEvent[]) =>
+    floodOf(journal(...events), minute * MINUTE);
 
   it('begins with the tenth alarm in ten minutes, and names the first', () => {
     expect(floodAt(3, [0, FLOW], ...burst(2, 8))).toBeUndefined();
-    expect(floodAt(3, [-11, HEAD], [0, FLOW], ...burst(2, 9))).toEqual({ beganMs: 0, first: FLOW, count: 10, area: 'gas', areaCount: 9 });
+    expect(floodAt(3, [-11, HEAD], [0, FLOW], ...burst(2, 9))).toEqual({
+      beganMs: 0,
+      first: FLOW,
+      count: 10,
+      area: 'gas',
+      areaCount: 9,
+    });
   });
   it('lasts while there are five alarms in ten minutes, and a later flood is separate', () => {
     const first = [...burst(0, 10), ...burst(8, 5, 'cryo')];
     expect(floodAt(17.9, ...first)).toMatchObject({ beganMs: 0, count: 15 });
     expect(floodAt(18, ...first)).toBeUndefined();
-    expect(floodAt(32, ...first, ...burst(31, 10))).toMatchObject({ beganMs: 31 * MINUTE, count: 10 });
+    expect(floodAt(32, ...first, ...burst(31, 10))).toMatchObject({
+      beganMs: 31 * MINUTE,
+      count: 10,
+    });
   });
 });

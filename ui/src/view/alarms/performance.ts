@@ -1,6 +1,8 @@
-// Computes the alarm performance metrics of EEMUA 191 and ISA-18.2 from the journal. This module does no I/O.
+// Computes the alarm performance metrics of EEMUA 191 and ISA-18.2 from the journal. This module
+// does no I/O.
 //
-// A "new" alarm was raised and announced. Shelved, suppressed and rate-limited occurrences do not count.
+// A "new" alarm was raised and announced. Shelved, suppressed and rate-limited occurrences do not
+// count.
 
 import { type Priority, PRIORITIES, priorityOf } from '../../format/alarm';
 import type { Span } from '../../data/series';
@@ -10,14 +12,20 @@ import { timeOf } from '../../data/journal';
 
 const MINUTE = 60_000;
 export const TEN_MINUTES = 10 * MINUTE;
-/** A flood begins at this many new alarms in ten minutes, and ends below `FLOOD_ENDS_BELOW`. The site uses the same thresholds. */
+/**
+ * A flood begins at this many new alarms in ten minutes, and ends below `FLOOD_ENDS_BELOW`. The
+ * site uses the same thresholds.
+ */
 export const FLOOD_BEGINS_AT = 10;
 const FLOOD_ENDS_BELOW = 5;
 /** An alarm that is raised this often within a minute is chattering. */
 const CHATTER_COUNT = 3;
 const STALE_MS = 1440 * MINUTE;
 const TOP_COUNT = 10;
-/** Targets for one operator: the average number of new alarms per ten minutes, and each priority's share in percent. */
+/**
+ * Targets for one operator: the average number of new alarms per ten minutes, and each priority's
+ * share in percent.
+ */
 export const RATE_MAX = 1;
 export const TARGETS: Record<Priority, number> = { 1: 1, 2: 5, 3: 15, 4: 80 };
 
@@ -55,14 +63,24 @@ export function newAlarms(journal: readonly AlarmJournalEntry[]): AlarmJournalEn
   return journal.filter(({ transition, announced }) => transition === 'RAISED' && announced);
 }
 
-/** Computes the metrics of a time span. `journal` is sorted newest first, and `alarms` is the alarm list at the span's end. */
-export function metricsOf(journal: readonly AlarmJournalEntry[], alarms: readonly AlarmStatus[], { from, to }: Span): AlarmMetrics {
+/**
+ * Computes the metrics of a time span. `journal` is sorted newest first, and `alarms` is the alarm
+ * list at the span's end.
+ */
+export function metricsOf(
+  journal: readonly AlarmJournalEntry[],
+  alarms: readonly AlarmStatus[],
+  { from, to }: Span,
+): AlarmMetrics {
   const inSpan = journal.filter((entry) => timeOf(entry) >= from && timeOf(entry) < to);
   const raised = newAlarms(inSpan);
   const perPeriod = new Array<number>(Math.max(1, Math.ceil((to - from) / TEN_MINUTES))).fill(0);
   for (const entry of raised) perPeriod[Math.floor((timeOf(entry) - from) / TEN_MINUTES)]! += 1;
   const percentOf = (priority: Priority) =>
-    raised.length === 0 ? 0 : (100 * raised.filter((entry) => priorityOf(entry.priority) === priority).length) / raised.length;
+    raised.length === 0
+      ? 0
+      : (100 * raised.filter((entry) => priorityOf(entry.priority) === priority).length) /
+        raised.length;
   return {
     count: raised.length,
     rate: (raised.length * TEN_MINUTES) / (to - from),
@@ -72,12 +90,18 @@ export function metricsOf(journal: readonly AlarmJournalEntry[], alarms: readonl
     top: tally(raised.map(({ alarm }) => alarm)).slice(0, TOP_COUNT),
     chattering: chatteringAlarms(inSpan),
     stale: alarms.filter(
-      (alarm) => isAnnunciated(alarm) && alarm.active && to - Number((alarm.raisedUnixNs ?? 0n) / 1_000_000n) > STALE_MS,
+      (alarm) =>
+        isAnnunciated(alarm) &&
+        alarm.active &&
+        to - Number((alarm.raisedUnixNs ?? 0n) / 1_000_000n) > STALE_MS,
     ),
   };
 }
 
-/** Returns the alarms that were raised three times within a minute, or that the site reports as chattering. */
+/**
+ * Returns the alarms that were raised three times within a minute, or that the site reports as
+ * chattering.
+ */
 export function chatteringAlarms(journal: readonly AlarmJournalEntry[]): string[] {
   const times = new Map<string, number[]>();
   const found = new Set<string>();
@@ -86,7 +110,8 @@ export function chatteringAlarms(journal: readonly AlarmJournalEntry[]): string[
     if (entry.transition !== 'RAISED') continue;
     const recentTimes = [...(times.get(entry.alarm) ?? []), timeOf(entry)].slice(-CHATTER_COUNT);
     times.set(entry.alarm, recentTimes);
-    if (recentTimes.length === CHATTER_COUNT && (recentTimes[0] ?? 0) - timeOf(entry) < MINUTE) found.add(entry.alarm);
+    if (recentTimes.length === CHATTER_COUNT && (recentTimes[0] ?? 0) - timeOf(entry) < MINUTE)
+      found.add(entry.alarm);
   }
   return [...found].sort();
 }
@@ -121,5 +146,7 @@ export function floodOf(journal: readonly AlarmJournalEntry[], nowMs: number): F
 function tally(names: readonly string[]): { alarm: string; count: number }[] {
   const counts = new Map<string, number>();
   for (const name of names) counts.set(name, (counts.get(name) ?? 0) + 1);
-  return [...counts].map(([alarm, count]) => ({ alarm, count })).sort((a, b) => b.count - a.count || a.alarm.localeCompare(b.alarm, 'en'));
+  return [...counts]
+    .map(([alarm, count]) => ({ alarm, count }))
+    .sort((a, b) => b.count - a.count || a.alarm.localeCompare(b.alarm, 'en'));
 }

@@ -10,7 +10,8 @@
   import Panel from '../parts/Panel.svelte';
   import Path from '../parts/Path.svelte';
 
-  let { page, entry, onclose }: { page: AppState; entry: AuditEntry; onclose: () => void } = $props();
+  let { page, entry, onclose }: { page: AppState; entry: AuditEntry; onclose: () => void } =
+    $props();
 
   const ms = $derived(Number(entry.timeUnixNs / 1_000_000n));
   const member = $derived(memberOf(entry.reason));
@@ -43,7 +44,8 @@
       <dd class:refused={name === 'Refused'}>{text}</dd>
     {/each}
   </dl>
-  {#if member}<Link {page} to={{ filter: member.set, window: '' }}>All commands of this set</Link>{/if}
+  {#if member}<Link {page} to={{ filter: member.set, window: '' }}>All commands of this set</Link
+    >{/if}
 </Panel>
 
 <style>

@@ -1,4 +1,7 @@
-<!-- The audit log, newest first. It shows how far back it is loaded, and loads older entries on request. -->
+<!--
+  The audit log, newest first. It shows how far back it is loaded, and loads older entries on
+  request.
+-->
 <script lang="ts" module>
   export const title = 'Audit';
   export const digit = 9;
@@ -32,11 +35,16 @@
     { name: '1d', text: '1 d', ms: 24 * HOUR },
     { name: '', text: 'All', ms: Infinity },
   ];
-  /** The window's edge moves in steps of this size, in ms, because each step filters all entries again. */
+  /**
+   * The window's edge moves in steps of this size, in ms, because each step filters all entries
+   * again.
+   */
   const STEP_MS = 10_000;
 
   // svelte-ignore state_referenced_locally (`page` never changes)
-  const log = new AuditLog(page.client, page.timer, () => (page.site.isLive() ? page.log.batch : undefined));
+  const log = new AuditLog(page.client, page.timer, () =>
+    page.site.isLive() ? page.log.batch : undefined,
+  );
   $effect(() => {
     void page.log.batch;
     return log.newer.start();
@@ -48,30 +56,47 @@
   const isPartial = $derived(log.loaded.partialFrom !== undefined);
   const brokenEntry = $derived(isPartial ? undefined : firstBrokenEntry(log.loaded));
   const nowMs = $derived(Math.ceil(page.site.ms / STEP_MS) * STEP_MS);
-  const sinceMs = $derived(Math.max(0, nowMs - (WINDOWS.find(({ name }) => name === span)?.ms ?? Infinity)));
+  const sinceMs = $derived(
+    Math.max(0, nowMs - (WINDOWS.find(({ name }) => name === span)?.ms ?? Infinity)),
+  );
   const shown = $derived(entries.filter(filterOf(terms, sinceMs)).reverse());
   const chosen = $derived(entries.find(({ number }) => `${number}` === subject));
-  /** How each unsuccessful command ended, by its id. The entry that accepted it must not read as a success. */
+  /**
+   * How each unsuccessful command ended, by its id. The entry that accepted it must not read as a
+   * success.
+   */
   const outcomes = $derived(
-    new Map(entries.filter(({ action }) => action === 'outcome').map(({ commandId, after }) => [commandId, after])),
+    new Map(
+      entries
+        .filter(({ action }) => action === 'outcome')
+        .map(({ commandId, after }) => [commandId, after]),
+    ),
   );
   const actors = $derived([...new Set(entries.map(({ actor }) => actor))].sort());
   const actions = $derived([...new Set(entries.map(({ action }) => action))].sort());
 
   const msOf = ({ timeUnixNs }: AuditEntry) => Number(timeUnixNs / 1_000_000n);
   const idOf = ({ number }: AuditEntry) => `${number}`;
-  const updateFilter = (more: Partial<AuditTerms>) => page.address.go({ filter: print({ ...terms, ...more }) });
+  const updateFilter = (more: Partial<AuditTerms>) =>
+    page.address.go({ filter: print({ ...terms, ...more }) });
   const choose = (id: string) => page.address.go({ subject: id });
 
   /** Returns the displayed entries for export, oldest first, each with the preceding hash. */
   function exportRows(): Row[] {
     const first = entries[0]?.number ?? 0n;
-    const before = ({ number }: AuditEntry) => entries[Number(number - first) - 1]?.hash ?? log.loaded.hashBefore;
+    const before = ({ number }: AuditEntry) =>
+      entries[Number(number - first) - 1]?.hash ?? log.loaded.hashBefore;
     return [...shown].reverse().map((entry) => ({ entry, hashBefore: before(entry) }));
   }
 </script>
 
-{#snippet menu(label: string, none: string, all: readonly string[], value: string, onchoose: (value: string) => void)}
+{#snippet menu(
+  label: string,
+  none: string,
+  all: readonly string[],
+  value: string,
+  onchoose: (value: string) => void,
+)}
   <label
     >{label}
     <select aria-label={label} {value} onchange={(event) => onchoose(event.currentTarget.value)}>
@@ -86,33 +111,53 @@
     <Filter {page} id="audit-filter" placeholder="chiller   by:ann   is:refused" wraps>
       <span class="choices"
         >{@render menu('Who', 'anyone', actors, terms.by, (by) => updateFilter({ by }))}
-        {@render menu('What', 'anything', actions, terms.action, (action) => updateFilter({ action }))}</span
+        {@render menu('What', 'anything', actions, terms.action, (action) =>
+          updateFilter({ action }),
+        )}</span
       >
-      <Tabs label="Time" options={WINDOWS} chosen={span} onchoose={(name) => page.address.go({ window: name })} />
+      <Tabs
+        label="Time"
+        options={WINDOWS}
+        chosen={span}
+        onchoose={(name) => page.address.go({ window: name })}
+      />
     </Filter>
     <div class="bar">
       <span class="quiet" data-testid="loaded">
-        {#if entries[0]}{shown.length} of {entries.length} entries, {log.loaded.isComplete ? 'all retained,' : 'loaded'} back to {formatDay(
-            msOf(entries[0]),
-          )}{/if}
+        {#if entries[0]}{shown.length} of {entries.length} entries, {log.loaded.isComplete
+            ? 'all retained,'
+            : 'loaded'} back to {formatDay(msOf(entries[0]))}{/if}
       </span>
       {#if brokenEntry}
         <span class="error" role="alert" data-testid="chain">
-          <b>The chain breaks at entry {brokenEntry.number}:</b> it or an earlier entry was changed. Save these entries, and compare them with
-          an earlier export.
+          <b>The chain breaks at entry {brokenEntry.number}:</b> it or an earlier entry was changed. Save
+          these entries, and compare them with an earlier export.
         </span>
         <button onclick={() => choose(idOf(brokenEntry))}>Show</button>
       {:else if isPartial}
-        <span data-testid="chain">Only your own entries, and those for devices that you operate.</span>
+        <span data-testid="chain"
+          >Only your own entries, and those for devices that you operate.</span
+        >
       {:else if entries.at(-1)?.hash.length}
-        <span data-testid="chain" title="This browser has hashed each loaded entry with the one before it">✓ Chain checked</span>
+        <span
+          data-testid="chain"
+          title="This browser has hashed each loaded entry with the one before it"
+          >✓ Chain checked</span
+        >
       {/if}
-      {#if !log.loaded.isComplete && entries.length > 0}<button onclick={() => log.older.start()}>Load older</button>{/if}
+      {#if !log.loaded.isComplete && entries.length > 0}<button onclick={() => log.older.start()}
+          >Load older</button
+        >{/if}
       {#if log.older.error}<span class="error">Could not load older entries. Retrying.</span>{/if}
       <span class="gap"></span>
       {#if !isPartial}
-        <button disabled={shown.length === 0} onclick={() => save('audit.jsonl', toJsonl(exportRows()))}>JSON lines</button>
-        <button disabled={shown.length === 0} onclick={() => save('audit.csv', toCsv(exportRows()))}>CSV</button>{/if}
+        <button
+          disabled={shown.length === 0}
+          onclick={() => save('audit.jsonl', toJsonl(exportRows()))}>JSON lines</button
+        >
+        <button disabled={shown.length === 0} onclick={() => save('audit.csv', toCsv(exportRows()))}
+          >CSV</button
+        >{/if}
     </div>
     <Table
       label="Audit entries"
@@ -128,24 +173,33 @@
     >
       {#snippet cells(entry)}
         {@const member = memberOf(entry.reason)}
-        {@const target = entry.target.startsWith(`${entry.action} `) ? entry.target.slice(entry.action.length + 1) : entry.target}
-        <span role="rowheader" class="text" title="{entry.action} {entry.target}"><b>{entry.action}</b> {target}</span>
+        {@const target = entry.target.startsWith(`${entry.action} `)
+          ? entry.target.slice(entry.action.length + 1)
+          : entry.target}
+        <span role="rowheader" class="text" title="{entry.action} {entry.target}"
+          ><b>{entry.action}</b> {target}</span
+        >
         <span role="gridcell" class="quiet">{formatDay(msOf(entry))}</span>
-        <span role="gridcell" class="who" title="{entry.actor}{entry.proof && `, authenticated by ${entry.proof}`}"
+        <span
+          role="gridcell"
+          class="who"
+          title="{entry.actor}{entry.proof && `, authenticated by ${entry.proof}`}"
           >{entry.proof && '✓ '}{entry.actor}</span
         >
         <span role="gridcell" class="text" data-prose title={detailOf(entry)}
           >{#if entry.refused}<b class="refused">Refused, {entry.refused}:</b
-            >{:else if entry.action !== 'outcome' && outcomes.has(entry.commandId)}<b class="refused"
-              >Outcome {outcomes.get(entry.commandId)}:</b
+            >{:else if entry.action !== 'outcome' && outcomes.has(entry.commandId)}<b
+              class="refused">Outcome {outcomes.get(entry.commandId)}:</b
             >{/if}
           {#if member}<span class="chip">{member.position}</span>{/if}
-          {detailOf(entry)}{#if entry.reason && !entry.detail.includes(entry.reason)}<span class="quiet">: {entry.reason}</span>{/if}</span
+          {detailOf(entry)}{#if entry.reason && !entry.detail.includes(entry.reason)}<span
+              class="quiet">: {entry.reason}</span
+            >{/if}</span
         >
       {/snippet}
       {#snippet none()}
-        {#if entries.length > 0}No loaded entry matches. <button onclick={() => page.address.go({ filter: '', window: '' })}
-            >Show all</button
+        {#if entries.length > 0}No loaded entry matches. <button
+            onclick={() => page.address.go({ filter: '', window: '' })}>Show all</button
           >
         {:else if log.newer.error}Could not load the audit log. Retrying.
         {:else if log.newer.data && page.replayMs !== undefined}No earlier entries are retained.
@@ -153,7 +207,9 @@
       {/snippet}
     </Table>
   </section>
-  {#if chosen}<aside aria-label="Selected entry"><Entry {page} entry={chosen} onclose={() => choose('')} /></aside>{/if}
+  {#if chosen}<aside aria-label="Selected entry">
+      <Entry {page} entry={chosen} onclose={() => choose('')} />
+    </aside>{/if}
 </div>
 
 <style>

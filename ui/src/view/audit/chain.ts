@@ -1,5 +1,7 @@
-// Verifies the hash chain of the loaded audit entries, as defined in `raft/machine/src/audit/chain.rs`. The browser hashes them itself,
-// because a compromised node would report success. It uses a library, because browsers offer no SHA-256 to pages served over plain HTTP.
+// Verifies the hash chain of the loaded audit entries, as defined in
+// `raft/machine/src/audit/chain.rs`. The browser hashes them itself, because a compromised node
+// would report success. It uses a library, because browsers offer no SHA-256 to pages served over
+// plain HTTP.
 
 import { sha256 } from '@noble/hashes/sha2.js';
 import { bytesToHex, concatBytes, hexToBytes, utf8ToBytes } from '@noble/hashes/utils.js';
@@ -11,8 +13,14 @@ const INITIAL_HASH = '00'.repeat(32);
 /** Caches each verified entry with its preceding hash, so that only new entries are hashed. */
 const verified = new WeakMap<AuditEntry, { before: string; computed: string }>();
 
-/** Returns the first entry that was changed, was moved or follows a missing one. Returns undefined if the chain is intact. */
-export function firstBrokenEntry({ entries, hashBefore }: Pick<LoadedAudit, 'entries' | 'hashBefore'>): AuditEntry | undefined {
+/**
+ * Returns the first entry that was changed, was moved or follows a missing one. Returns undefined
+ * if the chain is intact.
+ */
+export function firstBrokenEntry({
+  entries,
+  hashBefore,
+}: Pick<LoadedAudit, 'entries' | 'hashBefore'>): AuditEntry | undefined {
   let before = bytesToHex(hashBefore) || INITIAL_HASH;
   for (const entry of entries) {
     // Entries from a version without hashes may come first.
@@ -30,7 +38,15 @@ export function firstBrokenEntry({ entries, hashBefore }: Pick<LoadedAudit, 'ent
 
 /** Computes an entry's hash from the preceding one. Both are hexadecimal. */
 export function hashOf(before: string, entry: AuditEntry): string {
-  const texts = [entry.actor, entry.action, entry.target, entry.detail, entry.reason, entry.before, entry.after];
+  const texts = [
+    entry.actor,
+    entry.action,
+    entry.target,
+    entry.detail,
+    entry.reason,
+    entry.before,
+    entry.after,
+  ];
   const credential = entry.proof || entry.from ? [entry.proof, entry.from] : [];
   const id = entry.commandId.match(/[\da-f]{2}/g)?.join('');
   const bytes = concatBytes(

@@ -1,5 +1,5 @@
-// Exports audit entries with the same keys and order as `labkeeper audit export`, so that `labkeeper audit verify` can read them. This
-// module does no I/O.
+// Exports audit entries with the same keys and order as `labkeeper audit export`, so that
+// `labkeeper audit verify` can read them. This module does no I/O.
 
 import { bytesToHex } from '@noble/hashes/utils.js';
 import type { AuditEntry } from '../../gen/labkeeper/v1/audit_pb.js';
@@ -23,18 +23,26 @@ export function toCsv(rows: readonly Row[]): string {
   return csvOf(rows.map((row) => fieldsOf(row, hasCredentialColumns)));
 }
 
-/** Returns a CSV file with one line for each object. The keys of the first object are the header. */
+/**
+ * Returns a CSV file with one line for each object. The keys of the first object are the header.
+ */
 export function csvOf(all: readonly object[]): string {
   const cell = (value: unknown) => {
-    // An apostrophe keeps a spreadsheet from evaluating a text as a formula. A negative number stays a number.
+    // An apostrophe keeps a spreadsheet from evaluating a text as a formula. A negative number
+    // stays a number.
     const text = String(value ?? '').replace(/^(?!-[\d.]+$)[-=+@\t\r']/, "'$&");
     return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
   };
   const line = (cells: readonly unknown[]) => `${cells.map(cell).join(',')}\n`;
-  return all.length === 0 ? '' : line(Object.keys(all[0] ?? {})) + all.map((fields) => line(Object.values(fields))).join('');
+  return all.length === 0
+    ? ''
+    : line(Object.keys(all[0] ?? {})) + all.map((fields) => line(Object.values(fields))).join('');
 }
 
-/** Returns an entry's fields. `proof` and `from` are omitted for unauthenticated names, unless other CSV rows have them. */
+/**
+ * Returns an entry's fields. `proof` and `from` are omitted for unauthenticated names, unless other
+ * CSV rows have them.
+ */
 function fieldsOf({ entry, hashBefore }: Row, hasCredentialColumns = false) {
   return {
     number: Number(entry.number),
@@ -59,6 +67,7 @@ function fieldsOf({ entry, hashBefore }: Row, hasCredentialColumns = false) {
 /** Formats a time as "2026-11-22T16:24:05.102Z", without trailing zeros. */
 function timeOf(unixNs: bigint): string {
   const second = new Date(Number(unixNs / 1_000_000_000n) * 1_000).toISOString().slice(0, 19);
-  const fraction = String(unixNs % 1_000_000_000n).padStart(9, '0').replace(/0+$/, ''); // prettier-ignore
+  // prettier-ignore
+  const fraction = String(unixNs % 1_000_000_000n).padStart(9, '0').replace(/0+$/, '');
   return `${second}${fraction && '.'}${fraction}Z`;
 }

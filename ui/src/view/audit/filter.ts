@@ -1,4 +1,5 @@
-// Parses the filter of the audit log. A filter is a list of words separated by spaces, and an entry must match all of them:
+// Parses the filter of the audit log. A filter is a list of words separated by spaces, and an entry
+// must match all of them:
 //
 //   argon                     its target, detail, reason, code, credential or address contains "argon" (any case)
 //   by:ann by:"run 42"        its actor
@@ -31,17 +32,41 @@ export function parse(text: string): AuditTerms {
 }
 
 export function print({ by, action, isRefused, freeText }: AuditTerms): string {
-  const named = (key: string, value: string) => (value === '' ? [] : [`${key}:${/\s/.test(value) ? `"${value}"` : value}`]);
-  return [...named('by', by), ...named('action', action), ...(isRefused ? ['is:refused'] : []), freeText].join(' ').trim();
+  const named = (key: string, value: string) =>
+    value === '' ? [] : [`${key}:${/\s/.test(value) ? `"${value}"` : value}`];
+  return [
+    ...named('by', by),
+    ...named('action', action),
+    ...(isRefused ? ['is:refused'] : []),
+    freeText,
+  ]
+    .join(' ')
+    .trim();
 }
 
 /** `sinceMs` is UTC. */
 export function filterOf(terms: AuditTerms, sinceMs: number): (entry: AuditEntry) => boolean {
   const texts = terms.freeText.toLowerCase().split(/\s+/).filter(Boolean);
-  return ({ timeUnixNs, actor, action, target, detail, rewordedDetail, reason, refused, proof, from }) => {
-    if (timeUnixNs < BigInt(Math.round(sinceMs)) * 1_000_000n || (terms.isRefused && refused === '')) return false;
+  return ({
+    timeUnixNs,
+    actor,
+    action,
+    target,
+    detail,
+    rewordedDetail,
+    reason,
+    refused,
+    proof,
+    from,
+  }) => {
+    if (
+      timeUnixNs < BigInt(Math.round(sinceMs)) * 1_000_000n ||
+      (terms.isRefused && refused === '')
+    )
+      return false;
     if ((terms.by && actor !== terms.by) || (terms.action && action !== terms.action)) return false;
-    const all = `${target} ${detail} ${rewordedDetail} ${reason} ${refused} ${proof} ${from}`.toLowerCase();
+    const all =
+      `${target} ${detail} ${rewordedDetail} ${reason} ${refused} ${proof} ${from}`.toLowerCase();
     return texts.every((text) => all.includes(text));
   };
 }

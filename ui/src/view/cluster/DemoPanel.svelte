@@ -1,4 +1,6 @@
-<!-- A panel that only the demo has: a button that kills the leader, and the duration of the outage. -->
+<!--
+  A panel that only the demo has: a button that kills the leader, and the duration of the outage.
+-->
 <script lang="ts">
   import type { AppState } from '../../state/page.svelte';
   import Panel from '../parts/Panel.svelte';
@@ -26,7 +28,9 @@
   <p>
     <button disabled={isPending} onclick={kill}>Kill the leader</button>
     <span role="status">
-      {attempt ? describeKill(attempt, page.site.link.switched) : 'Simulates a power cut. The node restarts after a few seconds.'}
+      {attempt
+        ? describeKill(attempt, page.site.link.switched)
+        : 'Simulates a power cut. The node restarts after a few seconds.'}
     </span>
   </p>
 </Panel>

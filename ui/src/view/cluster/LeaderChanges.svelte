@@ -11,9 +11,10 @@
   <Panel title="This browser’s connection">
     {#each page.site.switches as { at, lostMs, from, to, term, outageMs } (at)}
       <p>
-        <span class="quiet">{formatDate(lostMs)}</span> Lost {from}; live on {to}{page.operator.hasInternals ? ` (term ${term})` : ''} after {formatSpan(
-          outageMs,
-        )}.
+        <span class="quiet">{formatDate(lostMs)}</span> Lost {from}; live on {to}{page.operator
+          .hasInternals
+          ? ` (term ${term})`
+          : ''} after {formatSpan(outageMs)}.
       </p>
     {/each}
   </Panel>

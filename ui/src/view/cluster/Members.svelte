@@ -1,4 +1,7 @@
-<!-- Shows the voters, how to add a node, and the site's feature level. On a node without a site, it shows a form to join one. -->
+<!--
+  Shows the voters, how to add a node, and the site's feature level. On a node without a site, it
+  shows a form to join one.
+-->
 <script lang="ts">
   import { formatList } from '../../format/list';
   import type { GetClusterStatusResponse } from '../../gen/labkeeper/v1/cluster_pb.js';
@@ -8,7 +11,11 @@
   import Panel from '../parts/Panel.svelte';
   import { canAdminister } from '../parts/phone';
 
-  let { page, cluster, onraise }: { page: AppState; cluster: GetClusterStatusResponse; onraise: () => void } = $props();
+  let {
+    page,
+    cluster,
+    onraise,
+  }: { page: AppState; cluster: GetClusterStatusResponse; onraise: () => void } = $props();
 
   let to = $state('');
 
@@ -18,21 +25,35 @@
 <Panel title="Members">
   {#if initialised}
     <p>
-      Voting: {formatList(voters)}.{page.site.isFresh ? ` The site tolerates the loss of ${mayLose || 'none'} of them.` : ''} Its feature level
-      is {level || 1}.
+      Voting: {formatList(voters)}.{page.site.isFresh
+        ? ` The site tolerates the loss of ${mayLose || 'none'} of them.`
+        : ''} Its feature level is {level || 1}.
     </p>
     <p class="quiet">
-      {#if page.access.me?.caFingerprint}To add a node, run the command that <code>labkeeper cluster invite</code> prints on that node.{:else}
-        To add a node, start it, open Cluster in its web UI, and join {nodes.find(({ name }) => name === answeredBy)?.grpc}.{/if}
+      {#if page.access.me?.caFingerprint}To add a node, run the command that <code
+          >labkeeper cluster invite</code
+        > prints on that node.{:else}
+        To add a node, start it, open Cluster in its web UI, and join {nodes.find(
+          ({ name }) => name === answeredBy,
+        )?.grpc}.{/if}
     </p>
     {#if level < newestLevel && canAdminister(page)}<div>
-        <GuardedButton {page} call="RaiseLevel" onclick={onraise}>Raise the feature level</GuardedButton>
+        <GuardedButton {page} call="RaiseLevel" onclick={onraise}
+          >Raise the feature level</GuardedButton
+        >
       </div>{/if}
   {:else}
     <p>{answeredBy} belongs to no site yet.</p>
     {#if canAdminister(page)}
       <div>
-        <label>A node of the site <input placeholder="lab-a:7600" autocomplete="off" spellcheck="false" bind:value={to} /></label>
+        <label
+          >A node of the site <input
+            placeholder="lab-a:7600"
+            autocomplete="off"
+            spellcheck="false"
+            bind:value={to}
+          /></label
+        >
         <OperationButton
           {page}
           call="JoinCluster"

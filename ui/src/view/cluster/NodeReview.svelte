@@ -1,4 +1,7 @@
-<!-- Previews and confirms an operation on a node or on the site's feature level, using a fresh cluster status. -->
+<!--
+  Previews and confirms an operation on a node or on the site's feature level, using a fresh cluster
+  status.
+-->
 <script lang="ts">
   import { Query } from '../../state/query.svelte';
   import type { AppState } from '../../state/page.svelte';
@@ -6,7 +9,12 @@
   import Review from '../parts/Review.svelte';
   import { type ClusterOp, previewOperation, titleOf } from './preview';
 
-  let { page, op, node, onclose }: { page: AppState; op: ClusterOp; node: string; onclose: () => void } = $props();
+  let {
+    page,
+    op,
+    node,
+    onclose,
+  }: { page: AppState; op: ClusterOp; node: string; onclose: () => void } = $props();
 
   const CALLS = {
     drain: 'DrainNode',

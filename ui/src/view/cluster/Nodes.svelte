@@ -10,27 +10,50 @@
   import type { ClusterOp } from './preview';
   import { summarizeNode, summarizeLastStatus, describeHost } from './node-summary';
 
-  let { page, onoperation }: { page: AppState; onoperation: (op: ClusterOp, node: NodeStatus) => void } = $props();
+  let {
+    page,
+    onoperation,
+  }: { page: AppState; onoperation: (op: ClusterOp, node: NodeStatus) => void } = $props();
 
   const cluster = $derived(page.site.cluster);
   const nodes = $derived(cluster?.nodes ?? []);
-  const leaderIndex = $derived(nodes.find(({ role }) => role === NodeRole.LEADER)?.appliedIndex ?? 0n);
+  const leaderIndex = $derived(
+    nodes.find(({ role }) => role === NodeRole.LEADER)?.appliedIndex ?? 0n,
+  );
   const isLive = $derived(page.site.link.phase === 'live');
 
-  /** Checks whether this is the leader that the UI has just lost. The last status still lists it as alive. */
+  /**
+   * Checks whether this is the leader that the UI has just lost. The last status still lists it as
+   * alive.
+   */
   const isLost = ({ name, role }: NodeStatus) =>
     role === NodeRole.LEADER && page.site.link.phase === 'lost' && page.site.link.node === name;
-  const isResponding = (node: NodeStatus) => page.site.isFresh && node.role !== NodeRole.UNREACHABLE && !isLost(node);
+  const isResponding = (node: NodeStatus) =>
+    page.site.isFresh && node.role !== NodeRole.UNREACHABLE && !isLost(node);
 
   function currentSummary(node: NodeStatus) {
-    if (isResponding(node)) return summarizeNode(node, { term: cluster?.term ?? 0n, leaderIndex }, page.operator.hasInternals);
-    const summary = summarizeLastStatus(node, page.site.known.get(node.name), page.operator.hasInternals);
-    return node.role === NodeRole.UNREACHABLE ? summary : { ...summary, role: isLost(node) ? 'Connection lost' : 'Status unknown' };
+    if (isResponding(node))
+      return summarizeNode(
+        node,
+        { term: cluster?.term ?? 0n, leaderIndex },
+        page.operator.hasInternals,
+      );
+    const summary = summarizeLastStatus(
+      node,
+      page.site.known.get(node.name),
+      page.operator.hasInternals,
+    );
+    return node.role === NodeRole.UNREACHABLE
+      ? summary
+      : { ...summary, role: isLost(node) ? 'Connection lost' : 'Status unknown' };
   }
-  const alarmsOf = ({ name }: NodeStatus) => page.alarms.all.filter((alarm) => isAnnunciated(alarm) && isAboutNode(alarm.alarm, name));
+  const alarmsOf = ({ name }: NodeStatus) =>
+    page.alarms.all.filter((alarm) => isAnnunciated(alarm) && isAboutNode(alarm.alarm, name));
   const isAboutNode = (alarm: string, name: string) =>
-    (alarm.startsWith('system/') && alarm.endsWith(`/${name}`)) || alarm.startsWith(`system/not-published/${name}.`);
-  const ownedCount = ({ name }: NodeStatus) => (cluster?.segments ?? []).filter(({ owner }) => owner === name).length;
+    (alarm.startsWith('system/') && alarm.endsWith(`/${name}`)) ||
+    alarm.startsWith(`system/not-published/${name}.`);
+  const ownedCount = ({ name }: NodeStatus) =>
+    (cluster?.segments ?? []).filter(({ owner }) => owner === name).length;
 </script>
 
 <section class="nodes" aria-label="Nodes">
@@ -40,7 +63,9 @@
       <h2>
         {#if !isResponding(node)}<span class="mark bad" aria-hidden="true">?</span>{/if}
         {node.name} <span class="role">{summary.role}</span>
-        {#if node.draining}<span class="draining">{ownedCount(node) > 0 ? `Draining, ${ownedCount(node)} left` : 'Drained'}</span>{/if}
+        {#if node.draining}<span class="draining"
+            >{ownedCount(node) > 0 ? `Draining, ${ownedCount(node)} left` : 'Drained'}</span
+          >{/if}
       </h2>
       <!-- Read-only viewers do not get the log position. -->
       {#if !page.access.isRemote}
@@ -51,13 +76,20 @@
       {#each alarmsOf(node) as alarm (alarm.alarm)}
         {@const priority = priorityOf(alarm.priority)}
         <p class="alarm">
-          {#if priority}<PriorityMark {priority} small />{/if}{describeAlarm(alarm.alarm, page.config.site).displayName}
+          {#if priority}<PriorityMark {priority} small />{/if}{describeAlarm(
+            alarm.alarm,
+            page.config.site,
+          ).displayName}
         </p>
       {/each}
       {#if page.site.isFresh && canAdminister(page)}
         <div class="actions">
           {#if isResponding(node)}
-            <GuardedButton {page} call="DrainNode" disabled={!isLive} onclick={() => onoperation(node.draining ? 'undrain' : 'drain', node)}
+            <GuardedButton
+              {page}
+              call="DrainNode"
+              disabled={!isLive}
+              onclick={() => onoperation(node.draining ? 'undrain' : 'drain', node)}
               >{node.draining ? 'Undrain' : 'Drain'}</GuardedButton
             >
             {#if node.role === NodeRole.FOLLOWER}<GuardedButton
@@ -67,8 +99,11 @@
                 onclick={() => onoperation('lead', node)}>Make leader</GuardedButton
               >{/if}
           {/if}
-          {#if nodes.length > 1}<GuardedButton {page} call="LeaveCluster" disabled={!isLive} onclick={() => onoperation('remove', node)}
-              >Remove</GuardedButton
+          {#if nodes.length > 1}<GuardedButton
+              {page}
+              call="LeaveCluster"
+              disabled={!isLive}
+              onclick={() => onoperation('remove', node)}>Remove</GuardedButton
             >{/if}
         </div>
       {/if}

@@ -12,7 +12,8 @@
   function takeoverOf(name: string): string {
     const last = cluster?.takeovers.find(({ segment }) => segment === name);
     if (!last) return 'none recorded';
-    const durationText = last.enabledMs === undefined ? 'not finished' : `took ${formatSpan(Number(last.enabledMs))}`;
+    const durationText =
+      last.enabledMs === undefined ? 'not finished' : `took ${formatSpan(Number(last.enabledMs))}`;
     return `${last.from || 'none'} → ${last.to} at ${formatDate(Number(last.beganUnixMs))}, ${durationText}`;
   }
 </script>
@@ -20,7 +21,12 @@
 <div>
   <Panel title="Segment owners">
     {#if cluster}
-      <InfoTable label="Segments" heads={['Segment', 'Owner', 'Last takeover']} rows={cluster.segments} idOf={({ name }) => name}>
+      <InfoTable
+        label="Segments"
+        heads={['Segment', 'Owner', 'Last takeover']}
+        rows={cluster.segments}
+        idOf={({ name }) => name}
+      >
         {#snippet cells({ name, owner })}
           <th scope="row">{name}</th>
           <td data-head="Owner">{owner || 'none'}</td>

@@ -19,7 +19,12 @@
     sinceUnixMs > 0n ? formatAge(Math.max(0, page.site.ms - Number(sinceUnixMs))) : '';
   const causeOf = ({ name, epoch, cause }: SegmentStatus) =>
     cause > GrantCause.FIRST
-      ? describeCause(cause, cluster?.takeovers.find((takeover) => takeover.segment === name && takeover.epoch === epoch)?.from ?? '')
+      ? describeCause(
+          cause,
+          cluster?.takeovers.find(
+            (takeover) => takeover.segment === name && takeover.epoch === epoch,
+          )?.from ?? '',
+        )
       : '';
   const devicesOf = ({ devices, devicesOnline }: SegmentStatus) => {
     if (!page.site.isFresh) return `${devices}`;
@@ -29,18 +34,27 @@
 
 {#snippet cells(segment: SegmentStatus)}
   <th scope="row">{segment.name}</th>
-  <td data-head="Node">{segment.owner || 'none'}{segment.home && segment.home !== segment.owner ? `, home ${segment.home}` : ''}</td>
+  <td data-head="Node"
+    >{segment.owner || 'none'}{segment.home && segment.home !== segment.owner
+      ? `, home ${segment.home}`
+      : ''}</td
+  >
   <td data-head="Devices">{devicesOf(segment)}</td>
   {#if page.operator.hasInternals}<td data-head="Epoch">{segment.epoch}</td>{/if}
-  <td data-head="Since" title={segment.sinceUnixMs > 0n ? formatDate(Number(segment.sinceUnixMs)) : undefined}>{ownershipAge(segment)}</td>
+  <td
+    data-head="Since"
+    title={segment.sinceUnixMs > 0n ? formatDate(Number(segment.sinceUnixMs)) : undefined}
+    >{ownershipAge(segment)}</td
+  >
   <td data-head="Cause">{causeOf(segment)}</td>
   <td data-head="Health">
     {#if !page.site.isFresh || !cluster}<span class="quiet">unknown</span>{:else}
       <span class="findings">
         {#each findingsOf(segment, cluster) as { text, kind, tags } (text)}
           <span class={kind}
-            >{text}{#each tags.slice(0, TAGS_MAX) as tag, at (tag)}{at === 0 ? ': ' : ', '}<Link {page} to={{ page: 'tags', subject: tag }}
-                >{tag.split('/').slice(1).join('/')}</Link
+            >{text}{#each tags.slice(0, TAGS_MAX) as tag, at (tag)}{at === 0 ? ': ' : ', '}<Link
+                {page}
+                to={{ page: 'tags', subject: tag }}>{tag.split('/').slice(1).join('/')}</Link
               >{/each}{tags.length > TAGS_MAX ? ` and ${tags.length - TAGS_MAX} more` : ''}</span
           >
         {:else}good{/each}
@@ -52,7 +66,15 @@
 <Panel title="Segment owners">
   <InfoTable
     label="Segment owners"
-    heads={['Segment', 'Node', 'Devices', ...(page.operator.hasInternals ? ['Epoch'] : []), 'Since', 'Cause', 'Health']}
+    heads={[
+      'Segment',
+      'Node',
+      'Devices',
+      ...(page.operator.hasInternals ? ['Epoch'] : []),
+      'Since',
+      'Cause',
+      'Health',
+    ]}
     rows={cluster?.segments ?? []}
     idOf={({ name }) => name}
     {cells}

@@ -1,4 +1,7 @@
-<!-- The cluster page: nodes, segment owners and takeover times. Draining, undraining, leader transfer and removal show a preview first. -->
+<!--
+  The cluster page: nodes, segment owners and takeover times. Draining, undraining, leader transfer
+  and removal show a preview first.
+-->
 <script lang="ts" module>
   import { REVIEW } from '../keys';
 
@@ -30,7 +33,10 @@
 {#if page.site.cluster}
   <!-- svelte-ignore a11y_no_noninteractive_tabindex (a read-only user has no button to focus for keyboard scrolling) -->
   <div tabindex="0">
-    {#if page.site.cluster.demonstration}<DemoPanel {page} url={page.site.cluster.demonstration} />{/if}
+    {#if page.site.cluster.demonstration}<DemoPanel
+        {page}
+        url={page.site.cluster.demonstration}
+      />{/if}
     <Nodes {page} onoperation={(op, { name }) => (pending = { op, node: name })} />
     {#if pending}
       {#key pending}<NodeReview {page} {...pending} onclose={() => (pending = undefined)} />{/key}
@@ -46,7 +52,11 @@
       checked={page.operator.hasInternals}
       onchange={(isOn) => page.operator.setInternals(isOn)}
     />
-    {#if !page.access.isRemote}<Members {page} cluster={page.site.cluster} onraise={() => (pending = { op: 'raise', node: '' })} />{/if}
+    {#if !page.access.isRemote}<Members
+        {page}
+        cluster={page.site.cluster}
+        onraise={() => (pending = { op: 'raise', node: '' })}
+      />{/if}
   </div>
 {/if}
 

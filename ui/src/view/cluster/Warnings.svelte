@@ -17,11 +17,12 @@
     {#if mixed}
       The nodes are in different address spaces: {mixed}.
     {:else}
-      This browser cannot reach {link.node} at {cluster?.nodes.find(({ name }) => name === link.node)?.http}: a proxy or a firewall is in
-      between, or the nodes are in different address spaces.
+      This browser cannot reach {link.node} at {cluster?.nodes.find(
+        ({ name }) => name === link.node,
+      )?.http}: a proxy or a firewall is in between, or the nodes are in different address spaces.
     {/if}
-    Browsers block a page from a public address from calling private ones, so it cannot fail over. Advertise addresses in one space, or set the
-    browsers’ policy LocalNetworkAccessAllowedForUrls.
+    Browsers block a page from a public address from calling private ones, so it cannot fail over. Advertise
+    addresses in one space, or set the browsers’ policy LocalNetworkAccessAllowedForUrls.
   </p>
 {/if}
 

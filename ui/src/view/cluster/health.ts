@@ -1,4 +1,5 @@
-// Lists the problems of a segment and its owner. The list is empty if the segment is healthy. This module does no I/O.
+// Lists the problems of a segment and its owner. The list is empty if the segment is healthy. This
+// module does no I/O.
 
 import { isControlled, pendingTakeover } from '../../data/controlled';
 import type { GetClusterStatusResponse, SegmentStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
@@ -11,9 +12,13 @@ export interface Finding {
   tags: readonly string[];
 }
 
-const formatCount = (count: number, singular: string, plural = `${singular}s`) => `${count} ${count === 1 ? singular : plural}`;
+const formatCount = (count: number, singular: string, plural = `${singular}s`) =>
+  `${count} ${count === 1 ? singular : plural}`;
 
-export function findingsOf(segment: SegmentStatus, cluster: GetClusterStatusResponse): readonly Finding[] {
+export function findingsOf(
+  segment: SegmentStatus,
+  cluster: GetClusterStatusResponse,
+): readonly Finding[] {
   const findings: Finding[] = [];
   const add = (kind: Finding['kind'], text: string, tags: readonly { tag: string }[] = []) =>
     findings.push({ kind, text, tags: tags.map(({ tag }) => tag) });
@@ -23,9 +28,16 @@ export function findingsOf(segment: SegmentStatus, cluster: GetClusterStatusResp
   if (pendingTakeover(segment, cluster.takeovers)) add('moving', 'taking over');
   else if (!hasControl) add('wrong', 'not controlled');
   if (successor) add('moving', `moving to ${successor}`);
-  if (hasControl && offline > 0) add('wrong', `${formatCount(offline, 'device does', 'devices do')} not respond`);
-  if (quarantined.length > 0) add('wrong', `${quarantined.map(({ device }) => device).join(', ')} quarantined`);
+  if (hasControl && offline > 0)
+    add('wrong', `${formatCount(offline, 'device does', 'devices do')} not respond`);
+  if (quarantined.length > 0)
+    add('wrong', `${quarantined.map(({ device }) => device).join(', ')} quarantined`);
   if (held.length > 0) add('wrong', `${formatCount(held.length, 'tag')} held`, held);
-  if (drifting.length > 0) add('wrong', `${formatCount(drifting.length, 'setpoint differs', 'setpoints differ')}`, drifting);
+  if (drifting.length > 0)
+    add(
+      'wrong',
+      `${formatCount(drifting.length, 'setpoint differs', 'setpoints differ')}`,
+      drifting,
+    );
   return findings;
 }

@@ -1,4 +1,5 @@
-// Describes the outages that this UI and commands experienced after the demo killed the leader. This module does no I/O.
+// Describes the outages that this UI and commands experienced after the demo killed the leader.
+// This module does no I/O.
 
 import type { Outage } from '../../api/client';
 import { Refusal } from '../../api/nodes';
@@ -15,9 +16,15 @@ export interface LeaderKill {
 }
 
 /** Describes the progress or result. `switched` is the UI's latest leader change. */
-export function describeKill({ leader, at, outage, error }: LeaderKill, switched: LeaderChange | undefined): string {
+export function describeKill(
+  { leader, at, outage, error }: LeaderKill,
+  switched: LeaderChange | undefined,
+): string {
   if (error) return error;
-  const live = switched && switched.at >= at ? `Live again on ${switched.to} after ${formatSpan(switched.outageMs)}.` : '';
+  const live =
+    switched && switched.at >= at
+      ? `Live again on ${switched.to} after ${formatSpan(switched.outageMs)}.`
+      : '';
   if (!outage) return `Killing ${leader} … ${live}`.trim();
   const { node, tag, committedMs, writtenMs } = outage;
   const commands = `A command was committed after ${formatSpan(committedMs)}, and written to ${tag} after ${formatSpan(writtenMs)}.`;
@@ -26,5 +33,7 @@ export function describeKill({ leader, at, outage, error }: LeaderKill, switched
 
 /** Describes a failed request. */
 export function describeKillError(error: unknown): string {
-  return error instanceof Refusal ? `Failed: ${String(error.body)}.` : 'The demo is not responding.';
+  return error instanceof Refusal
+    ? `Failed: ${String(error.body)}.`
+    : 'The demo is not responding.';
 }

@@ -1,4 +1,5 @@
-// Summarizes a node in a few lines: role, progress and details. An unreachable node shows its last known status. This module does no I/O.
+// Summarizes a node in a few lines: role, progress and details. An unreachable node shows its last
+// known status. This module does no I/O.
 
 import type { LastStatus } from '../../data/last-status';
 import { formatInteger } from '../../format/number';
@@ -11,7 +12,10 @@ export interface NodeSummary {
   more: string;
 }
 
-/** Smaller lags are not reported. A node's status is up to half a second old, and a busy site writes some hundred entries in that time. */
+/**
+ * Smaller lags are not reported. A node's status is up to half a second old, and a busy site writes
+ * some hundred entries in that time.
+ */
 const LAG_MIN = 100n;
 
 const ROLES: Record<NodeRole, string> = {
@@ -23,7 +27,10 @@ const ROLES: Record<NodeRole, string> = {
   [NodeRole.UNREACHABLE]: 'Not responding',
 };
 
-/** Summarizes a responding node. `leaderIndex` is the leader's applied index, or 0 if there is no leader. */
+/**
+ * Summarizes a responding node. `leaderIndex` is the leader's applied index, or 0 if there is no
+ * leader.
+ */
 export function summarizeNode(
   node: NodeStatus,
   { term, leaderIndex }: { term: bigint; leaderIndex: bigint },
@@ -47,19 +54,31 @@ export function summarizeNode(
 /** Describes the node's clock offset and disk space, if it reports them. */
 export function describeHost({ clockAheadMs, disk }: NodeStatus): string {
   const clock = clockAheadMs === undefined ? [] : [`clock ${describeOffset(clockAheadMs)}`];
-  const space = disk ? [`${formatCompact(Number(disk.freeBytes) / 1e9)} of ${formatCompact(Number(disk.totalBytes) / 1e9)} GB free`] : [];
+  const space = disk
+    ? [
+        `${formatCompact(Number(disk.freeBytes) / 1e9)} of ${formatCompact(Number(disk.totalBytes) / 1e9)} GB free`,
+      ]
+    : [];
   return [...clock, ...space].join(', ');
 }
 
 /** Summarizes a node that is unreachable, or whose status is stale. */
-export function summarizeLastStatus(node: NodeStatus, last: LastStatus | undefined, hasInternals = true): NodeSummary {
+export function summarizeLastStatus(
+  node: NodeStatus,
+  last: LastStatus | undefined,
+  hasInternals = true,
+): NodeSummary {
   const seenMs = Math.max(last?.ms ?? 0, Number(node.session?.renewedUnixMs ?? 0n));
   const lastKnown = last
-    ? [...(hasInternals ? [`entry ${formatInteger(last.status.appliedIndex)}`] : []), ...versionAndUptime(last.status)]
+    ? [
+        ...(hasInternals ? [`entry ${formatInteger(last.status.appliedIndex)}`] : []),
+        ...versionAndUptime(last.status),
+      ]
     : [];
   return {
     role: roleOf(node),
-    progress: seenMs > 0 ? `last seen ${formatClock(seenMs)}` : 'not seen since this page was opened',
+    progress:
+      seenMs > 0 ? `last seen ${formatClock(seenMs)}` : 'not seen since this page was opened',
     more: lastKnown.length > 0 ? `then ${lastKnown.join(', ')}` : '',
   };
 }
@@ -74,7 +93,9 @@ function describeLag(leaderIndex: bigint, behind: bigint): string {
 }
 
 function versionAndUptime({ version, uptimeMs }: NodeStatus): string[] {
-  return [version, uptimeMs > 0n ? `up ${formatAge(Number(uptimeMs))}` : ''].filter((each) => each !== '');
+  return [version, uptimeMs > 0n ? `up ${formatAge(Number(uptimeMs))}` : ''].filter(
+    (each) => each !== '',
+  );
 }
 
 function describeOffset(aheadMs: number): string {

@@ -1,4 +1,5 @@
-// Classifies addresses as browsers do. A page from a more public address space may not call a less public one. This module does no I/O.
+// Classifies addresses as browsers do. A page from a more public address space may not call a less
+// public one. This module does no I/O.
 
 import { baseOf } from '../../live/peer';
 
@@ -11,12 +12,17 @@ const SPACES = {
 };
 
 /**
- * Returns text such as "lab-a public, lab-b private" if the nodes are known to be in several address spaces, and otherwise an empty string.
+ * Returns text such as "lab-a public, lab-b private" if the nodes are known to be in several
+ * address spaces, and otherwise an empty string.
  */
 export function describeMixedSpaces(nodes: readonly { name: string; http: string }[]): string {
   const known = nodes.flatMap(({ name, http }) => {
-    const space = baseOf(http) && Object.entries(SPACES).find(([, hosts]) => hosts.test(new URL(http).hostname))?.[0];
+    const space =
+      baseOf(http) &&
+      Object.entries(SPACES).find(([, hosts]) => hosts.test(new URL(http).hostname))?.[0];
     return space ? [{ name, space }] : [];
   });
-  return new Set(known.map(({ space }) => space)).size > 1 ? known.map(({ name, space }) => `${name} ${space}`).join(', ') : '';
+  return new Set(known.map(({ space }) => space)).size > 1
+    ? known.map(({ name, space }) => `${name} ${space}`).join(', ')
+    : '';
 }

@@ -1,11 +1,19 @@
-// Groups and describes takeovers: which segments left a node together, why, and how long each step took. This module does no I/O.
+// Groups and describes takeovers: which segments left a node together, why, and how long each step
+// took. This module does no I/O.
 
 import { formatInteger } from '../../format/number';
-import { GrantCause, type NodeStatus, type TakeoverStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
+import {
+  GrantCause,
+  type NodeStatus,
+  type TakeoverStatus,
+} from '../../gen/labkeeper/v1/cluster_pb.js';
 
 /** Number of groups to show. This covers a node's last failure, its return, and one more group. */
 const GROUPS_MAX = 3;
-/** Takeovers that start within this time form a group, in ms. A lost node's segments move at once, and a drained node's one by one. */
+/**
+ * Takeovers that start within this time form a group, in ms. A lost node's segments move at once,
+ * and a drained node's one by one.
+ */
 const GROUP_MS = 5_000;
 
 /** Segments that left one node together, and why. */
@@ -43,9 +51,19 @@ export function movesOf(takeovers: readonly TakeoverStatus[]): readonly Move[] {
   for (const takeover of takeovers.filter(({ from }) => from !== '')) {
     const beganMs = Number(takeover.beganUnixMs);
     // If several nodes are lost at once, their takeovers are interleaved.
-    const at = moves.findIndex((move) => move.from === takeover.from && move.cause === takeover.cause && move.beganMs - beganMs < GROUP_MS);
+    const at = moves.findIndex(
+      (move) =>
+        move.from === takeover.from &&
+        move.cause === takeover.cause &&
+        move.beganMs - beganMs < GROUP_MS,
+    );
     const move = moves[at];
-    if (move) moves[at] = { ...move, beganMs: Math.min(move.beganMs, beganMs), takeovers: [...move.takeovers, takeover] };
+    if (move)
+      moves[at] = {
+        ...move,
+        beganMs: Math.min(move.beganMs, beganMs),
+        takeovers: [...move.takeovers, takeover],
+      };
     else moves.push({ from: takeover.from, cause: takeover.cause, beganMs, takeovers: [takeover] });
   }
   return moves.slice(0, GROUPS_MAX);
@@ -55,17 +73,25 @@ export function movesOf(takeovers: readonly TakeoverStatus[]): readonly Move[] {
 export function describeControlGap({ takeovers }: Pick<Move, 'takeovers'>): string {
   const gaps = takeovers.map(({ enabledMs }) => enabledMs);
   const known = gaps.filter((gap) => gap !== undefined);
-  return known.length < gaps.length ? 'in progress' : `controlled again after ${formatMs(known.reduce((a, b) => (a > b ? a : b), 0n))}`;
+  return known.length < gaps.length
+    ? 'in progress'
+    : `controlled again after ${formatMs(known.reduce((a, b) => (a > b ? a : b), 0n))}`;
 }
 
-/** The tolerated clock skew. An election can start within milliseconds of the last renewal, by another node's clock. */
+/**
+ * The tolerated clock skew. An election can start within milliseconds of the last renewal, by
+ * another node's clock.
+ */
 const SKEW_MS = 1_000;
 
 /**
- * Describes the election that the group waited for, timed from the group's start. Empty if there was none, or its winner does not report
- * it.
+ * Describes the election that the group waited for, timed from the group's start. Empty if there
+ * was none, or its winner does not report it.
  */
-export function describeElection({ beganMs, takeovers }: Move, nodes: readonly NodeStatus[]): string {
+export function describeElection(
+  { beganMs, takeovers }: Move,
+  nodes: readonly NodeStatus[],
+): string {
   const after = (unixMs: bigint) => formatMs(unixMs > beganMs ? unixMs - BigInt(beganMs) : 0n);
   for (const { name, election } of nodes) {
     if (!election || election.calledUnixMs < beganMs - SKEW_MS) continue;

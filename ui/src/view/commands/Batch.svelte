@@ -1,5 +1,7 @@
-<!-- The commands that were reviewed in this tab but not sent. They can be confirmed together with one reason, and their outcomes are shown
-     here. -->
+<!--
+  The commands that were reviewed in this tab but not sent. They can be confirmed together with one
+  reason, and their outcomes are shown here.
+-->
 <script lang="ts">
   import { deltaOf, formatSetpoint, warningOf } from '../../command/entry';
   import { type Flow, hasConflict, needsSelection } from '../../command/flow';
@@ -23,7 +25,9 @@
 
   const flows = $derived([...page.commands.flows.values()]);
   const drafts = $derived(flows.flatMap((flow) => (flow.stage === 'review' ? [flow] : [])));
-  const sent = $derived(flows.flatMap((flow) => (flow.stage === 'sent' && confirmed.includes(flow.tag) ? [flow] : [])));
+  const sent = $derived(
+    flows.flatMap((flow) => (flow.stage === 'sent' && confirmed.includes(flow.tag) ? [flow] : [])),
+  );
   /** Tags that need select before operate must be confirmed individually. */
   const ready = $derived(drafts.filter((flow) => !needsSelection(flow)));
 
@@ -35,7 +39,8 @@
     if (needsSelection(flow)) return 'must be selected on its device page';
     if (flow.error) return `${flow.error.message} ${flow.error.remedy}`;
     if (!reading) return '';
-    if (flow.kind !== 'action' && hasConflict(flow, reading)) return 'was changed by another user: the site will refuse it';
+    if (flow.kind !== 'action' && hasConflict(flow, reading))
+      return 'was changed by another user: the site will refuse it';
     return warningOf(flow.value, reading.limits, reading.unit);
   }
 
@@ -65,7 +70,9 @@
               ? 'run'
               : `${formatSetpoint(flow.request.value, page.config.tagOf(flow.tag)?.labels)} ${formatUnit(unitOf(flow.tag))}`}</b
           >
-          <span role="status" class:warning={(flow.error ?? flow.command?.error) !== undefined}>{outcomeOf(flow)}</span>
+          <span role="status" class:warning={(flow.error ?? flow.command?.error) !== undefined}
+            >{outcomeOf(flow)}</span
+          >
         </li>
       {/each}
       {#each drafts as flow (flow.tag)}
@@ -81,7 +88,9 @@
             {/if}
           </span>
           <span class:warning>{warning}</span>
-          <button disabled={isSending} onclick={() => page.commands.setFlow(flow.tag, undefined)}>Discard</button>
+          <button disabled={isSending} onclick={() => page.commands.setFlow(flow.tag, undefined)}
+            >Discard</button
+          >
         </li>
       {/each}
     </ol>
@@ -90,7 +99,9 @@
       <div class="all">
         <ReasonFields {page} {reason} onreason={(text) => (reason = text)} bind:this={fields} />
         <p class="quiet">
-          {ready.length > 1 ? 'They are sent in this order. If one is refused or times out, the rest stay here.' : ''}
+          {ready.length > 1
+            ? 'They are sent in this order. If one is refused or times out, the rest stay here.'
+            : ''}
         </p>
         <button class="primary" disabled={isSending} onclick={confirm}>
           Confirm {ready.length === 1 ? 'it' : `all ${ready.length}`}

@@ -15,7 +15,9 @@
   let { page, command }: { page: AppState; command: Command } = $props();
 
   const unit = $derived(formatUnit(page.config.tagOf(command.tag)?.unit ?? ''));
-  const epoch = $derived(page.site.cluster?.segments.find(({ name }) => name === command.tag.split('/')[0])?.epoch ?? 1n);
+  const epoch = $derived(
+    page.site.cluster?.segments.find(({ name }) => name === command.tag.split('/')[0])?.epoch ?? 1n,
+  );
   const stages = $derived(
     stagesOf(command)
       .map(({ name, afterMs }) => `${name} after ${formatSpan(afterMs)}`)
@@ -25,17 +27,24 @@
 
 <li>
   <time class="quiet">{formatWhen(startOf(command), page.site.ms)}</time>
-  <span><Link {page} to={{ page: 'devices', subject: command.tag }}><Path path={command.tag} /></Link></span>
+  <span
+    ><Link {page} to={{ page: 'devices', subject: command.tag }}><Path path={command.tag} /></Link
+    ></span
+  >
   <span>
     {command.kind === CommandKind.ACTION
       ? `run ${command.argumentsJson}`
-      : command.value && `${command.label || formatSetpoint(command.value, page.config.tagOf(command.tag)?.labels)} ${unit}`}
-    <b class="state" class:failed={isFailure(command.state)} class:moving={isPending(command)}>{nameOf(command.state)}</b>
+      : command.value &&
+        `${command.label || formatSetpoint(command.value, page.config.tagOf(command.tag)?.labels)} ${unit}`}
+    <b class="state" class:failed={isFailure(command.state)} class:moving={isPending(command)}
+      >{nameOf(command.state)}</b
+    >
   </span>
   <span class="quiet">{command.actor}{command.reason ? `: ${command.reason}` : ''}</span>
   <span class="more">
     {#if command.error}<span>{command.error.code} {command.error.message}</span>{/if}
-    {#if command.resultJson}<span>Result: {command.resultJson}</span>{:else if isPending(command)}<span>{command.progress}</span>{/if}
+    {#if command.resultJson}<span>Result: {command.resultJson}</span
+      >{:else if isPending(command)}<span>{command.progress}</span>{/if}
     <span class="quiet small">{stages}</span>
     {#if isCancellable(command, epoch) && page.isOperable}
       <OperationButton

@@ -22,7 +22,8 @@
 
   let { page }: { page: AppState } = $props();
 
-  // A ramp may have started long before the recent commands, so it can be found only through its tag.
+  // A ramp may have started long before the recent commands, so it can be found only through its
+  // tag.
   $effect(() => (page.replayMs === undefined ? page.tags.subscribe() : undefined));
 
   // A ramp stays in the list until its device is confirmed at rest.
@@ -42,8 +43,13 @@
       <div class="ramps">
         {#each ramps as reading (reading.tag)}
           <div>
-            <Link {page} to={{ page: 'devices', subject: reading.tag }}><Path path={reading.tag} /></Link>
-            {#if isRampActive(reading.ramp)}<RampProgress {page} {reading} />{:else}<StopButton {page} tag={reading.tag} />{/if}
+            <Link {page} to={{ page: 'devices', subject: reading.tag }}
+              ><Path path={reading.tag} /></Link
+            >
+            {#if isRampActive(reading.ramp)}<RampProgress {page} {reading} />{:else}<StopButton
+                {page}
+                tag={reading.tag}
+              />{/if}
           </div>
         {/each}
       </div>
@@ -61,13 +67,19 @@
       <QueryResult query={page.commands.query} subject="The list of commands"
         >{#snippet children()}<Empty
             icon="command"
-            title={page.replayMs === undefined ? 'No commands yet' : 'No earlier commands are retained.'}
+            title={page.replayMs === undefined
+              ? 'No commands yet'
+              : 'No earlier commands are retained.'}
             >Every setpoint and action is listed here, with its outcome.</Empty
           >{/snippet}</QueryResult
       >
     {:else}
       <ol>
-        {#each ended as command (command.id)}<CommandRow {page} {command} />{:else}<li class="quiet">None has finished yet.</li>{/each}
+        {#each ended as command (command.id)}<CommandRow {page} {command} />{:else}<li
+            class="quiet"
+          >
+            None has finished yet.
+          </li>{/each}
       </ol>
     {/if}
   </Panel>

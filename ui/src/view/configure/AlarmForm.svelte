@@ -1,4 +1,6 @@
-<!-- Changes or adds an alarm. Its limits are drawn on the tag's recent history while they are typed. -->
+<!--
+  Changes or adds an alarm. Its limits are drawn on the tag's recent history while they are typed.
+-->
 <script lang="ts">
   import { create } from '@bufbuild/protobuf';
   import { untrack } from 'svelte';
@@ -35,14 +37,28 @@
     expression: ['An expression is true', 'condition'],
   };
   const LIMITS = ['limit', 'hi', 'hihi', 'lo', 'lolo'] as const;
-  const USUAL = ['type', 'priority', ...LIMITS, 'from', 'per_s', 'over', 'value', 'tolerance', 'after', 'expr', 'name', 'guidance'];
+  const USUAL = [
+    'type',
+    'priority',
+    ...LIMITS,
+    'from',
+    'per_s',
+    'over',
+    'value',
+    'tolerance',
+    'after',
+    'expr',
+    'name',
+    'guidance',
+  ];
 
   const [segment = '', device = '', tagName = '', name] = page.address.route.subject.split('/');
   const tag = `${segment}/${device}/${tagName}`;
   const list = ['devices', device, 'tags', tagName, 'alarms'];
   const path = name === undefined ? undefined : [...list, name];
   const config = $derived(page.config.tagOf(tag));
-  const nameFor = (type: string) => freeName(TYPES[type]?.[1] ?? type, config?.alarms.map(({ name }) => name) ?? []);
+  const nameFor = (type: string) =>
+    freeName(TYPES[type]?.[1] ?? type, config?.alarms.map(({ name }) => name) ?? []);
 
   const change = new SiteChange(api, page.timer, path);
   if (!path) {
@@ -53,13 +69,21 @@
   const types = [...new Set([...Object.keys(TYPES), ...variantsOf(schema, 'alarm')])];
 
   function onchange(table: Table) {
-    const hasSuggestedName = !path && table['type'] !== change.draft['type'] && table['name'] === nameFor(String(change.draft['type']));
-    change.draft = keepKnown(hasSuggestedName ? { ...table, name: nameFor(String(table['type'])) } : table, schemaOf(table));
+    const hasSuggestedName =
+      !path &&
+      table['type'] !== change.draft['type'] &&
+      table['name'] === nameFor(String(change.draft['type']));
+    change.draft = keepKnown(
+      hasSuggestedName ? { ...table, name: nameFor(String(table['type'])) } : table,
+      schemaOf(table),
+    );
   }
 
   function propose() {
     if (path) return { edits: editsOf(path, change.original ?? {}, change.draft) };
-    return { edits: [{ path: [...list, String(change.draft['name'])], value: change.draft, isNew: true }] };
+    return {
+      edits: [{ path: [...list, String(change.draft['name'])], value: change.draft, isNew: true }],
+    };
   }
 
   $effect(() => page.tags.subscribe([tag]));
@@ -67,20 +91,38 @@
   const unit = $derived(formatUnit(config?.unit ?? ''));
   const units = $derived([unit, config?.unit ?? '']);
   const scale = $derived.by(() => {
-    const limits = LIMITS.flatMap((key) => (typeof change.draft[key] === 'number' ? [[key, change.draft[key]]] : []));
-    const alarm = create(AlarmSchema, { type: String(change.draft['type']), priority: 'medium', ...Object.fromEntries(limits) });
-    alarm.priority = change.draft['priority'] === 'diagnostic' ? 'low' : String(change.draft['priority']);
+    const limits = LIMITS.flatMap((key) =>
+      typeof change.draft[key] === 'number' ? [[key, change.draft[key]]] : [],
+    );
+    const alarm = create(AlarmSchema, {
+      type: String(change.draft['type']),
+      priority: 'medium',
+      ...Object.fromEntries(limits),
+    });
+    alarm.priority =
+      change.draft['priority'] === 'diagnostic' ? 'low' : String(change.draft['priority']);
     const scale = scaleOf({ alarms: [alarm], limits: undefined, display: undefined });
-    return scale && { ...scale, bounds: scale.bounds.map((bound) => ({ ...bound, isAlwaysShown: true })) };
+    return (
+      scale && {
+        ...scale,
+        bounds: scale.bounds.map((bound) => ({ ...bound, isAlwaysShown: true })),
+      }
+    );
   });
-  const isBeyond = $derived(scale?.bounds.some(({ at, side }) => (side === 'above' ? live.number >= at : live.number <= at)));
+  const isBeyond = $derived(
+    scale?.bounds.some(({ at, side }) =>
+      side === 'above' ? live.number >= at : live.number <= at,
+    ),
+  );
 </script>
 
 <Loaded {editing} {change} isNew={!path && config !== undefined}>
   <Form
     {editing}
     {change}
-    title={path ? `Alarm of ${titleOf(tag, page.config.site)}` : `New alarm for ${titleOf(tag, page.config.site)}`}
+    title={path
+      ? `Alarm of ${titleOf(tag, page.config.site)}`
+      : `New alarm for ${titleOf(tag, page.config.site)}`}
     subtitle={page.address.route.subject}
     {propose}
     removable={path}
@@ -95,9 +137,18 @@
       hidden={path ? ['name'] : []}
       problems={change.problems}
       custom={{
-        type: { label: 'Condition', isObvious: true, options: Object.fromEntries(types.map((type) => [type, TYPES[type]?.[0] ?? type])) },
+        type: {
+          label: 'Condition',
+          isObvious: true,
+          options: Object.fromEntries(types.map((type) => [type, TYPES[type]?.[0] ?? type])),
+        },
         priority: { isObvious: true },
-        ...Object.fromEntries(LIMITS.map((key) => [key, { isObvious: true, units, label: `${labelOf(key)}${unit && ` (${unit})`}` }])),
+        ...Object.fromEntries(
+          LIMITS.map((key) => [
+            key,
+            { isObvious: true, units, label: `${labelOf(key)}${unit && ` (${unit})`}` },
+          ]),
+        ),
       }}
     />
     {#snippet aside()}

@@ -15,7 +15,16 @@
         alarms.map((alarm) => {
           const id = `${segment}/${device}/${tag}/${alarm.name}`;
           const condition = describeCondition(alarm, unit);
-          return { id, cells: [describeAlarm(id, site).displayName, condition, alarm.priority, `${segment}/${device}`, alarm.guidance] };
+          return {
+            id,
+            cells: [
+              describeAlarm(id, site).displayName,
+              condition,
+              alarm.priority,
+              `${segment}/${device}`,
+              alarm.guidance,
+            ],
+          };
         }),
       ),
     ),
@@ -31,6 +40,10 @@
   example="cryo critical"
 >
   {#if page.isOperable && !site?.noBrowserEditing && !page.access.denial('EditSite')}
-    <TagPicker {page} label="Add an alarm to a tag" onpick={(subject) => page.address.go({ tab: 'alarm', subject, filter: '' })} />
+    <TagPicker
+      {page}
+      label="Add an alarm to a tag"
+      onpick={(subject) => page.address.go({ tab: 'alarm', subject, filter: '' })}
+    />
   {/if}
 </List>

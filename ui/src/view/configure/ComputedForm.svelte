@@ -1,4 +1,7 @@
-<!-- Adds a computed tag, with a live preview. It goes to a computed device of its segment, which is added if there is none. -->
+<!--
+  Adds a computed tag, with a live preview. It goes to a computed device of its segment, which is
+  added if there is none.
+-->
 <script lang="ts">
   import { untrack } from 'svelte';
   import TagPicker from '../parts/TagPicker.svelte';
@@ -24,14 +27,28 @@
   const segments = $derived(Object.keys(page.config.site?.segments ?? {}));
   const expr = $derived(String(change.draft['expr'] ?? ''));
   /** By default, the segment of the first input. The tag then does not depend on another owner. */
-  const segment = $derived(chosenSegment || segments.find((name) => expr.match(/([\w.-]+)\/[\w.-]+\//)?.[1] === name) || segments[0] || '');
+  const segment = $derived(
+    chosenSegment ||
+      segments.find((name) => expr.match(/([\w.-]+)\/[\w.-]+\//)?.[1] === name) ||
+      segments[0] ||
+      '',
+  );
   const devices = $derived(Object.entries(page.config.site?.devices ?? {}));
-  const existing = $derived(devices.find(([, it]) => it.segment === segment && Object.values(it.tags).some(({ expr }) => expr))?.[0]);
-  const device = $derived(existing ?? freeName(`${segment} computed`, Object.keys(page.config.site?.devices ?? {})));
-  const previewName = $derived(freeName('preview', Object.keys(page.config.site?.devices[device]?.tags ?? {})));
+  const existing = $derived(
+    devices.find(
+      ([, it]) => it.segment === segment && Object.values(it.tags).some(({ expr }) => expr),
+    )?.[0],
+  );
+  const device = $derived(
+    existing ?? freeName(`${segment} computed`, Object.keys(page.config.site?.devices ?? {})),
+  );
+  const previewName = $derived(
+    freeName('preview', Object.keys(page.config.site?.devices[device]?.tags ?? {})),
+  );
 
   function editsFor(name: string): Edit[] {
-    if (existing) return [{ path: ['devices', device, 'tags', name], value: change.draft, isNew: true }];
+    if (existing)
+      return [{ path: ['devices', device, 'tags', name], value: change.draft, isNew: true }];
     return [
       { path: ['devices', device], value: { segment, driver: 'computed' }, isNew: true },
       { path: ['devices', device, 'tags', name], value: change.draft },
@@ -57,7 +74,11 @@
     isObvious
     isRequired
   />
-  <TagPicker {page} label="Insert a tag" onpick={(tag) => (change.draft = { ...change.draft, expr: `${expr} ${tag}`.trim() })} />
+  <TagPicker
+    {page}
+    label="Insert a tag"
+    onpick={(tag) => (change.draft = { ...change.draft, expr: `${expr} ${tag}`.trim() })}
+  />
   {#if expr && change.phase === 'editing' && !editing.denial}
     <Preview {editing} edits={editsFor(previewName)} tag="{segment}/{device}/{previewName}" />
   {/if}

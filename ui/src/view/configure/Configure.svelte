@@ -29,7 +29,14 @@
     { name: 'routes', text: 'Notifications' },
     { name: 'versions', text: 'Versions' },
   ];
-  const FORMS = { alarm: AlarmForm, tag: TagForm, computed: ComputedForm, device: DeviceForm, route: RouteForm, mail: RouteForm };
+  const FORMS = {
+    alarm: AlarmForm,
+    tag: TagForm,
+    computed: ComputedForm,
+    device: DeviceForm,
+    route: RouteForm,
+    mail: RouteForm,
+  };
   const TAB_OF_FORM: Record<string, string> = {
     alarm: '',
     tag: 'devices',
@@ -42,7 +49,10 @@
   const api = $derived(new SiteEditApi(page.client));
   const query = $derived(
     new Query(async () => {
-      const [text, { readOnlyReason }] = await Promise.all([schemaText ?? api.schema(), api.keys(['site'])]);
+      const [text, { readOnlyReason }] = await Promise.all([
+        schemaText ?? api.schema(),
+        api.keys(['site']),
+      ]);
       schemaText = text;
       return { schema: JSON.parse(text) as Schema, readOnlyReason };
     }, page.timer),

@@ -1,4 +1,6 @@
-<!-- Adds or changes a device. A probe shows its live values, from which the user picks new tags. -->
+<!--
+  Adds or changes a device. A probe shows its live values, from which the user picks new tags.
+-->
 <script lang="ts">
   import { untrack } from 'svelte';
   import { titleOf } from '../../format/alarm';
@@ -23,16 +25,52 @@
     'holding:0..9',
     'Up to 24 of holding, input, coil or discrete. 40001 in a manual is holding:0, and 30001 is input:0.',
   ] as const;
-  /** The drivers that have a probe, with their usual port, their usual keys and the texts of their query. */
-  const DRIVERS: Record<string, { text: string; port: number; keys: string[]; prompt: readonly [string, string, string] }> = {
+  /**
+   * The drivers that have a probe, with their usual port, their usual keys and the texts of their
+   * query.
+   */
+  const DRIVERS: Record<
+    string,
+    { text: string; port: number; keys: string[]; prompt: readonly [string, string, string] }
+  > = {
     'modbus-tcp': { text: 'Modbus TCP', port: 502, keys: ['unit_id'], prompt: REGISTERS },
     'modbus-rtu': { text: 'Modbus RTU over TCP', port: 4001, keys: ['unit_id'], prompt: REGISTERS },
-    scpi: { text: 'SCPI', port: 5025, keys: [], prompt: ['Query', '*IDN?', 'A query from the manual, such as MEAS:VOLT?'] },
-    line: { text: 'Other text protocol', port: 4001, keys: [], prompt: ['Query', '', 'It is sent once. Use one that only reads.'] },
-    mqtt: { text: 'MQTT', port: 1883, keys: [], prompt: ['Topic filter', '#', 'Such as weather/#. Topics appear as messages arrive.'] },
-    opcua: { text: 'OPC UA', port: 4840, keys: ['fingerprint'], prompt: ['Nodes', '', 'Node ids with commas, or nothing for all.'] },
-    epics: { text: 'EPICS', port: 5064, keys: [], prompt: ['PVs', 'BL:E, BL:E.RBV', 'The names of PVs, separated by commas.'] },
-    secop: { text: 'SECoP', port: 10767, keys: ['equipment_id'], prompt: ['Modules', '', 'Modules with commas, or nothing for all.'] },
+    scpi: {
+      text: 'SCPI',
+      port: 5025,
+      keys: [],
+      prompt: ['Query', '*IDN?', 'A query from the manual, such as MEAS:VOLT?'],
+    },
+    line: {
+      text: 'Other text protocol',
+      port: 4001,
+      keys: [],
+      prompt: ['Query', '', 'It is sent once. Use one that only reads.'],
+    },
+    mqtt: {
+      text: 'MQTT',
+      port: 1883,
+      keys: [],
+      prompt: ['Topic filter', '#', 'Such as weather/#. Topics appear as messages arrive.'],
+    },
+    opcua: {
+      text: 'OPC UA',
+      port: 4840,
+      keys: ['fingerprint'],
+      prompt: ['Nodes', '', 'Node ids with commas, or nothing for all.'],
+    },
+    epics: {
+      text: 'EPICS',
+      port: 5064,
+      keys: [],
+      prompt: ['PVs', 'BL:E, BL:E.RBV', 'The names of PVs, separated by commas.'],
+    },
+    secop: {
+      text: 'SECoP',
+      port: 10767,
+      keys: ['equipment_id'],
+      prompt: ['Modules', '', 'Modules with commas, or nothing for all.'],
+    },
   };
   /** The most tags that are listed. The Tags page leads to the others. */
   const TAGS_MAX = 60;
@@ -48,8 +86,14 @@
   const schemaOf = (table: Table) => schema.definitions?.[`device-${table['driver']}`] ?? {};
   const path = $derived(['devices', name]);
   const devicePath = $derived(`${change.draft['segment']}/${name}`);
-  const tagNames = $derived(existing ? Object.keys(page.config.site?.devices[existing]?.tags ?? {}) : []);
-  const missingKeys = $derived(Object.entries(probe.response?.deviceKeys ?? {}).filter(([key, text]) => change.draft[key] !== text));
+  const tagNames = $derived(
+    existing ? Object.keys(page.config.site?.devices[existing]?.tags ?? {}) : [],
+  );
+  const missingKeys = $derived(
+    Object.entries(probe.response?.deviceKeys ?? {}).filter(
+      ([key, text]) => change.draft[key] !== text,
+    ),
+  );
 
   /** The device as the probe needs it. An address without a port gets the driver's usual one. */
   const device = $derived.by(() => {
@@ -60,20 +104,36 @@
   });
 
   function onchange(table: Table) {
-    if (['driver', 'address', 'unit_id'].some((key) => table[key] !== change.draft[key])) probe.stop();
-    if (table['driver'] !== change.draft['driver']) [probe.sources, probe.response, probe.error] = [[], undefined, ''];
+    if (['driver', 'address', 'unit_id'].some((key) => table[key] !== change.draft[key]))
+      probe.stop();
+    if (table['driver'] !== change.draft['driver'])
+      [probe.sources, probe.response, probe.error] = [[], undefined, ''];
     change.draft = keepKnown(table, schemaOf(table));
   }
 
   function propose() {
     const segment = String(device['segment']);
-    const edits: Edit[] = segments.includes(segment) ? [] : [{ path: ['segments', segment], value: {}, isNew: true }];
-    edits.push(...(existing ? editsOf(path, change.original ?? {}, device) : [{ path, value: device, isNew: true }]));
-    edits.push(...probe.picked.map(([tag, value]) => ({ path: [...path, 'tags', tag], value, isNew: existing !== '' })));
+    const edits: Edit[] = segments.includes(segment)
+      ? []
+      : [{ path: ['segments', segment], value: {}, isNew: true }];
+    edits.push(
+      ...(existing
+        ? editsOf(path, change.original ?? {}, device)
+        : [{ path, value: device, isNew: true }]),
+    );
+    edits.push(
+      ...probe.picked.map(([tag, value]) => ({
+        path: [...path, 'tags', tag],
+        value,
+        isNew: existing !== '',
+      })),
+    );
     return { edits };
   }
 
-  const repeatedName = $derived(probe.picked.map(([name]) => name).find((name, index, all) => all.indexOf(name) < index));
+  const repeatedName = $derived(
+    probe.picked.map(([name]) => name).find((name, index, all) => all.indexOf(name) < index),
+  );
   $effect(() => probe.stop);
   // The probe's own connection must be closed before an owner opens one.
   $effect(() => (change.phase === 'reviewing' ? untrack(probe.stop) : undefined));
@@ -91,7 +151,9 @@
       />
     {/key}
   {/if}
-  {#if repeatedName}<p class="error-text" data-problem="Two tags are named {repeatedName}.">Two tags are named {repeatedName}.</p>{/if}
+  {#if repeatedName}<p class="error-text" data-problem="Two tags are named {repeatedName}.">
+      Two tags are named {repeatedName}.
+    </p>{/if}
   {#each missingKeys as [key, text] (key)}
     <p class="toolbar">
       The server reports the {key} <code>{text}</code>
@@ -105,7 +167,9 @@
     {editing}
     {change}
     title={existing || 'New device'}
-    subtitle={existing ? devicePath : 'Enter its address, probe it, and tick the values that you need.'}
+    subtitle={existing
+      ? devicePath
+      : 'Enter its address, probe it, and tick the values that you need.'}
     {propose}
     removable={existing ? path : undefined}
     back={{ tab: 'devices', subject: '' }}
@@ -114,16 +178,34 @@
     asideHasFields
   >
     <Fields
-      schema={existing ? { ...schemaOf(change.draft), required: ['segment'] } : schemaOf(change.draft)}
+      schema={existing
+        ? { ...schemaOf(change.draft), required: ['segment'] }
+        : schemaOf(change.draft)}
       table={change.draft}
       {onchange}
       usual={['driver', 'address', ...(driver?.keys ?? []), 'segment', 'description']}
-      hidden={['tags', 'profile', 'without', 'base', 'code', 'digest', ...(existing ? ['driver'] : [])]}
+      hidden={[
+        'tags',
+        'profile',
+        'without',
+        'base',
+        'code',
+        'digest',
+        ...(existing ? ['driver'] : []),
+      ]}
       problems={change.problems}
       custom={{
-        driver: { isObvious: true, options: Object.fromEntries(Object.entries(DRIVERS).map(([name, { text }]) => [name, text])) },
+        driver: {
+          isObvious: true,
+          options: Object.fromEntries(
+            Object.entries(DRIVERS).map(([name, { text }]) => [name, text]),
+          ),
+        },
         address: { placeholder: `10.1.0.41:${driver?.port}` },
-        segment: segments.length > 0 ? { options: Object.fromEntries(segments.map((name) => [name, name])) } : {},
+        segment:
+          segments.length > 0
+            ? { options: Object.fromEntries(segments.map((name) => [name, name])) }
+            : {},
       }}
     >
       {#if !existing}<NameField bind:name placeholder="chiller-3" />{/if}
@@ -133,10 +215,19 @@
       <div class="toolbar">
         {#each tagNames.slice(0, TAGS_MAX) as name (name)}
           {@const tag = `${change.original?.['segment']}/${existing}/${name}`}
-          <Link {page} to={{ tab: 'tag', subject: tag }} class="button">{titleOf(tag, page.config.site)}</Link>
+          <Link {page} to={{ tab: 'tag', subject: tag }} class="button"
+            >{titleOf(tag, page.config.site)}</Link
+          >
         {/each}
-        {#if tagNames.length > TAGS_MAX}<Link {page} to={{ page: 'tags', filter: existing }}>All {tagNames.length} tags</Link>{/if}
-        <EditLink {page} form="tag" subject="{change.original?.['segment']}/{existing}" class="button ghost">Add a tag by hand</EditLink>
+        {#if tagNames.length > TAGS_MAX}<Link {page} to={{ page: 'tags', filter: existing }}
+            >All {tagNames.length} tags</Link
+          >{/if}
+        <EditLink
+          {page}
+          form="tag"
+          subject="{change.original?.['segment']}/{existing}"
+          class="button ghost">Add a tag by hand</EditLink
+        >
       </div>
     {/if}
   </Form>

@@ -14,7 +14,13 @@
   }
   let { page, form, subject = '', class: kind = '', children }: Props = $props();
 
-  const canEdit = $derived(page.isOperable && page.config.site?.noBrowserEditing === false && !page.access.denial('EditSite'));
+  const canEdit = $derived(
+    page.isOperable &&
+      page.config.site?.noBrowserEditing === false &&
+      !page.access.denial('EditSite'),
+  );
 </script>
 
-{#if canEdit}<Link {page} to={{ page: 'configure', tab: form, subject, filter: '' }} class={kind}>{@render children()}</Link>{/if}
+{#if canEdit}<Link {page} to={{ page: 'configure', tab: form, subject, filter: '' }} class={kind}
+    >{@render children()}</Link
+  >{/if}

@@ -1,8 +1,20 @@
-<!-- The field of one key, as its schema describes it. A text that is not a valid value stays in the field, and makes the form invalid. -->
+<!--
+  The field of one key, as its schema describes it. A text that is not a valid value stays in the
+  field, and makes the form invalid.
+-->
 <script lang="ts">
   import Check from '../parts/Check.svelte';
   import Fields from './Fields.svelte';
-  import { descriptionOf, fieldOf, isTable, labelOf, parseField, type Schema, textOf, type Value } from './schema';
+  import {
+    descriptionOf,
+    fieldOf,
+    isTable,
+    labelOf,
+    parseField,
+    type Schema,
+    textOf,
+    type Value,
+  } from './schema';
 
   interface Props {
     name: string;
@@ -39,17 +51,25 @@
   const LONG_KEYS = ['guidance', 'consequence', 'expr', 'template'];
 
   const id = $props.id();
-  const field = $derived(options ? { kind: 'choice' as const, options: Object.keys(options) } : fieldOf(schema, value));
+  const field = $derived(
+    options ? { kind: 'choice' as const, options: Object.keys(options) } : fieldOf(schema, value),
+  );
   const title = $derived(label ?? labelOf(name));
   const description = $derived(descriptionOf(schema));
   const isLines = $derived(field.kind === 'list' || field.kind === 'map');
   const hint = $derived(
-    isObvious || description === 'Free text.' ? '' : `${description.split(/(?<=\.) (?=[A-Z])/)[0]}${isLines ? ' One per line.' : ''}`,
+    isObvious || description === 'Free text.'
+      ? ''
+      : `${description.split(/(?<=\.) (?=[A-Z])/)[0]}${isLines ? ' One per line.' : ''}`,
   );
 
   /** The last typed text, which is shown as long as the value is the one that it has produced. */
   let typed = $state.raw<{ text: string; json: string | undefined; problem: string }>();
-  const current = $derived(typed && typed.json === JSON.stringify(value) ? typed : { text: textOf(name, value), problem: '' });
+  const current = $derived(
+    typed && typed.json === JSON.stringify(value)
+      ? typed
+      : { text: textOf(name, value), problem: '' },
+  );
   const isLong = $derived(isLines || LONG_KEYS.includes(name) || current.text.includes('\n'));
 
   function oninput({ currentTarget: { value: text } }: { currentTarget: { value: string } }) {
@@ -67,7 +87,8 @@
     spellcheck: false,
     'aria-invalid': isRefused || current.problem !== '',
     'aria-describedby': `${id}-hint`,
-    'data-problem': current.problem || (isRequired && value === undefined ? `${title} is missing.` : undefined),
+    'data-problem':
+      current.problem || (isRequired && value === undefined ? `${title} is missing.` : undefined),
     oninput,
   });
 </script>
@@ -79,7 +100,8 @@
       schema={field.schema}
       table={isTable(value) ? value : {}}
       isOptional
-      onchange={(table) => onchange(Object.values(table).some((item) => item !== undefined) ? table : undefined)}
+      onchange={(table) =>
+        onchange(Object.values(table).some((item) => item !== undefined) ? table : undefined)}
     />
   </fieldset>
 {:else if field.kind === 'flag'}
@@ -95,9 +117,15 @@
   <div class="form-field" class:wide={isLong}>
     <label for={id} title={description}>{title}</label>
     {#if field.kind === 'choice'}
-      <select {id} value={value ?? schema.default ?? ''} onchange={(event) => onchange(event.currentTarget.value || undefined)}>
+      <select
+        {id}
+        value={value ?? schema.default ?? ''}
+        onchange={(event) => onchange(event.currentTarget.value || undefined)}
+      >
         {#if !isRequired && schema.default === undefined}<option value="">default</option>{/if}
-        {#each field.options as option (option)}<option value={option}>{options?.[option] ?? option}</option>{/each}
+        {#each field.options as option (option)}<option value={option}
+            >{options?.[option] ?? option}</option
+          >{/each}
       </select>
     {:else if field.kind === 'fixed'}
       <input {id} disabled value="Edit this key in site.toml" />
@@ -106,10 +134,14 @@
     {:else}
       <input list="{id}-list" {...attributes} />
       <datalist id="{id}-list">
-        {#each field.kind === 'text' ? field.suggestions : [] as suggestion (suggestion)}<option value={suggestion}></option>{/each}
+        {#each field.kind === 'text' ? field.suggestions : [] as suggestion (suggestion)}<option
+            value={suggestion}
+          ></option>{/each}
       </datalist>
     {/if}
-    <p id="{id}-hint" class:error-text={current.problem} title={description}>{current.problem || hint}</p>
+    <p id="{id}-hint" class:error-text={current.problem} title={description}>
+      {current.problem || hint}
+    </p>
   </div>
 {/if}
 

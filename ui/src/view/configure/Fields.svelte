@@ -1,4 +1,7 @@
-<!-- The fields of a table, generated from its schema. The usual keys come first, and the others are under "More settings". -->
+<!--
+  The fields of a table, generated from its schema. The usual keys come first, and the others are
+  under "More settings".
+-->
 <script lang="ts">
   import type { ComponentProps, Snippet } from 'svelte';
   import type { SiteProblem } from '../../gen/labkeeper/v1/site_pb.js';
@@ -9,22 +12,47 @@
     schema: Schema;
     table: Table;
     onchange: (table: Table) => void;
-    /** The keys that are always shown, in this order. By default, all are. Required keys are added. */
+    /**
+     * The keys that are always shown, in this order. By default, all are. Required keys are added.
+     */
     usual?: readonly string[];
     hidden?: readonly string[];
     /** Changes of single fields. */
-    custom?: Record<string, Pick<ComponentProps<typeof Field>, 'label' | 'options' | 'placeholder' | 'units' | 'isObvious'> | undefined>;
+    custom?: Record<
+      string,
+      | Pick<
+          ComponentProps<typeof Field>,
+          'label' | 'options' | 'placeholder' | 'units' | 'isObvious'
+        >
+      | undefined
+    >;
     problems?: readonly SiteProblem[];
     /** Whether the whole table may be left empty. */
     isOptional?: boolean;
     /** Fields that come before the others. */
     children?: Snippet;
   }
-  let { schema, table, onchange, usual, hidden = [], custom = {}, problems = [], isOptional = false, children }: Props = $props();
+  let {
+    schema,
+    table,
+    onchange,
+    usual,
+    hidden = [],
+    custom = {},
+    problems = [],
+    isOptional = false,
+    children,
+  }: Props = $props();
 
-  const keys = $derived((schema['x-order'] ?? Object.keys(schema.properties ?? {})).filter((key) => !hidden.includes(key)));
+  const keys = $derived(
+    (schema['x-order'] ?? Object.keys(schema.properties ?? {})).filter(
+      (key) => !hidden.includes(key),
+    ),
+  );
   const required = $derived(isOptional ? [] : (schema.required ?? []));
-  const first = $derived([...new Set([...(usual ?? keys), ...required])].filter((key) => keys.includes(key)));
+  const first = $derived(
+    [...new Set([...(usual ?? keys), ...required])].filter((key) => keys.includes(key)),
+  );
   const others = $derived(keys.filter((key) => !first.includes(key)));
   let wasOpened = $state(false);
 </script>

@@ -1,4 +1,6 @@
-<!-- The frame of every form: its fields, the review of the plan, and the result. Enter never saves. -->
+<!--
+  The frame of every form: its fields, the review of the plan, and the result. Enter never saves.
+-->
 <script lang="ts">
   import { type Snippet, tick } from 'svelte';
   import { formatUnit } from '../../format/number';
@@ -32,7 +34,19 @@
     /** Whether the aside is part of the change, so that it is locked during the review. */
     asideHasFields?: boolean;
   }
-  let { editing, change, title, subtitle = '', propose, removable, back, next, children, aside, asideHasFields = false }: Props = $props();
+  let {
+    editing,
+    change,
+    title,
+    subtitle = '',
+    propose,
+    removable,
+    back,
+    next,
+    children,
+    aside,
+    asideHasFields = false,
+  }: Props = $props();
 
   const { page, denial } = $derived(editing);
   const { phase, plan } = $derived(change);
@@ -43,7 +57,10 @@
   let isRemoval = $state(false);
   /** The draft does not have a new item's name, the picked tags, or a text that is not valid. */
   let hasInput = $state(false);
-  const isEdited = $derived(hasInput || (change.original !== undefined && changedKeys(change.original, change.draft).length > 0));
+  const isEdited = $derived(
+    hasInput ||
+      (change.original !== undefined && changedKeys(change.original, change.draft).length > 0),
+  );
 
   async function review() {
     const invalid = form?.querySelector<HTMLElement>('[data-problem]');
@@ -74,19 +91,36 @@
 </script>
 
 {#if isEdited && phase !== 'saved'}<LeaveGuard address={page.address} />{/if}
-<div class="form" class:split={aside} data-unsaved={phase !== 'saved'} oninput={() => (hasInput = true)} bind:this={form}>
+<div
+  class="form"
+  class:split={aside}
+  data-unsaved={phase !== 'saved'}
+  oninput={() => (hasInput = true)}
+  bind:this={form}
+>
   <header>
     <h2 class="page-title">{title}</h2>
     {#if subtitle}<p class="quiet">{subtitle}</p>{/if}
   </header>
   {#if children}
-    <fieldset class="card" aria-label={title} disabled={phase !== 'editing' || denial !== ''}>{@render children()}</fieldset>
+    <fieldset class="card" aria-label={title} disabled={phase !== 'editing' || denial !== ''}>
+      {@render children()}
+    </fieldset>
   {/if}
-  {#if aside}<fieldset class="card aside" aria-label="Live data" disabled={asideHasFields && phase !== 'editing'}>
+  {#if aside}<fieldset
+      class="card aside"
+      aria-label="Live data"
+      disabled={asideHasFields && phase !== 'editing'}
+    >
       {@render aside()}
     </fieldset>{/if}
 
-  <section class:card={phase !== 'editing' && phase !== 'planning'} aria-label="Review" tabindex="-1" bind:this={footer}>
+  <section
+    class:card={phase !== 'editing' && phase !== 'planning'}
+    aria-label="Review"
+    tabindex="-1"
+    bind:this={footer}
+  >
     {#if phase === 'saved'}
       <h3 role="status"><Icon name="check" /> Saved as version {change.savedVersion}</h3>
     {:else if phase === 'reviewing' || phase === 'saving'}
@@ -95,40 +129,65 @@
     {#if plan && phase !== 'editing' && phase !== 'planning'}<Changes lines={change.lines} />{/if}
     {#if phase === 'reviewing' || phase === 'saving'}
       {#each plan?.formulas ?? [] as { tag, value, unit, note } (tag)}
-        <p class="quiet">{tag} {value ? `would now be ${value} ${formatUnit(unit)}` : 'has no value yet'}{note && ` (${note})`}</p>
+        <p class="quiet">
+          {tag}
+          {value ? `would now be ${value} ${formatUnit(unit)}` : 'has no value yet'}{note &&
+            ` (${note})`}
+        </p>
       {/each}
       {#each plan?.interruptions ?? [] as { device, description } (device)}
-        <p class="warning"><Icon name="warning" /><span>Interrupts {device}: {description}.</span></p>
+        <p class="warning">
+          <Icon name="warning" /><span>Interrupts {device}: {description}.</span>
+        </p>
       {/each}
     {/if}
     {#if phase !== 'saved'}
       <div class="problems" role="alert">
         {#each change.problems as { isError, path, what, remedy }, i (i)}
           <p class={isError ? 'error-text' : 'warning'} title={path.join('.')}>
-            <Icon name="warning" /><span><b>{labelOf(path.at(-1) ?? '')}:</b> {what}; {remedy}.</span>
+            <Icon name="warning" /><span
+              ><b>{labelOf(path.at(-1) ?? '')}:</b> {what}; {remedy}.</span
+            >
           </p>
         {/each}
-        {#if change.error}<p class="error-text"><Icon name="warning" /><span>{change.error}</span></p>{/if}
+        {#if change.error}<p class="error-text">
+            <Icon name="warning" /><span>{change.error}</span>
+          </p>{/if}
       </div>
     {/if}
 
     {#if phase === 'saved'}
       <div class="toolbar">
-        <Link {page} to={isRemoval ? back : next.to} class="button primary">{isRemoval ? 'Done' : next.text}</Link>
-        <Link {page} to={{ tab: 'versions', subject: String(change.savedVersion - 1n) }} class="button"><Icon name="undo" /> Undo</Link>
+        <Link {page} to={isRemoval ? back : next.to} class="button primary"
+          >{isRemoval ? 'Done' : next.text}</Link
+        >
+        <Link
+          {page}
+          to={{ tab: 'versions', subject: String(change.savedVersion - 1n) }}
+          class="button"><Icon name="undo" /> Undo</Link
+        >
       </div>
     {:else if phase === 'reviewing' || phase === 'saving'}
       <fieldset class="reason" disabled={phase === 'saving'}>
-        <ReasonFields {page} {reason} onreason={(text) => (reason = text)} bind:this={reasonFields} />
+        <ReasonFields
+          {page}
+          {reason}
+          onreason={(text) => (reason = text)}
+          bind:this={reasonFields}
+        />
       </fieldset>
       <div class="toolbar">
-        <button class="primary" disabled={phase === 'saving'} onclick={apply}>{phase === 'saving' ? 'Saving …' : 'Apply'}</button>
+        <button class="primary" disabled={phase === 'saving'} onclick={apply}
+          >{phase === 'saving' ? 'Saving …' : 'Apply'}</button
+        >
         <button disabled={phase === 'saving'} onclick={() => change.back()}>Back</button>
       </div>
     {:else}
       {#if denial}<p class="quiet">{denial}</p>{/if}
       <div class="toolbar">
-        <button class="primary" disabled={phase === 'planning' || denial !== ''} onclick={review}>Review</button>
+        <button class="primary" disabled={phase === 'planning' || denial !== ''} onclick={review}
+          >Review</button
+        >
         <Link {page} to={back} class="button">Cancel</Link>
         {#if phase === 'planning'}<span class="quiet">Checking …</span>{/if}
         {#if removable && !denial}

@@ -1,4 +1,7 @@
-<!-- Asks before a link, the Back button or a reload discards a form. It is rendered only while the form has unsaved changes. -->
+<!--
+  Asks before a link, the Back button or a reload discards a form. It is rendered only while the
+  form has unsaved changes.
+-->
 <script lang="ts">
   import type { Address } from '../../state/address.svelte';
 

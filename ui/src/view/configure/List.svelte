@@ -29,16 +29,26 @@
   }
   let { page, label, form, titles, rows, example, children }: Props = $props();
 
-  /** The width of a letter relative to a digit, and the widest column in digits. A longer text is cut. */
+  /**
+   * The width of a letter relative to a digit, and the widest column in digits. A longer text is
+   * cut.
+   */
   const LETTER_WIDTH = 0.85;
   const DIGITS_MAX = 56;
 
   let chosen = $state('');
   const words = $derived(page.address.route.filter.toLowerCase().split(/\s+/));
-  const shown = $derived(rows.filter(({ id, cells }) => words.every((word) => `${id} ${cells.join(' ')}`.toLowerCase().includes(word))));
+  const shown = $derived(
+    rows.filter(({ id, cells }) =>
+      words.every((word) => `${id} ${cells.join(' ')}`.toLowerCase().includes(word)),
+    ),
+  );
   const columns = $derived(
     titles.map((title, index): Column => {
-      const longest = rows.reduce((max, { cells }) => Math.max(max, cells[index]?.length ?? 0), title.length);
+      const longest = rows.reduce(
+        (max, { cells }) => Math.max(max, cells[index]?.length ?? 0),
+        title.length,
+      );
       const digits = Math.min(DIGITS_MAX, longest * LETTER_WIDTH);
       if (index === 0) return { name: title, title, digits: 14, fullDigits: digits };
       return {
@@ -53,7 +63,10 @@
 
 <section class="card" aria-label={label}>
   <Filter {page} id="configured-filter" placeholder={example} wraps>
-    <span class="quiet">{shown.length === rows.length ? rows.length : `${shown.length} of ${rows.length}`} {label.toLowerCase()}</span>
+    <span class="quiet"
+      >{shown.length === rows.length ? rows.length : `${shown.length} of ${rows.length}`}
+      {label.toLowerCase()}</span
+    >
     {@render children()}
   </Filter>
   <Table
@@ -66,13 +79,23 @@
     onopen={() => page.address.go({ tab: form, subject: chosen, filter: '' })}
   >
     {#snippet cells({ id, cells: [name, ...others] }, visible)}
-      <span role="rowheader"><Link {page} to={{ tab: form, subject: id, filter: '' }} tabindex={-1}><b>{name}</b></Link></span>
+      <span role="rowheader"
+        ><Link {page} to={{ tab: form, subject: id, filter: '' }} tabindex={-1}><b>{name}</b></Link
+        ></span
+      >
       {#each others as text, index (index)}
-        {#if visible.has(titles[index + 1] ?? '')}<span role="gridcell" class:quiet={index > 0} title={text} data-prose>{text}</span>{/if}
+        {#if visible.has(titles[index + 1] ?? '')}<span
+            role="gridcell"
+            class:quiet={index > 0}
+            title={text}
+            data-prose>{text}</span
+          >{/if}
       {/each}
     {/snippet}
     {#snippet none()}<p class="quiet">
-        {rows.length > 0 ? 'Nothing matches the filter.' : `The site has no ${label.toLowerCase()}.`}
+        {rows.length > 0
+          ? 'Nothing matches the filter.'
+          : `The site has no ${label.toLowerCase()}.`}
       </p>{/snippet}
   </Table>
 </section>

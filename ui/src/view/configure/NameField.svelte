@@ -7,4 +7,11 @@
   const SCHEMA = { type: 'string', description: 'Letters, digits, - and _, without spaces.' };
 </script>
 
-<Field name="name" schema={SCHEMA} value={name || undefined} onchange={(value) => (name = String(value ?? ''))} {placeholder} isRequired />
+<Field
+  name="name"
+  schema={SCHEMA}
+  value={name || undefined}
+  onchange={(value) => (name = String(value ?? ''))}
+  {placeholder}
+  isRequired
+/>

@@ -1,4 +1,7 @@
-<!-- The live result of an expression that is not saved yet. The site plans the edits again and again, and applies nothing. -->
+<!--
+  The live result of an expression that is not saved yet. The site plans the edits again and again,
+  and applies nothing.
+-->
 <script lang="ts">
   import { formatUnit } from '../../format/number';
   import { Query } from '../../state/query.svelte';
@@ -8,14 +11,18 @@
 
   let { editing, edits, tag }: { editing: Editing; edits: readonly Edit[]; tag: string } = $props();
 
-  /** The pause in typing after which the expression is sent, and the interval of the repetitions, in ms. */
+  /**
+   * The pause in typing after which the expression is sent, and the interval of the repetitions, in
+   * ms.
+   */
   const TYPING_MS = 300;
   const EVERY_MS = 1_000;
 
   const query = $derived.by(() => {
     const request = { edits: edits.map(toWire), dryRun: true };
     const { api, page } = editing;
-    const plan = async () => (await api.edit({ ...request, baseVersion: (await api.keys(['site'])).version })).plan;
+    const plan = async () =>
+      (await api.edit({ ...request, baseVersion: (await api.keys(['site'])).version })).plan;
     return new Query(plan, page.timer, EVERY_MS);
   });
   $effect(() => {
@@ -31,7 +38,9 @@
 <div class="preview" data-testid="preview">
   <p class="caption">Result now</p>
   {#if formula?.value}
-    <p><span class="big">{formula.value}</span> <span class="quiet">{formatUnit(formula.unit)}</span></p>
+    <p>
+      <span class="big">{formula.value}</span> <span class="quiet">{formatUnit(formula.unit)}</span>
+    </p>
   {/if}
   {#if formula?.note}<p class="quiet">{formula.value ? '' : 'No value yet: '}{formula.note}</p>{/if}
   {#each plan?.problems ?? [] as { isError, path, what, remedy }, i (i)}

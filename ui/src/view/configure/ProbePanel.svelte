@@ -31,21 +31,35 @@
   function format({ value, problem, json }: SuggestedTag, scale = 1): string {
     const keys = JSON.parse(json) as Table;
     const number = Number(value) * scale;
-    if (value === '' || Number.isNaN(number) || String(keys['type']).startsWith('string')) return value || (problem && 'no value');
+    if (value === '' || Number.isNaN(number) || String(keys['type']).startsWith('string'))
+      return value || (problem && 'no value');
     if (Number.isInteger(number) && Math.abs(number) < 1e10) return String(number);
-    return Math.abs(number) < 1e-3 || Math.abs(number) >= 1e7 ? number.toExponential(3) : String(Number(number.toPrecision(7)));
+    return Math.abs(number) < 1e-3 || Math.abs(number) >= 1e7
+      ? number.toExponential(3)
+      : String(Number(number.toPrecision(7)));
   }
 
   /** The factor between the suggestion's value and that of the picked tag. */
   function factorOf({ pick, chosen }: Source): number {
-    return pick ? Number(pick.keys['scale'] ?? 1) / Number((JSON.parse(chosen) as Table)['scale'] ?? 1) : 1;
+    return pick
+      ? Number(pick.keys['scale'] ?? 1) / Number((JSON.parse(chosen) as Table)['scale'] ?? 1)
+      : 1;
   }
 </script>
 
 <div class="query">
   <label for={id}><b>{prompt[0]}</b></label>
-  <input {id} bind:value={query} {onkeydown} placeholder={prompt[1]} autocomplete="off" spellcheck="false" />
-  <button class:primary={probe.sources.length === 0} disabled={!canProbe} onclick={start}>Probe</button>
+  <input
+    {id}
+    bind:value={query}
+    {onkeydown}
+    placeholder={prompt[1]}
+    autocomplete="off"
+    spellcheck="false"
+  />
+  <button class:primary={probe.sources.length === 0} disabled={!canProbe} onclick={start}
+    >Probe</button
+  >
   <p class="quiet small">{prompt[2]}</p>
 </div>
 <div role="status">
@@ -53,7 +67,8 @@
   {:else if probe.response && probe.sources.some(({ isFresh }) => isFresh)}
     <p class="quiet">
       {probe.isRunning ? 'Live values' : 'Values'} from {probe.response.node}. Tick the ones to add.
-      {#if probe.response.configuredAs}The site already controls this address as {probe.response.configuredAs}.{/if}
+      {#if probe.response.configuredAs}The site already controls this address as {probe.response
+          .configuredAs}.{/if}
     </p>
   {:else if probe.isRunning}<p class="quiet">Waiting for values …</p>{/if}
 </div>
@@ -63,21 +78,39 @@
     {#each shown as source (source.name)}
       {@const reading = source.readings.find(({ json }) => json === source.chosen)}
       <li aria-label={source.name} class:picked={source.pick}>
-        <Check text={source.name} checked={source.pick !== undefined} onchange={() => probe.toggle(source, takenNames)} />
+        <Check
+          text={source.name}
+          checked={source.pick !== undefined}
+          onchange={() => probe.toggle(source, takenNames)}
+        />
         {#if source.readings.length > 1}
-          {@const problem = source.pick && !source.chosen ? `Choose how ${source.name} is read.` : undefined}
-          <select aria-label="Read {source.name} as" aria-invalid={problem !== undefined} data-problem={problem} bind:value={source.chosen}>
+          {@const problem =
+            source.pick && !source.chosen ? `Choose how ${source.name} is read.` : undefined}
+          <select
+            aria-label="Read {source.name} as"
+            aria-invalid={problem !== undefined}
+            data-problem={problem}
+            bind:value={source.chosen}
+          >
             {#if !source.chosen}<option value="" disabled>Choose the value …</option>{/if}
             {#each source.readings as option (option.json)}
-              <option value={option.json}>{describeReading(option)}{option === reading ? '' : `: ${format(option)}`}</option>
+              <option value={option.json}
+                >{describeReading(option)}{option === reading ? '' : `: ${format(option)}`}</option
+              >
             {/each}
           </select>
         {:else}<span class="quiet">{reading && describeReading(reading)}</span>{/if}
-        <span class="reading" class:quiet={!source.isFresh || !reading || reading.problem} title={reading?.problem}>
+        <span
+          class="reading"
+          class:quiet={!source.isFresh || !reading || reading.problem}
+          title={reading?.problem}
+        >
           {#if source.chosen}
             {reading ? format(reading, factorOf(source)) : 'no value'}
             {formatUnit(String(source.pick?.keys['unit'] ?? ''))}
-          {:else}{[...new Set(likelyReadings(source).map((likely) => format(likely)))].join(' or ')}{/if}
+          {:else}{[...new Set(likelyReadings(source).map((likely) => format(likely)))].join(
+              ' or ',
+            )}{/if}
           {#if !source.isFresh}(earlier){:else if reading?.value && reading.problem}(uncertain){/if}
         </span>
         {#if source.pick}
@@ -91,7 +124,12 @@
               onchange={(name) => (pick.name = String(name ?? ''))}
               isRequired
             />
-            <Field name="unit" schema={{ type: 'string' }} value={pick.keys['unit']} onchange={(unit) => (pick.keys['unit'] = unit)} />
+            <Field
+              name="unit"
+              schema={{ type: 'string' }}
+              value={pick.keys['unit']}
+              onchange={(unit) => (pick.keys['unit'] = unit)}
+            />
             <Field
               name="scale"
               schema={{ type: 'number', default: 1 }}
@@ -103,7 +141,9 @@
       </li>
     {/each}
   </ul>
-  {#if probe.sources.length > shown.length}<p class="quiet">{probe.sources.length - shown.length} more. Narrow the query.</p>{/if}
+  {#if probe.sources.length > shown.length}<p class="quiet">
+      {probe.sources.length - shown.length} more. Narrow the query.
+    </p>{/if}
 {/if}
 
 <style>

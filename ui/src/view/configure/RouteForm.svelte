@@ -27,7 +27,11 @@
     {editing}
     {change}
     title={isMail ? 'Mail server' : isNew ? 'New notification route' : `Notification route ${name}`}
-    propose={() => ({ edits: isNew ? [{ path, value: change.draft, isNew }] : editsOf(path, change.original ?? {}, change.draft) })}
+    propose={() => ({
+      edits: isNew
+        ? [{ path, value: change.draft, isNew }]
+        : editsOf(path, change.original ?? {}, change.draft),
+    })}
     removable={isNew ? undefined : path}
     {back}
     next={{ text: 'Done', to: back }}
@@ -36,7 +40,19 @@
       schema={isMail ? (schema.properties?.['mail'] ?? {}) : itemsOf(schema.properties?.['notify'])}
       table={change.draft}
       onchange={(table) => (change.draft = table)}
-      usual={['min_priority', 'hours', 'webhook', 'resolved', 'email', 'segments', 'server', 'from', 'user', 'tls', 'password']}
+      usual={[
+        'min_priority',
+        'hours',
+        'webhook',
+        'resolved',
+        'email',
+        'segments',
+        'server',
+        'from',
+        'user',
+        'tls',
+        'password',
+      ]}
       custom={{ resolved: { isObvious: true }, min_priority: { isObvious: true } }}
       problems={change.problems}
     >

@@ -23,10 +23,25 @@
   let name = $state(existing ?? '');
   const path = $derived(['devices', device, 'tags', name]);
   const tag = $derived(`${segment}/${device}/${name}`);
-  const change = new SiteChange(api, page.timer, existing ? ['devices', device, 'tags', existing] : undefined);
-  const tagSchema = itemsOf(schema.definitions?.[`device-${page.config.site?.devices[device]?.driver}`]?.properties?.['tags']);
-  const edits = $derived(existing ? editsOf(path, change.original ?? {}, change.draft) : [{ path, value: change.draft, isNew: true }]);
-  const hasNewFormula = $derived('expr' in change.draft && ['expr', 'unit'].some((key) => change.draft[key] !== change.original?.[key]));
+  const change = new SiteChange(
+    api,
+    page.timer,
+    existing ? ['devices', device, 'tags', existing] : undefined,
+  );
+  const tagSchema = itemsOf(
+    schema.definitions?.[`device-${page.config.site?.devices[device]?.driver}`]?.properties?.[
+      'tags'
+    ],
+  );
+  const edits = $derived(
+    existing
+      ? editsOf(path, change.original ?? {}, change.draft)
+      : [{ path, value: change.draft, isNew: true }],
+  );
+  const hasNewFormula = $derived(
+    'expr' in change.draft &&
+      ['expr', 'unit'].some((key) => change.draft[key] !== change.original?.[key]),
+  );
 </script>
 
 <Loaded {editing} {change} isNew={!existing && tagSchema.properties !== undefined}>
@@ -50,6 +65,10 @@
     >
       {#if !existing}<NameField bind:name placeholder="temperature" />{/if}
     </Fields>
-    {#if hasNewFormula && name && change.phase === 'editing'}<Preview {editing} {edits} {tag} />{/if}
+    {#if hasNewFormula && name && change.phase === 'editing'}<Preview
+        {editing}
+        {edits}
+        {tag}
+      />{/if}
   </Form>
 </Loaded>

@@ -52,7 +52,9 @@
               <p>
                 <b>Version {number}</b>
                 <span class="quiet">
-                  {#if timeUnixNs}{formatWhen(msOf(timeUnixNs), page.site.ms)} · {actor} · {fromBrowser ? 'in the browser' : 'from a file'}
+                  {#if timeUnixNs}{formatWhen(msOf(timeUnixNs), page.site.ms)} · {actor} · {fromBrowser
+                      ? 'in the browser'
+                      : 'from a file'}
                   {:else}The oldest version that is kept{/if}
                 </span>
               </p>
@@ -60,12 +62,14 @@
               {#if expanded === number}<Changes lines={changes} count={Number(changeCount)} />
               {:else}
                 <Changes lines={changes.slice(0, LINES)} />
-                {#if changeCount > LINES}<button class="ghost" onclick={() => (expanded = number)}>Show all {changeCount} changes</button
+                {#if changeCount > LINES}<button class="ghost" onclick={() => (expanded = number)}
+                    >Show all {changeCount} changes</button
                   >{/if}
               {/if}
             </div>
             {#if index === 0}<span class="chip">Active</span>
-            {:else if !editing.denial}<Link {page} to={{ subject: String(number) }} class="button"><Icon name="undo" /> Return to this</Link
+            {:else if !editing.denial}<Link {page} to={{ subject: String(number) }} class="button"
+                ><Icon name="undo" /> Return to this</Link
               >{/if}
           </li>
         {/each}

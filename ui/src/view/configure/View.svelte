@@ -1,4 +1,6 @@
-<!-- The site configuration: its alarms, devices, notification routes and versions, with their forms. -->
+<!--
+  The site configuration: its alarms, devices, notification routes and versions, with their forms.
+-->
 <script lang="ts" module>
   export const title = 'Configure';
   export const order = 6.9;

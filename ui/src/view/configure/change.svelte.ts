@@ -13,7 +13,9 @@ import { changedKeys, type Edit, takenName, toWire, withNewParts } from './edits
 import { labelOf, type Table, textOf } from './schema';
 
 const CONFLICT = 'LAB2002';
-/** The pause between two attempts, in ms, and their number. Together they outlast several elections. */
+/**
+ * The pause between two attempts, in ms, and their number. Together they outlast several elections.
+ */
 const RETRY_MS = 500;
 const ATTEMPTS_MAX = 30;
 
@@ -39,7 +41,10 @@ export class SiteChange {
   private isUncertain = false;
   private proposal: Proposal = { edits: [] };
 
-  /** `path` leads to the table that the form edits. It is undefined if the form only adds or reverts. */
+  /**
+   * `path` leads to the table that the form edits. It is undefined if the form only adds or
+   * reverts.
+   */
   constructor(
     private readonly api: Api,
     private readonly timer: Pick<Timer, 'after'>,
@@ -55,13 +60,20 @@ export class SiteChange {
 
   /** Plans a change against the active version. */
   async review(proposal: Proposal): Promise<void> {
-    [this.proposal, this.phase, this.error, this.problems, this.isUncertain] = [proposal, 'planning', '', [], false];
+    [this.proposal, this.phase, this.error, this.problems, this.isUncertain] = [
+      proposal,
+      'planning',
+      '',
+      [],
+      false,
+    ];
     try {
       await this.retry(() => this.makePlan(), CONFLICT);
     } catch (failure) {
       this.error = describeError(failure).message;
     }
-    this.phase = this.error || this.problems.some(({ isError }) => isError) ? 'editing' : 'reviewing';
+    this.phase =
+      this.error || this.problems.some(({ isError }) => isError) ? 'editing' : 'reviewing';
   }
 
   back(): void {
@@ -74,7 +86,8 @@ export class SiteChange {
     [this.phase, this.error] = ['saving', ''];
     try {
       const { version, error, plan } = await this.retry(() => this.api.edit(request));
-      if (error) [this.phase, this.error, this.problems] = ['editing', error.message, plan?.problems ?? []];
+      if (error)
+        [this.phase, this.error, this.problems] = ['editing', error.message, plan?.problems ?? []];
       else [this.phase, this.savedVersion] = ['saved', version];
     } catch (failure) {
       const { code, message } = describeError(failure);
@@ -98,19 +111,32 @@ export class SiteChange {
     if (plan && !error && plan.baseVersion !== version) return this.makePlan();
     const edits = 'edits' in this.proposal ? this.proposal.edits : [];
     const taken = error || !plan ? await this.findExisting(edits) : takenName(edits, plan.changes);
-    [this.plan, this.lines, this.problems] = [plan, withNewParts(plan?.changes ?? [], edits), plan?.problems ?? []];
-    if (taken) [this.error, this.problems] = [`The name ${taken} is taken. Choose another one.`, []];
-    else if (error || !plan) this.error = this.problems.length > 0 ? '' : (error?.message ?? 'The site sent no plan.');
+    [this.plan, this.lines, this.problems] = [
+      plan,
+      withNewParts(plan?.changes ?? [], edits),
+      plan?.problems ?? [],
+    ];
+    if (taken)
+      [this.error, this.problems] = [`The name ${taken} is taken. Choose another one.`, []];
+    else if (error || !plan)
+      this.error = this.problems.length > 0 ? '' : (error?.message ?? 'The site sent no plan.');
     else if (plan.changes.length === 0) this.error = 'Nothing has changed.';
   }
 
-  /** Returns the name of the first new item that the site already has. A refused plan does not show that. */
+  /**
+   * Returns the name of the first new item that the site already has. A refused plan does not show
+   * that.
+   */
   private async findExisting(edits: readonly Edit[]): Promise<string | undefined> {
-    for (const { path, isNew } of edits) if (isNew && (await this.api.keys(path)).json) return path.at(-1);
+    for (const { path, isNew } of edits)
+      if (isNew && (await this.api.keys(path)).json) return path.at(-1);
     return undefined;
   }
 
-  /** Puts another user's changes of the table into the form, below this user's own. Returns whether there were any. */
+  /**
+   * Puts another user's changes of the table into the form, below this user's own. Returns whether
+   * there were any.
+   */
   private takeOthersChanges(original: Table, active: Table | undefined): boolean {
     if (!active) {
       this.error = 'Someone has removed this while you were editing.';
@@ -119,9 +145,13 @@ export class SiteChange {
     // The tags of a device and the alarms of a tag have their own forms.
     const theirs = changedKeys(original, active).filter((key) => key !== 'alarms');
     if (theirs.length === 0) return false;
-    const own = Object.fromEntries(changedKeys(original, this.draft).map((key) => [key, this.draft[key]]));
+    const own = Object.fromEntries(
+      changedKeys(original, this.draft).map((key) => [key, this.draft[key]]),
+    );
     [this.original, this.draft] = [active, { ...active, ...own }];
-    const values = theirs.map((key) => `${labelOf(key)} is now ${textOf(key, active[key]) || 'not set'}`);
+    const values = theirs.map(
+      (key) => `${labelOf(key)} is now ${textOf(key, active[key]) || 'not set'}`,
+    );
     this.error = `Someone has changed this while you were editing: ${values.join('; ')}. Your changes are not saved. Review them again.`;
     return true;
   }
@@ -132,7 +162,9 @@ export class SiteChange {
   }
 
   private request(baseVersion: bigint): EditRequest {
-    return 'edits' in this.proposal ? { baseVersion, edits: this.proposal.edits.map(toWire) } : { baseVersion, ...this.proposal };
+    return 'edits' in this.proposal
+      ? { baseVersion, edits: this.proposal.edits.map(toWire) }
+      : { baseVersion, ...this.proposal };
   }
 
   /** Repeats a call while no leader answers it, or while it fails with `code`. */
@@ -142,7 +174,11 @@ export class SiteChange {
         return await call();
       } catch (failure) {
         this.isUncertain ||= this.phase === 'saving' && isUnanswered(failure);
-        if (attempt === ATTEMPTS_MAX || !(isUnanswered(failure) || describeError(failure).code === code)) throw failure;
+        if (
+          attempt === ATTEMPTS_MAX ||
+          !(isUnanswered(failure) || describeError(failure).code === code)
+        )
+          throw failure;
         await new Promise<void>((resolve) => this.timer.after(RETRY_MS, resolve));
       }
     }

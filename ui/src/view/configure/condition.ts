@@ -11,5 +11,7 @@ export function describeCondition(alarm: Alarm, unit = ''): string {
     const limits = levels.flatMap((limit) => (limit === undefined ? [] : [formatBound(limit)]));
     return limits.length > 0 ? [`${word} ${limits.join(' and ')} ${formatUnit(unit)}`.trim()] : [];
   };
-  return [...side('below', [alarm.lo, alarm.lolo]), ...side('above', [alarm.hi, alarm.hihi])].join(', or ');
+  return [...side('below', [alarm.lo, alarm.lolo]), ...side('above', [alarm.hi, alarm.hihi])].join(
+    ', or ',
+  );
 }

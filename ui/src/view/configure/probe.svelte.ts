@@ -8,7 +8,10 @@ import { freeName, type Table } from './schema';
 
 /** The pause between two probes, in ms. */
 const EVERY_MS = 1_000;
-/** The keys of a suggestion that concern writing. A picked tag is read-only until the user changes that in its own form. */
+/**
+ * The keys of a suggestion that concern writing. A picked tag is read-only until the user changes
+ * that in its own form.
+ */
 const WRITE_KEYS = ['access', 'action', 'limits', 'verify', 'stop', 'done', 'x'];
 
 /** One register, query, topic or variable. */
@@ -16,7 +19,10 @@ export interface Source {
   name: string;
   /** The ways to read it. */
   readings: SuggestedTag[];
-  /** The table of the chosen way, as JSON. It is empty until the user has chosen how a register is encoded. */
+  /**
+   * The table of the chosen way, as JSON. It is empty until the user has chosen how a register is
+   * encoded.
+   */
   chosen: string;
   /** Whether the last probe has returned it. */
   isFresh: boolean;
@@ -29,19 +35,32 @@ const keysOf = (json: string) => JSON.parse(json || '{}') as Table;
 /** Describes a way to read a source, such as "f32, words swapped". */
 export function describeReading({ json }: SuggestedTag): string {
   const keys = keysOf(json);
-  const swapped = [keys['word_order'] && 'words', keys['byte_order'] && 'bytes'].filter(Boolean).join(' and ');
+  const swapped = [keys['word_order'] && 'words', keys['byte_order'] && 'bytes']
+    .filter(Boolean)
+    .join(' and ');
   return `${keys['type']}${swapped && `, ${swapped} swapped`}`;
 }
 
-/** Returns the reading that is chosen at first. A register has none, because a wrong encoding also gives a value with good quality. */
+/**
+ * Returns the reading that is chosen at first. A register has none, because a wrong encoding also
+ * gives a value with good quality.
+ */
 function preselected([first, second]: readonly SuggestedTag[]): string {
   return !first || (second && 'register' in keysOf(first.json)) ? '' : first.json;
 }
 
-/** Returns the readings by which a user can recognize a register: the floats of an everyday size, and the plain number. */
+/**
+ * Returns the readings by which a user can recognize a register: the floats of an everyday size,
+ * and the plain number.
+ */
 export function likelyReadings({ readings }: Source): SuggestedTag[] {
   const isEveryday = (number: number) => Math.abs(number) >= 1e-3 && Math.abs(number) < 1e6;
-  return [...readings.filter(({ json, value }) => keysOf(json)['type'] === 'f32' && isEveryday(Number(value))), ...readings.slice(0, 1)];
+  return [
+    ...readings.filter(
+      ({ json, value }) => keysOf(json)['type'] === 'f32' && isEveryday(Number(value)),
+    ),
+    ...readings.slice(0, 1),
+  ];
 }
 
 export class Probe {
@@ -71,11 +90,17 @@ export class Probe {
     source.pick = source.pick ? undefined : { name, keys: { unit, scale } };
   }
 
-  /** Probes once, and goes on if the query cannot change the device. It ends at the first failure. */
+  /**
+   * Probes once, and goes on if the query cannot change the device. It ends at the first failure.
+   */
   async start(device: Table, query: string): Promise<void> {
     this.stop();
     const { generation } = this;
-    [this.sources, this.error, this.isRunning] = [this.sources.filter(({ pick }) => pick), '', true];
+    [this.sources, this.error, this.isRunning] = [
+      this.sources.filter(({ pick }) => pick),
+      '',
+      true,
+    ];
     this.response = undefined;
     try {
       for (;;) {
@@ -103,11 +128,13 @@ export class Probe {
   private receive(response: ExploreDeviceResponse): void {
     this.response = response;
     const received = new Map<string, SuggestedTag[]>();
-    for (const tag of response.tags) received.set(tag.source, [...(received.get(tag.source) ?? []), tag]);
+    for (const tag of response.tags)
+      received.set(tag.source, [...(received.get(tag.source) ?? []), tag]);
     for (const source of this.sources) {
       source.readings = received.get(source.name) ?? source.readings;
       source.isFresh = received.delete(source.name);
     }
-    for (const [name, readings] of received) this.sources.push({ name, readings, chosen: preselected(readings), isFresh: true });
+    for (const [name, readings] of received)
+      this.sources.push({ name, readings, chosen: preselected(readings), isFresh: true });
   }
 }

@@ -1,4 +1,5 @@
-// Derives form fields from the JSON Schema of site.toml, and converts between their text and their values. This module does no I/O.
+// Derives form fields from the JSON Schema of site.toml, and converts between their text and their
+// values. This module does no I/O.
 
 import { parseNumber } from '../../format/parse-number';
 
@@ -52,9 +53,11 @@ const LABELS: Record<string, string> = {
 /** The keys that hold control characters, which a field shows as `\r` and `\n`. */
 const ESCAPED_KEYS = ['ends', 'send', 'receive'];
 
-export const isTable = (value: Value | undefined): value is Table => typeof value === 'object' && !Array.isArray(value);
+export const isTable = (value: Value | undefined): value is Table =>
+  typeof value === 'object' && !Array.isArray(value);
 
-export const labelOf = (key: string) => LABELS[key] ?? key.charAt(0).toUpperCase() + key.slice(1).replaceAll('_', ' ');
+export const labelOf = (key: string) =>
+  LABELS[key] ?? key.charAt(0).toUpperCase() + key.slice(1).replaceAll('_', ' ');
 
 /** Returns the description of a key as plain text. */
 export function descriptionOf(schema: Schema): string {
@@ -66,25 +69,39 @@ export const itemsOf = (schema: Schema | undefined): Schema => schema?.additiona
 
 /** Returns the variants of a table, such as the drivers of `device`. */
 export function variantsOf(root: Schema, table: 'device' | 'alarm'): string[] {
-  return Object.keys(root.definitions ?? {}).flatMap((name) => (name.startsWith(`${table}-`) ? [name.slice(table.length + 1)] : []));
+  return Object.keys(root.definitions ?? {}).flatMap((name) =>
+    name.startsWith(`${table}-`) ? [name.slice(table.length + 1)] : [],
+  );
 }
 
-const alternativesOf = (schema: Schema): Schema[] => schema.anyOf?.flatMap(alternativesOf) ?? [schema];
+const alternativesOf = (schema: Schema): Schema[] =>
+  schema.anyOf?.flatMap(alternativesOf) ?? [schema];
 const typesOf = (schemas: readonly Schema[]) => schemas.flatMap(({ type }) => type ?? []);
 
-/** Chooses the field for a key. If the key has several forms, its value decides, or else the simplest form is used. */
+/**
+ * Chooses the field for a key. If the key has several forms, its value decides, or else the
+ * simplest form is used.
+ */
 export function fieldOf(schema: Schema, value: Value | undefined): Field {
   const alternatives = alternativesOf(schema);
   const scalars = alternatives.filter(({ type }) => type !== 'object' && type !== 'array');
   if (typeof value !== 'object' && scalars.length > 0) {
     const [types, suggestions] = [typesOf(scalars), scalars.flatMap((scalar) => scalar.enum ?? [])];
     if (types.every((type) => type === 'boolean')) return { kind: 'flag' };
-    return scalars.every((scalar) => scalar.enum) ? { kind: 'choice', options: suggestions } : { kind: 'text', types, suggestions };
+    return scalars.every((scalar) => scalar.enum)
+      ? { kind: 'choice', options: suggestions }
+      : { kind: 'text', types, suggestions };
   }
-  const nested = alternatives.find(({ type }) => (value === undefined ? true : type === (Array.isArray(value) ? 'array' : 'object')));
+  const nested = alternatives.find(({ type }) =>
+    value === undefined ? true : type === (Array.isArray(value) ? 'array' : 'object'),
+  );
   if (nested?.properties) return { kind: 'table', schema: nested };
-  if (!nested || Object.values(value ?? {}).some((item) => typeof item === 'object')) return { kind: 'fixed' };
-  return { kind: nested.items ? 'list' : 'map', types: typesOf(alternativesOf(nested.items ?? itemsOf(nested))) };
+  if (!nested || Object.values(value ?? {}).some((item) => typeof item === 'object'))
+    return { kind: 'fixed' };
+  return {
+    kind: nested.items ? 'list' : 'map',
+    types: typesOf(alternativesOf(nested.items ?? itemsOf(nested))),
+  };
 }
 
 /** Returns the text that a field shows for a value. */
@@ -104,37 +121,63 @@ export interface Parsed {
   problem?: string | undefined;
 }
 
-/** Converts the text of a field. A number may be followed by one of `units`. The site checks everything else. */
-export function parseField(key: string, field: Field, text: string, units: readonly string[] = []): Parsed {
+/**
+ * Converts the text of a field. A number may be followed by one of `units`. The site checks
+ * everything else.
+ */
+export function parseField(
+  key: string,
+  field: Field,
+  text: string,
+  units: readonly string[] = [],
+): Parsed {
   if (text.trim() === '' || !('types' in field)) return {};
-  if (ESCAPED_KEYS.includes(key)) return { value: text.replaceAll('\\r', '\r').replaceAll('\\n', '\n') };
+  if (ESCAPED_KEYS.includes(key))
+    return { value: text.replaceAll('\\r', '\r').replaceAll('\\n', '\n') };
   const unit = units.find((unit) => unit !== '' && text.trimEnd().endsWith(unit));
-  if (field.kind === 'text') return parseScalar(field.types, unit ? text.trimEnd().slice(0, -unit.length) : text);
+  if (field.kind === 'text')
+    return parseScalar(field.types, unit ? text.trimEnd().slice(0, -unit.length) : text);
   const lines = text.split('\n').filter((line) => line.trim() !== '');
   const pairs = lines.map((line) => (field.kind === 'list' ? ['', line] : line.split(/=(.*)/, 2)));
   if (pairs.some((pair) => pair.length < 2)) return { problem: 'Write each line like 0 = off.' };
-  const items = pairs.map(([name = '', item = '']) => ({ name: name.trim(), ...parseScalar(field.types, item) }));
+  const items = pairs.map(([name = '', item = '']) => ({
+    name: name.trim(),
+    ...parseScalar(field.types, item),
+  }));
   const problem = items.find((item) => item.problem)?.problem;
   if (problem) return { problem };
   return {
-    value: field.kind === 'list' ? items.map(({ value = '' }) => value) : Object.fromEntries(items.map(({ name, value }) => [name, value])),
+    value:
+      field.kind === 'list'
+        ? items.map(({ value = '' }) => value)
+        : Object.fromEntries(items.map(({ name, value }) => [name, value])),
   };
 }
 
 function parseScalar(types: readonly string[], typed: string): Parsed {
   const text = typed.trim();
-  if (types.includes('boolean') && ['true', 'false'].includes(text)) return { value: text === 'true' };
+  if (types.includes('boolean') && ['true', 'false'].includes(text))
+    return { value: text === 'true' };
   if (!types.includes('number') && !types.includes('integer')) return { value: text };
   const { number, problem } = parseNumber(text);
   const hasUnit = /^[+−-]?[\d.,]+\s*[^\d\s.,+−-]+$/.test(text);
-  if (problem) return types.includes('string') ? { value: text } : { problem: hasUnit ? 'Type the number without a unit.' : problem };
-  if (!types.includes('number') && !Number.isInteger(number)) return { problem: 'Type a whole number.' };
+  if (problem)
+    return types.includes('string')
+      ? { value: text }
+      : { problem: hasUnit ? 'Type the number without a unit.' : problem };
+  if (!types.includes('number') && !Number.isInteger(number))
+    return { problem: 'Type a whole number.' };
   return { value: number };
 }
 
-/** Returns the keys of a table that a schema allows. A form calls it when the type of an alarm or the driver changes. */
+/**
+ * Returns the keys of a table that a schema allows. A form calls it when the type of an alarm or
+ * the driver changes.
+ */
 export function keepKnown(table: Table, schema: Schema): Table {
-  return Object.fromEntries(Object.entries(table).filter(([key]) => key in (schema.properties ?? {})));
+  return Object.fromEntries(
+    Object.entries(table).filter(([key]) => key in (schema.properties ?? {})),
+  );
 }
 
 /** Converts a text to a name that is not taken. */

@@ -25,7 +25,9 @@
 
   const [segment, name] = $derived(device.split('/'));
   const quarantine = $derived(
-    page.site.cluster?.segments.find((each) => each.name === segment)?.quarantined.find((each) => each.device === name),
+    page.site.cluster?.segments
+      .find((each) => each.name === segment)
+      ?.quarantined.find((each) => each.device === name),
   );
   const polled = $derived(readings.filter(isPolled));
   /** The other tags count only if the device has no polled ones. */
@@ -47,11 +49,19 @@
   subtitle={[config?.driver, isVirtual ? '' : config?.address].filter(Boolean).join(', ')}
 >
   <p>
-    {#if first}Read every {first.pollMs < 1_000n ? `${first.pollMs} ms` : formatSpan(Number(first.pollMs))}, owned by {first.owner ||
-        'no node'}.{:else if readings[0]}Read on request, owned by {readings[0].owner || 'no node'}.{/if}
+    {#if first}Read every {first.pollMs < 1_000n
+        ? `${first.pollMs} ms`
+        : formatSpan(Number(first.pollMs))}, owned by {first.owner ||
+        'no node'}.{:else if readings[0]}Read on request, owned by {readings[0].owner ||
+        'no node'}.{/if}
   </p>
-  {#if quarantine}<p class="wrong">{readings[0]?.owner} has quarantined it: {quarantine.reason}</p>{/if}
-  {#each notGood.slice(0, ERRORS_MAX) as { tag, hint } (tag)}<p class="wrong"><b>{tag.split('/')[2]}</b> {hint}</p>{/each}
+  {#if quarantine}<p class="wrong">
+      {readings[0]?.owner} has quarantined it: {quarantine.reason}
+    </p>{/if}
+  {#each notGood.slice(0, ERRORS_MAX) as { tag, hint } (tag)}<p class="wrong">
+      <b>{tag.split('/')[2]}</b>
+      {hint}
+    </p>{/each}
   {#if notGood.length > ERRORS_MAX}<p class="quiet">And {notGood.length - ERRORS_MAX} more.</p>{/if}
   {#if canOperate(page) && readings.some(isWritable)}<Control {page} tag={device} />{/if}
 </Panel>

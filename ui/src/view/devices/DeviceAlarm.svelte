@@ -12,7 +12,9 @@
 
   const name = $derived(alarm.alarm);
   const priority = $derived(priorityOf(alarm.priority));
-  const age = $derived(formatAge(Math.max(0, page.site.ms - Number(alarm.sinceUnixNs / 1_000_000n))));
+  const age = $derived(
+    formatAge(Math.max(0, page.site.ms - Number(alarm.sinceUnixNs / 1_000_000n))),
+  );
 </script>
 
 <div class="alarm" {@attach showsAlarm(name)}>

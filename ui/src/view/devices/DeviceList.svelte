@@ -31,14 +31,28 @@
   $effect(() => page.tags.subscribe());
 
   const quarantined = $derived(
-    new Map((page.site.cluster?.segments ?? []).flatMap((segment) => segment.quarantined.map(({ device, reason }) => [device, reason]))),
+    new Map(
+      (page.site.cluster?.segments ?? []).flatMap((segment) =>
+        segment.quarantined.map(({ device, reason }) => [device, reason]),
+      ),
+    ),
   );
   const all = $derived.by(() => {
-    const [readings, now] = [page.tags.snapshots >= 0 ? page.tags.store.readings : [], page.site.ms];
-    return devicesOf(readings, (id) => trustNow(page.tags.store, id, now), page.alarms.all, quarantined);
+    const [readings, now] = [
+      page.tags.snapshots >= 0 ? page.tags.store.readings : [],
+      page.site.ms,
+    ];
+    return devicesOf(
+      readings,
+      (id) => trustNow(page.tags.store, id, now),
+      page.alarms.all,
+      quarantined,
+    );
   });
   const { filter } = $derived(page.address.route);
-  const descriptionOf = $derived((path: string) => page.config.site?.devices[path.split('/')[1] ?? '']?.description ?? '');
+  const descriptionOf = $derived(
+    (path: string) => page.config.site?.devices[path.split('/')[1] ?? '']?.description ?? '',
+  );
   const devices = $derived(
     all.filter(({ path }) => {
       const text = `${path} ${descriptionOf(path)}`.toLowerCase();
@@ -56,13 +70,16 @@
   function onFilterKey(event: KeyboardEvent): void {
     if (!['Enter', 'ArrowDown', 'Escape'].includes(event.key)) return;
     const [first] = devices;
-    if (event.key !== 'Escape' && first && !devices.some(({ path }) => path === chosen)) onchoose(first.path);
+    if (event.key !== 'Escape' && first && !devices.some(({ path }) => path === chosen))
+      onchoose(first.path);
     focus();
     event.preventDefault();
   }
 
-  const alarmNameOf = ({ alarm }: Device) => (alarm ? describeAlarm(alarm.alarm, page.config.site).displayName : '');
-  const longest = (texts: readonly string[]) => texts.reduce((max, { length }) => Math.max(max, length), 0);
+  const alarmNameOf = ({ alarm }: Device) =>
+    alarm ? describeAlarm(alarm.alarm, page.config.site).displayName : '';
+  const longest = (texts: readonly string[]) =>
+    texts.reduce((max, { length }) => Math.max(max, length), 0);
   const columns = $derived<Column<Name>[]>([
     {
       name: 'device',
@@ -90,30 +107,53 @@
 
 <section class="card" aria-label="Devices">
   <Filter {page} id="device-filter" placeholder="cryo chiller" onkeydown={onFilterKey}>
-    <span class="quiet">{devices.length === all.length ? `${all.length} devices` : `${devices.length} of ${all.length} devices`}</span>
+    <span class="quiet"
+      >{devices.length === all.length
+        ? `${all.length} devices`
+        : `${devices.length} of ${all.length} devices`}</span
+    >
     <EditLink {page} form="device" class="button">Add device</EditLink>
   </Filter>
-  <Table label="Devices" {columns} rows={devices} idOf={({ path }) => path} {chosen} {onchoose} {onopen} bind:this={table}>
+  <Table
+    label="Devices"
+    {columns}
+    rows={devices}
+    idOf={({ path }) => path}
+    {chosen}
+    {onchoose}
+    {onopen}
+    bind:this={table}
+  >
     {#snippet cells({ path, health, alarm, owner }, visibleColumns)}
       {@const [segment, name] = path.split('/')}
       {@const priority = alarm && priorityOf(alarm.priority)}
       <span role="rowheader" class="name">
-        <Link {page} to={{ subject: path }} tabindex={-1}><span class="quiet">{segment}/</span><b>{name}</b></Link>
-        {#if !visibleColumns.has('alarm') && alarm && priority}<PriorityMark {priority} unacknowledged={!alarm.acknowledged} />{/if}
+        <Link {page} to={{ subject: path }} tabindex={-1}
+          ><span class="quiet">{segment}/</span><b>{name}</b></Link
+        >
+        {#if !visibleColumns.has('alarm') && alarm && priority}<PriorityMark
+            {priority}
+            unacknowledged={!alarm.acknowledged}
+          />{/if}
       </span>
       <span role="gridcell" class="health {health.trust}">
-        {#if GLYPHS[health.trust]}<span class="mark {health.trust}" aria-hidden="true">{GLYPHS[health.trust]}</span>{/if}{health.text}
+        {#if GLYPHS[health.trust]}<span class="mark {health.trust}" aria-hidden="true"
+            >{GLYPHS[health.trust]}</span
+          >{/if}{health.text}
       </span>
       {#if visibleColumns.has('alarm')}
         <span role="gridcell" class="alarm">
-          {#if alarm && priority}<PriorityMark {priority} unacknowledged={!alarm.acknowledged} />{describeAlarm(
-              alarm.alarm,
-              page.config.site,
-            ).displayName}{/if}
+          {#if alarm && priority}<PriorityMark
+              {priority}
+              unacknowledged={!alarm.acknowledged}
+            />{describeAlarm(alarm.alarm, page.config.site).displayName}{/if}
         </span>
       {/if}
-      {#if visibleColumns.has('owner')}<span role="gridcell" class="quiet">{owner || 'none'}</span>{/if}
-      {#if visibleColumns.has('about')}<span role="gridcell" class="quiet cut" data-prose>{descriptionOf(path)}</span>{/if}
+      {#if visibleColumns.has('owner')}<span role="gridcell" class="quiet">{owner || 'none'}</span
+        >{/if}
+      {#if visibleColumns.has('about')}<span role="gridcell" class="quiet cut" data-prose
+          >{descriptionOf(path)}</span
+        >{/if}
     {/snippet}
     {#snippet none()}{!page.tags.loaded
         ? 'Not received yet.'

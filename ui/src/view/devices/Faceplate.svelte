@@ -34,7 +34,10 @@
   }
   let { page, device, onclose }: Props = $props();
 
-  /** Maximum number of tag controls, about two screens. A device with more shows only the tags that are selected, changing or held. */
+  /**
+   * Maximum number of tag controls, about two screens. A device with more shows only the tags that
+   * are selected, changing or held.
+   */
   const CONTROLS_MAX = 8;
 
   const name = $derived(device.split('/').at(-1) ?? '');
@@ -47,16 +50,26 @@
   );
   const path = $derived(readings[0]?.tag.split('/').slice(0, 2).join('/') ?? device);
   const config = $derived(page.config.site?.devices[name]);
-  const isProcedure = $derived(page.config.isProcedure(path) && page.replayMs === undefined && !page.access.isRemote);
+  const isProcedure = $derived(
+    page.config.isProcedure(path) && page.replayMs === undefined && !page.access.isRemote,
+  );
   /** Without a form, a procedure is started through its tags. */
-  const hasForm = $derived(isProcedure && !!config?.tags['run_record'] && (page.site.cluster?.level ?? 0) >= RUNS_LEVEL);
+  const hasForm = $derived(
+    isProcedure && !!config?.tags['run_record'] && (page.site.cluster?.level ?? 0) >= RUNS_LEVEL,
+  );
   const isAction = ({ tag }: TagReading) => page.config.tagOf(tag)?.action !== undefined;
-  const isInForm = (reading: TagReading) => hasForm && (isBuiltInTag(reading.tag) || (isWritable(reading) && !isAction(reading)));
+  const isInForm = (reading: TagReading) =>
+    hasForm && (isBuiltInTag(reading.tag) || (isWritable(reading) && !isAction(reading)));
   /** The tags under Readings. An action that cannot be read has only its control. */
-  const listed = $derived(readings.filter((each) => !isInForm(each) && !(isAction(each) && each.access === Access.WRITE)));
+  const listed = $derived(
+    readings.filter((each) => !isInForm(each) && !(isAction(each) && each.access === Access.WRITE)),
+  );
 
   const { subject } = $derived(page.address.route);
-  /** The tag whose history is shown: the selected one, else the first with an alarm, with a normal range, or with a numeric value. */
+  /**
+   * The tag whose history is shown: the selected one, else the first with an alarm, with a normal
+   * range, or with a numeric value.
+   */
   const shown = $derived(
     listed.find(({ tag }) => tag === subject) ??
       listed.find(({ tag }) => page.alarms.byTag.has(tag)) ??
@@ -68,17 +81,27 @@
   const shownTag = $derived(shown?.tag ?? '');
 
   const writable = $derived(
-    readings.filter((each) => isWritable(each) && !page.config.isCheckpoint(each.tag) && (!isInForm(each) || each.hold)),
+    readings.filter(
+      (each) =>
+        isWritable(each) && !page.config.isCheckpoint(each.tag) && (!isInForm(each) || each.hold),
+    ),
   );
-  const parameters = $derived(readings.filter((each) => isInForm(each) && !isBuiltInTag(each.tag) && !each.hold));
+  const parameters = $derived(
+    readings.filter((each) => isInForm(each) && !isBuiltInTag(each.tag) && !each.hold),
+  );
   const isParameterChosen = $derived(parameters.some(({ tag }) => tag === subject));
-  const isChangingOrHeld = ({ tag, ramp, hold }: TagReading) => page.commands.flows.has(tag) || isRampActive(ramp) || hold !== undefined;
+  const isChangingOrHeld = ({ tag, ramp, hold }: TagReading) =>
+    page.commands.flows.has(tag) || isRampActive(ramp) || hold !== undefined;
   const controlTags = $derived(
     writable.length <= CONTROLS_MAX
       ? writable
-      : writable.filter((each) => each.tag === subject || isChangingOrHeld(each) || !listed.includes(each)),
+      : writable.filter(
+          (each) => each.tag === subject || isChangingOrHeld(each) || !listed.includes(each),
+        ),
   );
-  const alarms = $derived(page.alarms.all.filter((alarm) => isAnnunciated(alarm) && alarm.alarm.startsWith(`${path}/`)));
+  const alarms = $derived(
+    page.alarms.all.filter((alarm) => isAnnunciated(alarm) && alarm.alarm.startsWith(`${path}/`)),
+  );
 
   let controls = $state<Record<string, TagControl>>({});
   let table = $state<Readings>();
@@ -100,7 +123,11 @@
     <EditLink {page} form="device" subject={name} class="button ghost">Configure</EditLink>
     <Link {page} to={{ page: 'logbook', subject: path }} class="button ghost">Logbook</Link>
     <Link {page} to={{ page: 'audit', filter: `/${name}` }} class="button ghost">Audit log</Link>
-    <Link {page} to={{ page: 'supervision', filter: `/${path.split('/')[0]}/` }} class="button ghost">Supervision</Link>
+    <Link
+      {page}
+      to={{ page: 'supervision', filter: `/${path.split('/')[0]}/` }}
+      class="button ghost">Supervision</Link
+    >
     {#if readings.length > 0}<AddNote {page} about={[path]} />{/if}
   </span>
 </div>
@@ -134,10 +161,15 @@
         <div class="past">
           <Panel
             title={shown.isArray ? title : 'History'}
-            subtitle={shown.description.toLowerCase() === title.toLowerCase() ? '' : shown.description}
+            subtitle={shown.description.toLowerCase() === title.toLowerCase()
+              ? ''
+              : shown.description}
           >
             {#snippet side()}<AddToScreen {page} tag={shownTag} />{/snippet}
-            {#if shown.isArray}<ArrayPlot {page} tag={shownTag} />{:else}<Trend {page} tag={shownTag} />{/if}
+            {#if shown.isArray}<ArrayPlot {page} tag={shownTag} />{:else}<Trend
+                {page}
+                tag={shownTag}
+              />{/if}
             <TagAlarms {page} tag={shownTag} />
           </Panel>
         </div>
@@ -158,7 +190,8 @@
       {/if}
       {#if page.replayMs === undefined}<Interlocks {page} device={path} />
       {:else}<p class="card quiet">
-          The state of interlocks, ramps and control is not recorded. Operations on them are in the audit log.
+          The state of interlocks, ramps and control is not recorded. Operations on them are in the
+          audit log.
         </p>{/if}
       <Connection {page} device={path} {readings} {config} />
     </div>

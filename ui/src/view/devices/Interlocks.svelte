@@ -9,7 +9,10 @@
 
   let { page, device }: { page: AppState; device: string } = $props();
 
-  /** Refresh interval for the conditions, which depend on values, in ms. Trips and recoveries are pushed at once. */
+  /**
+   * Refresh interval for the conditions, which depend on values, in ms. Trips and recoveries are
+   * pushed at once.
+   */
   const EVERY_MS = 5_000;
 
   // svelte-ignore state_referenced_locally (`page.client` never changes)
@@ -19,8 +22,17 @@
     return query.start();
   });
 
-  const deviceInterlocks = $derived((query.data?.interlocks ?? []).filter(({ tags }) => tags.some((tag) => tag.startsWith(`${device}/`))));
-  const STATE_LABELS: Record<string, string> = { healthy: 'Met', tripped: 'Tripped', latched: 'Needs a reset', unknown: 'Unknown' };
+  const deviceInterlocks = $derived(
+    (query.data?.interlocks ?? []).filter(({ tags }) =>
+      tags.some((tag) => tag.startsWith(`${device}/`)),
+    ),
+  );
+  const STATE_LABELS: Record<string, string> = {
+    healthy: 'Met',
+    tripped: 'Tripped',
+    latched: 'Needs a reset',
+    unknown: 'Unknown',
+  };
 </script>
 
 {#if deviceInterlocks.length > 0}
@@ -29,17 +41,25 @@
       <div class="interlock" class:blocks={state !== 'healthy'} data-testid="interlock">
         <p>
           <b>{STATE_LABELS[state] ?? state}:</b>
-          {description || name} <span class="quiet">for {tags.map((tag) => tag.split('/')[2]).join(', ')}</span>
+          {description || name}
+          <span class="quiet">for {tags.map((tag) => tag.split('/')[2]).join(', ')}</span>
         </p>
         <p class="quiet">{state === 'healthy' ? require : why}</p>
-        {#if defeat}<p>Defeated until {formatZonedClock(Number(defeat.untilUnixMs))}, by {defeat.by}: {defeat.reason}</p>{/if}
+        {#if defeat}<p>
+            Defeated until {formatZonedClock(Number(defeat.untilUnixMs))}, by {defeat.by}: {defeat.reason}
+          </p>{/if}
         {#if state === 'latched' && canOperate(page)}
           <OperationButton
             {page}
             call="ResetInterlock"
             on={tags}
             name="reset {name}"
-            send={(id) => page.client.operations.resetInterlock({ id, interlock: name, actor: page.operator.actor })}
+            send={(id) =>
+              page.client.operations.resetInterlock({
+                id,
+                interlock: name,
+                actor: page.operator.actor,
+              })}
             ondone={query.start}>Reset</OperationButton
           >
         {/if}

@@ -19,20 +19,32 @@
   /** Number of steps on a page, about one screen. */
   const PAGE_STEPS = 20;
 
-  /** The page that the user has turned to. Without one, or after a new run has started, the latest steps are shown. */
+  /**
+   * The page that the user has turned to. Without one, or after a new run has started, the latest
+   * steps are shown.
+   */
   let turned = $state<{ run: string; from: number }>();
 
-  /** The steps of a run whose journal has been replaced. They can take megabytes, and are fetched once. */
+  /**
+   * The steps of a run whose journal has been replaced. They can take megabytes, and are fetched
+   * once.
+   */
   let stored: ReturnType<typeof parseSteps> | undefined;
 
   async function fetchData() {
     if (stored !== undefined) return pageOfSteps(stored, PAGE_STEPS, turned?.from);
     const response = await page.client.getRun(device, PAGE_STEPS, turned?.from);
     if (record && response.run?.id !== record.journalId) {
-      if (hasEnded(record)) stored = parseSteps(await runsApi(page.client).document(record.id, 'steps'), record.journalId);
+      if (hasEnded(record))
+        stored = parseSteps(
+          await runsApi(page.client).document(record.id, 'steps'),
+          record.journalId,
+        );
       return pageOfSteps(stored, PAGE_STEPS, turned?.from);
     }
-    return turned && turned.run !== response.run?.id ? page.client.getRun(device, PAGE_STEPS) : response;
+    return turned && turned.run !== response.run?.id
+      ? page.client.getRun(device, PAGE_STEPS)
+      : response;
   }
 
   // svelte-ignore state_referenced_locally (`page` never changes)
@@ -45,24 +57,34 @@
   function timing({ startedUnixNs, endedUnixNs, deadlineUnixNs, kind }: RunStep): string {
     if (['resume', 'keep', 'parameter', 'failure', 'hold'].includes(kind)) return '';
     if (endedUnixNs !== undefined) return formatSpan(toMs(endedUnixNs - startedUnixNs));
-    return deadlineUnixNs === undefined ? '' : `${kind === 'sleep' ? 'until' : 'times out'} ${formatDate(toMs(deadlineUnixNs))}`;
+    return deadlineUnixNs === undefined
+      ? ''
+      : `${kind === 'sleep' ? 'until' : 'times out'} ${formatDate(toMs(deadlineUnixNs))}`;
   }
 </script>
 
-<Panel title={record ? 'Steps' : 'Run'} subtitle={query.data?.run && !record ? (query.data.run.end?.state ?? 'running') : ''}>
+<Panel
+  title={record ? 'Steps' : 'Run'}
+  subtitle={query.data?.run && !record ? (query.data.run.end?.state ?? 'running') : ''}
+>
   <QueryResult {query} subject="The run">
     {#snippet children({ run, stepCount })}
       {#if run}
         {@const first = run.steps[0]?.number ?? 0}
         {@const next = first + run.steps.length}
         {#if !record}<p class="quiet">
-            Started {formatDate(toMs(run.startedUnixNs))}{run.end ? `, ended ${formatDate(toMs(run.end.timeUnixNs))}` : ''}.
+            Started {formatDate(toMs(run.startedUnixNs))}{run.end
+              ? `, ended ${formatDate(toMs(run.end.timeUnixNs))}`
+              : ''}.
           </p>
           {#if run.end?.message}<p class="wrong">{run.end.message}</p>{/if}{/if}
         {#if run.full && run.end && stepCount === 0}
           <p class="quiet">The steps are not stored, because other programs needed the space.</p>
         {:else if run.full}
-          <p class="wrong">The run journal is full. Later steps are not shown, and a resumed run repeats their waits.</p>
+          <p class="wrong">
+            The run journal is full. Later steps are not shown, and a resumed run repeats their
+            waits.
+          </p>
         {/if}
         <ol aria-label="Steps">
           <!-- A record shows its parameters itself. -->
@@ -72,12 +94,14 @@
               <time class="quiet" title={formatDate(startedMs)}>{formatDay(startedMs)}</time>
               <span>
                 {#if step.kind === 'resume'}{describeResume(step)}
-                {:else}<span class="quiet">{step.kind}</span> {step.name}{step.repeats > 0n ? ` (${step.repeats + 1n} times)` : ''}{/if}
+                {:else}<span class="quiet">{step.kind}</span>
+                  {step.name}{step.repeats > 0n ? ` (${step.repeats + 1n} times)` : ''}{/if}
                 {#if step.result}<code class="quiet">{step.result}</code>{/if}
               </span>
               <span>
-                {#if step.kind !== 'resume'}<span class:failed={step.state === 'failed'} class:moving={step.state === 'running'}
-                    >{step.state}</span
+                {#if step.kind !== 'resume'}<span
+                    class:failed={step.state === 'failed'}
+                    class:moving={step.state === 'running'}>{step.state}</span
                   >{/if}
                 <span class="quiet">{timing(step)}</span>
               </span>
@@ -87,15 +111,28 @@
         {#if run.steps.length < stepCount}
           <p class="pages">
             <span class="quiet">Steps {first + 1} to {next} of {stepCount}</span>
-            <button disabled={first === 0} onclick={() => (turned = { run: run.id, from: Math.max(0, first - PAGE_STEPS) })}>Earlier</button
+            <button
+              disabled={first === 0}
+              onclick={() => (turned = { run: run.id, from: Math.max(0, first - PAGE_STEPS) })}
+              >Earlier</button
             >
-            <button disabled={next >= stepCount} onclick={() => (turned = { run: run.id, from: next })}>Later</button>
-            <button disabled={turned?.run !== run.id} onclick={() => (turned = undefined)}>Latest</button>
+            <button
+              disabled={next >= stepCount}
+              onclick={() => (turned = { run: run.id, from: next })}>Later</button
+            >
+            <button disabled={turned?.run !== run.id} onclick={() => (turned = undefined)}
+              >Latest</button
+            >
           </p>
         {/if}
-        {#if run.end?.traceback}<pre class="small" aria-label="Traceback">{run.end.traceback}</pre>{/if}
+        {#if run.end?.traceback}<pre class="small" aria-label="Traceback">{run.end
+              .traceback}</pre>{/if}
       {:else}
-        <p class="quiet">{record ? 'No steps are stored.' : 'No run is recorded. Runs are recorded from feature level 3.'}</p>
+        <p class="quiet">
+          {record
+            ? 'No steps are stored.'
+            : 'No run is recorded. Runs are recorded from feature level 3.'}
+        </p>
       {/if}
     {/snippet}
   </QueryResult>

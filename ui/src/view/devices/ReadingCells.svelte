@@ -30,17 +30,26 @@
 
 <span role="rowheader" class="name" title={reading?.description}>
   <span class="slot"
-    >{#if alarm && priority}<PriorityMark {priority} unacknowledged={!alarm.acknowledged} />{/if}</span
+    >{#if alarm && priority}<PriorityMark
+        {priority}
+        unacknowledged={!alarm.acknowledged}
+      />{/if}</span
   >
   <span class="cut">{name}</span>
 </span>
 {#if scaled}
   <span role="gridcell">
-    {#if scale}<Indicator value={live.number} setpoint={numberOf(reading?.setpoint?.value)} {scale} />{/if}
+    {#if scale}<Indicator
+        value={live.number}
+        setpoint={numberOf(reading?.setpoint?.value)}
+        {scale}
+      />{/if}
   </span>
 {/if}
 <span role="gridcell" class="value {shown?.trust}" title={shown?.hint || undefined}>
-  {#if shown?.glyph}<span class="mark {shown.trust}">{shown.glyph}<span class="sr-only">{shown.quality}</span></span>{/if}
+  {#if shown?.glyph}<span class="mark {shown.trust}"
+      >{shown.glyph}<span class="sr-only">{shown.quality}</span></span
+    >{/if}
   {value}
 </span>
 <span role="gridcell" class="quiet">{shown?.unit}</span>

@@ -36,7 +36,8 @@
     table?.focus();
   }
 
-  const longest = (of: (reading: TagReading) => number) => readings.reduce((max, reading) => Math.max(max, of(reading)), 0);
+  const longest = (of: (reading: TagReading) => number) =>
+    readings.reduce((max, reading) => Math.max(max, of(reading)), 0);
   const nameOf = (tag: string) => describeTag(tag, page.config.site).displayName;
   const normalOf = (tag: string) => describeNormalRange(page.config.scaleOf(tag));
   const columns = $derived<Column<Name>[]>([
@@ -49,7 +50,12 @@
       prefersOneLine: true,
     },
     { name: 'scale', title: 'Scale', digits: 22, hideOrder: 1 },
-    { name: 'value', title: 'Value', digits: columnsOf(readings).find(({ name }) => name === 'value')?.digits ?? 0, isNumeric: true },
+    {
+      name: 'value',
+      title: 'Value',
+      digits: columnsOf(readings).find(({ name }) => name === 'value')?.digits ?? 0,
+      isNumeric: true,
+    },
     {
       name: 'unit',
       title: 'Unit',
@@ -76,7 +82,17 @@
 </script>
 
 <div class="rows">
-  <Table label="Readings" {columns} rows={readings} rowsMax={ROWS_MAX} {idOf} {chosen} onchoose={choose} {onopen} bind:this={table}>
+  <Table
+    label="Readings"
+    {columns}
+    rows={readings}
+    rowsMax={ROWS_MAX}
+    {idOf}
+    {chosen}
+    onchoose={choose}
+    {onopen}
+    bind:this={table}
+  >
     {#snippet cells({ tag }, visibleColumns)}
       <ReadingCells
         {page}

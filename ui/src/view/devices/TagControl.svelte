@@ -36,7 +36,9 @@
     <div class="head">
       <h3>{name}</h3>
       {#if action}
-        {#if probe.shown}<span data-testid="count">{probe.shown.value} <span class="quiet">so far</span></span>{/if}
+        {#if probe.shown}<span data-testid="count"
+            >{probe.shown.value} <span class="quiet">so far</span></span
+          >{/if}
       {:else if reading && shown}
         {#if !isRampActive(reading.ramp)}
           <span class={shown.trust} title={shown.hint || undefined}>

@@ -26,7 +26,10 @@
     if (subject) chosen = deviceOf(subject);
   });
 
-  /** Opens a device or returns to the list. The focused element is removed, so move the focus to keep the keys working. */
+  /**
+   * Opens a device or returns to the list. The focused element is removed, so move the focus to
+   * keep the keys working.
+   */
   async function go(subject: string) {
     page.address.go({ subject });
     await tick();
@@ -37,5 +40,11 @@
 {#if subject}
   <Faceplate {page} device={deviceOf(subject)} onclose={() => go('')} bind:this={table} />
 {:else}
-  <DeviceList {page} {chosen} onchoose={(device) => (chosen = device)} onopen={() => go(chosen)} bind:this={table} />
+  <DeviceList
+    {page}
+    {chosen}
+    onchoose={(device) => (chosen = device)}
+    onopen={() => go(chosen)}
+    bind:this={table}
+  />
 {/if}

@@ -10,10 +10,11 @@ const GOOD: Health = { trust: 'good', text: 'Good' };
 const SILENT: Health = { trust: 'bad', text: 'No answer' };
 
 describe('the devices', () => {
-  const readings = ['vacuum/stand-1/gauge', 'cryo/chiller-1/flow', 'cryo/chiller-1/pump'].map((tag) =>
-    create(TagReadingSchema, { tag, owner: 'n1' }),
+  const readings = ['vacuum/stand-1/gauge', 'cryo/chiller-1/flow', 'cryo/chiller-1/pump'].map(
+    (tag) => create(TagReadingSchema, { tag, owner: 'n1' }),
   );
-  const alarm = (path: string, state = 'unacknowledged') => create(AlarmStatusSchema, { alarm: path, state });
+  const alarm = (path: string, state = 'unacknowledged') =>
+    create(AlarmStatusSchema, { alarm: path, state });
   it('are sorted by segment, each with its most urgent annunciated alarm', () => {
     const alarms = [
       alarm('cryo/chiller-1/flow/low', 'shelved'),
@@ -33,7 +34,10 @@ describe('the devices', () => {
     expect(devices.map(({ health }) => health)).toEqual([GOOD, SILENT]);
   });
   it('derive their health from their tags', () => {
-    expect(healthOf([GOOD, SILENT, GOOD], undefined)).toEqual({ trust: 'uncertain', text: '1 of 3 not good' });
+    expect(healthOf([GOOD, SILENT, GOOD], undefined)).toEqual({
+      trust: 'uncertain',
+      text: '1 of 3 not good',
+    });
     expect(healthOf([SILENT, SILENT], undefined)).toBe(SILENT);
     expect(healthOf([GOOD], 'its driver failed').text).toBe('Quarantined');
   });
@@ -41,7 +45,9 @@ describe('the devices', () => {
 
 it('the normal range names only the sides that have limits', () => {
   const normal = (more: object) =>
-    describeNormalRange(scaleOf({ limits: undefined, alarms: [create(AlarmSchema, { priority: 'high', ...more })] }));
+    describeNormalRange(
+      scaleOf({ limits: undefined, alarms: [create(AlarmSchema, { priority: 'high', ...more })] }),
+    );
   expect([
     normal({ type: 'levels', lo: 590, hi: 640 }),
     normal({ type: 'lo', limit: 6 }),

@@ -28,19 +28,29 @@ export function deviceOf(path: string): string {
   return path.split('/').slice(0, 2).join('/');
 }
 
-/** Checks whether a tag's quality shows its device's health. An action has no reading, and a tag that is read on request is often stale. */
+/**
+ * Checks whether a tag's quality shows its device's health. An action has no reading, and a tag
+ * that is read on request is often stale.
+ */
 export function isPolled({ access, onRequest }: Pick<TagReading, 'access' | 'onRequest'>): boolean {
   return access !== Access.WRITE && !onRequest;
 }
 
-/** Returns all devices, sorted by segment and name. `trustOf` returns the current health of the tag with that id. */
+/**
+ * Returns all devices, sorted by segment and name. `trustOf` returns the current health of the tag
+ * with that id.
+ */
 export function devicesOf(
   readings: readonly TagReading[],
   trustOf: (id: number) => Health,
   alarms: readonly AlarmStatus[],
   quarantined: ReadonlyMap<string, string>,
 ): Device[] {
-  const worst = new Map([...alarms].reverse().flatMap((alarm) => (isAnnunciated(alarm) ? [[deviceOf(alarm.alarm), alarm] as const] : [])));
+  const worst = new Map(
+    [...alarms]
+      .reverse()
+      .flatMap((alarm) => (isAnnunciated(alarm) ? [[deviceOf(alarm.alarm), alarm] as const] : [])),
+  );
   const byPath = new Map<string, { owner: string; tags: Health[]; otherTags: Health[] }>();
   readings.forEach((reading, id) => {
     const { tag, owner } = reading;
@@ -54,26 +64,41 @@ export function devicesOf(
     .map(([path, { owner, tags, otherTags }]) => ({
       path,
       owner,
-      health: healthOf(tags.length > 0 ? tags : otherTags, quarantined.get(path.split('/')[1] ?? '')),
+      health: healthOf(
+        tags.length > 0 ? tags : otherTags,
+        quarantined.get(path.split('/')[1] ?? ''),
+      ),
       alarm: worst.get(path),
     }));
 }
 
-/** Describes the normal range: "590 to 640", or "above 6" for a single limit. Empty if there are no limits. */
+/**
+ * Describes the normal range: "590 to 640", or "above 6" for a single limit. Empty if there are no
+ * limits.
+ */
 export function describeNormalRange(scale: Scale | undefined): string {
   if (!scale?.normal) return '';
   const [from, to] = scale.normal.map(formatBound);
-  const [hasLowLimit, hasHighLimit] = (['below', 'above'] as const).map((alarmSide) => scale.bounds.some(({ side }) => side === alarmSide));
-  return hasLowLimit && hasHighLimit ? `${from} to ${to}` : hasLowLimit ? `above ${from}` : `below ${to}`;
+  const [hasLowLimit, hasHighLimit] = (['below', 'above'] as const).map((alarmSide) =>
+    scale.bounds.some(({ side }) => side === alarmSide),
+  );
+  return hasLowLimit && hasHighLimit
+    ? `${from} to ${to}`
+    : hasLowLimit
+      ? `above ${from}`
+      : `below ${to}`;
 }
 
-/** Combines the health of a device's tags. `quarantined` is the reason for its quarantine, if any. */
+/**
+ * Combines the health of a device's tags. `quarantined` is the reason for its quarantine, if any.
+ */
 export function healthOf(tags: readonly Health[], quarantined: string | undefined): Health {
   if (quarantined !== undefined) return { trust: 'bad', text: 'Quarantined' };
   const notGood = tags.filter(({ trust }) => trust !== 'good');
   const [first] = notGood;
   if (!first) return { trust: 'good', text: 'Good' };
   // If all tags have the same problem, such as a timeout or no owner, it is the device's problem.
-  if (notGood.length === tags.length && notGood.every(({ text }) => text === first.text)) return first;
+  if (notGood.length === tags.length && notGood.every(({ text }) => text === first.text))
+    return first;
   return { trust: 'uncertain', text: `${notGood.length} of ${tags.length} not good` };
 }

@@ -1,4 +1,7 @@
-<!-- A button that opens the dialog for a new note. It is shown wherever operations are offered, including on a phone. -->
+<!--
+  A button that opens the dialog for a new note. It is shown wherever operations are offered,
+  including on a phone.
+-->
 <script lang="ts">
   import { ANYWHERE } from '../../access/permissions';
   import type { AppState } from '../../state/page.svelte';
@@ -22,7 +25,13 @@
 </script>
 
 {#if page.isOperable}
-  <GuardedButton {page} call="AddNote" on={about.length > 0 ? about : ANYWHERE} {primary} onclick={() => (isOpen = true)}>
+  <GuardedButton
+    {page}
+    call="AddNote"
+    on={about.length > 0 ? about : ANYWHERE}
+    {primary}
+    onclick={() => (isOpen = true)}
+  >
     <Icon name={hasDraft ? 'edit' : 'plus'} />{hasDraft ? 'Continue draft' : label}
   </GuardedButton>
   {#if isOpen}<NoteDialog {page} {about} {atMs} {trend} onclose={() => (isOpen = false)} />{/if}

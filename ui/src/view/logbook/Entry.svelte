@@ -1,4 +1,7 @@
-<!-- One logbook entry: a note with its earlier versions, the reason of a command or a restore, or a comment on an alarm. -->
+<!--
+  One logbook entry: a note with its earlier versions, the reason of a command or a restore, or a
+  comment on an alarm.
+-->
 <script lang="ts">
   import { ANYWHERE } from '../../access/permissions';
   import { formatDate, formatMoment } from '../../format/time';
@@ -32,29 +35,57 @@
   const atMs = $derived(Number(entry.content?.atUnixMs ?? 0));
   const endMs = $derived(Number(entry.content?.endUnixMs ?? NaN));
   const on = $derived(about.length > 0 ? about : entry.author === page.access.name ? ANYWHERE : []);
-  const canEdit = $derived(isNote && !isBrief && page.isOperable && !page.access.denial('EditNote', on));
-  /** Only the parameters of the stored reference are used, so it cannot lead to another page or site. */
-  const trend = $derived(entry.content?.trend && routeOf(`${page.base}/trends?${entry.content.trend}`));
+  const canEdit = $derived(
+    isNote && !isBrief && page.isOperable && !page.access.denial('EditNote', on),
+  );
+  /**
+   * Only the parameters of the stored reference are used, so it cannot lead to another page or
+   * site.
+   */
+  const trend = $derived(
+    entry.content?.trend && routeOf(`${page.base}/trends?${entry.content.trend}`),
+  );
 
   function routeTo(path: string) {
     if (entry.kind === 'alarm') return { page: 'alarms', subject: path };
-    if (!page.config.tagOf(path)) return page.config.site?.devices[path.split('/')[1] ?? ''] && { page: 'devices', subject: path };
-    return { page: 'trends', subject: path, window: '1h', at: atMs + HALF_HOUR < page.site.ms ? formatUrlTime(atMs + HALF_HOUR) : '' };
+    if (!page.config.tagOf(path))
+      return (
+        page.config.site?.devices[path.split('/')[1] ?? ''] && { page: 'devices', subject: path }
+      );
+    return {
+      page: 'trends',
+      subject: path,
+      window: '1h',
+      at: atMs + HALF_HOUR < page.site.ms ? formatUrlTime(atMs + HALF_HOUR) : '',
+    };
   }
 
-  const unpin = (id: string) => page.notes.api.edit({ id, number: entry.number, pinned: false, actor: page.operator.actor });
+  const unpin = (id: string) =>
+    page.notes.api.edit({ id, number: entry.number, pinned: false, actor: page.operator.actor });
 </script>
 
 <li data-kind={entry.kind}>
   <span class="kind" class:pinned={entry.pinned}>
-    <Icon name={entry.pinned ? 'pin' : isNote ? 'note' : entry.kind === 'alarm' ? 'alarm' : rows ? 'preset' : 'command'} />
+    <Icon
+      name={entry.pinned
+        ? 'pin'
+        : isNote
+          ? 'note'
+          : entry.kind === 'alarm'
+            ? 'alarm'
+            : rows
+              ? 'preset'
+              : 'command'}
+    />
   </span>
   <div class="body">
     <p class="meta small quiet">
       <b>{entry.author}</b>
       <span>
         {formatMoment(atMs, page.site.ms)}
-        {#if endMs >= 0}to {formatMoment(endMs, atMs)}{entry.pinned && endMs < page.site.ms ? ' (ended)' : ''}{/if}
+        {#if endMs >= 0}to {formatMoment(endMs, atMs)}{entry.pinned && endMs < page.site.ms
+            ? ' (ended)'
+            : ''}{/if}
       </span>
       <span
         >{isNote
@@ -76,14 +107,23 @@
           {@const to = routeTo(path)}
           {#if to}<Link {page} {to}>{path}</Link>{:else}<span>{path}</span>{/if}
         {/each}
-        {#if trend}<Link {page} to={{ ...trend, page: 'trends', kiosk: '', past: '' }}>Open the trend</Link>{/if}
+        {#if trend}<Link {page} to={{ ...trend, page: 'trends', kiosk: '', past: '' }}
+            >Open the trend</Link
+          >{/if}
         {#if entry.detail}<span>{entry.detail}</span>{/if}
       </p>
       {#if entry.earlier.length > 0}
         <details class="small quiet">
-          <summary>Edited by {entry.writtenBy}, {formatMoment(Number(entry.writtenUnixMs), page.site.ms)}</summary>
+          <summary
+            >Edited by {entry.writtenBy}, {formatMoment(
+              Number(entry.writtenUnixMs),
+              page.site.ms,
+            )}</summary
+          >
           {#each entry.earlier as version, index (index)}
-            <p>Revision {index + 1} by {version.author}, {formatDate(Number(version.writtenUnixMs))}</p>
+            <p>
+              Revision {index + 1} by {version.author}, {formatDate(Number(version.writtenUnixMs))}
+            </p>
             <p class="text">{version.content?.text}</p>
           {/each}
         </details>
@@ -93,11 +133,21 @@
   {#if canEdit}
     <div class="toolbar">
       {#if entry.pinned}
-        <OperationButton {page} call="EditNote" {on} name="unpin {entry.number}" send={unpin} ondone={page.notes.refresh}
-          >Unpin</OperationButton
+        <OperationButton
+          {page}
+          call="EditNote"
+          {on}
+          name="unpin {entry.number}"
+          send={unpin}
+          ondone={page.notes.refresh}>Unpin</OperationButton
         >
       {/if}
-      <button class="ghost icon" aria-label="Edit note {entry.number}" title="Edit" onclick={() => (isEditing = true)}>
+      <button
+        class="ghost icon"
+        aria-label="Edit note {entry.number}"
+        title="Edit"
+        onclick={() => (isEditing = true)}
+      >
         <Icon name="edit" />
       </button>
     </div>

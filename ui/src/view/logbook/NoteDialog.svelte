@@ -1,5 +1,7 @@
-<!-- The dialog that writes or edits a note. It opens when it is rendered. The draft is stored in the browser at each change, and stays
-     until the site has confirmed the note or the user discards it. -->
+<!--
+  The dialog that writes or edits a note. It opens when it is rendered. The draft is stored in the
+  browser at each change, and stays until the site has confirmed the note or the user discards it.
+-->
 <script lang="ts">
   import { untrack } from 'svelte';
   import { ANYWHERE } from '../../access/permissions';
@@ -39,22 +41,47 @@
   let fields = $state<ReasonFields>();
   let isRestored = $state(stored !== undefined);
   let draft = $state.raw(stored ?? freshDraft());
-  /** The pin is sent only if the user changes it, so that an edit does not undo another user's change to the pin. */
+  /**
+   * The pin is sent only if the user changes it, so that an edit does not undo another user's
+   * change to the pin.
+   */
   const wasPinned = untrack(() => note?.pinned);
 
   const bytes = $derived(new TextEncoder().encode(draft.text).length);
   const isPinned = $derived(draft.pinned && draft.about.length > 0);
   const isOutdated = $derived(draft.revision < revision);
   const isPending = $derived(page.operations.all.get(`note ${id}`)?.isPending === true);
-  const devices = $derived(Object.entries(page.config.site?.devices ?? {}).map(([name, { segment }]) => `${segment}/${name}`));
+  const devices = $derived(
+    Object.entries(page.config.site?.devices ?? {}).map(
+      ([name, { segment }]) => `${segment}/${name}`,
+    ),
+  );
 
   $effect(() => dialog?.showModal());
 
   function freshDraft(): Draft {
-    if (!note?.content) return { text: '', atMs, about, trend: trend.slice(trend.indexOf('?') + 1), pinned: false, revision: 0 };
+    if (!note?.content)
+      return {
+        text: '',
+        atMs,
+        about,
+        trend: trend.slice(trend.indexOf('?') + 1),
+        pinned: false,
+        revision: 0,
+      };
     const { text, atUnixMs, endUnixMs } = note.content;
-    const times = { atMs: Number(atUnixMs), endMs: endUnixMs === undefined ? undefined : Number(endUnixMs) };
-    return { text, ...times, about: note.content.about, trend: note.content.trend, pinned: note.pinned, revision };
+    const times = {
+      atMs: Number(atUnixMs),
+      endMs: endUnixMs === undefined ? undefined : Number(endUnixMs),
+    };
+    return {
+      text,
+      ...times,
+      about: note.content.about,
+      trend: note.content.trend,
+      pinned: note.pinned,
+      revision,
+    };
   }
 
   /** Changed content is another request, so it loses the request id. */
@@ -73,9 +100,16 @@
   function send(newId: string) {
     fields?.saveName();
     update({ id: draft.id ?? newId });
-    const unixMs = (ms: number | undefined) => (ms === undefined ? undefined : BigInt(Math.round(ms)));
+    const unixMs = (ms: number | undefined) =>
+      ms === undefined ? undefined : BigInt(Math.round(ms));
     const { text, about, trend } = draft;
-    const content = { text, about: [...about], trend, atUnixMs: unixMs(draft.atMs), endUnixMs: unixMs(draft.endMs) };
+    const content = {
+      text,
+      about: [...about],
+      trend,
+      atUnixMs: unixMs(draft.atMs),
+      endUnixMs: unixMs(draft.endMs),
+    };
     const request = { id: draft.id ?? newId, content, actor: page.operator.actor };
     if (!note) return page.notes.api.add({ ...request, pinned: isPinned });
     return page.notes.api.edit({
@@ -104,13 +138,21 @@
   <fieldset disabled={isPending}>
     <label class="form-field">
       Note
-      <textarea rows="4" value={draft.text} oninput={(event) => update({ text: event.currentTarget.value })}></textarea>
+      <textarea
+        rows="4"
+        value={draft.text}
+        oninput={(event) => update({ text: event.currentTarget.value })}></textarea>
     </label>
     {#if bytes > TEXT_BYTES_MAX}
-      <p class="error-text" role="alert">The text has {bytes} bytes, and the limit is {TEXT_BYTES_MAX}. Shorten it, or write two notes.</p>
+      <p class="error-text" role="alert">
+        The text has {bytes} bytes, and the limit is {TEXT_BYTES_MAX}. Shorten it, or write two
+        notes.
+      </p>
     {/if}
     {#if isRestored}
-      <p class="toolbar quiet">This is your unsaved draft. <button onclick={discard}>Discard draft</button></p>
+      <p class="toolbar quiet">
+        This is your unsaved draft. <button onclick={discard}>Discard draft</button>
+      </p>
     {/if}
     {#if isOutdated && !isPending}
       <div class="card" role="alert">
@@ -147,20 +189,34 @@
     </div>
     <div class="toolbar">
       {#each draft.about as path (path)}
-        <button class="subject" aria-label="Remove {path}" onclick={() => update({ about: draft.about.filter((other) => other !== path) })}>
+        <button
+          class="subject"
+          aria-label="Remove {path}"
+          onclick={() => update({ about: draft.about.filter((other) => other !== path) })}
+        >
           {path}<Icon name="close" />
         </button>
       {/each}
       {#if draft.trend}
-        <button class="subject" aria-label="Remove the link to the trend" onclick={() => update({ trend: '' })}>
+        <button
+          class="subject"
+          aria-label="Remove the link to the trend"
+          onclick={() => update({ trend: '' })}
+        >
           <Icon name="trend" />Link to the trend<Icon name="close" />
         </button>
       {/if}
     </div>
     {#if draft.about.length > 0}
-      <Check text="Pin to the device and its setpoint reviews" checked={draft.pinned} onchange={(pinned) => update({ pinned })} />
+      <Check
+        text="Pin to the device and its setpoint reviews"
+        checked={draft.pinned}
+        onchange={(pinned) => update({ pinned })}
+      />
     {/if}
-    <div class="form-field"><ReasonFields {page} reason={undefined} onreason={() => {}} bind:this={fields} /></div>
+    <div class="form-field">
+      <ReasonFields {page} reason={undefined} onreason={() => {}} bind:this={fields} />
+    </div>
   </fieldset>
   <div class="toolbar">
     <OperationButton

@@ -1,4 +1,7 @@
-<!-- The body of a screen's notes card: the pinned and the latest notes about some tags or devices, or about anything. -->
+<!--
+  The body of a screen's notes card: the pinned and the latest notes about some tags or devices, or
+  about anything.
+-->
 <script lang="ts">
   import { watchLogbook } from '../../state/notes.svelte';
   import type { AppState } from '../../state/page.svelte';
@@ -18,9 +21,16 @@
 
   const subjects = $derived(subjectsOf(about));
   // svelte-ignore state_referenced_locally (`page` never changes)
-  const latest = watchLogbook(page, () => ({ kinds: 'note', about: subjects, to: page.replayMs, limit: LATEST_MAX }));
+  const latest = watchLogbook(page, () => ({
+    kinds: 'note',
+    about: subjects,
+    to: page.replayMs,
+    limit: LATEST_MAX,
+  }));
   // svelte-ignore state_referenced_locally
-  const pinned = watchLogbook(page, () => (page.replayMs === undefined ? { pinned: true, about: subjects } : undefined));
+  const pinned = watchLogbook(page, () =>
+    page.replayMs === undefined ? { pinned: true, about: subjects } : undefined,
+  );
   const first = $derived(pinned.data?.entries ?? []);
 </script>
 
@@ -29,7 +39,10 @@
 {:else}
   <QueryResult query={latest} subject="The list of notes">
     {#snippet children({ entries })}
-      {@const notes = [...first, ...entries.filter((entry) => !first.some(({ number }) => number === entry.number))]}
+      {@const notes = [
+        ...first,
+        ...entries.filter((entry) => !first.some(({ number }) => number === entry.number)),
+      ]}
       {#if notes.length === 0}<Empty icon="note" title="No notes yet" />
       {:else}
         <ul>
@@ -40,6 +53,9 @@
   </QueryResult>
   <div class="toolbar">
     <AddNote {page} about={subjects.filter((path) => path.includes('/')).slice(0, SUBJECTS_MAX)} />
-    <span class="push"><Link {page} to={{ page: 'logbook', subject: subjects.join(',') }}>Open in Logbook</Link></span>
+    <span class="push"
+      ><Link {page} to={{ page: 'logbook', subject: subjects.join(',') }}>Open in Logbook</Link
+      ></span
+    >
   </div>
 {/if}

@@ -10,7 +10,11 @@
 <details class="small quiet">
   <summary>{rows.length} {rows.length === 1 ? 'setpoint' : 'setpoints'}</summary>
   {#each rows.toReversed() as { number, content, detail } (number)}
-    <p><time>{formatClock(Number(content?.atUnixMs ?? 0))}</time> <span>{content?.about.join()}</span> {detail}</p>
+    <p>
+      <time>{formatClock(Number(content?.atUnixMs ?? 0))}</time>
+      <span>{content?.about.join()}</span>
+      {detail}
+    </p>
   {/each}
 </details>
 

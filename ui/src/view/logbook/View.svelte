@@ -1,4 +1,7 @@
-<!-- The logbook: notes, reasons of commands and comments on alarms, newest first. The URL holds the search and the filters. -->
+<!--
+  The logbook: notes, reasons of commands and comments on alarms, newest first. The URL holds the
+  search and the filters.
+-->
 <script lang="ts" module>
   export const title = 'Logbook';
   export const isSecondary = true;
@@ -61,7 +64,9 @@
     written_after: isSinceVisit ? lastVisitMs : undefined,
   });
   const canExport = $derived(!isExporting && !period.error);
-  const isFiltered = $derived(route.tab !== '' || search !== '' || about.length > 0 || firstDay !== '' || lastDay !== '');
+  const isFiltered = $derived(
+    route.tab !== '' || search !== '' || about.length > 0 || firstDay !== '' || lastDay !== '',
+  );
   // svelte-ignore state_referenced_locally (`page` never changes)
   const query = watchLogbook(
     page,
@@ -71,11 +76,13 @@
 
   $effect(() => {
     const shownMs = query.data?.timeMs;
-    if (shownMs && page.replayMs === undefined) page.notes.recordVisit(shownMs, (ms) => (lastVisitMs = ms));
+    if (shownMs && page.replayMs === undefined)
+      page.notes.recordVisit(shownMs, (ms) => (lastVisitMs = ms));
   });
   // Commands and comments arrive as audit entries.
   $effect(() => {
-    if (page.log.batch?.entries.some(({ reason }) => reason)) return page.timer.after(TYPING_MS, page.notes.refresh);
+    if (page.log.batch?.entries.some(({ reason }) => reason))
+      return page.timer.after(TYPING_MS, page.notes.refresh);
     return undefined;
   });
 
@@ -93,7 +100,12 @@
   async function exportAll(name: string, encode: typeof toCsv) {
     [isExporting, exportError] = [true, ''];
     try {
-      save(name, encode((await page.notes.api.list({ ...filter, limit: PAGE_ENTRIES_MAX }, Infinity)).entries));
+      save(
+        name,
+        encode(
+          (await page.notes.api.list({ ...filter, limit: PAGE_ENTRIES_MAX }, Infinity)).entries,
+        ),
+      );
     } catch (error) {
       exportError = describeError(error).message;
     }
@@ -114,12 +126,33 @@
     <AddNote {page} about={about.filter((path) => path.includes('/'))} primary />
   </div>
   <div class="toolbar">
-    <Tabs label="Kind" options={TABS} chosen={route.tab} onchoose={(tab) => page.address.go({ tab })} />
+    <Tabs
+      label="Kind"
+      options={TABS}
+      chosen={route.tab}
+      onchoose={(tab) => page.address.go({ tab })}
+    />
     <span class="days">
-      <label>From <input type="date" value={firstDay} onchange={(event) => page.address.go({ from: event.currentTarget.value })} /></label>
-      <label>To <input type="date" value={lastDay} onchange={(event) => page.address.go({ to: event.currentTarget.value })} /></label>
+      <label
+        >From <input
+          type="date"
+          value={firstDay}
+          onchange={(event) => page.address.go({ from: event.currentTarget.value })}
+        /></label
+      >
+      <label
+        >To <input
+          type="date"
+          value={lastDay}
+          onchange={(event) => page.address.go({ to: event.currentTarget.value })}
+        /></label
+      >
     </span>
-    <Check text="Since my last visit" checked={isSinceVisit} onchange={(isOn) => page.address.go({ window: isOn ? 'new' : '' })} />
+    <Check
+      text="Since my last visit"
+      checked={isSinceVisit}
+      onchange={(isOn) => page.address.go({ window: isOn ? 'new' : '' })}
+    />
     {#if about.length > 0}
       <button class="about" title="Show all" onclick={() => page.address.go({ subject: '' })}>
         About {about.join(', ')}<Icon name="close" />
@@ -127,8 +160,14 @@
     {/if}
     <span class="push">
       <span class="quiet" role="status">{isExporting ? 'Exporting …' : ''}</span>
-      <button class="ghost" disabled={!canExport} onclick={() => exportAll('logbook.csv', toCsv)}><Icon name="download" />CSV</button>
-      <button class="ghost" disabled={!canExport} onclick={() => exportAll('logbook.jsonl', toJsonl)}>
+      <button class="ghost" disabled={!canExport} onclick={() => exportAll('logbook.csv', toCsv)}
+        ><Icon name="download" />CSV</button
+      >
+      <button
+        class="ghost"
+        disabled={!canExport}
+        onclick={() => exportAll('logbook.jsonl', toJsonl)}
+      >
         <Icon name="download" />JSON lines
       </button>
     </span>
@@ -139,16 +178,20 @@
       {#snippet children({ entries, hasMore, hasAuditGap })}
         {#if hasAuditGap}
           <p class="error-text" role="status">
-            This node’s audit archive has a gap, so reasons and comments may be missing. To find it, run <code>labkeeper audit verify</code
-            >.
+            This node’s audit archive has a gap, so reasons and comments may be missing. To find it,
+            run <code>labkeeper audit verify</code>.
           </p>
         {/if}
         {#each byDay(entries) as [day, ofDay] (day)}
-          <h2 class="caption">{day === formatLocalInput(page.site.ms).slice(0, 10) ? `Today, ${day}` : day}</h2>
+          <h2 class="caption">
+            {day === formatLocalInput(page.site.ms).slice(0, 10) ? `Today, ${day}` : day}
+          </h2>
           <ul class="card">
             {#each ofDay as item (`${item[0].kind} ${item[0].restore || item[0].number}`)}
               {@const [entry] = item}
-              {@const isNew = entry.writtenUnixMs > (lastVisitMs ?? Infinity) && entry.writtenBy !== page.operator.actor}
+              {@const isNew =
+                entry.writtenUnixMs > (lastVisitMs ?? Infinity) &&
+                entry.writtenBy !== page.operator.actor}
               <Entry {page} {entry} rows={entry.restore ? item : undefined} {isNew} />
             {/each}
           </ul>
@@ -161,8 +204,9 @@
               />
             {:else}
               <Empty icon="logbook" title="The logbook is empty">
-                Write down what the instruments cannot record, such as a refill or a new sample. Notes appear as marks in trends. Reasons
-                for commands and comments on alarms are listed here too.
+                Write down what the instruments cannot record, such as a refill or a new sample.
+                Notes appear as marks in trends. Reasons for commands and comments on alarms are
+                listed here too.
               </Empty>
             {/if}
           </div>

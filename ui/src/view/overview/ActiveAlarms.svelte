@@ -28,7 +28,10 @@
   });
 </script>
 
-<Panel {title} subtitle={query.error && query.data ? `as of ${formatZonedClock(query.fetchedMs)}` : ''}>
+<Panel
+  {title}
+  subtitle={query.error && query.data ? `as of ${formatZonedClock(query.fetchedMs)}` : ''}
+>
   {#if query.data === undefined}
     <p class="quiet">{query.error ? 'Unknown. Retrying.' : 'Loading …'}</p>
   {:else if alarms.length > 0}
@@ -37,7 +40,9 @@
     {#each shelved as { alarm, shelf } (alarm)}
       {@const { displayName, source } = describeAlarm(alarm, page.config.site)}
       <p>
-        <span class="quiet">{formatClock(Number((shelf?.untilUnixNs ?? 0n) / 1_000_000n)).slice(0, 5)}</span>
+        <span class="quiet"
+          >{formatClock(Number((shelf?.untilUnixNs ?? 0n) / 1_000_000n)).slice(0, 5)}</span
+        >
         {displayName} <span class="quiet">{source} will be unshelved</span>
       </p>
     {:else}

@@ -21,13 +21,20 @@
   const live = new LiveTag(page, () => tag);
   const description = $derived(describeAlarm(alarm.alarm, page.config.site));
   const priority = $derived(priorityOf(alarm.priority));
-  const formatMinute = (unixNs: bigint | undefined) => formatClock(Number((unixNs ?? 0n) / 1_000_000n)).slice(0, 5);
+  const formatMinute = (unixNs: bigint | undefined) =>
+    formatClock(Number((unixNs ?? 0n) / 1_000_000n)).slice(0, 5);
 
   /** Show the live value if it is good, and otherwise the value that raised the alarm. */
   const isLive = $derived(live.shown?.trust === 'good');
-  const value = $derived(isLive ? live.shown?.value : alarm.value && formatMeasured(alarm.value, page.config.tagOf(tag)));
-  const config = $derived(page.config.tagOf(tag)?.alarms.find(({ name }) => alarm.alarm.endsWith(`/${name}`)));
-  const limit = $derived(config && describeLimit(config, isLive ? live.number : numberOf(alarm.value), '', alarm.active));
+  const value = $derived(
+    isLive ? live.shown?.value : alarm.value && formatMeasured(alarm.value, page.config.tagOf(tag)),
+  );
+  const config = $derived(
+    page.config.tagOf(tag)?.alarms.find(({ name }) => alarm.alarm.endsWith(`/${name}`)),
+  );
+  const limit = $derived(
+    config && describeLimit(config, isLive ? live.number : numberOf(alarm.value), '', alarm.active),
+  );
 </script>
 
 <tr class:chosen={tag !== '' && page.address.route.subject === tag}>
@@ -35,7 +42,8 @@
     >{#if priority}<PriorityMark {priority} unacknowledged={!alarm.acknowledged} />{/if}</td
   >
   <td class="name">
-    {#if tag}<Link {page} to={phone.current ? { page: 'tags', subject: tag } : { subject: tag }}><b>{description.displayName}</b></Link
+    {#if tag}<Link {page} to={phone.current ? { page: 'tags', subject: tag } : { subject: tag }}
+        ><b>{description.displayName}</b></Link
       >{:else}<b>{description.displayName}</b>{/if}
     <span class="quiet">{description.source}</span>
   </td>

@@ -6,7 +6,8 @@
   import AlarmRow from './AlarmRow.svelte';
 
   /** `limit` is the maximum number of rows. */
-  let { page, alarms, limit }: { page: AppState; alarms: readonly AlarmStatus[]; limit: number } = $props();
+  let { page, alarms, limit }: { page: AppState; alarms: readonly AlarmStatus[]; limit: number } =
+    $props();
 </script>
 
 <div class="fit">

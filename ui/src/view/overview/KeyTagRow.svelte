@@ -1,4 +1,7 @@
-<!-- One tag on a segment's card: marker, name, indicator and value. If the value is not good, the reason replaces the indicator. -->
+<!--
+  One tag on a segment's card: marker, name, indicator and value. If the value is not good, the
+  reason replaces the indicator.
+-->
 <script lang="ts">
   import { numberOf } from '../../data/store';
   import { priorityOf } from '../../format/alarm';
@@ -10,7 +13,8 @@
   import { phone } from '../parts/phone';
 
   // On a phone, the selected tag's history opens below it, and a second tap closes it.
-  let { page, tag, name, device }: { page: AppState; tag: string; name: string; device: string } = $props();
+  let { page, tag, name, device }: { page: AppState; tag: string; name: string; device: string } =
+    $props();
 
   // svelte-ignore state_referenced_locally (`page` never changes)
   const live = new LiveTag(page, () => tag);
@@ -18,16 +22,27 @@
   const alarm = $derived(page.alarms.byTag.get(tag));
   const priority = $derived(alarm && priorityOf(alarm.priority));
   const trust = $derived(live.shown?.trust ?? 'bad');
-  const qualityText = $derived(trust === 'stale' ? `${live.shown?.age} old` : (live.shown?.quality ?? 'Not received'));
+  const qualityText = $derived(
+    trust === 'stale' ? `${live.shown?.age} old` : (live.shown?.quality ?? 'Not received'),
+  );
   const isChosen = $derived(page.address.route.subject === tag);
 </script>
 
-<div class="row {trust}" class:chosen={isChosen} title={live.reading?.description ? `${tag}: ${live.reading.description}` : tag}>
+<div
+  class="row {trust}"
+  class:chosen={isChosen}
+  title={live.reading?.description ? `${tag}: ${live.reading.description}` : tag}
+>
   <span>
     {#if priority}<PriorityMark {priority} unacknowledged={!alarm?.acknowledged} />
     {:else if trust === 'bad'}<span class="mark bad" aria-hidden="true">?</span>{/if}
   </span>
-  <Link {page} to={{ subject: isChosen && phone.current ? '' : tag }} class="name" aria-current={isChosen ? 'true' : undefined}>
+  <Link
+    {page}
+    to={{ subject: isChosen && phone.current ? '' : tag }}
+    class="name"
+    aria-current={isChosen ? 'true' : undefined}
+  >
     <!-- The device comes first, because it distinguishes tags with the same name. -->
     {#if device}{device} <span class="quiet">{name}</span>{:else}{name}{/if}
   </Link>

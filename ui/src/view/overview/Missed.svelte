@@ -1,4 +1,7 @@
-<!-- A one-line summary of the events since the user left, which expands to a list. Hidden if there were none. -->
+<!--
+  A one-line summary of the events since the user left, which expands to a list. Hidden if there
+  were none.
+-->
 <script lang="ts">
   import { formatClock, formatDay } from '../../format/time';
   import type { AppState } from '../../state/page.svelte';
@@ -14,22 +17,30 @@
   const { sinceMs } = $derived(page.absence);
   const missed = $derived(page.absence.missed?.data);
   const takeovers = $derived(
-    (page.site.cluster?.takeovers ?? []).filter(({ from, beganUnixMs }) => from !== '' && Number(beganUnixMs) > sinceMs),
+    (page.site.cluster?.takeovers ?? []).filter(
+      ({ from, beganUnixMs }) => from !== '' && Number(beganUnixMs) > sinceMs,
+    ),
   );
   const summary = $derived(missed ? summarizeMissed(missed, takeovers) : '');
-  const formatTime = (ms: number) => (page.site.ms - ms < DAY ? formatClock(ms).slice(0, 5) : formatDay(ms));
+  const formatTime = (ms: number) =>
+    page.site.ms - ms < DAY ? formatClock(ms).slice(0, 5) : formatDay(ms);
 </script>
 
 {#if missed && summary}
   <section aria-label="Since you left">
     <p class="quiet small">
       Since you left at {formatTime(sinceMs)}: {missed.isTruncated ? 'at least ' : ''}{summary}.
-      <button aria-expanded={isOpen} onclick={() => (isOpen = !isOpen)}>{isOpen ? 'Hide' : 'Show'}</button>
+      <button aria-expanded={isOpen} onclick={() => (isOpen = !isOpen)}
+        >{isOpen ? 'Hide' : 'Show'}</button
+      >
     </p>
     {#if isOpen}
       <ol class="card">
         {#each missedEvents(missed, takeovers, page.config.site).slice(0, SHOWN_MAX) as { ms, text, actor }, i (i)}
-          <li><time class="quiet">{formatTime(ms)}</time> <span>{text}</span> <span class="quiet">{actor}</span></li>
+          <li>
+            <time class="quiet">{formatTime(ms)}</time> <span>{text}</span>
+            <span class="quiet">{actor}</span>
+          </li>
         {/each}
       </ol>
     {/if}

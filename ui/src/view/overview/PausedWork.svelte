@@ -1,4 +1,6 @@
-<!-- The work that waits after an outage, with its differences and the buttons that resume or end it. -->
+<!--
+  The work that waits after an outage, with its differences and the buttons that resume or end it.
+-->
 <script lang="ts">
   import { outageApi } from '../../api/outage';
   import { formatMoment } from '../../format/time';
@@ -12,7 +14,10 @@
 
   let { page, onclose }: { page: AppState; onclose: () => void } = $props();
 
-  /** Refresh interval, in ms. A value that the user has set again leaves the list before the next click. */
+  /**
+   * Refresh interval, in ms. A value that the user has set again leaves the list before the next
+   * click.
+   */
   const EVERY_MS = 1_000;
 
   const query = $derived(new Query(outageApi(page.client).list, page.timer, EVERY_MS));
@@ -23,8 +28,15 @@
   $effect(() => dialog?.showModal());
 </script>
 
-<!-- As a dialog, the list moves no control of the page. The shortcuts of that page must not act. -->
-<dialog aria-label="Paused after an outage" bind:this={dialog} {onclose} onkeydown={(event) => event.stopPropagation()}>
+<!--
+  As a dialog, the list moves no control of the page. The shortcuts of that page must not act.
+-->
+<dialog
+  aria-label="Paused after an outage"
+  bind:this={dialog}
+  {onclose}
+  onkeydown={(event) => event.stopPropagation()}
+>
   <div class="toolbar">
     <h2>Paused after an outage</h2>
     <button class="push" onclick={() => dialog?.close()}>Close</button>
@@ -34,30 +46,52 @@
       {#each work as { name, description, state: phase, cause, sinceUnixMs, differences, differenceCount } (name)}
         <article aria-label={description}>
           <b>{description}</b>
-          <p>Interrupted at {formatMoment(Number(sinceUnixMs), page.site.ms)}. {phase === 'paused' ? 'Paused' : 'Waiting'}: {cause}.</p>
+          <p>
+            Interrupted at {formatMoment(Number(sinceUnixMs), page.site.ms)}. {phase === 'paused'
+              ? 'Paused'
+              : 'Waiting'}: {cause}.
+          </p>
           {#each differences as { tag, expected, actual } (tag)}
-            <p><Link {page} to={{ page: 'tags', subject: tag }}>{tag}</Link> is <b>{actual}</b>, and should be {expected}.</p>
+            <p>
+              <Link {page} to={{ page: 'tags', subject: tag }}>{tag}</Link> is <b>{actual}</b>, and
+              should be {expected}.
+            </p>
           {:else}
             {#if !name.startsWith('actor/')}<p class="quiet">No checked value differs now.</p>{/if}
           {/each}
-          {#if differenceCount > differences.length}<p>{differenceCount - differences.length} more tags differ.</p>{/if}
+          {#if differenceCount > differences.length}<p>
+              {differenceCount - differences.length} more tags differ.
+            </p>{/if}
           {#if review?.name === name}
             {@const decision = review.decision}
             <Review
               {page}
               title={decision === 'resume' ? 'Resume' : 'End'}
               call={decision === 'resume' ? 'ResumeWork' : 'EndWork'}
-              send={(id, reason) => outageApi(page.client).resolve(decision, { id, name, actor: page.operator.actor, reason })}
+              send={(id, reason) =>
+                outageApi(page.client).resolve(decision, {
+                  id,
+                  name,
+                  actor: page.operator.actor,
+                  reason,
+                })}
               onclose={() => (review = undefined)}
             >
               {#if name.startsWith('actor/')}
                 <p>
-                  {decision === 'end' ? 'Its timers and waiting messages are cancelled.' : 'Its due timers and waiting messages run now.'}
+                  {decision === 'end'
+                    ? 'Its timers and waiting messages are cancelled.'
+                    : 'Its due timers and waiting messages run now.'}
                 </p>
               {:else if decision === 'end'}
-                <p>Ramps stay at their present values, and no further step starts. A program runs its cleanup.</p>
+                <p>
+                  Ramps stay at their present values, and no further step starts. A program runs its
+                  cleanup.
+                </p>
               {:else if differenceCount > 0}
-                <p class="error-text">Values still differ. The work continues without setting them again.</p>
+                <p class="error-text">
+                  Values still differ. The work continues without setting them again.
+                </p>
               {:else}
                 <p>The work continues from where it was interrupted.</p>
               {/if}
@@ -65,9 +99,17 @@
           {:else if page.isOperable}
             <div class="toolbar">
               {#if canOperate(page)}
-                <GuardedButton {page} call="ResumeWork" onclick={() => (review = { name, decision: 'resume' })}>Resume …</GuardedButton>
+                <GuardedButton
+                  {page}
+                  call="ResumeWork"
+                  onclick={() => (review = { name, decision: 'resume' })}>Resume …</GuardedButton
+                >
               {/if}
-              <GuardedButton {page} call="EndWork" onclick={() => (review = { name, decision: 'end' })}>End …</GuardedButton>
+              <GuardedButton
+                {page}
+                call="EndWork"
+                onclick={() => (review = { name, decision: 'end' })}>End …</GuardedButton
+              >
             </div>
           {/if}
         </article>

@@ -1,4 +1,7 @@
-<!-- The runs and the long actions that are in progress, each with Stop. It is absent if there are none. -->
+<!--
+  The runs and the long actions that are in progress, each with Stop. It is absent if there are
+  none.
+-->
 <script lang="ts">
   import { runsApi } from '../../api/runs';
   import { isPending } from '../../command/progress';
@@ -14,14 +17,20 @@
 
   let { page }: { page: AppState } = $props();
 
-  /** Refresh interval, in ms. The query can read every record, and an overview stays open for weeks. */
+  /**
+   * Refresh interval, in ms. The query can read every record, and an overview stays open for weeks.
+   */
   const EVERY_MS = 3_000;
   /** The number of listed runs: two rows of three. */
   const RUNS_MAX = 6;
 
   const hasRuns = $derived((page.site.cluster?.level ?? 0) >= RUNS_LEVEL);
   // svelte-ignore state_referenced_locally (`page` never changes)
-  const query = new Query(() => runsApi(page.client).list({ state: 'running', limit: `${RUNS_MAX + 1}` }), page.timer, EVERY_MS);
+  const query = new Query(
+    () => runsApi(page.client).list({ state: 'running', limit: `${RUNS_MAX + 1}` }),
+    page.timer,
+    EVERY_MS,
+  );
   $effect(() => (hasRuns ? query.start() : undefined));
 
   const runs = $derived(query.data?.runs ?? []);
@@ -36,14 +45,18 @@
     {#each actions as command (command.id)}
       <div class="card toolbar">
         <div class="action">
-          <Link {page} to={{ page: 'devices', subject: command.tag }}><b>{titleOf(command.tag, page.config.site)}</b></Link>
+          <Link {page} to={{ page: 'devices', subject: command.tag }}
+            ><b>{titleOf(command.tag, page.config.site)}</b></Link
+          >
           <span class="quiet">{command.tag.split('/')[1]}</span>
           <ActionStatus {page} {command} />
         </div>
         {#if page.isOperable}<StopButton {page} tag={command.tag} />{/if}
       </div>
     {/each}
-    {#if runs.length > RUNS_MAX}<Link {page} to={{ page: 'runs', tab: 'running' }}>More runs are in progress</Link>{/if}
+    {#if runs.length > RUNS_MAX}<Link {page} to={{ page: 'runs', tab: 'running' }}
+        >More runs are in progress</Link
+      >{/if}
     {#if query.error}<OutdatedNotice text="These runs may have ended." />{/if}
   </section>
 {/if}

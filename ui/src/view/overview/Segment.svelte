@@ -1,4 +1,7 @@
-<!-- One segment's card: its owner, its key tags, and the last ten minutes of the first tag. An uncontrolled segment is hatched. -->
+<!--
+  One segment's card: its owner, its key tags, and the last ten minutes of the first tag. An
+  uncontrolled segment is hatched.
+-->
 <script lang="ts">
   import { isAnnunciated } from '../../data/alarms';
   import { describeAlarm, priorityOf, tagOfAlarm } from '../../format/alarm';
@@ -23,12 +26,16 @@
   }
   let { page, segment, tags, subtitle, expandedTag }: Props = $props();
 
-  const owner = $derived(page.site.cluster && describeOwner(segment, page.site.cluster, page.site.isFresh));
+  const owner = $derived(
+    page.site.cluster && describeOwner(segment, page.site.cluster, page.site.isFresh),
+  );
   /** An alarm of this segment that is not shown on a key tag, such as a communication fault. */
   const otherAlarm = $derived(
     page.alarms.all.find(
       ({ alarm, ...rest }) =>
-        isAnnunciated({ alarm, ...rest }) && alarm.startsWith(`${segment.name}/`) && !tags.some(({ tag }) => tag === tagOfAlarm(alarm)),
+        isAnnunciated({ alarm, ...rest }) &&
+        alarm.startsWith(`${segment.name}/`) &&
+        !tags.some(({ tag }) => tag === tagOfAlarm(alarm)),
     ),
   );
   const priority = $derived(otherAlarm && priorityOf(otherAlarm.priority));
@@ -37,7 +44,10 @@
 
 <section class="card" class:dead={owner?.isDead} aria-label="Segment {segment.name}">
   <header>
-    <h2><Link {page} to={{ page: 'tags', filter: `${segment.name}/*` }}>{segment.name}</Link> <span class="quiet">{subtitle}</span></h2>
+    <h2>
+      <Link {page} to={{ page: 'tags', filter: `${segment.name}/*` }}>{segment.name}</Link>
+      <span class="quiet">{subtitle}</span>
+    </h2>
     <span class="driver quiet small">{owner?.text}</span>
   </header>
   <div class="tags">
@@ -49,7 +59,11 @@
           </div>{/if}
       {/if}
     {/each}
-    {#if tags[0] && !page.access.isRemote}<Spark {page} tag={tags[0].tag} name={tags[0].name} />{/if}
+    {#if tags[0] && !page.access.isRemote}<Spark
+        {page}
+        tag={tags[0].tag}
+        name={tags[0].name}
+      />{/if}
   </div>
   {#if priority && description}
     <p class="other">
@@ -85,7 +99,9 @@
   /* All rows share their columns, so that values are aligned and never truncated. */
   .tags {
     display: grid;
-    grid-template-columns: 20px minmax(0, 1fr) minmax(56px, max-content) minmax(52px, max-content) max-content;
+    grid-template-columns:
+      20px minmax(0, 1fr) minmax(56px, max-content) minmax(52px, max-content)
+      max-content;
     gap: 0 7px;
   }
   .past {
@@ -105,7 +121,9 @@
   }
   @media (max-width: 699px) {
     .tags {
-      grid-template-columns: 20px minmax(0, 1fr) minmax(62px, max-content) minmax(58px, max-content) max-content;
+      grid-template-columns:
+        20px minmax(0, 1fr) minmax(62px, max-content) minmax(58px, max-content)
+        max-content;
     }
   }
 </style>

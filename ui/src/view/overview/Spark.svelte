@@ -9,11 +9,15 @@
   let { page, tag, name }: { page: AppState; tag: string; name: string } = $props();
 
   const SPAN_MS = 600_000;
-  /** The line is about 200 pixels long and moves one pixel in three seconds, so a slow refresh is enough. */
+  /**
+   * The line is about 200 pixels long and moves one pixel in three seconds, so a slow refresh is
+   * enough.
+   */
   const POINTS = 100;
   const EVERY_MS = 10_000;
 
-  // This is a separate derived value so that the line is not reloaded when the list is rebuilt with the same tag.
+  // This is a separate derived value so that the line is not reloaded when the list is rebuilt with
+  // the same tag.
   const stableTag = $derived(tag);
   const query = $derived.by(() => {
     void stableTag;
@@ -29,7 +33,9 @@
   const drawn = $derived(query.data);
   const placed = $derived(drawn && placeOn(page.config.scaleOf(tag), drawn));
   const range = $derived(
-    drawn && !Number.isNaN(drawn.lowest) ? `${formatNumber(drawn.lowest)} to ${formatNumber(drawn.highest)}` : 'no data',
+    drawn && !Number.isNaN(drawn.lowest)
+      ? `${formatNumber(drawn.lowest)} to ${formatNumber(drawn.highest)}`
+      : 'no data',
   );
 </script>
 
@@ -37,10 +43,22 @@
   <span class="quiet small">{name}</span>
   <span class="line">
     {#if drawn && placed}
-      <svg viewBox="0 0 1000 100" preserveAspectRatio="none" role="img" aria-label="{name}, the last 10 min: {range}">
-        {#if placed.normal}<rect class="normal" width="1000" y={placed.normal.y} height={placed.normal.height} />{/if}
+      <svg
+        viewBox="0 0 1000 100"
+        preserveAspectRatio="none"
+        role="img"
+        aria-label="{name}, the last 10 min: {range}"
+      >
+        {#if placed.normal}<rect
+            class="normal"
+            width="1000"
+            y={placed.normal.y}
+            height={placed.normal.height}
+          />{/if}
         {#each drawn.gaps as gap, i (i)}
-          <rect class="gap" x={gap.left * 1000} width={Math.max(4, gap.width * 1000)} height="100"><title>{gap.why}</title></rect>
+          <rect class="gap" x={gap.left * 1000} width={Math.max(4, gap.width * 1000)} height="100"
+            ><title>{gap.why}</title></rect
+          >
         {/each}
         <path d={drawn.line} transform={placed.transform} />
       </svg>

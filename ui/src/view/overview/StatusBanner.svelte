@@ -15,7 +15,9 @@
   let { page, onalarm }: { page: AppState; onalarm?: (alarm: string) => void } = $props();
 
   const control = $derived(page.holders.query);
-  $effect(() => (page.replayMs === undefined && !page.access.isRemote ? page.holders.subscribe() : undefined));
+  $effect(() =>
+    page.replayMs === undefined && !page.access.isRemote ? page.holders.subscribe() : undefined,
+  );
 
   const status = $derived.by(() => {
     const { query } = page.alarms;
@@ -32,11 +34,15 @@
       nowMs: page.site.ms,
     });
   });
-  const alarm = $derived(page.isOperable && status.alarm?.acknowledged === false ? status.alarm : undefined);
+  const alarm = $derived(
+    page.isOperable && status.alarm?.acknowledged === false ? status.alarm : undefined,
+  );
   const alarmName = $derived(status.alarm?.alarm ?? '');
   $effect(() => onalarm?.(alarmName));
   const target = $derived(status.target);
-  const hasPausedWork = $derived(page.alarms.all.some(isOutageAlarm) && page.replayMs === undefined && !page.access.isRemote);
+  const hasPausedWork = $derived(
+    page.alarms.all.some(isOutageAlarm) && page.replayMs === undefined && !page.access.isRemote,
+  );
   let showsPausedWork = $state(false);
 
   /** Keeps a number on the same line as its unit. */
@@ -44,7 +50,9 @@
 
   /** The comment for the displayed occurrence. */
   let comment = $state('');
-  /** Whether to ask for the user's name when they type a comment. It is asked only if it is unknown. */
+  /**
+   * Whether to ask for the user's name when they type a comment. It is asked only if it is unknown.
+   */
   let promptsForName = $state(false);
   const occurrence = $derived(alarm ? `${alarm.alarm}#${alarm.occurrence}` : '');
   $effect(() => {
@@ -56,15 +64,33 @@
   let isExpanded = $state(false);
   let textHeight = $state(0);
   let shownHeight = $state(0);
-  /** Where devices can be operated, only the user changes the banner's height, so that it moves no control. */
-  const isSteady = $derived(canOperate(page) && !isExpanded && !comment && !page.alarms.operations.get(alarm?.alarm ?? '')?.error);
+  /**
+   * Where devices can be operated, only the user changes the banner's height, so that it moves no
+   * control.
+   */
+  const isSteady = $derived(
+    canOperate(page) &&
+      !isExpanded &&
+      !comment &&
+      !page.alarms.operations.get(alarm?.alarm ?? '')?.error,
+  );
 </script>
 
-<section class="card {status.kind}" aria-label="Site status" class:steady={isSteady} {@attach showsAlarm(alarmName)}>
+<section
+  class="card {status.kind}"
+  aria-label="Site status"
+  class:steady={isSteady}
+  {@attach showsAlarm(alarmName)}
+>
   {#if status.priority}
-    <PriorityMark priority={status.priority} unacknowledged={status.alarm?.acknowledged === false} />
+    <PriorityMark
+      priority={status.priority}
+      unacknowledged={status.alarm?.acknowledged === false}
+    />
   {:else if status.kind === 'normal'}
-    <svg viewBox="0 0 24 24" aria-hidden="true"><path d="M12 2.5a9.5 9.5 0 1 1-.01 0zM7.5 12.2l3.2 3.3 5.8-6.6" /></svg>
+    <svg viewBox="0 0 24 24" aria-hidden="true"
+      ><path d="M12 2.5a9.5 9.5 0 1 1-.01 0zM7.5 12.2l3.2 3.3 5.8-6.6" /></svg
+    >
   {:else}
     <span class="mark bad" aria-hidden="true">{status.kind === 'dead' ? '!' : '?'}</span>
   {/if}
@@ -75,13 +101,21 @@
       <p class="quiet">{status.context}</p>
     </div>
     {#if isExpanded || textHeight > shownHeight}
-      <button onclick={() => (isExpanded = !isExpanded)}>{isExpanded ? 'Show less' : 'Show all'}</button>
+      <button onclick={() => (isExpanded = !isExpanded)}
+        >{isExpanded ? 'Show less' : 'Show all'}</button
+      >
     {/if}
   </div>
   {#if alarm || target || hasPausedWork}
     <div class="actions">
       {#if alarm}
-        <input aria-label="Action taken" placeholder="Action taken" autocomplete="off" maxlength="500" bind:value={comment} />
+        <input
+          aria-label="Action taken"
+          placeholder="Action taken"
+          autocomplete="off"
+          maxlength="500"
+          bind:value={comment}
+        />
         {#if comment && promptsForName}
           <input
             aria-label="Done by"
@@ -93,7 +127,9 @@
         <Acknowledge {page} {alarm} {comment} />
       {/if}
       {#if hasPausedWork}
-        <button class="primary paused" onclick={() => (showsPausedWork = true)}>Paused work …</button>
+        <button class="primary paused" onclick={() => (showsPausedWork = true)}
+          >Paused work …</button
+        >
       {:else if target === 'cluster'}
         <Link {page} to={{ page: 'cluster' }} class="button primary">Go to Cluster</Link>
       {:else if target}

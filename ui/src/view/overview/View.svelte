@@ -38,17 +38,32 @@
   const alarms = $derived(worstFirst(page.alarms.all));
   let bannerAlarm = $state('');
   /** On a phone, the list is right below the banner, so it does not repeat the banner's alarm. */
-  const listed = $derived(phone.current ? alarms.filter(({ alarm }) => alarm !== bannerAlarm) : alarms);
+  const listed = $derived(
+    phone.current ? alarms.filter(({ alarm }) => alarm !== bannerAlarm) : alarms,
+  );
   const segmentsWithTags = $derived(
     segments.map((segment) => ({
       segment,
-      tags: site ? keyTagsOf(site, segment.name, page.alarms.byTag, tagsPerCard(segments.length), page.config.isProcedure) : [],
+      tags: site
+        ? keyTagsOf(
+            site,
+            segment.name,
+            page.alarms.byTag,
+            tagsPerCard(segments.length),
+            page.config.isProcedure,
+          )
+        : [],
     })),
   );
   const chosen = $derived(page.address.route.subject);
-  /** Without a selection, the panel shows the tag to operate for the worst alarm, until the user closes it. */
+  /**
+   * Without a selection, the panel shows the tag to operate for the worst alarm, until the user
+   * closes it.
+   */
   let isClosed = $state(false);
-  const worst = $derived(alarms.map((alarm) => tagToOperate(alarm, site)).find((tag) => tag !== '') ?? '');
+  const worst = $derived(
+    alarms.map((alarm) => tagToOperate(alarm, site)).find((tag) => tag !== '') ?? '',
+  );
   const shown = $derived(chosen || (isClosed ? '' : worst));
   const isReviewing = $derived(page.commands.flows.get(shown)?.stage === 'review');
 
@@ -80,7 +95,9 @@
   );
   $effect(() => page.tags.subscribe(selectorList === '' ? [] : selectorList.split(' ')));
 
-  const isEmpty = $derived(page.site.cluster?.initialised === false || page.site.cluster?.siteVersion === 0n);
+  const isEmpty = $derived(
+    page.site.cluster?.initialised === false || page.site.cluster?.siteVersion === 0n,
+  );
 </script>
 
 {#if isEmpty}
@@ -101,17 +118,30 @@
           expandedTag={phone.current ? chosen : ''}
         />
       {/each}
-      {#if !site}<QueryResult query={page.config.query} subject="The site configuration">{#snippet children()}{/snippet}</QueryResult>{/if}
+      {#if !site}<QueryResult query={page.config.query} subject="The site configuration"
+          >{#snippet children()}{/snippet}</QueryResult
+        >{/if}
     </div>
   </div>
   <div class="below">
     <div class="alarms" {@attach isReviewing && steadyHeight}>
-      <ActiveAlarms {page} alarms={listed} isRest={listed.length < alarms.length} limit={ALARMS_MAX} />
+      <ActiveAlarms
+        {page}
+        alarms={listed}
+        isRest={listed.length < alarms.length}
+        limit={ALARMS_MAX}
+      />
     </div>
     {#if !phone.current}
       <aside aria-label={shown ? 'Selected tag' : 'Recent activity'}>
         {#if shown}
-          <SetpointPanel {page} tag={shown} bind:this={panel} onleave={() => selectedRow()?.focus()} onclose={close} />
+          <SetpointPanel
+            {page}
+            tag={shown}
+            bind:this={panel}
+            onleave={() => selectedRow()?.focus()}
+            onclose={close}
+          />
         {:else if !page.access.isRemote}
           <RecentCommands {page} />
         {/if}

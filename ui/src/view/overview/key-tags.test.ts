@@ -17,25 +17,36 @@ const SITE = create(SiteSchema, {
         target: { type: 'f32', access: Access.READ_WRITE, limits: LIMITS, description: 'Target' },
       },
     },
-    'chiller-2': { segment: 'cryo', tags: { target: { type: 'f32', access: Access.READ_WRITE, limits: LIMITS, description: 'Target' } } },
+    'chiller-2': {
+      segment: 'cryo',
+      tags: {
+        target: { type: 'f32', access: Access.READ_WRITE, limits: LIMITS, description: 'Target' },
+      },
+    },
     'gas-1': { segment: 'gas', tags: { argon: { type: 'f32' } } },
   },
 });
 
-const alarm = (tag: string, priority: string) => [tag, create(AlarmStatusSchema, { alarm: `${tag}/high`, priority })] as const;
+const alarm = (tag: string, priority: string) =>
+  [tag, create(AlarmStatusSchema, { alarm: `${tag}/high`, priority })] as const;
 const names = (alarms: Parameters<typeof alarm>[], count: number) =>
-  keyTagsOf(SITE, 'cryo', new Map(alarms.map((each) => alarm(...each))), count).map(({ name }) => name);
+  keyTagsOf(SITE, 'cryo', new Map(alarms.map((each) => alarm(...each))), count).map(
+    ({ name }) => name,
+  );
 
 it('ranks tags by their configured alarms, then writable numbers, then other numbers', () => {
   expect(names([], 9)).toEqual(['Level', 'Flow', 'Target', 'Target', 'Outlet', 'Auto mode']);
 });
 
 it('ranks tags with an active alarm first, by priority', () => {
-  expect(names([['cryo/chiller-1/outlet', 'medium'], ['cryo/chiller-1/auto_mode', 'critical']], 3)).toEqual(['Auto mode', 'Outlet', 'Level']); // prettier-ignore
+  // prettier-ignore
+  expect(names([['cryo/chiller-1/outlet', 'medium'], ['cryo/chiller-1/auto_mode', 'critical']], 3)).toEqual(['Auto mode', 'Outlet', 'Level']);
 });
 
 it('adds the device name where two tags have the same name', () => {
-  const rows = keyTagsOf(SITE, 'cryo', new Map(), 4).map(({ name, device }) => `${name} ${device}`.trim());
+  const rows = keyTagsOf(SITE, 'cryo', new Map(), 4).map(({ name, device }) =>
+    `${name} ${device}`.trim(),
+  );
   expect(rows).toEqual(['Level', 'Flow', 'Target chiller-1', 'Target chiller-2']);
 });
 

@@ -22,8 +22,9 @@ export function tagsPerCard(segments: number): number {
 }
 
 /**
- * Returns a segment's key tags: those with an active alarm, then those with configured alarms, then writable numbers, then other numbers.
- * Actions and a procedure's tags count only with an active alarm, because they say little about the lab.
+ * Returns a segment's key tags: those with an active alarm, then those with configured alarms, then
+ * writable numbers, then other numbers. Actions and a procedure's tags count only with an active
+ * alarm, because they say little about the lab.
  */
 export function keyTagsOf(
   site: Site,
@@ -35,7 +36,12 @@ export function keyTagsOf(
   const chosen = Object.entries(site.devices)
     .filter(([, device]) => device.segment === segment)
     .flatMap(([device, { tags }]) =>
-      Object.entries(tags).map(([name, tag]) => ({ path: `${segment}/${device}/${name}`, device, name, tag })),
+      Object.entries(tags).map(([name, tag]) => ({
+        path: `${segment}/${device}/${name}`,
+        device,
+        name,
+        tag,
+      })),
     )
     .filter(({ path, tag }) => alarms.has(path) || !(tag.action || isProcedure(path)))
     .map((each) => ({ ...each, rank: rankOf(each.tag, alarms.get(each.path)) }))
@@ -43,7 +49,11 @@ export function keyTagsOf(
     .slice(0, count);
   const names = chosen.map(({ device, name }) => nameOfTag(device, name, site));
   const isUnique = (name: string) => names.indexOf(name) === names.lastIndexOf(name);
-  return chosen.map((each, at) => ({ tag: each.path, name: names[at] ?? '', device: isUnique(names[at] ?? '') ? '' : each.device }));
+  return chosen.map((each, at) => ({
+    tag: each.path,
+    name: names[at] ?? '',
+    device: isUnique(names[at] ?? '') ? '' : each.device,
+  }));
 }
 
 function rankOf({ alarms, limits, access, type }: Tag, alarm: AlarmStatus | undefined): number {

@@ -5,25 +5,52 @@ import { AuditEntrySchema } from '../../gen/labkeeper/v1/audit_pb.js';
 import { TakeoverStatusSchema } from '../../gen/labkeeper/v1/cluster_pb.js';
 import { missedEvents, summarizeMissed } from './missed';
 
-const entry = (actor: string, action: string, more: MessageInitShape<typeof AuditEntrySchema> = {}) =>
-  create(AuditEntrySchema, { ...{ actor, action, target: 'cryo/chiller-1/flow', detail: '4 -> 5', timeUnixNs: 2_000_000n }, ...more });
+const entry = (
+  actor: string,
+  action: string,
+  more: MessageInitShape<typeof AuditEntrySchema> = {},
+) =>
+  create(AuditEntrySchema, {
+    ...{ actor, action, target: 'cryo/chiller-1/flow', detail: '4 -> 5', timeUnixNs: 2_000_000n },
+    ...more,
+  });
 const raised = (more: MessageInitShape<typeof AlarmJournalEntrySchema> = {}) =>
-  create(AlarmJournalEntrySchema, { alarm: 'gas/gas-1/argon/low', transition: 'RAISED', announced: true, timeUnixNs: 3_000_000n, ...more });
+  create(AlarmJournalEntrySchema, {
+    alarm: 'gas/gas-1/argon/low',
+    transition: 'RAISED',
+    announced: true,
+    timeUnixNs: 3_000_000n,
+    ...more,
+  });
 const takeover = (segment: string, enabledMs?: bigint) =>
-  create(TakeoverStatusSchema, { segment, from: 'lab-a', to: 'lab-b', beganUnixMs: 1n, ...(enabledMs && { enabledMs }) });
+  create(TakeoverStatusSchema, {
+    segment,
+    from: 'lab-a',
+    to: 'lab-b',
+    beganUnixMs: 1n,
+    ...(enabledMs && { enabledMs }),
+  });
 
 const NOTHING = { audit: [], alarms: [], isTruncated: false };
 
 it('summarizes alarms, commands and takeovers in one line', () => {
-  const audit = [entry('ben', 'setpoint'), entry('ben', 'setpoint'), entry('ann', 'setpoint'), entry('ann', 'action')];
-  expect(summarizeMissed({ ...NOTHING, audit, alarms: [raised(), raised()] }, [takeover('cryo', 810n)])).toBe(
+  const audit = [
+    entry('ben', 'setpoint'),
+    entry('ben', 'setpoint'),
+    entry('ann', 'setpoint'),
+    entry('ann', 'action'),
+  ];
+  expect(
+    summarizeMissed({ ...NOTHING, audit, alarms: [raised(), raised()] }, [takeover('cryo', 810n)]),
+  ).toBe(
     '2 new alarms, ben set 2 values and ann set 1 value, ann ran 1 action, cryo moved from lab-a to lab-b in 0.8 s',
   );
 });
 
 it('uses counts when there are too many names', () => {
   const audit = ['ann', 'ben', 'cem', 'ben'].map((actor) => entry(actor, 'setpoint'));
-  expect(summarizeMissed({ ...NOTHING, audit }, ['a', 'b', 'c'].map((name) => takeover(name)))).toBe('3 users set 4 values, 3 segments moved'); // prettier-ignore
+  // prettier-ignore
+  expect(summarizeMissed({ ...NOTHING, audit }, ['a', 'b', 'c'].map((name) => takeover(name)))).toBe('3 users set 4 values, 3 segments moved');
 });
 
 it('omits refused commands, other audit entries and unannounced alarms', () => {
@@ -34,7 +61,11 @@ it('omits refused commands, other audit entries and unannounced alarms', () => {
 });
 
 it('lists the events, newest first', () => {
-  expect(missedEvents({ ...NOTHING, audit: [entry('ben', 'setpoint')], alarms: [raised()] }, [takeover('cryo')])).toEqual([
+  expect(
+    missedEvents({ ...NOTHING, audit: [entry('ben', 'setpoint')], alarms: [raised()] }, [
+      takeover('cryo'),
+    ]),
+  ).toEqual([
     { ms: 3, text: 'Argon low, gas-1', actor: '' },
     { ms: 2, text: 'cryo/chiller-1/flow: 4 -> 5', actor: 'ben' },
     { ms: 1, text: 'cryo: lab-a → lab-b', actor: '' },

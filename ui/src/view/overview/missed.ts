@@ -25,7 +25,10 @@ const COMMANDS = new Map([
 
 const msOf = (unixNs: bigint) => Number(unixNs / 1_000_000n);
 
-/** Returns text such as "5 new alarms, ben set 3 values, cryo moved from lab-a to lab-b in 0.8 s". Empty if nothing happened. */
+/**
+ * Returns text such as "5 new alarms, ben set 3 values, cryo moved from lab-a to lab-b in 0.8 s".
+ * Empty if nothing happened.
+ */
 export function summarizeMissed(missed: Missed, takeovers: readonly TakeoverStatus[]): string {
   const alarms = raisedIn(missed).length;
   const moves = takeovers.map(
@@ -40,7 +43,11 @@ export function summarizeMissed(missed: Missed, takeovers: readonly TakeoverStat
 }
 
 /** Returns the missed events, newest first. */
-export function missedEvents(missed: Missed, takeovers: readonly TakeoverStatus[], site?: Site): MissedEvent[] {
+export function missedEvents(
+  missed: Missed,
+  takeovers: readonly TakeoverStatus[],
+  site?: Site,
+): MissedEvent[] {
   const alarms = raisedIn(missed).map(({ alarm, timeUnixNs }) => {
     const { displayName, source } = describeAlarm(alarm, site);
     return { ms: msOf(timeUnixNs), text: `${displayName}, ${source}`, actor: '' };
@@ -58,15 +65,28 @@ export function missedEvents(missed: Missed, takeovers: readonly TakeoverStatus[
   return [...alarms, ...commands, ...moves].sort((a, b) => b.ms - a.ms);
 }
 
-const raisedIn = ({ alarms }: Missed) => alarms.filter(({ transition, announced }) => transition === 'RAISED' && announced);
+const raisedIn = ({ alarms }: Missed) =>
+  alarms.filter(({ transition, announced }) => transition === 'RAISED' && announced);
 
 /** Refused commands changed nothing, so they are omitted. */
-const commandsIn = ({ audit }: Missed) => audit.filter(({ action, refused }) => COMMANDS.has(action) && refused === '');
+const commandsIn = ({ audit }: Missed) =>
+  audit.filter(({ action, refused }) => COMMANDS.has(action) && refused === '');
 
-function describeCommands(action: string, phrase: (count: number) => string, missed: Missed): string[] {
+function describeCommands(
+  action: string,
+  phrase: (count: number) => string,
+  missed: Missed,
+): string[] {
   const commands = commandsIn(missed).filter((entry) => entry.action === action);
   const users = [...new Set(commands.map(({ actor }) => actor))];
   if (commands.length === 0) return [];
   if (users.length > NAMED_MAX) return [`${users.length} users ${phrase(commands.length)}`];
-  return [formatList(users.map((actor) => `${actor} ${phrase(commands.filter((command) => command.actor === actor).length)}`))];
+  return [
+    formatList(
+      users.map(
+        (actor) =>
+          `${actor} ${phrase(commands.filter((command) => command.actor === actor).length)}`,
+      ),
+    ),
+  ];
 }

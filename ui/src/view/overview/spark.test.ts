@@ -6,7 +6,10 @@ const SCALE = { min: 0, max: 10, normal: [2, 6], bounds: [] } as const;
 const drawn = (lowest: number, highest: number) => ({ lowest, highest }) as Curve;
 
 it('places a curve on the indicator’s scale, with the normal range', () => {
-  expect(placeOn(SCALE, drawn(4, 5))).toEqual({ transform: 'translate(0 50) scale(1 0.1000)', normal: { y: 40, height: 40 } });
+  expect(placeOn(SCALE, drawn(4, 5))).toEqual({
+    transform: 'translate(0 50) scale(1 0.1000)',
+    normal: { y: 40, height: 40 },
+  });
 });
 
 it('draws a constant value as a line at its height', () => {
@@ -15,7 +18,10 @@ it('draws a constant value as a line at its height', () => {
 });
 
 it('extends the scale for values outside it', () => {
-  expect(placeOn(SCALE, drawn(0, 20))).toEqual({ transform: 'translate(0 0) scale(1 1.0000)', normal: { y: 70, height: 20 } });
+  expect(placeOn(SCALE, drawn(0, 20))).toEqual({
+    transform: 'translate(0 0) scale(1 1.0000)',
+    normal: { y: 70, height: 20 },
+  });
 });
 
 it('fills the box if there is no scale', () => {

@@ -1,5 +1,5 @@
-// Places a sparkline on the scale of its tag's indicator, so that noise looks flat and a real deviation is visible. This module does no
-// I/O.
+// Places a sparkline on the scale of its tag's indicator, so that noise looks flat and a real
+// deviation is visible. This module does no I/O.
 
 import type { Scale } from '../../data/bands';
 import type { Curve } from '../../data/trend';
@@ -17,7 +17,10 @@ export interface SparkLayout {
 }
 
 export function placeOn(scale: Scale | undefined, { lowest, highest }: Curve): SparkLayout {
-  const [bottom, top] = [Math.min(scale?.min ?? lowest, lowest), Math.max(scale?.max ?? highest, highest)];
+  const [bottom, top] = [
+    Math.min(scale?.min ?? lowest, lowest),
+    Math.max(scale?.max ?? highest, highest),
+  ];
   if (!scale || !(top > bottom)) return { transform: '', normal: undefined };
   const y = (value: number) => ((top - value) / (top - bottom)) * HEIGHT;
   const scaleFactor = (highest - lowest) / (top - bottom);
@@ -26,7 +29,10 @@ export function placeOn(scale: Scale | undefined, { lowest, highest }: Curve): S
       ? `translate(0 ${round(y(highest))}) scale(1 ${scaleFactor.toFixed(4)})`
       : `translate(0 ${round(y((highest + lowest) / 2) - HEIGHT / 2)})`;
   const [from, to] = scale.normal ?? [];
-  const normal = from === undefined || to === undefined ? undefined : { y: round(y(to)), height: round(y(from) - y(to)) };
+  const normal =
+    from === undefined || to === undefined
+      ? undefined
+      : { y: round(y(to)), height: round(y(from) - y(to)) };
   return { transform, normal };
 }
 

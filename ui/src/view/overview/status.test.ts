@@ -1,7 +1,11 @@
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { AlarmStatusSchema, ListAlarmsResponseSchema } from '../../gen/labkeeper/v1/alarm_pb.js';
-import { GetClusterStatusResponseSchema, NodeRole, type SegmentStatusSchema } from '../../gen/labkeeper/v1/cluster_pb.js';
+import {
+  GetClusterStatusResponseSchema,
+  NodeRole,
+  type SegmentStatusSchema,
+} from '../../gen/labkeeper/v1/cluster_pb.js';
 import { ControlSchema } from '../../gen/labkeeper/v1/control_pb.js';
 import { SiteSchema } from '../../gen/labkeeper/v1/site_pb.js';
 import { ValueSchema } from '../../gen/labkeeper/v1/value_pb.js';
@@ -15,7 +19,10 @@ const kelvin = (value: number) => create(ValueSchema, { kind: { case: 'number', 
 const TOO_WARM = 'cryo/cryostat-1/cold_head/too_warm';
 const SITE = create(SiteSchema, {
   devices: {
-    'cryostat-1': { segment: 'cryo', tags: { cold_head: { alarms: [{ name: 'too_warm', type: 'hi', limit: 5 }] } } },
+    'cryostat-1': {
+      segment: 'cryo',
+      tags: { cold_head: { alarms: [{ name: 'too_warm', type: 'hi', limit: 5 }] } },
+    },
     'magnet-1': { segment: 'magnet' },
     'gas-1': { segment: 'gas' },
   },
@@ -26,14 +33,26 @@ const segment = (name: string, more: MessageInitShape<typeof SegmentStatusSchema
 });
 const clusterOf = (gas: MessageInitShape<typeof SegmentStatusSchema> = {}, lost: string[] = []) =>
   create(GetClusterStatusResponseSchema, {
-    nodes: ['lab-a', 'lab-b', 'lab-c'].map((name) => ({ name, role: lost.includes(name) ? NodeRole.UNREACHABLE : NodeRole.FOLLOWER })),
+    nodes: ['lab-a', 'lab-b', 'lab-c'].map((name) => ({
+      name,
+      role: lost.includes(name) ? NodeRole.UNREACHABLE : NodeRole.FOLLOWER,
+    })),
     segments: [segment('cryo'), segment('magnet'), segment('gas', gas)],
   });
 const WARM = {
-  ...{ alarm: TOO_WARM, state: 'unacknowledged', priority: 'critical', active: true, raisedUnixNs: ago(4), unit: 'K', value: kelvin(5.1) },
+  ...{
+    alarm: TOO_WARM,
+    state: 'unacknowledged',
+    priority: 'critical',
+    active: true,
+    raisedUnixNs: ago(4),
+    unit: 'K',
+    value: kelvin(5.1),
+  },
   ...{ action: 'Ramp magnet-1 to zero.', responseTimeMs: BigInt(15 * MIN) },
 };
-const listOf = (...alarms: MessageInitShape<typeof AlarmStatusSchema>[]) => create(ListAlarmsResponseSchema, { alarms });
+const listOf = (...alarms: MessageInitShape<typeof AlarmStatusSchema>[]) =>
+  create(ListAlarmsResponseSchema, { alarms });
 
 const status = (input: Partial<StatusInput> = {}) =>
   statusOf({
@@ -61,21 +80,34 @@ describe('a restore rehearsal', () => {
         advice: 'It shows a backup and controls no device.',
         context: '',
       });
-    expect(status({ cluster: { ...cluster, rehearsal: false } }).title).toBe('No node controls gas.');
+    expect(status({ cluster: { ...cluster, rehearsal: false } }).title).toBe(
+      'No node controls gas.',
+    );
   });
 
   it('does not hide that the node has stopped responding', () => {
-    expect(status({ cluster, link: { phase: 'connecting', sinceMs: MIN, reachable: 0, known: 1 } }).title).toBe('No node responds.');
+    expect(
+      status({ cluster, link: { phase: 'connecting', sinceMs: MIN, reachable: 0, known: 1 } })
+        .title,
+    ).toBe('No node responds.');
   });
 });
 
 describe('a held tag', () => {
   it('is named, also without an alarm', () => {
-    expect(status({ cluster: clusterOf({ held: [{ tag: 'gas/gas-1/flow' }] }) }).title).toBe('gas/gas-1/flow is held.');
+    expect(status({ cluster: clusterOf({ held: [{ tag: 'gas/gas-1/flow' }] }) }).title).toBe(
+      'gas/gas-1/flow is held.',
+    );
   });
 
   it('links the alarm of its stalled ramp to its device', () => {
-    const alarm = { alarm: 'system/ramp-stalled/magnet-1', state: 'unacknowledged', priority: 'high', active: true, raisedUnixNs: ago(4) };
+    const alarm = {
+      alarm: 'system/ramp-stalled/magnet-1',
+      state: 'unacknowledged',
+      priority: 'high',
+      active: true,
+      raisedUnixNs: ago(4),
+    };
     expect(status({ alarms: listOf(alarm) })).toMatchObject({
       title: 'Ramp stalled: magnet-1, for 4 min.',
       target: { path: 'magnet/magnet-1' },
@@ -93,17 +125,33 @@ describe('normal operation', () => {
     });
   });
   it('is never reported without current data', () => {
-    for (const unknown of [{ alarms: undefined }, { cluster: undefined }, { alarmsAsOfMs: NOW - 9_000 }, { isFresh: false }])
+    for (const unknown of [
+      { alarms: undefined },
+      { cluster: undefined },
+      { alarmsAsOfMs: NOW - 9_000 },
+      { isFresh: false },
+    ])
       expect(status(unknown).kind).toBe('unknown');
   });
   it('is not reported while an alarm cannot be evaluated, unless that alarm is silenced', () => {
-    const alarm = { alarm: TOO_WARM, state: 'normal', priority: 'critical', badQuality: 'bad:no_value' };
-    expect(status({ alarms: listOf(alarm) })).toMatchObject({ kind: 'unknown', title: '1 alarm cannot be evaluated.' });
+    const alarm = {
+      alarm: TOO_WARM,
+      state: 'normal',
+      priority: 'critical',
+      badQuality: 'bad:no_value',
+    };
+    expect(status({ alarms: listOf(alarm) })).toMatchObject({
+      kind: 'unknown',
+      title: '1 alarm cannot be evaluated.',
+    });
     for (const silenced of [{ state: 'suppressed' }, { priority: 'diagnostic' }])
       expect(status({ alarms: listOf({ ...alarm, ...silenced }) }).kind).toBe('normal');
   });
   it('mentions shelved alarms', () => {
-    expect(status({ alarms: listOf({ ...WARM, state: 'shelved' }) })).toMatchObject({ kind: 'normal', context: '1 alarm is shelved.' });
+    expect(status({ alarms: listOf({ ...WARM, state: 'shelved' }) })).toMatchObject({
+      kind: 'normal',
+      context: '1 alarm is shelved.',
+    });
   });
 });
 
@@ -120,17 +168,32 @@ describe('an alarm', () => {
     });
   });
   it('is reported as overdue', () => {
-    expect(status({ alarms: listOf({ ...WARM, raisedUnixNs: ago(18) }) }).advice).toBe('Ramp magnet-1 to zero. This was due at 16:21.');
+    expect(status({ alarms: listOf({ ...WARM, raisedUnixNs: ago(18) }) }).advice).toBe(
+      'Ramp magnet-1 to zero. This was due at 16:21.',
+    );
   });
   it('labels a value that is not current', () => {
-    expect(status({ alarms: listOf(WARM), goodValueOf: () => undefined }).title).toContain('last known 5.100 K');
+    expect(status({ alarms: listOf(WARM), goodValueOf: () => undefined }).title).toContain(
+      'last known 5.100 K',
+    );
   });
   it('comes before cleared and less urgent alarms, even if it is acknowledged', () => {
-    const acknowledged = { ...WARM, acknowledged: true, acknowledgedBy: 'ann', acknowledgedUnixNs: ago(2), occurrence: 3n };
-    const comments = [{ occurrence: 2n, text: 'old' }, { occurrence: 3n, text: 'ramping down' }]; // prettier-ignore
+    const acknowledged = {
+      ...WARM,
+      acknowledged: true,
+      acknowledgedBy: 'ann',
+      acknowledgedUnixNs: ago(2),
+      occurrence: 3n,
+    };
+    // prettier-ignore
+    const comments = [{ occurrence: 2n, text: 'old' }, { occurrence: 3n, text: 'ramping down' }];
     const cleared = { ...WARM, alarm: 'gas/gas-1/argon/low', active: false, sinceUnixNs: ago(1) };
     const result = status({
-      alarms: listOf(cleared, { ...WARM, alarm: 'gas/gas-1/oxygen/low', priority: 'high' }, { ...acknowledged, comments }),
+      alarms: listOf(
+        cleared,
+        { ...WARM, alarm: 'gas/gas-1/oxygen/low', priority: 'high' },
+        { ...acknowledged, comments },
+      ),
     });
     expect(result.alarm?.alarm).toBe(TOO_WARM);
     expect(result.context).toContain('Not locked. ann acknowledged it at 16:22: “ramping down”');
@@ -143,11 +206,21 @@ describe('an alarm', () => {
     });
   });
   it('of a communication fault names the device', () => {
-    const silent = { ...WARM, alarm: 'gas/gas-1/comm-fault', priority: 'medium', action: 'Look at its cable.' };
-    expect(status({ alarms: listOf(silent) })).toMatchObject({ title: 'gas-1 is not responding, for 4 min.', target: { name: 'gas-1' } });
+    const silent = {
+      ...WARM,
+      alarm: 'gas/gas-1/comm-fault',
+      priority: 'medium',
+      action: 'Look at its cable.',
+    };
+    expect(status({ alarms: listOf(silent) })).toMatchObject({
+      title: 'gas-1 is not responding, for 4 min.',
+      target: { name: 'gas-1' },
+    });
   });
   it('of a node links to the cluster page', () => {
-    expect(status({ alarms: listOf({ ...WARM, alarm: 'system/node-lost/lab-a', action: '' }) })).toMatchObject({
+    expect(
+      status({ alarms: listOf({ ...WARM, alarm: 'system/node-lost/lab-a', action: '' }) }),
+    ).toMatchObject({
       title: 'Node lost: lab-a, for 4 min.',
       target: 'cluster',
     });
@@ -184,7 +257,10 @@ describe('a segment without an owner', () => {
     const cluster = clusterOf({ ...unowned, sinceUnixMs: BigInt(NOW - 900) });
     expect(status({ cluster, alarms: listOf(WARM) }).title).toContain('Cold head');
     expect(status({ cluster }).advice).toContain('2 of 3 segments are controlled');
-    expect(status({ cluster })).toMatchObject({ kind: 'unknown', title: 'Waiting for a takeover.' });
+    expect(status({ cluster })).toMatchObject({
+      kind: 'unknown',
+      title: 'Waiting for a takeover.',
+    });
   });
 });
 
@@ -200,10 +276,16 @@ describe('no leader', () => {
   });
   it('distinguishes no responding node from nodes that cannot elect a leader', () => {
     expect(status({ link: { ...link, reachable: 0 } }).title).toBe('No node responds.');
-    expect(status({ link: { ...link, reachable: 2 } }).advice).toContain('do not agree on a leader');
+    expect(status({ link: { ...link, reachable: 2 } }).advice).toContain(
+      'do not agree on a leader',
+    );
   });
   it('keeps the previous status during an election, with its time', () => {
-    const result = status({ link: { ...link, sinceMs: 700 }, alarms: listOf(WARM), alarmsAsOfMs: NOW - 700 });
+    const result = status({
+      link: { ...link, sinceMs: 700 },
+      alarms: listOf(WARM),
+      alarmsAsOfMs: NOW - 700,
+    });
     expect(result.title).toContain('Cold head too warm');
     expect(result.context).toContain('As of 16:24:06 UTC.');
   });

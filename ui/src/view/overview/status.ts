@@ -1,7 +1,9 @@
-// Builds the three lines of the status banner: the problem, the remedy, and the owners of the segments. This module does no I/O.
+// Builds the three lines of the status banner: the problem, the remedy, and the owners of the
+// segments. This module does no I/O.
 //
-// It reports the first of these that applies: no leader, a restore rehearsal, a segment without an owner, an alarm flood, the worst alarm,
-// normal operation. An unknown state is never reported as normal.
+// It reports the first of these that applies: no leader, a restore rehearsal, a segment without an
+// owner, an alarm flood, the worst alarm, normal operation. An unknown state is never reported as
+// normal.
 
 import { formatMeasured } from '../../command/entry';
 import { quietTitleOf, unevaluatedOf, worstFirst } from '../../data/alarms';
@@ -12,7 +14,11 @@ import { describeLimit } from '../../format/limit';
 import { formatList } from '../../format/list';
 import { formatUnit } from '../../format/number';
 import { formatAge, formatClock, formatZonedClock } from '../../format/time';
-import type { AlarmStatus, FloodStatus, ListAlarmsResponse } from '../../gen/labkeeper/v1/alarm_pb.js';
+import type {
+  AlarmStatus,
+  FloodStatus,
+  ListAlarmsResponse,
+} from '../../gen/labkeeper/v1/alarm_pb.js';
 import { type GetClusterStatusResponse, NodeRole } from '../../gen/labkeeper/v1/cluster_pb.js';
 import type { Control } from '../../gen/labkeeper/v1/control_pb.js';
 import type { Site } from '../../gen/labkeeper/v1/site_pb.js';
@@ -58,7 +64,10 @@ export interface Status {
 
 const MINUTE_MS = 60_000;
 
-/** A rehearsal never has segment owners, and its alarms do not describe the real lab, so neither is reported. */
+/**
+ * A rehearsal never has segment owners, and its alarms do not describe the real lab, so neither is
+ * reported.
+ */
 const REHEARSAL: Status = {
   kind: 'unknown',
   title: 'This node is a restore rehearsal.',
@@ -68,9 +77,16 @@ const REHEARSAL: Status = {
 
 export function statusOf(input: StatusInput): Status {
   const { link, cluster, alarms, nowMs } = input;
-  if (link.phase !== 'live' && (link.phase === 'connecting' || link.sinceMs > ELECTION_MS_MAX)) return withoutLeader(input);
+  if (link.phase !== 'live' && (link.phase === 'connecting' || link.sinceMs > ELECTION_MS_MAX))
+    return withoutLeader(input);
   if (cluster?.rehearsal) return REHEARSAL;
-  if (!cluster || !alarms) return { kind: 'unknown', title: 'Loading …', advice: 'Waiting for the alarm list.', context: '' };
+  if (!cluster || !alarms)
+    return {
+      kind: 'unknown',
+      title: 'Loading …',
+      advice: 'Waiting for the alarm list.',
+      context: '',
+    };
   const unowned = unownedSegments(cluster, nowMs);
   if (unowned.names.length > 0) return withoutOwner(unowned, cluster);
   const activeFloods = alarms.floods.filter(({ endedUnixNs }) => endedUnixNs === undefined);
@@ -82,7 +98,8 @@ export function statusOf(input: StatusInput): Status {
 
 function withoutLeader({ link, nowMs }: StatusInput): Status {
   const { phase, sinceMs, reachable, known } = link;
-  if (phase === 'connecting' && sinceMs <= ELECTION_MS_MAX) return { kind: 'unknown', title: 'Loading …', advice: '', context: '' };
+  if (phase === 'connecting' && sinceMs <= ELECTION_MS_MAX)
+    return { kind: 'unknown', title: 'Loading …', advice: '', context: '' };
   const since = `No leader since ${formatZonedClock(nowMs - sinceMs)}. The data below is stale.`;
   if (reachable === 0)
     return {
@@ -104,26 +121,40 @@ function withoutLeader({ link, nowMs }: StatusInput): Status {
   };
 }
 
-function withoutOwner({ names, since }: ReturnType<typeof unownedSegments>, { nodes, segments }: GetClusterStatusResponse): Status {
+function withoutOwner(
+  { names, since }: ReturnType<typeof unownedSegments>,
+  { nodes, segments }: GetClusterStatusResponse,
+): Status {
   const lost = nodes.filter(({ role }) => role === NodeRole.UNREACHABLE).map(({ name }) => name);
-  const homeNodes = [...new Set(segments.filter(({ name, home }) => names.includes(name) && home).map(({ home }) => home))];
+  const homeNodes = [
+    ...new Set(
+      segments.filter(({ name, home }) => names.includes(name) && home).map(({ home }) => home),
+    ),
+  ];
   const advice = lost.length > 0 ? `Start ${formatList(lost)}.` : 'See Cluster for the cause.';
   return {
     kind: 'dead',
-    title: since ? `No node has controlled ${formatList(names)} since ${since}.` : `No node controls ${formatList(names)}.`,
+    title: since
+      ? `No node has controlled ${formatList(names)} since ${since}.`
+      : `No node controls ${formatList(names)}.`,
     advice: `${advice} Until then its values are stale, and nothing can be set.`,
     context: homeNodes.length > 0 ? `Home: ${formatList(homeNodes)}.` : '',
     target: 'cluster',
   };
 }
 
-function floodStatus(floods: readonly FloodStatus[], alarms: readonly AlarmStatus[], input: StatusInput): Status {
+function floodStatus(
+  floods: readonly FloodStatus[],
+  alarms: readonly AlarmStatus[],
+  input: StatusInput,
+): Status {
   const [first] = [...floods].sort((a, b) => Number(a.beganUnixNs - b.beganUnixNs));
   const [largest] = [...floods].sort((a, b) => Number(b.alarms - a.alarms));
   const count = floods.reduce((sum, each) => sum + each.alarms, 0n);
   const { displayName, source } = describeAlarm(first?.firstOut ?? '', input.site);
   const alarm = alarms.find((each) => each.alarm === first?.firstOut);
-  const floodLocation = floods.length > 1 ? `${largest?.alarms} of them in ${largest?.area}` : `in ${largest?.area}`;
+  const floodLocation =
+    floods.length > 1 ? `${largest?.alarms} of them in ${largest?.area}` : `in ${largest?.area}`;
   return {
     kind: 'alarm',
     title: `Flood: ${count} alarms in ${ageOf(first?.beganUnixNs, input.nowMs)}, ${floodLocation}.`,
@@ -138,16 +169,29 @@ function floodStatus(floods: readonly FloodStatus[], alarms: readonly AlarmStatu
 function alarmStatus(alarm: AlarmStatus, input: StatusInput): Status {
   const { displayName, source } = describeAlarm(alarm.alarm, input.site);
   const tag = tagOfAlarm(alarm.alarm);
-  const subject = tag ? displayName : displayName === 'Not responding' ? `${source} is not responding` : `${displayName}: ${source}`;
+  const subject = tag
+    ? displayName
+    : displayName === 'Not responding'
+      ? `${source} is not responding`
+      : `${displayName}: ${source}`;
   const duration = ageOf(alarm.raisedUnixNs, input.nowMs);
   const parts = alarm.active
     ? [...valueAndLimit(alarm, input), `for ${duration}`]
-    : [`normal since ${clockOf(alarm.sinceUnixNs)}`, alarm.acknowledged ? 'to be reset' : 'not acknowledged'];
+    : [
+        `normal since ${clockOf(alarm.sinceUnixNs)}`,
+        alarm.acknowledged ? 'to be reset' : 'not acknowledged',
+      ];
   return {
     kind: 'alarm',
     title: `${subject}${tag ? ':' : ','} ${parts.join(', ')}.`,
-    advice: [alarm.action || alarm.text, alarm.active && timeLeft(alarm, input.nowMs)].filter(Boolean).join(' '),
-    context: [describeOwners(alarm, input.site, input.cluster, input.control), describeAcknowledgement(alarm), asOf(input)]
+    advice: [alarm.action || alarm.text, alarm.active && timeLeft(alarm, input.nowMs)]
+      .filter(Boolean)
+      .join(' '),
+    context: [
+      describeOwners(alarm, input.site, input.cluster, input.control),
+      describeAcknowledgement(alarm),
+      asOf(input),
+    ]
       .filter(Boolean)
       .join(' '),
     alarm,
@@ -161,14 +205,32 @@ function normalStatus(
   cluster: GetClusterStatusResponse,
   { isFresh, isReplay, alarmsAsOfMs, site }: StatusInput,
 ): Status {
-  if (isReplay) return { kind: 'normal', title: 'Nothing needed attention.', advice: 'No alarm was active.', context: '' };
+  if (isReplay)
+    return {
+      kind: 'normal',
+      title: 'Nothing needed attention.',
+      advice: 'No alarm was active.',
+      context: '',
+    };
   // A stale empty list does not prove that there are no alarms now.
   if (!isFresh || alarmsAsOfMs !== undefined)
-    return { kind: 'unknown', title: 'The site’s status is unknown.', advice: 'Retrying.', context: '' };
+    return {
+      kind: 'unknown',
+      title: 'The site’s status is unknown.',
+      advice: 'Retrying.',
+      context: '',
+    };
   const { segments } = cluster;
-  // A held tag accepts no setpoints, and its ramp stalls. Only the stalled ramp raises an alarm, and only from feature level 3 on.
+  // A held tag accepts no setpoints, and its ramp stalls. Only the stalled ramp raises an alarm,
+  // and only from feature level 3 on.
   const [held] = segments.flatMap((segment) => segment.held);
-  if (held) return { kind: 'unknown', title: `${held.tag} is held.`, advice: 'Check the device, then release it.', context: '' };
+  if (held)
+    return {
+      kind: 'unknown',
+      title: `${held.tag} is held.`,
+      advice: 'Check the device, then release it.',
+      context: '',
+    };
   // `system/not-evaluated` follows only after a delay, and only from feature level 4 on.
   const [unevaluated] = unevaluatedOf(alarms);
   if (unevaluated) {
@@ -177,7 +239,8 @@ function normalStatus(
     return { kind: 'unknown', title: quietTitleOf(alarms), advice, context: '' };
   }
   const controlled = segments.filter((segment) => isControlled(segment, cluster)).length;
-  const sum = (of: 'devices' | 'devicesOnline') => segments.reduce((all, segment) => all + segment[of], 0);
+  const sum = (of: 'devices' | 'devicesOnline') =>
+    segments.reduce((all, segment) => all + segment[of], 0);
   const [devices, online] = [sum('devices'), sum('devicesOnline')];
   const shelved = alarms.filter(({ state }) => state === 'shelved').length;
   return {
@@ -192,16 +255,23 @@ function normalStatus(
   };
 }
 
-/** Returns parts such as "5.62 K" and "above 5 K". Uses the last known value if the current one is not good. */
+/**
+ * Returns parts such as "5.62 K" and "above 5 K". Uses the last known value if the current one is
+ * not good.
+ */
 function valueAndLimit(alarm: AlarmStatus, { site, goodValueOf }: StatusInput): string[] {
   const tag = tagOfAlarm(alarm.alarm);
   if (!tag) return [];
   const value = goodValueOf(tag) ?? alarm.value;
   const [, device = '', name = '', alarmName = ''] = alarm.alarm.split('/');
-  const shown = value ? `${formatMeasured(value, site?.devices[device]?.tags[name])} ${formatUnit(alarm.unit)}`.trim() : '';
+  const shown = value
+    ? `${formatMeasured(value, site?.devices[device]?.tags[name])} ${formatUnit(alarm.unit)}`.trim()
+    : '';
   const config = site?.devices[device]?.tags[name]?.alarms.find((each) => each.name === alarmName);
   const limit = config ? describeLimit(config, numberOf(value), alarm.unit, alarm.active) : '';
-  return [shown && (goodValueOf(tag) ? shown : `last known ${shown}`), limit].filter((part) => part !== '');
+  return [shown && (goodValueOf(tag) ? shown : `last known ${shown}`), limit].filter(
+    (part) => part !== '',
+  );
 }
 
 function timeLeft({ responseTimeMs, raisedUnixNs }: AlarmStatus, nowMs: number): string {
@@ -212,7 +282,13 @@ function timeLeft({ responseTimeMs, raisedUnixNs }: AlarmStatus, nowMs: number):
     : `This was due at ${clockOf(raisedUnixNs + responseTimeMs * 1_000_000n)}.`;
 }
 
-function describeAcknowledgement({ acknowledged, acknowledgedBy, acknowledgedUnixNs, comments, occurrence }: AlarmStatus): string {
+function describeAcknowledgement({
+  acknowledged,
+  acknowledgedBy,
+  acknowledgedUnixNs,
+  comments,
+  occurrence,
+}: AlarmStatus): string {
   if (!acknowledged || !acknowledgedBy) return '';
   const at = acknowledgedUnixNs === undefined ? '' : ` at ${clockOf(acknowledgedUnixNs)}`;
   const lastComment = comments.filter((comment) => comment.occurrence === occurrence).at(-1);

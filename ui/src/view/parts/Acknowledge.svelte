@@ -1,4 +1,7 @@
-<!-- Buttons that acknowledge the displayed occurrence of an alarm, with or without a comment. Afterwards, the user's name is shown. -->
+<!--
+  Buttons that acknowledge the displayed occurrence of an alarm, with or without a comment.
+  Afterwards, the user's name is shown.
+-->
 <script lang="ts">
   import { formatClock } from '../../format/time';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
@@ -23,9 +26,13 @@
   const op = $derived(page.alarms.operations.get(alarm.alarm));
   const isPending = $derived(op !== undefined && op.error === '');
   /** The last comment by the user who acknowledged it. */
-  const savedComment = $derived(alarm.comments.findLast(({ by }) => by === alarm.acknowledgedBy)?.text);
+  const savedComment = $derived(
+    alarm.comments.findLast(({ by }) => by === alarm.acknowledgedBy)?.text,
+  );
   const acknowledgedAt = $derived(
-    alarm.acknowledgedUnixNs === undefined ? '' : formatClock(Number(alarm.acknowledgedUnixNs / 1_000_000n)).slice(0, 5),
+    alarm.acknowledgedUnixNs === undefined
+      ? ''
+      : formatClock(Number(alarm.acknowledgedUnixNs / 1_000_000n)).slice(0, 5),
   );
 
   function acknowledge() {
@@ -35,14 +42,24 @@
 </script>
 
 {#if alarm.acknowledged}
-  <span class="quiet">{alarm.acknowledgedBy ? `by ${alarm.acknowledgedBy} ${acknowledgedAt}` : acknowledgedAt}</span>
-  {#if savedComment && !isCompact}<span class="remark" title={savedComment}>“{savedComment}”</span>{/if}
+  <span class="quiet"
+    >{alarm.acknowledgedBy ? `by ${alarm.acknowledgedBy} ${acknowledgedAt}` : acknowledgedAt}</span
+  >
+  {#if savedComment && !isCompact}<span class="remark" title={savedComment}>“{savedComment}”</span
+    >{/if}
 {:else if !page.isOperable}
   <span class="quiet unseen">not yet</span>
 {:else}
   <span class="action">
-    {#if op?.error && !isCompact && !commented}<span class="error" role="alert">{op.error}</span>{/if}
-    <GuardedButton {page} call="AcknowledgeAlarm" on={alarm.alarm} disabled={isPending} onclick={acknowledge}>Acknowledge</GuardedButton>
+    {#if op?.error && !isCompact && !commented}<span class="error" role="alert">{op.error}</span
+      >{/if}
+    <GuardedButton
+      {page}
+      call="AcknowledgeAlarm"
+      on={alarm.alarm}
+      disabled={isPending}
+      onclick={acknowledge}>Acknowledge</GuardedButton
+    >
     {#if comment === undefined && !page.access.denial('AcknowledgeAlarm', alarm.alarm)}
       <button title="With a comment" disabled={isPending} onclick={() => (commented = alarm)}
         ><Icon name="note" /><span class="sr-only">With a comment</span></button
@@ -50,7 +67,11 @@
     {/if}
   </span>
 {/if}
-{#if commented}<AcknowledgeDialog {page} alarm={commented} onclose={() => (commented = undefined)} />{/if}
+{#if commented}<AcknowledgeDialog
+    {page}
+    alarm={commented}
+    onclose={() => (commented = undefined)}
+  />{/if}
 
 <style>
   .action {

@@ -5,7 +5,8 @@
   import type { AppState } from '../../state/page.svelte';
   import ReasonFields from '../setpoint/ReasonFields.svelte';
 
-  let { page, alarm, onclose }: { page: AppState; alarm: AlarmStatus; onclose: () => void } = $props();
+  let { page, alarm, onclose }: { page: AppState; alarm: AlarmStatus; onclose: () => void } =
+    $props();
 
   const id = $props.id();
   let dialog = $state<HTMLDialogElement>();
@@ -24,13 +25,19 @@
   async function onsubmit(event: SubmitEvent) {
     event.preventDefault();
     fields?.saveName();
-    if (await page.alarms.acknowledge(changed ?? alarm, page.operator.actor, comment)) dialog?.close();
+    if (await page.alarms.acknowledge(changed ?? alarm, page.operator.actor, comment))
+      dialog?.close();
     else if (op?.hasChanged) changed = page.alarms.all.find((each) => each.alarm === alarm.alarm);
   }
 </script>
 
 <!-- The shortcuts of the page behind the dialog must not act. -->
-<dialog aria-labelledby="{id}-title" bind:this={dialog} {onclose} onkeydown={(event) => event.stopPropagation()}>
+<dialog
+  aria-labelledby="{id}-title"
+  bind:this={dialog}
+  {onclose}
+  onkeydown={(event) => event.stopPropagation()}
+>
   <form {onsubmit} autocomplete="off">
     <h2 id="{id}-title">{displayName} <span class="quiet">{source}</span></h2>
     {#if alarm.action}<p>{alarm.action}</p>{/if}

@@ -1,4 +1,7 @@
-<!-- The latest array of an array tag: a curve for one dimension, and an image for more. A button has the device read it again. -->
+<!--
+  The latest array of an array tag: a curve for one dimension, and an image for more. A button has
+  the device read it again.
+-->
 <script lang="ts">
   import { describeError } from '../../api/client';
   import { curveOf, HEIGHT, imageOf, type TagArray, WIDTH } from '../../data/array';
@@ -14,7 +17,10 @@
   }
   let { page, tag }: Props = $props();
 
-  /** The pause between two checks for a new array. An array is downloaded only if its summary has changed. */
+  /**
+   * The pause between two checks for a new array. An array is downloaded only if its summary has
+   * changed.
+   */
   const EVERY_MS = 500;
   /** The largest side of an image in pixels, which is about the width of the widest panel. */
   const IMAGE_SIDE_MAX = 600;
@@ -44,11 +50,19 @@
   $effect(() => xQuery.start());
 
   const array = $derived(query.data);
-  const xs = $derived(xQuery.data?.values.length === array?.values.length ? xQuery.data?.values : undefined);
+  const xs = $derived(
+    xQuery.data?.values.length === array?.values.length ? xQuery.data?.values : undefined,
+  );
   const curve = $derived(array?.shape.length === 1 ? curveOf(array.values, xs) : undefined);
-  const image = $derived(array && array.shape.length > 1 && array.values.length > 0 ? imageOf(array, IMAGE_SIDE_MAX) : undefined);
+  const image = $derived(
+    array && array.shape.length > 1 && array.values.length > 0
+      ? imageOf(array, IMAGE_SIDE_MAX)
+      : undefined,
+  );
   const unit = $derived(formatUnit(live.reading?.unit ?? ''));
-  const xTitle = $derived(xs ? `${xTag.split('/').at(-1)} ${formatUnit(liveX.reading?.unit ?? '')}` : 'index');
+  const xTitle = $derived(
+    xs ? `${xTag.split('/').at(-1)} ${formatUnit(liveX.reading?.unit ?? '')}` : 'index',
+  );
   const size = $derived(array?.shape.map(formatInteger).join(' × ') ?? '');
 
   let canvas = $state<HTMLCanvasElement>();
@@ -74,9 +88,16 @@
 
 <div class="array" data-testid="array">
   <div class="bar">
-    <span class="quiet">{array ? `${size} points, read at ${formatZonedClock(array.timeMs)}` : query.fetchedMs ? 'No array yet.' : ''}</span
+    <span class="quiet"
+      >{array
+        ? `${size} points, read at ${formatZonedClock(array.timeMs)}`
+        : query.fetchedMs
+          ? 'No array yet.'
+          : ''}</span
     >
-    {#if page.isOperable}<button disabled={isMeasuring} onclick={measure}>{isMeasuring ? 'Reading …' : 'Read now'}</button>{/if}
+    {#if page.isOperable}<button disabled={isMeasuring} onclick={measure}
+        >{isMeasuring ? 'Reading …' : 'Read now'}</button
+      >{/if}
   </div>
   <div class:unreliable={live.shown?.trust !== 'good' || query.error}>
     {#if curve}
@@ -86,7 +107,12 @@
           <span>{unit}{curve.y.isLog ? ' (log)' : ''}</span>
           <span>{formatBound(curve.y.bottom)}</span>
         </div>
-        <svg viewBox="0 0 {WIDTH} {HEIGHT}" preserveAspectRatio="none" role="img" aria-label="A curve of {size} points over {xTitle}">
+        <svg
+          viewBox="0 0 {WIDTH} {HEIGHT}"
+          preserveAspectRatio="none"
+          role="img"
+          aria-label="A curve of {size} points over {xTitle}"
+        >
           <path class="grid" d="M0 {HEIGHT / 2}H{WIDTH}M{WIDTH / 2} 0V{HEIGHT}" />
           <path class="line" d={curve.path} />
         </svg>
@@ -97,12 +123,23 @@
         </div>
       </div>
     {:else if image}
-      <canvas bind:this={canvas} aria-label="An image of {size} points" style:aspect-ratio="{array?.shape[1]} / {array?.shape[0]}"></canvas>
-      <p class="quiet">Black is {formatBound(image.bottom)}, and white is {formatBound(image.top)} {unit}</p>
+      <canvas
+        bind:this={canvas}
+        aria-label="An image of {size} points"
+        style:aspect-ratio="{array?.shape[1]} / {array?.shape[0]}"
+      ></canvas>
+      <p class="quiet">
+        Black is {formatBound(image.bottom)}, and white is {formatBound(image.top)}
+        {unit}
+      </p>
     {/if}
   </div>
-  {#if measurement.tag === tag && measurement.error}<p role="status">The device was not read: {measurement.error}</p>{/if}
-  {#if query.error}<p class="quiet" role="status">Could not load the array: {query.error}. Retrying.</p>{/if}
+  {#if measurement.tag === tag && measurement.error}<p role="status">
+      The device was not read: {measurement.error}
+    </p>{/if}
+  {#if query.error}<p class="quiet" role="status">
+      Could not load the array: {query.error}. Retrying.
+    </p>{/if}
 </div>
 
 <style>

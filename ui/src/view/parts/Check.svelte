@@ -1,9 +1,19 @@
 <!-- A checkbox with a label. -->
 <script lang="ts">
-  let { text, checked, onchange }: { text: string; checked: boolean; onchange: (checked: boolean) => void } = $props();
+  let {
+    text,
+    checked,
+    onchange,
+  }: { text: string; checked: boolean; onchange: (checked: boolean) => void } = $props();
 </script>
 
-<label><input type="checkbox" {checked} onchange={(event) => onchange(event.currentTarget.checked)} />{text}</label>
+<label
+  ><input
+    type="checkbox"
+    {checked}
+    onchange={(event) => onchange(event.currentTarget.checked)}
+  />{text}</label
+>
 
 <style>
   label {

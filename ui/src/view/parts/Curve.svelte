@@ -15,23 +15,32 @@
   }
   let { curve, label, small = false, normal, limit = NaN }: Props = $props();
 
-  const heightOf = (value: number) => ((curve.highest - value) / (curve.highest - curve.lowest)) * 100;
+  const heightOf = (value: number) =>
+    ((curve.highest - value) / (curve.highest - curve.lowest)) * 100;
   const limitY = $derived(heightOf(limit));
   /** The visible part of the normal range. */
   const band = $derived.by(() => {
-    const [bottom, top] = (normal ?? [NaN, NaN]).map((end) => Math.max(0, Math.min(100, heightOf(end)))) as [number, number];
+    const [bottom, top] = (normal ?? [NaN, NaN]).map((end) =>
+      Math.max(0, Math.min(100, heightOf(end))),
+    ) as [number, number];
     return bottom > top ? { top, height: bottom - top } : undefined;
   });
 </script>
 
 <svg class:small viewBox="0 0 1000 100" preserveAspectRatio="none" role="img" aria-label={label}>
-  {#if band}<rect class="normal" y={band.top} width="1000" height={band.height}><title>Normal</title></rect>{/if}
+  {#if band}<rect class="normal" y={band.top} width="1000" height={band.height}
+      ><title>Normal</title></rect
+    >{/if}
   {#each curve.gaps as gap, i (i)}
-    <rect class="gap" x={gap.left * 1000} width={Math.max(2, gap.width * 1000)} y="-5" height="110"><title>{gap.why}</title></rect>
+    <rect class="gap" x={gap.left * 1000} width={Math.max(2, gap.width * 1000)} y="-5" height="110"
+      ><title>{gap.why}</title></rect
+    >
   {/each}
   <path class="band" d={curve.band} />
   <path class="commanded" d={curve.commanded}><title>Setpoint</title></path>
-  {#if limitY >= 0 && limitY <= 100}<path class="limit" d="M0 {limitY}H1000"><title>Limit</title></path>{/if}
+  {#if limitY >= 0 && limitY <= 100}<path class="limit" d="M0 {limitY}H1000"
+      ><title>Limit</title></path
+    >{/if}
   <path class="uncertain" d={curve.uncertain} />
   <path class="line" d={curve.line} />
 </svg>

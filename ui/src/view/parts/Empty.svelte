@@ -1,10 +1,17 @@
-<!-- An empty state: an icon, a title that says what is missing, and an optional explanation with the next step. -->
+<!--
+  An empty state: an icon, a title that says what is missing, and an optional explanation with the
+  next step.
+-->
 <script lang="ts">
   import type { Snippet } from 'svelte';
   import Icon from './Icon.svelte';
   import type { IconName } from './icons';
 
-  let { icon = 'info', title, children }: { icon?: IconName; title: string; children?: Snippet } = $props();
+  let {
+    icon = 'info',
+    title,
+    children,
+  }: { icon?: IconName; title: string; children?: Snippet } = $props();
 </script>
 
 <div>

@@ -1,6 +1,7 @@
 <!-- A list of names with their values, such as parameters or a result. -->
 <script lang="ts">
-  let { label, rows }: { label: string; rows: readonly (readonly [name: string, text: string])[] } = $props();
+  let { label, rows }: { label: string; rows: readonly (readonly [name: string, text: string])[] } =
+    $props();
 </script>
 
 {#if rows.length > 0}

@@ -1,4 +1,7 @@
-<!-- A button that needs a permission. If the user lacks it, the button is disabled and its tooltip names the required role. -->
+<!--
+  A button that needs a permission. If the user lacks it, the button is disabled and its tooltip
+  names the required role.
+-->
 <script lang="ts">
   import type { Snippet } from 'svelte';
   import type { Call } from '../../access/permissions';
@@ -20,4 +23,6 @@
   const denial = $derived(page.access.denial(call, on));
 </script>
 
-<button class:primary disabled={disabled || !!denial} title={denial ?? title} {onclick}>{@render children()}</button>
+<button class:primary disabled={disabled || !!denial} title={denial ?? title} {onclick}
+  >{@render children()}</button
+>

@@ -1,11 +1,15 @@
-<!-- A line icon in the colour of the text. It is decoration: a button that shows only an icon needs an `aria-label`. -->
+<!--
+  A line icon in the colour of the text. It is decoration: a button that shows only an icon needs an
+  `aria-label`.
+-->
 <script lang="ts">
   import { type IconName, ICONS } from './icons';
 
   let { name, size = 16 }: { name: IconName; size?: number } = $props();
 </script>
 
-<svg viewBox="0 0 16 16" width={size} height={size} aria-hidden="true"><path d={ICONS[name]} /></svg>
+<svg viewBox="0 0 16 16" width={size} height={size} aria-hidden="true"><path d={ICONS[name]} /></svg
+>
 
 <style>
   svg {

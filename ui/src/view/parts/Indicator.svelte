@@ -1,4 +1,7 @@
-<!-- An analog indicator: a pointer on a scale, with the normal range, the exceeded limit and the setpoint. -->
+<!--
+  An analog indicator: a pointer on a scale, with the normal range, the exceeded limit and the
+  setpoint.
+-->
 <script lang="ts">
   import { positionOn, type Scale } from '../../data/bands';
   import { formatBound, formatNumber } from '../../format/number';
@@ -42,7 +45,11 @@
   {#if ends}<span class="quiet">{formatBound(scale.min)}</span>{/if}
   <div class="scale" role="img" aria-label={label}>
     {#if scale.normal}{@render part('normal', scale.normal[0], scale.normal[1])}{/if}
-    {#if exceeded}{@render part(`passed p${exceeded.priority}`, Math.min(value, exceeded.at), Math.max(value, exceeded.at))}{/if}
+    {#if exceeded}{@render part(
+        `passed p${exceeded.priority}`,
+        Math.min(value, exceeded.at),
+        Math.max(value, exceeded.at),
+      )}{/if}
     {#if !Number.isNaN(setpoint)}<i class="setpoint" style:left="{percent(setpoint)}%"></i>{/if}
     {#if !Number.isNaN(value)}<b class={beyond} style:left="{percent(value)}%"></b>{/if}
   </div>

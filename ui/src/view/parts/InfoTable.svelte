@@ -1,4 +1,7 @@
-<!-- A short read-only table. On a phone, each row is a card: the first cell is its heading, and the others are labelled by `data-head`. -->
+<!--
+  A short read-only table. On a phone, each row is a card: the first cell is its heading, and the
+  others are labelled by `data-head`.
+-->
 <script lang="ts" generics="Row">
   import type { Snippet } from 'svelte';
 

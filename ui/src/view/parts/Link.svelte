@@ -5,7 +5,10 @@
   import type { AppState } from '../../state/page.svelte';
   import type { Route } from '../route';
 
-  interface Props extends Pick<HTMLAnchorAttributes, 'class' | 'title' | 'tabindex' | 'aria-current' | 'aria-keyshortcuts'> {
+  interface Props extends Pick<
+    HTMLAnchorAttributes,
+    'class' | 'title' | 'tabindex' | 'aria-current' | 'aria-keyshortcuts'
+  > {
     page: AppState;
     to: Partial<Route>;
     children: Snippet;

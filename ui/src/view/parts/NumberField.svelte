@@ -1,4 +1,7 @@
-<!-- A labelled field for an optional number. The browser's own number field drops a comma, so that 0,5 would become 5. -->
+<!--
+  A labelled field for an optional number. The browser's own number field drops a comma, so that 0,5
+  would become 5.
+-->
 <script lang="ts">
   import { parseNumber } from '../../format/parse-number';
   import { actionOf, EDITOR } from '../keys';
@@ -9,7 +12,10 @@
     min?: number;
     max?: number;
     placeholder?: string;
-    /** Receives a valid number, or undefined for an empty field. An invalid text stays in the field with its error. */
+    /**
+     * Receives a valid number, or undefined for an empty field. An invalid text stays in the field
+     * with its error.
+     */
     onchange: (value: number | undefined) => void;
   }
   let { label, value, min = -Infinity, max = Infinity, placeholder, onchange }: Props = $props();
@@ -19,7 +25,11 @@
   /** The text of the last finished edit. A new value replaces it. */
   let text = $derived(savedText);
   const parsed = $derived(text.trim() === '' ? undefined : parseNumber(text));
-  const problem = $derived(parsed && (parsed.number < min || parsed.number > max) ? `Type ${min} to ${max}.` : parsed?.problem);
+  const problem = $derived(
+    parsed && (parsed.number < min || parsed.number > max)
+      ? `Type ${min} to ${max}.`
+      : parsed?.problem,
+  );
 
   function finish({ currentTarget }: { currentTarget: HTMLInputElement }) {
     text = currentTarget.value;

@@ -1,4 +1,7 @@
-<!-- The marker of an alarm's priority, with its own shape, number and colour. It has a ring while the alarm is unacknowledged. -->
+<!--
+  The marker of an alarm's priority, with its own shape, number and colour. It has a ring while the
+  alarm is unacknowledged.
+-->
 <script lang="ts">
   import { type Priority, priorityName } from '../../format/alarm';
 
@@ -29,7 +32,13 @@
   aria-label="{priorityName(priority)}{unacknowledged ? ', not acknowledged' : ''}"
 >
   {#if unacknowledged}
-    <g class="ring"><path d={shape} class="edge" stroke-width="9" /><path d={shape} class="gap" stroke-width="5" /></g>
+    <g class="ring"
+      ><path d={shape} class="edge" stroke-width="9" /><path
+        d={shape}
+        class="gap"
+        stroke-width="5"
+      /></g
+    >
   {/if}
   <path d={shape} class="area" />
   {#if !small}<text x="12" y={priority === 2 ? 17.5 : 16}>{priority}</text>{/if}

@@ -15,7 +15,9 @@
 </script>
 
 {#if query.data !== undefined}
-  {#if query.error}<OutdatedNotice text="{subject} is as of {formatZonedClock(query.fetchedMs)}." />{/if}
+  {#if query.error}<OutdatedNotice
+      text="{subject} is as of {formatZonedClock(query.fetchedMs)}."
+    />{/if}
   {@render children(query.data)}
 {:else if query.error}
   <p class="quiet" title={query.error}>{subject} could not be loaded. Retrying.</p>

@@ -1,12 +1,17 @@
-<!-- A confirmation form that describes an operation. It asks for a reason, and for the user's name if it is unknown. Enter alone does not
-     confirm. -->
+<!--
+  A confirmation form that describes an operation. It asks for a reason, and for the user's name if
+  it is unknown. Enter alone does not confirm.
+-->
 <script lang="ts">
   import type { ComponentProps, Snippet } from 'svelte';
   import { actionOf, REVIEW } from '../keys';
   import ReasonFields from '../setpoint/ReasonFields.svelte';
   import OperationButton from './OperationButton.svelte';
 
-  interface Props extends Pick<ComponentProps<typeof OperationButton>, 'page' | 'call' | 'on' | 'noRetry' | 'needsLeader'> {
+  interface Props extends Pick<
+    ComponentProps<typeof OperationButton>,
+    'page' | 'call' | 'on' | 'noRetry' | 'needsLeader'
+  > {
     /** The operation, such as "Drain lab-a". */
     title: string;
     /** Whether the operation is possible, as far as the UI knows. */
@@ -42,7 +47,10 @@
 
   /** The name is unique to this form, so each review is a separate operation. */
   const name = $derived(`${title} ${idPrefix}`);
-  /** A pending request is retried with the form's content and cannot be withdrawn, so the form can be neither changed nor cancelled. */
+  /**
+   * A pending request is retried with the form's content and cannot be withdrawn, so the form can
+   * be neither changed nor cancelled.
+   */
   const isPending = $derived(page.operations.all.get(name)?.isPending === true);
 
   // Restore the focus on close, for users who opened the form with the keyboard.
@@ -72,12 +80,24 @@
   <div class="description" inert={isPending}>{@render children()}</div>
   {#if needsName}
     <div class="fields">
-      <ReasonFields {page} reason={hasReasonField ? reason : undefined} onreason={(text) => (reason = text)} bind:this={fields} />
+      <ReasonFields
+        {page}
+        reason={hasReasonField ? reason : undefined}
+        onreason={(text) => (reason = text)}
+        bind:this={fields}
+      />
     </div>
   {/if}
   <div class="buttons">
-    <OperationButton {page} {name} send={submit} ondone={onclose} disabled={!canConfirm} primary {...buttonProps} bind:this={button}
-      >{title}</OperationButton
+    <OperationButton
+      {page}
+      {name}
+      send={submit}
+      ondone={onclose}
+      disabled={!canConfirm}
+      primary
+      {...buttonProps}
+      bind:this={button}>{title}</OperationButton
     >
     <button disabled={isPending} onclick={onclose}>{cancelText}</button>
   </div>

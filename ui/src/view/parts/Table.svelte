@@ -1,4 +1,7 @@
-<!-- A virtualized table of any length. Arrow keys select a row, and Enter opens it. Columns that do not fit are hidden. -->
+<!--
+  A virtualized table of any length. Arrow keys select a row, and Enter opens it. Columns that do
+  not fit are hidden.
+-->
 <script lang="ts" generics="Row, Name extends string">
   import { type Snippet, untrack } from 'svelte';
   import { type Column, layOut } from '../../data/columns';
@@ -26,7 +29,10 @@
     rowsMax?: number;
     /** How many of the first rows stay in view while the others scroll. */
     pinned?: number;
-    /** The sort column, prefixed with a minus for descending order. Clicking a heading calls `onsort`. */
+    /**
+     * The sort column, prefixed with a minus for descending order. Clicking a heading calls
+     * `onsort`.
+     */
     sort?: string;
     onsort?: (sort: string) => void;
     /** The keys of the ticked rows. Ctrl+click toggles a row. */
@@ -51,7 +57,10 @@
     ontick,
   }: Props = $props();
 
-  /** Row heights in pixels. A normal row is large enough to touch at 200 % zoom, and the others without zoom. */
+  /**
+   * Row heights in pixels. A normal row is large enough to touch at 200 % zoom, and the others
+   * without zoom.
+   */
   const ROW_HEIGHT = 28;
   const TOUCH_HEIGHT = 44;
   const STACKED_HEIGHT = 52;
@@ -68,14 +77,20 @@
 
   const layout = $derived(layOut(columns, width, tenDigitsWidth / 10 || DEFAULT_DIGIT_WIDTH));
   const names = $derived(new Set(layout.shown.map(({ name }) => name)));
-  const rowHeight = $derived(layout.isStacked ? STACKED_HEIGHT : phone.current ? TOUCH_HEIGHT : ROW_HEIGHT);
+  const rowHeight = $derived(
+    layout.isStacked ? STACKED_HEIGHT : phone.current ? TOUCH_HEIGHT : ROW_HEIGHT,
+  );
   /** Pinned rows take at most half of the height. Any others scroll. */
   const stickyRows = $derived(Math.min(pinned, Math.floor(height / 2 / rowHeight)));
   const headerHeight = $derived((layout.isStacked ? 0 : HEADER_HEIGHT) + stickyRows * rowHeight);
-  const view = $derived(rowsInView(scrollTop, height - headerHeight, rowHeight, rows.length - stickyRows));
+  const view = $derived(
+    rowsInView(scrollTop, height - headerHeight, rowHeight, rows.length - stickyRows),
+  );
   const pinnedRows = $derived(rows.slice(0, stickyRows));
   const visible = $derived(rows.slice(stickyRows + view.from, stickyRows + view.to));
-  const isChosenRendered = $derived([...pinnedRows, ...visible].some((row) => idOf(row) === chosen));
+  const isChosenRendered = $derived(
+    [...pinnedRows, ...visible].some((row) => idOf(row) === chosen),
+  );
 
   export function focus(): void {
     grid?.focus();
@@ -84,7 +99,13 @@
   /** Scrolls as little as possible to show the selected row. */
   function reveal(): void {
     const at = rows.findIndex((row) => idOf(row) === chosen);
-    if (grid && at >= stickyRows) grid.scrollTop = scrollToRow(at - stickyRows, grid.scrollTop, height - headerHeight, rowHeight);
+    if (grid && at >= stickyRows)
+      grid.scrollTop = scrollToRow(
+        at - stickyRows,
+        grid.scrollTop,
+        height - headerHeight,
+        rowHeight,
+      );
   }
 
   function moveTo(at: number): void {
@@ -97,8 +118,8 @@
   $effect(() => {
     if (sort && grid) grid.scrollTop = 0;
   });
-  // Reveal the selected row when the selection or the height changes. Do not reveal it when rows are added or removed, because the user may
-  // have scrolled away.
+  // Reveal the selected row when the selection or the height changes. Do not reveal it when rows
+  // are added or removed, because the user may have scrolled away.
   $effect(() => {
     void [chosen, hasRows, height, rowHeight, sort, stickyRows];
     untrack(reveal);
@@ -112,7 +133,16 @@
     event.preventDefault();
     if (action === 'leave') onchoose('');
     else if (action !== 'open')
-      moveTo({ next: at + 1, previous: at - 1, below: at + rowsPerScreen, above: at - rowsPerScreen, first: 0, last: rows.length }[action]);
+      moveTo(
+        {
+          next: at + 1,
+          previous: at - 1,
+          below: at + rowsPerScreen,
+          above: at - rowsPerScreen,
+          first: 0,
+          last: rows.length,
+        }[action],
+      );
     else if (at >= 0) onopen();
   }
 </script>
@@ -168,8 +198,9 @@
           class:figure={isNumeric}
           aria-sort={sort === name ? 'ascending' : sort === `-${name}` ? 'descending' : undefined}
         >
-          {#if onsort && !layout.isStacked}<button tabindex="-1" onclick={() => (onsort(sort === name ? `-${name}` : name), focus())}
-              >{title}</button
+          {#if onsort && !layout.isStacked}<button
+              tabindex="-1"
+              onclick={() => (onsort(sort === name ? `-${name}` : name), focus())}>{title}</button
             >{:else}{title}{/if}
         </span>
       {/each}
@@ -179,7 +210,12 @@
     <div class="none">{@render none()}</div>
   {:else}
     {#if stickyRows > 0}
-      <div role="rowgroup" class="held" style:top="{headerHeight - stickyRows * rowHeight}px" style:height="{stickyRows * rowHeight}px">
+      <div
+        role="rowgroup"
+        class="held"
+        style:top="{headerHeight - stickyRows * rowHeight}px"
+        style:height="{stickyRows * rowHeight}px"
+      >
         {@render rowGroup(pinnedRows, 0, 0)}
       </div>
     {/if}
@@ -201,7 +237,10 @@
   .grid:focus-visible {
     outline-offset: -3px;
   }
-  /* The widths of letters are given in digits of at least 0.69 em. A font with narrower digits need not have narrower letters. */
+  /*
+   * The widths of letters are given in digits of at least 0.69 em. A font with narrower digits need
+   * not have narrower letters.
+   */
   .digits {
     min-width: 6.9em;
     position: absolute;

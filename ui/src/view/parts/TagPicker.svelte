@@ -1,4 +1,7 @@
-<!-- A search box that finds a tag by its path, title, description or device. The matches are listed below it while it has the focus. -->
+<!--
+  A search box that finds a tag by its path, title, description or device. The matches are listed
+  below it while it has the focus.
+-->
 <script lang="ts">
   import { formatUnit } from '../../format/number';
   import type { AppState } from '../../state/page.svelte';
@@ -27,7 +30,9 @@
   const choices = $derived(isOpen ? tagChoices(page.config.site) : []);
   const matches = $derived(searchTags(choices, text).filter(({ tag }) => filter?.(tag) ?? true));
   const glob = $derived(acceptsGlobs && /^[\w./*?-]+$/.test(text) && /[*?]/.test(text) ? text : '');
-  const listed = $derived(glob ? [{ tag: glob, title: 'All tags that match', unit: '' }] : matches.slice(0, LISTED_MAX));
+  const listed = $derived(
+    glob ? [{ tag: glob, title: 'All tags that match', unit: '' }] : matches.slice(0, LISTED_MAX),
+  );
 
   function pick(tag: string | undefined) {
     if (tag === undefined) return;
@@ -39,7 +44,10 @@
     if (event.key === 'Enter' && isOpen) pick(listed[index]?.tag);
     else if (event.key === 'Escape' && isOpen) [text, isOpen] = ['', false];
     else if (event.key === 'ArrowDown' || event.key === 'ArrowUp') {
-      index = Math.max(0, Math.min(listed.length - 1, isOpen ? index + (event.key === 'ArrowDown' ? 1 : -1) : 0));
+      index = Math.max(
+        0,
+        Math.min(listed.length - 1, isOpen ? index + (event.key === 'ArrowDown' ? 1 : -1) : 0),
+      );
       isOpen = true;
       list?.children[index]?.scrollIntoView({ block: 'nearest' });
     } else return;

@@ -1,4 +1,7 @@
-<!-- A field for a date and a time in the chosen zone. It asks which time is meant if the clocks go back, and refuses a skipped time. -->
+<!--
+  A field for a date and a time in the chosen zone. It asks which time is meant if the clocks go
+  back, and refuses a skipped time.
+-->
 <script lang="ts">
   import { formatLocalInput, localTimeCandidates, zoneLabel } from '../../format/time';
 
@@ -42,9 +45,14 @@
     {oninput}
   />
   {#if candidates.length > 1}
-    <select aria-label="This time occurs twice" onchange={(event) => onchange(Number(event.currentTarget.value))}>
+    <select
+      aria-label="This time occurs twice"
+      onchange={(event) => onchange(Number(event.currentTarget.value))}
+    >
       {#each candidates as time, index (time)}
-        <option value={time} selected={Math.abs(time - (value ?? 0)) < 1_000}>{zoneLabel(time)} ({index ? 'second' : 'first'})</option>
+        <option value={time} selected={Math.abs(time - (value ?? 0)) < 1_000}
+          >{zoneLabel(time)} ({index ? 'second' : 'first'})</option
+        >
       {/each}
     </select>
   {:else}

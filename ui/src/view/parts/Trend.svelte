@@ -26,7 +26,12 @@
     chosen={zoomOf(route) ? '' : parseWindow(route.window).name}
     onchoose={(window) => page.address.go({ window, ...zoomRoute(undefined) })}
   />
-  <PagePlot {page} subject={formatTraces([{ tag, range: {} }])} defaultMs={windowNamed('').ms} {scale} />
+  <PagePlot
+    {page}
+    subject={formatTraces([{ tag, range: {} }])}
+    defaultMs={windowNamed('').ms}
+    {scale}
+  />
 </div>
 
 <style>

@@ -17,10 +17,14 @@
 
   const count = $derived(layout.points.flat().filter(Boolean).length);
   const skipped = $derived(
-    curves.flatMap((curve) => curve.x.filter((value, i) => Number.isFinite(value + (curve.y[i] ?? NaN)))).length - count,
+    curves.flatMap((curve) =>
+      curve.x.filter((value, i) => Number.isFinite(value + (curve.y[i] ?? NaN))),
+    ).length - count,
   );
   const description = $derived.by(() => {
-    const [across, up] = layout.axes.map(({ bottom, top }) => `${formatBound(bottom)} to ${formatBound(top)}`);
+    const [across, up] = layout.axes.map(
+      ({ bottom, top }) => `${formatBound(bottom)} to ${formatBound(top)}`,
+    );
     return `${y.title} (${up}) against ${x.title} (${across}): ${count} points`;
   });
 
@@ -32,7 +36,9 @@
       const { bottom = 0, top = 0 } = layout.axes[side] ?? {};
       return formatTagValue(values[found.point] ?? NaN, undefined, top - bottom);
     });
-    const text = [`${curve.name}: ${up} at ${across}`, curve.describe?.(found.point)].filter(Boolean).join(', ');
+    const text = [`${curve.name}: ${up} at ${across}`, curve.describe?.(found.point)]
+      .filter(Boolean)
+      .join(', ');
     return { text, pixel: layout.points[found.curve]?.[found.point] ?? [0, 0] };
   });
   const point = ({ offsetX, offsetY }: PointerEvent) => (pointer = [offsetX, offsetY]);
@@ -40,7 +46,12 @@
 
 <figure>
   <div role="img" aria-label={description} bind:clientWidth={width} bind:clientHeight={height}>
-    <canvas bind:this={canvas} onpointerdown={point} onpointermove={point} onmouseleave={() => (pointer = undefined)}></canvas>
+    <canvas
+      bind:this={canvas}
+      onpointerdown={point}
+      onpointermove={point}
+      onmouseleave={() => (pointer = undefined)}
+    ></canvas>
     {#if nearest}<i style:left="{nearest.pixel[0]}px" style:top="{nearest.pixel[1]}px"></i>{/if}
   </div>
   <figcaption class="small quiet">

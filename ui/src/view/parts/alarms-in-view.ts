@@ -1,4 +1,5 @@
-// Tracks the alarms that a page shows in the visible part of the window, so that a phone's alarm line does not repeat one of them.
+// Tracks the alarms that a page shows in the visible part of the window, so that a phone's alarm
+// line does not repeat one of them.
 
 import type { Attachment } from 'svelte/attachments';
 import { SvelteMap } from 'svelte/reactivity';

@@ -1,6 +1,7 @@
 // Loads the script with the editors. The first values do not wait for it.
 //
-// It can come only from the node that served the page, and that node may die. It is therefore fetched as soon as the values have arrived.
+// It can come only from the node that served the page, and that node may die. It is therefore
+// fetched as soon as the values have arrived.
 
 export type Editors = typeof import('../editors');
 

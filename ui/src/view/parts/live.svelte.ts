@@ -6,14 +6,20 @@ import { formatReading } from '../tags/reading';
 
 export class LiveTag {
   private readonly signal = new RowSignal();
-  private readonly id = $derived.by(() => (this.page.tags.snapshots >= 0 ? this.page.tags.store.idOf(this.tag()) : undefined));
+  private readonly id = $derived.by(() =>
+    this.page.tags.snapshots >= 0 ? this.page.tags.store.idOf(this.tag()) : undefined,
+  );
 
   /** The tag's metadata, or undefined if there is no such tag. */
-  readonly reading = $derived.by(() => (this.page.tags.snapshots >= 0 ? this.page.tags.readingOf(this.tag()) : undefined));
+  readonly reading = $derived.by(() =>
+    this.page.tags.snapshots >= 0 ? this.page.tags.readingOf(this.tag()) : undefined,
+  );
   /** The formatted value and its trust level. */
   readonly shown = $derived.by(() => {
     this.follow();
-    return this.id === undefined ? undefined : formatReading(this.page.tags.store, this.id, this.page.site.ms);
+    return this.id === undefined
+      ? undefined
+      : formatReading(this.page.tags.store, this.id, this.page.site.ms);
   });
   /** The numeric value, or NaN if there is no trustworthy one. */
   readonly number = $derived.by(() => {

@@ -1,4 +1,5 @@
-// The displayed queries whose last update failed. The status bar reports them, because a message beside the data would move its controls.
+// The displayed queries whose last update failed. The status bar reports them, because a message
+// beside the data would move its controls.
 
 import { SvelteMap } from 'svelte/reactivity';
 

@@ -15,7 +15,9 @@ export interface TagChoice {
 
 const cache = new WeakMap<Site, TagChoice[]>();
 
-/** Returns all tags, sorted by path. The list is built once for each version of the configuration. */
+/**
+ * Returns all tags, sorted by path. The list is built once for each version of the configuration.
+ */
 export function tagChoices(site: Site | undefined): readonly TagChoice[] {
   if (!site) return [];
   const choices =
@@ -26,7 +28,13 @@ export function tagChoices(site: Site | undefined): readonly TagChoice[] {
           const tag = `${device.segment}/${deviceName}/${name}`;
           const title = titleOf(tag, site);
           const names = `${tag} ${title}`.toLowerCase();
-          return { tag, title, unit, names, text: `${names} ${unit} ${description} ${device.description}`.toLowerCase() };
+          return {
+            tag,
+            title,
+            unit,
+            names,
+            text: `${names} ${unit} ${description} ${device.description}`.toLowerCase(),
+          };
         }),
       )
       .sort((a, b) => (a.tag < b.tag ? -1 : 1));
@@ -34,9 +42,15 @@ export function tagChoices(site: Site | undefined): readonly TagChoice[] {
   return choices;
 }
 
-/** Returns the tags that contain every word of the query. Matches in the path or title come before matches in a description. */
+/**
+ * Returns the tags that contain every word of the query. Matches in the path or title come before
+ * matches in a description.
+ */
 export function searchTags(choices: readonly TagChoice[], query: string): TagChoice[] {
   const words = query.toLowerCase().match(/[^\s*]+/g) ?? [];
   const hasAll = (text: string) => words.every((word) => text.includes(word));
-  return [...choices.filter(({ names }) => hasAll(names)), ...choices.filter(({ names, text }) => !hasAll(names) && hasAll(text))];
+  return [
+    ...choices.filter(({ names }) => hasAll(names)),
+    ...choices.filter(({ names, text }) => !hasAll(names) && hasAll(text)),
+  ];
 }

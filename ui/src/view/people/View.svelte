@@ -18,7 +18,16 @@
   import InfoTable from '../parts/InfoTable.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
   import Panel from '../parts/Panel.svelte';
-  import { ADD, ADD_GROUP, groupForms, OWN_PASSWORD, revokeForm, tokenForm, type FormSpec, userForms } from './forms';
+  import {
+    ADD,
+    ADD_GROUP,
+    groupForms,
+    OWN_PASSWORD,
+    revokeForm,
+    tokenForm,
+    type FormSpec,
+    userForms,
+  } from './forms';
 
   let { page }: { page: AppState } = $props();
 
@@ -44,7 +53,10 @@
   $effect(() => (form ? undefined : tokens.start()));
 
   async function send(field: (name: string) => string) {
-    const response = await form?.send(client.auth, field, { id: uuidV7(timer.siteMs()), reason: field('reason') });
+    const response = await form?.send(client.auth, field, {
+      id: uuidV7(timer.siteMs()),
+      reason: field('reason'),
+    });
     newToken = response && 'token' in response ? String(response.token) : '';
     form = undefined;
   }
@@ -54,7 +66,9 @@
 
 {#snippet buttons(forms: (FormSpec | false)[])}
   <div class="buttons">
-    {#each forms.filter((each) => !!each) as each}<button onclick={() => (form = each)}>{each.verb}</button>{/each}
+    {#each forms.filter((each) => !!each) as each}<button onclick={() => (form = each)}
+        >{each.verb}</button
+      >{/each}
   </div>
 {/snippet}
 
@@ -78,14 +92,29 @@
     {#if isAdmin}
       <QueryResult query={users} subject="The list of users">
         {#snippet children(rows)}
-          <InfoTable label="Users" heads={['Name', 'Grants', 'Login', 'Actions']} {rows} idOf={({ name }) => name}>
+          <InfoTable
+            label="Users"
+            heads={['Name', 'Grants', 'Login', 'Actions']}
+            {rows}
+            idOf={({ name }) => name}
+          >
             {#snippet cells(user)}
               <th scope="row">{user.name}</th>
               <td data-head="Grants">{user.grants.join(', ')}</td>
               <td data-head="Login"
-                >{user.disabled ? 'disabled' : user.source !== 'local' ? 'oidc' : user.hasPassword ? 'password' : 'tokens only'}</td
+                >{user.disabled
+                  ? 'disabled'
+                  : user.source !== 'local'
+                    ? 'oidc'
+                    : user.hasPassword
+                      ? 'password'
+                      : 'tokens only'}</td
               >
-              <td data-head="Actions">{@render buttons(userForms(user, access.isSession && user.name === access.name))}</td>
+              <td data-head="Actions"
+                >{@render buttons(
+                  userForms(user, access.isSession && user.name === access.name),
+                )}</td
+              >
             {/snippet}
           </InfoTable>
         {/snippet}
@@ -99,7 +128,12 @@
     <Panel title="Groups of {provider}">
       <QueryResult query={groups} subject="The list of groups">
         {#snippet children(rows)}
-          <InfoTable label="Groups" heads={['Group', 'Grants', 'Actions']} {rows} idOf={({ name }) => name}>
+          <InfoTable
+            label="Groups"
+            heads={['Group', 'Grants', 'Actions']}
+            {rows}
+            idOf={({ name }) => name}
+          >
             {#snippet cells(group)}
               <th scope="row">{group.name}</th>
               <td data-head="Grants">{group.grants.join(', ')}</td>
@@ -114,11 +148,18 @@
   <Panel title="Tokens and sessions">
     <QueryResult query={tokens} subject="The list of tokens">
       {#snippet children(rows)}
-        <InfoTable label="Tokens" heads={['Label', 'Owner', 'Grants', 'Used', 'Expires', 'Actions']} {rows} idOf={({ tokenId }) => tokenId}>
+        <InfoTable
+          label="Tokens"
+          heads={['Label', 'Owner', 'Grants', 'Used', 'Expires', 'Actions']}
+          {rows}
+          idOf={({ tokenId }) => tokenId}
+        >
           {#snippet cells(token)}
             <th scope="row">
               {token.label || 'session'}
-              <span class="quiet small">{token.tokenId === access.me?.tokenId ? 'this one' : token.tokenId}</span>
+              <span class="quiet small"
+                >{token.tokenId === access.me?.tokenId ? 'this one' : token.tokenId}</span
+              >
               <b>{token.exposed ? 'Exposed: revoke it' : ''}</b>
             </th>
             <td data-head="Owner">{token.person || 'site'}</td>
@@ -130,7 +171,10 @@
         </InfoTable>
       {/snippet}
     </QueryResult>
-    {@render buttons([(isAdmin || access.isSession) && tokenForm(false), isAdmin && tokenForm(true)])}
+    {@render buttons([
+      (isAdmin || access.isSession) && tokenForm(false),
+      isAdmin && tokenForm(true),
+    ])}
   </Panel>
 </div>
 

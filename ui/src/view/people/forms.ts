@@ -15,7 +15,11 @@ export interface FormSpec {
   /** A note that is shown above the fields. */
   note: string;
   fields: Field[];
-  send(auth: AuthApi, field: (name: string) => string, common: { id: string; reason: string }): Promise<object>;
+  send(
+    auth: AuthApi,
+    field: (name: string) => string,
+    common: { id: string; reason: string },
+  ): Promise<object>;
 }
 
 /** Throws a validation error. */
@@ -23,8 +27,13 @@ function invalid(message: string): never {
   throw new Refusal(400, { message });
 }
 
-const GRANTS: Field = { name: 'grants', label: 'Grants', hint: 'operator@segment/cryo, acknowledge' };
-const ROLES_NOTE = 'Roles are viewer, operator, engineer and admin; @segment/…, @device/… or @group/… narrows one.';
+const GRANTS: Field = {
+  name: 'grants',
+  label: 'Grants',
+  hint: 'operator@segment/cryo, acknowledge',
+};
+const ROLES_NOTE =
+  'Roles are viewer, operator, engineer and admin; @segment/…, @device/… or @group/… narrows one.';
 const NEW_PASSWORD_FIELDS: Field[] = [
   { name: 'new', label: 'New password', kind: 'new-password', hint: '10 characters or more' },
   { name: 'again', label: 'Repeat password', kind: 'new-password' },
@@ -34,7 +43,13 @@ const REVOCATION_NOTE = 'All sessions and tokens of this user end at once.';
 const grantsOf = (field: (name: string) => string) => field('grants').match(/[^\s,;]+/g) ?? [];
 const passwordOf = (field: (name: string) => string) =>
   field('new') === field('again') ? field('new') : invalid('The two passwords differ.');
-const form = (verb: string, subject: string, note: string, fields: Field[], send: FormSpec['send']): FormSpec => ({
+const form = (
+  verb: string,
+  subject: string,
+  note: string,
+  fields: Field[],
+  send: FormSpec['send'],
+): FormSpec => ({
   verb,
   subject,
   note,
@@ -42,8 +57,18 @@ const form = (verb: string, subject: string, note: string, fields: Field[], send
   send,
 });
 
-export const ADD = form('Add a user', '', ROLES_NOTE, [NAME, GRANTS, ...NEW_PASSWORD_FIELDS], (auth, field, common) =>
-  auth.addUser({ ...common, name: field('name').trim(), grants: grantsOf(field), password: passwordOf(field) }),
+export const ADD = form(
+  'Add a user',
+  '',
+  ROLES_NOTE,
+  [NAME, GRANTS, ...NEW_PASSWORD_FIELDS],
+  (auth, field, common) =>
+    auth.addUser({
+      ...common,
+      name: field('name').trim(),
+      grants: grantsOf(field),
+      password: passwordOf(field),
+    }),
 );
 
 export const OWN_PASSWORD = form(
@@ -51,14 +76,22 @@ export const OWN_PASSWORD = form(
   '',
   'Your other sessions end.',
   [PASSWORD, ...NEW_PASSWORD_FIELDS],
-  (auth, field, common) => auth.setPassword({ ...common, oldPassword: field('password'), password: passwordOf(field) }),
+  (auth, field, common) =>
+    auth.setPassword({ ...common, oldPassword: field('password'), password: passwordOf(field) }),
 );
 
-export function userForms({ name, grants, disabled, source }: PersonStatus, isOwnSession: boolean): FormSpec[] {
+export function userForms(
+  { name, grants, disabled, source }: PersonStatus,
+  isOwnSession: boolean,
+): FormSpec[] {
   const isLocal = source === 'local';
   const localForms = [
-    form('Change grants', `of ${name}`, ROLES_NOTE, [{ ...GRANTS, value: grants.join(', ') }], (auth, field, common) =>
-      auth.changeUser({ ...common, name, grants: grantsOf(field) }),
+    form(
+      'Change grants',
+      `of ${name}`,
+      ROLES_NOTE,
+      [{ ...GRANTS, value: grants.join(', ') }],
+      (auth, field, common) => auth.changeUser({ ...common, name, grants: grantsOf(field) }),
     ),
     form(
       'Set password',
@@ -66,7 +99,12 @@ export function userForms({ name, grants, disabled, source }: PersonStatus, isOw
       'The sessions of this user end.',
       isOwnSession ? [PASSWORD, ...NEW_PASSWORD_FIELDS] : NEW_PASSWORD_FIELDS,
       (auth, field, common) =>
-        auth.setPassword({ ...common, name, oldPassword: isOwnSession ? field('password') : '', password: passwordOf(field) }),
+        auth.setPassword({
+          ...common,
+          name,
+          oldPassword: isOwnSession ? field('password') : '',
+          password: passwordOf(field),
+        }),
     ),
   ];
   const removalNote = isLocal
@@ -74,10 +112,16 @@ export function userForms({ name, grants, disabled, source }: PersonStatus, isOw
     : `${REVOCATION_NOTE} The next login adds the user again. To prevent that, disable the user.`;
   return [
     ...(isLocal ? localForms : []),
-    form(disabled ? 'Enable' : 'Disable', name, disabled ? '' : REVOCATION_NOTE, [], (auth, _, common) =>
-      auth.changeUser({ ...common, name, disabled: !disabled }),
+    form(
+      disabled ? 'Enable' : 'Disable',
+      name,
+      disabled ? '' : REVOCATION_NOTE,
+      [],
+      (auth, _, common) => auth.changeUser({ ...common, name, disabled: !disabled }),
     ),
-    form('Remove', name, removalNote, [], (auth, _, common) => auth.removeUser({ ...common, name })),
+    form('Remove', name, removalNote, [], (auth, _, common) =>
+      auth.removeUser({ ...common, name }),
+    ),
   ];
 }
 
@@ -86,15 +130,22 @@ export const ADD_GROUP = form(
   '',
   `Write the group exactly as the provider does. Its members get the grants at their next login. ${ROLES_NOTE}`,
   [{ name: 'group', label: 'Group' }, GRANTS],
-  (auth, field, common) => auth.setGroup({ ...common, group: field('group').trim(), grants: grantsOf(field) }),
+  (auth, field, common) =>
+    auth.setGroup({ ...common, group: field('group').trim(), grants: grantsOf(field) }),
 );
 
 export function groupForms({ name: group, grants }: OidcGroup): FormSpec[] {
   return [
-    form('Change grants', `of ${group}`, ROLES_NOTE, [{ ...GRANTS, value: grants.join(', ') }], (auth, field, common) =>
-      auth.setGroup({ ...common, group, grants: grantsOf(field) }),
+    form(
+      'Change grants',
+      `of ${group}`,
+      ROLES_NOTE,
+      [{ ...GRANTS, value: grants.join(', ') }],
+      (auth, field, common) => auth.setGroup({ ...common, group, grants: grantsOf(field) }),
     ),
-    form('Remove', group, 'Its members lose these grants at once.', [], (auth, _, common) => auth.setGroup({ ...common, group })),
+    form('Remove', group, 'Its members lose these grants at once.', [], (auth, _, common) =>
+      auth.setGroup({ ...common, group }),
+    ),
   ];
 }
 
@@ -105,21 +156,31 @@ export function tokenForm(ofSite: boolean): FormSpec {
     ofSite ? GRANTS : { ...GRANTS, isOptional: true, hint: 'all of yours' },
     { name: 'days', label: 'Days', value: '90' },
   ];
-  return form(ofSite ? 'Create a site token' : 'Create a token', '', ROLES_NOTE, fields, (auth, field, { reason }) => {
-    const days = parseNumber(field('days')).number;
-    if (!(days >= 1 && days <= 365)) invalid('A token lasts 1 to 365 days.');
-    return auth.createToken({
-      reason,
-      ofSite,
-      label: field('label').trim(),
-      grants: grantsOf(field),
-      validMs: BigInt(Math.round(days * DAY)),
-    });
-  });
+  return form(
+    ofSite ? 'Create a site token' : 'Create a token',
+    '',
+    ROLES_NOTE,
+    fields,
+    (auth, field, { reason }) => {
+      const days = parseNumber(field('days')).number;
+      if (!(days >= 1 && days <= 365)) invalid('A token lasts 1 to 365 days.');
+      return auth.createToken({
+        reason,
+        ofSite,
+        label: field('label').trim(),
+        grants: grantsOf(field),
+        validMs: BigInt(Math.round(days * DAY)),
+      });
+    },
+  );
 }
 
 export function revokeForm({ tokenId, label, person }: TokenStatus): FormSpec {
-  return form('Revoke', label || `a session of ${person}`, 'It ends at once, at every node.', [], (auth, _, common) =>
-    auth.revokeToken({ ...common, tokenId }),
+  return form(
+    'Revoke',
+    label || `a session of ${person}`,
+    'It ends at once, at every node.',
+    [],
+    (auth, _, common) => auth.revokeToken({ ...common, tokenId }),
   );
 }

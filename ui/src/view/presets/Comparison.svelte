@@ -1,4 +1,6 @@
-<!-- The saved and the current value of each row, with ramp times and refusals. Equal rows are folded. -->
+<!--
+  The saved and the current value of each row, with ramp times and refusals. Equal rows are folded.
+-->
 <script lang="ts">
   import type { ComparedRow } from '../../gen/labkeeper/v1/preset_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -21,25 +23,49 @@
 
   let showsEqual = $state(false);
   const equalCount = $derived(rows.filter(({ equal }) => equal).length);
-  const shown = $derived(rows.filter((row) => showsEqual || !row.equal || row.warnings.length > 0 || ticked?.includes(tagOf(row))));
+  const shown = $derived(
+    rows.filter(
+      (row) => showsEqual || !row.equal || row.warnings.length > 0 || ticked?.includes(tagOf(row)),
+    ),
+  );
 </script>
 
 {#if shown.length > 0}
-  <InfoTable label="Comparison" heads={['Tag', `${saved} `, current, 'Difference']} rows={shown} idOf={tagOf}>
+  <InfoTable
+    label="Comparison"
+    heads={['Tag', `${saved} `, current, 'Difference']}
+    rows={shown}
+    idOf={tagOf}
+  >
     {#snippet cells(row)}
       {@const tag = tagOf(row)}
       {@const labels = page.config.tagOf(tag)?.labels}
-      <RowHead {page} {tag} checked={ticked?.includes(tag) ?? false} onchange={ontick && ((isTicked) => ontick(tag, isTicked))} />
-      <td data-head={saved}><b>{quantity(row.saved?.value, row.saved?.unit || page.config.tagOf(tag)?.unit, labels)}</b></td>
+      <RowHead
+        {page}
+        {tag}
+        checked={ticked?.includes(tag) ?? false}
+        onchange={ontick && ((isTicked) => ontick(tag, isTicked))}
+      />
+      <td data-head={saved}
+        ><b>{quantity(row.saved?.value, row.saved?.unit || page.config.tagOf(tag)?.unit, labels)}</b
+        ></td
+      >
       <td data-head={current} class="value">{quantity(row.current, row.currentUnit, labels)}</td>
       <td data-head="Difference">
         <div>
           {difference(row)}
-          {#if row.rampMs > 0n && !row.equal}<span class="chip">Ramp of {formatRampTime(Number(row.rampMs))}</span>{/if}
+          {#if row.rampMs > 0n && !row.equal}<span class="chip"
+              >Ramp of {formatRampTime(Number(row.rampMs))}</span
+            >{/if}
           {#if row.saved?.noWait}<span class="chip">No wait</span>{/if}
           {#if row.note}<p class="quiet">{row.note}</p>{/if}
           {#each row.warnings as warning, i (i)}<p><b>Warning:</b> {warning}.</p>{/each}
-          {#each ticked ? row.refusals : [] as { message, remedy }, i (i)}<p class="error-text" title={remedy}>Refused: {message}</p>{/each}
+          {#each ticked ? row.refusals : [] as { message, remedy }, i (i)}<p
+              class="error-text"
+              title={remedy}
+            >
+              Refused: {message}
+            </p>{/each}
         </div>
       </td>
     {/snippet}

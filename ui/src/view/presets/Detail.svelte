@@ -3,7 +3,11 @@
   import { fromJson } from '@bufbuild/protobuf';
   import { presetsApi } from '../../api/presets';
   import { formatMoment } from '../../format/time';
-  import { type GetPresetResponse, GetPresetResponseSchema, type PresetSummary } from '../../gen/labkeeper/v1/preset_pb.js';
+  import {
+    type GetPresetResponse,
+    GetPresetResponseSchema,
+    type PresetSummary,
+  } from '../../gen/labkeeper/v1/preset_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import GuardedButton from '../parts/GuardedButton.svelte';
   import Icon from '../parts/Icon.svelte';
@@ -55,13 +59,19 @@
     {#if summary?.description}<p>{summary.description}</p>{/if}
     {#if summary?.revision}
       {@const { revision, author, timeUnixNs } = summary.revision}
-      <p class="quiet small">Revision {revision}, saved by {author} at {formatMoment(Number(timeUnixNs / 1_000_000n), page.site.ms)}</p>
+      <p class="quiet small">
+        Revision {revision}, saved by {author} at {formatMoment(
+          Number(timeUnixNs / 1_000_000n),
+          page.site.ms,
+        )}
+      </p>
     {/if}
   </header>
   {#if form === 'update'}<SaveForm {page} existing={name} onclose={close} />
   {:else if form === 'delete'}
     <Review {page} call="DeleteDocument" title="Delete preset" send={remove} onclose={close}>
-      No device is written, and a running restore continues. <code>labkeeper preset revert</code> can bring the preset back.
+      No device is written, and a running restore continues. <code>labkeeper preset revert</code> can
+      bring the preset back.
     </Review>
   {:else if form}<Editor {page} {name} stored={form} newest={summary?.revision} onclose={close} />
   {:else}
@@ -69,19 +79,32 @@
       <div class="toolbar">
         <label>
           Compare with
-          <select value={other} onchange={(event) => page.address.go({ tab: event.currentTarget.value })}>
+          <select
+            value={other}
+            onchange={(event) => page.address.go({ tab: event.currentTarget.value })}
+          >
             <option value="">the lab</option>
-            {#each all.filter((preset) => preset !== summary) as preset (preset.name)}<option>{preset.name}</option>{/each}
+            {#each all.filter((preset) => preset !== summary) as preset (preset.name)}<option
+                >{preset.name}</option
+              >{/each}
           </select>
         </label>
         {#if page.isOperable}
           <GuardedButton {page} call="SavePreset" onclick={() => (form = 'update')}>
             <Icon name="save" />Save current values …
           </GuardedButton>
-          <OperationButton {page} call="SavePreset" name="load preset {name}" send={async () => (form = await api.get(name))} noRetry>
+          <OperationButton
+            {page}
+            call="SavePreset"
+            name="load preset {name}"
+            send={async () => (form = await api.get(name))}
+            noRetry
+          >
             <Icon name="edit" />Edit
           </OperationButton>
-          <GuardedButton {page} call="DeleteDocument" onclick={() => (form = 'delete')}><Icon name="trash" />Delete …</GuardedButton>
+          <GuardedButton {page} call="DeleteDocument" onclick={() => (form = 'delete')}
+            ><Icon name="trash" />Delete …</GuardedButton
+          >
         {/if}
       </div>
     {/if}

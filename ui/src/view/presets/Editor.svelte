@@ -1,11 +1,18 @@
-<!-- Edits a stored preset: the order of its rows, their values, and whether a restore waits for them. It writes to no device. -->
+<!--
+  Edits a stored preset: the order of its rows, their values, and whether a restore waits for them.
+  It writes to no device.
+-->
 <script lang="ts">
   import { toJson } from '@bufbuild/protobuf';
   import { presetsApi } from '../../api/presets';
   import { formatSetpoint, parseEntry } from '../../command/entry';
   import { formatUnit } from '../../format/number';
   import type { DocumentRevision } from '../../gen/labkeeper/v1/document_pb.js';
-  import { type GetPresetResponse, GetPresetResponseSchema, type PresetRow } from '../../gen/labkeeper/v1/preset_pb.js';
+  import {
+    type GetPresetResponse,
+    GetPresetResponseSchema,
+    type PresetRow,
+  } from '../../gen/labkeeper/v1/preset_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import Check from '../parts/Check.svelte';
   import Icon from '../parts/Icon.svelte';
@@ -50,7 +57,9 @@
 
   function entryOf({ tag, value }: PresetRow) {
     const [text, config] = [typed[tag], page.config.tagOf(tag)];
-    return text === undefined ? { value, problem: '' } : parseEntry(text, config?.type ?? 'f64', config?.labels);
+    return text === undefined
+      ? { value, problem: '' }
+      : parseEntry(text, config?.type ?? 'f64', config?.labels);
   }
 
   function move(row: PresetRow, by: number) {
@@ -60,18 +69,42 @@
   }
 
   async function send(id: string, reason: string) {
-    const preset = { description, rows: rows.map((row) => ({ ...row, value: entryOf(row).value })) };
+    const preset = {
+      description,
+      rows: rows.map((row) => ({ ...row, value: entryOf(row).value })),
+    };
     const expectedRevision = replaced ?? stored.revision?.revision ?? 0n;
-    await presetsApi(page.client).save({ id, name, preset, reason, expectedRevision, actor: page.operator.actor });
+    await presetsApi(page.client).save({
+      id,
+      name,
+      preset,
+      reason,
+      expectedRevision,
+      actor: page.operator.actor,
+    });
     // The user may have left the page while the request was pending.
     draft.save(undefined);
   }
 </script>
 
-<Review {page} call="SavePreset" title="Save changes" canConfirm={rows.every((row) => entryOf(row).value)} {send} onclose={close}>
+<Review
+  {page}
+  call="SavePreset"
+  title="Save changes"
+  canConfirm={rows.every((row) => entryOf(row).value)}
+  {send}
+  onclose={close}
+>
   <div class="editor">
-    <label class="form-field">Description <input bind:value={description} placeholder="optional" /></label>
-    <InfoTable label="Rows" heads={['Tag', 'Value', 'Next row', 'Order']} {rows} idOf={({ tag }) => tag}>
+    <label class="form-field"
+      >Description <input bind:value={description} placeholder="optional" /></label
+    >
+    <InfoTable
+      label="Rows"
+      heads={['Tag', 'Value', 'Next row', 'Order']}
+      {rows}
+      idOf={({ tag }) => tag}
+    >
       {#snippet cells(row)}
         {@const { tag } = row}
         <RowHead {page} {tag} />
@@ -80,7 +113,10 @@
             <input
               aria-label="Value of {tag}"
               size="9"
-              bind:value={() => typed[tag] ?? formatSetpoint(row.value, page.config.tagOf(tag)?.labels), (text) => (typed[tag] = text)}
+              bind:value={
+                () => typed[tag] ?? formatSetpoint(row.value, page.config.tagOf(tag)?.labels),
+                (text) => (typed[tag] = text)
+              }
             />
             {formatUnit(row.unit)}
             <p class="error-text">{entryOf(row).problem}</p>
@@ -90,21 +126,33 @@
           <Check
             text="Waits for this one"
             checked={!row.noWait}
-            onchange={(waits) => (rows = rows.map((other) => (other === row ? { ...row, noWait: !waits } : other)))}
+            onchange={(waits) =>
+              (rows = rows.map((other) => (other === row ? { ...row, noWait: !waits } : other)))}
           />
         </td>
         <td data-head="Order" class="order">
-          <button class="ghost icon" aria-label="Move {tag} up" disabled={row === rows[0]} onclick={() => move(row, -1)}>
+          <button
+            class="ghost icon"
+            aria-label="Move {tag} up"
+            disabled={row === rows[0]}
+            onclick={() => move(row, -1)}
+          >
             <Icon name="up" />
           </button>
-          <button class="ghost icon" aria-label="Move {tag} down" disabled={row === rows.at(-1)} onclick={() => move(row, 1)}>
+          <button
+            class="ghost icon"
+            aria-label="Move {tag} down"
+            disabled={row === rows.at(-1)}
+            onclick={() => move(row, 1)}
+          >
             <Icon name="down" />
           </button>
           <button
             class="ghost icon"
             aria-label="Remove {tag}"
             disabled={rows.length === 1}
-            onclick={() => (rows = rows.filter((other) => other !== row))}><Icon name="trash" /></button
+            onclick={() => (rows = rows.filter((other) => other !== row))}
+            ><Icon name="trash" /></button
           >
         </td>
       {/snippet}

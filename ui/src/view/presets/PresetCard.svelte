@@ -13,7 +13,10 @@
   </div>{/if}
 
 <style>
-  /* A narrow card has no room for columns, so it lists each row's cells below one another, as a phone does. */
+  /*
+   * A narrow card has no room for columns, so it lists each row's cells below one another, as a
+   * phone does.
+   */
   @container (max-width: 440px) {
     div :global(table thead),
     div :global(table tbody td:empty) {

@@ -35,27 +35,43 @@
 
 <li data-state={restore.state}>
   <div class="toolbar">
-    <button class="ghost icon" aria-label="Show the rows" aria-expanded={showsRows} onclick={() => (choice = !showsRows)}>
+    <button
+      class="ghost icon"
+      aria-label="Show the rows"
+      aria-expanded={showsRows}
+      onclick={() => (choice = !showsRows)}
+    >
       <Icon name={showsRows ? 'down' : 'right'} />
     </button>
     <p>
       <span role="status"><b>{title}</b>, {doneCount} of {countRows(restore.rows.length)}</span>
       <span class="quiet">
-        by {restore.actor} at {formatMoment(Number(restore.startedUnixMs), page.site.ms)}{restore.reason && `: ${restore.reason}`}
+        by {restore.actor} at {formatMoment(
+          Number(restore.startedUnixMs),
+          page.site.ms,
+        )}{restore.reason && `: ${restore.reason}`}
       </span>
     </p>
     {#if isActive(restore) && page.isOperable}
-      <OperationButton {page} call="CancelRestore" name="cancel restore {restore.id}" send={cancel}>Cancel restore</OperationButton>
+      <OperationButton {page} call="CancelRestore" name="cancel restore {restore.id}" send={cancel}
+        >Cancel restore</OperationButton
+      >
     {:else if onundo && (isLatest || showsRows) && canOperate(page)}
       <GuardedButton {page} call="StartRestore" onclick={onundo}
         ><Icon name="undo" />{restore.undo ? 'Reverse this undo' : 'Undo this restore'} …</GuardedButton
       >
     {/if}
   </div>
-  {#if isRunning}<progress aria-label="Finished rows" max={restore.rows.length} value={doneCount}></progress>{/if}
+  {#if isRunning}<progress aria-label="Finished rows" max={restore.rows.length} value={doneCount}
+    ></progress>{/if}
   {#if restore.state === 'failed'}<p class="error-text">{restore.error?.message}</p>{/if}
   {#if showsRows}
-    <InfoTable label={title} heads={['Tag', 'Before', 'Target', 'Result']} rows={restore.rows} idOf={({ row }) => row?.tag ?? ''}>
+    <InfoTable
+      label={title}
+      heads={['Tag', 'Before', 'Target', 'Result']}
+      rows={restore.rows}
+      idOf={({ row }) => row?.tag ?? ''}
+    >
       {#snippet cells(restored)}
         {@const { tag = '', value, unit } = restored.row ?? {}}
         {@const labels = page.config.tagOf(tag)?.labels}
@@ -66,7 +82,8 @@
           <div>
             {#if hasSucceeded(restored)}<Icon name="check" />{/if}
             {describeRow(restored, isRunning)}
-            {#if restored.ramp}<Link {page} to={{ page: 'tags', subject: tag }}>Open the ramp</Link>{/if}
+            {#if restored.ramp}<Link {page} to={{ page: 'tags', subject: tag }}>Open the ramp</Link
+              >{/if}
           </div>
         </td>
       {/snippet}

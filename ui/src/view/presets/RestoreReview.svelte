@@ -1,4 +1,7 @@
-<!-- The review of a restore or an undo. It is not refreshed by itself, so that the confirmed rows are the ones that the user has read. -->
+<!--
+  The review of a restore or an undo. It is not refreshed by itself, so that the confirmed rows are
+  the ones that the user has read.
+-->
 <script lang="ts">
   import { presetsApi } from '../../api/presets';
   import type { AppState } from '../../state/page.svelte';
@@ -10,11 +13,19 @@
   import { countRows, formatRampTime, rampMs, tagOf } from './rows';
 
   /** `undo` is the id of the restore to undo, or empty. */
-  let { page, name, undo, onclose }: { page: AppState; name: string; undo: string; onclose: () => void } = $props();
+  let {
+    page,
+    name,
+    undo,
+    onclose,
+  }: { page: AppState; name: string; undo: string; onclose: () => void } = $props();
 
   const api = $derived(presetsApi(page.client));
   // svelte-ignore state_referenced_locally (`page` never changes)
-  const query = new Query(() => api.compare({ name, undo, actor: page.operator.actor }), page.timer);
+  const query = new Query(
+    () => api.compare({ name, undo, actor: page.operator.actor }),
+    page.timer,
+  );
   $effect(query.start);
 
   /** The user's own choices. The other rows are ticked if they differ. */
@@ -25,7 +36,14 @@
   const warnedCount = $derived(chosen.filter(({ warnings }) => warnings.length > 0).length);
 
   const send = (id: string, reason: string) =>
-    api.start({ id, name, undo, reason, actor: page.operator.actor, rows: chosen.flatMap(({ saved }) => saved ?? []) });
+    api.start({
+      id,
+      name,
+      undo,
+      reason,
+      actor: page.operator.actor,
+      rows: chosen.flatMap(({ saved }) => saved ?? []),
+    });
 </script>
 
 <Review
@@ -39,16 +57,24 @@
   <div class="review">
     <QueryResult {query} subject="The review">
       {#snippet children(rows)}
-        <Comparison {page} {rows} saved={undo ? 'Before' : 'Saved'} {ticked} ontick={(tag, isTicked) => (choices[tag] = isTicked)} />
+        <Comparison
+          {page}
+          {rows}
+          saved={undo ? 'Before' : 'Saved'}
+          {ticked}
+          ontick={(tag, isTicked) => (choices[tag] = isTicked)}
+        />
         <PinnedNotes {page} tags={ticked} />
         <p class="toolbar">
           <span>
-            {#if refusedCount > 0}<b>{countRows(refusedCount)} would be refused.</b> Untick refused rows, or remove the cause.
+            {#if refusedCount > 0}<b>{countRows(refusedCount)} would be refused.</b> Untick refused rows,
+              or remove the cause.
             {:else if chosen.length === 0}Nothing is ticked, so nothing would be written.
             {:else}
               {#if warnedCount > 0}<b>Read the warnings of {countRows(warnedCount)} first.</b>{/if}
               The rows are written in this order, and the first failure stops the rest.
-              {#if rampMs(chosen) > 0}<b>The ramps take about {formatRampTime(rampMs(chosen))}.</b>{/if}
+              {#if rampMs(chosen) > 0}<b>The ramps take about {formatRampTime(rampMs(chosen))}.</b
+                >{/if}
               You can close this page, and undo the restore later.
             {/if}
           </span>

@@ -1,4 +1,7 @@
-<!-- Saves the current or past values of some tags as a new preset, or as a new revision of an existing one. -->
+<!--
+  Saves the current or past values of some tags as a new preset, or as a new revision of an existing
+  one.
+-->
 <script lang="ts">
   import { describeError } from '../../api/client';
   import { presetsApi } from '../../api/presets';
@@ -12,8 +15,15 @@
   import RowHead from './RowHead.svelte';
   import { countRows, quantity, selectorOf } from './rows';
 
-  /** `existing` is the name of the preset to update, or empty. `onclose` receives the saved preset's name. */
-  let { page, existing, onclose }: { page: AppState; existing: string; onclose: (saved: string) => void } = $props();
+  /**
+   * `existing` is the name of the preset to update, or empty. `onclose` receives the saved preset's
+   * name.
+   */
+  let {
+    page,
+    existing,
+    onclose,
+  }: { page: AppState; existing: string; onclose: (saved: string) => void } = $props();
 
   /** The values are collected after this pause in typing, in ms. */
   const TYPING_MS = 250;
@@ -54,8 +64,12 @@
     let isCurrent = attempt >= 0;
     isLoading = true;
     const cancel = page.timer.after(TYPING_MS, async () => {
-      const result = await api.capture(request).catch((failure: unknown) => describeError(failure).message);
-      if (isCurrent) [captured, error, isLoading] = typeof result === 'string' ? [undefined, result, false] : [result, '', false];
+      const result = await api
+        .capture(request)
+        .catch((failure: unknown) => describeError(failure).message);
+      if (isCurrent)
+        [captured, error, isLoading] =
+          typeof result === 'string' ? [undefined, result, false] : [result, '', false];
     });
     return () => {
       isCurrent = false;
@@ -65,7 +79,14 @@
 
   async function send(id: string, reason: string) {
     const preset = { rows, description: description ?? captured?.preset?.description ?? '' };
-    await api.save({ id, name, preset, reason, expectedRevision: captured?.revision ?? 0n, actor: page.operator.actor });
+    await api.save({
+      id,
+      name,
+      preset,
+      reason,
+      expectedRevision: captured?.revision ?? 0n,
+      actor: page.operator.actor,
+    });
     saved = name;
     // The user may have left the page while the request was pending.
     draft.save(undefined);
@@ -87,11 +108,15 @@
 >
   <div class="form">
     <div class="fields">
-      {#if !existing}<label class="form-field">Name <input bind:value={typedName} placeholder="such as night" /></label>{/if}
+      {#if !existing}<label class="form-field"
+          >Name <input bind:value={typedName} placeholder="such as night" /></label
+        >{/if}
       <label class="form-field">
         Description
         <input
-          bind:value={() => description ?? captured?.preset?.description ?? '', (text) => (description = text)}
+          bind:value={
+            () => description ?? captured?.preset?.description ?? '', (text) => (description = text)
+          }
           placeholder="optional"
         />
       </label>
@@ -107,29 +132,59 @@
         {#each segments as segment (segment)}<option value="{segment}/**"></option>{/each}
       </datalist>
     </div>
-    {#if name && !isValidName}<p class="error-text">A name has at most 64 characters: a to z, digits, - and _.</p>{/if}
-    {#if captured?.revision}<p><b>This replaces revision {captured.revision} of {name}.</b> Its rows keep their order.</p>
-    {:else}<p class="quiet">A restore switches outputs off, then writes the other values, and then switches outputs on.</p>{/if}
+    {#if name && !isValidName}<p class="error-text">
+        A name has at most 64 characters: a to z, digits, - and _.
+      </p>{/if}
+    {#if captured?.revision}<p>
+        <b>This replaces revision {captured.revision} of {name}.</b> Its rows keep their order.
+      </p>
+    {:else}<p class="quiet">
+        A restore switches outputs off, then writes the other values, and then switches outputs on.
+      </p>{/if}
     <div class="toolbar">
-      <Check text="Take the values from the history" checked={isPast} onchange={(isOn) => (isPast = isOn)} />
-      {#if isPast}<TimeField label="Time of the values" value={atMs} onchange={(ms) => (atMs = ms)} />{/if}
-      <span class="push quiet" role="status">{isLoading ? 'Reading …' : countRows(rows.length)}</span>
+      <Check
+        text="Take the values from the history"
+        checked={isPast}
+        onchange={(isOn) => (isPast = isOn)}
+      />
+      {#if isPast}<TimeField
+          label="Time of the values"
+          value={atMs}
+          onchange={(ms) => (atMs = ms)}
+        />{/if}
+      <span class="push quiet" role="status"
+        >{isLoading ? 'Reading …' : countRows(rows.length)}</span
+      >
       <button class="ghost" onclick={() => (attempt += 1)}>Read again</button>
     </div>
     {#if error}<p class="error-text" role="alert">{error}</p>{/if}
     {#if captured?.preset?.rows.length}
       <div class="rows">
-        <InfoTable label="Values to save" heads={['Tag', 'Value']} rows={captured.preset.rows} idOf={({ tag }) => tag}>
+        <InfoTable
+          label="Values to save"
+          heads={['Tag', 'Value']}
+          rows={captured.preset.rows}
+          idOf={({ tag }) => tag}
+        >
           {#snippet cells({ tag, value, unit })}
-            <RowHead {page} {tag} checked={!unticked[tag]} onchange={(isTicked) => (unticked[tag] = !isTicked)} />
-            <td data-head="Value"><b>{quantity(value, unit, page.config.tagOf(tag)?.labels)}</b></td>
+            <RowHead
+              {page}
+              {tag}
+              checked={!unticked[tag]}
+              onchange={(isTicked) => (unticked[tag] = !isTicked)}
+            />
+            <td data-head="Value"><b>{quantity(value, unit, page.config.tagOf(tag)?.labels)}</b></td
+            >
           {/snippet}
         </InfoTable>
       </div>
     {/if}
     {#if differing.length > 0}
       <ul aria-label="Differences from the setpoints">
-        {#each differing as { tag } (tag)}<li><b>{tag}:</b> {captured?.differences[tag]}.</li>{/each}
+        {#each differing as { tag } (tag)}<li>
+            <b>{tag}:</b>
+            {captured?.differences[tag]}.
+          </li>{/each}
       </ul>
     {/if}
     {#if captured?.omitted.length}

@@ -1,4 +1,7 @@
-<!-- A preset beside the lab or another preset, with the review of a restore and the list of its restores. -->
+<!--
+  A preset beside the lab or another preset, with the review of a restore and the list of its
+  restores.
+-->
 <script lang="ts">
   import { describeError } from '../../api/client';
   import { Refusal } from '../../api/nodes';
@@ -15,7 +18,12 @@
   import { countRows, isActive } from './rows';
 
   /** The props must not change. A card (`isBrief`) shows only the latest restore. */
-  let { page, name, other = '', isBrief = false }: { page: AppState; name: string; other?: string; isBrief?: boolean } = $props();
+  let {
+    page,
+    name,
+    other = '',
+    isBrief = false,
+  }: { page: AppState; name: string; other?: string; isBrief?: boolean } = $props();
 
   /** How often the comparison is refreshed, in ms. It asks the owners of the tags. */
   const COMPARE_MS = 2_000;
@@ -25,10 +33,12 @@
   const api = $derived(presetsApi(page.client));
   /** Returns the rows, or the message that the preset does not exist. */
   const compare = () =>
-    api.compare({ name, other, cached: 'true', actor: page.operator.actor }).catch((error: unknown) => {
-      if (error instanceof Refusal && error.status === 404) return describeError(error).message;
-      throw error;
-    });
+    api
+      .compare({ name, other, cached: 'true', actor: page.operator.actor })
+      .catch((error: unknown) => {
+        if (error instanceof Refusal && error.status === 404) return describeError(error).message;
+        throw error;
+      });
   // svelte-ignore state_referenced_locally (`page` never changes)
   const comparison = new Query(compare, page.timer, COMPARE_MS);
   // svelte-ignore state_referenced_locally
@@ -60,14 +70,21 @@
           {@const count = rows.filter(({ equal }) => !equal).length}
           <div class="toolbar">
             <b>
-              {#if count > 0}{count} of {countRows(rows.length)} {count === 1 ? 'differs' : 'differ'} from {other || 'the lab'}
+              {#if count > 0}{count} of {countRows(rows.length)}
+                {count === 1 ? 'differs' : 'differ'} from {other || 'the lab'}
               {:else}<Icon name="check" /> Equal to {other || 'the lab'}{/if}
             </b>
             {#if canOperate(page)}
-              <GuardedButton {page} call="StartRestore" primary={count > 0 && !isBrief} onclick={() => (review = '')}>
+              <GuardedButton
+                {page}
+                call="StartRestore"
+                primary={count > 0 && !isBrief}
+                onclick={() => (review = '')}
+              >
                 <Icon name="play" />Restore …
               </GuardedButton>
-            {:else if page.isOperable}<span class="quiet">A phone cannot restore presets.</span>{/if}
+            {:else if page.isOperable}<span class="quiet">A phone cannot restore presets.</span
+              >{/if}
           </div>
           <Comparison {page} {rows} current={other || 'Current'} />
         {/if}

@@ -1,4 +1,7 @@
-<!-- The presets: a list, and the chosen preset. The URL holds the chosen one (`of`) and the one that it is compared with (`tab`). -->
+<!--
+  The presets: a list, and the chosen preset. The URL holds the chosen one (`of`) and the one that
+  it is compared with (`tab`).
+-->
 <script lang="ts" module>
   export const title = 'Presets';
   export const isSecondary = true;
@@ -31,7 +34,10 @@
 
   // svelte-ignore state_referenced_locally
   let isCreating = $state(page.isOperable && draftOf(page, 'save', '').load() !== undefined);
-  /** The preset that is shown if the URL names none. It stays the same when another user adds one, so that a draft is not lost. */
+  /**
+   * The preset that is shown if the URL names none. It stays the same when another user adds one,
+   * so that a draft is not lost.
+   */
   let first = $state('');
   $effect(() => void (first ||= query.data?.[0]?.name ?? ''));
   const chosen = $derived(page.address.route.subject || first);
@@ -73,21 +79,33 @@
         <nav aria-label="Presets">
           {@render newButton()}
           {#each all as { name, description, rowCount } (name)}
-            <Link {page} to={{ subject: name, tab: '' }} aria-current={name === chosen && !isCreating ? 'true' : undefined}>
+            <Link
+              {page}
+              to={{ subject: name, tab: '' }}
+              aria-current={name === chosen && !isCreating ? 'true' : undefined}
+            >
               <b>{name}</b>
-              <span class="quiet small">{countRows(rowCount)}{description && ` · ${description}`}</span>
+              <span class="quiet small"
+                >{countRows(rowCount)}{description && ` · ${description}`}</span
+              >
             </Link>
           {/each}
         </nav>
       {/if}
       {#if isCreating}<SaveForm {page} existing="" onclose={closeForm} />
       {:else if chosen}
-        {#key chosen}<Detail {page} name={chosen} {all} onchange={query.start} ondelete={forget} />{/key}
+        {#key chosen}<Detail
+            {page}
+            name={chosen}
+            {all}
+            onchange={query.start}
+            ondelete={forget}
+          />{/key}
       {:else}
         <div class="card">
           <Empty icon="preset" title="No presets yet">
-            A preset is a saved set of setpoints, such as the settings for the night. You can compare it with the lab, restore it after one
-            review, and undo the restore.
+            A preset is a saved set of setpoints, such as the settings for the night. You can
+            compare it with the lab, restore it after one review, and undo the restore.
             {@render newButton()}
           </Empty>
         </div>

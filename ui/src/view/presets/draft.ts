@@ -3,13 +3,19 @@
 import type { JsonValue } from '@bufbuild/protobuf';
 import type { AppState } from '../../state/page.svelte';
 
-/** The editor's draft. `stored` is a `GetPresetResponse` with the edited description and rows, and the revision that was edited. */
+/**
+ * The editor's draft. `stored` is a `GetPresetResponse` with the edited description and rows, and
+ * the revision that was edited.
+ */
 export interface EditDraft {
   stored: JsonValue;
   typed: Record<string, string>;
 }
 
-/** The draft of the form that saves the lab's values. The values are not part of it, because they are read again. */
+/**
+ * The draft of the form that saves the lab's values. The values are not part of it, because they
+ * are read again.
+ */
 export interface SaveDraft {
   typedName: string;
   description: string | undefined;
@@ -24,7 +30,10 @@ interface Drafts {
   save: SaveDraft;
 }
 
-/** Returns access to one form's draft. `name` is empty for a new preset. Saving `undefined` discards the draft. */
+/**
+ * Returns access to one form's draft. `name` is empty for a new preset. Saving `undefined` discards
+ * the draft.
+ */
 export function draftOf<Form extends keyof Drafts>(page: AppState, form: Form, name: string) {
   const { storage } = page.screens;
   // Two sites can share an origin, and two users can share a browser.

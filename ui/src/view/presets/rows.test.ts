@@ -5,19 +5,29 @@ import { ComparedRowSchema, RestoredRowSchema } from '../../gen/labkeeper/v1/pre
 import { describeRow, difference, formatRampTime, rampMs, selectorOf } from './rows';
 
 test('ramps without waiting overlap the following rows', () => {
-  const row = (ms: bigint, noWait: boolean) => create(ComparedRowSchema, { rampMs: ms, saved: { noWait } });
+  const row = (ms: bigint, noWait: boolean) =>
+    create(ComparedRowSchema, { rampMs: ms, saved: { noWait } });
   expect(rampMs([row(1_000n, false), row(5_000n, true), row(2_000n, false)])).toBe(6_000);
 });
 
 test('values of different units have no difference', () => {
   const number = (value: number) => ({ kind: { case: 'number', value } }) as const;
-  const row = (unit: string) => create(ComparedRowSchema, { saved: { value: number(12), unit }, current: number(10), currentUnit: 'A' });
+  const row = (unit: string) =>
+    create(ComparedRowSchema, {
+      saved: { value: number(12), unit },
+      current: number(10),
+      currentUnit: 'A',
+    });
   expect([difference(row('A')), difference(row('mA'))]).toEqual(['+2.000', '']);
 });
 
 test('a row that is written but not yet verified is not shown as done', () => {
-  const row = (ended: boolean) => create(RestoredRowSchema, { commandId: 'a', state: CommandState.WRITTEN, ended });
-  expect([describeRow(row(false), true), describeRow(row(true), true)]).toEqual(['Writing …', 'Written']);
+  const row = (ended: boolean) =>
+    create(RestoredRowSchema, { commandId: 'a', state: CommandState.WRITTEN, ended });
+  expect([describeRow(row(false), true), describeRow(row(true), true)]).toEqual([
+    'Writing …',
+    'Written',
+  ]);
 });
 
 test('ramp times are rounded up', () => {
@@ -26,6 +36,8 @@ test('ramp times are rounded up', () => {
 
 test('selects tags by a segment, a device, a part of their name or a glob', () => {
   const site = { segments: { cryo: {} }, devices: { 'stand-1': {} } };
-  const globs = ['cryo', 'stand-1', 'Valve', 'cryo/*/run', '**'].map((word) => selectorOf(word, site));
+  const globs = ['cryo', 'stand-1', 'Valve', 'cryo/*/run', '**'].map((word) =>
+    selectorOf(word, site),
+  );
   expect(globs).toEqual(['cryo/**', '*/stand-1/*', '*/*/*valve*', 'cryo/*/run', '**']);
 });

@@ -15,20 +15,36 @@ export function quantity(value: Value | undefined, unit = '', labels?: Labels): 
   return `${formatSetpoint(value, labels)} ${value ? formatUnit(unit) : ''}`.trim();
 }
 
-/** Returns the saved value minus the current one. It is empty unless both are numbers of one unit without a label. */
-export function difference({ saved, current, currentUnit, savedLabel, equal }: ComparedRow): string {
+/**
+ * Returns the saved value minus the current one. It is empty unless both are numbers of one unit
+ * without a label.
+ */
+export function difference({
+  saved,
+  current,
+  currentUnit,
+  savedLabel,
+  equal,
+}: ComparedRow): string {
   if (equal) return 'equal';
-  return saved?.value && !savedLabel && [currentUnit, ''].includes(saved.unit) ? deltaOf(current, saved.value) : '';
+  return saved?.value && !savedLabel && [currentUnit, ''].includes(saved.unit)
+    ? deltaOf(current, saved.value)
+    : '';
 }
 
-/** Formats the duration of a ramp. It is rounded up, so that a ramp never looks shorter than it is. */
+/**
+ * Formats the duration of a ramp. It is rounded up, so that a ramp never looks shorter than it is.
+ */
 export function formatRampTime(ms: number): string {
   const minutes = Math.ceil(ms / 60_000);
   if (minutes <= 2) return `${Math.ceil(ms / 1_000)} s`;
   return minutes < 120 ? `${minutes} min` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
 }
 
-/** Estimates how long the ramps of these rows take, in ms. A row without waiting overlaps the rows after it. */
+/**
+ * Estimates how long the ramps of these rows take, in ms. A row without waiting overlaps the rows
+ * after it.
+ */
 export function rampMs(rows: readonly ComparedRow[]): number {
   let [start, end] = [0, 0];
   for (const row of rows) {
@@ -38,10 +54,12 @@ export function rampMs(rows: readonly ComparedRow[]): number {
   return end;
 }
 
-export const hasSucceeded = ({ ended, state }: RestoredRow) => ended && [CommandState.WRITTEN, CommandState.VERIFIED].includes(state);
+export const hasSucceeded = ({ ended, state }: RestoredRow) =>
+  ended && [CommandState.WRITTEN, CommandState.VERIFIED].includes(state);
 
 /** Checks whether a restore is running or still has a command in progress. */
-export const isActive = ({ state, rows }: PresetRestore) => state === 'running' || rows.some((row) => row.commandId && !row.ended);
+export const isActive = ({ state, rows }: PresetRestore) =>
+  state === 'running' || rows.some((row) => row.commandId && !row.ended);
 
 const RAMP_STATES: Record<string, string> = {
   '': 'Writing …',
@@ -59,8 +77,14 @@ export function describeRow(row: RestoredRow, isRunning: boolean): string {
   return RAMP_STATES[row.ramp] ?? `Ramping, ${formatRampTime(Number(row.rampLeftMs))} left`;
 }
 
-/** Returns the glob for a typed word, which is a glob already, a segment, a device, or a part of a tag's name. */
-export function selectorOf(word: string, site: { segments?: object; devices?: object } | undefined): string {
+/**
+ * Returns the glob for a typed word, which is a glob already, a segment, a device, or a part of a
+ * tag's name.
+ */
+export function selectorOf(
+  word: string,
+  site: { segments?: object; devices?: object } | undefined,
+): string {
   if (!/^[\w-]+$/.test(word)) return word;
   if (Object.hasOwn(site?.segments ?? {}, word)) return `${word}/**`;
   return Object.hasOwn(site?.devices ?? {}, word) ? `*/${word}/*` : `*/*/*${word.toLowerCase()}*`;

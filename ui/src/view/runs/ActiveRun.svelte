@@ -18,7 +18,10 @@
   }
   let { page, run, hasProgram = false, onchange }: Props = $props();
 
-  /** The number of the journal's last steps in which a sleep is looked for. Each thread can have one. */
+  /**
+   * The number of the journal's last steps in which a sleep is looked for. Each thread can have
+   * one.
+   */
   const LAST_STEPS = 4;
 
   const path = $derived(run.program && pathOf(run));
@@ -33,18 +36,26 @@
   const journal = new Query(() => page.client.getRun(path, LAST_STEPS), page.timer, REFRESH_MS);
   $effect(() => (path ? journal.start() : undefined));
   const sleepEndNs = $derived.by(() => {
-    if (journal.error || journal.data?.suspended || journal.data?.run?.id !== run.journalId) return undefined;
+    if (journal.error || journal.data?.suspended || journal.data?.run?.id !== run.journalId)
+      return undefined;
     const latest = journal.data.run.steps.findLast(({ state }) => state === 'running');
     return latest?.kind === 'sleep' ? latest.deadlineUnixNs : undefined;
   });
 
-  const isStopping = $derived(run.state === 'running' && running.reading?.setpoint?.value?.kind.value === false);
+  const isStopping = $derived(
+    run.state === 'running' && running.reading?.setpoint?.value?.kind.value === false,
+  );
   const activity = $derived.by(() => {
     if (!step.shown || run.state !== 'running') return '';
-    if (step.shown.trust !== 'good') return `The current step is not known: ${step.shown.quality.toLowerCase()}`;
-    return sleepEndNs === undefined ? step.shown.value : `waiting until ${formatMoment(toMs(sleepEndNs), page.site.ms)}`;
+    if (step.shown.trust !== 'good')
+      return `The current step is not known: ${step.shown.quality.toLowerCase()}`;
+    return sleepEndNs === undefined
+      ? step.shown.value
+      : `waiting until ${formatMoment(toMs(sleepEndNs), page.site.ms)}`;
   });
-  const duration = $derived(formatAge(Math.max(0, page.site.ms - toMs(run.startedUnixNs ?? run.requestedUnixNs))));
+  const duration = $derived(
+    formatAge(Math.max(0, page.site.ms - toMs(run.startedUnixNs ?? run.requestedUnixNs))),
+  );
 </script>
 
 <div class="run" data-testid="active-run">
@@ -56,7 +67,9 @@
       <b>{run.state === 'starting' ? 'Starting' : isStopping ? 'Stopping' : 'Running'}</b>
       {activity}
     </p>
-    <p class="quiet small">{[hasProgram && run.program, run.user, duration].filter(Boolean).join(' · ')}</p>
+    <p class="quiet small">
+      {[hasProgram && run.program, run.user, duration].filter(Boolean).join(' · ')}
+    </p>
   </div>
   <StopRun {page} {run} {onchange} />
 </div>

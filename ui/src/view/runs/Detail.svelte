@@ -15,7 +15,14 @@
   import { save } from '../parts/save';
   import RunForm from './RunForm.svelte';
   import RunPlot from './RunPlot.svelte';
-  import { describeParameters, hasEnded, pathOf, summarizeParameters, titleOfRun, toMs } from './runs';
+  import {
+    describeParameters,
+    hasEnded,
+    pathOf,
+    summarizeParameters,
+    titleOfRun,
+    toMs,
+  } from './runs';
   import RunState from './RunState.svelte';
   import Settings from './Settings.svelte';
   import StopRun from './StopRun.svelte';
@@ -35,7 +42,8 @@
 
   const [run] = $derived(runs);
   const id = $derived(run.id);
-  const programOf = ({ program }: RunRecord) => programs.find((each) => each.program === program && !each.problem);
+  const programOf = ({ program }: RunRecord) =>
+    programs.find((each) => each.program === program && !each.problem);
   const hasBegun = $derived(run.startedUnixNs !== undefined);
 
   let repeated = $state.raw<RunRecord>();
@@ -49,7 +57,10 @@
       ['User', user],
       ['Reason', reason],
       [hasBegun ? 'Started' : 'Requested', formatDate(toMs(startedUnixNs ?? requestedUnixNs))],
-      ['Duration', startedUnixNs === undefined ? '' : formatAge(Math.max(0, endMs - toMs(startedUnixNs)))],
+      [
+        'Duration',
+        startedUnixNs === undefined ? '' : formatAge(Math.max(0, endMs - toMs(startedUnixNs))),
+      ],
       ['Code', code],
     ];
     return rows.filter(([, text]) => text !== '');
@@ -68,7 +79,14 @@
 {#snippet downloads({ id }: RunRecord)}
   {#each FORMATS as [format, text] (format)}
     {@const name = `Download ${id} ${format}`}
-    <OperationButton {page} call="DownloadRun" {name} noRetry needsLeader={false} send={() => download(id, format)}>
+    <OperationButton
+      {page}
+      call="DownloadRun"
+      {name}
+      noRetry
+      needsLeader={false}
+      send={() => download(id, format)}
+    >
       <Icon name="download" />{page.operations.all.get(name)?.isPending ? 'Downloading …' : text}
     </OperationButton>
   {/each}
@@ -84,7 +102,9 @@
         {#if hasBegun}{@render downloads(run)}{/if}
         {#if !hasEnded(run)}<StopRun {page} {run} {onchange} />
         {:else if programOf(run) && canOperate(page)}
-          <GuardedButton {page} call="StartRun" on={pathOf(run)} onclick={() => (repeated = run)}>Run again …</GuardedButton>
+          <GuardedButton {page} call="StartRun" on={pathOf(run)} onclick={() => (repeated = run)}
+            >Run again …</GuardedButton
+          >
         {/if}
       </div>
     {/if}
@@ -94,12 +114,19 @@
     {#if run.warning}<p class="note">{run.warning}</p>{/if}
   {/if}
   {#if hasBegun}<RunPlot {page} {runs} />
-  {:else if run.state === 'queued'}<p class="quiet">It is number {run.position} in the queue.</p>{/if}
+  {:else if run.state === 'queued'}<p class="quiet">
+      It is number {run.position} in the queue.
+    </p>{/if}
 </section>
 
 {#if runs.length > 1}
   <Panel title="Parameters">
-    <InfoTable label="Overlaid runs" heads={['Run', 'Parameters', 'Download']} rows={runs} idOf={({ id }) => `${id}`}>
+    <InfoTable
+      label="Overlaid runs"
+      heads={['Run', 'Parameters', 'Download']}
+      rows={runs}
+      idOf={({ id }) => `${id}`}
+    >
       {#snippet cells(each)}
         <th scope="row">{titleOfRun(each)}</th>
         <td data-head="Parameters">{summarizeParameters(each, page.config.site)}</td>

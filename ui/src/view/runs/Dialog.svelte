@@ -2,7 +2,8 @@
 <script lang="ts">
   import type { Snippet } from 'svelte';
 
-  let { label, onclose, children }: { label: string; onclose: () => void; children: Snippet } = $props();
+  let { label, onclose, children }: { label: string; onclose: () => void; children: Snippet } =
+    $props();
 
   function open(dialog: HTMLDialogElement) {
     const opener = document.activeElement;
@@ -12,7 +13,9 @@
   }
 </script>
 
-<dialog aria-label={label} {onclose} onkeydown={(event) => event.stopPropagation()} {@attach open}>{@render children()}</dialog>
+<dialog aria-label={label} {onclose} onkeydown={(event) => event.stopPropagation()} {@attach open}>
+  {@render children()}
+</dialog>
 
 <style>
   /* A centred dialog would move whenever its height changes. */

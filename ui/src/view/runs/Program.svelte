@@ -14,7 +14,9 @@
   interface Props {
     page: AppState;
     program: ProgramInfo;
-    /** Called after the user has changed something. It receives a run that was started or queued. */
+    /**
+     * Called after the user has changed something. It receives a run that was started or queued.
+     */
     onchange: (added?: RunRecord) => void;
   }
   let { page, program, onchange }: Props = $props();
@@ -33,7 +35,10 @@
 <section class="card" aria-label="Procedure {program.program}">
   <header>
     <div>
-      <h2><Link {page} to={{ page: 'devices', subject: path }}>{program.program}</Link> <span class="quiet">{program.segment}</span></h2>
+      <h2>
+        <Link {page} to={{ page: 'devices', subject: path }}>{program.program}</Link>
+        <span class="quiet">{program.segment}</span>
+      </h2>
       {#if program.description}<p class="quiet small">{program.description}</p>{/if}
     </div>
     {#if canOperate(page) && !program.problem}
@@ -51,9 +56,13 @@
   </header>
   {#if program.problem}<p class="quiet">It cannot be started from a form: {program.problem}</p>
   {:else if page.isOperable && !canOperate(page)}
-    <p class="quiet small">A phone can start a run only if the site file has <code>phone_writes = true</code>.</p>
+    <p class="quiet small">
+      A phone can start a run only if the site file has <code>phone_writes = true</code>.
+    </p>
   {:else if page.isOperable && denial}<p class="quiet small" data-testid="lack">{denial}</p>{/if}
-  {#if program.current}<div class="current"><ActiveRun {page} run={program.current} {onchange} /></div>{/if}
+  {#if program.current}<div class="current">
+      <ActiveRun {page} run={program.current} {onchange} />
+    </div>{/if}
   <Queue {page} {program} {onchange} />
   {#if isOpen}<RunForm {page} {program} onclose={close} />{/if}
 </section>

@@ -1,4 +1,7 @@
-<!-- The runs that wait for a program, with the buttons that edit, move and remove them, and that pause the queue. -->
+<!--
+  The runs that wait for a program, with the buttons that edit, move and remove them, and that pause
+  the queue.
+-->
 <script lang="ts">
   import { runsApi } from '../../api/runs';
   import type { ProgramInfo, RunRecord } from '../../gen/labkeeper/v1/run_record_pb.js';
@@ -14,7 +17,8 @@
   import { pathOf, summarizeParameters, titleOfRun } from './runs';
   import StopRun from './StopRun.svelte';
 
-  let { page, program, onchange }: { page: AppState; program: ProgramInfo; onchange: () => void } = $props();
+  let { page, program, onchange }: { page: AppState; program: ProgramInfo; onchange: () => void } =
+    $props();
 
   /** The number of runs that are listed at first. A queue can have thousands. */
   const SHOWN_MAX = 5;
@@ -55,11 +59,18 @@
       {#if queue.length > 0}<span class="quiet">{queue.length} waiting</span>{/if}
     </h3>
     {#if !pauseCause && page.isOperable}
-      <OperationButton {page} call="SetQueuePaused" {on} name="Pause {on}" send={(id) => setPaused(true, id)} ondone={onchange}
-        ><Icon name="pause" />Pause</OperationButton
+      <OperationButton
+        {page}
+        call="SetQueuePaused"
+        {on}
+        name="Pause {on}"
+        send={(id) => setPaused(true, id)}
+        ondone={onchange}><Icon name="pause" />Pause</OperationButton
       >
     {:else if pauseCause && canOperate(page)}
-      <GuardedButton {page} call="SetQueuePaused" {on} onclick={() => (isResuming = true)}><Icon name="play" />Resume …</GuardedButton>
+      <GuardedButton {page} call="SetQueuePaused" {on} onclick={() => (isResuming = true)}
+        ><Icon name="play" />Resume …</GuardedButton
+      >
     {/if}
   </div>
   {#if pauseCause}<p class="cause" data-testid="pause-cause">{pauseCause}</p>{/if}
@@ -69,16 +80,24 @@
         <details>
           <summary>
             <span class="quiet">{run.position}</span>
-            <span>{titleOfRun(run)}<span class="quiet small parameters">{summarizeParameters(run, page.config.site)}</span></span>
+            <span
+              >{titleOfRun(run)}<span class="quiet small parameters"
+                >{summarizeParameters(run, page.config.site)}</span
+              ></span
+            >
             <Icon name="more" />
           </summary>
           <div class="toolbar">
             {#if canOperate(page)}
-              <GuardedButton {page} call="EditRun" {on} onclick={() => (edited = run)}>Edit …</GuardedButton>
+              <GuardedButton {page} call="EditRun" {on} onclick={() => (edited = run)}
+                >Edit …</GuardedButton
+              >
               {@render move(run, run.position - 1, 'Up', 'up')}
               {@render move(run, run.position + 1, 'Down', 'down')}
               {#if run.position > 2}{@render move(run, 1, 'Next', 'play')}{/if}
-            {:else}<Link {page} to={{ page: 'runs', subject: `${run.id}` }} class="button">Show</Link>{/if}
+            {:else}<Link {page} to={{ page: 'runs', subject: `${run.id}` }} class="button"
+                >Show</Link
+              >{/if}
             <StopRun {page} {run} {onchange} />
           </div>
         </details>
@@ -86,15 +105,27 @@
     {/each}
   </ol>
   {#if queue.length > SHOWN_MAX}
-    <button class="ghost" onclick={() => (isExpanded = !isExpanded)}>{isExpanded ? 'Show fewer' : `Show all ${queue.length}`}</button>
+    <button class="ghost" onclick={() => (isExpanded = !isExpanded)}
+      >{isExpanded ? 'Show fewer' : `Show all ${queue.length}`}</button
+    >
   {/if}
 {/if}
 {#if edited}<RunForm {page} {program} run={edited} isEdit onclose={close} />{/if}
 {#if isResuming}
   <Dialog label="Resume the queue" onclose={close}>
-    <Review {page} title="Resume the queue" call="SetQueuePaused" {on} send={(id, reason) => setPaused(false, id, reason)} onclose={close}>
+    <Review
+      {page}
+      title="Resume the queue"
+      call="SetQueuePaused"
+      {on}
+      send={(id, reason) => setPaused(false, id, reason)}
+      onclose={close}
+    >
       {#if queue[0]}
-        <p>{titleOfRun(queue[0])} <span class="quiet">starts {program.current ? 'after the current run' : 'at once'}.</span></p>
+        <p>
+          {titleOfRun(queue[0])}
+          <span class="quiet">starts {program.current ? 'after the current run' : 'at once'}.</span>
+        </p>
         <p class="quiet">{summarizeParameters(queue[0], page.config.site)}</p>
       {:else}<p>No run is waiting.</p>{/if}
     </Review>

@@ -1,4 +1,7 @@
-<!-- Starts or queues a run, or edits a queued one: one form for all parameters, and then one confirmation that shows them. -->
+<!--
+  Starts or queues a run, or edits a queued one: one form for all parameters, and then one
+  confirmation that shows them.
+-->
 <script lang="ts">
   import { Refusal } from '../../api/nodes';
   import { runsApi } from '../../api/runs';
@@ -30,26 +33,47 @@
   const newId = () => uuidV7(page.timer.siteMs());
 
   // svelte-ignore state_referenced_locally (a refresh must not replace the user's input)
-  const draft = $state({ label: run?.label ?? '', fields: fieldsOf(program, run, page.config.site), isQueued: true });
+  const draft = $state({
+    label: run?.label ?? '',
+    fields: fieldsOf(program, run, page.config.site),
+    isQueued: true,
+  });
   let hasTried = $state(false);
-  /** What the confirmation does. It is fixed while the confirmation is open, so that the button does what the user has read. */
+  /**
+   * What the confirmation does. It is fixed while the confirmation is open, so that the button does
+   * what the user has read.
+   */
   let verb = $state<'Start' | 'Queue' | 'Save'>();
-  /** It is kept until the site refuses it. A second click after a lost response therefore starts no second run. */
+  /**
+   * It is kept until the site refuses it. A second click after a lost response therefore starts no
+   * second run.
+   */
   let requestId = $state(newId());
   let isSelected = $state(false);
   let saved: RunRecord | undefined;
 
   // A default that arrives late fills its field, unless the user has done so.
   $effect(() => {
-    for (const latest of fieldsOf(program, run, page.config.site).filter(({ isFilled }) => isFilled)) {
-      const field = draft.fields.find(({ parameter, isFilled }) => !isFilled && parameter.name === latest.parameter.name);
+    for (const latest of fieldsOf(program, run, page.config.site).filter(
+      ({ isFilled }) => isFilled,
+    )) {
+      const field = draft.fields.find(
+        ({ parameter, isFilled }) => !isFilled && parameter.name === latest.parameter.name,
+      );
       if (field && !verb) Object.assign(field, { text: field.text || latest.text, isFilled: true });
     }
   });
 
   const path = $derived(pathOf(program));
   const entries = $derived(draft.fields.map((field) => ({ ...field, ...parseField(field) })));
-  const parameters = $derived(entries.map(({ parameter: { name, unit }, value, isFixed }) => ({ name, unit, value, isFixed })));
+  const parameters = $derived(
+    entries.map(({ parameter: { name, unit }, value, isFixed }) => ({
+      name,
+      unit,
+      value,
+      isFixed,
+    })),
+  );
   const needsSelection = $derived(program.needsSelection && verb === 'Start');
   const title = $derived(isEdit ? `Edit run ${run?.id}` : `New run of ${program.program}`);
 
@@ -57,15 +81,30 @@
     event.preventDefault();
     hasTried = true;
     if (entries.some(({ problem, isFixed }) => problem && !isFixed)) return;
-    verb = isEdit ? 'Save' : program.current || (program.pauseCause && program.queue.length > 0 && draft.isQueued) ? 'Queue' : 'Start';
+    verb = isEdit
+      ? 'Save'
+      : program.current || (program.pauseCause && program.queue.length > 0 && draft.isQueued)
+        ? 'Queue'
+        : 'Start';
   }
 
   async function send(_: string, reason: string) {
-    const given = parameters.flatMap(({ name, value, isFixed }) => (value && !isFixed ? [{ name, value }] : []));
-    const request = { requestId, label: draft.label.trim(), parameters: given, actor: page.operator.actor, reason };
+    const given = parameters.flatMap(({ name, value, isFixed }) =>
+      value && !isFixed ? [{ name, value }] : [],
+    );
+    const request = {
+      requestId,
+      label: draft.label.trim(),
+      parameters: given,
+      actor: page.operator.actor,
+      reason,
+    };
     const api = runsApi(page.client);
     try {
-      const sent = run && isEdit ? api.edit({ ...request, id: run.id }) : api.start({ ...request, program: path, queue: verb === 'Queue' });
+      const sent =
+        run && isEdit
+          ? api.edit({ ...request, id: run.id })
+          : api.start({ ...request, program: path, queue: verb === 'Queue' });
       saved = (await sent).run;
     } catch (error) {
       if (error instanceof Refusal && error.status < 500) requestId = newId();
@@ -94,10 +133,19 @@
             ...describeParameters({ program: program.program, parameters }, page.config.site),
           ]}
         />
-        {#if verb === 'Start'}<p class="quiet">It starts at once, and continues if you close this page.</p>
-        {:else if verb === 'Queue'}<p class="quiet">It starts by itself after the runs before it, unless the queue is paused.</p>{/if}
+        {#if verb === 'Start'}<p class="quiet">
+            It starts at once, and continues if you close this page.
+          </p>
+        {:else if verb === 'Queue'}<p class="quiet">
+            It starts by itself after the runs before it, unless the queue is paused.
+          </p>{/if}
         <PinnedNotes {page} tag="{path}/running" />
-        {#if needsSelection}<StartSelection {page} tag="{path}/running" id={requestId} bind:isSelected />{/if}
+        {#if needsSelection}<StartSelection
+            {page}
+            tag="{path}/running"
+            id={requestId}
+            bind:isSelected
+          />{/if}
       </div>
     </Review>
   {:else}
@@ -106,16 +154,25 @@
         <h2>{title}</h2>
         {#if program.description}<p class="quiet">{program.description}</p>{/if}
       </div>
-      <label class="form-field">Label <input bind:value={draft.label} placeholder="optional, such as the sample" /></label>
+      <label class="form-field"
+        >Label <input bind:value={draft.label} placeholder="optional, such as the sample" /></label
+      >
       {#each draft.fields as field, index (field.parameter.name)}
         {@const { parameter, choices, isFixed } = field}
         {@const id = `${idPrefix}-${index}`}
         {@const problem = hasTried && !isFixed ? entries[index]?.problem : ''}
         {@const limits = choices.length > 0 ? '' : describeLimits(parameter)}
         <div class="form-field">
-          <label for={id}>{field.title}{parameter.unit && ` (${formatUnit(parameter.unit)})`}</label>
+          <label for={id}>{field.title}{parameter.unit && ` (${formatUnit(parameter.unit)})`}</label
+          >
           {#if choices.length > 0}
-            <select {id} bind:value={field.text} disabled={isFixed} aria-invalid={!!problem} aria-describedby="{id}-hint">
+            <select
+              {id}
+              bind:value={field.text}
+              disabled={isFixed}
+              aria-invalid={!!problem}
+              aria-describedby="{id}-hint"
+            >
               {#each choices as choice (choice)}<option>{choice}</option>{/each}
             </select>
           {:else}
@@ -136,7 +193,11 @@
         </div>
       {/each}
       {#if !isEdit && !program.current && program.pauseCause && program.queue.length > 0}
-        <Check text="Wait in the paused queue" checked={draft.isQueued} onchange={(checked) => (draft.isQueued = checked)} />
+        <Check
+          text="Wait in the paused queue"
+          checked={draft.isQueued}
+          onchange={(checked) => (draft.isQueued = checked)}
+        />
       {/if}
       <div class="toolbar">
         <button class="primary" type="submit">Review</button>

@@ -7,23 +7,40 @@
   import type { AppState } from '../../state/page.svelte';
   import { Query } from '../../state/query.svelte';
   import Link from '../parts/Link.svelte';
-  import { OVERLAID_MAX, RUN_STATES, searchParams, summarizeParameters, titleOfRun, toMs } from './runs';
+  import {
+    OVERLAID_MAX,
+    RUN_STATES,
+    searchParams,
+    summarizeParameters,
+    titleOfRun,
+    toMs,
+  } from './runs';
   import RunState from './RunState.svelte';
 
   /** `shown` has the ids of the runs in the plot. */
   let { page, shown }: { page: AppState; shown: readonly string[] } = $props();
 
-  /** Refresh interval, in ms. A search can read every record, and only other users' changes are this late. */
+  /**
+   * Refresh interval, in ms. A search can read every record, and only other users' changes are this
+   * late.
+   */
   const EVERY_MS = 3_000;
   /** The number of runs on a page, about two screens. */
   const PAGE_RUNS = 20;
 
   const { filter, tab: state } = $derived(page.address.route);
-  /** For each page that the user has turned to, the id that its runs are below. A new search starts at the newest runs. */
+  /**
+   * For each page that the user has turned to, the id that its runs are below. A new search starts
+   * at the newest runs.
+   */
   let turned = $derived.by((): bigint[] => (void [filter, state], []));
 
   function fetchData() {
-    const fields = Object.entries({ state, limit: `${PAGE_RUNS}`, before_id: `${turned.at(-1) ?? 0}` });
+    const fields = Object.entries({
+      state,
+      limit: `${PAGE_RUNS}`,
+      before_id: `${turned.at(-1) ?? 0}`,
+    });
     return runsApi(page.client).list([...searchParams(filter), ...fields]);
   }
   // svelte-ignore state_referenced_locally (`page` never changes)
@@ -47,7 +64,11 @@
       value={filter}
       oninput={(event) => page.address.go({ filter: event.currentTarget.value })}
     />
-    <select aria-label="State" value={state} onchange={(event) => page.address.go({ tab: event.currentTarget.value })}>
+    <select
+      aria-label="State"
+      value={state}
+      onchange={(event) => page.address.go({ tab: event.currentTarget.value })}
+    >
       <option value="">Any state</option>
       {#each RUN_STATES as each (each)}<option value={each}>{capitalised(each)}</option>{/each}
     </select>
@@ -83,8 +104,12 @@
     </ul>
     {#if turned.length > 0 || nextBeforeId > 0n}
       <div class="toolbar">
-        <button disabled={turned.length === 0} onclick={() => (turned = turned.slice(0, -1))}>Newer</button>
-        <button disabled={nextBeforeId === 0n} onclick={() => (turned = [...turned, nextBeforeId])}>Older</button>
+        <button disabled={turned.length === 0} onclick={() => (turned = turned.slice(0, -1))}
+          >Newer</button
+        >
+        <button disabled={nextBeforeId === 0n} onclick={() => (turned = [...turned, nextBeforeId])}
+          >Older</button
+        >
       </div>
     {/if}
   {:else}<p class="quiet">Loading …</p>{/if}

@@ -1,4 +1,7 @@
-<!-- Plots one column of some runs against another, and follows the runs that have not ended. The first run gives the columns. -->
+<!--
+  Plots one column of some runs against another, and follows the runs that have not ended. The first
+  run gives the columns.
+-->
 <script lang="ts">
   import { untrack } from 'svelte';
   import { runsApi } from '../../api/runs';
@@ -18,7 +21,9 @@
   let { page, runs }: { page: AppState; runs: readonly RunRecord[] } = $props();
 
   /** The names of the chosen columns. An empty `x` is the row number or the index. */
-  const chosen = $state<{ x?: string; y?: string; row?: number | undefined; isLog: boolean }>({ isLog: false });
+  const chosen = $state<{ x?: string; y?: string; row?: number | undefined; isLog: boolean }>({
+    isLog: false,
+  });
 
   const api = $derived(runsApi(page.client));
   // These texts change less often than the records, so a refresh of the records keeps the queries.
@@ -37,15 +42,23 @@
   const measured = $derived(columns.filter(({ element }) => element !== 'time'));
   /** A sweep usually records the swept value first, and then what it measures. */
   const scalars = $derived(measured.filter(({ array }) => !array));
-  const y = $derived(measured.find(({ name }) => name === chosen.y) ?? scalars[1] ?? scalars[0] ?? measured.at(-1));
+  const y = $derived(
+    measured.find(({ name }) => name === chosen.y) ?? scalars[1] ?? scalars[0] ?? measured.at(-1),
+  );
   const xChoices = $derived(columns.filter((column) => column.array === y?.array && column !== y));
   const x = $derived.by(() => {
     if (chosen.x === '') return undefined;
     const swept = xChoices.find((column) => column === scalars[0]);
-    return xChoices.find(({ name }) => name === chosen.x) ?? swept ?? xChoices.find(({ element }) => element === 'time');
+    return (
+      xChoices.find(({ name }) => name === chosen.x) ??
+      swept ??
+      xChoices.find(({ element }) => element === 'time')
+    );
   });
 
-  const axesKey = $derived(JSON.stringify([x?.name, x?.unit, y?.name, y?.unit, y?.array && chosen.row]));
+  const axesKey = $derived(
+    JSON.stringify([x?.name, x?.unit, y?.name, y?.unit, y?.array && chosen.row]),
+  );
   const curves = $derived.by(() => {
     void [axesKey, ids];
     return untrack(() => {
@@ -70,23 +83,38 @@
     return column.unit ? `${column.name} (${formatUnit(column.unit)})` : column.name;
   }
 
-  const drawn = $derived((curves.data ?? []).map((curve, index) => ({ ...curve, name: runs[index] ? titleOfRun(runs[index]) : '' })));
+  const drawn = $derived(
+    (curves.data ?? []).map((curve, index) => ({
+      ...curve,
+      name: runs[index] ? titleOfRun(runs[index]) : '',
+    })),
+  );
   const rowsLeft = $derived(drawn.reduce((sum, curve) => sum + curve.rowsLeft, 0));
   const error = $derived(layout.error || curves.error);
 </script>
 
 {#if y}
   <div class="toolbar">
-    <select aria-label="Vertical axis" value={y.name} onchange={(event) => (chosen.y = event.currentTarget.value)}>
+    <select
+      aria-label="Vertical axis"
+      value={y.name}
+      onchange={(event) => (chosen.y = event.currentTarget.value)}
+    >
       {#each measured as { name } (name)}<option value={name}>{name}</option>{/each}
     </select>
     <span class="quiet">against</span>
-    <select aria-label="Horizontal axis" value={x?.name ?? ''} onchange={(event) => (chosen.x = event.currentTarget.value)}>
+    <select
+      aria-label="Horizontal axis"
+      value={x?.name ?? ''}
+      onchange={(event) => (chosen.x = event.currentTarget.value)}
+    >
       {#each xChoices as { name } (name)}<option value={name}>{name}</option>{/each}
       <option value="">{counter}</option>
     </select>
     <Check text="Log" checked={chosen.isLog} onchange={(checked) => (chosen.isLog = checked)} />
-    {#if runs.length === 1}<span class="quiet small push" data-testid="rows">{formatInteger(layout.data?.rowCount ?? 0)} rows</span>{/if}
+    {#if runs.length === 1}<span class="quiet small push" data-testid="rows"
+        >{formatInteger(layout.data?.rowCount ?? 0)} rows</span
+      >{/if}
   </div>
   {#if y.array}
     <div class="row">
@@ -100,15 +128,31 @@
       />
     </div>
   {/if}
-  <div class="plot"><XyPlot x={{ title: titleOf(x) }} y={{ title: titleOf(y), isLog: chosen.isLog }} curves={drawn} /></div>
+  <div class="plot">
+    <XyPlot
+      x={{ title: titleOf(x) }}
+      y={{ title: titleOf(y), isLog: chosen.isLog }}
+      curves={drawn}
+    />
+  </div>
   {#if rowsLeft > 0}<p class="quiet small">Loading {formatInteger(rowsLeft)} more rows …</p>{/if}
   {#if drawn.some(({ isReduced }) => isReduced)}
-    <p class="quiet small">The plot shows the lowest and highest values of neighbouring points. A download has all of them.</p>
+    <p class="quiet small">
+      The plot shows the lowest and highest values of neighbouring points. A download has all of
+      them.
+    </p>
   {/if}
-  {#each drawn as { problem }, index (index)}{#if problem}<p class="quiet small">{problem}</p>{/if}{/each}
+  {#each drawn as { problem }, index (index)}{#if problem}<p class="quiet small">
+        {problem}
+      </p>{/if}{/each}
 {:else if layout.data}
-  <Empty icon="trend" title={layout.data.rowCount > 0n ? 'No numbers to plot' : isOver ? 'No rows' : 'No rows yet'}>
-    {#if layout.data.rowCount === 0n}<span>A procedure adds a row with <code>self.record(…)</code>.</span>{/if}
+  <Empty
+    icon="trend"
+    title={layout.data.rowCount > 0n ? 'No numbers to plot' : isOver ? 'No rows' : 'No rows yet'}
+  >
+    {#if layout.data.rowCount === 0n}<span
+        >A procedure adds a row with <code>self.record(…)</code>.</span
+      >{/if}
   </Empty>
 {:else if !error}<p class="quiet">Loading …</p>{/if}
 {#if error}<p class="error-text" role="alert">The plot may be incomplete: {error}</p>{/if}

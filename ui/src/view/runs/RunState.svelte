@@ -7,8 +7,11 @@
   let { run }: { run: RunRecord } = $props();
 </script>
 
-<span class="chip small" class:active={isActive(run)} class:failed={run.state === 'failed'} data-testid="run-state"
-  >{capitalised(run.state)}</span
+<span
+  class="chip small"
+  class:active={isActive(run)}
+  class:failed={run.state === 'failed'}
+  data-testid="run-state">{capitalised(run.state)}</span
 >
 
 <style>

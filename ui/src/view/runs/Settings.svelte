@@ -23,7 +23,9 @@
   }
 
   async function fetchData() {
-    const settings = JSON.parse((await runsApi(page.client).document(id, 'settings')) || '{}') as Record<string, Setting>;
+    const settings = JSON.parse(
+      (await runsApi(page.client).document(id, 'settings')) || '{}',
+    ) as Record<string, Setting>;
     return Object.entries(settings).map(([tag, setting]) => [tag, describe(setting)] as const);
   }
   // svelte-ignore state_referenced_locally (`page` never changes)
@@ -36,7 +38,12 @@
 <QueryResult {query} subject="The settings">
   {#snippet children(all)}
     {@const rows = all.filter(([tag]) => tag.includes(filter.trim()))}
-    {#if all.length > SHOWN_MAX}<input type="search" aria-label="Filter the settings" placeholder="Filter" bind:value={filter} />{/if}
+    {#if all.length > SHOWN_MAX}<input
+        type="search"
+        aria-label="Filter the settings"
+        placeholder="Filter"
+        bind:value={filter}
+      />{/if}
     <Facts label="Settings" rows={rows.slice(0, SHOWN_MAX)} />
     {#if rows.length > SHOWN_MAX}<p class="quiet">And {rows.length - SHOWN_MAX} more.</p>{/if}
     {#if all.length === 0}<p class="quiet">No settings are stored.</p>{/if}

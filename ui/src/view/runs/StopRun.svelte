@@ -11,13 +11,20 @@
 
   let { page, run, onchange }: { page: AppState; run: RunRecord; onchange: () => void } = $props();
 
-  /** The run that the user has clicked. The queue may start the next one while the confirmation is open. */
+  /**
+   * The run that the user has clicked. The queue may start the next one while the confirmation is
+   * open.
+   */
   let asked = $state.raw<RunRecord>();
 
   const verbOf = ({ state }: RunRecord) => (state === 'queued' ? 'Remove' : 'Stop');
-  /** Any operator may stop a program whose `running` has a safe value, and their own client's run. */
+  /**
+   * Any operator may stop a program whose `running` has a safe value, and their own client's run.
+   */
   const on = $derived.by(() => {
-    const isSafe = run.state !== 'queued' && page.config.tagOf(`${pathOf(run)}/running`)?.safe?.kind.value === false;
+    const isSafe =
+      run.state !== 'queued' &&
+      page.config.tagOf(`${pathOf(run)}/running`)?.safe?.kind.value === false;
     return isSafe || (!run.program && run.user === page.operator.actor) ? ANYWHERE : pathOf(run);
   });
 
@@ -28,7 +35,9 @@
 </script>
 
 {#if page.isOperable}
-  <GuardedButton {page} call="StopRun" {on} onclick={() => (asked = run)}>{verbOf(run)} …</GuardedButton>
+  <GuardedButton {page} call="StopRun" {on} onclick={() => (asked = run)}
+    >{verbOf(run)} …</GuardedButton
+  >
 {/if}
 {#if asked}
   {@const { id, program, state } = asked}
@@ -45,7 +54,8 @@
       <p>{titleOfRun(asked)} <span class="quiet">{program}</span></p>
       <p class="quiet">
         {#if state === 'queued'}It leaves the queue. If it has just started, it is stopped.
-        {:else if program}The procedure runs its cleanup, and the recorded rows are kept. Queued runs wait until you resume the queue.
+        {:else if program}The procedure runs its cleanup, and the recorded rows are kept. Queued
+          runs wait until you resume the queue.
         {:else}Its script is stopped when it next records a row. The recorded rows are kept.{/if}
       </p>
     </Review>

@@ -1,4 +1,7 @@
-<!-- The procedures with their queues, all runs, and the chosen ones. The URL holds the chosen runs (`of`) and the search. -->
+<!--
+  The procedures with their queues, all runs, and the chosen ones. The URL holds the chosen runs
+  (`of`) and the search.
+-->
 <script lang="ts" module>
   export const title = 'Runs';
   export const isSecondary = true;
@@ -34,11 +37,17 @@
   const lab = new Query(fetchLab, page.timer, REFRESH_MS);
   $effect(lab.start);
 
-  /** Without a choice, the page follows the run in progress. It stays at that run when it ends, until the next one starts. */
+  /**
+   * Without a choice, the page follows the run in progress. It stays at that run when it ends,
+   * until the next one starts.
+   */
   let followed = $state('');
   $effect(() => {
-    const active = (lab.data?.programs ?? []).flatMap(({ current }) => (current ? [`${current.id}`] : []));
-    if (!active.includes(followed)) followed = active[0] ?? (followed || `${lab.data?.newest?.id ?? ''}`);
+    const active = (lab.data?.programs ?? []).flatMap(({ current }) =>
+      current ? [`${current.id}`] : [],
+    );
+    if (!active.includes(followed))
+      followed = active[0] ?? (followed || `${lab.data?.newest?.id ?? ''}`);
   });
   const subject = $derived(page.address.route.subject);
   const ids = $derived([...new Set((subject || followed).match(/\d+/g))].slice(0, OVERLAID_MAX));
@@ -49,7 +58,9 @@
     void ids;
     return chosen.start();
   });
-  const [first, ...others] = $derived(ids.flatMap((id) => chosen.data?.find((run) => `${run?.id}` === id) ?? []));
+  const [first, ...others] = $derived(
+    ids.flatMap((id) => chosen.data?.find((run) => `${run?.id}` === id) ?? []),
+  );
 
   // On a narrow screen, the chosen run can be far from the list.
   $effect(() => {
@@ -72,24 +83,35 @@
     {#if programs.length === 0 && !newest}
       <div class="card">
         <Empty icon="play" title="No runs yet">
-          A run is one execution of a procedure, with its parameters and its data. Write a procedure as a Python program, or record a sweep
-          from a script.
-          {#if (page.site.cluster?.level || RUNS_LEVEL) < RUNS_LEVEL}The site keeps runs from feature level {RUNS_LEVEL}.{/if}
+          A run is one execution of a procedure, with its parameters and its data. Write a procedure
+          as a Python program, or record a sweep from a script.
+          {#if (page.site.cluster?.level || RUNS_LEVEL) < RUNS_LEVEL}The site keeps runs from
+            feature level {RUNS_LEVEL}.{/if}
         </Empty>
       </div>
     {:else}
       <div class="runs">
         <div class="side">
-          {#each programs as program (program.program)}<Program {page} {program} {onchange} />{/each}
+          {#each programs as program (program.program)}<Program
+              {page}
+              {program}
+              {onchange}
+            />{/each}
           <div class="list"><RunList {page} shown={ids} bind:this={list} /></div>
         </div>
         <div class="detail" bind:this={detail}>
           {#if first}
-            {#if chosen.error}<OutdatedNotice text="The run may have changed: {chosen.error}" />{/if}
+            {#if chosen.error}<OutdatedNotice
+                text="The run may have changed: {chosen.error}"
+              />{/if}
             <Detail {page} runs={[first, ...others]} {programs} {onchange} />
           {:else if ids.length > 0}<p class="card quiet">{chosen.error || 'Loading …'}</p>
           {:else}
-            <div class="card"><Empty icon="play" title="No runs yet">Start a procedure to see its steps and its data here.</Empty></div>
+            <div class="card">
+              <Empty icon="play" title="No runs yet"
+                >Start a procedure to see its steps and its data here.</Empty
+              >
+            </div>
           {/if}
         </div>
       </div>

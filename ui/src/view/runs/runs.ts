@@ -1,31 +1,50 @@
-// Describes runs, checks the form of a procedure, and turns a search into a request. This module does no I/O.
+// Describes runs, checks the form of a procedure, and turns a search into a request. This module
+// does no I/O.
 
 import { formatSetpoint, type Labels, parseEntry } from '../../command/entry';
 import { editable } from '../../command/flow';
 import { numberOf } from '../../data/store';
 import { nameOfTag } from '../../format/alarm';
 import { formatBound, formatUnit } from '../../format/number';
-import type { ProgramInfo, ProgramParameter, RunRecord } from '../../gen/labkeeper/v1/run_record_pb.js';
+import type {
+  ProgramInfo,
+  ProgramParameter,
+  RunRecord,
+} from '../../gen/labkeeper/v1/run_record_pb.js';
 import type { Site } from '../../gen/labkeeper/v1/site_pb.js';
 import type { Value } from '../../gen/labkeeper/v1/value_pb.js';
 
 /** The feature level from which the site keeps records of runs. */
 export const RUNS_LEVEL = 4;
-/** How often the state and the rows of runs are polled, in ms. A program stores its rows about as often. */
+/**
+ * How often the state and the rows of runs are polled, in ms. A program stores its rows about as
+ * often.
+ */
 export const REFRESH_MS = 1_000;
 /** The number of runs in one plot. Each has its own colour. */
 export const OVERLAID_MAX = 5;
 export const RUN_STATES = ['running', 'queued', 'done', 'failed', 'stopped', 'cancelled'] as const;
 
 /** The tags that every program has. The Runs page shows their meaning. */
-const BUILT_IN_TAGS = new Set(['running', 'progress', 'state', 'step', 'failed', 'journal_full', 'run_record']);
+const BUILT_IN_TAGS = new Set([
+  'running',
+  'progress',
+  'state',
+  'step',
+  'failed',
+  'journal_full',
+  'run_record',
+]);
 
 export const isBuiltInTag = (path: string) => BUILT_IN_TAGS.has(path.split('/')[2] ?? '');
 export const isActive = ({ state }: RunRecord) => state === 'starting' || state === 'running';
 export const hasEnded = (run: RunRecord) => !isActive(run) && run.state !== 'queued';
 export const toMs = (ns: bigint) => Number(ns / 1_000_000n);
 
-/** Returns the path on which permissions are checked: "segment/device", or only the segment for a client's run. */
+/**
+ * Returns the path on which permissions are checked: "segment/device", or only the segment for a
+ * client's run.
+ */
 export function pathOf({ segment, program }: Pick<ProgramInfo, 'segment' | 'program'>): string {
   return program ? `${segment}/${program}` : segment;
 }
@@ -34,11 +53,18 @@ export function titleOfRun({ id, label }: RunRecord): string {
   return label ? `Run ${id}: ${label}` : `Run ${id}`;
 }
 
-const labelsOf = (site: Site | undefined, program: string, name: string): Labels => site?.devices[program]?.tags[name]?.labels ?? {};
+const labelsOf = (site: Site | undefined, program: string, name: string): Labels =>
+  site?.devices[program]?.tags[name]?.labels ?? {};
 
 /** Returns the title and the formatted value of each parameter. */
 export function describeParameters(
-  { program, parameters }: { program: string; parameters: readonly { name: string; value?: Value | undefined; unit: string }[] },
+  {
+    program,
+    parameters,
+  }: {
+    program: string;
+    parameters: readonly { name: string; value?: Value | undefined; unit: string }[];
+  },
   site: Site | undefined,
 ): [title: string, text: string][] {
   return parameters.map(({ name, value, unit }) => [
@@ -61,7 +87,10 @@ export interface Field {
   labels: Labels;
   /** The texts to choose from. Empty if the value is typed. */
   choices: readonly string[];
-  /** Whether the tag needs a selection. A start cannot give it a value, so the run uses the tag's own. */
+  /**
+   * Whether the tag needs a selection. A start cannot give it a value, so the run uses the tag's
+   * own.
+   */
   isFixed: boolean;
   /** Whether it had a value to start with. A program's defaults are not known during a takeover. */
   isFilled: boolean;
@@ -69,13 +98,20 @@ export interface Field {
 }
 
 /** Returns the fields of a program, filled with the values of `run` or else with the defaults. */
-export function fieldsOf({ program, parameters }: ProgramInfo, run: RunRecord | undefined, site: Site | undefined): Field[] {
+export function fieldsOf(
+  { program, parameters }: ProgramInfo,
+  run: RunRecord | undefined,
+  site: Site | undefined,
+): Field[] {
   return parameters.map((parameter) => {
     const labels = labelsOf(site, program, parameter.name);
     const isFixed = site?.devices[program]?.tags[parameter.name]?.selectMs !== undefined;
-    const given = isFixed ? undefined : run?.parameters.find(({ name }) => name === parameter.name)?.value;
+    const given = isFixed
+      ? undefined
+      : run?.parameters.find(({ name }) => name === parameter.name)?.value;
     const value = given ?? parameter.defaultValue;
-    const choices = parameter.type === 'bool' ? [labels[0] ?? 'off', labels[1] ?? 'on'] : parameter.choices;
+    const choices =
+      parameter.type === 'bool' ? [labels[0] ?? 'off', labels[1] ?? 'on'] : parameter.choices;
     return {
       parameter,
       title: nameOfTag(program, parameter.name, site),
@@ -94,7 +130,10 @@ export function describeLimits({ min, max }: ProgramParameter): string {
 }
 
 /** Returns the value of a field, or why it has none. */
-export function parseField({ parameter, labels, text }: Field): { value: Value | undefined; problem: string } {
+export function parseField({ parameter, labels, text }: Field): {
+  value: Value | undefined;
+  problem: string;
+} {
   const entry = parseEntry(text, parameter.type, labels);
   const number = numberOf(entry.value);
   if (/^[iu]\d/.test(parameter.type) && entry.value && !Number.isInteger(number))
@@ -103,9 +142,15 @@ export function parseField({ parameter, labels, text }: Field): { value: Value |
   return isOutside ? { value: undefined, problem: `Type ${describeLimits(parameter)}.` } : entry;
 }
 
-/** Returns the query for a search. A word such as `top>=300` is a condition on a parameter, and may have spaces around its operator. */
+/**
+ * Returns the query for a search. A word such as `top>=300` is a condition on a parameter, and may
+ * have spaces around its operator.
+ */
 export function searchParams(search: string): string[][] {
   const condition = /(?<=^|\s)(\w+)\s*(!=|<=|>=|[=<>])\s*([^\s=]\S*)/g;
-  const conditions = [...search.matchAll(condition)].map((match) => ['conditions', match.slice(1).join('')]);
+  const conditions = [...search.matchAll(condition)].map((match) => [
+    'conditions',
+    match.slice(1).join(''),
+  ]);
   return [['text', search.replace(condition, '').replace(/\s+/g, ' ').trim()], ...conditions];
 }

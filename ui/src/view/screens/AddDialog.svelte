@@ -4,7 +4,11 @@
   import { describeError } from '../../api/client';
   import { uuidV7 } from '../../command/uuid';
   import { humanize } from '../../format/alarm';
-  import { type Card, SaveScreenRequestSchema, ScreenSchema } from '../../gen/labkeeper/v1/screen_pb.js';
+  import {
+    type Card,
+    SaveScreenRequestSchema,
+    ScreenSchema,
+  } from '../../gen/labkeeper/v1/screen_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import { screenTitle } from '../../state/screens.svelte';
   import Link from '../parts/Link.svelte';
@@ -13,7 +17,12 @@
   import Modal from './Modal.svelte';
   import { Saver } from './saver.svelte';
 
-  let { page, tag, card, onclose }: { page: AppState; tag: string; card: Card | undefined; onclose: () => void } = $props();
+  let {
+    page,
+    tag,
+    card,
+    onclose,
+  }: { page: AppState; tag: string; card: Card | undefined; onclose: () => void } = $props();
 
   /** The storage key of the screen that was chosen last. */
   const LAST_KEY = 'screen';
@@ -25,18 +34,27 @@
   const added = $derived(card ?? cardFor(type ?? types[0] ?? '', tag, config));
 
   const suggestion = () =>
-    [page.address.route.screen, screens.storage.load(LAST_KEY), screens.all[0]?.name].find((each) => each && screens.summaryOf(each));
+    [page.address.route.screen, screens.storage.load(LAST_KEY), screens.all[0]?.name].find(
+      (each) => each && screens.summaryOf(each),
+    );
   /** The chosen screen; empty for a new one. */
   let name = $state(suggestion() ?? '');
   let title = $state('');
   let savedName = $state('');
   // svelte-ignore state_referenced_locally (`page` never changes)
   const saver = new Saver((request) => screens.save(request), page.timer);
-  /** After an unconfirmed save, the only choice is to repeat it. Another request could add the card twice. */
-  const isFixed = $derived(saver.isPending || (saver.error !== undefined && saver.unconfirmed !== undefined));
+  /**
+   * After an unconfirmed save, the only choice is to repeat it. Another request could add the card
+   * twice.
+   */
+  const isFixed = $derived(
+    saver.isPending || (saver.error !== undefined && saver.unconfirmed !== undefined),
+  );
 
   async function newRequest() {
-    const { screen, revision } = name ? await screens.load(name) : { screen: create(ScreenSchema, { title: title.trim() }), revision: 0n };
+    const { screen, revision } = name
+      ? await screens.load(name)
+      : { screen: create(ScreenSchema, { title: title.trim() }), revision: 0n };
     return create(SaveScreenRequestSchema, {
       name: name || freeName(title, (each) => screens.summaryOf(each) !== undefined),
       screen: { ...screen, cards: [...screen.cards, added] },
@@ -65,7 +83,9 @@
     <p role="status">Added to “{screens.loaded.get(savedName)?.screen.title || savedName}”.</p>
     <div class="toolbar">
       {#if page.address.route.screen !== savedName}
-        <Link {page} to={{ page: 'screens', screen: savedName }} class="button primary">Open the screen</Link>
+        <Link {page} to={{ page: 'screens', screen: savedName }} class="button primary"
+          >Open the screen</Link
+        >
       {/if}
       <button onclick={onclose} {@attach (button) => button.focus()}>Done</button>
     </div>
@@ -84,15 +104,25 @@
         <label class="form-field">
           Screen
           <select bind:value={name} data-focus={name ? '' : undefined}>
-            {#each screens.all as summary (summary.name)}<option value={summary.name}>{screenTitle(summary)}</option>{/each}
+            {#each screens.all as summary (summary.name)}<option value={summary.name}
+                >{screenTitle(summary)}</option
+              >{/each}
             <option value="">New screen …</option>
           </select>
         </label>
-        {#if !name}<label class="form-field">Title of the new screen <input bind:value={title} required data-focus /></label>{/if}
+        {#if !name}<label class="form-field"
+            >Title of the new screen <input bind:value={title} required data-focus /></label
+          >{/if}
       </fieldset>
-      {#if saver.error}<p class="error-text" role="alert">{saver.error.code} {saver.error.message} {saver.error.remedy}</p>{/if}
+      {#if saver.error}<p class="error-text" role="alert">
+          {saver.error.code}
+          {saver.error.message}
+          {saver.error.remedy}
+        </p>{/if}
       <div class="toolbar">
-        <button class="primary" disabled={saver.isPending}>{saver.isPending ? 'Adding …' : saver.error ? 'Try again' : 'Add'}</button>
+        <button class="primary" disabled={saver.isPending}
+          >{saver.isPending ? 'Adding …' : saver.error ? 'Try again' : 'Add'}</button
+        >
         <button type="button" onclick={onclose}>Cancel</button>
       </div>
     </form>

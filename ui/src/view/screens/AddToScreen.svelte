@@ -7,13 +7,23 @@
   import Icon from '../parts/Icon.svelte';
   import AddDialog from './AddDialog.svelte';
 
-  let { page, tag = '', card }: { page: AppState; tag?: string | undefined; card?: Card | undefined } = $props();
+  let {
+    page,
+    tag = '',
+    card,
+  }: { page: AppState; tag?: string | undefined; card?: Card | undefined } = $props();
 
   let isOpen = $state(false);
 </script>
 
 {#if page.isOperable && page.screens.isSupported}
-  <GuardedButton {page} call="SaveScreen" on={ANYWHERE} disabled={!tag && !card} onclick={() => (isOpen = true)}>
+  <GuardedButton
+    {page}
+    call="SaveScreen"
+    on={ANYWHERE}
+    disabled={!tag && !card}
+    onclick={() => (isOpen = true)}
+  >
     <Icon name="screen" /><span class="no-phone">Add to screen</span>
   </GuardedButton>
   {#if isOpen}<AddDialog {page} {tag} {card} onclose={() => (isOpen = false)} />{/if}

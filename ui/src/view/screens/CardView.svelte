@@ -28,10 +28,17 @@
   /** A trend's legend already names its tags. */
   const hasHeader = $derived(card.title !== '' || !['text', 'drawing', 'trend'].includes(type));
 
-  /** How long a plot lets the screen's live values go first, in ms. They need one round trip, and creating a plot takes 40 ms. */
+  /**
+   * How long a plot lets the screen's live values go first, in ms. They need one round trip, and
+   * creating a plot takes 40 ms.
+   */
   const PLOT_DELAY_MS = 200;
   let isPlotDue = $state(false);
-  $effect(() => (type === 'trend' && !isPlotDue ? page.timer.after(PLOT_DELAY_MS, () => (isPlotDue = true)) : undefined));
+  $effect(() =>
+    type === 'trend' && !isPlotDue
+      ? page.timer.after(PLOT_DELAY_MS, () => (isPlotDue = true))
+      : undefined,
+  );
 </script>
 
 {#if type === 'heading' && !missing}
@@ -64,11 +71,17 @@
       {:else if type === 'trend' && !isPlotDue}<div class="plot-space"></div>
       {:else if type === 'trend'}<TrendCard {page} {card} />
       {:else if type === 'alarms'}<AlarmsCard {page} selectors={card.tags} />
-      {:else if type === 'drawing'}<Drawing {page} {card} onopen={(subject) => page.address.go({ subject })} />
+      {:else if type === 'drawing'}<Drawing
+          {page}
+          {card}
+          onopen={(subject) => page.address.go({ subject })}
+        />
       {:else if type === 'text'}<p class="text">{card.text}</p>
       {:else if type === 'notes'}<NotesCard {page} about={card.tags} />
       {:else}<PresetCard {page} name={card.preset} />{/if}
-      {#snippet failed()}<p class="fault">This card could not be shown. Reload the page to try again.</p>{/snippet}
+      {#snippet failed()}<p class="fault">
+          This card could not be shown. Reload the page to try again.
+        </p>{/snippet}
     </svelte:boundary>
   </article>
 {/if}

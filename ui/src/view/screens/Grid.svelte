@@ -1,4 +1,7 @@
-<!-- The grid of a screen. Each child sets `--width`, its number of columns. A narrow grid has two columns, and a phone has one. -->
+<!--
+  The grid of a screen. Each child sets `--width`, its number of columns. A narrow grid has two
+  columns, and a phone has one.
+-->
 <script lang="ts">
   import type { Snippet } from 'svelte';
   import type { Attachment } from 'svelte/attachments';

@@ -1,9 +1,13 @@
-<!-- A modal dialog that is open while it is mounted. Keys that are pressed in it do not reach the page's shortcuts. -->
+<!--
+  A modal dialog that is open while it is mounted. Keys that are pressed in it do not reach the
+  page's shortcuts.
+-->
 <script lang="ts">
   import type { Snippet } from 'svelte';
   import Icon from '../parts/Icon.svelte';
 
-  let { title, onclose, children }: { title: string; onclose: () => void; children: Snippet } = $props();
+  let { title, onclose, children }: { title: string; onclose: () => void; children: Snippet } =
+    $props();
 
   function open(dialog: HTMLDialogElement) {
     const opener = document.activeElement;
@@ -17,7 +21,9 @@
 <dialog aria-label={title} {onclose} onkeydown={(event) => event.stopPropagation()} {@attach open}>
   <div class="toolbar">
     <h2>{title}</h2>
-    <button class="ghost icon push" aria-label="Close" onclick={onclose}><Icon name="close" /></button>
+    <button class="ghost icon push" aria-label="Close" onclick={onclose}
+      ><Icon name="close" /></button
+    >
   </div>
   {@render children()}
 </dialog>

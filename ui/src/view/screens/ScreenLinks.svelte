@@ -1,4 +1,7 @@
-<!-- The screens in the navigation. A horizontal navigation has no room for them, so its tab "Screens" leads to their list. -->
+<!--
+  The screens in the navigation. A horizontal navigation has no room for them, so its tab "Screens"
+  leads to their list.
+-->
 <script lang="ts">
   import type { AppState } from '../../state/page.svelte';
   import { screenTitle } from '../../state/screens.svelte';
@@ -12,7 +15,11 @@
   <ul aria-label="Screens">
     {#each page.screens.all as summary (summary.name)}
       <li>
-        <Link {page} to={{ page: 'screens', screen: summary.name }} aria-current={summary.name === shown ? 'page' : undefined}>
+        <Link
+          {page}
+          to={{ page: 'screens', screen: summary.name }}
+          aria-current={summary.name === shown ? 'page' : undefined}
+        >
           {screenTitle(summary)}
         </Link>
       </li>

@@ -16,13 +16,24 @@
   let { page }: { page: AppState } = $props();
 
   const { screens } = $derived(page);
-  const deleted = $derived(page.isOperable && screens.deleted && !screens.summaryOf(screens.deleted.name) ? screens.deleted : undefined);
-  const restore = (id: string) => screens.save(create(SaveScreenRequestSchema, { ...deleted, id, actor: page.operator.actor }));
+  const deleted = $derived(
+    page.isOperable && screens.deleted && !screens.summaryOf(screens.deleted.name)
+      ? screens.deleted
+      : undefined,
+  );
+  const restore = (id: string) =>
+    screens.save(create(SaveScreenRequestSchema, { ...deleted, id, actor: page.operator.actor }));
 </script>
 
 {#snippet newScreen()}
   {#if page.isOperable}
-    <GuardedButton {page} call="SaveScreen" on={ANYWHERE} primary onclick={() => page.address.go({ tab: 'new' })}>
+    <GuardedButton
+      {page}
+      call="SaveScreen"
+      on={ANYWHERE}
+      primary
+      onclick={() => page.address.go({ tab: 'new' })}
+    >
       <Icon name="plus" />
       {storedDraft(page, '') ? 'Continue the new screen' : 'New screen'}
     </GuardedButton>
@@ -32,12 +43,21 @@
 {#if deleted}
   <div class="card toolbar" role="status">
     “{deleted.screen.title || deleted.name}” was deleted.
-    <OperationButton {page} call="SaveScreen" on={ANYWHERE} name="restore screen {deleted.name}" send={restore}>Undo</OperationButton>
+    <OperationButton
+      {page}
+      call="SaveScreen"
+      on={ANYWHERE}
+      name="restore screen {deleted.name}"
+      send={restore}>Undo</OperationButton
+    >
   </div>
 {/if}
 {#if screens.all.length === 0}
   <Empty icon="screen" title="No screens yet">
-    <p>A screen shows the values, plots, controls and drawings that you choose. Every user of the site sees the same screens.</p>
+    <p>
+      A screen shows the values, plots, controls and drawings that you choose. Every user of the
+      site sees the same screens.
+    </p>
     {@render newScreen()}
   </Empty>
 {:else}

@@ -1,4 +1,7 @@
-<!-- One screen: its cards, and the panel of the selected tag. With `tab=edit` in the URL, it shows the editor instead. -->
+<!--
+  One screen: its cards, and the panel of the selected tag. With `tab=edit` in the URL, it shows the
+  editor instead.
+-->
 <script lang="ts">
   import { untrack } from 'svelte';
   import { ANYWHERE } from '../../access/permissions';
@@ -26,15 +29,38 @@
   const stored = $derived(screens.loaded.get(name));
   // svelte-ignore state_referenced_locally (`page` never changes)
   const query = new Query(() => screens.load(name), page.timer);
-  /** The node replaces former tag names. So each configuration that has some can change the screen without a new revision. */
+  /**
+   * The node replaces former tag names. So each configuration that has some can change the screen
+   * without a new revision.
+   */
   const hasRenames = () =>
-    Object.values(page.config.site?.devices ?? {}).some(({ tags }) => Object.values(tags).some(({ was }) => was.length > 0));
-  $effect(() => (revision > 0n && (hasRenames() || revision !== untrack(() => stored?.revision)) ? query.start() : undefined));
+    Object.values(page.config.site?.devices ?? {}).some(({ tags }) =>
+      Object.values(tags).some(({ was }) => was.length > 0),
+    );
+  $effect(() =>
+    revision > 0n && (hasRenames() || revision !== untrack(() => stored?.revision))
+      ? query.start()
+      : undefined,
+  );
 
   const { tab, subject } = $derived(page.address.route);
-  const hasDraft = $derived(page.isOperable && tab !== 'edit' && storedDraft(page, name) !== undefined);
-  const hasPlots = $derived(!page.access.isRemote && stored?.screen.cards.some(({ type }) => type === 'trend' || type === 'value'));
-  const edit = () => page.address.go({ page: 'screens', screen: name, tab: 'edit', subject: '', window: '', from: '', to: '' });
+  const hasDraft = $derived(
+    page.isOperable && tab !== 'edit' && storedDraft(page, name) !== undefined,
+  );
+  const hasPlots = $derived(
+    !page.access.isRemote &&
+      stored?.screen.cards.some(({ type }) => type === 'trend' || type === 'value'),
+  );
+  const edit = () =>
+    page.address.go({
+      page: 'screens',
+      screen: name,
+      tab: 'edit',
+      subject: '',
+      window: '',
+      from: '',
+      to: '',
+    });
 
   let panel = $state<SetpointPanel>();
   /** The element that had the focus before the panel opened. */
@@ -53,7 +79,9 @@
 </script>
 
 {#if tab === 'edit' && page.isOperable && (stored || storedDraft(page, name))}
-  <Editors {page}>{#snippet children({ ScreenEditor })}<ScreenEditor {page} {name} />{/snippet}</Editors>
+  <Editors {page}
+    >{#snippet children({ ScreenEditor })}<ScreenEditor {page} {name} />{/snippet}</Editors
+  >
 {:else if revision === 0n}
   <Empty icon="screen" title="There is no screen named “{name}”">
     {#if hasDraft}<button onclick={edit}>Open my unsaved draft</button>{/if}
@@ -73,16 +101,23 @@
       >
     {/if}
   </div>
-  {#if revision > stored.revision && query.error}<OutdatedNotice text="A newer revision of the screen could not be loaded." />{/if}
+  {#if revision > stored.revision && query.error}<OutdatedNotice
+      text="A newer revision of the screen could not be loaded."
+    />{/if}
   <div class="work" class:open={subject}>
     {#if subject}
-      <aside aria-label="Selected tag"><SetpointPanel {page} tag={subject} onleave={close} onclose={close} bind:this={panel} /></aside>
+      <aside aria-label="Selected tag">
+        <SetpointPanel {page} tag={subject} onleave={close} onclose={close} bind:this={panel} />
+      </aside>
     {/if}
     {#if stored.screen.cards.length === 0}
       <Empty icon="screen" title="This screen has no cards" />
     {:else}
       <Grid>
-        <!-- When another user saves, a card must not hand its focus or its input to the card of another tag. -->
+        <!--
+          When another user saves, a card must not hand its focus or its input to the card of
+          another tag.
+        -->
         {#each stored.screen.cards as card, i (`${i} ${card.type} ${card.tag} ${card.preset}`)}
           <div style:--width={card.width}><CardView {page} {card} /></div>
         {/each}

@@ -30,7 +30,13 @@
     return isRotating ? page.timer.after(ROTATE_MS, () => (turn = next)) : undefined;
   });
 
-  const name = $derived(isRotating ? screens.all[turn % screens.all.length]?.name : route.page ? route.screen : screens.start);
+  const name = $derived(
+    isRotating
+      ? screens.all[turn % screens.all.length]?.name
+      : route.page
+        ? route.screen
+        : screens.start,
+  );
 </script>
 
 {#if screens.isSupported === false}
@@ -43,7 +49,9 @@
       {#if name}
         {#key name}<ScreenPage {page} {name} />{/key}
       {:else if route.tab === 'new' && page.isOperable}
-        <Editors {page}>{#snippet children({ ScreenEditor })}<ScreenEditor {page} name="" />{/snippet}</Editors>
+        <Editors {page}
+          >{#snippet children({ ScreenEditor })}<ScreenEditor {page} name="" />{/snippet}</Editors
+        >
       {:else}
         <ScreenList {page} />
       {/if}

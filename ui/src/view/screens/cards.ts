@@ -3,7 +3,12 @@
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
 import { isWritable } from '../../command/entry';
 import { humanize, titleOf } from '../../format/alarm';
-import { type Card, CardSchema, type Trace, TraceSchema } from '../../gen/labkeeper/v1/screen_pb.js';
+import {
+  type Card,
+  CardSchema,
+  type Trace,
+  TraceSchema,
+} from '../../gen/labkeeper/v1/screen_pb.js';
 import type { Site, Tag } from '../../gen/labkeeper/v1/site_pb.js';
 import type { IconName } from '../parts/icons';
 
@@ -21,9 +26,20 @@ interface CardType {
 export const CARD_TYPES: readonly CardType[] = [
   { type: 'value', icon: 'value', width: 1, hint: 'One reading, in large digits' },
   { type: 'trend', icon: 'trend', width: 2, hint: 'A plot of tags over time' },
-  { type: 'setpoint', label: 'Setpoint or valve', icon: 'preset', width: 1, hint: 'Set a value, or operate a valve or switch' },
+  {
+    type: 'setpoint',
+    label: 'Setpoint or valve',
+    icon: 'preset',
+    width: 1,
+    hint: 'Set a value, or operate a valve or switch',
+  },
   { type: 'table', icon: 'table', width: 2, hint: 'A list of readings' },
-  { type: 'drawing', icon: 'drawing', width: 2, hint: 'The apparatus, with live valves, pumps and values' },
+  {
+    type: 'drawing',
+    icon: 'drawing',
+    width: 2,
+    hint: 'The apparatus, with live valves, pumps and values',
+  },
   { type: 'alarms', icon: 'alarm', width: 2, hint: 'The active alarms' },
   { type: 'preset', icon: 'save', width: 2, hint: 'Compare and restore saved setpoints' },
   { type: 'notes', icon: 'note', width: 2, hint: 'The latest notes of the logbook' },
@@ -33,14 +49,23 @@ export const CARD_TYPES: readonly CardType[] = [
 
 /** The period of a new trend, in seconds. */
 const WINDOW_S = 3_600;
-/** A screen from a device has at most this many traces and value cards, and twice as many setpoint cards. */
+/**
+ * A screen from a device has at most this many traces and value cards, and twice as many setpoint
+ * cards.
+ */
 const KEY_TAGS_MAX = 4;
 /** A name has at most 64 characters. This leaves room for a number that makes it unique. */
 const NAME_LENGTH_MAX = 56;
 
-export function newCard(type: string, fields: Omit<MessageInitShape<typeof CardSchema>, '$typeName' | '$unknown'> = {}): Card {
+export function newCard(
+  type: string,
+  fields: Omit<MessageInitShape<typeof CardSchema>, '$typeName' | '$unknown'> = {},
+): Card {
   const width = CARD_TYPES.find((each) => each.type === type)?.width ?? 1;
-  return { ...create(CardSchema, { type, width, windowS: type === 'trend' ? WINDOW_S : 0 }), ...fields } as Card;
+  return {
+    ...create(CardSchema, { type, width, windowS: type === 'trend' ? WINDOW_S : 0 }),
+    ...fields,
+  } as Card;
 }
 
 export function newTrace(tag: string, config: Tag | undefined): Trace {
@@ -53,14 +78,21 @@ export function canPlot(config: Tag | undefined): boolean {
 
 /** Returns the types of card that can show a tag. The first is the default. */
 export function typesFor(config: Tag | undefined): string[] {
-  return [...(config && isWritable(config) ? ['setpoint'] : []), 'value', ...(canPlot(config) ? ['trend'] : [])];
+  return [
+    ...(config && isWritable(config) ? ['setpoint'] : []),
+    'value',
+    ...(canPlot(config) ? ['trend'] : []),
+  ];
 }
 
 export function cardFor(type: string, tag: string, config: Tag | undefined): Card {
   return newCard(type, type === 'trend' ? { traces: [newTrace(tag, config)] } : { tag });
 }
 
-/** Returns the thing that a card needs before it can be saved, such as "a tag". Returns an empty string if the card is complete. */
+/**
+ * Returns the thing that a card needs before it can be saved, such as "a tag". Returns an empty
+ * string if the card is complete.
+ */
 export function missingIn({ type, tag, tags, traces, preset, text, items }: Card): string {
   if (type === 'preset') return preset ? '' : 'a preset';
   if (type === 'text' || type === 'heading') return text.trim() ? '' : 'a text';
@@ -72,17 +104,29 @@ export function missingIn({ type, tag, tags, traces, preset, text, items }: Card
 
 /** Returns a card's title, and the device that its tags belong to if there is only one. */
 export function headingOf(card: Card, site: Site | undefined): { title: string; source: string } {
-  const paths = [card.tag, ...card.tags, ...card.traces.map(({ tag }) => tag)].filter((path) => path !== '');
+  const paths = [card.tag, ...card.tags, ...card.traces.map(({ tag }) => tag)].filter(
+    (path) => path !== '',
+  );
   const [device = '', ...others] = new Set(paths.map((path) => path.split('/')[1] ?? ''));
-  const isNamedAfterTags = card.type !== 'alarms' && card.type !== 'notes' && card.type !== 'table' && paths.length > 0 && paths.length < 3;
-  const fallback = isNamedAfterTags ? [...new Set(paths.map((path) => titleOf(path, site)))].join(', ') : card.preset;
+  const isNamedAfterTags =
+    card.type !== 'alarms' &&
+    card.type !== 'notes' &&
+    card.type !== 'table' &&
+    paths.length > 0 &&
+    paths.length < 3;
+  const fallback = isNamedAfterTags
+    ? [...new Set(paths.map((path) => titleOf(path, site)))].join(', ')
+    : card.preset;
   return {
     title: card.title || fallback || (card.type === 'table' ? 'Readings' : humanize(card.type)),
     source: others.length === 0 && !/[*?]/.test(device) ? device : '',
   };
 }
 
-/** Returns the cards of a first screen for a device: its main readings, their trend, all its tags, its setpoints and its alarms. */
+/**
+ * Returns the cards of a first screen for a device: its main readings, their trend, all its tags,
+ * its setpoints and its alarms.
+ */
 export function cardsOfDevice(name: string, site: Site): Card[] {
   const device = site.devices[name];
   if (!device) return [];
@@ -98,13 +142,19 @@ export function cardsOfDevice(name: string, site: Site): Card[] {
     .slice(0, KEY_TAGS_MAX);
   const small = [
     ...readings.map(({ tag }) => newCard('value', { tag })),
-    ...tags.flatMap(({ tag, config }) => (isWritable(config) ? [newCard('setpoint', { tag })] : [])).slice(0, 2 * KEY_TAGS_MAX),
+    ...tags
+      .flatMap(({ tag, config }) => (isWritable(config) ? [newCard('setpoint', { tag })] : []))
+      .slice(0, 2 * KEY_TAGS_MAX),
   ];
-  const plotted = readings.filter(({ config }) => rank(config) < 2 || rank(readings[0]?.config ?? config) === 2);
+  const plotted = readings.filter(
+    ({ config }) => rank(config) < 2 || rank(readings[0]?.config ?? config) === 2,
+  );
   const rest = COLUMNS - (small.length % COLUMNS);
   const alarms = newCard('alarms', { tags: [path], width: rest });
   const wide = [
-    ...(plotted.length > 0 ? [newCard('trend', { traces: plotted.map(({ tag, config }) => newTrace(tag, config)) })] : []),
+    ...(plotted.length > 0
+      ? [newCard('trend', { traces: plotted.map(({ tag, config }) => newTrace(tag, config)) })]
+      : []),
     newCard('table', { tags: [`${path}/*`], width: plotted.length > 0 ? 2 : COLUMNS }),
   ];
   // The alarms fill the last row of small cards, if it has room.
@@ -113,7 +163,11 @@ export function cardsOfDevice(name: string, site: Site): Card[] {
 
 /** Derives the name of a new screen from its title: "Pump-down 2" becomes "pump-down-2". */
 export function freeName(title: string, isTaken: (name: string) => boolean): string {
-  const letters = title.normalize('NFKD').replace(/\p{M}/gu, '').toLowerCase().slice(0, NAME_LENGTH_MAX);
+  const letters = title
+    .normalize('NFKD')
+    .replace(/\p{M}/gu, '')
+    .toLowerCase()
+    .slice(0, NAME_LENGTH_MAX);
   const stem = letters.match(/[a-z0-9]+/g)?.join('-') ?? 'screen';
   let name = stem;
   for (let number = 2; isTaken(name); number++) name = `${stem}-${number}`;

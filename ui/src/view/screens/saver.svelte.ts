@@ -1,6 +1,7 @@
 // Saves a screen, and retries until a node accepts or refuses the request, or the deadline passes.
 //
-// A save that no node confirmed may still have been committed. Its request is retained, so that the user's next attempt has the same id.
+// A save that no node confirmed may still have been committed. Its request is retained, so that the
+// user's next attempt has the same id.
 
 import { Refusal } from '../../api/nodes';
 import { DEADLINE_MS, type ErrorInfo } from '../../command/flow';
@@ -40,14 +41,22 @@ export class Saver {
       this.unconfirmed = undefined;
       return true;
     };
-    await submitAndFollow({ deadlineMs: this.timer.siteMs() + DEADLINE_MS, submit, isFinished: () => true }, retryClockOf(this.timer), {
-      onResult: () => ([isSaved, this.error] = [true, undefined]),
-      // A node's last error explains an unconfirmed save better than the timeout does.
-      onError: (error, isFinished) => {
-        if (!isFinished || !this.unconfirmed) this.error = error;
-        else this.error = { ...UNCONFIRMED, message: `${UNCONFIRMED.message} ${this.error?.code ? this.error.message : ''}` };
+    await submitAndFollow(
+      { deadlineMs: this.timer.siteMs() + DEADLINE_MS, submit, isFinished: () => true },
+      retryClockOf(this.timer),
+      {
+        onResult: () => ([isSaved, this.error] = [true, undefined]),
+        // A node's last error explains an unconfirmed save better than the timeout does.
+        onError: (error, isFinished) => {
+          if (!isFinished || !this.unconfirmed) this.error = error;
+          else
+            this.error = {
+              ...UNCONFIRMED,
+              message: `${UNCONFIRMED.message} ${this.error?.code ? this.error.message : ''}`,
+            };
+        },
       },
-    });
+    );
     this.isPending = false;
     return isSaved;
   }

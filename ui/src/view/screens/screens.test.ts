@@ -14,34 +14,64 @@ const SITE = create(SiteSchema, {
   devices: {
     'chiller-1': {
       segment: 'cryo',
-      tags: { flow: { type: 'f32' }, hours: { type: 'u32' }, target: { type: 'f32', access: Access.READ_WRITE } },
+      tags: {
+        flow: { type: 'f32' },
+        hours: { type: 'u32' },
+        target: { type: 'f32', access: Access.READ_WRITE },
+      },
     },
   },
 });
 
 describe('a selector', () => {
   it('matches a tag, its device, its segment or a glob, and the alarms below them', () => {
-    const matching = ['cryo/chiller-1/flow', 'cryo/chiller-1', 'chiller-1', 'cryo', '**', '**/flow', 'cryo/*-?/f*w', 'cryo/**/flow'];
+    const matching = [
+      'cryo/chiller-1/flow',
+      'cryo/chiller-1',
+      'chiller-1',
+      'cryo',
+      '**',
+      '**/flow',
+      'cryo/*-?/f*w',
+      'cryo/**/flow',
+    ];
     for (const path of ['cryo/chiller-1/flow', 'cryo/chiller-1/flow/low']) {
       expect(matching.filter((selector) => !selects(selector, path))).toEqual([]);
-      expect(['cryo/chiller', 'cryo/*/flo', '*/flow', 'gas/**', 'cryo/chiller-1?'].filter((each) => selects(each, path))).toEqual([]);
+      expect(
+        ['cryo/chiller', 'cryo/*/flo', '*/flow', 'gas/**', 'cryo/chiller-1?'].filter((each) =>
+          selects(each, path),
+        ),
+      ).toEqual([]);
     }
   });
 
   it('agrees with a regular expression on random names', () => {
     let seed = 33;
     const random = (count: number) => (seed = (seed * 48_271) % 2_147_483_647) % count;
-    const word = (letters: string) => Array.from({ length: 1 + random(6) }, () => letters[random(letters.length)]).join('');
+    const word = (letters: string) =>
+      Array.from({ length: 1 + random(6) }, () => letters[random(letters.length)]).join('');
     for (let round = 0; round < 2_000; round++) {
       const [pattern, name] = [word('ab*?'), word('ab')];
-      const expected = new RegExp(`^${pattern.replaceAll('*', '.*').replaceAll('?', '.')}$`).test(name);
+      const expected = new RegExp(`^${pattern.replaceAll('*', '.*').replaceAll('?', '.')}$`).test(
+        name,
+      );
       expect(selects(pattern, name), `${pattern} on ${name}`).toBe(expected);
     }
   });
 
   it('is a fault of its card if it matches no tag', () => {
-    const unknown = ['gas/chiller-1/flow', 'cryo/chiller-1/constructor', 'cryo/chiller-2', 'gas/**'];
-    expect(unknownTags(newCard('alarms', { tags: ['cryo/chiller-1/flow', 'cryo/*', 'system/**', ...unknown] }), SITE)).toEqual(unknown);
+    const unknown = [
+      'gas/chiller-1/flow',
+      'cryo/chiller-1/constructor',
+      'cryo/chiller-2',
+      'gas/**',
+    ];
+    expect(
+      unknownTags(
+        newCard('alarms', { tags: ['cryo/chiller-1/flow', 'cryo/*', 'system/**', ...unknown] }),
+        SITE,
+      ),
+    ).toEqual(unknown);
   });
 });
 
@@ -60,23 +90,48 @@ it('suggests complete cards for a device, in full rows', () => {
 
 it('derives a valid and unused name from any title', () => {
   const titles = ['Pump-down 2', ' Kühlung/Ofen ', '真空', '', 'Taken', 'x'.repeat(300)];
-  const names = titles.map((title) => freeName(title, (name) => ['taken', 'taken-2'].includes(name)));
-  expect(names).toEqual(['pump-down-2', 'kuhlung-ofen', 'screen', 'screen', 'taken-3', 'x'.repeat(56)]);
+  const names = titles.map((title) =>
+    freeName(title, (name) => ['taken', 'taken-2'].includes(name)),
+  );
+  expect(names).toEqual([
+    'pump-down-2',
+    'kuhlung-ofen',
+    'screen',
+    'screen',
+    'taken-3',
+    'x'.repeat(56),
+  ]);
 });
 
 it('includes the start screen in the rotation of a kiosk', () => {
   const pages = ['overview', 'screens', 'alarms'].map((name) => ({ name }) as PageEntry);
-  expect(pages.map((current) => nextPage(pages, current, true))).toEqual(['alarms', 'overview', '']);
-  expect(pages.map((current) => nextPage(pages, current, false))).toEqual(['alarms', 'overview', 'overview']);
+  expect(pages.map((current) => nextPage(pages, current, true))).toEqual([
+    'alarms',
+    'overview',
+    '',
+  ]);
+  expect(pages.map((current) => nextPage(pages, current, false))).toEqual([
+    'alarms',
+    'overview',
+    'overview',
+  ]);
 });
 
 describe('a draft', () => {
   /** A page whose saves fail with `failure` while it is set, and whose timers run at once. */
   function fakePage() {
     const values = new Map<string, string>();
-    const site = { failure: undefined as Error | undefined, requests: [] as SaveScreenRequest[], ms: 0, isFull: false };
+    const site = {
+      failure: undefined as Error | undefined,
+      requests: [] as SaveScreenRequest[],
+      ms: 0,
+      isFull: false,
+    };
     const screens = {
-      storage: { load: (key: string) => values.get(key), save: (key: string, text: string) => void (site.isFull || values.set(key, text)) },
+      storage: {
+        load: (key: string) => values.get(key),
+        save: (key: string, text: string) => void (site.isFull || values.set(key, text)),
+      },
       summaryOf: () => undefined,
       async save(request: SaveScreenRequest) {
         site.requests.push(request);
@@ -88,8 +143,15 @@ describe('a draft', () => {
       run();
       return () => {};
     };
-    const page = { base: '', screens, timer: { after, siteMs: () => site.ms }, access: { name: 'ada' }, operator: { actor: 'ada' } };
-    const open = () => new Draft(page, 'stand', { screen: create(ScreenSchema, { title: 'Stand' }), revision: 3n });
+    const page = {
+      base: '',
+      screens,
+      timer: { after, siteMs: () => site.ms },
+      access: { name: 'ada' },
+      operator: { actor: 'ada' },
+    };
+    const open = () =>
+      new Draft(page, 'stand', { screen: create(ScreenSchema, { title: 'Stand' }), revision: 3n });
     return { page, site, open };
   }
 
@@ -101,7 +163,11 @@ describe('a draft', () => {
     draft.undo();
     expect(draft.content).toMatchObject({ title: 'AB', slots: [] });
     draft.undo();
-    expect([draft.content.title, draft.canUndo, storedDraft(page, 'stand')]).toEqual(['Stand', false, undefined]);
+    expect([draft.content.title, draft.canUndo, storedDraft(page, 'stand')]).toEqual([
+      'Stand',
+      false,
+      undefined,
+    ]);
     draft.redo();
     expect(open().content.title).toBe('AB');
     expect(storedDraft({ ...page, access: { name: 'another' } }, 'stand')).toBeUndefined();
@@ -118,7 +184,11 @@ describe('a draft', () => {
     expect(await open().save()).toBe(true);
     expect(site.requests.length).toBeGreaterThan(2);
     expect(new Set(site.requests.map(({ id }) => id)).size).toBe(1);
-    expect(site.requests.at(-1)).toMatchObject({ name: 'stand', expectedRevision: 3n, screen: { title: 'Changed' } });
+    expect(site.requests.at(-1)).toMatchObject({
+      name: 'stand',
+      expectedRevision: 3n,
+      screen: { title: 'Changed' },
+    });
     expect(storedDraft(page, 'stand')).toBeUndefined();
   });
 

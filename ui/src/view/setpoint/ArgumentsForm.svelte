@@ -33,7 +33,12 @@
           data-entry
           spellcheck="false"
           value={text}
-          oninput={(event) => set(edit(flow, { argumentTexts: new Map(flow.argumentTexts).set(name, event.currentTarget.value) }))}
+          oninput={(event) =>
+            set(
+              edit(flow, {
+                argumentTexts: new Map(flow.argumentTexts).set(name, event.currentTarget.value),
+              }),
+            )}
         />
       </label>
     {/each}

@@ -23,12 +23,20 @@
   const tag = $derived(reading.tag);
   // svelte-ignore state_referenced_locally (`page` never changes)
   const live = new LiveTag(page, () => tag);
-  /** The reasons to list. Holds are covered by the tag's notices, and control locks by `Control`. */
-  const blockers = $derived(reasons.filter(({ weight, about }) => weight !== 'tells' && !['hold', 'control', 'tag'].includes(about)));
+  /**
+   * The reasons to list. Holds are covered by the tag's notices, and control locks by `Control`.
+   */
+  const blockers = $derived(
+    reasons.filter(
+      ({ weight, about }) => weight !== 'tells' && !['hold', 'control', 'tag'].includes(about),
+    ),
+  );
   const isControlled = $derived(reasons.some(({ about }) => about === 'control'));
 </script>
 
-{#each noticesOfTag(reading) as notice (notice)}<p class="notice" data-testid="notice-tag">{notice}</p>{/each}
+{#each noticesOfTag(reading) as notice (notice)}<p class="notice" data-testid="notice-tag">
+    {notice}
+  </p>{/each}
 {#snippet release(text: string, adopt: boolean)}
   <OperationButton
     {page}
@@ -36,7 +44,8 @@
     on={tag}
     name="confirm {tag} {adopt}"
     disabled={adopt && live.shown?.trust !== 'good'}
-    send={(id) => page.client.operations.confirmHold({ id, tag, adopt, actor: page.operator.actor })}
+    send={(id) =>
+      page.client.operations.confirmHold({ id, tag, adopt, actor: page.operator.actor })}
     ondone={onchange}>{text}</OperationButton
   >
 {/snippet}
@@ -45,7 +54,10 @@
     <!-- Releasing the tag restarts its ramp, unless the reading is adopted as the setpoint. -->
     {#if reading.ramp?.state === RampState.RAMPING}
       {@render release(`Stay at ${live.shown?.value} ${live.shown?.unit}`, true)}
-      {@render release(`Continue to ${formatSetpoint(reading.ramp.target)} ${live.shown?.unit}`, false)}
+      {@render release(
+        `Continue to ${formatSetpoint(reading.ramp.target)} ${live.shown?.unit}`,
+        false,
+      )}
     {:else}
       {@render release('Allow writes', false)}
     {/if}
@@ -60,7 +72,9 @@
     </p>
     {#if about === 'interlock'}
       <p class="quiet">
-        Restore its required condition. <Link {page} to={{ page: 'devices', subject: tag }}>All interlocks of {tag.split('/')[1]}</Link>
+        Restore its required condition. <Link {page} to={{ page: 'devices', subject: tag }}
+          >All interlocks of {tag.split('/')[1]}</Link
+        >
       </p>
     {:else if remedy}<p class="quiet">{remedy}</p>{/if}
   </div>

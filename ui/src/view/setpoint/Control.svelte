@@ -13,7 +13,10 @@
   }
   let { page, tag, onchange = () => {} }: Props = $props();
 
-  /** The longest duration of a control lock, in ms. A closed tab blocks other users for at most this long. */
+  /**
+   * The longest duration of a control lock, in ms. A closed tab blocks other users for at most this
+   * long.
+   */
   const CONTROL_MS = 600_000;
 
   const { query } = $derived(page.holders);
@@ -43,9 +46,8 @@
           control.untilUnixMs,
         )}{control.reason ? `: ${control.reason}` : ''}.
         {#if control.asked}
-          {control.asked.actor === actor ? 'You have' : `${control.asked.actor} has`} requested it. It can be taken from {formatTime(
-            control.asked.yieldsAtUnixMs,
-          )}.
+          {control.asked.actor === actor ? 'You have' : `${control.asked.actor} has`} requested it. It
+          can be taken from {formatTime(control.asked.yieldsAtUnixMs)}.
         {/if}
       {/if}
     </p>
@@ -78,7 +80,14 @@
         on={tag}
         name="take {device}"
         disabled={!page.operator.name || page.site.ms < (takeableFromMs ?? 0)}
-        send={(id) => page.client.operations.takeControl({ id, scope: `device/${device}`, actor, client: 'page', holdMs: CONTROL_MS })}
+        send={(id) =>
+          page.client.operations.takeControl({
+            id,
+            scope: `device/${device}`,
+            actor,
+            client: 'page',
+            holdMs: CONTROL_MS,
+          })}
         {ondone}
       >
         Take control

@@ -1,5 +1,7 @@
-<!-- The controls for one tag. It shows any blockers before the user types, then the draft, its review and its outcome. The parent supplies
-     the content above and below. -->
+<!--
+  The controls for one tag. It shows any blockers before the user types, then the draft, its review
+  and its outcome. The parent supplies the content above and below.
+-->
 <script lang="ts">
   import { type Snippet, tick } from 'svelte';
   import { ANYWHERE } from '../../access/permissions';
@@ -37,7 +39,10 @@
   }
   let { page, tag, label, above, below, compact = false, onleave = () => {} }: Props = $props();
 
-  /** Polling interval for blockers, in ms. They are also reloaded when the leader pushes a relevant audit entry. */
+  /**
+   * Polling interval for blockers, in ms. They are also reloaded when the leader pushes a relevant
+   * audit entry.
+   */
   const EXPLAIN_MS = 5_000;
 
   let panel = $state<HTMLElement>();
@@ -46,65 +51,102 @@
   const reading = $derived(page.tags.snapshots >= 0 ? page.tags.readingOf(tag) : undefined);
   const config = $derived(page.config.tagOf(tag));
   const kind = $derived(kindOf(reading?.type ?? '', config));
-  const hasArguments = $derived(reading?.type !== 'bool' || !!config?.action?.needsValue || reading.parameters.length > 0);
+  const hasArguments = $derived(
+    reading?.type !== 'bool' || !!config?.action?.needsValue || reading.parameters.length > 0,
+  );
   /** Whether the value is typed. Otherwise it is chosen with a button, or fixed. */
   const needsInput = $derived(kind === 'setpoint' || (kind === 'action' && hasArguments));
   const flow = $derived(page.commands.flows.get(tag));
   const isCheckpoint = $derived(page.config.isCheckpoint(tag));
-  const isOperable = $derived(reading !== undefined && isWritable(reading) && !isCheckpoint && canOperate(page));
+  const isOperable = $derived(
+    reading !== undefined && isWritable(reading) && !isCheckpoint && canOperate(page),
+  );
   /** The call of an action that is running, or else the last one. Another user may have sent it. */
   const call = $derived.by(() => {
     if (kind !== 'action' || page.replayMs !== undefined) return undefined;
     const own = flow?.stage === 'sent' && flow.command ? [flow.command] : [];
-    const calls = (config?.action?.timeoutMs ? page.commands.longActions : page.commands.latest).filter((command) => command.tag === tag);
+    const calls = (
+      config?.action?.timeoutMs ? page.commands.longActions : page.commands.latest
+    ).filter((command) => command.tag === tag);
     return calls.findLast(isPending) ?? (flow ? own[0] : calls[0]);
   });
   const isRamping = $derived(isRampActive(reading?.ramp));
   const hasDraft = $derived(flow?.stage === 'editing' || flow?.stage === 'review');
-  /** Whether the device has lost the value of this tab's command, whose steps end with "Verified". */
-  const isLost = $derived(flow?.stage === 'sent' && reading?.setpoint?.lost && reading.setpoint.commandId === flow.request.id);
+  /**
+   * Whether the device has lost the value of this tab's command, whose steps end with "Verified".
+   */
+  const isLost = $derived(
+    flow?.stage === 'sent' &&
+      reading?.setpoint?.lost &&
+      reading.setpoint.commandId === flow.request.id,
+  );
 
-  // These are separate derived values so that the query is kept when the list is rebuilt with the same tag.
+  // These are separate derived values so that the query is kept when the list is rebuilt with the
+  // same tag.
   const stableTag = $derived(tag);
   const actor = $derived(page.operator.actor);
   const selectedUntilMs = $derived(flow?.stage === 'review' && flow.selection?.untilMs);
   const explanation = $derived.by(() => {
     void [stableTag, actor];
-    return new Query(() => page.client.operations.explain(stableTag, actor), page.timer, EXPLAIN_MS);
+    return new Query(
+      () => page.client.operations.explain(stableTag, actor),
+      page.timer,
+      EXPLAIN_MS,
+    );
   });
   $effect(() => {
     void [page.log.lastControlEntry, selectedUntilMs];
     return isOperable ? explanation.start() : undefined;
   });
 
-  const isStoppable = $derived(!!(config?.stop || config?.action?.timeoutMs || explanation.data?.stopAction));
+  const isStoppable = $derived(
+    !!(config?.stop || config?.action?.timeoutMs || explanation.data?.stopAction),
+  );
 
   // The pinned notes must be loaded before the review opens.
   $effect(() => (isOperable ? page.notes.watchPinned() : undefined));
 
   /** The current selection, if the tag needs two users. */
   const twoPersonSelection = $derived(
-    explanation.data?.twoPerson && page.site.ms < (explanation.data.selection?.untilUnixMs ?? 0) ? explanation.data.selection : undefined,
+    explanation.data?.twoPerson && page.site.ms < (explanation.data.selection?.untilUnixMs ?? 0)
+      ? explanation.data.selection
+      : undefined,
   );
   const denial = $derived(page.access.denial(kind === 'action' ? 'RunAction' : 'SetSetpoint', tag));
   const isRefused = $derived(explanation.data?.refused === true || !!denial);
   const isLive = $derived(page.site.link.phase === 'live');
-  const isEnabled = $derived(isLive && !isRefused && reading !== undefined && canStart(reading, flow));
-  /** The safe value can be set despite interlocks and control locks, and even if the user's grant is for another scope. */
-  const safe = $derived(isRefused && isLive && reading && canStart(reading, flow) && kind !== 'action' ? config?.safe : undefined);
+  const isEnabled = $derived(
+    isLive && !isRefused && reading !== undefined && canStart(reading, flow),
+  );
+  /**
+   * The safe value can be set despite interlocks and control locks, and even if the user's grant is
+   * for another scope.
+   */
+  const safe = $derived(
+    isRefused && isLive && reading && canStart(reading, flow) && kind !== 'action'
+      ? config?.safe
+      : undefined,
+  );
   const switchState = $derived.by(() => {
     void page.site.ms;
     return isLive ? formatSetpoint(readback()) : '';
   });
   const oppositeState = $derived(
-    (['on', 'off'].includes(switchState) ? switchState : formatSetpoint(reading?.setpoint?.value)) === 'on' ? 'off' : 'on',
+    (['on', 'off'].includes(switchState)
+      ? switchState
+      : formatSetpoint(reading?.setpoint?.value)) === 'on'
+      ? 'off'
+      : 'on',
   );
 
   /** Returns the device's value, from the readback tag if the tag itself cannot be read. */
   function readback() {
     const { store } = page.tags;
     const readbackTag = config?.verify?.readback;
-    return store.goodValueOf(tag) ?? (readbackTag ? store.goodValueOf(tag.replace(/[^/]+$/, readbackTag)) : undefined);
+    return (
+      store.goodValueOf(tag) ??
+      (readbackTag ? store.goodValueOf(tag.replace(/[^/]+$/, readbackTag)) : undefined)
+    );
   }
 
   /** Focuses the input or the default button, once it is rendered. */
@@ -117,7 +159,8 @@
 
   /** Starts a draft if the tag accepts one. */
   export async function start(): Promise<void> {
-    if (isOperable && reading && needsInput && !isRefused) page.commands.startDraft(reading, readback());
+    if (isOperable && reading && needsInput && !isRefused)
+      page.commands.startDraft(reading, readback());
     await focusEntry();
   }
 
@@ -152,22 +195,35 @@
       if (flow?.stage === 'review') void onBack();
       else onleave();
     } else if (action === 'confirm' && reviewPanel) reviewPanel.confirm();
-    else if (action === 'go on' && event.target === panel && (!flow || flow.stage === 'sent')) void start();
+    else if (action === 'go on' && event.target === panel && (!flow || flow.stage === 'sent'))
+      void start();
     else return;
     event.preventDefault();
   }
 </script>
 
 {#snippet blockers()}
-  {#if reading}<Blockers {page} {reading} reasons={explanation.data?.reasons ?? []} onchange={explanation.start} />{/if}
+  {#if reading}<Blockers
+      {page}
+      {reading}
+      reasons={explanation.data?.reasons ?? []}
+      onchange={explanation.start}
+    />{/if}
 {/snippet}
 
 {#snippet choices()}
   <div class="buttons" title={denial}>
     {#if kind === 'switch'}
-      <Switch labels={reading?.labels ?? {}} current={switchState} suggested={oppositeState} disabled={!isEnabled} onchoose={propose} />
+      <Switch
+        labels={reading?.labels ?? {}}
+        current={switchState}
+        suggested={oppositeState}
+        disabled={!isEnabled}
+        onchoose={propose}
+      />
     {:else if !needsInput}
-      <button class="primary" disabled={!isEnabled} data-entry onclick={() => propose()}>Run</button>
+      <button class="primary" disabled={!isEnabled} data-entry onclick={() => propose()}>Run</button
+      >
     {:else}
       <button class="primary" disabled={!isEnabled} onclick={start}>
         {kind === 'action' ? 'Run …' : isRamping ? 'New target …' : flow ? 'Set again' : 'Set …'}
@@ -175,19 +231,30 @@
     {/if}
     {#if safe && !page.access.denial('SetSetpoint', ANYWHERE)}
       <button onclick={() => propose(editable(safe))}
-        >To the safe value, {formatSetpoint(safe, reading?.labels)} {formatUnit(reading?.unit ?? '')}</button
+        >To the safe value, {formatSetpoint(safe, reading?.labels)}
+        {formatUnit(reading?.unit ?? '')}</button
       >
     {/if}
   </div>
 {/snippet}
 
 <!-- svelte-ignore a11y_no_noninteractive_element_interactions (keys bubble here from the fields within) -->
-<section class="card" class:compact aria-label={label} tabindex="-1" bind:this={panel} onkeydown={onKey}>
+<section
+  class="card"
+  class:compact
+  aria-label={label}
+  tabindex="-1"
+  bind:this={panel}
+  onkeydown={onKey}
+>
   {@render above()}
   {#if reading && isOperable}
     {#if denial}<p class="quiet" data-testid="lack">{denial}</p>{/if}
     <!-- A countersignature and the release of a hold also approve a write. -->
-    {#if flow?.stage !== 'review' && (twoPersonSelection || reading.hold)}<PinnedNotes {page} {tag} />{/if}
+    {#if flow?.stage !== 'review' && (twoPersonSelection || reading.hold)}<PinnedNotes
+        {page}
+        {tag}
+      />{/if}
     {#if flow?.stage !== 'review'}{@render blockers()}{/if}
     {#if isRamping}<RampProgress {page} {reading} beside={hasDraft ? undefined : choices} />{/if}
     {#if flow?.stage === 'editing' && flow.argumentTexts.size > 0}
@@ -199,26 +266,38 @@
         {page}
         {reading}
         {flow}
-        needsCountersign={explanation.data?.twoPerson === true && !twoPersonSelection?.countersignedBy}
+        needsCountersign={explanation.data?.twoPerson === true &&
+          !twoPersonSelection?.countersignedBy}
         onconfirm={confirm}
         onback={onBack}
         {focusEntry}
         bind:this={reviewPanel}
       />
     {:else}
-      {#if flow && !isRamping && !isLost}<SetpointProgress {flow} labels={reading?.labels} hasInternals={page.operator.hasInternals} />{/if}
+      {#if flow && !isRamping && !isLost}<SetpointProgress
+          {flow}
+          labels={reading?.labels}
+          hasInternals={page.operator.hasInternals}
+        />{/if}
       {#if call}<ActionStatus {page} command={call} />{/if}
       {#if !isRamping && (!flow || flow.finished)}{@render choices()}{/if}
     {/if}
     {#if isStoppable && !isRamping}<div class="buttons"><StopButton {page} {tag} /></div>{/if}
-    {#if twoPersonSelection}<Countersign {page} {reading} selection={twoPersonSelection} ondone={explanation.start} />{/if}
+    {#if twoPersonSelection}<Countersign
+        {page}
+        {reading}
+        selection={twoPersonSelection}
+        ondone={explanation.start}
+      />{/if}
     <!-- A takeover adds blockers. Above the review, they would move Confirm. -->
     {#if flow?.stage === 'review'}{@render blockers()}{/if}
   {:else if reading && isWritable(reading) && !isCheckpoint && phone.current && page.isOperable}
     {#if call}<ActionStatus {page} command={call} />{/if}
     {#if isRamping}<RampProgress {page} {reading} />
     {:else if isStoppable}<div class="buttons"><StopButton {page} {tag} /></div>{/if}
-    <p class="quiet">Read-only on a phone, unless the site file has <code>phone_writes = true</code>.</p>
+    <p class="quiet">
+      Read-only on a phone, unless the site file has <code>phone_writes = true</code>.
+    </p>
   {/if}
   {@render below?.()}
 </section>

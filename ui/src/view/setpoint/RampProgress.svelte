@@ -15,7 +15,11 @@
   import { canOperate } from '../parts/phone';
 
   /** `beside` renders further buttons at the end of the row. */
-  let { page, reading, beside }: { page: AppState; reading: TagReading; beside?: Snippet | undefined } = $props();
+  let {
+    page,
+    reading,
+    beside,
+  }: { page: AppState; reading: TagReading; beside?: Snippet | undefined } = $props();
 
   const tag = $derived(reading.tag);
   // svelte-ignore state_referenced_locally (`page` never changes)
@@ -54,10 +58,14 @@
       </span>
     </div>
     <div class="way" role="img" aria-label="{value} of {formatSetpoint(ramp.target)} {unit}">
-      {#if !Number.isNaN(progress)}<i style:width="{progress * 100}%"></i><b style:left="{progress * 100}%"></b>{/if}
+      {#if !Number.isNaN(progress)}<i style:width="{progress * 100}%"></i><b
+          style:left="{progress * 100}%"
+        ></b>{/if}
     </div>
     <div class="line quiet small">
-      <span>{ramp.start ? `from ${formatMeasured(ramp.start, reading)}` : ''}</span><span>to {formatSetpoint(ramp.target)} {unit}</span>
+      <span>{ramp.start ? `from ${formatMeasured(ramp.start, reading)}` : ''}</span><span
+        >to {formatSetpoint(ramp.target)} {unit}</span
+      >
     </div>
     {#if page.isOperable}<div class="actions">
         {#each rampControls(ramp).filter(({ how }) => how !== RampSteer.RESUME || canOperate(page)) as { how, text, isEnabled } (how)}

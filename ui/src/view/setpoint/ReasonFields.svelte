@@ -21,7 +21,12 @@
 
 {#if reason !== undefined}
   <label for="{idPrefix}-reason">Reason</label>
-  <input id="{idPrefix}-reason" value={reason} placeholder="optional" oninput={(event) => onreason(event.currentTarget.value)} />
+  <input
+    id="{idPrefix}-reason"
+    value={reason}
+    placeholder="optional"
+    oninput={(event) => onreason(event.currentTarget.value)}
+  />
 {/if}
 {#if !page.operator.name}
   <label for="{idPrefix}-name">Your name</label>

@@ -14,7 +14,9 @@
 
   let { page }: { page: AppState } = $props();
 
-  const commands = $derived(page.commands.latest.filter(({ tag }) => !page.config.isCheckpoint(tag)));
+  const commands = $derived(
+    page.commands.latest.filter(({ tag }) => !page.config.isCheckpoint(tag)),
+  );
 </script>
 
 <Panel title="Recent commands">
@@ -22,21 +24,32 @@
     <QueryResult query={page.commands.query} subject="The list of commands"
       >{#snippet children()}<Empty
           icon="command"
-          title={page.replayMs === undefined ? 'No commands yet' : 'No earlier commands are retained.'}
+          title={page.replayMs === undefined
+            ? 'No commands yet'
+            : 'No earlier commands are retained.'}
           >Every setpoint and action is listed here, with its outcome.</Empty
         >{/snippet}</QueryResult
     >
   {:else}
     <ol>
       {#each commands as command (command.id)}
-        <li title={[command.error?.code, command.error?.message, command.reason].filter(Boolean).join(' · ') || undefined}>
+        <li
+          title={[command.error?.code, command.error?.message, command.reason]
+            .filter(Boolean)
+            .join(' · ') || undefined}
+        >
           <time class="quiet">{formatWhen(startOf(command), page.site.ms)}</time>
-          <Link {page} to={{ page: 'tags', subject: command.tag }}><Path path={command.tag} /></Link>
+          <Link {page} to={{ page: 'tags', subject: command.tag }}><Path path={command.tag} /></Link
+          >
           <span class="outcome">
             {command.label ||
               (command.value &&
                 `${formatSetpoint(command.value, page.config.tagOf(command.tag)?.labels)} ${formatUnit(page.config.tagOf(command.tag)?.unit ?? '')}`)}
-            <span class:failed={isFailure(command.state)} class:moving={isPending(command)} class="state">{nameOf(command.state)}</span>
+            <span
+              class:failed={isFailure(command.state)}
+              class:moving={isPending(command)}
+              class="state">{nameOf(command.state)}</span
+            >
           </span>
           <span class="quiet">{command.actor}</span>
         </li>

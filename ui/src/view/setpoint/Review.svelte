@@ -2,7 +2,17 @@
 <script lang="ts">
   import { parseArguments } from '../../command/arguments';
   import { deltaOf, formatSetpoint, warningOf, describeOrigin } from '../../command/entry';
-  import { begin, edit, type Flow, hasConflict, isSelecting, needsSelection, review, selectedMs, requestedRate } from '../../command/flow';
+  import {
+    begin,
+    edit,
+    type Flow,
+    hasConflict,
+    isSelecting,
+    needsSelection,
+    review,
+    selectedMs,
+    requestedRate,
+  } from '../../command/flow';
   import { formatRate, rampDurationMs } from '../../command/ramp';
   import { numberOf } from '../../data/store';
   import { formatUnit } from '../../format/number';
@@ -35,18 +45,28 @@
   const offline = $derived(page.site.link.phase !== 'live');
   const [segment, , name] = $derived(reading.tag.split('/'));
 
-  const rateMax = $derived(flow.kind === 'setpoint' ? page.config.tagOf(reading.tag)?.rampPerS : undefined);
+  const rateMax = $derived(
+    flow.kind === 'setpoint' ? page.config.tagOf(reading.tag)?.rampPerS : undefined,
+  );
   const requested = $derived(requestedRate(flow));
-  const rate = $derived(requested === undefined ? rateMax : Math.min(requested, rateMax ?? Infinity));
+  const rate = $derived(
+    requested === undefined ? rateMax : Math.min(requested, rateMax ?? Infinity),
+  );
   const origin = $derived(reading.setpoint ? describeOrigin(reading.setpoint, page.site.ms) : '');
   const durationMs = $derived(
     rate === undefined
       ? NaN
-      : rampDurationMs(numberOf(page.tags.store.goodValueOf(reading.tag) ?? flow.seen.value), numberOf(flow.value), rate),
+      : rampDurationMs(
+          numberOf(page.tags.store.goodValueOf(reading.tag) ?? flow.seen.value),
+          numberOf(flow.value),
+          rate,
+        ),
   );
   const leftMs = $derived(selectedMs(flow, page.site.ms));
   const otherDrafts = $derived(
-    [...page.commands.flows.values()].filter(({ stage, tag }) => stage === 'review' && tag !== reading.tag).length,
+    [...page.commands.flows.values()].filter(
+      ({ stage, tag }) => stage === 'review' && tag !== reading.tag,
+    ).length,
   );
   const mustSelect = $derived(needsSelection(flow) && leftMs === 0);
   const isBlocked = $derived(needsCountersign && leftMs > 0);
@@ -60,7 +80,12 @@
 
   async function restart() {
     const fresh = begin(reading, page.tags.store.goodValueOf(reading.tag), flow.config);
-    const draft = edit(fresh, { text: flow.text, reason: flow.reason, rate: flow.rate, rateUnit: flow.rateUnit });
+    const draft = edit(fresh, {
+      text: flow.text,
+      reason: flow.reason,
+      rate: flow.rate,
+      rateUnit: flow.rateUnit,
+    });
     page.commands.setFlow(reading.tag, flow.kind === 'switch' ? review(draft) : draft);
     await focusEntry();
   }
@@ -70,12 +95,15 @@
   <p class="change">
     <span data-testid="review">
       {#if flow.kind === 'action'}
-        Run <b>{reading.display?.title || name}</b>{reading.type === 'bool' && !flow.config?.action?.needsValue
+        Run <b>{reading.display?.title || name}</b>{reading.type === 'bool' &&
+        !flow.config?.action?.needsValue
           ? ''
           : ` with ${formatSetpoint(flow.value, reading.labels)} ${unit}`.trimEnd()}
       {:else}
         {formatSetpoint(flow.seen.value, reading.labels)} →
-        <b>{`${formatSetpoint(flow.value, reading.labels)} ${unit}`.trim()}</b>{#if delta}{' '}<span class="quiet">({delta})</span>{/if}
+        <b>{`${formatSetpoint(flow.value, reading.labels)} ${unit}`.trim()}</b>{#if delta}{' '}<span
+            class="quiet">({delta})</span
+          >{/if}
       {/if}
     </span>
     <span class="quiet owner">{segment} on {reading.owner || 'its next owner'}</span>
@@ -83,7 +111,9 @@
   <Facts label="Arguments" rows={parseArguments(flow.argumentTexts).values} />
   {#if rate !== undefined}
     <p class="quiet">
-      Ramps at {formatRate(rate, reading.unit, requested ? flow.rateUnit : undefined)}{Number.isNaN(durationMs)
+      Ramps at {formatRate(rate, reading.unit, requested ? flow.rateUnit : undefined)}{Number.isNaN(
+        durationMs,
+      )
         ? ''
         : `, for ${formatAge(durationMs)}`}.
       {#if requested && rate < requested}This is the tag’s highest rate.{/if}
@@ -106,7 +136,8 @@
   {#if warning}<p class="warning">{warning}</p>{/if}
   {#if needsSelection(flow)}
     <p data-testid="selection">
-      {#if mustSelect}Select it first: this blocks other writers and announces the value to the site.
+      {#if mustSelect}Select it first: this blocks other writers and announces the value to the
+        site.
       {:else}<b>Selected for {Math.ceil(leftMs / 1_000)} s.</b> Check it, then confirm.{/if}
     </p>
   {/if}
@@ -116,16 +147,27 @@
     </button>
     {#if isConflict}<button onclick={restart}>Start from the current value</button>{/if}
     <button onclick={onback}>Back</button>
-    {#if otherDrafts > 0}<Link {page} to={{ page: 'commands' }} class="button">With {otherDrafts} more …</Link>{/if}
+    {#if otherDrafts > 0}<Link {page} to={{ page: 'commands' }} class="button"
+        >With {otherDrafts} more …</Link
+      >{/if}
   </div>
-  <!-- These can appear at any moment. They are below the buttons, so that they do not move them. -->
+  <!--
+    These can appear at any moment. They are below the buttons, so that they do not move them.
+  -->
   {#if isConflict}
     <p class="warning">
-      The setpoint changed while you were typing: it is {formatSetpoint(reading.setpoint?.value, reading.labels)}
+      The setpoint changed while you were typing: it is {formatSetpoint(
+        reading.setpoint?.value,
+        reading.labels,
+      )}
       {unit}{origin && `, set ${origin}`}. The site will refuse this.
     </p>
   {/if}
-  {#if flow.error}<p class="warning" role="alert">{flow.error.code} {flow.error.message} {flow.error.remedy}</p>{/if}
+  {#if flow.error}<p class="warning" role="alert">
+      {flow.error.code}
+      {flow.error.message}
+      {flow.error.remedy}
+    </p>{/if}
   {#if offline && !flow.error}<p class="warning">There is no leader to accept it.</p>{/if}
 </div>
 

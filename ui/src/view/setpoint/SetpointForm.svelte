@@ -23,9 +23,13 @@
 
   const unit = $derived(formatUnit(reading.unit));
   const labels = $derived(Object.values(flow.labels));
-  const canRamp = $derived(flow.kind === 'setpoint' && labels.length === 0 && !flow.type.startsWith('string'));
+  const canRamp = $derived(
+    flow.kind === 'setpoint' && labels.length === 0 && !flow.type.startsWith('string'),
+  );
   const entry = $derived(parseEntry(flow.text, flow.type, flow.labels));
-  const step = $derived(entry.value && flow.kind !== 'action' ? deltaOf(flow.seen.value, entry.value) : '');
+  const step = $derived(
+    entry.value && flow.kind !== 'action' ? deltaOf(flow.seen.value, entry.value) : '',
+  );
   const warning = $derived(entry.value ? warningOf(entry.value, reading.limits, reading.unit) : '');
 
   const set = (next: Flow | undefined) => page.commands.setFlow(reading.tag, next);
@@ -78,7 +82,12 @@
       </select>
     </span>
   {/if}
-  <ReasonFields {page} reason={flow.reason} onreason={(reason) => set(edit(flow, { reason }))} bind:this={fields} />
+  <ReasonFields
+    {page}
+    reason={flow.reason}
+    onreason={(reason) => set(edit(flow, { reason }))}
+    bind:this={fields}
+  />
   <div id="{idPrefix}-notes" class="notes">
     {#if flow.problem}<p class="problem">{flow.problem}</p>{/if}
     {#if warning}<p class="warning">{warning}</p>{/if}

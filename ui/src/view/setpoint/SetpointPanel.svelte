@@ -31,7 +31,8 @@
   const live = new LiveTag(page, () => tag);
   const { reading, shown } = $derived(live);
   const scale = $derived(
-    page.config.scaleOf(tag) ?? (reading && scaleOf({ limits: reading.limits, alarms: [], display: reading.display })),
+    page.config.scaleOf(tag) ??
+      (reading && scaleOf({ limits: reading.limits, alarms: [], display: reading.display })),
   );
   const writable = $derived(reading !== undefined && isWritable(reading));
   const expression = $derived(page.config.tagOf(tag)?.expr);
@@ -63,18 +64,32 @@
       {#if !reading || !shown}
         <p class="quiet">{page.tags.loaded ? 'The site has no such tag.' : 'Not received yet.'}</p>
       {:else}
-        {#if reading.description && reading.description !== titleOf(tag, page.config.site)}<p class="quiet">{reading.description}</p>{/if}
+        {#if reading.description && reading.description !== titleOf(tag, page.config.site)}<p
+            class="quiet"
+          >
+            {reading.description}
+          </p>{/if}
         <p class="now {shown.trust}">
-          <span class="big" class:summary={reading.isArray} data-testid="chosen-value">{shown.value}</span>
+          <span class="big" class:summary={reading.isArray} data-testid="chosen-value"
+            >{shown.value}</span
+          >
           <span class="quiet">{shown.unit}</span>
-          {#if shown.glyph}<span class="mark {shown.trust}" aria-hidden="true">{shown.glyph}</span>{/if}
+          {#if shown.glyph}<span class="mark {shown.trust}" aria-hidden="true">{shown.glyph}</span
+            >{/if}
           <span class="quiet aside">{shown.quality} · {shown.age}</span>
         </p>
         {#if expression}
-          <p class="quiet">Computed as <code class="expression" data-testid="expression">{expression}</code></p>
+          <p class="quiet">
+            Computed as <code class="expression" data-testid="expression">{expression}</code>
+          </p>
         {/if}
         {#if scale}
-          <Indicator value={live.number} setpoint={numberOf(reading.setpoint?.value)} {scale} ends />
+          <Indicator
+            value={live.number}
+            setpoint={numberOf(reading.setpoint?.value)}
+            {scale}
+            ends
+          />
         {/if}
         {#if writable && !isAction}
           <dl>
@@ -82,7 +97,9 @@
             <dd data-testid="setpoint">
               {#if reading.setpoint}
                 {formatSetpoint(reading.setpoint.value, reading.labels)}
-                {formatUnit(reading.unit)}{reading.setpoint.state ? ` · ${nameOfSetpoint(reading.setpoint)}` : ''}
+                {formatUnit(reading.unit)}{reading.setpoint.state
+                  ? ` · ${nameOfSetpoint(reading.setpoint)}`
+                  : ''}
                 {@const origin = describeOrigin(reading.setpoint, page.site.ms)}
                 {#if origin}<div class="quiet origin">Set {origin}</div>{/if}
               {:else}<span class="quiet">never set</span>{/if}
@@ -95,7 +112,9 @@
             <dd>{reading.owner || 'none'}</dd>
             {#if reading.rung && page.operator.hasInternals}
               <dt>Fence</dt>
-              <dd title={describeFencing(reading.rung)}>{describeFencing(reading.rung).split(': ').slice(0, 2).join(': ')}</dd>
+              <dd title={describeFencing(reading.rung)}>
+                {describeFencing(reading.rung).split(': ').slice(0, 2).join(': ')}
+              </dd>
             {/if}
           </dl>
         {:else if !writable && page.isOperable}
@@ -104,8 +123,13 @@
       {/if}
     {/snippet}
     {#snippet below()}
-      {#if reading?.why && shown?.trust !== 'good'}<p style:overflow-wrap="anywhere">{reading.why}</p>{/if}
-      {#if reading?.isArray}<ArrayPlot {page} {tag} />{:else if reading && !page.access.isRemote}<Trend {page} {tag} />{/if}
+      {#if reading?.why && shown?.trust !== 'good'}<p style:overflow-wrap="anywhere">
+          {reading.why}
+        </p>{/if}
+      {#if reading?.isArray}<ArrayPlot
+          {page}
+          {tag}
+        />{:else if reading && !page.access.isRemote}<Trend {page} {tag} />{/if}
       {#if reading}<TagAlarms {page} {tag}><AddToScreen {page} {tag} /></TagAlarms>{/if}
     {/snippet}
   </Operate>

@@ -1,4 +1,7 @@
-<!-- A command's state in one line. It expands into the steps (requested, committed, written, verified) with their times. -->
+<!--
+  A command's state in one line. It expands into the steps (requested, committed, written, verified)
+  with their times.
+-->
 <script lang="ts">
   import type { Snippet } from 'svelte';
   import type { Step } from '../../command/progress';
@@ -6,17 +9,31 @@
   import Icon from '../parts/Icon.svelte';
 
   /** `children` follows the state in the line. */
-  let { steps, isAction = false, children }: { steps: readonly Step[]; isAction?: boolean; children: Snippet } = $props();
+  let {
+    steps,
+    isAction = false,
+    children,
+  }: { steps: readonly Step[]; isAction?: boolean; children: Snippet } = $props();
 
   const ICONS = { done: 'check', current: 'clock', waiting: 'clock', failed: 'warning' } as const;
   const last = $derived(steps.findLast(({ state }) => state !== 'waiting'));
-  const IN_PROGRESS: Record<string, string> = { Committed: 'Sending …', Written: 'Writing …', Verified: 'Verifying …' };
+  const IN_PROGRESS: Record<string, string> = {
+    Committed: 'Sending …',
+    Written: 'Writing …',
+    Verified: 'Verifying …',
+  };
   const summary = $derived.by(() => {
-    if (isAction && last?.name === 'Written') return last.state === 'current' ? 'Running …' : 'Done';
+    if (isAction && last?.name === 'Written')
+      return last.state === 'current' ? 'Running …' : 'Done';
     return last?.state === 'current' ? IN_PROGRESS[last.name] : last?.name;
   });
 
-  const SCREEN_READER_LABELS = { done: 'done', current: 'in progress', waiting: 'not yet', failed: 'ended here' };
+  const SCREEN_READER_LABELS = {
+    done: 'done',
+    current: 'in progress',
+    waiting: 'not yet',
+    failed: 'ended here',
+  };
 </script>
 
 <details>

@@ -1,4 +1,6 @@
-<!-- Stops a tag's move or long action, without a review. It is pending until the device is at rest. -->
+<!--
+  Stops a tag's move or long action, without a review. It is pending until the device is at rest.
+-->
 <script lang="ts">
   import { STEER_WAIT_MS, stopName, untilConfirmed } from '../../command/stop';
   import { RampSteer } from '../../gen/labkeeper/v1/command_pb.js';
@@ -11,7 +13,13 @@
 
   function send(id: string) {
     page.commands.withdraw(tag);
-    const request = { id, tag, how: RampSteer.HALT, actor: page.operator.actor, waitMsMax: STEER_WAIT_MS };
+    const request = {
+      id,
+      tag,
+      how: RampSteer.HALT,
+      actor: page.operator.actor,
+      waitMsMax: STEER_WAIT_MS,
+    };
     return untilConfirmed(() => page.client.operations.steer(request));
   }
 </script>

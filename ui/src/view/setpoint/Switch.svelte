@@ -1,4 +1,7 @@
-<!-- The two buttons of a switch. The one for the device's state is marked, and can still write that state again. -->
+<!--
+  The two buttons of a switch. The one for the device's state is marked, and can still write that
+  state again.
+-->
 <script lang="ts">
   import type { Labels } from '../../command/entry';
   import { switchText } from '../../command/switch';
@@ -19,7 +22,12 @@
 <div class="switch">
   {#each ['on', 'off'] as const as state (state)}
     {@const isCurrent = state === current}
-    <button {disabled} aria-pressed={isCurrent} data-entry={state === suggested ? '' : undefined} onclick={() => onchoose(state)}>
+    <button
+      {disabled}
+      aria-pressed={isCurrent}
+      data-entry={state === suggested ? '' : undefined}
+      onclick={() => onchoose(state)}
+    >
       {#if isCurrent}<Icon name="check" />{/if}{switchText(state, labels, isCurrent)}
     </button>
   {/each}

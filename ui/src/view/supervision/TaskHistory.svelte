@@ -40,7 +40,9 @@
       {#each log as line}
         {@const ms = Number(line.timeUnixMs)}
         <li>
-          <span class="quiet" title={formatDate(ms)}>{formatClock(ms)} {line.path.slice(path.length + 1)}</span>
+          <span class="quiet" title={formatDate(ms)}
+            >{formatClock(ms)} {line.path.slice(path.length + 1)}</span
+          >
           {#if line.level !== 'INFO'}<b>{line.level}</b>{/if}
           {line.text}
         </li>

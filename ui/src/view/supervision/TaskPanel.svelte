@@ -37,9 +37,13 @@
 
   const child = $derived(task.child);
   const actions: readonly Action[] = $derived(
-    child?.state === ChildState.QUARANTINED ? [ChildAction.RELEASE] : [ChildAction.RESTART, ChildAction.QUARANTINE],
+    child?.state === ChildState.QUARANTINED
+      ? [ChildAction.RELEASE]
+      : [ChildAction.RESTART, ChildAction.QUARANTINE],
   );
-  const [subject, pronoun] = $derived(task.below > 0 ? [`${task.name} and the ${task.below} below it`, 'them'] : [task.name, 'it']);
+  const [subject, pronoun] = $derived(
+    task.below > 0 ? [`${task.name} and the ${task.below} below it`, 'them'] : [task.name, 'it'],
+  );
   const controlsDevices = $derived(task.id.startsWith(`${task.node}/ownership`));
   const preview = (action: Action) =>
     ({
@@ -49,7 +53,13 @@
     })[action];
 
   async function run(action: Action, reason: string) {
-    const request = { node: task.node, path: child?.path ?? '', action, actor: page.operator.actor, reason };
+    const request = {
+      node: task.node,
+      path: child?.path ?? '',
+      action,
+      actor: page.operator.actor,
+      reason,
+    };
     await page.client.controlChild(request);
     ondone();
   }
@@ -74,18 +84,26 @@
       {/if}
       <dt>Last failure</dt>
       <dd>
-        {describeFailure(task) || 'none'}{#if child.lastExit?.location}<br /><span class="quiet">{child.lastExit.location}</span>{/if}
+        {describeFailure(task) || 'none'}{#if child.lastExit?.location}<br /><span class="quiet"
+            >{child.lastExit.location}</span
+          >{/if}
       </dd>
       {#if child.mailbox}
         {@const { depth, capacity, dropped } = child.mailbox}
         <dt>Mailbox</dt>
-        <dd>{formatInteger(depth)} of {formatInteger(capacity)}{dropped > 0n ? `, ${formatInteger(dropped)} dropped` : ''}</dd>
+        <dd>
+          {formatInteger(depth)} of {formatInteger(capacity)}{dropped > 0n
+            ? `, ${formatInteger(dropped)} dropped`
+            : ''}
+        </dd>
       {/if}
     </dl>
     {#if task.level > 1 && canAdminister(page)}
       <div class="actions">
-        {#each actions as action (action)}<GuardedButton {page} call="ControlChild" onclick={() => (pending = action)}
-            >{ACTION_LABELS[action]}</GuardedButton
+        {#each actions as action (action)}<GuardedButton
+            {page}
+            call="ControlChild"
+            onclick={() => (pending = action)}>{ACTION_LABELS[action]}</GuardedButton
           >{/each}
         {#if pending}
           {#key pending}
@@ -100,7 +118,9 @@
               onclose={() => (pending = undefined)}
             >
               <p>{preview(action)}</p>
-              {#if controlsDevices && action !== ChildAction.RELEASE}<p>Its devices are not controlled meanwhile.</p>{/if}
+              {#if controlsDevices && action !== ChildAction.RELEASE}<p>
+                  Its devices are not controlled meanwhile.
+                </p>{/if}
             </Review>
           {/key}
         {/if}

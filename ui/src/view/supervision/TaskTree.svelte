@@ -3,7 +3,16 @@
   import { rowsInView, scrollToRow } from '../../data/window';
   import { actionOf, ROWS } from '../keys';
   import { FOLDS } from './keys';
-  import { ageOf, describeFailure, type FoldState, isOpen, isSupervisor, describeRestarts, describeStrategy, type Task } from './tasks';
+  import {
+    ageOf,
+    describeFailure,
+    type FoldState,
+    isOpen,
+    isSupervisor,
+    describeRestarts,
+    describeStrategy,
+    type Task,
+  } from './tasks';
 
   interface Props {
     tasks: readonly Task[];
@@ -40,7 +49,8 @@
     event.preventDefault();
     const screen = Math.max(1, Math.floor(height / rowHeight) - 1);
     const task = tasks[at];
-    const moveTo = (row: number) => onchoose(tasks[Math.max(0, Math.min(tasks.length - 1, row))]?.id ?? '');
+    const moveTo = (row: number) =>
+      onchoose(tasks[Math.max(0, Math.min(tasks.length - 1, row))]?.id ?? '');
     if (action === 'leave') onchoose('');
     else if (action === 'unfold' || action === 'fold') {
       const shouldOpen = action === 'unfold';
@@ -49,12 +59,23 @@
       else if (shouldOpen && task.below > 0) moveTo(at + 1);
       else if (!shouldOpen && task.level > 1) onchoose(task.id.slice(0, task.id.lastIndexOf('/')));
     } else if (action !== 'open')
-      moveTo({ next: at + 1, previous: at - 1, below: at + screen, above: at - screen, first: 0, last: tasks.length }[action]);
+      moveTo(
+        {
+          next: at + 1,
+          previous: at - 1,
+          below: at + screen,
+          above: at - screen,
+          first: 0,
+          last: tasks.length,
+        }[action],
+      );
   }
 </script>
 
 <div class="heads small quiet" class:sr-only={isNarrow} aria-hidden="true">
-  <span>Task</span><span>State</span><span class="age">For</span><span>Restarts</span><span>Last failure</span>
+  <span>Task</span><span>State</span><span class="age">For</span><span>Restarts</span><span
+    >Last failure</span
+  >
 </div>
 <div
   class="tree"
@@ -98,10 +119,16 @@
               if (task.below > 0) onfold(task.id, !isUnfolded);
             }}>{task.below === 0 ? '' : isUnfolded ? '▾' : '▸'}</span
           >{task.name}
-          <span class="about small quiet">{task.child?.mailbox ? `${task.child.mailbox.depth} waiting` : describeStrategy(task)}</span>
+          <span class="about small quiet"
+            >{task.child?.mailbox
+              ? `${task.child.mailbox.depth} waiting`
+              : describeStrategy(task)}</span
+          >
         </span>
         <span class="state {task.state.kind}">
-          {task.state.text}{#if !isUnfolded && task.unhealthyBelow > 0}<b class="wrong">, {task.unhealthyBelow} failing below</b>{/if}
+          {task.state.text}{#if !isUnfolded && task.unhealthyBelow > 0}<b class="wrong"
+              >, {task.unhealthyBelow} failing below</b
+            >{/if}
         </span>
         <span class="age quiet">{ageOf(task)}</span>
         <span class="restarts">{task.child ? describeRestarts(task.child) : ''}</span>

@@ -1,4 +1,7 @@
-<!-- The supervision trees of all nodes, with failed, waiting and quarantined tasks. The selected task opens beside the tree. -->
+<!--
+  The supervision trees of all nodes, with failed, waiting and quarantined tasks. The selected task
+  opens beside the tree.
+-->
 <script lang="ts" module>
   import { REVIEW } from '../keys';
   import { FOLDS } from './keys';
@@ -17,11 +20,21 @@
   import type { AppState } from '../../state/page.svelte';
   import TaskPanel from './TaskPanel.svelte';
   import TaskTree from './TaskTree.svelte';
-  import { type FoldState, isUnhealthy, visibleTasks, tasksOf, type NodeTree, UNHEALTHY_FILTER } from './tasks';
+  import {
+    type FoldState,
+    isUnhealthy,
+    visibleTasks,
+    tasksOf,
+    type NodeTree,
+    UNHEALTHY_FILTER,
+  } from './tasks';
 
   let { page }: { page: AppState } = $props();
 
-  /** Polling interval, in ms. A tree with 1,000 devices is about 400 kB, and tasks fail within seconds. */
+  /**
+   * Polling interval, in ms. A tree with 1,000 devices is about 400 kB, and tasks fail within
+   * seconds.
+   */
   const EVERY_MS = 1_000;
 
   // svelte-ignore state_referenced_locally (`page` never changes)
@@ -42,14 +55,25 @@
   const choose = (id: string) => page.address.go({ subject: id });
   const setFilter = (text: string) => page.address.go({ filter: text });
   const toggleUnhealthy = () =>
-    setFilter((isOnlyUnhealthy ? words.filter((word) => word !== UNHEALTHY_FILTER) : [...words, UNHEALTHY_FILTER]).join(' '));
+    setFilter(
+      (isOnlyUnhealthy
+        ? words.filter((word) => word !== UNHEALTHY_FILTER)
+        : [...words, UNHEALTHY_FILTER]
+      ).join(' '),
+    );
 
   function fetchAll(): Promise<readonly NodeTree[]> {
     return Promise.all((page.site.cluster?.nodes ?? []).map(fetchTree));
   }
 
-  /** Fetches a node's tree. A node that is known to be unreachable is skipped, because every request would wait for it. */
-  async function fetchTree({ name, role }: GetClusterStatusResponse['nodes'][number]): Promise<NodeTree> {
+  /**
+   * Fetches a node's tree. A node that is known to be unreachable is skipped, because every request
+   * would wait for it.
+   */
+  async function fetchTree({
+    name,
+    role,
+  }: GetClusterStatusResponse['nodes'][number]): Promise<NodeTree> {
     if (role === NodeRole.UNREACHABLE) return { node: name, error: 'not responding' };
     try {
       return { node: name, tree: (await page.client.getTree(name)).tree, error: 'empty response' };
@@ -74,7 +98,9 @@
       />
       <button aria-pressed={isOnlyUnhealthy} onclick={toggleUnhealthy}>Only failing</button>
       <span class={unhealthy > 0 ? 'some' : 'quiet'}
-        >{unhealthy > 0 ? `${unhealthy} of ${tasks.length} failing` : `${tasks.length} tasks, none failing`}</span
+        >{unhealthy > 0
+          ? `${unhealthy} of ${tasks.length} failing`
+          : `${tasks.length} tasks, none failing`}</span
       >
     </div>
     {#if shown.length > 0}
@@ -86,7 +112,13 @@
         onfold={(id, isOpen) => (folds = new Map(folds).set(id, isOpen))}
       />
     {:else}
-      <p class="none">{query.data === undefined ? 'Loading …' : isOnlyUnhealthy ? 'No matching task is failing.' : 'No task matches.'}</p>
+      <p class="none">
+        {query.data === undefined
+          ? 'Loading …'
+          : isOnlyUnhealthy
+            ? 'No matching task is failing.'
+            : 'No task matches.'}
+      </p>
     {/if}
   </section>
   {#if chosen}

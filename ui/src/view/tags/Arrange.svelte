@@ -11,7 +11,10 @@
 <div role="group" aria-label="Columns">
   <label>
     Sort by
-    <select value={page.address.route.sort || 'tag'} onchange={(event) => page.address.go({ sort: event.currentTarget.value })}>
+    <select
+      value={page.address.route.sort || 'tag'}
+      onchange={(event) => page.address.go({ sort: event.currentTarget.value })}
+    >
       {#each columns as { name, title } (name)}
         <option value={name}>{title}, ascending</option>
         <option value="-{name}">{title}, descending</option>
@@ -20,7 +23,11 @@
   </label>
   <span class="quiet">Optional columns:</span>
   {#each columns.filter(isOptional) as { name, title } (name)}
-    <Check text={title} checked={!page.operator.hidden.includes(name)} onchange={() => page.operator.toggle('hidden', [name])} />
+    <Check
+      text={title}
+      checked={!page.operator.hidden.includes(name)}
+      onchange={() => page.operator.toggle('hidden', [name])}
+    />
   {/each}
 </div>
 

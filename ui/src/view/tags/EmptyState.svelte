@@ -6,7 +6,11 @@
   let { page }: { page: AppState } = $props();
 
   const cluster = $derived(page.site.cluster);
-  const grpc = $derived(cluster?.nodes.find(({ name }) => name === cluster.answeredBy)?.grpc ?? cluster?.nodes[0]?.grpc ?? 'HOST:7600');
+  const grpc = $derived(
+    cluster?.nodes.find(({ name }) => name === cluster.answeredBy)?.grpc ??
+      cluster?.nodes[0]?.grpc ??
+      'HOST:7600',
+  );
 </script>
 
 <section class="card" data-testid="empty">

@@ -24,7 +24,12 @@
     return formatReading(page.tags.store, id, page.site.ms);
   });
   const setpoint = $derived(
-    reading && formatSetpointCell(reading, page.commands.flows.get(reading.tag), page.config.tagOf(reading.tag)?.action !== undefined),
+    reading &&
+      formatSetpointCell(
+        reading,
+        page.commands.flows.get(reading.tag),
+        page.config.tagOf(reading.tag)?.action !== undefined,
+      ),
   );
   const alarm = $derived(page.alarms.byTag.get(reading?.tag ?? ''));
   const priority = $derived(alarm && priorityOf(alarm.priority));
@@ -35,16 +40,24 @@
   });
 </script>
 
-<span role="rowheader" class="name" title={reading?.description ? `${reading.tag}: ${reading.description}` : reading?.tag}>
+<span
+  role="rowheader"
+  class="name"
+  title={reading?.description ? `${reading.tag}: ${reading.description}` : reading?.tag}
+>
   <span class="slot"
     >{#if priority}<PriorityMark {priority} unacknowledged={!alarm?.acknowledged} />{/if}</span
   >
   <span class="device quiet">{name.device}</span><span class="own">{name.leaf}</span>
   {#if page.operator.pinned.includes(reading?.tag ?? '')}
-    <svg viewBox="0 0 12 12" role="img" aria-label="pinned"><path d="M3 0h6L8 2v3l2 3H7l-1 4-1-4H2l2-3V2z" /></svg>
+    <svg viewBox="0 0 12 12" role="img" aria-label="pinned"
+      ><path d="M3 0h6L8 2v3l2 3H7l-1 4-1-4H2l2-3V2z" /></svg
+    >
   {/if}
   {#if !visibleColumns.has('quality') && shown.trust !== 'good'}
-    <span class="why {shown.trust}">{shown.trust === 'stale' ? `${shown.age} old` : shown.quality}</span>
+    <span class="why {shown.trust}"
+      >{shown.trust === 'stale' ? `${shown.age} old` : shown.quality}</span
+    >
   {/if}
 </span>
 {#if visibleColumns.has('title')}<span role="gridcell">{reading?.display?.title}</span>{/if}
@@ -58,14 +71,24 @@
 {/if}
 {#if visibleColumns.has('age')}<span role="gridcell" class="age quiet">{shown.age}</span>{/if}
 {#if visibleColumns.has('setpoint')}
-  <span role="gridcell" class="setpoint {setpoint?.kind}" title={(reading && noticesOfTag(reading).join(' ')) || undefined}>
+  <span
+    role="gridcell"
+    class="setpoint {setpoint?.kind}"
+    title={(reading && noticesOfTag(reading).join(' ')) || undefined}
+  >
     <span class="request">{setpoint?.value}</span>
     <span class="state">{setpoint?.state}</span>
   </span>
 {/if}
-{#if visibleColumns.has('owner')}<span role="gridcell" class="owner quiet">{reading?.owner || 'none'}</span>{/if}
+{#if visibleColumns.has('owner')}<span role="gridcell" class="owner quiet"
+    >{reading?.owner || 'none'}</span
+  >{/if}
 {#if visibleColumns.has('fence')}
-  <span role="gridcell" class="fence quiet" title={describeFencing(reading?.rung ?? '') || undefined}>{reading?.rung}</span>
+  <span
+    role="gridcell"
+    class="fence quiet"
+    title={describeFencing(reading?.rung ?? '') || undefined}>{reading?.rung}</span
+  >
 {/if}
 
 <style>

@@ -25,8 +25,14 @@
   const chosen = $derived(page.address.route.subject);
   const filter = $derived(parseFilter(text));
   const readings = $derived(page.tags.snapshots >= 0 ? page.tags.store.readings : []);
-  const allColumns = $derived(columnsOf(readings).filter(({ name }) => name !== 'fence' || page.operator.hasInternals));
-  const columns = $derived(allColumns.filter((column) => !(isOptional(column) && page.operator.hidden.includes(column.name))));
+  const allColumns = $derived(
+    columnsOf(readings).filter(({ name }) => name !== 'fence' || page.operator.hasInternals),
+  );
+  const columns = $derived(
+    allColumns.filter(
+      (column) => !(isOptional(column) && page.operator.hidden.includes(column.name)),
+    ),
+  );
   const sort = $derived(page.address.route.sort || 'tag');
   const names = $derived(readings.map(({ tag }) => tag).join());
   // Sort only on request. A row that moved with its value would slip away from under the pointer.
@@ -35,7 +41,12 @@
     return untrack(() => orderOf(page.tags.store, sort, page.site.ms));
   });
   const groups = $derived(
-    new Map(Object.entries(page.config.site?.groups ?? {}).map(([name, { devices }]) => [name.toLowerCase(), new Set(devices)])),
+    new Map(
+      Object.entries(page.config.site?.groups ?? {}).map(([name, { devices }]) => [
+        name.toLowerCase(),
+        new Set(devices),
+      ]),
+    ),
   );
   const ids = $derived.by(() => {
     const now = filter.followsValues ? page.site.ms : 0;
@@ -46,17 +57,22 @@
         filter.test(reading, {
           trust: () => trustNow(page.tags.store, id, now).trust,
           alarm: () => page.alarms.byTag.get(reading.tag),
-          device: () => page.config.site?.devices[reading.tag.split('/')[1] ?? '']?.description ?? '',
+          device: () =>
+            page.config.site?.devices[reading.tag.split('/')[1] ?? '']?.description ?? '',
           isInGroup: (group) => groups.get(group)?.has(reading.tag.split('/')[1] ?? '') === true,
         })
       );
     });
   });
-  const pinned = $derived(names ? page.operator.pinned.flatMap((tag) => page.tags.store.idOf(tag) ?? []) : []);
+  const pinned = $derived(
+    names ? page.operator.pinned.flatMap((tag) => page.tags.store.idOf(tag) ?? []) : [],
+  );
   const rows = $derived(pinned.length > 0 ? [...new Set([...pinned, ...ids])] : ids);
   /** The tags that Pin and "Open in Trends" act on. */
   const targets = $derived(ticked.length > 0 || !chosen ? ticked : [chosen]);
-  const isPinned = $derived(targets.length > 0 && targets.every((tag) => page.operator.pinned.includes(tag)));
+  const isPinned = $derived(
+    targets.length > 0 && targets.every((tag) => page.operator.pinned.includes(tag)),
+  );
 
   const tagOf = (id: number) => readings[id]?.tag ?? '';
   const setFilter = (filter: string) => page.address.go({ filter });
@@ -102,21 +118,35 @@
 <svelte:window onkeydown={onKey} />
 
 <section class="card" aria-label="Tags">
-  <Filter {page} id="filter" placeholder="cryo temp   */gauge_*   quality:bad   alarm:unack" onkeydown={onFilterKey} wraps>
+  <Filter
+    {page}
+    id="filter"
+    placeholder="cryo temp   */gauge_*   quality:bad   alarm:unack"
+    onkeydown={onFilterKey}
+    wraps
+  >
     <span class="quiet" data-testid="count"
-      >{ids.length === sorted.length ? `${ids.length} tags` : `${ids.length} of ${sorted.length} tags`}{page.tags.loaded
-        ? ''
-        : ' so far'}</span
+      >{ids.length === sorted.length
+        ? `${ids.length} tags`
+        : `${ids.length} of ${sorted.length} tags`}{page.tags.loaded ? '' : ' so far'}</span
     >
     <span class="buttons">
-      {#if !sort.endsWith('tag')}<button title="Rows keep their places while values change" onclick={() => (sortRequests += 1)}
-          >Sort again</button
+      {#if !sort.endsWith('tag')}<button
+          title="Rows keep their places while values change"
+          onclick={() => (sortRequests += 1)}>Sort again</button
         >{/if}
-      <button class="bulk" disabled={targets.length === 0} onclick={pin}>{isPinned ? 'Unpin' : 'Pin'} {ticked.length || ''}</button>
-      <button class="bulk" disabled={targets.length === 0} title="Ctrl+click or Space ticks several" onclick={draw}
-        >Open in Trends {ticked.length || ''}</button
+      <button class="bulk" disabled={targets.length === 0} onclick={pin}
+        >{isPinned ? 'Unpin' : 'Pin'} {ticked.length || ''}</button
       >
-      <button aria-expanded={showsColumnMenu} onclick={() => (showsColumnMenu = !showsColumnMenu)}>Columns</button>
+      <button
+        class="bulk"
+        disabled={targets.length === 0}
+        title="Ctrl+click or Space ticks several"
+        onclick={draw}>Open in Trends {ticked.length || ''}</button
+      >
+      <button aria-expanded={showsColumnMenu} onclick={() => (showsColumnMenu = !showsColumnMenu)}
+        >Columns</button
+      >
     </span>
   </Filter>
   {#if showsColumnMenu}<Arrange {page} columns={allColumns} />{/if}
@@ -136,7 +166,9 @@
     bind:this={table}
   >
     {#snippet cells(id, visibleColumns)}<TagCells {page} {id} {visibleColumns} />{/snippet}
-    {#snippet none()}No tag matches this filter. <button onclick={() => setFilter('')}>Clear the filter</button>{/snippet}
+    {#snippet none()}No tag matches this filter. <button onclick={() => setFilter('')}
+        >Clear the filter</button
+      >{/snippet}
   </Table>
 </section>
 

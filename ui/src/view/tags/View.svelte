@@ -1,4 +1,6 @@
-<!-- All tags of the site. The selected one opens beside or below the table, or replaces it on a phone. -->
+<!--
+  All tags of the site. The selected one opens beside or below the table, or replaces it on a phone.
+-->
 <script lang="ts" module>
   import { SETPOINT, TAGS } from '../keys';
 
@@ -46,7 +48,13 @@
   {/if}
   {#if chosen}
     <aside aria-label="Selected tag">
-      <SetpointPanel {page} tag={chosen} bind:this={panel} onleave={() => table?.focus()} onclose={close} />
+      <SetpointPanel
+        {page}
+        tag={chosen}
+        bind:this={panel}
+        onleave={() => table?.focus()}
+        onclose={close}
+      />
       {#if !page.access.isRemote}<RecentCommands {page} />{/if}
     </aside>
   {/if}

@@ -6,9 +6,18 @@ import { Quality } from '../../gen/labkeeper/v1/value_pb.js';
 import { orderOf } from './order';
 
 const tag = (tag: string, value: number, quality = Quality.GOOD) =>
-  create(TagReadingSchema, { tag, sample: { timeUnixNs: 1_000_000n, quality, value: { kind: { case: 'number', value } } } });
+  create(TagReadingSchema, {
+    tag,
+    sample: { timeUnixNs: 1_000_000n, quality, value: { kind: { case: 'number', value } } },
+  });
 const store = new TagStore();
-store.load([tag('e', 9), tag('d', -115.5), tag('c', 10, Quality.BAD_TIMEOUT), tag('b', 45_000), tag('a', 9)]);
+store.load([
+  tag('e', 9),
+  tag('d', -115.5),
+  tag('c', 10, Quality.BAD_TIMEOUT),
+  tag('b', 45_000),
+  tag('a', 9),
+]);
 
 it.each([
   ['value', 'daebc'],

@@ -8,8 +8,8 @@ import { trustNow } from './reading';
 const WORST_FIRST = ['bad', 'stale', 'uncertain', 'good'];
 
 /**
- * Returns all tag ids, sorted by a column as of `nowMs`. A minus before the column's name sorts descending. Ties are sorted by name, and
- * missing values are always last.
+ * Returns all tag ids, sorted by a column as of `nowMs`. A minus before the column's name sorts
+ * descending. Ties are sorted by name, and missing values are always last.
  */
 export function orderOf(store: TagStore, sort: string, nowMs: number): number[] {
   const trustOf = (id: number) => trustNow(store, id, nowMs).trust;
@@ -33,7 +33,10 @@ export function orderOf(store: TagStore, sort: string, nowMs: number): number[] 
     return { id, tag: reading.tag, key, isMissing: key === '' || Number.isNaN(key) };
   });
   return rows
-    .sort((a, b) => compare(a.isMissing, b.isMissing) || sign * compare(a.key, b.key) || compare(a.tag, b.tag))
+    .sort(
+      (a, b) =>
+        compare(a.isMissing, b.isMissing) || sign * compare(a.key, b.key) || compare(a.tag, b.tag),
+    )
     .map(({ id }) => id);
 }
 

@@ -1,4 +1,5 @@
-// Formats one row of the tag table: the value, its trust level, its age and its setpoint. This module does no I/O.
+// Formats one row of the tag table: the value, its trust level, its age and its setpoint. This
+// module does no I/O.
 
 import { type Flow } from '../../command/flow';
 import { formatSetpoint, formatValue, isWritable } from '../../command/entry';
@@ -37,14 +38,30 @@ export function formatReading(store: TagStore, id: number, nowMs: number): Forma
     glyph: GLYPHS[trust],
     quality: text,
     age: at === 0 ? '—' : formatAge(Math.max(0, nowMs - at)),
-    hint: trust === 'good' ? '' : hintOf(reading?.why ? `${text}: ${reading.why}` : text, last, formatUnit(reading?.unit ?? ''), at),
+    hint:
+      trust === 'good'
+        ? ''
+        : hintOf(
+            reading?.why ? `${text}: ${reading.why}` : text,
+            last,
+            formatUnit(reading?.unit ?? ''),
+            at,
+          ),
   };
 }
 
 /** Returns the trust level of row `id` as of `nowMs`. */
-export function trustNow(store: TagStore, id: number, nowMs: number): { trust: Trust; text: string } {
+export function trustNow(
+  store: TagStore,
+  id: number,
+  nowMs: number,
+): { trust: Trust; text: string } {
   const at = store.times[id] ?? 0;
-  return trustOf(store.qualities[id] ?? 0, at === 0 ? 0 : nowMs - at, Number(store.readings[id]?.pollMs ?? 0n));
+  return trustOf(
+    store.qualities[id] ?? 0,
+    at === 0 ? 0 : nowMs - at,
+    Number(store.readings[id]?.pollMs ?? 0n),
+  );
 }
 
 /** Formats a setpoint for the table: its value, and its command state, hold or drift. */
@@ -52,10 +69,15 @@ export function formatSetpointCell(
   reading: TagReading,
   flow: Flow | undefined,
   isAction = false,
-): { value: string; state: string; kind: 'settled' | 'moving' | 'failed' | 'held' | 'drifting' | 'none' } {
+): {
+  value: string;
+  state: string;
+  kind: 'settled' | 'moving' | 'failed' | 'held' | 'drifting' | 'none';
+} {
   const { setpoint } = reading;
   if (isAction) return { value: '', state: 'action', kind: 'none' };
-  if (flow?.stage === 'editing' || flow?.stage === 'review') return { value: flow.text, state: 'draft', kind: 'moving' };
+  if (flow?.stage === 'editing' || flow?.stage === 'review')
+    return { value: flow.text, state: 'draft', kind: 'moving' };
   const value = setpoint ? formatSetpoint(setpoint.value, reading.labels) : '';
   if (reading.hold) return { value, state: 'held', kind: 'held' };
   if (setpoint?.lost) return { value, state: 'lost', kind: 'drifting' };
@@ -63,21 +85,34 @@ export function formatSetpointCell(
   if (!setpoint) return { value: '', state: isWritable(reading) ? 'not set' : '', kind: 'none' };
   // History does not record the command state.
   if (setpoint.state === CommandState.UNSPECIFIED) return { value, state: '', kind: 'settled' };
-  const kind = isFailure(setpoint.state) ? 'failed' : isFinal(setpoint.state) ? 'settled' : 'moving';
+  const kind = isFailure(setpoint.state)
+    ? 'failed'
+    : isFinal(setpoint.state)
+      ? 'settled'
+      : 'moving';
   return { value, state: nameOf(setpoint.state), kind };
 }
 
-/** Returns sentences about a tag's hold, and about its lost setpoint or its drift after a takeover. */
+/**
+ * Returns sentences about a tag's hold, and about its lost setpoint or its drift after a takeover.
+ */
 export function noticesOfTag({ unit, labels, hold, drift, setpoint }: TagReading): string[] {
   const notices: string[] = [];
   if (hold) {
-    const why = hold.reason === TagHoldReason.DANGEROUS ? 'It is dangerous, and only the lease blocks a lost node’s late write.' : '';
+    const why =
+      hold.reason === TagHoldReason.DANGEROUS
+        ? 'It is dangerous, and only the lease blocks a lost node’s late write.'
+        : '';
     const since = hold.reason === TagHoldReason.RESTORED ? 'restore' : 'takeover';
-    notices.push(`Held since a ${since}: it takes no setpoints until a user has checked it. ${why}`.trim());
+    notices.push(
+      `Held since a ${since}: it takes no setpoints until a user has checked it. ${why}`.trim(),
+    );
   }
   if (setpoint?.lost) {
     const actual = `${formatValue(setpoint.lost.actual, labels)} ${formatUnit(unit)}`.trim();
-    notices.push(`The setpoint is lost, and the device has ${actual}: ${setpoint.lost.cause || 'the cause is not known'}.`);
+    notices.push(
+      `The setpoint is lost, and the device has ${actual}: ${setpoint.lost.cause || 'the cause is not known'}.`,
+    );
   } else if (drift) {
     const actual = `${formatValue(drift.actual, labels)} ${formatUnit(unit)}`.trim();
     notices.push(
@@ -98,5 +133,7 @@ const OUTCOMES: Record<ReconcileOutcome, string> = {
 };
 
 function hintOf(text: string, last: string, unit: string, at: number): string {
-  return at === 0 || last === '—' ? text : `${text}. Last: ${`${last} ${unit}`.trim()} at ${formatZonedClock(at)}`;
+  return at === 0 || last === '—'
+    ? text
+    : `${text}. Last: ${`${last} ${unit}`.trim()} at ${formatZonedClock(at)}`;
 }

@@ -25,7 +25,9 @@
   /** Whether Enter was pressed before the choices were loaded. */
   let isEnterPending = $state(false);
 
-  const matches = $derived(isOpen ? searchTagOptions(choices, site, text).slice(0, LISTED_MAX) : []);
+  const matches = $derived(
+    isOpen ? searchTagOptions(choices, site, text).slice(0, LISTED_MAX) : [],
+  );
 
   $effect(() => {
     if (!isEnterPending || choices.length === 0) return;
@@ -72,7 +74,13 @@
     onblur={() => (isOpen = false)}
     onkeydown={onKey}
   />
-  <ul id="{idPrefix}-list" role="listbox" aria-label="Matching tags" hidden={!isOpen} bind:this={list}>
+  <ul
+    id="{idPrefix}-list"
+    role="listbox"
+    aria-label="Matching tags"
+    hidden={!isOpen}
+    bind:this={list}
+  >
     {#each matches as choice, i (choice.tag)}
       <!-- svelte-ignore a11y_click_events_have_key_events (the input above has the focus and handles the keys) -->
       <li
@@ -83,10 +91,14 @@
         onclick={() => add(choice)}
       >
         <b><Path path={choice.tag} /></b>
-        <span class="quiet">{choice.description}{choice.unit && `, ${formatUnit(choice.unit)}`}</span>
+        <span class="quiet"
+          >{choice.description}{choice.unit && `, ${formatUnit(choice.unit)}`}</span
+        >
       </li>
     {:else}
-      <li role="option" aria-selected="false" aria-disabled="true">{choices.length === 0 ? 'Not loaded yet.' : 'No tag matches.'}</li>
+      <li role="option" aria-selected="false" aria-disabled="true">
+        {choices.length === 0 ? 'Not loaded yet.' : 'No tag matches.'}
+      </li>
     {/each}
   </ul>
 </div>

@@ -27,13 +27,19 @@
 
   function axisOf(group: readonly PlottedTrace[]) {
     const { unit, settings, display } = group[0] as PlottedTrace;
-    const title = [group.length === 1 && group[0]?.displayName, formatUnit(unit)].filter(Boolean).join(', ');
+    const title = [group.length === 1 && group[0]?.displayName, formatUnit(unit)]
+      .filter(Boolean)
+      .join(', ');
     return { title, isLog: settings.isLog ?? display?.log ?? false };
   }
 
   function curveOf(trace: PlottedTrace) {
     const { times, ...values } = pairsOf(x?.series.rows ?? [], trace.series.rows);
-    return { name: nameOf(trace), ...values, describe: (point: number) => formatDate(times[point] ?? 0) };
+    return {
+      name: nameOf(trace),
+      ...values,
+      describe: (point: number) => formatDate(times[point] ?? 0),
+    };
   }
 </script>
 
@@ -45,13 +51,21 @@
     </select>
   </label>
   {#if intervalMs > 0}
-    <span class="quiet small" role="status">The points are means over {formatSpan(intervalMs)}. Zoom in to see single samples.</span>
+    <span class="quiet small" role="status"
+      >The points are means over {formatSpan(intervalMs)}. Zoom in to see single samples.</span
+    >
   {/if}
 </div>
-{#each traces.filter(({ error }) => error) as trace (trace.tag)}<p class="error-text">{nameOf(trace)}: {trace.error}</p>{/each}
+{#each traces.filter(({ error }) => error) as trace (trace.tag)}<p class="error-text">
+    {nameOf(trace)}: {trace.error}
+  </p>{/each}
 {#if x}
   <div class="plots">
-    {#each groups as group (group[0]?.tag)}<XyPlot x={axisOf([x])} y={axisOf(group)} curves={group.map(curveOf)} />{/each}
+    {#each groups as group (group[0]?.tag)}<XyPlot
+        x={axisOf([x])}
+        y={axisOf(group)}
+        curves={group.map(curveOf)}
+      />{/each}
   </div>
 {/if}
 

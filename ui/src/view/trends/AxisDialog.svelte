@@ -17,7 +17,8 @@
   const lanes = untrack(() => liveLanes);
   const home = lanes.findIndex(({ traces }) => traces.some((each) => each.tag === tag));
   const trace = lanes[home]?.traces.find((each) => each.tag === tag);
-  const axisAt = (lane: number, isRight: boolean) => lanes[lane]?.axes.find((axis) => axis.isRight === isRight);
+  const axisAt = (lane: number, isRight: boolean) =>
+    lanes[lane]?.axes.find((axis) => axis.isRight === isRight);
 
   let lane = $state(home);
   let isRight = $state(trace?.settings.isRight ?? false);
@@ -26,7 +27,10 @@
   let maxText = $state('');
   showAxis();
 
-  /** Shows the settings of the chosen axis. An axis without traces takes those of the trace's current axis. */
+  /**
+   * Shows the settings of the chosen axis. An axis without traces takes those of the trace's
+   * current axis.
+   */
   function showAxis() {
     const axis = axisAt(lane, isRight) ?? axisAt(home, trace?.settings.isRight ?? false);
     isLog = axis?.isLog ?? false;
@@ -36,7 +40,9 @@
 
   /** Suggests the right axis if the lane's left axis has another unit. */
   function onLaneChange() {
-    isRight = lanes[lane]?.traces.some((other) => !other.settings.isRight && other.unit !== trace?.unit) ?? false;
+    isRight =
+      lanes[lane]?.traces.some((other) => !other.settings.isRight && other.unit !== trace?.unit) ??
+      false;
     showAxis();
   }
 
@@ -57,25 +63,40 @@
   }
 </script>
 
-<FormDialog title="Axis of {trace?.displayName}" error={rangeError(range, isLog)} onapply={apply} {onclose}>
+<FormDialog
+  title="Axis of {trace?.displayName}"
+  error={rangeError(range, isLog)}
+  onapply={apply}
+  {onclose}
+>
   <label class="form-field">
     Lane
     <select bind:value={lane} onchange={onLaneChange}>
-      {#each lanes as { traces }, i (i)}<option value={i}>{i + 1}: {traces.map(({ displayName }) => displayName).join(', ')}</option>{/each}
+      {#each lanes as { traces }, i (i)}<option value={i}
+          >{i + 1}: {traces.map(({ displayName }) => displayName).join(', ')}</option
+        >{/each}
       <option value={lanes.length}>New lane</option>
     </select>
   </label>
   <div>
     <label class="form-field">
       Side
-      <select bind:value={isRight} onchange={showAxis}><option value={false}>Left</option><option value={true}>Right</option></select>
+      <select bind:value={isRight} onchange={showAxis}
+        ><option value={false}>Left</option><option value={true}>Right</option></select
+      >
     </label>
     <label class="form-field">
       Scale
-      <select bind:value={isLog}><option value={false}>Linear</option><option value={true}>Logarithmic</option></select>
+      <select bind:value={isLog}
+        ><option value={false}>Linear</option><option value={true}>Logarithmic</option></select
+      >
     </label>
-    <label class="form-field">Minimum <input placeholder="automatic" autocomplete="off" bind:value={minText} /></label>
-    <label class="form-field">Maximum <input placeholder="automatic" autocomplete="off" bind:value={maxText} /></label>
+    <label class="form-field"
+      >Minimum <input placeholder="automatic" autocomplete="off" bind:value={minText} /></label
+    >
+    <label class="form-field"
+      >Maximum <input placeholder="automatic" autocomplete="off" bind:value={maxText} /></label
+    >
   </div>
 </FormDialog>
 

@@ -79,7 +79,10 @@
   {onwheel}
   {onkeydown}
 ></div>
-{#if drag}<i style:bottom="{Math.min(drag.from, drag.to) * 100}%" style:height="{Math.abs(drag.to - drag.from) * 100}%"></i>{/if}
+{#if drag}<i
+    style:bottom="{Math.min(drag.from, drag.to) * 100}%"
+    style:height="{Math.abs(drag.to - drag.from) * 100}%"
+  ></i>{/if}
 
 <style>
   div {

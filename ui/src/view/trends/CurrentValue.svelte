@@ -1,4 +1,7 @@
-<!-- A tag's live value with its quality, for the legend of a card. It updates without a redraw of the plot. -->
+<!--
+  A tag's live value with its quality, for the legend of a card. It updates without a redraw of the
+  plot.
+-->
 <script lang="ts">
   import type { AppState } from '../../state/page.svelte';
   import { LiveTag } from '../parts/live.svelte';
@@ -11,6 +14,8 @@
 
 {#if live.shown}
   {@const { value, unit, trust, glyph, quality, hint } = live.shown}
-  {#if trust !== 'good'}<span class="mark {trust}" role="img" aria-label={quality} title={hint}>{glyph}</span>{/if}
+  {#if trust !== 'good'}<span class="mark {trust}" role="img" aria-label={quality} title={hint}
+      >{glyph}</span
+    >{/if}
   <b class="value" data-testid="at">{value}</b> <span class="quiet">{unit}</span>
 {/if}

@@ -1,7 +1,16 @@
-<!-- A timeline of the day's alarms, with a frame around the displayed span. Dragging the frame navigates the history. -->
+<!--
+  A timeline of the day's alarms, with a frame around the displayed span. Dragging the frame
+  navigates the history.
+-->
 <script lang="ts">
   import type { Span } from '../../data/series';
-  import { formatClock, formatLocalInput, formatZonedClock, parseLocalInput, startOfDay } from '../../format/time';
+  import {
+    formatClock,
+    formatLocalInput,
+    formatZonedClock,
+    parseLocalInput,
+    startOfDay,
+  } from '../../format/time';
   import { countsByBucket, BUCKET_MS } from './day';
   import type { Mark } from './marks';
 
@@ -48,10 +57,20 @@
   <div class="bar">
     <b>{day === startOfDay(now) ? 'Today' : date}</b>
     <span class="quiet description"
-      >New alarms per 10 min{knownMs > day ? `, known from ${formatClock(knownMs).slice(0, 5)}` : ''}. Drag the frame to see the past.</span
+      >New alarms per 10 min{knownMs > day
+        ? `, known from ${formatClock(knownMs).slice(0, 5)}`
+        : ''}. Drag the frame to see the past.</span
     >
-    {#if cursorMs !== undefined}<button onclick={() => onreplay(cursorMs)}>Replay {formatClock(cursorMs)} on all pages</button>{/if}
-    <input type="date" aria-label="Day" value={date} max={formatLocalInput(now).slice(0, 10)} onchange={goTo} />
+    {#if cursorMs !== undefined}<button onclick={() => onreplay(cursorMs)}
+        >Replay {formatClock(cursorMs)} on all pages</button
+      >{/if}
+    <input
+      type="date"
+      aria-label="Day"
+      value={date}
+      max={formatLocalInput(now).slice(0, 10)}
+      onchange={goTo}
+    />
   </div>
   <div class="day">
     <input
@@ -71,10 +90,16 @@
         style:height="{(Math.min(count, FLOOD_COUNT) / FLOOD_COUNT) * 24 + 3}px"
       ></i>
     {/each}
-    <i class="frame" style:left="{percentOfDay(span.from)}%" style:width="{percentOfDay(span.to) - percentOfDay(span.from)}%"></i>
+    <i
+      class="frame"
+      style:left="{percentOfDay(span.from)}%"
+      style:width="{percentOfDay(span.to) - percentOfDay(span.from)}%"
+    ></i>
   </div>
   <div class="hours small quiet">
-    {#each HOURS as hour (hour)}<span>{hour < 24 ? formatClock(day + (hour / 24) * dayMs).slice(0, 5) : '24:00'}</span>{/each}
+    {#each HOURS as hour (hour)}<span
+        >{hour < 24 ? formatClock(day + (hour / 24) * dayMs).slice(0, 5) : '24:00'}</span
+      >{/each}
   </div>
 </section>
 

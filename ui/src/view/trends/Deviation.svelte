@@ -1,4 +1,7 @@
-<!-- The standard deviation of a tag in a period. A node computes it from all samples, because the means of a curve would understate it. -->
+<!--
+  The standard deviation of a tag in a period. A node computes it from all samples, because the
+  means of a curve would understate it.
+-->
 <script lang="ts">
   import { describeError } from '../../api/client';
   import { Refusal } from '../../api/nodes';
@@ -16,7 +19,10 @@
   }
   let { page, tag, lengthMs, until }: Props = $props();
 
-  /** The figure is computed again when a 60th of the period has passed, but at most this often, in ms. */
+  /**
+   * The figure is computed again when a 60th of the period has passed, but at most this often, in
+   * ms.
+   */
   const EVERY_MS_MIN = 10_000;
   const DIGITS = 3;
 
@@ -34,7 +40,8 @@
       const { summary, unit = '' } = runs[0] ?? {};
       if (runs.length > 1) return { text: '—', remark: 'the unit changed' };
       if (!summary) return { text: '—', remark: '' };
-      const text = summary.standardDeviation === 0 ? '0' : formatNumber(summary.standardDeviation, DIGITS);
+      const text =
+        summary.standardDeviation === 0 ? '0' : formatNumber(summary.standardDeviation, DIGITS);
       return { text, unit: formatUnit(unit), remark: summary.hasRollups ? 'of hourly means' : '' };
     } catch (error) {
       if (!(error instanceof Refusal) || error.status >= 500) throw error;
@@ -44,7 +51,11 @@
 
   const query = $derived.by(() => {
     void key;
-    return new Query(fetchFigure, page.timer, length <= DAY ? Math.max(EVERY_MS_MIN, length / 60) : undefined);
+    return new Query(
+      fetchFigure,
+      page.timer,
+      length <= DAY ? Math.max(EVERY_MS_MIN, length / 60) : undefined,
+    );
   });
   $effect(() => (isWanted ? query.start() : undefined));
 </script>
@@ -52,7 +63,9 @@
 {#if !isWanted}<button class="small" onclick={() => (requested = key)}>Calculate</button>
 {:else if query.error}<span class="quiet small" title={query.error}>Not loaded. Retrying.</span>
 {:else if query.data}
-  <span class="figure-text"><b>{query.data.text}</b> <span class="beside">{query.data.unit}</span></span>
+  <span class="figure-text"
+    ><b>{query.data.text}</b> <span class="beside">{query.data.unit}</span></span
+  >
   <span class="quiet small">{query.data.remark}</span>
 {:else}<span class="quiet small">Calculating …</span>{/if}
 

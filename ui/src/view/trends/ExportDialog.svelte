@@ -27,21 +27,43 @@
   const CELLS_MAX = 2_000_000;
   /** The suggested interval gives at most this many rows, which any spreadsheet can plot. */
   const SUGGESTED_ROWS_MAX = 10_000;
-  /** Maximum rows per tag with a row per sample: enough for a day at 1 Hz. Beyond that, each row aggregates an interval. */
+  /**
+   * Maximum rows per tag with a row per sample: enough for a day at 1 Hz. Beyond that, each row
+   * aggregates an interval.
+   */
   const SAMPLE_ROWS_MAX = 100_000;
 
   const tags = $derived(lanes.flatMap(curvesOf).map(({ trace }) => trace.tag));
   const rowsAt = (everyMs: number) => Math.round((span.to - span.from) / everyMs);
-  const intervals = $derived(INTERVALS_MS.filter((ms) => rowsAt(ms) >= 2 && rowsAt(ms) * tags.length < CELLS_MAX));
+  const intervals = $derived(
+    INTERVALS_MS.filter((ms) => rowsAt(ms) >= 2 && rowsAt(ms) * tags.length < CELLS_MAX),
+  );
   /** 0 for a row per sample. */
-  let everyMs = $state(untrack(() => intervals.find((ms) => ms >= 1_000 && rowsAt(ms) <= SUGGESTED_ROWS_MAX) ?? intervals[0] ?? 0));
+  let everyMs = $state(
+    untrack(
+      () =>
+        intervals.find((ms) => ms >= 1_000 && rowsAt(ms) <= SUGGESTED_ROWS_MAX) ??
+        intervals[0] ??
+        0,
+    ),
+  );
 
   async function saveCsv() {
     const name = `${fileNameOf(tags, span)}.csv`;
-    save(name, await page.client.getCsv(tags, span, everyMs > 0 ? { every: everyMs } : { points: SAMPLE_ROWS_MAX }));
+    save(
+      name,
+      await page.client.getCsv(
+        tags,
+        span,
+        everyMs > 0 ? { every: everyMs } : { points: SAMPLE_ROWS_MAX },
+      ),
+    );
   }
   const savePng = async () =>
-    save(`${fileNameOf(tags, span)}.png`, await renderImage(isXy ? [] : lanes, [...plot.querySelectorAll('canvas')], span));
+    save(
+      `${fileNameOf(tags, span)}.png`,
+      await renderImage(isXy ? [] : lanes, [...plot.querySelectorAll('canvas')], span),
+    );
 </script>
 
 <FormDialog title="Export" {onclose}>
@@ -49,17 +71,29 @@
     <label class="form-field">
       Rows of the CSV file
       <select bind:value={everyMs}>
-        {#each intervals as ms (ms)}<option value={ms}>Every {windowOfLength(ms).name}, with a column per tag</option>{/each}
+        {#each intervals as ms (ms)}<option value={ms}
+            >Every {windowOfLength(ms).name}, with a column per tag</option
+          >{/each}
         <option value={0}>One for each sample, with its quality</option>
       </select>
     </label>
     <p class="quiet small">
-      {everyMs > 0 ? `${rowsAt(everyMs)} rows. A cell has the tag's latest value, and is empty in a gap.` : ''} Times in the file are UTC.
+      {everyMs > 0
+        ? `${rowsAt(everyMs)} rows. A cell has the tag's latest value, and is empty in a gap.`
+        : ''} Times in the file are UTC.
     </p>
   {/if}
   <div class="toolbar">
     {#if !page.access.isRemote}
-      <OperationButton {page} call="QueryHistory" name="csv" send={saveCsv} needsLeader={false} noRetry primary>Save CSV</OperationButton>
+      <OperationButton
+        {page}
+        call="QueryHistory"
+        name="csv"
+        send={saveCsv}
+        needsLeader={false}
+        noRetry
+        primary>Save CSV</OperationButton
+      >
     {/if}
     <button type="button" onclick={savePng}>Save PNG</button>
   </div>

@@ -1,4 +1,7 @@
-<!-- The canvas of one lane, with a description and focusable gaps for the keyboard and for screen readers. -->
+<!--
+  The canvas of one lane, with a description and focusable gaps for the keyboard and for screen
+  readers.
+-->
 <script lang="ts">
   import type { Span } from '../../data/series';
   import { extentOf } from '../../data/trend';
@@ -21,7 +24,10 @@
   }
   let { lane, span, margins, hasTimes, formatTime, onpoint, isCompact, onrange }: Props = $props();
 
-  /** Noise around 0 makes hundreds of gaps on a logarithmic axis. All are drawn, and the longest ones can be focused. */
+  /**
+   * Noise around 0 makes hundreds of gaps on a logarithmic axis. All are drawn, and the longest
+   * ones can be focused.
+   */
   const FOCUSABLE_GAPS_MAX = 30;
 
   let element = $state<HTMLElement>();
@@ -34,7 +40,8 @@
     return () => current?.destroy();
   });
   $effect(() => {
-    if (width > margins[0] + margins[1] && height > 0) chart?.draw({ lane, span, width, height, margins, hasTimes });
+    if (width > margins[0] + margins[1] && height > 0)
+      chart?.draw({ lane, span, width, height, margins, hasTimes });
   });
 
   const percentOf = (time: number) => ((time - span.from) / (span.to - span.from)) * 100;
@@ -46,7 +53,8 @@
       .sort((a, b) => a.from - b.from),
   );
 
-  const tagsOn = ({ isRight }: ValueAxis) => lane.traces.filter(({ settings }) => !settings.isRight !== isRight).map(({ tag }) => tag);
+  const tagsOn = ({ isRight }: ValueAxis) =>
+    lane.traces.filter(({ settings }) => !settings.isRight !== isRight).map(({ tag }) => tag);
 
   function describeCurve({ trace, rows }: Curve): string {
     const [min, max] = extentOf(rows);
@@ -55,15 +63,27 @@
   }
 
   function describeAxis({ curves, isRight, isLog, labels, bottom, top, unit }: ValueAxis): string {
-    const ends = labels ? [...labels.values()].join(', ') : `${formatBound(bottom)} to ${formatBound(top)} ${unit}`.trim();
+    const ends = labels
+      ? [...labels.values()].join(', ')
+      : `${formatBound(bottom)} to ${formatBound(top)} ${unit}`.trim();
     return `${curves.map(describeCurve).join('; ')}. ${isRight ? 'Right' : 'Left'} axis: ${isLog ? 'logarithmic, ' : ''}${ends}.`;
   }
-  const description = $derived(lane.axes.flatMap((axis) => (axis.curves.length > 0 ? describeAxis(axis) : [])).join(' '));
+  const description = $derived(
+    lane.axes.flatMap((axis) => (axis.curves.length > 0 ? describeAxis(axis) : [])).join(' '),
+  );
 </script>
 
-<div class="box" style:--axis="{hasTimes ? TIME_AXIS_HEIGHT - PADDING : 0}px" bind:clientWidth={width} bind:clientHeight={height}>
+<div
+  class="box"
+  style:--axis="{hasTimes ? TIME_AXIS_HEIGHT - PADDING : 0}px"
+  bind:clientWidth={width}
+  bind:clientHeight={height}
+>
   <div class="canvas" role="img" aria-label={description} bind:this={element}></div>
-  <div class="gaps" style:inset="{PADDING}px {margins[1]}px {hasTimes ? TIME_AXIS_HEIGHT : PADDING}px {margins[0]}px">
+  <div
+    class="gaps"
+    style:inset="{PADDING}px {margins[1]}px {hasTimes ? TIME_AXIS_HEIGHT : PADDING}px {margins[0]}px"
+  >
     {#each gaps as gap, i (i)}
       <button
         style:left="{percentOf(gap.from)}%"
@@ -75,7 +95,12 @@
     {/each}
     {#each lane.axes as axis (axis.isRight)}
       {#if onrange && axis.curves.length > 0 && !axis.labels}
-        <AxisZoom {axis} width={margins[axis.isRight ? 1 : 0]} {isCompact} onrange={(range) => onrange(tagsOn(axis), range)} />
+        <AxisZoom
+          {axis}
+          width={margins[axis.isRight ? 1 : 0]}
+          {isCompact}
+          onrange={(range) => onrange(tagsOn(axis), range)}
+        />
       {/if}
     {/each}
   </div>

@@ -38,20 +38,34 @@
         title="{tag}. Click to isolate, Ctrl+click to add"
         onclick={(event) => onisolate(tag, event.ctrlKey || event.metaKey)}
       >
-        <span class="key" class:line={traces.length === 1} style:background={hueOf(i)}>{traces.length > 1 ? i + 1 : ''}</span>
-        <span><b>{displayName}</b> <span class="quiet small">{source}{settings.isRight ? ', right axis' : ''}</span></span>
+        <span class="key" class:line={traces.length === 1} style:background={hueOf(i)}
+          >{traces.length > 1 ? i + 1 : ''}</span
+        >
+        <span
+          ><b>{displayName}</b>
+          <span class="quiet small">{source}{settings.isRight ? ', right axis' : ''}</span></span
+        >
       </button>
       {#if error}<span class="small error">{error}</span>
-      {:else if !settings.isHidden && current && at === undefined}<span class="reading">{@render current(tag)}</span>
+      {:else if !settings.isHidden && current && at === undefined}<span class="reading"
+          >{@render current(tag)}</span
+        >
       {:else if !settings.isHidden}
         {@const isUncertain = rowAt(trace.series, at ?? endMs)?.isUncertain}
-        <span class="reading" class:uncertain={isUncertain} title={isUncertain ? 'Uncertain: stale or out of range' : undefined}>
-          {isUncertain ? '~' : ''}<b data-testid="at">{valueAt(trace, at ?? endMs)}</b> <span class="quiet">{formatUnit(unit)}</span>
+        <span
+          class="reading"
+          class:uncertain={isUncertain}
+          title={isUncertain ? 'Uncertain: stale or out of range' : undefined}
+        >
+          {isUncertain ? '~' : ''}<b data-testid="at">{valueAt(trace, at ?? endMs)}</b>
+          <span class="quiet">{formatUnit(unit)}</span>
         </span>
       {/if}
       {#if onedit}
-        <button class="ghost small" aria-label="Axis of {displayName} of {source}" onclick={() => onedit(tag)}
-          ><Icon name="edit" size={13} />Axis</button
+        <button
+          class="ghost small"
+          aria-label="Axis of {displayName} of {source}"
+          onclick={() => onedit(tag)}><Icon name="edit" size={13} />Axis</button
         >
         {#if traces.length === 1 && at !== undefined && !error && !settings.isHidden}
           <span class="quiet small then">at the end {valueAt(trace, endMs)}</span>
@@ -59,7 +73,9 @@
       {/if}
     </li>
   {/each}
-  {#if onfit}<li class="fit"><button class="ghost small" onclick={onfit}>Fit to data</button></li>{/if}
+  {#if onfit}<li class="fit">
+      <button class="ghost small" onclick={onfit}>Fit to data</button>
+    </li>{/if}
 </ul>
 
 <style>

@@ -1,4 +1,7 @@
-<!-- Event markers above the plot. If a label does not fit, the line below the curves shows it at the cursor. -->
+<!--
+  Event markers above the plot. If a label does not fit, the line below the curves shows it at the
+  cursor.
+-->
 <script lang="ts">
   import Icon from '../parts/Icon.svelte';
   import PriorityMark from '../parts/PriorityMark.svelte';
@@ -19,7 +22,11 @@
   const placed = $derived(
     marks.map((mark, i) => {
       const left = Math.max(0, xOf(mark.from));
-      return { mark, left, labelWidth: Math.max(0, Math.min(100, xOf(marks[i + 1]?.from ?? Infinity)) - left) };
+      return {
+        mark,
+        left,
+        labelWidth: Math.max(0, Math.min(100, xOf(marks[i + 1]?.from ?? Infinity)) - left),
+      };
     }),
   );
 </script>
@@ -33,7 +40,9 @@
         onclick={() => onpoint(mark.from)}
       >
         {#if mark.priority}<PriorityMark priority={mark.priority} small />
-        {:else if mark.kind === 'command'}<svg viewBox="0 0 24 24" aria-hidden="true"><path d="M3 4h18l-9 17z" /></svg>
+        {:else if mark.kind === 'command'}<svg viewBox="0 0 24 24" aria-hidden="true"
+            ><path d="M3 4h18l-9 17z" /></svg
+          >
         {:else if mark.kind === 'note'}<Icon name="note" size={13} />
         {/if}
         {#if labelWidth > LABEL_WIDTH_MIN}<span class="description">{mark.text}</span>{/if}
@@ -73,7 +82,10 @@
   path {
     fill: var(--setpoint);
   }
-  /* The background keeps the label legible over a takeover. It is truncated at whole words, because half a number would be misread. */
+  /*
+   * The background keeps the label legible over a takeover. It is truncated at whole words, because
+   * half a number would be misread.
+   */
   .description {
     overflow: hidden;
     background: var(--panel);

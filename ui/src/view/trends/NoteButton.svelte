@@ -8,11 +8,23 @@
   import { zoomRoute } from './period';
   import { parseTraces } from './settings';
 
-  /** `subject` has the traces as in a URL. Without `atMs`, the note gets the time at which it is saved. */
-  let { page, subject, span, atMs }: { page: AppState; subject: string; span: Span; atMs: number | undefined } = $props();
+  /**
+   * `subject` has the traces as in a URL. Without `atMs`, the note gets the time at which it is
+   * saved.
+   */
+  let {
+    page,
+    subject,
+    span,
+    atMs,
+  }: { page: AppState; subject: string; span: Span; atMs: number | undefined } = $props();
 
-  const shown = $derived(parseTraces(subject).flatMap(({ tag, isHidden }) => (isHidden ? [] : tag)));
-  const about = $derived(shown.filter((tag) => page.config.tagOf(tag) && !page.access.denial('AddNote', tag)));
+  const shown = $derived(
+    parseTraces(subject).flatMap(({ tag, isHidden }) => (isHidden ? [] : tag)),
+  );
+  const about = $derived(
+    shown.filter((tag) => page.config.tagOf(tag) && !page.access.denial('AddNote', tag)),
+  );
 </script>
 
 <AddNote

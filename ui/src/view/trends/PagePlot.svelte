@@ -1,5 +1,8 @@
-<!-- A plot within another page. All such plots of a page show the period in its URL, so a zoom in one of them moves the others. It is
-     redrawn only when it has scrolled by a pixel, or when its history has been fetched again. -->
+<!--
+  A plot within another page. All such plots of a page show the period in its URL, so a zoom in one
+  of them moves the others. It is redrawn only when it has scrolled by a pixel, or when its history
+  has been fetched again.
+-->
 <script lang="ts">
   import { untrack } from 'svelte';
   import { hasSetpoint } from '../../command/entry';
@@ -59,11 +62,19 @@
   });
   $effect(() => page.tags.subscribe(tags));
   $effect(() => {
-    const request = { tags: tags.map((tag) => ({ tag, isWritable: hasSetpoint(page.config.tagOf(tag)) })), lengthMs, until };
+    const request = {
+      tags: tags.map((tag) => ({ tag, isWritable: hasSetpoint(page.config.tagOf(tag)) })),
+      lengthMs,
+      until,
+    };
     return untrack(() => feed.follow(request));
   });
 
-  const traces = $derived(settings.slice(0, TRACES_MAX).map((each) => ({ ...traceOf(page, feed, each, span), ...(scale && { scale }) })));
+  const traces = $derived(
+    settings
+      .slice(0, TRACES_MAX)
+      .map((each) => ({ ...traceOf(page, feed, each, span), ...(scale && { scale }) })),
+  );
   const lanes = $derived(lanesOf(traces, false).map(laneOf));
 
   const notes = watchNotes(
@@ -73,8 +84,15 @@
   const marks = $derived(marksInSpan(noteMarks(notes.marks), span));
 
   /** A cursor that was left behind would keep old values in the legend. */
-  function onfocusout({ currentTarget, relatedTarget }: FocusEvent & { currentTarget: HTMLElement }) {
-    if (!currentTarget.contains(relatedTarget as Node | null) && !currentTarget.querySelector('dialog')) pinnedMs = undefined;
+  function onfocusout({
+    currentTarget,
+    relatedTarget,
+  }: FocusEvent & { currentTarget: HTMLElement }) {
+    if (
+      !currentTarget.contains(relatedTarget as Node | null) &&
+      !currentTarget.querySelector('dialog')
+    )
+      pinnedMs = undefined;
   }
 
   function onzoom(next: Span | undefined, isPreview = false) {
@@ -84,11 +102,16 @@
     preview = undefined;
   }
 
-  const defaultRange = (tag: string) => parseTraces(configured).find((each) => each.tag === tag)?.range;
-  const isAxisZoomed = $derived(settings.some(({ tag, range }) => JSON.stringify(range) !== JSON.stringify(defaultRange(tag))));
+  const defaultRange = (tag: string) =>
+    parseTraces(configured).find((each) => each.tag === tag)?.range;
+  const isAxisZoomed = $derived(
+    settings.some(({ tag, range }) => JSON.stringify(range) !== JSON.stringify(defaultRange(tag))),
+  );
 
   function onrange(changed: readonly string[], range: Range | undefined) {
-    settings = settings.map((each) => (changed.includes(each.tag) ? { ...each, range: range ?? defaultRange(each.tag) } : each));
+    settings = settings.map((each) =>
+      changed.includes(each.tag) ? { ...each, range: range ?? defaultRange(each.tag) } : each,
+    );
   }
 
   function resetZoom() {
@@ -99,7 +122,9 @@
   /** The same plot on the trends page, which would give each trace its own lane by default. */
   const route = $derived({
     page: 'trends',
-    subject: formatTraces(lanes.flatMap((lane, i) => lane.traces.map((trace) => ({ ...trace.settings, lane: i + 1 })))),
+    subject: formatTraces(
+      lanes.flatMap((lane, i) => lane.traces.map((trace) => ({ ...trace.settings, lane: i + 1 }))),
+    ),
     window: page.address.route.window || windowOfLength(defaultMs).name,
     ...zoomRoute(zoom),
   });
@@ -127,10 +152,17 @@
     {#snippet footer(atCursor)}
       <div class="footer small quiet">
         <span class:error={feed.error} title={atCursor}
-          >{atCursor || notice || (zoom ? 'Paused' : `The last ${windowOfLength(lengthMs).text}`)}</span
+          >{atCursor ||
+            notice ||
+            (zoom ? 'Paused' : `The last ${windowOfLength(lengthMs).text}`)}</span
         >
         {#if zoom || isAxisZoomed}<button class="ghost" onclick={resetZoom}>Reset zoom</button>{/if}
-        {#if pinnedMs !== undefined}<NoteButton {page} subject={route.subject} {span} atMs={pinnedMs} />{/if}
+        {#if pinnedMs !== undefined}<NoteButton
+            {page}
+            subject={route.subject}
+            {span}
+            atMs={pinnedMs}
+          />{/if}
         <Link {page} to={route}>Open in Trends</Link>
       </div>
     {/snippet}

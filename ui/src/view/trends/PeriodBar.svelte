@@ -32,22 +32,45 @@
 </script>
 
 <div class="toolbar">
-  {#if phone.current}<PeriodSelect {span} {nowMs} windowName={windowName || undefined} {onwindow} {onzoom} />{:else}
-    <Tabs label="Time range" options={WINDOWS.map(({ name }) => ({ name, text: name }))} chosen={windowName} onchoose={onwindow} />
+  {#if phone.current}<PeriodSelect
+      {span}
+      {nowMs}
+      windowName={windowName || undefined}
+      {onwindow}
+      {onzoom}
+    />{:else}
+    <Tabs
+      label="Time range"
+      options={WINDOWS.map(({ name }) => ({ name, text: name }))}
+      chosen={windowName}
+      onchoose={onwindow}
+    />
     <button onclick={() => (isTyping = true)}><Icon name="clock" />Custom range</button>{/if}
   <span class="steps">
     {#each STEPS as { label, icon, next } (label)}
-      <button class="ghost icon" aria-label={label} title={label} disabled={isLive && icon === 'right'} onclick={() => onzoom(next())}
-        ><Icon name={icon} /></button
+      <button
+        class="ghost icon"
+        aria-label={label}
+        title={label}
+        disabled={isLive && icon === 'right'}
+        onclick={() => onzoom(next())}><Icon name={icon} /></button
       >
     {/each}
   </span>
-  {#if !windowName && !phone.current}<button onclick={() => onzoom(undefined)}>Reset zoom</button>{/if}
+  {#if !windowName && !phone.current}<button onclick={() => onzoom(undefined)}>Reset zoom</button
+    >{/if}
   <button class="push" class:primary={!isLive} onclick={onpause}
-    ><Icon name={isLive ? 'pause' : 'play'} /><span class="no-phone">{isLive ? 'Pause' : 'Resume live'}</span></button
+    ><Icon name={isLive ? 'pause' : 'play'} /><span class="no-phone"
+      >{isLive ? 'Pause' : 'Resume live'}</span
+    ></button
   >
 </div>
-{#if isTyping}<PeriodDialog {span} {nowMs} onapply={onzoom} onclose={() => (isTyping = false)} />{/if}
+{#if isTyping}<PeriodDialog
+    {span}
+    {nowMs}
+    onapply={onzoom}
+    onclose={() => (isTyping = false)}
+  />{/if}
 
 <style>
   .steps {

@@ -6,7 +6,12 @@
   import FormDialog from './FormDialog.svelte';
   import { LENGTH_MS_MAX } from './period';
 
-  let { span, nowMs, onapply, onclose }: { span: Span; nowMs: number; onapply: (span: Span) => void; onclose: () => void } = $props();
+  let {
+    span,
+    nowMs,
+    onapply,
+    onclose,
+  }: { span: Span; nowMs: number; onapply: (span: Span) => void; onclose: () => void } = $props();
 
   const id = $props.id();
   const toSecond = (time: number) => Math.floor(time / 1_000) * 1_000;
@@ -18,7 +23,9 @@
     if (from === undefined || to === undefined) return 'Enter both times.';
     if (from >= to) return 'The start must be before the end.';
     if (from >= chosen.to) return 'The start must be in the past.';
-    return chosen.to - from > LENGTH_MS_MAX || from < 0 ? 'A plot shows at most ten years, and starts after 1970.' : '';
+    return chosen.to - from > LENGTH_MS_MAX || from < 0
+      ? 'A plot shows at most ten years, and starts after 1970.'
+      : '';
   });
 </script>
 

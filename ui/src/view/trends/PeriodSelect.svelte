@@ -22,7 +22,9 @@
   let isTyping = $state(false);
   const chosen = $derived(windowName ?? ZOOMED);
   // A URL can have any window.
-  const names = $derived(new Set([...WINDOWS.map(({ name }) => name), ...(windowName ? [windowName] : [])]));
+  const names = $derived(
+    new Set([...WINDOWS.map(({ name }) => name), ...(windowName ? [windowName] : [])]),
+  );
 
   function onchange({ currentTarget: select }: { currentTarget: HTMLSelectElement }) {
     isTyping = select.value === CUSTOM;
@@ -37,4 +39,9 @@
   {#if windowName === undefined}<option value={ZOOMED} disabled>Zoomed</option>{/if}
   <option value={CUSTOM}>Custom …</option>
 </select>
-{#if isTyping}<PeriodDialog {span} {nowMs} onapply={onzoom} onclose={() => (isTyping = false)} />{/if}
+{#if isTyping}<PeriodDialog
+    {span}
+    {nowMs}
+    onapply={onzoom}
+    onclose={() => (isTyping = false)}
+  />{/if}

@@ -1,4 +1,7 @@
-<!-- Stacked lanes on a shared time axis, with event markers, zoom and pan, and a cursor that shows all values at one time. -->
+<!--
+  Stacked lanes on a shared time axis, with event markers, zoom and pan, and a cursor that shows all
+  values at one time.
+-->
 <script lang="ts">
   import type { Snippet } from 'svelte';
   import { rowAt, type Span } from '../../data/series';
@@ -22,19 +25,31 @@
     lanes: readonly Lane[];
     span: Span;
     marks: readonly Mark[];
-    /** Whether the plot is a card of a screen. Its lanes are lower, and the wheel scrolls the screen unless Ctrl is held. */
+    /**
+     * Whether the plot is a card of a screen. Its lanes are lower, and the wheel scrolls the screen
+     * unless Ctrl is held.
+     */
     isCompact?: boolean;
-    /** Receives the span to show, or undefined to end the zoom. A preview is followed by a final span. */
+    /**
+     * Receives the span to show, or undefined to end the zoom. A preview is followed by a final
+     * span.
+     */
     onzoom: (span: Span | undefined, isPreview?: boolean) => void;
     onisolate: (tag: string, isAdditive: boolean) => void;
     onedit?: (tag: string) => void;
-    /** Receives the new range of these tags' axis, or undefined for its default. Without it, the value axes cannot be zoomed. */
+    /**
+     * Receives the new range of these tags' axis, or undefined for its default. Without it, the
+     * value axes cannot be zoomed.
+     */
     onrange?: (tags: readonly string[], range: Range | undefined) => void;
     /** Shows a tag's current value in the legend. */
     current?: Snippet<[tag: string]> | undefined;
     /** The line below the plot. It receives the texts of the events and gaps at the cursor. */
     footer: Snippet<[atCursor: string]>;
-    /** The cursor time set by a click or a key (UTC, ms). It stays at that time while the plot scrolls. */
+    /**
+     * The cursor time set by a click or a key (UTC, ms). It stays at that time while the plot
+     * scrolls.
+     */
     pinnedMs: number | undefined;
   }
   let {
@@ -51,7 +66,9 @@
     pinnedMs = $bindable(),
   }: Props = $props();
 
-  /** Number of cursor steps across the plot. Events within half a step count as being at the cursor. */
+  /**
+   * Number of cursor steps across the plot. Events within half a step count as being at the cursor.
+   */
   const STEPS = 100;
   /** The wheel has stopped after this pause, in ms. Only then is finer data fetched. */
   const WHEEL_PAUSE_MS = 200;
@@ -65,25 +82,37 @@
   $effect(() => () => clearTimeout(wheelTimer));
 
   const length = $derived(span.to - span.from);
-  const cursor = $derived([hoverMs, pinnedMs].find((time) => time !== undefined && time >= span.from && time <= span.to));
+  const cursor = $derived(
+    [hoverMs, pinnedMs].find((time) => time !== undefined && time >= span.from && time <= span.to),
+  );
   /** Maps a time to a percentage of the width. */
   const xOf = (time: number) => Math.max(0, Math.min(100, ((time - span.from) / length) * 100));
-  const formatTime = $derived(length >= DAY ? formatDay : (time: number) => formatClock(time, length < 30_000));
+  const formatTime = $derived(
+    length >= DAY ? formatDay : (time: number) => formatClock(time, length < 30_000),
+  );
   const margins = $derived(marginsOf(lanes));
   const drawn = $derived(lanes.filter((lane) => curvesOf(lane).length > 0));
-  /** The least height of a lane, in pixels. It has room for five labels, and a few lanes get more. */
-  const laneHeight = $derived(Math.max(110, Math.round((isCompact ? 170 : 240) / Math.max(1, drawn.length))));
+  /**
+   * The least height of a lane, in pixels. It has room for five labels, and a few lanes get more.
+   */
+  const laneHeight = $derived(
+    Math.max(110, Math.round((isCompact ? 170 : 240) / Math.max(1, drawn.length))),
+  );
 
   /** The events and gaps at the cursor. */
   const atCursor = $derived.by(() => {
     if (cursor === undefined) return [];
     const toleranceMs = length / STEPS / 2;
-    const isNear = ({ from, to }: Span) => from - toleranceMs <= cursor && cursor <= to + toleranceMs;
+    const isNear = ({ from, to }: Span) =>
+      from - toleranceMs <= cursor && cursor <= to + toleranceMs;
     const gaps = lanes.flatMap(curvesOf).flatMap(({ trace, gaps }) => {
       const gap = gaps.find(isNear);
       return gap ? [`${trace.displayName}: ${describeGap(gap)} from ${formatTime(gap.from)}`] : [];
     });
-    return [...marks.filter(isNear).map(({ from, text }) => `${formatTime(from)} ${text}`), ...gaps];
+    return [
+      ...marks.filter(isNear).map(({ from, text }) => `${formatTime(from)} ${text}`),
+      ...gaps,
+    ];
   });
   const values = $derived(
     lanes
@@ -106,7 +135,11 @@
     // The middle button would start the browser's own scrolling.
     if (event.button === 1) event.preventDefault();
     area.setPointerCapture(event.pointerId);
-    gesture ??= new Gesture(span, area.clientWidth, event.pointerType === 'touch' || event.shiftKey || event.button === 1);
+    gesture ??= new Gesture(
+      span,
+      area.clientWidth,
+      event.pointerType === 'touch' || event.shiftKey || event.button === 1,
+    );
     gesture.press(event.pointerId, positionOf(event));
   }
 
@@ -155,8 +188,10 @@
     else if (action === 'back' || action === 'forth') {
       const step = (action === 'back' ? -length : length) / STEPS;
       pinnedMs = Math.max(span.from, Math.min(span.to, (cursor ?? span.to) + step));
-    } else if (action === 'zoom in' || action === 'zoom out') onzoom(zoomed(span, action === 'zoom in' ? 0.5 : 2, anchor));
-    else if (action === 'earlier' || action === 'later') onzoom(panned(span, action === 'earlier' ? -0.5 : 0.5));
+    } else if (action === 'zoom in' || action === 'zoom out')
+      onzoom(zoomed(span, action === 'zoom in' ? 0.5 : 2, anchor));
+    else if (action === 'earlier' || action === 'later')
+      onzoom(panned(span, action === 'earlier' ? -0.5 : 0.5));
     else if (action === 'reset') reset();
     else return;
     hoverMs = undefined;
@@ -189,11 +224,15 @@
     onpointerleave={() => (hoverMs = undefined)}
     ondblclick={reset}
   >
-    {#each marks.filter(({ kind }) => kind === 'takeover' || kind === 'note') as mark (mark.id)}{@render band(mark.kind, mark)}{/each}
+    {#each marks.filter(({ kind }) => kind === 'takeover' || kind === 'note') as mark (mark.id)}{@render band(
+        mark.kind,
+        mark,
+      )}{/each}
     {#if selection}{@render band('selection', selection)}{/if}
     {#if cursor !== undefined}
       <i class="cursor" style:left="{xOf(cursor)}%"></i>
-      <b class="small" style:left="clamp(40px, {xOf(cursor)}%, 100% - 40px)">{formatTime(cursor)}</b>
+      <b class="small" style:left="clamp(40px, {xOf(cursor)}%, 100% - 40px)">{formatTime(cursor)}</b
+      >
     {/if}
   </div>
   {#if !isCompact || marks.length > 0}
@@ -210,7 +249,15 @@
               {},
             )
         : undefined}
-    <Legend traces={lane.traces} at={cursor} endMs={span.to} {current} {onisolate} {onedit} {onfit} />
+    <Legend
+      traces={lane.traces}
+      at={cursor}
+      endMs={span.to}
+      {current}
+      {onisolate}
+      {onedit}
+      {onfit}
+    />
     {#if curvesOf(lane).length > 0}
       <LanePlot
         {lane}

@@ -5,7 +5,12 @@
   import Icon from '../parts/Icon.svelte';
   import Tabs from '../parts/Tabs.svelte';
 
-  let { page, tags, onchoose }: { page: AppState; tags: readonly string[]; onchoose: (tags: readonly string[]) => void } = $props();
+  let {
+    page,
+    tags,
+    onchoose,
+  }: { page: AppState; tags: readonly string[]; onchoose: (tags: readonly string[]) => void } =
+    $props();
 
   let isNaming = $state(false);
   let nameInput = $state<HTMLInputElement>();
@@ -48,7 +53,10 @@
       <button class="primary">Save</button>
     </form>
   {:else if chosen}
-    <button title="Deletes this plot from this browser" onclick={() => page.trends.savePreset(chosen, [])}>Delete {chosen}</button>
+    <button
+      title="Deletes this plot from this browser"
+      onclick={() => page.trends.savePreset(chosen, [])}>Delete {chosen}</button
+    >
   {:else if tags.length > 0}
     <button title="Saves this plot only in this browser" onclick={startNaming}
       ><Icon name="save" /><span class="no-phone">Save in browser</span></button

@@ -43,21 +43,45 @@
   <tbody>
     {#each rows as { tag, displayName, source, unit, type, labels, display, stats } (tag)}
       <tr>
-        <th scope="row" title={tag}>{displayName} <span class="quiet">{source}</span><span class="above">, {formatUnit(unit)}</span></th>
+        <th scope="row" title={tag}
+          >{displayName} <span class="quiet">{source}</span><span class="above"
+            >, {formatUnit(unit)}</span
+          ></th
+        >
         {#if stats}
           {@const spread = stats.highest - stats.lowest}
-          {@const isCode = type !== 'bool' && labels[stats.highest] !== undefined && labels[stats.lowest] !== undefined}
-          {@render statCell(formatTagValue(stats.highest, { type, labels, display }, spread), unit, stats.highestAt)}
-          {@render statCell(formatTagValue(stats.lowest, { type, labels, display }, spread), unit, stats.lowestAt)}
-          <!-- Codes have no mean. The mean of a bool is the fraction of the time in which it was true. -->
+          {@const isCode =
+            type !== 'bool' &&
+            labels[stats.highest] !== undefined &&
+            labels[stats.lowest] !== undefined}
+          {@render statCell(
+            formatTagValue(stats.highest, { type, labels, display }, spread),
+            unit,
+            stats.highestAt,
+          )}
+          {@render statCell(
+            formatTagValue(stats.lowest, { type, labels, display }, spread),
+            unit,
+            stats.lowestAt,
+          )}
+          <!--
+            Codes have no mean. The mean of a bool is the fraction of the time in which it was true.
+          -->
           {@render statCell(formatTagValue(isCode ? NaN : stats.mean, { display }, spread), unit)}
           <td
-            >{#if isCode || type === 'bool' || page.access.isRemote}—{:else}<Deviation {page} {tag} {lengthMs} {until} />{/if}</td
+            >{#if isCode || type === 'bool' || page.access.isRemote}—{:else}<Deviation
+                {page}
+                {tag}
+                {lengthMs}
+                {until}
+              />{/if}</td
           >
         {:else}<td colspan="4" class="quiet">no data in this span</td>{/if}
         <td class="away"
-          >{#if onremove}<button title="Remove from the plot" aria-label="Hide {displayName} of {source}" onclick={() => onremove(tag)}
-              >×</button
+          >{#if onremove}<button
+              title="Remove from the plot"
+              aria-label="Hide {displayName} of {source}"
+              onclick={() => onremove(tag)}>×</button
             >{/if}</td
         >
       </tr>

@@ -9,7 +9,11 @@
 </script>
 
 <div data-testid="trend-card">
-  <PagePlot {page} subject={formatTraces(card.traces.map(settingsOfCard))} defaultMs={(card.windowS || 600) * 1_000} />
+  <PagePlot
+    {page}
+    subject={formatTraces(card.traces.map(settingsOfCard))}
+    defaultMs={(card.windowS || 600) * 1_000}
+  />
 </div>
 
 <style>

@@ -1,4 +1,6 @@
-<!-- The trends page: up to ten tags as curves, live or for any past span, with events and statistics. -->
+<!--
+  The trends page: up to ten tags as curves, live or for any past span, with events and statistics.
+-->
 <script lang="ts" module>
   import { TRENDS, VALUE_AXIS } from '../keys';
 
@@ -56,12 +58,21 @@
 
   let { page }: { page: AppState } = $props();
 
-  /** Polling interval for recorded events, in ms. The latest alarms, commands and takeovers arrive live, so it can be long. */
+  /**
+   * Polling interval for recorded events, in ms. The latest alarms, commands and takeovers arrive
+   * live, so it can be long.
+   */
   const RECORDS_EVERY_MS = 60_000;
-  /** A live plot scrolls by one pixel of a wide screen, but at least once a second, because its legend shows the current values. */
+  /**
+   * A live plot scrolls by one pixel of a wide screen, but at least once a second, because its
+   * legend shows the current values.
+   */
   const PIXELS = 1_000;
   const STEP_MS_MAX = 1_000;
-  /** Rows per tag in an X–Y plot. Means would hide the scatter, and this covers an hour of one sample per second. */
+  /**
+   * Rows per tag in an X–Y plot. Means would hide the scatter, and this covers an hour of one
+   * sample per second.
+   */
   const XY_POINTS = 4_000;
 
   const { client, timer, trends } = untrack(() => page);
@@ -69,7 +80,9 @@
 
   /** The time of the pinned cursor. */
   let pinnedMs = $state.raw<number>();
-  /** The span during a gesture. It enters the URL, and its data is fetched, when the gesture ends. */
+  /**
+   * The span during a gesture. It enters the URL, and its data is fetched, when the gesture ends.
+   */
   let preview = $state.raw<Span>();
   /** The tag whose axis dialog is open. */
   let editedTag = $state('');
@@ -92,7 +105,11 @@
   const lengthMs = $derived(zoom ? zoom.to - zoom.from : timeWindow.ms);
   const { replayMs } = $derived(page.address);
   /** During replay, the replay time is centred if enough time has passed since. */
-  const replayEndMs = $derived(replayMs !== undefined && replayMs + lengthMs / 2 < page.site.ms ? replayMs + lengthMs / 2 : undefined);
+  const replayEndMs = $derived(
+    replayMs !== undefined && replayMs + lengthMs / 2 < page.site.ms
+      ? replayMs + lengthMs / 2
+      : undefined,
+  );
   const until = $derived(zoom?.to ?? (Date.parse(route.at) || replayEndMs));
   $effect(() => {
     pinnedMs = replayMs;
@@ -108,7 +125,13 @@
 
   // Restore the tags from the last visit. On the first visit, suggest tags that need attention.
   $effect(() => {
-    if (route.subject !== '') trends.lastRoute = { subject: route.subject, window: route.window, at: route.at, ...zoomRoute(zoom) };
+    if (route.subject !== '')
+      trends.lastRoute = {
+        subject: route.subject,
+        window: route.window,
+        at: route.at,
+        ...zoomRoute(zoom),
+      };
     else if (trends.lastRoute === undefined && choices.length > 0 && page.alarms.query.data)
       page.address.go({ subject: suggested(choices, page.alarms.all).join() });
   });
@@ -136,7 +159,9 @@
     return tags.length > 0 ? events.start() : undefined;
   });
 
-  const traces = $derived(settings.slice(0, TRACES_MAX).map((each) => traceOf(page, feed, each, span)));
+  const traces = $derived(
+    settings.slice(0, TRACES_MAX).map((each) => traceOf(page, feed, each, span)),
+  );
   const laneTraces = $derived(lanesOf(traces, traces.length <= SEPARATE_TRACES_MAX));
   const lanes = $derived(laneTraces.map(laneOf));
   const overflow = $derived(settings.slice(TRACES_MAX));
@@ -144,9 +169,16 @@
   const unitOf = (tag: string) => tagInfo(page, tag)?.unit ?? feed.history.get(tag)?.unit ?? '';
   const raised = $derived(alarmMarks(journal.data ?? [], page.alarms.all, site));
   const commands = $derived(
-    commandMarks([...(events.data?.commands ?? []), ...page.commands.latest], tags, unitOf, (tag) => tagInfo(page, tag)?.labels),
+    commandMarks(
+      [...(events.data?.commands ?? []), ...page.commands.latest],
+      tags,
+      unitOf,
+      (tag) => tagInfo(page, tag)?.labels,
+    ),
   );
-  const takeovers = $derived(takeoversIn(events.data?.moves ?? [], page.site.cluster?.takeovers ?? []));
+  const takeovers = $derived(
+    takeoversIn(events.data?.moves ?? [], page.site.cluster?.takeovers ?? []),
+  );
   const alarms = $derived(marksForTags(raised, tags));
   const notes = watchNotes(
     untrack(() => page),
@@ -166,12 +198,17 @@
 
   /** Shows these traces. If only hidden ones are left, all are shown. */
   function show(next: readonly TraceSettings[]) {
-    const visible = next.every(({ isHidden }) => isHidden) ? next.map((each) => ({ ...each, isHidden: false })) : next;
+    const visible = next.every(({ isHidden }) => isHidden)
+      ? next.map((each) => ({ ...each, isHidden: false }))
+      : next;
     page.address.go({ subject: formatTraces(visible) });
   }
   const without = (tag: string) => settings.filter((each) => each.tag !== tag);
 
-  /** The default time of a new note. A zoomed or paused plot does not reach the present, so it would not show a note at that time. */
+  /**
+   * The default time of a new note. A zoomed or paused plot does not reach the present, so it would
+   * not show a note at that time.
+   */
   const noteMs = $derived.by(() => {
     if (pinnedMs !== undefined && pinnedMs >= span.from && pinnedMs <= span.to) return pinnedMs;
     return zoom ? (zoom.from + zoom.to) / 2 : until;
@@ -184,7 +221,10 @@
     preview = undefined;
   }
 
-  /** Ends the span at a whole second, which is the resolution of `at`. A future time switches to live. */
+  /**
+   * Ends the span at a whole second, which is the resolution of `at`. A future time switches to
+   * live.
+   */
   function seek(time: number | undefined) {
     const isPast = time !== undefined && time < page.site.live();
     if (zoom && isPast) onzoom({ from: time - lengthMs, to: time });
@@ -195,22 +235,39 @@
   function onKey(event: KeyboardEvent) {
     // Space also activates the focused button or link.
     const isOnButton = event.target instanceof HTMLElement && event.target.matches('button, a');
-    if (isTyping(event) || isOnButton || !page.operator.hasKeys || actionOf(event, TRENDS) !== 'pause') return;
+    if (
+      isTyping(event) ||
+      isOnButton ||
+      !page.operator.hasKeys ||
+      actionOf(event, TRENDS) !== 'pause'
+    )
+      return;
     event.preventDefault();
     pause();
   }
 
   const rangeText = $derived.by(() => {
     if (zoom) return `${formatDate(zoom.from)} to ${formatDate(zoom.to)}`;
-    return until ? `The ${timeWindow.text} until ${formatDate(until)}` : `The last ${timeWindow.text}`;
+    return until
+      ? `The ${timeWindow.text} until ${formatDate(until)}`
+      : `The last ${timeWindow.text}`;
   });
 </script>
 
 <svelte:window onkeydown={onKey} />
 
 <div class="toolbar">
-  <AddTag {choices} {site} isFull={tags.length >= TRACES_MAX} onadd={(tag) => show([...without(tag), { tag }])} />
-  <Presets {page} tags={formatTraces(settings).split(',').filter(Boolean)} onchoose={(saved) => show(parseTraces(saved.join()))} />
+  <AddTag
+    {choices}
+    {site}
+    isFull={tags.length >= TRACES_MAX}
+    onadd={(tag) => show([...without(tag), { tag }])}
+  />
+  <Presets
+    {page}
+    tags={formatTraces(settings).split(',').filter(Boolean)}
+    onchoose={(saved) => show(parseTraces(saved.join()))}
+  />
   {#if tags.length > 0}
     <span class="push"></span>
     {#if tags.length > 1}
@@ -222,12 +279,16 @@
       >
     {/if}
     {#if !isXy}<AddToScreen {page} card={cardOf(lanes, lengthMs)} />{/if}
-    <button onclick={() => (isExporting = true)}><Icon name="download" /><span class="no-phone">Export</span></button>
+    <button onclick={() => (isExporting = true)}
+      ><Icon name="download" /><span class="no-phone">Export</span></button
+    >
   {/if}
 </div>
 
 {#if tags.length === 0}
-  <div class="card"><Empty icon="trend" title="No tags in this plot">Add a tag by its name or description.</Empty></div>
+  <div class="card">
+    <Empty icon="trend" title="No tags in this plot">Add a tag by its name or description.</Empty>
+  </div>
 {:else}
   <section class="card" aria-label="Curves" bind:this={plot}>
     <PeriodBar
@@ -245,7 +306,9 @@
         intervalMs={Math.max(...tags.map((tag) => feed.history.get(tag)?.intervalMs ?? 0))}
         onchoose={(tag) => show([...settings.filter((each) => each.tag === tag), ...without(tag)])}
       />
-      {#if feed.error}<p class="error-text" role="status">Could not load the history. Retrying.</p>{/if}
+      {#if feed.error}<p class="error-text" role="status">
+          Could not load the history. Retrying.
+        </p>{/if}
     {:else}
       <Plot
         {lanes}
@@ -254,11 +317,17 @@
         {onzoom}
         onisolate={(tag, isAdditive) => show(withIsolated(settings, tag, isAdditive))}
         onedit={(tag) => (editedTag = tag)}
-        onrange={(changed, range) => show(settings.map((each) => (changed.includes(each.tag) ? { ...each, range } : each)))}
+        onrange={(changed, range) =>
+          show(settings.map((each) => (changed.includes(each.tag) ? { ...each, range } : each)))}
         bind:pinnedMs
       >
         {#snippet footer(atCursor)}<div class="toolbar footer">
-            <Footer {atCursor} hasError={feed.error !== ''} /><NoteButton {page} subject={route.subject} {span} atMs={noteMs} />
+            <Footer {atCursor} hasError={feed.error !== ''} /><NoteButton
+              {page}
+              subject={route.subject}
+              {span}
+              atMs={noteMs}
+            />
           </div>{/snippet}
       </Plot>
     {/if}
@@ -271,7 +340,14 @@
       onclose={() => (editedTag = '')}
     />
   {/if}
-  {#if isExporting && plot}<ExportDialog {page} {lanes} {span} {plot} {isXy} onclose={() => (isExporting = false)} />{/if}
+  {#if isExporting && plot}<ExportDialog
+      {page}
+      {lanes}
+      {span}
+      {plot}
+      {isXy}
+      onclose={() => (isExporting = false)}
+    />{/if}
   {#if page.access.isRemote}
     <p class="quiet small">This view has no history: a curve starts when it is added.</p>
   {:else if events.error}
@@ -279,10 +355,14 @@
   {:else if events.data?.isPartial && page.access.denial('SetSetpoint', tags)}
     <p class="quiet small">Older commands are marked only on tags that you operate.</p>
   {:else if events.data && events.data.completeSinceMs > span.from}
-    <p class="quiet small">Before {formatDate(events.data.completeSinceMs)}, commands and takeovers may be missing.</p>
+    <p class="quiet small">
+      Before {formatDate(events.data.completeSinceMs)}, commands and takeovers may be missing.
+    </p>
   {/if}
   {#if overflow.length > 0}
-    <p class="card" role="status">Not shown: {overflow.map(({ tag }) => tag).join(', ')}. The limit is ten tags.</p>
+    <p class="card" role="status">
+      Not shown: {overflow.map(({ tag }) => tag).join(', ')}. The limit is ten tags.
+    </p>
   {/if}
   <Statistics
     {page}

@@ -1,4 +1,5 @@
-// Paints the parts of a lane that are not curves or axes: gaps, the normal range, alarm limits and the numbers of the curves.
+// Paints the parts of a lane that are not curves or axes: gaps, the normal range, alarm limits and
+// the numbers of the curves.
 
 import { heightOf } from '../../data/axis';
 import { rowAt, type Span } from '../../data/series';
@@ -23,7 +24,10 @@ const xIn =
   (time: number) =>
     ((time - from) / (to - from)) * width;
 
-/** Returns the axis and the scale of a lane's only trace. With several traces, the limits would be ambiguous. */
+/**
+ * Returns the axis and the scale of a lane's only trace. With several traces, the limits would be
+ * ambiguous.
+ */
 function singleScale({ traces, axes: [axis] }: Lane) {
   const scale = traces.length === 1 ? traces[0]?.scale : undefined;
   return axis && scale && { axis, scale };
@@ -34,7 +38,9 @@ export function paintBackground({ context, width, height }: Area, lane: Lane, sp
   const single = singleScale(lane);
   if (single?.scale.normal) {
     // On a logarithmic axis, an end at or below 0 has no height.
-    const [bottom = 0, top = 0] = single.scale.normal.map((end) => Math.max(0, Math.min(1, heightOf(end, single.axis) || 0)) * height);
+    const [bottom = 0, top = 0] = single.scale.normal.map(
+      (end) => Math.max(0, Math.min(1, heightOf(end, single.axis) || 0)) * height,
+    );
     context.globalAlpha = 0.4;
     context.fillStyle = token('track');
     context.fillRect(0, height - top, width, top - bottom);
@@ -80,13 +86,20 @@ export function paintForeground({ context, width, height }: Area, lane: Lane, sp
     context.fillText(label.text, label.left + label.width / 2, label.top + label.height / 2 + 0.5);
   };
   const labelAt = (text: string, left: number, position: number): Label => {
-    const top = Math.max(0, Math.min(height - LINE_HEIGHT, (1 - position) * height - LINE_HEIGHT / 2));
+    const top = Math.max(
+      0,
+      Math.min(height - LINE_HEIGHT, (1 - position) * height - LINE_HEIGHT / 2),
+    );
     return { text, left, top, width: measure(text), height: LINE_HEIGHT };
   };
 
   const single = singleScale(lane);
   const limits = (single?.scale.bounds ?? [])
-    .map(({ at, priority }) => ({ at, colour: token(`p${priority}`), position: single ? heightOf(at, single.axis) : NaN }))
+    .map(({ at, priority }) => ({
+      at,
+      colour: token(`p${priority}`),
+      position: single ? heightOf(at, single.axis) : NaN,
+    }))
     .filter(({ position }) => position >= 0 && position <= 1);
   context.setLineDash([4, 4]);
   for (const { colour, position } of limits) {
@@ -103,11 +116,16 @@ export function paintForeground({ context, width, height }: Area, lane: Lane, sp
     for (const { index, rows } of axis.curves) {
       // The numbers are staggered, so that those of close curves do not overlap.
       const x = width - 14 - 20 * index;
-      const position = heightOf(rowAt({ rows, gaps: [] }, timeAt(span, x / width))?.value ?? NaN, axis);
+      const position = heightOf(
+        rowAt({ rows, gaps: [] }, timeAt(span, x / width))?.value ?? NaN,
+        axis,
+      );
       const label = labelAt(`${index + 1}`, x - 7, position);
-      if (position >= 0 && position <= 1 && claim(occupied, label)) paintLabel(label, token('panel'), resolveColour(hueOf(index)));
+      if (position >= 0 && position <= 1 && claim(occupied, label))
+        paintLabel(label, token('panel'), resolveColour(hueOf(index)));
     }
   }
 
-  for (const label of gapLabels(curvesOf(lane), xIn(span, width), height, measure, occupied)) paintLabel(label, token('ink2'));
+  for (const label of gapLabels(curvesOf(lane), xIn(span, width), height, measure, occupied))
+    paintLabel(label, token('ink2'));
 }

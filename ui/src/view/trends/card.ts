@@ -10,8 +10,18 @@ export function cardOf(lanes: readonly Lane[], lengthMs: number): Card {
     .filter(({ axes }) => axes.some(({ curves }) => curves.length > 0))
     .flatMap(({ axes }, i) =>
       axes.flatMap(({ curves, isRight, isLog, range }) =>
-        curves.map(({ trace }) => Object.assign(create(TraceSchema, { tag: trace.tag, lane: i + 1, right: isRight, log: isLog }), range)),
+        curves.map(({ trace }) =>
+          Object.assign(
+            create(TraceSchema, { tag: trace.tag, lane: i + 1, right: isRight, log: isLog }),
+            range,
+          ),
+        ),
       ),
     );
-  return create(CardSchema, { type: 'trend', width: 2, windowS: Math.round(lengthMs / 1_000), traces });
+  return create(CardSchema, {
+    type: 'trend',
+    width: 2,
+    windowS: Math.round(lengthMs / 1_000),
+    traces,
+  });
 }

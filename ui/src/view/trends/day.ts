@@ -4,7 +4,10 @@ import { startOfDay } from '../../format/time';
 
 export const BUCKET_MS = 600_000;
 
-/** Returns the number of alarms in each ten-minute period of a day. Periods without alarms are omitted. */
+/**
+ * Returns the number of alarms in each ten-minute period of a day. Periods without alarms are
+ * omitted.
+ */
 export function countsByBucket(times: readonly number[], day: number): ReadonlyMap<number, number> {
   const counts = new Map<number, number>();
   const end = startOfDay(day, 1);

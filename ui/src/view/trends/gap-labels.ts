@@ -24,7 +24,10 @@ const PADDING = 4;
 /** Adds a box to the occupied ones, unless it overlaps one of them. */
 export function claim(occupied: Box[], box: Box): boolean {
   const overlaps = ({ left, top, width, height }: Box) =>
-    left < box.left + box.width && box.left < left + width && top < box.top + box.height && box.top < top + height;
+    left < box.left + box.width &&
+    box.left < left + width &&
+    top < box.top + box.height &&
+    box.top < top + height;
   if (occupied.some(overlaps)) return false;
   occupied.push(box);
   return true;
@@ -35,8 +38,8 @@ export function describeGap({ from, to, why }: Gap): string {
 }
 
 /**
- * Returns the labels that fit inside their gaps, each in the first free line from the top. A gap that all curves share gets one label.
- * Other labels start with the name of their trace.
+ * Returns the labels that fit inside their gaps, each in the first free line from the top. A gap
+ * that all curves share gets one label. Other labels start with the name of their trace.
  */
 export function gapLabels(
   curves: readonly Pick<Curve, 'trace' | 'gaps'>[],
@@ -45,7 +48,9 @@ export function gapLabels(
   measure: (text: string) => number,
   occupied: Box[],
 ): Label[] {
-  const isSame = (a: Gap, b: Gap) => a.why === b.why && Math.abs(xOf(a.from) - xOf(b.from)) + Math.abs(xOf(a.to) - xOf(b.to)) < 2 * PADDING;
+  const isSame = (a: Gap, b: Gap) =>
+    a.why === b.why &&
+    Math.abs(xOf(a.from) - xOf(b.from)) + Math.abs(xOf(a.to) - xOf(b.to)) < 2 * PADDING;
   const narrowest = measure('n'.repeat(CHARACTERS_MIN));
   return curves.flatMap(({ trace, gaps }, index) =>
     gaps.flatMap((gap) => {
@@ -53,10 +58,20 @@ export function gapLabels(
       if (room < narrowest) return [];
       const isShared = curves.every((other) => other.gaps.some((each) => isSame(each, gap)));
       if (isShared && index > 0) return [];
-      const text = shortened(isShared ? describeGap(gap) : `${trace.displayName}: ${describeGap(gap)}`, room, measure);
+      const text = shortened(
+        isShared ? describeGap(gap) : `${trace.displayName}: ${describeGap(gap)}`,
+        room,
+        measure,
+      );
       const width = measure(text);
       for (let top = 2; text && top + LINE_HEIGHT <= height; top += LINE_HEIGHT) {
-        const label = { text, left: xOf(gap.from) + PADDING + (room - width) / 2, top, width, height: LINE_HEIGHT };
+        const label = {
+          text,
+          left: xOf(gap.from) + PADDING + (room - width) / 2,
+          top,
+          width,
+          height: LINE_HEIGHT,
+        };
         if (claim(occupied, label)) return [label];
       }
       return [];

@@ -1,4 +1,5 @@
-// Interprets the pointers on a plot, from the first press to the last release. This module does no I/O.
+// Interprets the pointers on a plot, from the first press to the last release. This module does no
+// I/O.
 //
 //   one pointer     click, or after a few pixels: select a span (mouse), or pan (touch, Shift, middle button)
 //   two pointers    pinch
@@ -6,9 +7,14 @@
 import type { Span } from '../../data/series';
 import { panned, timeAt, zoomed } from './period';
 
-/** A pointer must move this many pixels to start a drag. A click on a touchpad moves it by a few. */
+/**
+ * A pointer must move this many pixels to start a drag. A click on a touchpad moves it by a few.
+ */
 export const DRAG_PIXELS_MIN = 6;
-/** Scrolling by this many pixels doubles or halves a range. One notch of a wheel is about 100 pixels. */
+/**
+ * Scrolling by this many pixels doubles or halves a range. One notch of a wheel is about 100
+ * pixels.
+ */
 const WHEEL_PIXELS = 300;
 
 /** Returns the pixels for each unit of a wheel event. Some browsers count lines. */
@@ -53,13 +59,16 @@ export class Gesture {
     const [a = pointer, b] = this.pointers.values();
     const isDrag = Math.abs(a.now - a.start) * this.pixels >= DRAG_PIXELS_MIN;
     if (b) {
-      const distance = (from: number, to: number) => Math.max(Math.abs(to - from), DRAG_PIXELS_MIN / this.pixels);
+      const distance = (from: number, to: number) =>
+        Math.max(Math.abs(to - from), DRAG_PIXELS_MIN / this.pixels);
       const factor = distance(a.start, b.start) / distance(a.now, b.now);
       this.preview = zoomed(this.span, factor, (a.start + b.start) / 2, (a.now + b.now) / 2);
     } else if (this.isPan) {
       if (isDrag || this.preview) this.preview = panned(this.span, a.start - a.now);
     } else {
-      const [from = 0, to = 0] = [a.start, a.now].map((end) => timeAt(this.span, Math.max(0, Math.min(1, end)))).sort((x, y) => x - y);
+      const [from = 0, to = 0] = [a.start, a.now]
+        .map((end) => timeAt(this.span, Math.max(0, Math.min(1, end))))
+        .sort((x, y) => x - y);
       this.selection = isDrag ? { from, to } : undefined;
     }
   }
@@ -71,7 +80,10 @@ export class Gesture {
     return this.pointers.size === 0;
   }
 
-  /** Continues from the current view, so that the plot does not jump when a finger is added or lifted. */
+  /**
+   * Continues from the current view, so that the plot does not jump when a finger is added or
+   * lifted.
+   */
   private restart(): void {
     this.span = this.preview ?? this.span;
     for (const pointer of this.pointers.values()) pointer.start = pointer.now;

@@ -1,4 +1,5 @@
-// Builds the event markers of a trend: raised alarms, commands, takeovers and notes. This module does no I/O.
+// Builds the event markers of a trend: raised alarms, commands, takeovers and notes. This module
+// does no I/O.
 
 import { formatSetpoint, type Labels } from '../../command/entry';
 import { startOf } from '../../command/recent';
@@ -32,24 +33,53 @@ const NOTE_LENGTH_MAX = 140;
 
 const msOf = (unixNs: bigint) => Number(unixNs / 1_000_000n);
 
-/** Returns a marker for each raised alarm, from the journal and, for the latest, from the alarm list. */
-export function alarmMarks(journal: readonly AlarmJournalEntry[], listed: readonly AlarmStatus[], site?: Site): Mark[] {
+/**
+ * Returns a marker for each raised alarm, from the journal and, for the latest, from the alarm
+ * list.
+ */
+export function alarmMarks(
+  journal: readonly AlarmJournalEntry[],
+  listed: readonly AlarmStatus[],
+  site?: Site,
+): Mark[] {
   const raisedEntries = journal
     .filter(({ transition }) => RAISING_TRANSITIONS.includes(transition))
-    .map(({ alarm, occurrence, priority, timeUnixNs }) => ({ alarm, occurrence, priority, at: timeUnixNs }));
-  const present = listed.map(({ alarm, occurrence, priority, raisedUnixNs = 0n }) => ({ alarm, occurrence, priority, at: raisedUnixNs }));
-  const marks = [...raisedEntries, ...present].flatMap(({ alarm, occurrence, priority, at }): Mark[] => {
-    const urgency = priorityOf(priority);
-    if (!urgency || at === 0n) return [];
-    const { displayName, source } = describeAlarm(alarm, site);
-    return [
-      { id: `${alarm} ${occurrence}`, kind: 'alarm', priority: urgency, text: `${displayName}, ${source}`, from: msOf(at), to: msOf(at) },
-    ];
-  });
+    .map(({ alarm, occurrence, priority, timeUnixNs }) => ({
+      alarm,
+      occurrence,
+      priority,
+      at: timeUnixNs,
+    }));
+  const present = listed.map(({ alarm, occurrence, priority, raisedUnixNs = 0n }) => ({
+    alarm,
+    occurrence,
+    priority,
+    at: raisedUnixNs,
+  }));
+  const marks = [...raisedEntries, ...present].flatMap(
+    ({ alarm, occurrence, priority, at }): Mark[] => {
+      const urgency = priorityOf(priority);
+      if (!urgency || at === 0n) return [];
+      const { displayName, source } = describeAlarm(alarm, site);
+      return [
+        {
+          id: `${alarm} ${occurrence}`,
+          kind: 'alarm',
+          priority: urgency,
+          text: `${displayName}, ${source}`,
+          from: msOf(at),
+          to: msOf(at),
+        },
+      ];
+    },
+  );
   return [...new Map(marks.map((mark) => [mark.id, mark])).values()];
 }
 
-/** Returns the time (UTC, ms) from which the journal is complete, or 0 if it starts at its first entry. */
+/**
+ * Returns the time (UTC, ms) from which the journal is complete, or 0 if it starts at its first
+ * entry.
+ */
 export function journalCompleteSince(journal: readonly AlarmJournalEntry[]): number {
   const oldest = journal.at(-1);
   return oldest && oldest.number > 1n ? msOf(oldest.timeUnixNs) : 0;
@@ -68,7 +98,9 @@ export function commandMarks(
   labelsOf?: (tag: string) => Labels | undefined,
 ): Mark[] {
   // Refused commands changed nothing.
-  const accepted = commands.filter(({ tag, state }) => tags.includes(tag) && state !== CommandState.REJECTED);
+  const accepted = commands.filter(
+    ({ tag, state }) => tags.includes(tag) && state !== CommandState.REJECTED,
+  );
   return [...new Map(accepted.map((command) => [command.id, command])).values()].map((command) => {
     const valueText =
       command.kind === CommandKind.ACTION
@@ -83,11 +115,20 @@ export function commandMarks(
 export function noteMarks(notes: readonly NoteMark[]): Mark[] {
   return notes.map(({ note, author, text, atMs, endMs }) => {
     const start = text.length > NOTE_LENGTH_MAX ? `${text.slice(0, NOTE_LENGTH_MAX)}…` : text;
-    return { id: `note ${note.number}`, kind: 'note', text: `${author}: ${start}`, from: atMs, to: endMs };
+    return {
+      id: `note ${note.number}`,
+      kind: 'note',
+      text: `${author}: ${start}`,
+      from: atMs,
+      to: endMs,
+    };
   });
 }
 
-/** Merges markers that would overlap in a plot of `lengthMs`. A script can send hundreds of commands in that time. */
+/**
+ * Merges markers that would overlap in a plot of `lengthMs`. A script can send hundreds of commands
+ * in that time.
+ */
 export function mergeOverlapping(marks: readonly Mark[], lengthMs: number): Mark[] {
   const groups: { first: Mark; more: number }[] = [];
   for (const mark of [...marks].sort((a, b) => a.from - b.from)) {
@@ -95,23 +136,39 @@ export function mergeOverlapping(marks: readonly Mark[], lengthMs: number): Mark
     if (group && mark.from - group.first.from < lengthMs / MARKERS_MAX) group.more += 1;
     else groups.push({ first: mark, more: 0 });
   }
-  return groups.map(({ first, more }) => (more > 0 ? { ...first, text: `${first.text}, and ${more} more` } : first));
+  return groups.map(({ first, more }) =>
+    more > 0 ? { ...first, text: `${first.text}, and ${more} more` } : first,
+  );
 }
 
 /** Returns a marker for each period in which these tags' segments were not controlled. */
-export function takeoverMarks(takeovers: readonly TakeoverStatus[], tags: readonly string[], now: number): Mark[] {
-  const affectsTags = ({ segment, from }: TakeoverStatus) => from !== '' && tags.some((tag) => tag.startsWith(`${segment}/`));
-  return takeovers.filter(affectsTags).map(({ segment, epoch, from, to, beganUnixMs, enabledMs }) => {
-    const began = Number(beganUnixMs);
-    const mark = (text: string, to: number): Mark => ({ id: `${segment} ${epoch}`, kind: 'takeover', text, from: began, to });
-    if (enabledMs !== undefined) return mark(`${from} → ${to}, ${formatSpan(Number(enabledMs))}`, began + Number(enabledMs));
-    // A takeover that never completed lasts until the next one starts.
-    const later = takeovers
-      .filter((takeover) => takeover.segment === segment && takeover.epoch > epoch)
-      .map((takeover) => Number(takeover.beganUnixMs));
-    if (later.length === 0) return mark(`${from} → ${to}, in progress`, now);
-    return mark(`${from} → ${to}, not finished`, Math.max(began, Math.min(...later)));
-  });
+export function takeoverMarks(
+  takeovers: readonly TakeoverStatus[],
+  tags: readonly string[],
+  now: number,
+): Mark[] {
+  const affectsTags = ({ segment, from }: TakeoverStatus) =>
+    from !== '' && tags.some((tag) => tag.startsWith(`${segment}/`));
+  return takeovers
+    .filter(affectsTags)
+    .map(({ segment, epoch, from, to, beganUnixMs, enabledMs }) => {
+      const began = Number(beganUnixMs);
+      const mark = (text: string, to: number): Mark => ({
+        id: `${segment} ${epoch}`,
+        kind: 'takeover',
+        text,
+        from: began,
+        to,
+      });
+      if (enabledMs !== undefined)
+        return mark(`${from} → ${to}, ${formatSpan(Number(enabledMs))}`, began + Number(enabledMs));
+      // A takeover that never completed lasts until the next one starts.
+      const later = takeovers
+        .filter((takeover) => takeover.segment === segment && takeover.epoch > epoch)
+        .map((takeover) => Number(takeover.beganUnixMs));
+      if (later.length === 0) return mark(`${from} → ${to}, in progress`, now);
+      return mark(`${from} → ${to}, not finished`, Math.max(began, Math.min(...later)));
+    });
 }
 
 /** Returns the markers within a span, sorted by time. */

@@ -1,10 +1,20 @@
 import { expect, it } from 'vitest';
 import { pairsOf } from './pairs';
 
-const row = (from: number, to: number, value: number, isUncertain = false) => ({ from, to, value, min: value, max: value, isUncertain });
+const row = (from: number, to: number, value: number, isUncertain = false) => ({
+  from,
+  to,
+  value,
+  min: value,
+  max: value,
+  isUncertain,
+});
 
 it('pairs values by time, not by their position', () => {
-  const pairs = pairsOf([row(0, 10, 1), row(10, 20, 2)], [row(5, 8, 50), row(8, 10, 60), row(10, 30, 70)]);
+  const pairs = pairsOf(
+    [row(0, 10, 1), row(10, 20, 2)],
+    [row(5, 8, 50), row(8, 10, 60), row(10, 30, 70)],
+  );
   expect(pairs).toEqual({ x: [1, 1, 2], y: [50, 60, 70], times: [5, 8, 10] });
 });
 

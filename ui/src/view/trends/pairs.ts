@@ -9,10 +9,17 @@ export interface Pairs {
   times: number[];
 }
 
-/** Returns a pair for each period in which both tags had a reliable value. A pair of NaN separates periods that are not adjacent. */
+/**
+ * Returns a pair for each period in which both tags had a reliable value. A pair of NaN separates
+ * periods that are not adjacent.
+ */
 export function pairsOf(xRows: readonly Row[], yRows: readonly Row[]): Pairs {
   const pairs: Pairs = { x: [], y: [], times: [] };
-  const push = (x: number, y: number, time: number) => [pairs.x.push(x), pairs.y.push(y), pairs.times.push(time)];
+  const push = (x: number, y: number, time: number) => [
+    pairs.x.push(x),
+    pairs.y.push(y),
+    pairs.times.push(time),
+  ];
   let [i, j] = [0, 0];
   let end: number | undefined;
   while (i < xRows.length && j < yRows.length) {

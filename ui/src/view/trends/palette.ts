@@ -24,7 +24,10 @@ const followTheme = createSubscriber((update) => {
     update();
   };
   resolved.clear();
-  const [system, chosen] = [matchMedia('(prefers-color-scheme: dark)'), new MutationObserver(onchange)];
+  const [system, chosen] = [
+    matchMedia('(prefers-color-scheme: dark)'),
+    new MutationObserver(onchange),
+  ];
   system.addEventListener('change', onchange);
   chosen.observe(document.documentElement, { attributeFilter: ['data-theme'] });
   return () => {

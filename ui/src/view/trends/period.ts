@@ -4,7 +4,10 @@ import type { Span } from '../../data/series';
 import type { Route } from '../route';
 import { DAY, type Window, windowNamed } from '../windows';
 
-/** A second shows single samples of the fastest tags. Ten years is longer than the rollups of most sites reach. */
+/**
+ * A second shows single samples of the fastest tags. Ten years is longer than the rollups of most
+ * sites reach.
+ */
 export const LENGTH_MS_MIN = 1_000;
 export const LENGTH_MS_MAX = 3_653 * DAY;
 
@@ -35,18 +38,25 @@ export function zoomOf({ from = '', to = '' }: Pick<Route, 'from' | 'to'>): Span
   return span.from >= 0 && span.from < span.to ? limited(span, Infinity) : undefined;
 }
 
-/** Returns the length of the period that a route has chosen for all plots of its page, or else `defaultMs`. */
+/**
+ * Returns the length of the period that a route has chosen for all plots of its page, or else
+ * `defaultMs`.
+ */
 export function lengthOf(route: Pick<Route, 'window' | 'from' | 'to'>, defaultMs: number): number {
   const zoom = zoomOf(route);
   if (zoom) return zoom.to - zoom.from;
   return route.window ? parseWindow(route.window).ms : defaultMs;
 }
 
-/** Returns the route's fields for a zoomed span, or those that end the zoom. Milliseconds are kept only where they are visible. */
+/**
+ * Returns the route's fields for a zoomed span, or those that end the zoom. Milliseconds are kept
+ * only where they are visible.
+ */
 export function zoomRoute(span: Span | undefined): Pick<Route, 'from' | 'to'> {
   if (!span) return { from: '', to: '' };
   const resolution = span.to - span.from > 300_000 ? 1_000 : 1;
-  const format = (time: number) => new Date(Math.round(time / resolution) * resolution).toISOString().replace('.000', '');
+  const format = (time: number) =>
+    new Date(Math.round(time / resolution) * resolution).toISOString().replace('.000', '');
   return { from: format(span.from), to: format(span.to) };
 }
 
@@ -55,7 +65,10 @@ export function timeAt({ from, to }: Span, position: number): number {
   return from + position * (to - from);
 }
 
-/** Returns the span that is `factor` times as long, in which the time at position `anchor` has moved to position `target`. */
+/**
+ * Returns the span that is `factor` times as long, in which the time at position `anchor` has moved
+ * to position `target`.
+ */
 export function zoomed(span: Span, factor: number, anchor = 0.5, target = anchor): Span {
   const length = Math.max(LENGTH_MS_MIN, Math.min(LENGTH_MS_MAX, (span.to - span.from) * factor));
   const from = timeAt(span, anchor) - target * length;

@@ -1,4 +1,5 @@
-// The settings of each trace, and their form in a URL and in a screen's card. This module does no I/O.
+// The settings of each trace, and their form in a URL and in a screen's card. This module does no
+// I/O.
 //
 //   of=vacuum/stand-1/gauge:lane1:log:1e-9..1000,cryo/chiller-1/flow:lane1:right
 
@@ -24,7 +25,10 @@ export interface TraceSettings {
 /** Parses the traces in a URL, without duplicates. Globs and unknown settings are ignored. */
 export function parseTraces(subject: string): TraceSettings[] {
   const traces = subject.split(',').map(parseTrace);
-  return traces.filter(({ tag }, i) => tag !== '' && !/[*?]/.test(tag) && traces.findIndex((other) => other.tag === tag) === i);
+  return traces.filter(
+    ({ tag }, i) =>
+      tag !== '' && !/[*?]/.test(tag) && traces.findIndex((other) => other.tag === tag) === i,
+  );
 }
 
 function parseTrace(text: string): TraceSettings {
@@ -36,7 +40,9 @@ function parseTrace(text: string): TraceSettings {
     else if (word === 'hidden') trace.isHidden = true;
     else if (word === 'log' || word === 'linear') trace.isLog = word === 'log';
     else if (word.includes('..')) {
-      const [min, max] = word.split('..').map((end) => (end !== '' && Number.isFinite(Number(end)) ? Number(end) : undefined));
+      const [min, max] = word
+        .split('..')
+        .map((end) => (end !== '' && Number.isFinite(Number(end)) ? Number(end) : undefined));
       trace.range = { min, max };
     }
   }
@@ -57,10 +63,18 @@ export function formatTraces(traces: readonly TraceSettings[]): string {
 }
 
 /**
- * Returns the settings of a card's trace. A card cannot say "linear" or "automatic", because these are the defaults of its fields. A trace
- * therefore follows its tag's `display` only if it has no lane, scale or range.
+ * Returns the settings of a card's trace. A card cannot say "linear" or "automatic", because these
+ * are the defaults of its fields. A trace therefore follows its tag's `display` only if it has no
+ * lane, scale or range.
  */
-export function settingsOfCard({ tag, lane, right, log, min, max }: Omit<Trace, '$typeName'>): TraceSettings {
+export function settingsOfCard({
+  tag,
+  lane,
+  right,
+  log,
+  min,
+  max,
+}: Omit<Trace, '$typeName'>): TraceSettings {
   if (lane === 0 && !log && (min ?? max) === undefined) return { tag, isRight: right };
   return { tag, lane: lane || undefined, isRight: right, isLog: log, range: { min, max } };
 }
@@ -68,7 +82,10 @@ export function settingsOfCard({ tag, lane, right, log, min, max }: Omit<Trace, 
 /** Returns why an axis cannot have this range, or an empty string. */
 export function rangeError({ min, max }: Range, isLog: boolean): string {
   const ends = [min, max].filter((end) => end !== undefined);
-  if (!ends.every(Number.isFinite)) return 'Enter a number, such as 4.2 or 1e-9, or leave the field empty.';
+  if (!ends.every(Number.isFinite))
+    return 'Enter a number, such as 4.2 or 1e-9, or leave the field empty.';
   if (isLog && ends.some((end) => end <= 0)) return 'A logarithmic axis needs ends above 0.';
-  return min !== undefined && max !== undefined && min >= max ? 'The minimum must be below the maximum.' : '';
+  return min !== undefined && max !== undefined && min >= max
+    ? 'The minimum must be below the maximum.'
+    : '';
 }

@@ -31,20 +31,35 @@ export function tagOptions(site: Site | undefined): TagOption[] {
 }
 
 /** Returns the tags that match a filter, with the same syntax as the tag table. */
-export function searchTagOptions(choices: readonly TagOption[], site: Site | undefined, text: string): TagOption[] {
+export function searchTagOptions(
+  choices: readonly TagOption[],
+  site: Site | undefined,
+  text: string,
+): TagOption[] {
   const { test } = parseFilter(text);
   const device = (tag: string) => site?.devices[tag.split('/')[1] ?? '']?.description ?? '';
-  const context = ({ tag }: TagOption) => ({ trust: () => 'good' as const, alarm: () => undefined, device: () => device(tag) });
+  const context = ({ tag }: TagOption) => ({
+    trust: () => 'good' as const,
+    alarm: () => undefined,
+    device: () => device(tag),
+  });
   return choices.filter((choice) => test({ ...choice, owner: '' }, context(choice)));
 }
 
-/** Suggests tags: those with active alarms, in the site's order, then those with configured alarms. */
+/**
+ * Suggests tags: those with active alarms, in the site's order, then those with configured alarms.
+ */
 export function suggested(choices: readonly TagOption[], alarms: readonly AlarmStatus[]): string[] {
   const known = choices.map(({ tag }) => tag);
-  const withActiveAlarms = alarms.filter(({ active }) => active).map(({ alarm }) => tagOfAlarm(alarm));
+  const withActiveAlarms = alarms
+    .filter(({ active }) => active)
+    .map(({ alarm }) => tagOfAlarm(alarm));
   const withConfiguredAlarms = choices.filter(({ hasAlarms }) => hasAlarms).map(({ tag }) => tag);
-  return [...new Set([...withActiveAlarms.filter((tag) => known.includes(tag)), ...withConfiguredAlarms, ...known])].slice(
-    0,
-    SUGGESTIONS_MAX,
-  );
+  return [
+    ...new Set([
+      ...withActiveAlarms.filter((tag) => known.includes(tag)),
+      ...withConfiguredAlarms,
+      ...known,
+    ]),
+  ].slice(0, SUGGESTIONS_MAX);
 }

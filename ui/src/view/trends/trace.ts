@@ -28,13 +28,20 @@ export interface PlottedTrace extends Placeable, TagFormat {
   error: string;
 }
 
-/** Returns a tag's configuration, or the metadata of its reading until the configuration is loaded. */
+/**
+ * Returns a tag's configuration, or the metadata of its reading until the configuration is loaded.
+ */
 export function tagInfo(page: AppState, tag: string) {
   return page.config.tagOf(tag) ?? (page.tags.snapshots > 0 ? page.tags.readingOf(tag) : undefined);
 }
 
 /** Returns a trace with its data in a span. */
-export function traceOf(page: AppState, feed: TrendFeed, settings: TraceSettings, span: Span): PlottedTrace {
+export function traceOf(
+  page: AppState,
+  feed: TrendFeed,
+  settings: TraceSettings,
+  span: Span,
+): PlottedTrace {
   const { tag } = settings;
   const history = feed.history.get(tag);
   const { type = '', labels = {}, display, unit = history?.unit ?? '' } = tagInfo(page, tag) ?? {};
@@ -43,7 +50,9 @@ export function traceOf(page: AppState, feed: TrendFeed, settings: TraceSettings
     kind: JSON.stringify([unit, type === 'bool', labels, settings.isLog ?? display?.log ?? false]),
     scale: page.config.scaleOf(tag),
     series: feed.seriesOf(tag, span),
-    commanded: (history?.commanded ?? []).filter(({ from, to }) => to > span.from && from < span.to),
+    commanded: (history?.commanded ?? []).filter(
+      ({ from, to }) => to > span.from && from < span.to,
+    ),
     error: history?.error ?? '',
   };
 }

@@ -6,7 +6,10 @@ const LINEAR = { bottom: -10, top: 30, isLog: false };
 it('selects a range in either direction, with short ends', () => {
   expect(rangeBetween(LINEAR, 0.75, 0.25)).toEqual({ min: 0, max: 20 });
   expect(rangeBetween(LINEAR, 1 / 3, 2 / 3)).toEqual({ min: 3.33, max: 16.67 });
-  expect(rangeBetween({ bottom: 1e7, top: 1e7 + 1, isLog: false }, 0.25, 0.5)).toEqual({ min: 10_000_000.25, max: 10_000_000.5 });
+  expect(rangeBetween({ bottom: 1e7, top: 1e7 + 1, isLog: false }, 0.25, 0.5)).toEqual({
+    min: 10_000_000.25,
+    max: 10_000_000.5,
+  });
 });
 
 it('zooms around the pointer, and by decades on a logarithmic axis', () => {

@@ -1,4 +1,5 @@
-// Lays out and paints a plot of one quantity against another. uPlot needs ascending x values, and these can run in any direction.
+// Lays out and paints a plot of one quantity against another. uPlot needs ascending x values, and
+// these can run in any direction.
 
 import { type Axis, axisOf, heightOf } from '../../data/axis';
 import { fontOf, hueOf, resolveColour, token } from './palette';
@@ -32,13 +33,27 @@ const LINE = 16;
 const CHARACTER_WIDTH = 7;
 const RIGHT_MARGIN = 24;
 const DOT_RADIUS = 1.5;
-/** `valueTicks` leaves a line of text for each label. A label on the horizontal axis needs this many times as much. */
+/**
+ * `valueTicks` leaves a line of text for each label. A label on the horizontal axis needs this many
+ * times as much.
+ */
 const LABEL_ASPECT = 4;
 
-export function layOutXy(x: XyAxis, y: XyAxis, curves: readonly XyCurve[], width: number, height: number): XyLayout {
-  const fits = (value: number, { isLog }: XyAxis) => Number.isFinite(value) && (!isLog || value > 0);
+export function layOutXy(
+  x: XyAxis,
+  y: XyAxis,
+  curves: readonly XyCurve[],
+  width: number,
+  height: number,
+): XyLayout {
+  const fits = (value: number, { isLog }: XyAxis) =>
+    Number.isFinite(value) && (!isLog || value > 0);
   const pairs = curves.map((curve) =>
-    curve.x.map((value, i) => (fits(value, x) && fits(curve.y[i] ?? NaN, y) ? ([value, curve.y[i] as number] as const) : undefined)),
+    curve.x.map((value, i) =>
+      fits(value, x) && fits(curve.y[i] ?? NaN, y)
+        ? ([value, curve.y[i] as number] as const)
+        : undefined,
+    ),
   );
   const drawn = pairs.flat().filter((pair) => pair !== undefined);
   const axisFor = ({ isLog = false }: XyAxis, side: 0 | 1) => {
@@ -50,7 +65,8 @@ export function layOutXy(x: XyAxis, y: XyAxis, curves: readonly XyCurve[], width
   const top = LINE * (0.5 + (curves.length > 1 ? curves.length : 0));
   const areaHeight = height - top - 2.5 * LINE;
   const yTicks = valueTicks(axes[1], areaHeight);
-  const left = 1.75 * LINE + CHARACTER_WIDTH * Math.max(3, ...yTicks.map(({ text }) => text.length));
+  const left =
+    1.75 * LINE + CHARACTER_WIDTH * Math.max(3, ...yTicks.map(({ text }) => text.length));
   const area = { left, top, width: width - left - RIGHT_MARGIN, height: areaHeight };
   const pixelOf = (pair: readonly [number, number]): [number, number] => [
     left + area.width * heightOf(pair[0], axes[0]),
@@ -61,7 +77,11 @@ export function layOutXy(x: XyAxis, y: XyAxis, curves: readonly XyCurve[], width
 }
 
 /** Returns the point that is nearest to a pixel. */
-export function nearestPoint({ points }: XyLayout, x: number, y: number): { curve: number; point: number } | undefined {
+export function nearestPoint(
+  { points }: XyLayout,
+  x: number,
+  y: number,
+): { curve: number; point: number } | undefined {
   let nearest: { curve: number; point: number } | undefined;
   let least = Infinity;
   points.forEach((pixels, curve) =>
@@ -73,11 +93,23 @@ export function nearestPoint({ points }: XyLayout, x: number, y: number): { curv
   return nearest;
 }
 
-/** Paints the whole plot with its titles and its legend, so that the canvas can be saved as an image. */
-export function paintXy(canvas: HTMLCanvasElement, x: XyAxis, y: XyAxis, curves: readonly XyCurve[], layout: XyLayout): void {
+/**
+ * Paints the whole plot with its titles and its legend, so that the canvas can be saved as an
+ * image.
+ */
+export function paintXy(
+  canvas: HTMLCanvasElement,
+  x: XyAxis,
+  y: XyAxis,
+  curves: readonly XyCurve[],
+  layout: XyLayout,
+): void {
   const context = canvas.getContext('2d');
   if (!context) return;
-  [canvas.width, canvas.height] = [canvas.clientWidth * devicePixelRatio, canvas.clientHeight * devicePixelRatio];
+  [canvas.width, canvas.height] = [
+    canvas.clientWidth * devicePixelRatio,
+    canvas.clientHeight * devicePixelRatio,
+  ];
   context.scale(devicePixelRatio, devicePixelRatio);
   context.fillStyle = token('panel');
   context.fillRect(0, 0, canvas.clientWidth, canvas.clientHeight);
@@ -95,20 +127,29 @@ export function paintXy(canvas: HTMLCanvasElement, x: XyAxis, y: XyAxis, curves:
   });
 }
 
-function paintAxes(context: CanvasRenderingContext2D, x: XyAxis, y: XyAxis, { area, ticks }: XyLayout): void {
+function paintAxes(
+  context: CanvasRenderingContext2D,
+  x: XyAxis,
+  y: XyAxis,
+  { area, ticks }: XyLayout,
+): void {
   const { left, top, width, height } = area;
   const titleOf = ({ title, isLog }: XyAxis) => [title, isLog && 'log'].filter(Boolean).join(', ');
   context.fillStyle = token('track');
-  for (const { position } of ticks[0]) context.fillRect(Math.round(left + width * position), top, 1, height);
-  for (const { position } of ticks[1]) context.fillRect(left, Math.round(top + height * (1 - position)), width, 1);
+  for (const { position } of ticks[0])
+    context.fillRect(Math.round(left + width * position), top, 1, height);
+  for (const { position } of ticks[1])
+    context.fillRect(left, Math.round(top + height * (1 - position)), width, 1);
   context.fillStyle = token('normal');
   context.fillRect(left, top, 1, height);
   context.fillRect(left, top + height, width, 1);
   context.fillStyle = token('ink2');
   context.textAlign = 'right';
-  for (const { position, text } of ticks[1]) context.fillText(text, left - 6, top + height * (1 - position));
+  for (const { position, text } of ticks[1])
+    context.fillText(text, left - 6, top + height * (1 - position));
   context.textAlign = 'center';
-  for (const { position, text } of ticks[0]) context.fillText(text, left + width * position, top + height + 0.75 * LINE);
+  for (const { position, text } of ticks[0])
+    context.fillText(text, left + width * position, top + height + 0.75 * LINE);
   context.fillText(titleOf(x), left + width / 2, top + height + 1.9 * LINE, width);
   context.save();
   context.rotate(-Math.PI / 2);
@@ -123,5 +164,12 @@ function paintCurve(context: CanvasRenderingContext2D, pixels: XyLayout['points'
   context.globalAlpha = 0.35;
   context.stroke();
   context.globalAlpha = 1;
-  for (const pixel of pixels) if (pixel) context.fillRect(pixel[0] - DOT_RADIUS, pixel[1] - DOT_RADIUS, 2 * DOT_RADIUS, 2 * DOT_RADIUS);
+  for (const pixel of pixels)
+    if (pixel)
+      context.fillRect(
+        pixel[0] - DOT_RADIUS,
+        pixel[1] - DOT_RADIUS,
+        2 * DOT_RADIUS,
+        2 * DOT_RADIUS,
+      );
 }

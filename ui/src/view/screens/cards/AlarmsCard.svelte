@@ -15,10 +15,14 @@
 
   const { query } = $derived(page.alarms);
   const selected = $derived(
-    page.alarms.all.filter(({ alarm }) => selectors.length === 0 || selectors.some((each) => selects(each, alarm))),
+    page.alarms.all.filter(
+      ({ alarm }) => selectors.length === 0 || selectors.some((each) => selects(each, alarm)),
+    ),
   );
   const alarms = $derived(worstFirst(selected));
-  const hidden = $derived(selected.filter((alarm) => !isAnnunciated(alarm) && alarm.state !== 'normal').length);
+  const hidden = $derived(
+    selected.filter((alarm) => !isAnnunciated(alarm) && alarm.state !== 'normal').length,
+  );
   const tags = $derived(alarms.slice(0, ROWS_MAX).flatMap(({ alarm }) => tagOfAlarm(alarm) || []));
   $effect(() => page.tags.subscribe(tags));
   const isStale = $derived(query.error !== '' || page.site.link.phase !== 'live');

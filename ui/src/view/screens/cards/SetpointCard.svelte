@@ -30,7 +30,9 @@
   const { reading } = $derived(own);
   const setpoint = $derived(reading?.setpoint);
   /** A readback in another unit does not belong on the setpoint's scale. */
-  const scale = $derived(live.reading?.unit === reading?.unit ? page.config.scaleOf(tag) : undefined);
+  const scale = $derived(
+    live.reading?.unit === reading?.unit ? page.config.scaleOf(tag) : undefined,
+  );
 </script>
 
 <div class="operate">
@@ -45,13 +47,19 @@
           {/if}
         </p>
       {/if}
-      {#if scale}<Indicator value={live.number} setpoint={numberOf(setpoint?.value)} {scale} ends />{/if}
+      {#if scale}<Indicator
+          value={live.number}
+          setpoint={numberOf(setpoint?.value)}
+          {scale}
+          ends
+        />{/if}
       {#if reading && !isWritable(reading)}
         <p class="quiet">This tag is read-only.</p>
       {:else if reading && !config?.action}
         <p class="quiet" data-testid="card-setpoint">
           {#if setpoint}
-            Set to <b>{formatSetpoint(setpoint.value, reading.labels)} {formatUnit(reading.unit)}</b>
+            Set to <b>{formatSetpoint(setpoint.value, reading.labels)} {formatUnit(reading.unit)}</b
+            >
             {remarkOnSetpoint(setpoint)}
             <span class="small">{describeOrigin(setpoint, page.site.ms)}</span>
           {:else}Never set{/if}

@@ -26,10 +26,16 @@
     >
   </span>
   <div>
-    {#if scale}<Indicator value={live.number} setpoint={numberOf(live.reading?.setpoint?.value)} {scale} />{/if}
+    {#if scale}<Indicator
+        value={live.number}
+        setpoint={numberOf(live.reading?.setpoint?.value)}
+        {scale}
+      />{/if}
   </div>
   <span class="end">
-    {#if page.config.tagOf(tag)?.action}<span class="quiet">action</span>{:else}<Reading {live} />{/if}
+    {#if page.config.tagOf(tag)?.action}<span class="quiet">action</span>{:else}<Reading
+        {live}
+      />{/if}
   </span>
 </li>
 

@@ -16,13 +16,17 @@
   let { page, tag }: { page: AppState; tag: string } = $props();
 
   const SPAN_MS = 600_000;
-  /** The curve is about 250 pixels long and moves one pixel in two seconds, so a slow refresh is enough. */
+  /**
+   * The curve is about 250 pixels long and moves one pixel in two seconds, so a slow refresh is
+   * enough.
+   */
   const POINTS = 120;
   const EVERY_MS = 10_000;
   /** A longer curve is fetched once for each of its points, but at least this often. */
   const EVERY_MS_MAX = 300_000;
 
-  // This is a separate derived value so that the subscription and the curve are kept when another field of the card changes.
+  // This is a separate derived value so that the subscription and the curve are kept when another
+  // field of the card changes.
   const path = $derived(tag);
   // svelte-ignore state_referenced_locally (`page` never changes)
   const live = new LiveTag(page, () => path);
@@ -41,28 +45,48 @@
       const span = { from: to - length, to };
       return curve(await page.client.getHistory(queried, span, POINTS), span);
     };
-    return new Query(fetchData, page.timer, Math.max(EVERY_MS, Math.min(EVERY_MS_MAX, length / POINTS)));
+    return new Query(
+      fetchData,
+      page.timer,
+      Math.max(EVERY_MS, Math.min(EVERY_MS_MAX, length / POINTS)),
+    );
   });
   $effect(() => (hasCurve ? query.start() : undefined));
 
   const drawn = $derived(query.error || Number.isNaN(query.data?.lowest) ? undefined : query.data);
   const range = $derived(
-    [...new Set(drawn && [drawn.lowest, drawn.highest].map((end) => formatTagValue(end, config, drawn.highest - drawn.lowest)))].join(
-      ' to ',
-    ),
+    [
+      ...new Set(
+        drawn &&
+          [drawn.lowest, drawn.highest].map((end) =>
+            formatTagValue(end, config, drawn.highest - drawn.lowest),
+          ),
+      ),
+    ].join(' to '),
   );
 </script>
 
 <p><Reading {live} isLarge /></p>
-{#if scale}<Indicator value={live.number} setpoint={numberOf(live.reading?.setpoint?.value)} {scale} ends />{/if}
+{#if scale}<Indicator
+    value={live.number}
+    setpoint={numberOf(live.reading?.setpoint?.value)}
+    {scale}
+    ends
+  />{/if}
 {#if live.reading?.isArray}
   <ArrayPlot {page} tag={path} />
 {:else if hasCurve}
   <div class="history">
     <div class="curve">
-      {#if drawn}<Curve curve={drawn} label="{until === undefined ? 'The last ' : ''}{period}: {range}" />{/if}
+      {#if drawn}<Curve
+          curve={drawn}
+          label="{until === undefined ? 'The last ' : ''}{period}: {range}"
+        />{/if}
     </div>
-    <p class="quiet small"><span>{period}</span> {drawn ? range : query.error ? 'Not loaded' : query.data ? 'No data' : ''}</p>
+    <p class="quiet small">
+      <span>{period}</span>
+      {drawn ? range : query.error ? 'Not loaded' : query.data ? 'No data' : ''}
+    </p>
   </div>
 {/if}
 

@@ -1,4 +1,7 @@
-<!-- The area of a drawing, with its background image. It subscribes to the items' tags. Everything in it scales with its width. -->
+<!--
+  The area of a drawing, with its background image. It subscribes to the items' tags. Everything in
+  it scales with its width.
+-->
 <script lang="ts">
   import type { Snippet } from 'svelte';
   import type { Card } from '../../../gen/labkeeper/v1/screen_pb.js';
@@ -9,7 +12,10 @@
 
   /** The height without an image, in percent of the width. */
   const HEIGHT_DEFAULT = 50;
-  /** How soon an image that could not be loaded is requested again, in ms. A failover takes about that long. */
+  /**
+   * How soon an image that could not be loaded is requested again, in ms. A failover takes about
+   * that long.
+   */
   const RETRY_MS = 3_000;
 
   const columns = $derived(card.width || 1);
@@ -21,7 +27,9 @@
   let error = $state('');
   let attempts = $state(0);
   let imageHeight = $state(0);
-  const url = $derived(imageData.length > 0 ? dataUrlOf(imageData) : stored?.hash === imageHash ? stored.url : '');
+  const url = $derived(
+    imageData.length > 0 ? dataUrlOf(imageData) : stored?.hash === imageHash ? stored.url : '',
+  );
 
   $effect(() => {
     const hash = imageHash;
@@ -31,7 +39,11 @@
     page.screens.fetchImage(hash).then(
       ({ data }) => isCurrent && ([stored, error] = [{ hash, url: dataUrlOf(data) }, '']),
       (failure: Error) => {
-        if (isCurrent) [error, cancelRetry] = [failure.message, page.timer.after(RETRY_MS, () => (attempts += 1))];
+        if (isCurrent)
+          [error, cancelRetry] = [
+            failure.message,
+            page.timer.after(RETRY_MS, () => (attempts += 1)),
+          ];
       },
     );
     return () => {
@@ -46,7 +58,9 @@
   }
 </script>
 
-{#if error && card.image}<p class="error-text">The image {card.image} cannot be shown: {error}</p>{/if}
+{#if error && card.image}<p class="error-text">
+    The image {card.image} cannot be shown: {error}
+  </p>{/if}
 <!-- A wide drawing scrolls on a phone, because its text would otherwise be unreadable. -->
 <!-- svelte-ignore a11y_no_noninteractive_tabindex (the keyboard must be able to scroll it) -->
 <div class="scroller" tabindex={columns > 2 ? 0 : undefined}>
@@ -58,7 +72,13 @@
       style:--columns={columns}
       style:aspect-ratio="100 / {card.height || (url && imageHeight) || HEIGHT_DEFAULT}"
     >
-      {#if url}<img src={url} alt="" draggable="false" {onload} onerror={() => (error = 'it is damaged.')} />{/if}
+      {#if url}<img
+          src={url}
+          alt=""
+          draggable="false"
+          {onload}
+          onerror={() => (error = 'it is damaged.')}
+        />{/if}
       {@render children()}
     </div>
   </div>

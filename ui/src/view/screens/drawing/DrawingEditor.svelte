@@ -1,14 +1,31 @@
-<!-- Edits a drawing with the pointer or the keyboard. A whole drag is reported as one change, so that one undo reverts it. -->
+<!--
+  Edits a drawing with the pointer or the keyboard. A whole drag is reported as one change, so that
+  one undo reverts it.
+-->
 <script lang="ts">
   import { create } from '@bufbuild/protobuf';
   import { tick } from 'svelte';
-  import { type Card, type DrawingItem, DrawingItemSchema } from '../../../gen/labkeeper/v1/screen_pb.js';
+  import {
+    type Card,
+    type DrawingItem,
+    DrawingItemSchema,
+  } from '../../../gen/labkeeper/v1/screen_pb.js';
   import type { AppState } from '../../../state/page.svelte';
   import Icon from '../../parts/Icon.svelte';
   import type { IconName } from '../../parts/icons';
   import TagPicker from '../../parts/TagPicker.svelte';
   import Canvas from './Canvas.svelte';
-  import { corner, FINE, freePosition, GRID, moved, nextCorner, type Point, resized, withMovedCorner } from './geometry';
+  import {
+    corner,
+    FINE,
+    freePosition,
+    GRID,
+    moved,
+    nextCorner,
+    type Point,
+    resized,
+    withMovedCorner,
+  } from './geometry';
   import Glyph from './Glyph.svelte';
   import ImageField from './ImageField.svelte';
   import Item from './Item.svelte';
@@ -16,12 +33,18 @@
   import StateFields from './StateFields.svelte';
   import { specOf, symbolFor, SYMBOLS, takesTag } from './symbols';
 
-  let { page, card, onchange }: { page: AppState; card: Card; onchange: (card: Card) => void } = $props();
+  let { page, card, onchange }: { page: AppState; card: Card; onchange: (card: Card) => void } =
+    $props();
 
   /** Changes an item for a movement of the pointer or an arrow key. */
   type Gesture = (item: DrawingItem, by: Point, step: number) => DrawingItem;
 
-  const ARROWS: Record<string, [number, number]> = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
+  const ARROWS: Record<string, [number, number]> = {
+    ArrowLeft: [-1, 0],
+    ArrowRight: [1, 0],
+    ArrowUp: [0, -1],
+    ArrowDown: [0, 1],
+  };
   /** A press that moves less than this many pixels is a click. */
   const DRAG_PX_MIN = 4;
 
@@ -41,13 +64,16 @@
   const resize: Gesture = (item, by, size) => resized(item, columns, by, size / 2);
 
   const setItems = (items: DrawingItem[]) => onchange({ ...card, items });
-  const replace = (item: DrawingItem) => setItems(card.items.map((each, at) => (at === index ? item : each)));
-  const focus = (selector: string) => tick().then(() => root?.querySelector<HTMLElement>(selector)?.focus());
+  const replace = (item: DrawingItem) =>
+    setItems(card.items.map((each, at) => (at === index ? item : each)));
+  const focus = (selector: string) =>
+    tick().then(() => root?.querySelector<HTMLElement>(selector)?.focus());
   const focusSelected = () => focus('.target[aria-pressed=true]');
 
   /** Adds an item and selects it. Pipes and vessels go behind the other items. */
   function insert(item: DrawingItem) {
-    const layer = ({ symbol }: DrawingItem) => (symbol === 'pipe' ? 0 : symbol === 'vessel' ? 1 : 2);
+    const layer = ({ symbol }: DrawingItem) =>
+      symbol === 'pipe' ? 0 : symbol === 'vessel' ? 1 : 2;
     const front = card.items.findIndex((other) => layer(other) > layer(item));
     index = front < 0 || layer(item) === 2 ? card.items.length : front;
     setItems([...card.items.slice(0, index), item, ...card.items.slice(index)]);
@@ -56,7 +82,15 @@
   function add(symbol: string, tag = '') {
     pipe = undefined;
     const screen = symbol === 'link' ? (page.screens.all[0]?.name ?? '') : '';
-    insert(create(DrawingItemSchema, { symbol, tag, screen, label: symbol === 'text' ? 'Text' : '', ...freePosition(card.items) }));
+    insert(
+      create(DrawingItemSchema, {
+        symbol,
+        tag,
+        screen,
+        label: symbol === 'text' ? 'Text' : '',
+        ...freePosition(card.items),
+      }),
+    );
     void (tag || symbol === 'vessel' ? focusSelected() : focus('.fields :is(input, select)'));
   }
 
@@ -80,7 +114,10 @@
     return { x: (100 * (clientX - left)) / width, y: (100 * (clientY - top)) / height };
   }
 
-  /** Adds a corner to the pipe that is being drawn. A second click on the last corner finishes the pipe. */
+  /**
+   * Adds a corner to the pipe that is being drawn. A second click on the last corner finishes the
+   * pipe.
+   */
   function onGridClick(event: MouseEvent) {
     if (!pipe) return void (index = -1);
     const last = pipe.at(-1);
@@ -90,11 +127,19 @@
   }
 
   function drag(down: PointerEvent, gesture: Gesture) {
-    const [item, handle, from] = [card.items[index], down.currentTarget as HTMLElement | SVGElement, positionOf(down)];
+    const [item, handle, from] = [
+      card.items[index],
+      down.currentTarget as HTMLElement | SVGElement,
+      positionOf(down),
+    ];
     if (!item || down.button !== 0) return;
     handle.setPointerCapture(down.pointerId);
     handle.onpointermove = (event) => {
-      if (!dragged && Math.hypot(event.clientX - down.clientX, event.clientY - down.clientY) < DRAG_PX_MIN) return;
+      if (
+        !dragged &&
+        Math.hypot(event.clientX - down.clientX, event.clientY - down.clientY) < DRAG_PX_MIN
+      )
+        return;
       const to = positionOf(event);
       dragged = gesture(item, { x: to.x - from.x, y: to.y - from.y }, step);
     };
@@ -116,7 +161,8 @@
   function onKey(event: KeyboardEvent, gesture: Gesture, onDelete = remove) {
     const [x, y] = ARROWS[event.key] ?? [0, 0];
     if (!selected || event.ctrlKey || event.metaKey || event.altKey) return;
-    if (x || y) replace((event.shiftKey ? resize : gesture)(selected, { x: x * step, y: y * step }, step));
+    if (x || y)
+      replace((event.shiftKey ? resize : gesture)(selected, { x: x * step, y: y * step }, step));
     else if (event.key === 'Delete' || event.key === 'Backspace') onDelete();
     else if (event.key === 'r') rotate();
     else return;
@@ -132,7 +178,8 @@
   }
 
   function rotate() {
-    if (selected && selected.symbol !== 'pipe') replace({ ...selected, rotation: (selected.rotation + 90) % 360 });
+    if (selected && selected.symbol !== 'pipe')
+      replace({ ...selected, rotation: (selected.rotation + 90) % 360 });
   }
 
   function remove() {
@@ -148,7 +195,8 @@
   }
 
   function removeCorner(item: DrawingItem, cornerIndex: number) {
-    if (item.points.length > 2) replace({ ...item, points: item.points.filter((_, at) => at !== cornerIndex) });
+    if (item.points.length > 2)
+      replace({ ...item, points: item.points.filter((_, at) => at !== cornerIndex) });
     void focusSelected();
   }
 
@@ -167,7 +215,11 @@
 <div class="editor" bind:this={root}>
   <div class="palette" role="group" aria-label="Add a symbol">
     {#each Object.entries(SYMBOLS) as [symbol, { name }] (symbol)}
-      <button type="button" aria-pressed={symbol === 'pipe' ? !!pipe : undefined} onclick={(event) => choose(symbol, event)}>
+      <button
+        type="button"
+        aria-pressed={symbol === 'pipe' ? !!pipe : undefined}
+        onclick={(event) => choose(symbol, event)}
+      >
         <span><Glyph {symbol} /></span>{name}
       </button>
     {/each}
@@ -182,7 +234,11 @@
     {:else if selected}
       {#key index}<ItemFields {page} item={selected} {columns} onchange={replace} />{/key}
     {:else}
-      <TagPicker {page} label="Add a tag to the drawing" onpick={(tag) => add(symbolFor(tag, page.config.tagOf(tag)?.type ?? ''), tag)} />
+      <TagPicker
+        {page}
+        label="Add a tag to the drawing"
+        onpick={(tag) => add(symbolFor(tag, page.config.tagOf(tag)?.type ?? ''), tag)}
+      />
     {/if}
   </div>
 
@@ -194,10 +250,16 @@
         class:drawing={pipe}
         bind:this={grid}
         onclick={onGridClick}
-        onpointermove={(event) => (preview = pipe && nextCorner(pipe.at(-1), positionOf(event), step))}
+        onpointermove={(event) =>
+          (preview = pipe && nextCorner(pipe.at(-1), positionOf(event), step))}
       ></div>
       {#each card.items as item, at (at)}
-        <Item {page} item={(at === index && dragged) || item} {columns} onpress={(event) => pressPipe(event, at)}>
+        <Item
+          {page}
+          item={(at === index && dragged) || item}
+          {columns}
+          onpress={(event) => pressPipe(event, at)}
+        >
           {#snippet control(name)}
             <button
               type="button"
@@ -216,7 +278,14 @@
         </Item>
       {/each}
       {#if pipe}
-        <Item {page} item={create(DrawingItemSchema, { symbol: 'pipe', points: [...pipe, preview ?? []].flat().map(corner) })} {columns}>
+        <Item
+          {page}
+          item={create(DrawingItemSchema, {
+            symbol: 'pipe',
+            points: [...pipe, preview ?? []].flat().map(corner),
+          })}
+          {columns}
+        >
           {#snippet control()}{/snippet}
         </Item>
       {/if}
@@ -245,9 +314,14 @@
       {@render tool('down', 'To back', () => reorder(item, false))}
       {@render tool('trash', `Delete ${specOf(item.symbol).name.toLowerCase()}`, remove)}
     {:else}
-      <span class="quiet small">Drag a symbol, or move it with the arrow keys. Shift with an arrow resizes it, and R rotates it.</span>
+      <span class="quiet small"
+        >Drag a symbol, or move it with the arrow keys. Shift with an arrow resizes it, and R
+        rotates it.</span
+      >
     {/if}
-    <label class="push quiet small"><input type="checkbox" bind:checked={isSnapping} /> Snap to the grid</label>
+    <label class="push quiet small"
+      ><input type="checkbox" bind:checked={isSnapping} /> Snap to the grid</label
+    >
   </div>
   {#if selected && takesTag(selected.symbol)}
     {#key index}<StateFields {page} item={selected} onchange={replace} />{/key}
@@ -295,7 +369,8 @@
   .grid {
     position: absolute;
     inset: 0;
-    background: radial-gradient(circle at 1px 1px, var(--normal) 1px, transparent 0) -1px -1px / 4% 8%;
+    background: radial-gradient(circle at 1px 1px, var(--normal) 1px, transparent 0) -1px -1px / 4%
+      8%;
   }
   .drawing {
     z-index: 1;

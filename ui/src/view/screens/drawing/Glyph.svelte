@@ -1,8 +1,14 @@
-<!-- The shape of a symbol. It is filled while it is on, and hatched unless it is reliably on or off. -->
+<!--
+  The shape of a symbol. It is filled while it is on, and hatched unless it is reliably on or off.
+-->
 <script lang="ts">
   import { specOf } from './symbols';
 
-  let { symbol, isOn = false, isHatched = false }: { symbol: string; isOn?: boolean; isHatched?: boolean } = $props();
+  let {
+    symbol,
+    isOn = false,
+    isHatched = false,
+  }: { symbol: string; isOn?: boolean; isHatched?: boolean } = $props();
 
   const id = $props.id();
   const { body, detail, outer } = $derived(specOf(symbol));
@@ -12,7 +18,9 @@
   <path d={outer} />
   <path class="body" d={body} />
   {#if isHatched}
-    <pattern {id} width="5" height="5" patternUnits="userSpaceOnUse" patternTransform="rotate(45)"><path d="M2.5 0v5" /></pattern>
+    <pattern {id} width="5" height="5" patternUnits="userSpaceOnUse" patternTransform="rotate(45)"
+      ><path d="M2.5 0v5" /></pattern
+    >
     <path d={body} fill="url(#{id})" />
   {:else}
     <path class="detail" d={detail} />

@@ -1,4 +1,6 @@
-<!-- One item of a drawing, with the live state of its tag. The state is shown by fill and by word. -->
+<!--
+  One item of a drawing, with the live state of its tag. The state is shown by fill and by word.
+-->
 <script lang="ts">
   import type { Snippet } from 'svelte';
   import { priorityOf, titleOf } from '../../../format/alarm';
@@ -24,7 +26,10 @@
   }
   let { page, item, columns, control, onpress }: Props = $props();
 
-  /** A lower symbol has its caption above it. Two lines and half a symbol take a fifth of a drawing's default height. */
+  /**
+   * A lower symbol has its caption above it. Two lines and half a symbol take a fifth of a
+   * drawing's default height.
+   */
   const CAPTION_BELOW_Y_MAX = 80;
 
   // svelte-ignore state_referenced_locally (`page` never changes)
@@ -34,17 +39,28 @@
   const centre = $derived(centreOf(item));
   const size = $derived(sizeOf(item, columns));
   const isText = $derived(spec.isText === true);
-  const screenName = $derived(item.screen && (page.screens.summaryOf(item.screen)?.title || item.screen));
-  const label = $derived(item.label || (tag ? titleOf(tag, page.config.site) : isText ? screenName || spec.name : ''));
+  const screenName = $derived(
+    item.screen && (page.screens.summaryOf(item.screen)?.title || item.screen),
+  );
+  const label = $derived(
+    item.label || (tag ? titleOf(tag, page.config.site) : isText ? screenName || spec.name : ''),
+  );
 
-  const trust = $derived(tag ? (live.shown?.trust ?? (page.tags.loaded ? 'bad' : 'stale')) : 'good');
+  const trust = $derived(
+    tag ? (live.shown?.trust ?? (page.tags.loaded ? 'bad' : 'stale')) : 'good',
+  );
   const isTextTag = $derived(/^(string|text)/.test(live.reading?.type ?? ''));
-  const state = $derived(tag ? stateOf(item, isTextTag ? (live.shown?.value ?? '') : live.number, live.reading) : 'off');
+  const state = $derived(
+    tag ? stateOf(item, isTextTag ? (live.shown?.value ?? '') : live.number, live.reading) : 'off',
+  );
   const isOn = $derived(trust === 'good' && state === 'on');
   const isHatched = $derived(trust !== 'good' || (state !== 'on' && state !== 'off'));
   const text = $derived.by(() => {
     if (!live.shown) return tag ? (page.tags.loaded ? 'Unknown tag' : '…') : '';
-    const isCode = hasState(symbol) && !isTextTag && (live.reading?.type === 'bool' || Object.keys(item.states).length > 0);
+    const isCode =
+      hasState(symbol) &&
+      !isTextTag &&
+      (live.reading?.type === 'bool' || Object.keys(item.states).length > 0);
     return stateText(symbol, live.shown, state, isCode && !live.reading?.labels[live.number]);
   });
   const fill = $derived.by(() => {
@@ -57,7 +73,14 @@
 </script>
 
 {#if symbol === 'pipe'}
-  <svg class="line {trust}" class:on={isOn} class:dashed={isHatched} viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
+  <svg
+    class="line {trust}"
+    class:on={isOn}
+    class:dashed={isHatched}
+    viewBox="0 0 100 100"
+    preserveAspectRatio="none"
+    aria-hidden="true"
+  >
     <polyline {points} style:stroke-width="{size.width}cqw" />
     <!-- svelte-ignore a11y_no_static_element_interactions (the item's control takes the keyboard) -->
     {#if onpress}<polyline class="grip" {points} onpointerdown={onpress} />{/if}
@@ -90,7 +113,9 @@
       {#if text}<b class="figure">{text}</b>{/if}
     </div>
   {/if}
-  {#if priority}<span class="alarm"><PriorityMark {priority} unacknowledged={!alarm?.acknowledged} /></span>{/if}
+  {#if priority}<span class="alarm"
+      ><PriorityMark {priority} unacknowledged={!alarm?.acknowledged} /></span
+    >{/if}
   {@render control([label || spec.name, text].filter(Boolean).join(': '))}
 </div>
 

@@ -7,14 +7,24 @@
   import { sizeOf } from './geometry';
   import { specOf, takesTag } from './symbols';
 
-  let { page, item, columns, onchange }: { page: AppState; item: DrawingItem; columns: number; onchange: (item: DrawingItem) => void } =
+  let {
+    page,
+    item,
+    columns,
+    onchange,
+  }: { page: AppState; item: DrawingItem; columns: number; onchange: (item: DrawingItem) => void } =
     $props();
 
   const size = $derived(sizeOf(item, columns));
   const set = (change: Partial<DrawingItem>) => onchange({ ...item, ...change });
 </script>
 
-{#snippet number(label: string, key: 'width' | 'height' | 'rotation' | 'min' | 'max', value: number | undefined, max?: number)}
+{#snippet number(
+  label: string,
+  key: 'width' | 'height' | 'rotation' | 'min' | 'max',
+  value: number | undefined,
+  max?: number,
+)}
   <div class="number">
     {#if max === undefined}
       <NumberField {label} {value} onchange={(typed) => set({ [key]: typed })} />
@@ -35,22 +45,38 @@
     <div class="form-field tag">
       <span>
         Tag: <b>{item.tag || 'none'}</b>
-        {#if item.tag && item.symbol !== 'value'}<button type="button" class="ghost" onclick={() => set({ tag: '' })}>Remove tag</button
+        {#if item.tag && item.symbol !== 'value'}<button
+            type="button"
+            class="ghost"
+            onclick={() => set({ tag: '' })}>Remove tag</button
           >{/if}
       </span>
-      <TagPicker {page} label="Tag of the {specOf(item.symbol).name.toLowerCase()}" onpick={(tag) => set({ tag })} />
+      <TagPicker
+        {page}
+        label="Tag of the {specOf(item.symbol).name.toLowerCase()}"
+        onpick={(tag) => set({ tag })}
+      />
     </div>
   {:else if item.symbol === 'link'}
     <label class="form-field">
       Screen to open
-      <select value={item.screen} onchange={({ currentTarget }) => set({ screen: currentTarget.value })}>
-        {#each page.screens.all as { name, title } (name)}<option value={name}>{title || name}</option>{/each}
+      <select
+        value={item.screen}
+        onchange={({ currentTarget }) => set({ screen: currentTarget.value })}
+      >
+        {#each page.screens.all as { name, title } (name)}<option value={name}
+            >{title || name}</option
+          >{/each}
       </select>
     </label>
   {/if}
   <label class="form-field label">
     {item.symbol === 'text' ? 'Text' : 'Label'}
-    <input value={item.label} maxlength="200" onchange={({ currentTarget }) => set({ label: currentTarget.value })} />
+    <input
+      value={item.label}
+      maxlength="200"
+      onchange={({ currentTarget }) => set({ label: currentTarget.value })}
+    />
   </label>
   {@render number(size.height ? 'Width, %' : 'Size, %', 'width', size.width, 100)}
   {#if size.height}{@render number('Height, %', 'height', size.height, 100)}{/if}

@@ -10,26 +10,43 @@
   import { hasState, keysOf, stateOf } from './state';
   import { wordFor } from './symbols';
 
-  let { page, item, onchange }: { page: AppState; item: DrawingItem; onchange: (item: DrawingItem) => void } = $props();
+  let {
+    page,
+    item,
+    onchange,
+  }: { page: AppState; item: DrawingItem; onchange: (item: DrawingItem) => void } = $props();
 
   const STATES = ['off', 'on', 'moving', 'fault', 'unknown'] as const;
 
   const config = $derived(page.config.tagOf(item.tag));
-  const codes = $derived(config?.type === 'bool' ? [0, 1] : Object.keys(config?.labels ?? {}).map(Number));
-  /** The tag's own codes, and the other values that the item maps. Each has the state that is drawn for it. */
+  const codes = $derived(
+    config?.type === 'bool' ? [0, 1] : Object.keys(config?.labels ?? {}).map(Number),
+  );
+  /**
+   * The tag's own codes, and the other values that the item maps. Each has the state that is drawn
+   * for it.
+   */
   const rows = $derived.by(() => {
     const covered = codes.flatMap((code) => keysOf(code, config));
-    return [...codes, ...Object.keys(item.states).filter((key) => !covered.includes(key))].map((value) => ({
-      key: keysOf(value, config)[0] ?? '',
-      label: config?.labels[value],
-      word: wordFor(item.symbol, stateOf(item, value, config)),
-    }));
+    return [...codes, ...Object.keys(item.states).filter((key) => !covered.includes(key))].map(
+      (value) => ({
+        key: keysOf(value, config)[0] ?? '',
+        label: config?.labels[value],
+        word: wordFor(item.symbol, stateOf(item, value, config)),
+      }),
+    );
   });
 
   /** Saves every row, because a value without an entry has an unknown state. */
   function setState(key: string, word: string) {
-    const mapped = [...rows.filter((row) => row.key !== key), { key, word }].filter((row) => row.word !== 'unknown');
-    onchange({ ...item, onAbove: undefined, states: Object.fromEntries(mapped.map((row) => [row.key, row.word])) });
+    const mapped = [...rows.filter((row) => row.key !== key), { key, word }].filter(
+      (row) => row.word !== 'unknown',
+    );
+    onchange({
+      ...item,
+      onAbove: undefined,
+      states: Object.fromEntries(mapped.map((row) => [row.key, row.word])),
+    });
   }
 
   function addValue({ currentTarget: input }: { currentTarget: HTMLInputElement }) {
@@ -57,7 +74,9 @@
         </label>
       {/each}
       {#if codes.length === 0}
-        <label class="form-field">Add a code or text <input autocomplete="off" onchange={addValue} /></label>
+        <label class="form-field"
+          >Add a code or text <input autocomplete="off" onchange={addValue} /></label
+        >
         <NumberField
           label="Or: {wordFor(item.symbol, 'on')} above"
           value={item.onAbove}
@@ -68,8 +87,17 @@
   {/if}
   <div class="form-field">
     Tag that a click operates, if it is another tag
-    {#if item.operate}<TagChip {page} tag={item.operate} onremove={() => onchange({ ...item, operate: '' })} />
-    {:else}<TagPicker {page} label="Tag to operate" filter={canOperate} onpick={(operate) => onchange({ ...item, operate })} />{/if}
+    {#if item.operate}<TagChip
+        {page}
+        tag={item.operate}
+        onremove={() => onchange({ ...item, operate: '' })}
+      />
+    {:else}<TagPicker
+        {page}
+        label="Tag to operate"
+        filter={canOperate}
+        onpick={(operate) => onchange({ ...item, operate })}
+      />{/if}
   </div>
 </details>
 

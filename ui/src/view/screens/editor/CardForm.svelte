@@ -27,7 +27,11 @@
   const WIDTHS = ['¼', '½', '¾', 'Full'].map((text, i) => ({ name: `${i + 1}`, text }));
 
   const { type, tags } = $derived(card);
-  const devices = $derived(Object.entries(page.config.site?.devices ?? {}).map(([name, { segment }]) => `${segment}/${name}`));
+  const devices = $derived(
+    Object.entries(page.config.site?.devices ?? {}).map(
+      ([name, { segment }]) => `${segment}/${name}`,
+    ),
+  );
 
   function canSet(tag: string) {
     const config = page.config.tagOf(tag);
@@ -45,7 +49,9 @@
 <Panel title="{humanize(type)} card">
   {#snippet side()}
     <span class="buttons">
-      <button class="ghost icon" aria-label="Duplicate" title="Duplicate" onclick={oncopy}><Icon name="copy" /></button>
+      <button class="ghost icon" aria-label="Duplicate" title="Duplicate" onclick={oncopy}
+        ><Icon name="copy" /></button
+      >
       <button class="ghost" onclick={onclose}><Icon name="check" /> Done</button>
     </span>
   {/snippet}
@@ -61,14 +67,30 @@
       {#if card.tag}<TagChip {page} tag={card.tag} onremove={() => onchange({ tag: '' })} />{/if}
       {#if type === 'setpoint'}
         <div class="form-field">Readback, if it is another tag</div>
-        {#if card.readback}<TagChip {page} tag={card.readback} onremove={() => onchange({ readback: '' })} />
-        {:else}<TagPicker {page} label="Search for a readback" onpick={(readback) => onchange({ readback })} />{/if}
+        {#if card.readback}<TagChip
+            {page}
+            tag={card.readback}
+            onremove={() => onchange({ readback: '' })}
+          />
+        {:else}<TagPicker
+            {page}
+            label="Search for a readback"
+            onpick={(readback) => onchange({ readback })}
+          />{/if}
       {/if}
     {:else if type === 'trend'}
       <TrendFields {page} {card} {onchange} />
     {:else if type === 'table' || type === 'alarms' || type === 'notes'}
-      {#if type !== 'table'}<p class="quiet">Without tags or devices, the card shows the {type} of the whole site.</p>{/if}
-      <TagPicker {page} label="Add a tag or a pattern" acceptsGlobs filter={(tag) => !tags.includes(tag)} onpick={addSelector} />
+      {#if type !== 'table'}<p class="quiet">
+          Without tags or devices, the card shows the {type} of the whole site.
+        </p>{/if}
+      <TagPicker
+        {page}
+        label="Add a tag or a pattern"
+        acceptsGlobs
+        filter={(tag) => !tags.includes(tag)}
+        onpick={addSelector}
+      />
       <select aria-label="Add a whole device" onchange={addDevice}>
         <option value="">Add a whole device …</option>
         {#each devices.toSorted() as device (device)}<option>{device}</option>{/each}
@@ -95,14 +117,21 @@
         Title
         <input
           value={card.title}
-          placeholder={type === 'text' || type === 'drawing' ? 'optional' : headingOf(card, page.config.site).title}
+          placeholder={type === 'text' || type === 'drawing'
+            ? 'optional'
+            : headingOf(card, page.config.site).title}
           oninput={(event) => onchange({ title: event.currentTarget.value }, 'title')}
         />
       </label>
     {/if}
     <div class="form-field">
       Width
-      <Tabs label="Width" options={WIDTHS} chosen={String(card.width)} onchoose={(width) => onchange({ width: Number(width) })} />
+      <Tabs
+        label="Width"
+        options={WIDTHS}
+        chosen={String(card.width)}
+        onchoose={(width) => onchange({ width: Number(width) })}
+      />
     </div>
   </div>
 </Panel>

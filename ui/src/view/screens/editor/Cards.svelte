@@ -1,4 +1,7 @@
-<!-- The cards of a draft. They show live values but operate nothing. A click selects a card, and dragging or the arrow buttons move it. -->
+<!--
+  The cards of a draft. They show live values but operate nothing. A click selects a card, and
+  dragging or the arrow buttons move it.
+-->
 <script lang="ts">
   import Sortable from 'sortablejs';
   import { tick } from 'svelte';
@@ -41,7 +44,8 @@
       invertSwap: true,
       onChoose: ({ item }) => (nextSibling = item.nextSibling),
       onEnd({ item, oldIndex = 0, newIndex = 0 }) {
-        // Svelte owns the order of the elements, so Sortable's move is undone and applied to the draft.
+        // Svelte owns the order of the elements, so Sortable's move is undone and applied to the
+        // draft.
         grid.insertBefore(item, nextSibling);
         draft.move(oldIndex, newIndex);
       },
@@ -49,7 +53,10 @@
     return () => list.destroy();
   }
 
-  /** Moving an element takes the focus from its button. It is restored, so that the key can be pressed again. */
+  /**
+   * Moving an element takes the focus from its button. It is restored, so that the key can be
+   * pressed again.
+   */
   async function move({ currentTarget }: { currentTarget: HTMLElement }, from: number, to: number) {
     draft.move(from, to);
     await tick();
@@ -63,21 +70,48 @@
       {@const isSelected = id === selectedId}
       {@const isDrawing = isSelected && card.type === 'drawing'}
       {@const title = card.type === 'heading' ? card.text : headingOf(card, page.config.site).title}
-      <div class="slot" class:selected={isSelected} style:--width={isDrawing ? COLUMNS : card.width} data-testid="slot">
+      <div
+        class="slot"
+        class:selected={isSelected}
+        style:--width={isDrawing ? COLUMNS : card.width}
+        data-testid="slot"
+      >
         {#if isDrawing}
-          <div class="card drawing"><DrawingEditor page={readOnlyPage} {card} onchange={(next) => draft.update(id, next)} /></div>
+          <div class="card drawing">
+            <DrawingEditor page={readOnlyPage} {card} onchange={(next) => draft.update(id, next)} />
+          </div>
         {:else}
           <div class="preview" inert><CardView page={readOnlyPage} {card} /></div>
-          <button class="cover" aria-label="Edit the card {title}" aria-pressed={isSelected} onclick={() => onselect(id)}></button>
+          <button
+            class="cover"
+            aria-label="Edit the card {title}"
+            aria-pressed={isSelected}
+            onclick={() => onselect(id)}
+          ></button>
         {/if}
         <div class="tools" role="group" aria-label="Arrange the card {title}">
-          <button class="ghost icon" aria-label="Move earlier" title="Move earlier" onclick={(event) => move(event, at, at - 1)}>
+          <button
+            class="ghost icon"
+            aria-label="Move earlier"
+            title="Move earlier"
+            onclick={(event) => move(event, at, at - 1)}
+          >
             <Icon name="left" />
           </button>
-          <button class="ghost icon" aria-label="Move later" title="Move later" onclick={(event) => move(event, at, at + 1)}>
+          <button
+            class="ghost icon"
+            aria-label="Move later"
+            title="Move later"
+            onclick={(event) => move(event, at, at + 1)}
+          >
             <Icon name="right" />
           </button>
-          <button class="ghost icon" aria-label="Remove" title="Remove" onclick={() => draft.remove(id)}><Icon name="trash" /></button>
+          <button
+            class="ghost icon"
+            aria-label="Remove"
+            title="Remove"
+            onclick={() => draft.remove(id)}><Icon name="trash" /></button
+          >
         </div>
       </div>
     {/each}

@@ -1,4 +1,7 @@
-<!-- The editor of a screen: its title, the types of card that can be added, the cards, and the settings of the selected card. -->
+<!--
+  The editor of a screen: its title, the types of card that can be added, the cards, and the
+  settings of the selected card.
+-->
 <script lang="ts">
   import { tick } from 'svelte';
   import { ANYWHERE } from '../../../access/permissions';
@@ -32,13 +35,20 @@
   let isDiscarding = $state(false);
   let root = $state<HTMLElement>();
 
-  /** Selects a card, and moves the focus to its settings. If the card is incomplete, the focus goes to the field that it needs. */
+  /**
+   * Selects a card, and moves the focus to its settings. If the card is incomplete, the focus goes
+   * to the field that it needs.
+   */
   async function select(id: number) {
     selectedId = id;
     await tick();
     root?.querySelector('.selected')?.scrollIntoView({ block: 'nearest' });
     const isIncomplete = selected && missingIn(selected.card);
-    root?.querySelector<HTMLElement>(isIncomplete ? 'aside :is([role=combobox], [data-focus])' : 'aside')?.focus();
+    root
+      ?.querySelector<HTMLElement>(
+        isIncomplete ? 'aside :is([role=combobox], [data-focus])' : 'aside',
+      )
+      ?.focus();
   }
 
   const add = (card: Card, at?: number) => select(draft.add([card], at));
@@ -49,7 +59,8 @@
     if (!title) draft.change({ title: site.devices[device]?.description || device });
   }
 
-  const leave = (screen: string) => page.address.go({ page: 'screens', ...(screen && { screen }), tab: '' });
+  const leave = (screen: string) =>
+    page.address.go({ page: 'screens', ...(screen && { screen }), tab: '' });
 
   /** Runs one of the draft's ways to save, unless a field is invalid or a card is incomplete. */
   async function save(send = () => draft.save()) {
@@ -75,7 +86,8 @@
     const action = event.defaultPrevented || isPending ? undefined : actionOf(event, EDITOR);
     if (action === 'save') void save();
     // A text field has its own undo.
-    else if (!action || (isTyping(event) && (event.target as HTMLInputElement).value !== '')) return;
+    else if (!action || (isTyping(event) && (event.target as HTMLInputElement).value !== ''))
+      return;
     else draft[action]();
     event.preventDefault();
   }
@@ -96,25 +108,41 @@
         oninput={(event) => draft.change({ title: event.currentTarget.value }, 'title')}
         {@attach (input) => void (name || input.focus())}
       />
-      <button class="ghost push" disabled={!draft.canUndo || isPending} onclick={() => draft.undo()}><Icon name="undo" /> Undo</button>
-      <button class="ghost" disabled={!draft.canRedo || isPending} onclick={() => draft.redo()}><Icon name="redo" /> Redo</button>
-      <button disabled={isPending} onclick={() => (draft.isChanged ? (isDiscarding = true) : discard())}>Cancel</button>
-      <GuardedButton {page} call="SaveScreen" on={ANYWHERE} primary disabled={isPending} onclick={() => save()}
-        >{isPending ? 'Saving …' : 'Save'}</GuardedButton
+      <button class="ghost push" disabled={!draft.canUndo || isPending} onclick={() => draft.undo()}
+        ><Icon name="undo" /> Undo</button
+      >
+      <button class="ghost" disabled={!draft.canRedo || isPending} onclick={() => draft.redo()}
+        ><Icon name="redo" /> Redo</button
+      >
+      <button
+        disabled={isPending}
+        onclick={() => (draft.isChanged ? (isDiscarding = true) : discard())}>Cancel</button
+      >
+      <GuardedButton
+        {page}
+        call="SaveScreen"
+        on={ANYWHERE}
+        primary
+        disabled={isPending}
+        onclick={() => save()}>{isPending ? 'Saving …' : 'Save'}</GuardedButton
       >
     </div>
     {#if isDiscarding}
       <div class="toolbar" role="alert">
         Discard your unsaved changes?
         <button onclick={discard}>Discard</button>
-        <button onclick={() => (isDiscarding = false)} {@attach (button) => button.focus()}>Keep editing</button>
+        <button onclick={() => (isDiscarding = false)} {@attach (button) => button.focus()}
+          >Keep editing</button
+        >
       </div>
     {/if}
     <SaveProblems {page} {draft} {save} {discard} />
     <div class="toolbar types" role="group" aria-label="Add a card" inert={isPending}>
       <span class="caption">Add</span>
       {#each CARD_TYPES as { type, label, icon, hint } (type)}
-        <button title={hint} onclick={() => add(newCard(type))}><Icon name={icon} /> {label ?? humanize(type)}</button>
+        <button title={hint} onclick={() => add(newCard(type))}
+          ><Icon name={icon} /> {label ?? humanize(type)}</button
+        >
       {/each}
     </div>
   </div>
@@ -122,12 +150,17 @@
     {#if slots.length === 0}
       <Empty icon="screen" title="Add the first card">
         <p>
-          Choose a type of card above. A Trend is a plot over time. A Drawing is a diagram of the apparatus, with several valves and pumps.
+          Choose a type of card above. A Trend is a plot over time. A Drawing is a diagram of the
+          apparatus, with several valves and pumps.
         </p>
         <p>You can also start with the readings and controls of a device.</p>
-        <select aria-label="Start from a device" onchange={(event) => addDevice(event.currentTarget.value)}>
+        <select
+          aria-label="Start from a device"
+          onchange={(event) => addDevice(event.currentTarget.value)}
+        >
           <option value="">Start from a device …</option>
-          {#each Object.keys(site?.devices ?? {}).sort() as device (device)}<option>{device}</option>{/each}
+          {#each Object.keys(site?.devices ?? {}).sort() as device (device)}<option>{device}</option
+            >{/each}
         </select>
       </Empty>
     {:else}
@@ -141,7 +174,9 @@
         <CardForm
           {page}
           {card}
-          problem={wasIncomplete && missingIn(card) ? `This card needs ${missingIn(card)}. Complete it or remove it, and save again.` : ''}
+          problem={wasIncomplete && missingIn(card)
+            ? `This card needs ${missingIn(card)}. Complete it or remove it, and save again.`
+            : ''}
           onchange={(change, field) => draft.update(id, change, field)}
           oncopy={() => add(card, slots.indexOf(selected) + 1)}
           onclose={() => (selectedId = undefined)}

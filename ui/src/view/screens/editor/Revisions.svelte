@@ -1,4 +1,7 @@
-<!-- The stored revisions of a screen. The chosen one replaces the draft, where it can be checked before it is saved. -->
+<!--
+  The stored revisions of a screen. The chosen one replaces the draft, where it can be checked
+  before it is saved.
+-->
 <script lang="ts">
   import { describeError } from '../../../api/client';
   import { formatMoment } from '../../../format/time';
@@ -7,7 +10,8 @@
   import { Query } from '../../../state/query.svelte';
   import QueryResult from '../../parts/QueryResult.svelte';
 
-  let { page, name, onload }: { page: AppState; name: string; onload: (screen: Screen) => void } = $props();
+  let { page, name, onload }: { page: AppState; name: string; onload: (screen: Screen) => void } =
+    $props();
 
   // svelte-ignore state_referenced_locally (`page` never changes)
   const query = new Query(() => page.screens.fetchRevision(name, 0n), page.timer);
@@ -34,9 +38,16 @@
           <b>{revision}</b>
           <span
             >{author}
-            <span class="quiet">{formatMoment(Number(timeUnixNs / 1_000_000n), page.site.ms)}{i === 0 ? ', current' : ''}</span></span
+            <span class="quiet"
+              >{formatMoment(Number(timeUnixNs / 1_000_000n), page.site.ms)}{i === 0
+                ? ', current'
+                : ''}</span
+            ></span
           >
-          {#if deleted}Deleted{:else}<button aria-label="Open revision {revision}" onclick={() => load(revision)}>Open</button>{/if}
+          {#if deleted}Deleted{:else}<button
+              aria-label="Open revision {revision}"
+              onclick={() => load(revision)}>Open</button
+            >{/if}
         </li>
       {/each}
     </ol>

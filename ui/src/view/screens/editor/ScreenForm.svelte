@@ -11,7 +11,12 @@
   import type { Draft } from './draft.svelte';
   import Revisions from './Revisions.svelte';
 
-  let { page, draft, name, ondeleted }: { page: AppState; draft: Draft; name: string; ondeleted: () => void } = $props();
+  let {
+    page,
+    draft,
+    name,
+    ondeleted,
+  }: { page: AppState; draft: Draft; name: string; ondeleted: () => void } = $props();
 
   let dialog = $state<'revisions' | 'delete'>();
   const close = () => (dialog = undefined);
@@ -25,8 +30,14 @@
 </script>
 
 <Panel title="Screen">
-  <p class="quiet">Click a card to change it, and drag it to move it. Nothing can be operated while you edit.</p>
-  <Check text="Use as the start page" checked={draft.content.start} onchange={(start) => draft.change({ start })} />
+  <p class="quiet">
+    Click a card to change it, and drag it to move it. Nothing can be operated while you edit.
+  </p>
+  <Check
+    text="Use as the start page"
+    checked={draft.content.start}
+    onchange={(start) => draft.change({ start })}
+  />
   {#if stored}
     <div class="toolbar">
       <button onclick={() => (dialog = 'revisions')}><Icon name="history" /> Revisions</button>
@@ -37,11 +48,18 @@
   {/if}
 </Panel>
 {#if dialog === 'revisions'}
-  <Modal title="Revisions" onclose={close}><Revisions {page} {name} onload={(screen) => (draft.load(screen), close())} /></Modal>
+  <Modal title="Revisions" onclose={close}
+    ><Revisions {page} {name} onload={(screen) => (draft.load(screen), close())} /></Modal
+  >
 {:else if dialog === 'delete'}
   <Modal title={stored?.screen.title || name} onclose={close}>
-    <Review {page} call="DeleteDocument" on={ANYWHERE} title="Delete the screen" send={remove} onclose={close}
-      >It is deleted for all users.</Review
+    <Review
+      {page}
+      call="DeleteDocument"
+      on={ANYWHERE}
+      title="Delete the screen"
+      send={remove}
+      onclose={close}>It is deleted for all users.</Review
     >
   </Modal>
 {/if}

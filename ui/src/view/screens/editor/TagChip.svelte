@@ -6,7 +6,12 @@
   import Icon from '../../parts/Icon.svelte';
   import Path from '../../parts/Path.svelte';
 
-  let { page, tag, onremove, children }: { page: AppState; tag: string; onremove: () => void; children?: Snippet } = $props();
+  let {
+    page,
+    tag,
+    onremove,
+    children,
+  }: { page: AppState; tag: string; onremove: () => void; children?: Snippet } = $props();
 </script>
 
 <div class="chosen">
@@ -14,7 +19,9 @@
     {#if page.config.tagOf(tag)}<b>{titleOf(tag, page.config.site)}</b>{/if}
     <span class="small"><Path path={tag} /></span>
   </p>
-  <button class="ghost icon" aria-label="Remove {tag}" onclick={onremove}><Icon name="close" /></button>
+  <button class="ghost icon" aria-label="Remove {tag}" onclick={onremove}
+    ><Icon name="close" /></button
+  >
   {@render children?.()}
 </div>
 

@@ -1,14 +1,23 @@
-// A screen that is being edited, with its undo history. Every change is stored in the browser, so a draft survives a reload.
+// A screen that is being edited, with its undo history. Every change is stored in the browser, so a
+// draft survives a reload.
 
 import { create, fromJson, type JsonValue, toJson } from '@bufbuild/protobuf';
 import { uuidV7 } from '../../../command/uuid';
-import { type Card, type SaveScreenRequest, SaveScreenRequestSchema, type Screen } from '../../../gen/labkeeper/v1/screen_pb.js';
+import {
+  type Card,
+  type SaveScreenRequest,
+  SaveScreenRequestSchema,
+  type Screen,
+} from '../../../gen/labkeeper/v1/screen_pb.js';
 import type { AppState } from '../../../state/page.svelte';
 import type { StoredScreen } from '../../../state/screens.svelte';
 import { freeName } from '../cards';
 import { Saver } from '../saver.svelte';
 
-/** Number of steps that can be undone. The steps share their unchanged cards, so each takes little memory. */
+/**
+ * Number of steps that can be undone. The steps share their unchanged cards, so each takes little
+ * memory.
+ */
 const UNDO_MAX = 200;
 
 /** A card with an id that stays the same while it is edited and moved. */
@@ -23,10 +32,17 @@ export interface Content {
   slots: readonly Slot[];
 }
 
-type Context = Pick<AppState, 'base' | 'screens' | 'timer'> & { access: { name: string }; operator: { actor: string } };
+type Context = Pick<AppState, 'base' | 'screens' | 'timer'> & {
+  access: { name: string };
+  operator: { actor: string };
+};
 
-/** Two sites can share an origin, and two users can share a browser. `name` is empty for a new screen. */
-const storageKey = (page: Context, name: string) => `draft ${page.base} ${page.access.name} ${name}`;
+/**
+ * Two sites can share an origin, and two users can share a browser. `name` is empty for a new
+ * screen.
+ */
+const storageKey = (page: Context, name: string) =>
+  `draft ${page.base} ${page.access.name} ${name}`;
 
 /** Returns the stored draft of a screen, in the form of the request that would save it. */
 export function storedDraft(page: Context, name: string): SaveScreenRequest | undefined {
@@ -87,9 +103,13 @@ export class Draft {
     return this.future.length > 0;
   }
 
-  /** Applies a change. Consecutive changes of the same `field`, such as the letters of a title, are one undo step. */
+  /**
+   * Applies a change. Consecutive changes of the same `field`, such as the letters of a title, are
+   * one undo step.
+   */
   change(change: Partial<Content>, field = ''): void {
-    if (!field || field !== this.lastField) this.past = [...this.past, this.content].slice(-UNDO_MAX);
+    if (!field || field !== this.lastField)
+      this.past = [...this.past, this.content].slice(-UNDO_MAX);
     this.future = [];
     this.show({ ...this.content, ...change }, field);
   }
@@ -115,7 +135,9 @@ export class Draft {
   }
 
   update(id: number, change: Partial<Card>, field = ''): void {
-    const slots = this.content.slots.map((slot) => (slot.id === id ? { id, card: { ...slot.card, ...change } } : slot));
+    const slots = this.content.slots.map((slot) =>
+      slot.id === id ? { id, card: { ...slot.card, ...change } } : slot,
+    );
     this.change({ slots }, field && `${id} ${field}`);
   }
 
@@ -126,19 +148,33 @@ export class Draft {
   move(from: number, to: number): void {
     const { slots } = this.content;
     const slot = slots[from];
-    if (slot && slots[to] && from !== to) this.change({ slots: slots.toSpliced(from, 1).toSpliced(to, 0, slot) });
+    if (slot && slots[to] && from !== to)
+      this.change({ slots: slots.toSpliced(from, 1).toSpliced(to, 0, slot) });
   }
 
-  /** Replaces the content with an earlier revision. The choice of the start page is not taken from it. */
+  /**
+   * Replaces the content with an earlier revision. The choice of the start page is not taken from
+   * it.
+   */
   load(screen: Screen): void {
     this.change({ ...this.contentOf(screen), start: this.content.start });
   }
 
-  /** Saves the draft, and returns whether that succeeded. It repeats an unconfirmed request with the same id. */
+  /**
+   * Saves the draft, and returns whether that succeeded. It repeats an unconfirmed request with the
+   * same id.
+   */
   async save(): Promise<boolean> {
     const { page, saver } = this;
-    this.name ||= freeName(this.content.title, (name) => page.screens.summaryOf(name) !== undefined);
-    const request = saver.unconfirmed ?? { ...this.request(), id: uuidV7(page.timer.siteMs()), actor: page.operator.actor };
+    this.name ||= freeName(
+      this.content.title,
+      (name) => page.screens.summaryOf(name) !== undefined,
+    );
+    const request = saver.unconfirmed ?? {
+      ...this.request(),
+      id: uuidV7(page.timer.siteMs()),
+      actor: page.operator.actor,
+    };
     this.store(request);
     if (await saver.run(request)) {
       this.discard();
@@ -177,7 +213,11 @@ export class Draft {
   private request(): SaveScreenRequest {
     const { title, start, slots } = this.content;
     const screen = { title: title.trim(), start, cards: slots.map(({ card }) => card) };
-    return create(SaveScreenRequestSchema, { name: this.name, expectedRevision: this.revision, screen });
+    return create(SaveScreenRequestSchema, {
+      name: this.name,
+      expectedRevision: this.revision,
+      screen,
+    });
   }
 
   private store(request: SaveScreenRequest): void {
