@@ -65,4 +65,6 @@ def test_demo_starts_without_python_and_says_so(tmp_path, port):  # noqa: F811
     with demo(tmp_path, port, LABKEEPER_PYTHON=str(tmp_path / "missing")) as lab:
         lab.until(SETPOINT, lambda value: value > 0, timeout=60)
         assert not [tag for tag in lab.read_all("cryo/**") if "step-response" in tag]
-    assert "the demo starts without its Python procedure" in (tmp_path / "log").read_text()
+    log = (tmp_path / "log").read_text()
+    assert "hint: the demo starts without its Python procedure" in log
+    assert "LAB5001" not in log

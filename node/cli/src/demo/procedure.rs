@@ -2,6 +2,7 @@
 //! `labkeeper driver`, as a user would.
 
 use super::dir::{DRIVERS_DIR, DemoDir, PROCEDURE_DIR};
+use crate::commands::site::driver::check_python_package;
 use crate::output::note;
 use labkeeper_drivers::python::InstalledDrivers;
 use std::path::{Path, PathBuf};
@@ -42,6 +43,15 @@ pub(super) fn own_drivers_dir(dir: &DemoDir) -> Option<PathBuf> {
 /// Installs the procedure, and adds it to the site file of a new demo. The demo also works without
 /// it, so a failure is only a note.
 pub(super) async fn add(dir: &DemoDir) {
+    // Most first demos have no Python package. That is no error.
+    if check_python_package().is_err() {
+        note(
+            "hint: the demo starts without its Python procedure. To add it, install the Python \
+             package (docs/start/python.md) and pass --fresh.",
+        );
+        return;
+    }
+
     if let Err(reason) = install_and_configure(dir).await {
         // Without these files, a resumed demo does not look for the procedure.
         let _ = std::fs::remove_dir_all(dir.file(PROCEDURE_DIR));

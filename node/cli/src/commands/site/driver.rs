@@ -76,24 +76,37 @@ pub(crate) async fn run(args: DriverArgs) -> Result<(), CliError> {
     Err(exec_python("labkeeper.driver", tool_arguments(args)))
 }
 
+fn interpreter() -> OsString {
+    std::env::var_os("LABKEEPER_PYTHON").unwrap_or_else(|| "python3".into())
+}
+
+/// Checks that the interpreter runs and has the package `labkeeper`. The error is the reason.
+pub(crate) fn check_python_package() -> Result<(), String> {
+    let script = "import importlib.util, sys; sys.exit(not importlib.util.find_spec('labkeeper'))";
+
+    // `-P` keeps a file in the current directory from shadowing a module.
+    let checked = Command::new(interpreter())
+        .args(["-P", "-c", script])
+        .output()
+        .map_err(|error| error.to_string())?;
+    if !checked.status.success() {
+        return Err("the package labkeeper is not installed, or Python is older than 3.11".into());
+    }
+    Ok(())
+}
+
 /// Replaces this process with a module of the Python package. It returns only if that fails.
 pub(crate) fn exec_python(module: &str, arguments: Vec<OsString>) -> CliError {
-    let python = std::env::var_os("LABKEEPER_PYTHON").unwrap_or_else(|| "python3".into());
-    // `-P` keeps a file in the current directory from shadowing a module.
-    let check_script =
-        "import importlib.util, sys; sys.exit(not importlib.util.find_spec('labkeeper'))";
-    let reason = match Command::new(&python)
-        .args(["-P", "-c", check_script])
-        .output()
-    {
-        Ok(checked) if checked.status.success() => Command::new(&python)
+    let python = interpreter();
+    let reason = match check_python_package() {
+        Ok(()) => Command::new(&python)
             .args(["-P", "-m", module])
             .args(arguments)
             .exec()
             .to_string(),
-        Ok(_) => "the package labkeeper is not installed, or Python is older than 3.11".to_owned(),
-        Err(error) => error.to_string(),
+        Err(reason) => reason,
     };
+
     let remedy = "install the package labkeeper (docs/start/python.md), or set LABKEEPER_PYTHON to a Python that has it";
     CliError::usage(
         ErrorCode::BadRequest,
