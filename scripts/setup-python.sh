@@ -11,12 +11,8 @@ installed=$venv/requirements.txt
 cmp -s "$requirements" "$installed" && exit 0
 
 rm -rf "$venv"
-if ! python3 -m venv "$venv"; then
-    # Debian's python3 comes without ensurepip.
-    rm -rf "$venv"
-    apt-get update -qq
-    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends python3-venv
-    python3 -m venv "$venv"
-fi
+# Debian's python3 comes without ensurepip.
+python3 -c 'import ensurepip' 2>/dev/null || scripts/install-packages.sh python3-venv
+python3 -m venv "$venv"
 "$venv/bin/pip" install --quiet --disable-pip-version-check -r "$requirements"
 cp "$requirements" "$installed"

@@ -4,11 +4,15 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 
-if ! command -v chromium >/dev/null; then
-  apt-get update
-  DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends chromium
+if [ -n "${LABKEEPER_CHROMIUM:-}" ] && ! command -v "$LABKEEPER_CHROMIUM" >/dev/null; then
+  echo "LABKEEPER_CHROMIUM is $LABKEEPER_CHROMIUM, which is not a program. Correct it, or unset it." >&2
+  exit 1
 fi
-chromium --version
+
+# Without Chromium, the browser tests report that they are skipped.
+if ! ./chromium.sh --version 2>/dev/null && ! ../../scripts/install-packages.sh chromium; then
+  echo "The browser tests need Chromium. Install it, or set LABKEEPER_CHROMIUM to its path."
+fi
 
 # npm writes the hidden lock file last, so an interrupted installation is repeated.
 if [[ ! -e node_modules/.package-lock.json || package-lock.json -nt node_modules/.package-lock.json ]]; then

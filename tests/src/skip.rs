@@ -23,7 +23,9 @@ pub fn has_program(name: &str) -> bool {
         .chain(["/usr/sbin".into()])
         .any(|dir| dir.join(name).is_file());
     if !is_installed {
-        missing(format_args!("it needs {name}; run `make setup`"));
+        missing(format_args!(
+            "it needs {name}; install it, or run `make setup` as root"
+        ));
     }
     is_installed
 }

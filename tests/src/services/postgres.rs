@@ -163,15 +163,25 @@ impl Postgres {
     }
 }
 
-/// Returns the path of program `name` in the newest installed version.
+/// Returns the path of program `name`: the newest version in Debian's folder, or else the one on
+/// the `PATH`.
 fn program(name: &str) -> anyhow::Result<PathBuf> {
     let versions = std::fs::read_dir("/usr/lib/postgresql")
-        .context("PostgreSQL is not installed (package postgresql)")?;
-    let found = versions
+        .into_iter()
+        .flatten();
+    let newest = versions
         .filter_map(|version| Some(version.ok()?.path().join("bin").join(name)))
         .filter(|path| path.exists())
         .max();
-    found.with_context(|| format!("{name} is not installed (package postgresql)"))
+    if let Some(newest) = newest {
+        return Ok(newest);
+    }
+
+    let search_path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&search_path)
+        .map(|dir| dir.join(name))
+        .find(|path| path.is_file())
+        .with_context(|| format!("{name} is not installed (package postgresql)"))
 }
 
 fn server_command(program: &Path) -> Vec<String> {

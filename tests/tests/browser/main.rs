@@ -10,11 +10,11 @@ use control_server::ControlServer;
 use labkeeper_tests::harness::ports::Port;
 use labkeeper_tests::harness::released;
 use labkeeper_tests::repo::root;
-use labkeeper_tests::{Cluster, Lab, Setup, doc_section};
+use labkeeper_tests::{Cluster, Lab, Setup, doc_section, skip};
 use libtest_mimic::{Arguments, Trial};
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::time::SystemTime;
 use tokio::task::JoinSet;
 
@@ -64,8 +64,20 @@ fn specs() -> anyhow::Result<BTreeSet<String>> {
     Ok(specs)
 }
 
+fn has_chromium() -> bool {
+    Command::new(root().join("tests/browser/chromium.sh"))
+        .arg("--version")
+        .output()
+        .is_ok_and(|output| output.status.success())
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn run(spec: &str) -> anyhow::Result<()> {
+    if !has_chromium() {
+        skip::missing("it needs Chromium; install it, or set LABKEEPER_CHROMIUM to its path");
+        return Ok(());
+    }
+
     match spec {
         AUTH_SPEC => login_and_read_only_view_work_with_authentication().await,
         MEMBERS_SPEC => web_ui_follows_node_upgrades_additions_and_removals().await,
