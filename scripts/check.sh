@@ -13,8 +13,9 @@ fi
 
 system='binary_id(labkeeper-tests::system)'
 browser='binary_id(labkeeper-tests::browser)'
+simulation='binary_id(labkeeper-sim::ownership)'
 # Sets of make targets, of nextest filters and of pytest files. The smoke tests cover a setpoint, a takeover, an interlock and an alarm.
-declare -A targets=([lint-rust]=) python_tests=() filters=(
+declare -A targets=([build]= [lint-rust]=) python_tests=() filters=(
     ['binary_id(labkeeper-tests::rules)']=
     ['test(=any_node::setpoint_via_follower_is_committed_written_and_verified)']=
     ['test(=takeover::successor_reads_first_and_writes_only_changed_values)']=
@@ -26,7 +27,7 @@ select_crate_of() { # FILE
     local dir=$1
     until [ -f "$dir/Cargo.toml" ]; do dir=$(dirname "$dir"); done
     [ "$dir" != . ] || return 0
-    filters["package($(sed -n '/^name = /{s/.*"\(.*\)"/\1/p;q}' "$dir/Cargo.toml")) - $system - $browser"]=
+    filters["package($(sed -n '/^name = /{s/.*"\(.*\)"/\1/p;q}' "$dir/Cargo.toml")) - $system - $browser - $simulation"]=
 }
 
 select_spec() { # NAME
@@ -39,6 +40,7 @@ while IFS= read -r file; do
     '' | tests/fuzz/*) ;;
     *.md | docs/*) targets[docs]= ;;
     scripts/manual/*) targets+=([docs]= [lint-python]=) ;;
+    .config/* | Makefile | scripts/make/*) targets[lint-suites]= ;;
     Cargo.*) filters['kind(lib)']= ;;
     tests/tests/system/*)
         targets[setup]=
@@ -46,6 +48,10 @@ while IFS= read -r file; do
         filters["$system & test(/^${module%%[./]*}::/)"]=
         ;;
     tests/procedures/*) filters["$system & test(/^host_maintenance::/)"]= ;;
+    tests/sim/*)
+        targets[simulation]=
+        select_crate_of tests/sim
+        ;;
     deploy/*) select_crate_of node/config ;;
     tests/browser/look-alike*) targets[look-alike]= ;;
     tests/browser/*.spec.ts) select_spec "$(basename "$file" .spec.ts)" ;;

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs make targets in order, then lists the skipped tests, the failures, and the result, duration and processor time of each target.
 # A target with a plus runs in the background, and its output is shown last. All output is also kept in target/test-logs.
-# A failed target does not stop the others, except `setup-system` and `prepare`, which all of them need.
+# A failed target does not stop the others, except a set-up or a build, which they need.
 # If LABKEEPER_SKIPS_ALLOWED is set, a skipped test whose line does not match that regular expression is a failure.
 # Usage: scripts/steps.sh TARGET... +TARGET TARGET...
 set -uo pipefail
@@ -11,13 +11,12 @@ rm -rf "$logs"
 mkdir -p "$logs"
 export LABKEEPER_SKIPS=$logs/skips.log
 declare -A background=()
-make_options=()
 # Each background target has its own process group, so that an interruption ends all of its processes.
 trap 'for group in "${background[@]}"; do kill -- "-$group" 2>/dev/null; done' EXIT
 
 run() { # TARGET
     local TIMEFORMAT='%0R %0U %0S'
-    { time make --no-print-directory "${make_options[@]}" "$1" 2>&1; } 2>"$logs/$1.time" && touch "$logs/$1.ok"
+    { time make --no-print-directory "$1" 2>&1; } 2>"$logs/$1.time" && touch "$logs/$1.ok"
 }
 
 # Prints the name, the seed and the start of the error of each failed test, from nextest, pytest and Playwright. It leaves out the nodes'
@@ -42,9 +41,7 @@ for target in "$@"; do
     fi
     printf '\n######## make %s\n' "$name"
     run "$name" | tee "$logs/$name.log"
-    case $name in setup-system | prepare) [ -e "$logs/$name.ok" ] || break ;; esac
-    # Targets that overlap must not reinstall the files that the others use.
-    [ "$name" != prepare ] || make_options=(--assume-old=build --assume-old=python-package)
+    case $name in setup* | build*) [ -e "$logs/$name.ok" ] || break ;; esac
 done
 for name in "${!background[@]}"; do
     printf '\n######## make %s, in the background\n' "$name"
@@ -57,7 +54,7 @@ failed=0
 processor_total=0
 for name in "${@#+}"; do
     if [ ! -e "$logs/$name.time" ]; then
-        rows+=("$(printf '  %-14s not run' "$name")")
+        rows+=("$(printf '  %-15s not run' "$name")")
         continue
     fi
     read -r wall user system < <(tail -n 1 "$logs/$name.time")
@@ -69,22 +66,22 @@ for name in "${@#+}"; do
         printf '\n######## failures of make %s\n' "$name"
         print_failures "$name"
     fi
-    rows+=("$(printf '  %-14s %5d s %8d s   %s' "$name" "$wall" $((user + system)) "$result")")
+    rows+=("$(printf '  %-15s %5d s %8d s   %s' "$name" "$wall" $((user + system)) "$result")")
 done
 
 # Skipped tests as tests/src/skip.rs, pytest and the browser tests report them.
 skipped=$(grep -hE '^ *SKIPPED ' "$logs"/*.log | sed 's/^ *//' | sort -u)
 printf '\n######## skipped tests\n%s\n' "${skipped:-none}"
 if [ -n "$skipped" ] && [ -n "${LABKEEPER_SKIPS_ALLOWED:-}" ] && grep -qvE "$LABKEEPER_SKIPS_ALLOWED" <<<"$skipped"; then
-    rows+=("  skips          FAILED; a test was skipped although this machine could run it")
+    rows+=("  skips           FAILED; a test was skipped although this machine could run it")
     failed=$((failed + 1))
 fi
-if [ -e "$logs/prepare.ok" ]; then
+if [ -e "$logs/build.ok" ]; then
     printf '\n######## ignored tests, which have their own targets\n'
     cargo nextest list --workspace --cargo-quiet --run-ignored only
 fi
 
-printf '\n######## summary\n  %-14s %7s %10s\n' stage wall processor
+printf '\n######## summary\n  %-15s %7s %10s\n' stage wall processor
 printf '%s\n' "${rows[@]}"
 if [ "$failed" -eq 0 ]; then
     printf 'All %d steps passed in %d s, with %d s of processor time.\n' $# "$SECONDS" "$processor_total"

@@ -4,14 +4,18 @@ on:
   push:
     branches: [main]
   pull_request:
+  # Each night, and on request, the job `test` runs `make test-all`.
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 permissions:
   contents: read
 
 jobs:
   test:
     runs-on: ubuntu-24.04
-    # Twice the time of a cold run on a slow host, plus the builds of nextest and of the released versions.
-    timeout-minutes: 150
+    # Twice the time of a cold `make test-all` on a slow host, plus the builds of nextest and of the released versions.
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v4
         with:
@@ -29,7 +33,11 @@ jobs:
           key: released-${{ hashFiles('scripts/build-released.sh') }}
       - run: make released
       # Runs as root, because the power-cut test mounts its own disk.
-      - run: sudo env "HOME=$HOME" "PATH=$PATH" .ci/run
+      - if: github.event_name == 'push' || github.event_name == 'pull_request'
+        run: sudo env "HOME=$HOME" "PATH=$PATH" .ci/run
+      - name: make test-all
+        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        run: sudo env "HOME=$HOME" "PATH=$PATH" .ci/run all
 
   deny:
     runs-on: ubuntu-24.04

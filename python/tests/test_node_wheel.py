@@ -1,7 +1,7 @@
 """Both wheels in an empty environment outside the checkout, which is not activated. No Rust is on
 the PATH.
 
-`make test` packs the debug program and one page as the manual. `make wheel-test` sets
+`make test-all` packs the debug program and one page as the manual. `make wheel-test` sets
 $LABKEEPER_WHEELS to the wheels of `make wheel`.
 """
 

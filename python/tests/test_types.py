@@ -10,8 +10,8 @@ from pathlib import Path
 
 from harness import ROOT
 
-# Libraries in the examples that have no type annotations, or that `make test` does not install. All
-# other imports must resolve.
+# Libraries in the examples that have no type annotations, or that `make setup` does not install.
+# All other imports must resolve.
 UNTYPED = ["dask", "pandas", "pyarrow", "pydm", "pymeasure", "serial"]
 
 # Strict mode reports an unused `type: ignore`, so each of these comments asserts that mypy finds

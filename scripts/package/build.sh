@@ -8,10 +8,7 @@ scripts/package/setup.sh
 PATH=$PWD/target/zig/bin:$PATH
 cargo_home=${CARGO_HOME:-$HOME/.cargo}
 export RUSTFLAGS="--remap-path-prefix=$PWD=labkeeper --remap-path-prefix=$cargo_home=cargo" CFLAGS="-ffile-prefix-map=$cargo_home=cargo"
-# Cargo hashes the path of the compiler wrapper into the symbol names.
-export RUSTC_WORKSPACE_WRAPPER=
 if commit=$(git rev-parse HEAD 2>/dev/null); then export LABKEEPER_COMMIT=$commit; fi
-export CARGO_PROFILE_DIST_DEBUG=0
 options=(--locked --profile "$PACKAGE_PROFILE" --target "$RUST_TARGET.$GLIBC" --target-dir target/package-build -p labkeeper)
 [ "${1:-}" != benches ] || exec cargo-zigbuild zigbuild "${options[@]}" -p labkeeper-benches --bin labkeeper-bench
 # The linker strips the binary, because the build id is a hash of the linker's output and some symbol names depend on the folder.

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "compares 344 million numbers, and needs a release build"]
+    #[ignore = "it compares 344 million numbers: `make rounding-test`"]
     fn rounding_agrees_with_printing_for_every_number_in_its_range() {
         ((110_u32 << 23)..(151 << 23))
             .map(f32::from_bits)

@@ -8,7 +8,30 @@
     reason = "test helpers assert by panicking and print their seeds"
 )]
 
-automod::dir!("tests/it");
+mod broker;
+mod commands;
+mod every_driver;
+mod faults;
+mod fencing;
+mod fuzz;
+mod ignored_reads;
+mod isolation;
+mod lines;
+mod liveness;
+mod mqtt;
+mod poll_interval;
+mod priority;
+mod quirks;
+mod restart;
+mod rig;
+mod rtu;
+mod scripted;
+mod shared;
+mod support;
+mod takeover;
+mod values;
+mod write_guard;
+mod writes;
 
 #[path = "../../../tests/src/skip.rs"]
 #[expect(

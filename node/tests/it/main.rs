@@ -1,3 +1,4 @@
 //! Tests the binary as a single process.
 
-automod::dir!("tests/it");
+mod gate;
+mod parent;

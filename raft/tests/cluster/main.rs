@@ -3,7 +3,22 @@
 
 #![expect(clippy::panic, reason = "tests state their expectations by panicking")]
 
-automod::dir!("tests/cluster");
+mod audit_archive;
+mod bad_input;
+mod disk_full;
+mod elections;
+mod harness;
+mod interrupted;
+mod levels;
+mod lifecycle;
+mod membership_changes;
+mod old_disks;
+mod outcomes;
+mod slow_links;
+mod small_sites;
+mod snapshot;
+mod uploads;
+mod voters;
 
 #[path = "../../../tests/src/skip.rs"]
 #[expect(

@@ -4,4 +4,18 @@
 //! A new kind of record gets a new file: `UPDATE=1 cargo test --test golden` writes the missing
 //! files, and only those.
 
-automod::dir!("tests/golden");
+mod access;
+mod documents;
+mod file;
+mod groups;
+mod keys;
+mod logbook;
+mod oidc;
+mod outage;
+mod owner_alarms;
+mod records;
+mod restores;
+mod run_records;
+mod runs;
+mod tags;
+mod voters;

@@ -11,11 +11,21 @@
     reason = "tests state their expectations by panicking, and say which seed failed"
 )]
 
+mod disk;
 #[path = "../../../tests/src/effort.rs"]
 #[expect(unreachable_pub, reason = "the file is shared with other crates")]
 mod effort;
-
-automod::dir!("tests/sim");
+mod elections;
+mod faults;
+mod network;
+mod oracle;
+mod ordered_watch;
+mod runtime;
+mod sessions;
+mod site;
+mod tokens;
+mod voters;
+mod world;
 
 use labkeeper_machine::EntryStamp;
 use labkeeper_model::Timestamp;

@@ -12,7 +12,13 @@
     reason = "tests state their expectations by panicking, and print their results and failed cleanups"
 )]
 
-automod::dir!("tests/store");
+mod child;
+mod growth;
+mod kill;
+mod migration;
+mod power_cut;
+mod reopened;
+mod suite;
 
 #[path = "../../../tests/src/skip.rs"]
 #[expect(unreachable_pub, reason = "the file is shared with other crates")]

@@ -41,8 +41,7 @@ fn plain_cargo_and_make_use_the_same_features() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Cargo finds `tests/NAME.rs`, and `automod` finds the files beside a test program's `main.rs`.
-/// Any other file needs a `mod` line.
+/// Cargo finds `tests/NAME.rs`. Any other file needs a `mod` line.
 #[test]
 fn every_file_with_tests_is_compiled() -> anyhow::Result<()> {
     let files = repo::files_ending(&[".rs"])?;
@@ -60,10 +59,7 @@ fn every_file_with_tests_is_compiled() -> anyhow::Result<()> {
             Path::new(&other.path).starts_with(dir) || other.path == format!("{dir}.rs")
         });
         let is_declared = parents.any(|parent| {
-            let finds_files =
-                parent.path == format!("{dir}/main.rs") && parent.text.contains("automod::dir!");
-            (finds_files && folder_module.is_none())
-                || parent.text.contains(&format!("mod {name};"))
+            parent.text.contains(&format!("mod {name};"))
                 || parent.text.contains(&format!("{name}.rs\"]"))
         });
         if !is_crate_root && !is_declared {

@@ -1,3 +1,8 @@
 //! The repository's rules. Each failure message explains its rule.
 
-automod::dir!("tests/rules");
+mod architecture;
+mod compilation;
+mod driver_boundary;
+mod messages;
+mod reference;
+mod tidy;

@@ -4,9 +4,9 @@
 use anyhow::Context as _;
 use labkeeper_tests::repo::{self, File, manifest, text};
 
-const TEXT_FILE_SUFFIXES: [&str; 13] = [
+const TEXT_FILE_SUFFIXES: [&str; 14] = [
     ".rs", ".proto", ".ts", ".mjs", ".svelte", ".css", ".html", ".py", ".sh", ".toml", ".yml",
-    ".md", "Makefile",
+    ".md", ".mk", "Makefile",
 ];
 
 pub(crate) fn assert_no_violations(rule: &str, violations: &[String]) {
@@ -70,7 +70,7 @@ fn every_rust_file_has_a_header_comment() -> anyhow::Result<()> {
 fn files_have_no_stray_whitespace() -> anyhow::Result<()> {
     let mut violations = Vec::new();
     for file in repo::files_ending(&TEXT_FILE_SUFFIXES)? {
-        let tabs_allowed = file.path.ends_with("Makefile");
+        let tabs_allowed = file.path.ends_with("Makefile") || file.path.ends_with(".mk");
         for (at, line) in file.text.lines().enumerate() {
             if line.ends_with([' ', '\t', '\r']) {
                 violations.push(format!("{}:{} has trailing whitespace", file.path, at + 1));

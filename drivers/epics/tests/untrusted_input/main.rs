@@ -1,7 +1,7 @@
 //! Seeded property tests of the decoders, with well-formed conversations and with mutations of
 //! them.
 
-automod::dir!("tests/untrusted_input");
+mod exercise;
 
 use exercise::{AnyName, exercise, serve};
 use labkeeper_epics::ca::dbr::{Dbr, Form, Native, Received};

@@ -7,4 +7,13 @@
     reason = "tests assert by panicking, and these children panic on purpose"
 )]
 
-automod::dir!("tests/it");
+mod children;
+mod hang;
+mod history;
+mod limits;
+mod order;
+mod panics;
+mod strategies;
+mod stuck;
+mod support;
+mod tree;

@@ -1,3 +1,6 @@
 //! Tests the readers and writers of configuration files.
 
-automod::dir!("tests/it");
+mod deploy;
+mod devices;
+mod liveness;
+mod site_files;

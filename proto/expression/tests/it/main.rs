@@ -1,3 +1,6 @@
 //! Tests the expression language through its public interface.
 
-automod::dir!("tests/it");
+mod computed;
+mod evaluation;
+mod site;
+mod totality;

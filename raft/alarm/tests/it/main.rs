@@ -6,6 +6,7 @@
     reason = "an unreadable script fails its test; only the test reads files"
 )]
 
+mod properties;
+mod repeats;
+mod rows;
 mod script;
-
-automod::dir!("tests/it");

@@ -3,5 +3,7 @@
 #[path = "../../../src/effort.rs"]
 #[expect(unreachable_pub, reason = "the file is shared with other crates")]
 mod effort;
-
-automod::dir!("tests/it");
+mod failover;
+mod mutations;
+mod repeatable;
+mod seeds;
