@@ -11,14 +11,12 @@
 
   const first = $derived(describeAlarm(flood.first, page.config.site));
   const owner = $derived(controllingNode(flood.first, page.site.cluster));
+  const age = $derived(formatAge(page.site.ms - flood.beganMs));
 </script>
 
 <section class="card" aria-label="Flood">
   <div>
-    <h2>
-      Flood: {flood.count} alarms in {formatAge(page.site.ms - flood.beganMs)}, {flood.areaCount} of them
-      in {flood.area}.
-    </h2>
+    <h2>Flood: {flood.count} alarms in {age}, {flood.areaCount} of them in {flood.area}.</h2>
     <p>
       Begin with the first one: <b>{first.displayName}</b> at <span>{first.source}</span>, {formatWhen(
         flood.beganMs,
