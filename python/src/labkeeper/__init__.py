@@ -50,7 +50,7 @@ from .errors import (
 from .tables import Gap, History, Readings, Update
 from .types import Alarm, Holder, Outcome, Ramp, RampStatus, Reading, Setpoint, SetpointLoss, Value
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 __all__ = [
     "Alarm",

@@ -211,6 +211,7 @@ fn each_feature_level_has_its_own_format() {
         (FeatureLevel::Two, 5),
         (FeatureLevel::Three, 6),
         (FeatureLevel::Four, 7),
+        (FeatureLevel::Five, 8),
     ] {
         let bytes = encode(&Dump {
             feature_level: level,

@@ -21,7 +21,7 @@ use tempfile::TempDir;
 const PORTS: (u16, u16, u16) = (7600, 7680, 7699);
 
 /// The newest feature level of this build.
-pub const NEWEST_LEVEL: u32 = 4;
+pub const NEWEST_LEVEL: u32 = 5;
 
 /// A released version.
 #[derive(Clone, Copy, Debug)]
@@ -51,6 +51,12 @@ pub const V0_3: Release = Release {
     version: "0.3.0",
     level: 3,
     variable: "LABKEEPER_RELEASED_0_3",
+};
+/// Version 0.4.0.
+pub const V0_4: Release = Release {
+    version: "0.4.0",
+    level: 4,
+    variable: "LABKEEPER_RELEASED_0_4",
 };
 
 impl Release {

@@ -4,8 +4,9 @@
 //! ```text
 //!   initialized by 0.1 ──► level 1 ──┐
 //!   initialized by 0.2 ──► level 2 ──┤
-//!   initialized by 0.3 ──► level 3 ──┴── RaiseFeatureLevel, once every node supports level 4 ──► level 4
-//!   initialized by this version ───────────────────────────────────────────────────────────────► level 4
+//!   initialized by 0.3 ──► level 3 ──┤
+//!   initialized by 0.4 ──► level 4 ──┴── RaiseFeatureLevel, once every node supports it ──► level 5
+//!   initialized by this version ──────────────────────────────────────────────────────────► level 5
 //! ```
 //!
 //! Every version that supports a feature level can run a site at that level. So anything that an
@@ -36,13 +37,15 @@ pub enum FeatureLevel {
     Three = 3,
     /// The additions of version 0.4.
     Four = 4,
+    /// The additions of version 0.5.
+    Five = 5,
 }
 
 impl FeatureLevel {
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self::Four;
+    pub const NEWEST: Self = Self::Five;
     /// Every level that this version supports.
-    pub const ALL: [Self; 4] = [Self::One, Self::Two, Self::Three, Self::Four];
+    pub const ALL: [Self; 5] = [Self::One, Self::Two, Self::Three, Self::Four, Self::Five];
 
     #[must_use]
     pub const fn number(self) -> u32 {
