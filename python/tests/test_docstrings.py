@@ -110,7 +110,7 @@ EXAMPLES = sorted({call.__doc__: name for name, call in reversed(CALLS.items())}
 
 
 def documented_parameters(docstring: str) -> set[str]:
-    if other := re.search(r"has the parameters of `([\w.]+)`", docstring):
+    if other := re.search(r"has the parameters of `([\w.]+)`", " ".join(docstring.split())):
         return documented_parameters(inspect.getdoc(pkgutil.resolve_name(other[1])))
     section = re.search(r"^Args:\n((?: .*\n?)+)", docstring, re.MULTILINE)
     return set(re.findall(r"^    \**(\w+): \S", section[1], re.MULTILINE)) if section else set()
