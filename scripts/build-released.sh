@@ -9,6 +9,7 @@ declare -A commits=(
     [0.1.0]=03859b5de546c0ad497c81dededae86696329b27
     [0.2.0]=727cd8eefc0264d3abea65db4a405da6eff8dc3c
     [0.3.0]=63e25bb14c49073b578747b55b82e947235d3019
+    [0.4.0]=5393165bb2d466f0b6864a8e9799232824400f85
 )
 out=$PWD/target/released
 

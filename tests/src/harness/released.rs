@@ -155,7 +155,40 @@ pub const SNAPSHOT_0_3: StoredSite = StoredSite {
     ..SITE_0_3
 };
 
+/// The site of 0.3.0 after its upgrade to 0.4.0 and level 4. It was stopped on 2027-01-01 at
+/// 21:01:11 UTC. Its log has no snapshot. The code of its program and its actor is not installed.
+pub const SITE_0_4: StoredSite = StoredSite {
+    release: V0_4,
+    archives: &["site.tar.xz"],
+    ended_unix_ms: 1_798_837_271_000,
+    // Chiller 1's setpoint (12.5) and the furnace's first two setpoints (250 and 42).
+    devices: &[
+        (7700, 10, &[0x4148, 0x0000]),
+        (7702, 0, &[0x0000, 0x437a, 0x0000, 0x4228]),
+    ],
+};
+
+/// The same site four minutes later, with a login provider, a paired host, an audit archive and a
+/// snapshot.
+pub const SNAPSHOT_0_4: StoredSite = StoredSite {
+    archives: &["site.tar.xz", "snapshot.tar.xz"],
+    ended_unix_ms: 1_798_837_525_200,
+    ..SITE_0_4
+};
+
 impl StoredSite {
+    /// Returns the site after an hour without power, in which its devices lost their setpoints.
+    #[must_use]
+    pub const fn after_outage(self) -> Self {
+        const HOUR_MS: i64 = 3_600_000;
+
+        Self {
+            ended_unix_ms: self.ended_unix_ms + HOUR_MS,
+            devices: &[],
+            ..self
+        }
+    }
+
     /// Unpacks the site and starts its devices in their last state. Does not start the nodes.
     ///
     /// # Errors

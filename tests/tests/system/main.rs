@@ -64,6 +64,7 @@ mod recovery;
 mod reinitialized_site;
 mod released;
 mod released_files;
+mod released_level_4;
 mod released_program;
 mod released_promises;
 mod released_sites;

@@ -2,7 +2,7 @@
 //! this file lists the CRC-32 of each.
 
 use crate::released::assert_unedited;
-use labkeeper_tests::harness::released::{V0_2, V0_3};
+use labkeeper_tests::harness::released::{V0_2, V0_3, V0_4};
 
 const CHECKSUMS_0_2: &[(&str, u32)] = &[
     ("expected/access.json", 0xc006efc7),
@@ -88,6 +88,65 @@ const CHECKSUMS_0_3: &[(&str, u32)] = &[
     ("snapshot.tar.xz", 0x4287cba6),
 ];
 
+const CHECKSUMS_0_4: &[(&str, u32)] = &[
+    ("expected/access.json", 0xf060053f),
+    ("expected/alarms-all.json", 0x84a4a671),
+    ("expected/audit-ls.json", 0xcea96063),
+    ("expected/cluster-status.json", 0x037ed205),
+    ("expected/commands.json", 0xdd9580d7),
+    ("expected/history.csv.xz", 0xa3e1d570),
+    ("expected/interlocks.json", 0x850794f7),
+    ("expected/logbook-show-2.json", 0x371a5367),
+    ("expected/logbook.csv", 0x897935ff),
+    ("expected/preset-list.json", 0xd377f6d2),
+    ("expected/preset-night.json", 0xc7c011ee),
+    ("expected/restores.json", 0xf09d6c68),
+    ("expected/run-1.csv", 0x9c67c0f0),
+    ("expected/run-1.json", 0xd4327295),
+    ("expected/run-2.json", 0xca4c14ca),
+    ("expected/run-2.parquet", 0xedf18d36),
+    ("expected/run-3.csv", 0x3fb881e3),
+    ("expected/run-3.json", 0xa99d47d8),
+    ("expected/runs-queue.json", 0x49ce9d48),
+    ("expected/runs.json", 0x01534aed),
+    ("expected/screen-history-stand.json", 0x6af5fb4c),
+    ("expected/screens/screens.lock", 0x1fb87394),
+    ("expected/screens/stand.svg", 0x0c057e8e),
+    ("expected/screens/stand.toml", 0xfb840603),
+    ("expected/site-show.json", 0xd33bc4bb),
+    ("expected/site.toml", 0x9002a1ee),
+    ("expected/snapshot/audit-last.json", 0xb92916bc),
+    ("expected/snapshot/oidc.json", 0x3822659c),
+    ("expected/snapshot/secrets.json", 0x8c38b8ad),
+    ("expected/tokens.json", 0x00bce0e5),
+    ("expected/users.json", 0x7651b9eb),
+    ("operator.token", 0xa90ac0b4),
+    ("promises/answers.txt", 0x9651dba8),
+    ("promises/closed-answers.txt", 0x1571f34d),
+    ("promises/closed-command-line.txt", 0x6fda0655),
+    ("promises/closed-figures.txt", 0xeb054203),
+    ("promises/command-line.txt", 0x532fc226),
+    ("promises/errors.txt", 0xd65f0a8e),
+    ("promises/figures.txt", 0x913a70b3),
+    ("promises/flags.txt", 0x7669d7cc),
+    ("promises/level-3-answers.txt", 0x6f5425bb),
+    ("promises/level-3-command-line.txt", 0xfddc84a5),
+    ("promises/level-4-answers.txt", 0xb35e2823),
+    ("promises/level-4-command-line.txt", 0xa94d99f8),
+    ("promises/messages.txt", 0xf8adc2ce),
+    ("promises/node.toml", 0xd8440c4e),
+    ("promises/outage-answers.txt", 0x79b1516a),
+    ("promises/outage-command-line.txt", 0x777fa1b3),
+    ("promises/protocol.txt", 0x245a9d89),
+    ("promises/python.txt", 0x76616e7a),
+    ("promises/routes.txt", 0x6b44eceb),
+    ("promises/site.toml", 0xb7310956),
+    ("promises/tag-figures.txt", 0xfebb65ae),
+    ("site.lkb", 0x8eaab8a3),
+    ("site.tar.xz", 0x34d616cb),
+    ("snapshot.tar.xz", 0x118009f6),
+];
+
 #[test]
 fn files_of_0_2_0_are_never_edited() {
     assert_unedited(V0_2, CHECKSUMS_0_2);
@@ -96,4 +155,9 @@ fn files_of_0_2_0_are_never_edited() {
 #[test]
 fn files_of_0_3_0_are_never_edited() {
     assert_unedited(V0_3, CHECKSUMS_0_3);
+}
+
+#[test]
+fn files_of_0_4_0_are_never_edited() {
+    assert_unedited(V0_4, CHECKSUMS_0_4);
 }

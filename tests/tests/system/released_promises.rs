@@ -11,7 +11,7 @@ use labkeeper_tests::harness::auth::PASSWORD;
 use labkeeper_tests::harness::cli::Program;
 use labkeeper_tests::harness::client::quality;
 use labkeeper_tests::harness::compatibility::{self, InterfaceLines};
-use labkeeper_tests::harness::released::{SITE_0_2, SITE_0_3};
+use labkeeper_tests::harness::released::{SITE_0_2, SITE_0_3, SNAPSHOT_0_4};
 use labkeeper_tests::harness::{cli, released, wait};
 use labkeeper_tests::{Client, Cluster, repo};
 use serde_json::{Value, json};
@@ -34,6 +34,19 @@ fn no_released_error_code_is_removed() -> anyhow::Result<()> {
             .map(|(code, name, ..)| format!("{code} {name}"))
             .collect(),
     )
+}
+
+/// The audit chain hashes these wordings, so a change would break the chains of existing sites.
+#[test]
+fn no_released_message_changes_its_pinned_wording() -> anyhow::Result<()> {
+    let pinned = std::fs::read_to_string(repo::root().join("proto/model/src/message/pinned.txt"))?;
+    let messages = pinned
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .map(str::to_owned)
+        .collect();
+
+    compatibility::check_against_releases("messages.txt", &messages)
 }
 
 /// The commands to run, in order and with `--json`, against the site that 0.1.0 stored. FILE is its
@@ -218,6 +231,33 @@ const LEVEL_4_COMMANDS: &[&str] = &[
     "cluster voters reset",
     "site pull FILE",
     "oidc show",
+];
+
+/// The same for the site of 0.4.0 after an outage. It has a paused program, a login provider and an
+/// audit archive.
+const OUTAGE_COMMANDS: &[&str] = &[
+    "outage",
+    "runs queue",
+    "runs ls --program curve",
+    "runs show 1",
+    "runs show 4",
+    "runs wait 1",
+    "runs follow 1",
+    "runs pause desk/curve",
+    "runs start desk/curve points=2 --queue",
+    "runs edit 5 points=3 --position 1",
+    "runs stop 5",
+    "runs resume desk/curve",
+    "oidc show",
+    "oidc grant /lab/furnace operator",
+    "oidc revoke /lab/furnace",
+    "oidc set http://127.0.0.1:7690 --client-id labkeeper --keep-secret",
+    "oidc rm",
+    "secret ls",
+    "audit ls --from 1 --limit 5",
+    "backup DIR/new.lkb",
+    "backup verify DIR/new.lkb",
+    "outage end program/curve",
 ];
 
 /// Returns the exit status of each command and the keys that it prints. A command that prompts for
@@ -458,6 +498,20 @@ const LEVEL_4_GET_PATHS: &[&str] = &[
     "/api/v1/runs/record?id=1",
     "/api/v1/runs/record?id=99",
     "/api/v1/runs/rows?run=1",
+    "/api/v1/site/versions",
+];
+
+/// The same for the site of 0.4.0 after an outage, with an administrator's token.
+const OUTAGE_GET_PATHS: &[&str] = &[
+    "/api/v1/outage",
+    "/api/v1/programs",
+    "/api/v1/runs/list",
+    "/api/v1/runs/record?id=1",
+    "/api/v1/runs/rows?run=1",
+    "/api/v1/runs?device=curve",
+    "/api/v1/oidc",
+    "/api/v1/access",
+    "/api/v1/access/me",
     "/api/v1/site/versions",
 ];
 
@@ -726,6 +780,54 @@ async fn no_released_interface_of_a_site_at_level_4_is_removed() -> anyhow::Resu
             )
             .await?,
         ),
+    ])?;
+    cluster.finish()
+}
+
+/// Serves the discovery document of the provider in the site of 0.4.0, until the test ends.
+async fn start_login_provider() -> anyhow::Result<()> {
+    let address = "127.0.0.1:7690";
+    let url = format!("http://{address}");
+    let document = json!({
+        "issuer": url,
+        "authorization_endpoint": url,
+        "token_endpoint": url,
+        "jwks_uri": url,
+    });
+
+    let listener = tokio::net::TcpListener::bind(address).await?;
+    let router = axum::Router::new().fallback(move || std::future::ready(document.to_string()));
+    tokio::spawn(axum::serve(listener, router).into_future());
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_released_interface_of_a_program_outage_or_provider_is_removed() -> anyhow::Result<()> {
+    let (_exclusive, mut cluster) = SNAPSHOT_0_4.after_outage().reopen().await?;
+    let program = released::command_line(&mut cluster)?;
+    let socket = cluster.nodes[0].admin_sock().display().to_string();
+    start_login_provider().await?;
+
+    wait::until(
+        "a paused run that has lost its setpoint",
+        wait::SOON,
+        || async {
+            let outage = program.run(&socket, &["outage", "--json"]).await?.json()?;
+            ensure!(outage["work"][0]["difference_count"] == 1, "{outage}");
+            Ok(())
+        },
+    )
+    .await?;
+
+    let create_token = ["token", "create", "--site", "--json", "test", "admin"];
+    let token = program.run(&socket, &create_token).await?.text("token")?;
+    let client = cluster.nodes[0].client.with_token(&token).without_tls();
+
+    let answers = response_interface(&client, OUTAGE_GET_PATHS).await?;
+    let outputs = cli_interface(&program, &socket, cluster.dir(), OUTAGE_COMMANDS).await?;
+    check_all([
+        ("outage-answers.txt", answers),
+        ("outage-command-line.txt", outputs),
     ])?;
     cluster.finish()
 }

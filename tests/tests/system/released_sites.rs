@@ -8,12 +8,13 @@ use crate::released::{
     RECORDED_OUTPUTS, RecordedOutput, check_outputs_match, expect_compatible, expected, remove_key,
     remove_outages, restart, retain_alarms,
 };
+use crate::released_level_4;
 use anyhow::{Context as _, ensure};
 use labkeeper_tests::Cluster;
 use labkeeper_tests::harness::cli::{CliOutput, Program};
 use labkeeper_tests::harness::released::{
-    self, NEWEST_LEVEL, Release, SITE_0_2, SITE_0_3, SNAPSHOT_0_2, SNAPSHOT_0_3, StoredSite, V0_2,
-    V0_3,
+    self, NEWEST_LEVEL, Release, SITE_0_2, SITE_0_3, SITE_0_4, SNAPSHOT_0_2, SNAPSHOT_0_3,
+    SNAPSHOT_0_4, StoredSite, V0_2, V0_3, V0_4,
 };
 use labkeeper_tests::harness::wait;
 use serde_json::{Value, json};
@@ -113,6 +114,24 @@ const DATA_0_3: ReleasedData = ReleasedData {
     ),
 };
 
+const DATA_0_4: ReleasedData = ReleasedData {
+    release: V0_4,
+    site: SITE_0_4,
+    snapshot: SNAPSHOT_0_4,
+    passphrase: "released-0.4-passphrase",
+    history: &[(
+        "history.csv.xz",
+        "history cryo/calc/rise desk/counter/number furnace/furnace-1/zone2_setpoint \
+         --from 2027-01-01T21:00:45Z --to 2027-01-01T21:01:00Z --csv",
+    )],
+    executed: (
+        "set furnace/furnace-1/zone2_setpoint 42 --wait verified \
+         --id 3933a48d-df8f-591b-bd37-8044156c9cad",
+        10,
+        3730,
+    ),
+};
+
 impl ReleasedData {
     /// Returns the outputs in `lists` that were recorded for this release. `released_files.rs`
     /// fails if one of its files is lost.
@@ -126,7 +145,7 @@ impl ReleasedData {
 }
 
 /// A CLI that is connected to the first node's `admin.sock`.
-struct Admin {
+pub(crate) struct Admin {
     data: &'static ReleasedData,
     program: Program,
     socket: String,
@@ -182,7 +201,28 @@ impl Admin {
             .await
     }
 
-    async fn json(&self, line: &str) -> anyhow::Result<Value> {
+    /// Fails unless each command prints what the release printed.
+    pub(crate) async fn check_outputs(&self, outputs: &[RecordedOutput]) -> anyhow::Result<()> {
+        let release = self.data.release;
+        check_outputs_match(release, outputs, |_| {}, &self.program, &self.socket).await
+    }
+
+    /// Fails unless a download of the run has the same bytes as `file` in `expected/`.
+    pub(crate) async fn check_download(&self, run: &str, file: &str) -> anyhow::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join(file).display().to_string();
+        let args = ["runs", "download", run, "--out", &path];
+        self.program.run(&self.socket, &args).await?.with_code(0)?;
+
+        let stored = self.data.release.folder().join("expected").join(file);
+        ensure!(
+            std::fs::read(path)? == std::fs::read(stored)?,
+            "{file} differs"
+        );
+        Ok(())
+    }
+
+    pub(crate) async fn json(&self, line: &str) -> anyhow::Result<Value> {
         self.run(&format!("{line} --json"))
             .await?
             .with_code(0)?
@@ -209,6 +249,9 @@ async fn check_state_at_level(level: u32, admin: &Admin) -> anyhow::Result<()> {
         .iter()
         .for_each(|path| remove_key(document, path));
         remove_outages(document);
+        if release.level >= 4 {
+            released_level_4::remove_absent_devices(document);
+        }
         // A higher feature level may add kinds of alarms.
         retain_alarms(document, &|name| {
             level == release.level || old_alarms.contains(&name.to_string())
@@ -254,6 +297,9 @@ async fn check_state_at_level(level: u32, admin: &Admin) -> anyhow::Result<()> {
         );
     }
     check_screens_and_logbook(admin).await?;
+    if release.level >= 4 {
+        released_level_4::check_runs_and_actor(admin).await?;
+    }
     check_audit_continues(admin).await
 }
 
@@ -295,7 +341,7 @@ async fn check_screens_and_logbook(admin: &Admin) -> anyhow::Result<()> {
 /// that the chain is intact.
 async fn check_audit_continues(admin: &Admin) -> anyhow::Result<()> {
     let before: Vec<Value> = serde_json::from_str(&expected(admin.data.release, "audit-ls.json")?)?;
-    let current = admin.json("audit ls --limit 1000").await?;
+    let current = admin.json("audit ls --from 1 --limit 1000").await?;
     let first = before[0]["number"].as_u64().context("an entry number")? as usize - 1;
     let stored = current
         .as_array()
@@ -410,6 +456,11 @@ async fn log_of_0_3_0_shows_the_same_state_at_both_levels_and_continues() -> any
     open_log(&DATA_0_3).await
 }
 
+#[tokio::test]
+async fn log_of_0_4_0_shows_the_same_state_at_both_levels_and_continues() -> anyhow::Result<()> {
+    open_log(&DATA_0_4).await
+}
+
 async fn open_log(data: &'static ReleasedData) -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = data.site.reopen().await?;
     let admin = Admin::of(&mut cluster, data)?;
@@ -439,10 +490,18 @@ async fn snapshot_of_0_3_0_shows_the_same_state_and_continues() -> anyhow::Resul
     open_snapshot(&DATA_0_3).await
 }
 
+#[tokio::test]
+async fn snapshot_of_0_4_0_shows_the_same_state_and_continues() -> anyhow::Result<()> {
+    open_snapshot(&DATA_0_4).await
+}
+
 async fn open_snapshot(data: &'static ReleasedData) -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = data.snapshot.reopen().await?;
     let admin = Admin::of(&mut cluster, data)?;
     check_state_at_level(data.release.level, &admin).await?;
+    if data.release.level >= 4 {
+        released_level_4::check_snapshot_additions(&admin).await?;
+    }
     make_changes(&admin, 1).await?;
     raise_level(&admin).await?;
     restart(&mut cluster).await?;
@@ -450,6 +509,9 @@ async fn open_snapshot(data: &'static ReleasedData) -> anyhow::Result<()> {
         check_changes_are_kept(&admin)
     })
     .await?;
+    if data.release.level >= 4 {
+        released_level_4::check_snapshot_additions(&admin).await?;
+    }
     admin
         .json(&format!("set {TAG} 14.5 --wait verified"))
         .await?;
@@ -464,6 +526,11 @@ async fn backup_of_0_2_0_is_restored_with_its_keys_and_continues() -> anyhow::Re
 #[tokio::test]
 async fn backup_of_0_3_0_is_restored_with_its_keys_and_continues() -> anyhow::Result<()> {
     restore_backup(&DATA_0_3).await
+}
+
+#[tokio::test]
+async fn backup_of_0_4_0_is_restored_with_its_keys_and_continues() -> anyhow::Result<()> {
+    restore_backup(&DATA_0_4).await
 }
 
 async fn restore_backup(data: &'static ReleasedData) -> anyhow::Result<()> {
@@ -510,6 +577,9 @@ async fn restore_backup(data: &'static ReleasedData) -> anyhow::Result<()> {
     )
     .await?;
     check_screens_and_logbook(&admin).await?;
+    if data.release.level >= 4 {
+        released_level_4::check_restored_runs_and_actor(&admin).await?;
+    }
     assert_eq!(
         admin.json("cluster level").await?["level"],
         json!(NEWEST_LEVEL)
