@@ -72,8 +72,9 @@ def start_wine():
 
 
 class Computer:
-    def __init__(self, folder: Path) -> None:
-        self.dir, self.port = folder, free_port()
+    def __init__(self, folder: Path, port: int | None = None) -> None:
+        self.dir = folder
+        self.port = port or free_port()
         self.address, self.state, self.instrument = (
             f"127.0.0.1:{self.port}",
             folder / "heater.state",

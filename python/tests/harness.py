@@ -55,14 +55,14 @@ def ignore_host_fonts_and_locale() -> None:
     locale.setlocale(locale.LC_ALL, "")
 
 
-def released_program():
-    """Returns the binary of version 0.3.0, or skips the test."""
-    chosen, built = (
-        os.environ.get("LABKEEPER_RELEASED_0_3"),
-        ROOT / "target/released/labkeeper-0.3.0",
-    )
+def released_program(version):
+    """Returns the binary of a release, or skips the test."""
+    variables = {"0.3.0": "LABKEEPER_RELEASED_0_3", "0.4.0": "LABKEEPER_RELEASED_0_4"}
+    chosen = os.environ.get(variables[version])
+    built = ROOT / f"target/released/labkeeper-{version}"
     if not chosen and not built.exists():
-        raise SkipTest("it needs version 0.3.0; run `make released`")
+        raise SkipTest(f"it needs version {version}; run `make released`")
+
     return chosen or str(built)
 
 

@@ -1,4 +1,4 @@
-"""A rolling upgrade from version 0.3.0, as the manual describes it, while clients send commands and
+"""A rolling upgrade from a release, as the manual describes it, while clients send commands and
 a program is in the middle of a run.
 """
 
@@ -65,8 +65,10 @@ def upgrade(site, node):
 
 
 @pytest.mark.timeout(900)
-def test_rolling_upgrade_loses_no_command_and_keeps_a_run(tmp_path, monkeypatch):
-    released, package = released_program(), old_package("0.3.0", tmp_path)
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
+def test_rolling_upgrade_loses_no_command_and_keeps_a_run(version, tmp_path, monkeypatch):
+    released = released_program(version)
+    package = old_package(version, tmp_path)
     drivers, file, token = (
         {"LABKEEPER_DRIVERS": str(tmp_path / "drivers")},
         tmp_path / "old.toml",

@@ -248,7 +248,7 @@ def test_timer_reports_that_it_needs_level_4(tmp_path, project):
         nodes=1,
         node_toml=LONG_LEASE,
         env=env,
-        program=released_program(),
+        program=released_program("0.3.0"),
     )
     with site, labkeeper.Lab(site.endpoints, timeout=30) as lab:
         good(

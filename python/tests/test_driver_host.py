@@ -21,6 +21,7 @@ from conftest import LONG_LEASE
 from harness import PROGRAM, Site, released_program, until
 from rigging import HEAD, good, seen, tool
 from test_driver_deploy import write_wheel
+from test_released import old_package
 
 import labkeeper
 from labkeeper._first_contact import find_node
@@ -379,7 +380,7 @@ def test_node_of_0_3_0_uses_the_host_and_keeps_it_after_an_upgrade(pc, tmp_path)
     # Version 0.3.0 does not know a relative tolerance.
     text = re.sub(r", relative = [\d.e-]+", "", site_text(pc))
     site = Cluster(
-        released_program(), tmp_path, text, ["lab-a"], simulate=False, node_toml=LONG_LEASE
+        released_program("0.3.0"), tmp_path, text, ["lab-a"], simulate=False, node_toml=LONG_LEASE
     )
     with pc.hosting("heater"), site, client(site) as lab:
         assert_controls(lab, pc, 1)
@@ -393,6 +394,39 @@ def test_node_of_0_3_0_uses_the_host_and_keeps_it_after_an_upgrade(pc, tmp_path)
         node.start()
         until(lambda: HostFiles(pc.state).read_claim().site, "the host has stored the site")
         assert_controls(lab, pc, 2)
+
+
+def test_paired_host_of_0_4_0_keeps_its_driver_while_both_sides_are_upgraded(pc, tmp_path):
+    released = released_program("0.4.0")
+    package = old_package("0.4.0", tmp_path)
+    site = Site(tmp_path, HEAD, nodes=1, node_toml=LONG_LEASE, closed=True, program=released)
+
+    with site, client(site) as lab:
+        pc.use_token(site, admin_token(site))
+        current_env = pc.env
+        pc.env = current_env | package
+        pc.pair()
+        pc.write_driver()
+
+        with pc.hosting():
+            deploy(pc)
+            assert_controls(lab, pc, 1)
+
+            node = site.nodes["lab-a"]
+            node.process.terminate()
+            node.process.wait(60)
+            node.program = site.program = PROGRAM
+            node.start()
+            assert_controls(lab, pc, 2)
+
+            site.cli("cluster", "level", "raise")
+            assert_controls(lab, pc, 3)
+            old_pid = good(lab, PID)
+
+        pc.env = current_env
+        with pc.hosting():
+            good(lab, PID, lambda pid: pid != old_pid)
+            assert_controls(lab, pc, 4)
 
 
 def test_output_never_raises(pc):

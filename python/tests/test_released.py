@@ -19,7 +19,11 @@ from rigging import RIG, good, recorder, site_toml, tool
 import labkeeper
 
 # The environment variables that override the paths of the released wheels.
-WHEELS = {"0.2.0": "LABKEEPER_RELEASED_0_2_WHEEL", "0.3.0": "LABKEEPER_RELEASED_0_3_WHEEL"}
+WHEELS = {
+    "0.2.0": "LABKEEPER_RELEASED_0_2_WHEEL",
+    "0.3.0": "LABKEEPER_RELEASED_0_3_WHEEL",
+    "0.4.0": "LABKEEPER_RELEASED_0_4_WHEEL",
+}
 # The site time at which the node in run.tar.xz was killed, and the random amount that its run had
 # drawn.
 RUN_KILLED_UNIX_MS, RUN_AMOUNT = 1_798_528_143_100, 298_099
@@ -56,6 +60,12 @@ if labkeeper.__version__ != "0.2.0":
     assert lab.restore_preset("night").state == "done" and lab.until(LEVEL, near=1, within=0) == 1
     lab.save_screen("rack", f'[[cards]]\\ntype = "trend"\\ntraces = [{{ tag = "{LEVEL}" }}]')
     assert LEVEL in lab.screen("rack").text
+
+if labkeeper.__version__ not in ("0.2.0", "0.3.0"):
+    with lab.record_run("scan", {"points": 1}) as run:
+        run.record(level=lab.measure(LEVEL))
+    assert [(record.id, record.state) for record in lab.runs("scan")] == [(run.id, "done")]
+    assert list(lab.load_run(run.id).to_pandas().level) == [1]
 
 async def main():
     async with labkeeper.aio.connect(timeout=60) as lab:
@@ -136,7 +146,7 @@ def test_a_driver_that_a_release_installed_runs_under_this_build(
 
 
 @pytest.mark.filterwarnings("ignore::labkeeper.ClockWarning")
-@pytest.mark.parametrize("runtime", ["0.3.0", "current"])
+@pytest.mark.parametrize("runtime", ["0.3.0", "0.4.0", "current"])
 def test_run_of_0_3_0_resumes_without_repeating_a_write(runtime: str, tmp_path: Path) -> None:
     """The run's first steps are in a snapshot, and the others in the log. The program is
     `dosing/dosing.py` in the archive.

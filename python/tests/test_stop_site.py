@@ -210,7 +210,7 @@ def test_lost_lease_stops_a_move_which_its_echo_does_not_verify(tmp_path):
 def test_mixed_site_stops_ramps_and_claims_no_other_stop(tmp_path):
     site = Site(tmp_path, on_free_ports(AXIS.replace(MOVE_KEYS, "")), nodes=2, node_toml=LONG_LEASE)
     old, new = site.nodes.values()
-    old.program = released_program()
+    old.program = released_program("0.3.0")
     with site, settled(site) as lab:
         lab.set(TARGET, 9, wait="written")
         (tmp_path / "moves.toml").write_text(site.text + MOVE_KEYS)

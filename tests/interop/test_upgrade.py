@@ -26,7 +26,7 @@ INTERLOCK = (
 def site(tmp_path):
     site = Site(tmp_path, "", nodes=1, node_toml=LONG_LEASE)
     node, site.file = site.nodes["lab-a"], tmp_path / "imported.toml"
-    node.program = released_program()
+    node.program = released_program("0.3.0")
     with site:
         node.process.terminate()
         node.process.wait()
@@ -43,7 +43,7 @@ def test_secop_import_is_verified_at_level_3_and_stopped_at_level_4(site, tmp_pa
         site.file.write_text(peer.site_toml(with_tags=False))
         subprocess.run(
             [
-                released_program() if is_old_import else PROGRAM,
+                released_program("0.3.0") if is_old_import else PROGRAM,
                 "site",
                 "import",
                 site.file,
