@@ -12,6 +12,7 @@ use crate::driver::{
 };
 use crate::link::Link;
 use crate::scale::Scale;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::site::{
     DriverKind, ElementType, Labels, Limits, ServerOptions, TagSpec, ValueType, VariableSource,
 };
@@ -226,7 +227,7 @@ pub(crate) async fn convert(
         return conversion(tag);
     }
     let array_tag = tag.clone();
-    tokio::task::spawn_blocking(move || conversion(&array_tag))
+    spawn_blocking(move || conversion(&array_tag))
         .await
         .unwrap_or_else(|error| misfit(tag, &error.to_string()))
 }

@@ -12,6 +12,7 @@ use crate::reserve;
 use labkeeper_api::status::StatusSource;
 use labkeeper_config::NodeConfig;
 use labkeeper_host::hang::BACKUP_DISK;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_host::{clock, slowest_sync};
 use labkeeper_machine::text::MESSAGE_LEN_MAX;
 use labkeeper_model::{CommandId, ErrorCode, Name, Timestamp};
@@ -22,7 +23,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 /// The interval between checks for a due backup, and the delay before the first one. The delay

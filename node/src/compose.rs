@@ -39,6 +39,7 @@ use labkeeper_config::NodeConfig;
 use labkeeper_field::execute::reporter;
 use labkeeper_field::lease::{leader, session};
 use labkeeper_field::segment::{manager, probes};
+use labkeeper_host::task::spawn;
 use labkeeper_host::{StartError, shutdown_signal};
 use labkeeper_outputs::notify;
 use labkeeper_supervision::{ChildSpec, OnGiveUp, Strategy, SupervisorSpec, System};
@@ -91,7 +92,7 @@ async fn run_tree(config: NodeConfig) -> Result<(), StartError> {
         .map_err(|error| StartError::internal(error.to_string()))?;
     node.expose_tree(system);
     let stop = CancellationToken::new();
-    let mut running = tokio::spawn(root.run(stop.clone()));
+    let mut running = spawn(root.run(stop.clone()));
     let result = tokio::select! {
         () = shutdown_signal() => Ok(()),
         fault = node.cluster.fatal() => Err(StartError::new(fault.code, fault.message)),

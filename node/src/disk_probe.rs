@@ -6,12 +6,13 @@
 
 use labkeeper_config::Timing;
 use labkeeper_host::slowest_sync;
+use labkeeper_host::task::spawn_blocking;
 use std::path::Path;
 
 /// Measures the disk under `dir` in the background, and warns if it is too slow for the timing.
 pub fn spawn(dir: &Path, timing: Timing) {
     let dir = dir.to_owned();
-    tokio::task::spawn_blocking(move || match slowest_sync(&dir) {
+    spawn_blocking(move || match slowest_sync(&dir) {
         Ok(slowest) => {
             tracing::debug!("disk probe: the slowest sync took {slowest:.1?}");
             if let Some(warning) = timing.slow_disk_warning(slowest) {

@@ -4,6 +4,7 @@
 use labkeeper_disk::files;
 use labkeeper_drivers::capabilities;
 use labkeeper_host::resolver;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_machine::Machine;
 use labkeeper_model::NodeId;
 use labkeeper_model::site::Fencing;
@@ -12,7 +13,6 @@ use labkeeper_supervision::{ChildError, Context};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 const FILE: &str = "host-addresses";

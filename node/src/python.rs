@@ -5,6 +5,7 @@
 use labkeeper_config::NodeConfig;
 use labkeeper_drivers::python::{InstalledDrivers, ProgramCredentials, PythonAccess};
 use labkeeper_field::segment::context::OwnerContext;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_machine::{DRIVER_DIGESTS_MAX, FeatureLevel, LogCommand, NodeInfo};
 use labkeeper_outputs::secret;
 use labkeeper_raft::Cluster;
@@ -86,7 +87,7 @@ pub(crate) async fn report_installed_code(
 
 async fn report_if_changed(context: &OwnerContext) -> Result<(), ChildError> {
     let installed = context.python.installed.clone();
-    let digests = tokio::task::spawn_blocking(move || installed.digests()).await??;
+    let digests = spawn_blocking(move || installed.digests()).await??;
     if digests.len() > DRIVER_DIGESTS_MAX {
         return Err(format!("more than {DRIVER_DIGESTS_MAX} versions are installed; delete the directories of old ones").into());
     }

@@ -8,6 +8,7 @@
 //!   free:  0 ── startup waits ── 4 MiB ── the reserve is released ── 64 MiB ── no change ── 128 MiB ── it grows to 256 MiB
 //! ```
 
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::ErrorCode;
 use labkeeper_supervision::{ChildError, Context};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
@@ -42,8 +43,7 @@ pub(crate) async fn run(data_dir: PathBuf, ctx: Context) -> Result<(), ChildErro
         .is_some()
     {
         let dir = data_dir.clone();
-        let result =
-            tokio::task::spawn_blocking(move || adjust_reserve(&dir, free_bytes(&dir)?)).await?;
+        let result = spawn_blocking(move || adjust_reserve(&dir, free_bytes(&dir)?)).await?;
         if let (Err(error), false) = (&result, has_failed) {
             tracing::warn!(%error, "cannot maintain the disk reserve under {}", data_dir.display());
         }

@@ -9,20 +9,20 @@
 //! The decisions are made elsewhere. The scheduler decides whether a device is available. The
 //! driver calls the guard and interprets a refused claim.
 
+use super::erased_driver::ErasedRequest;
 use super::queues::{ProbeJob, ReadJob, WriteJob, WriteReceipt};
 use super::task::BusLoop;
 use super::timer::now;
 use super::write_trace::{PendingWrite, WriteEntry, WriteStatus};
 use crate::driver::{
-    ActionStep, Change, Delivery, Driver, DriverError, NotSentReason, ReadRequest, Reading,
-    WriteError, WriteRequest,
+    ActionStep, Change, Delivery, DriverError, NotSentReason, Reading, WriteError, WriteRequest,
 };
 use crate::send_permit::SendPermit;
 use labkeeper_model::{Name, Sample, Timestamp};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-impl<D: Driver> BusLoop<D> {
+impl BusLoop {
     pub(super) async fn write(&mut self, job: WriteJob) {
         let WriteJob {
             request,
@@ -129,10 +129,11 @@ impl<D: Driver> BusLoop<D> {
             last_values.store_pushed(device, tag, reading, at);
             last_values.report_pushed(device, &[tag], at);
         };
+        let has_slow_writes = self.driver.has_slow_writes();
         let outcome = tokio::select! {
             biased;
             outcome = self.driver.write_and_report(request, permit, &report) => cross_check(outcome, permit),
-            () = shared.priority.slow_write_overdue(timeout), if D::HAS_SLOW_WRITES => {
+            () = shared.priority.slow_write_overdue(timeout), if has_slow_writes => {
                 Err(WriteError::interrupted(DriverError::timeout("no response arrived before a safe value or a stop was due"), permit))
             }
             () = self.shared.priority.write_overdue(), if is_interruptible => {
@@ -392,7 +393,7 @@ impl<D: Driver> BusLoop<D> {
     pub(super) async fn read_confirmed(
         &mut self,
         device: usize,
-        request: &ReadRequest<D::Query>,
+        request: &ErasedRequest,
     ) -> (Result<Vec<Reading>, DriverError>, Timestamp) {
         self.count_request(device);
         let mut response = self.driver.read(device, request).await;

@@ -14,7 +14,7 @@
 
 use super::task::BusLoop;
 use super::timer::now;
-use crate::driver::{Driver, DriverError, Reading};
+use crate::driver::{DriverError, Reading};
 use labkeeper_model::{BadReason, Quality, Timestamp};
 use std::time::{Duration, Instant};
 
@@ -33,7 +33,7 @@ pub(super) struct HeldResponse {
     received_at: Instant,
 }
 
-impl<D: Driver> BusLoop<D> {
+impl BusLoop {
     /// Reports the readings of a poll's step, or holds them if they need a confirmation. Returns
     /// whether the confirmation is due.
     pub(super) fn report_or_hold(

@@ -12,11 +12,9 @@
 
 use super::handle::{BusHandle, BusShared};
 use super::task::BusLoop;
-use crate::driver::Driver;
 use crate::send_permit::SendPermit;
 use labkeeper_model::Name;
 use parking_lot::Mutex;
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -29,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 pub type UnchangedDevices = BTreeMap<usize, usize>;
 
 /// The connection and the state of a replaced bus. Dropping it resets the connection.
-pub struct KeptBus(Mutex<Box<dyn Any + Send>>);
+pub struct KeptBus(Mutex<Box<BusLoop>>);
 
 /// How a bus ends.
 #[derive(Default)]
@@ -186,7 +184,7 @@ impl BusShared {
     }
 }
 
-impl<D: Driver + 'static> BusLoop<D> {
+impl BusLoop {
     /// Performs the end that was requested, if any.
     pub(super) async fn finish(mut self) {
         let Some(request) = self.shared.ending.request.lock().take() else {
@@ -216,15 +214,12 @@ impl<D: Driver + 'static> BusLoop<D> {
     /// Continues the work of a replaced bus. An unchanged device keeps its schedule and health, and
     /// gets no new handshake or claim.
     pub(super) async fn inherit(&mut self, kept: KeptBus) {
-        let Some(mut old) = kept
-            .0
-            .into_inner()
-            .downcast::<Self>()
-            .ok()
-            .filter(|old| old.shared.is_replaced_by(&self.shared))
-        else {
+        let mut old = kept.0.into_inner();
+        let has_same_driver = old.driver.driver_type() == self.driver.driver_type();
+        if !has_same_driver || !old.shared.is_replaced_by(&self.shared) {
             return;
-        };
+        }
+
         let new_index = |index| {
             Some((
                 index,
@@ -261,7 +256,7 @@ impl<D: Driver + 'static> BusLoop<D> {
                 .unwrap_or_default(),
             &unchanged,
         );
-        match self.driver.inherit(&mut old.driver, &unchanged).await {
+        match self.driver.inherit(&mut *old.driver, &unchanged).await {
             Ok(()) if self.driver.is_connected() => {
                 self.scheduler.inherit_link(&mut old.scheduler);
                 self.address_check = std::mem::take(&mut old.address_check);

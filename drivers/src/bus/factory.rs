@@ -10,11 +10,11 @@
 //! driver, the connection and the health of the devices do not, so the state that caused the
 //! failure is discarded.
 
+use super::erased_driver::ErasedDriver;
 use super::handle::BusShared;
 use super::options::ProgressCallback;
 use super::task::BusLoop;
 use super::{BusSpec, KeptBus};
-use crate::driver::Driver;
 use crate::link::CONNECT_TIMEOUT;
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -39,6 +39,8 @@ enum RunKind {
         step_max: Duration,
     },
 }
+
+pub(super) type NewDriverFn = dyn Fn(&BusSpec) -> Box<dyn ErasedDriver> + Send + Sync;
 
 type RunFn = dyn Fn(Arc<BusShared>, Option<f64>, RunKind) -> BoxFuture<'static, Option<String>>
     + Send
@@ -77,15 +79,11 @@ impl Drop for OpenQueues {
 }
 
 impl BusFactory {
-    pub(super) fn new<D: Driver + 'static>(
-        driver: impl Fn(&BusSpec) -> D + Send + Sync + 'static,
-        shared: Arc<BusShared>,
-    ) -> Self {
+    pub(super) fn new(new_driver: Arc<NewDriverFn>, shared: Arc<BusShared>) -> Self {
         // The driver that is created to query the timeout is reused for the first run.
-        let first = driver(&shared.spec);
+        let first = new_driver(&shared.spec);
         let extra_timeout = first.extra_timeout();
         let first = parking_lot::Mutex::new(Some(first));
-        let new_driver = Arc::new(driver);
         let run =
             move |shared: Arc<BusShared>, phase, kind| -> BoxFuture<'static, Option<String>> {
                 let driver = first

@@ -6,7 +6,8 @@
 //! and accepted again after it.
 
 use super::ending::Ending;
-use super::factory::BusFactory;
+use super::erased_driver::ErasedDriver;
+use super::factory::{BusFactory, NewDriverFn};
 use super::last_values::LastValues;
 use super::measure::{MeasureJob, Measured};
 use super::milestones::{MilestoneTracker, Milestones};
@@ -26,6 +27,7 @@ use crate::driver::{
 };
 use crate::send_permit::{SendPermit, WriteGuard};
 use futures::FutureExt as _;
+use labkeeper_host::task::spawn;
 use labkeeper_model::site::TagSpec;
 use labkeeper_model::site::{DeviceSpec, Fencing};
 use labkeeper_model::{Name, Sample, SessionId, Timestamp, Value};
@@ -142,6 +144,17 @@ impl BusHandle {
         sink: Arc<dyn SampleSink>,
         clock: Arc<dyn Clock>,
     ) -> (Self, BusFactory) {
+        let new_driver = move |spec: &BusSpec| -> Box<dyn ErasedDriver> { Box::new(driver(spec)) };
+        Self::open_erased(Arc::new(new_driver), spec, options, sink, clock)
+    }
+
+    fn open_erased(
+        new_driver: Arc<NewDriverFn>,
+        spec: BusSpec,
+        options: BusOptions,
+        sink: Arc<dyn SampleSink>,
+        clock: Arc<dyn Clock>,
+    ) -> (Self, BusFactory) {
         let stats = |poll| DeviceStats {
             poll_interval_effective: poll,
             ..DeviceStats::default()
@@ -173,7 +186,7 @@ impl BusHandle {
             options,
             clock,
         });
-        let factory = BusFactory::new(driver, Arc::clone(&shared));
+        let factory = BusFactory::new(new_driver, Arc::clone(&shared));
         (
             Self {
                 shared,
@@ -195,7 +208,7 @@ impl BusHandle {
         let (handle, factory) = Self::open(spec, options, sink, clock);
         (
             handle,
-            tokio::spawn(factory.task(Arc::new(|| ())).run(cancel).map(drop)),
+            spawn(factory.task(Arc::new(|| ())).run(cancel).map(drop)),
         )
     }
 

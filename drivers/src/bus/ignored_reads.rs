@@ -11,7 +11,7 @@
 
 use super::task::BusLoop;
 use super::timer::now;
-use crate::driver::{Driver, DriverError};
+use crate::driver::DriverError;
 use labkeeper_model::BadReason;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub(super) struct ResponseCheck {
     failures: usize,
 }
 
-impl<D: Driver> BusLoop<D> {
+impl BusLoop {
     /// Returns whether the device ignores the request of this tag, even if it covers no other
     /// address.
     pub(super) fn is_ignored(&self, device: usize, tag: usize) -> bool {
@@ -147,7 +147,7 @@ impl<D: Driver> BusLoop<D> {
             .report_failure(device, tags, &error);
         let free_at = self.driver.quiet_until().into_iter().fold(now(), Ord::max);
         let steps = poll_group.record_ignored(
-            &self.driver,
+            &*self.driver,
             step,
             &error,
             self.devices[device].timeout,

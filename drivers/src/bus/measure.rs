@@ -12,9 +12,10 @@
 //! A pushed tag cannot be requested. Its measurement is the last value that the device pushed, with
 //! the quality that its age gives it.
 
+use super::erased_driver::ErasedRequest;
 use super::task::BusLoop;
 use super::timer::now;
-use crate::driver::{Driver, DriverError, ReadRequest, TransientCause};
+use crate::driver::{DriverError, TransientCause};
 use crate::health::HealthState;
 use labkeeper_model::{Quality, Sample};
 use std::collections::{BTreeSet, VecDeque};
@@ -35,15 +36,15 @@ pub(super) struct MeasureJob {
 }
 
 /// A measurement in progress.
-pub(super) struct Measurement<Q> {
+pub(super) struct Measurement {
     device: usize,
     pub(super) jobs: Vec<MeasureJob>,
     /// The requests that have not been sent yet.
-    requests: VecDeque<ReadRequest<Q>>,
+    requests: VecDeque<ErasedRequest>,
     pushed_tags: Vec<usize>,
 }
 
-impl<D: Driver> BusLoop<D> {
+impl BusLoop {
     /// Performs one request of the current measurement, or of the next one.
     pub(super) async fn measure(&mut self) {
         let Some(mut measurement) = self.measurement.take().or_else(|| self.plan_measurement())
@@ -62,7 +63,7 @@ impl<D: Driver> BusLoop<D> {
         }
     }
 
-    fn plan_measurement(&self) -> Option<Measurement<D::Query>> {
+    fn plan_measurement(&self) -> Option<Measurement> {
         let jobs = self.shared.queues.take_measure_jobs();
         let device = jobs.first()?.device;
         let mut tags: BTreeSet<usize> = jobs
@@ -86,10 +87,7 @@ impl<D: Driver> BusLoop<D> {
 
     /// Sends the next request. A refusal affects only the tags of that request. An error means that
     /// the device did not respond.
-    async fn measure_step(
-        &mut self,
-        measurement: &mut Measurement<D::Query>,
-    ) -> Result<(), DriverError> {
+    async fn measure_step(&mut self, measurement: &mut Measurement) -> Result<(), DriverError> {
         let device = measurement.device;
         self.check_available(device)?;
         self.prepare(device).await?;
@@ -144,11 +142,7 @@ impl<D: Driver> BusLoop<D> {
         Ok(())
     }
 
-    fn finish_measurement(
-        &self,
-        measurement: Measurement<D::Query>,
-        failure: Option<&DriverError>,
-    ) {
+    fn finish_measurement(&self, measurement: Measurement, failure: Option<&DriverError>) {
         let Measurement {
             device,
             jobs,

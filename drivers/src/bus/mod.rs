@@ -28,6 +28,7 @@ mod commands;
 mod confirmation;
 mod current_sink;
 mod ending;
+mod erased_driver;
 mod factory;
 mod guard;
 mod handle;

@@ -15,7 +15,8 @@
 //!
 //! The content of a request is opaque to this module. The caller passes in the time.
 
-use crate::driver::{Driver, DriverError, ReadRequest};
+use super::erased_driver::{ErasedDriver, ErasedRequest};
+use crate::driver::DriverError;
 use labkeeper_model::site::DeviceSpec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -33,8 +34,8 @@ const IGNORED_RETRY_TIMEOUTS: u32 = 10;
 /// the time, like a dead device's retries.
 const IGNORED_PAUSE_TIMEOUTS: u32 = 3;
 
-struct PollStep<Q> {
-    request: ReadRequest<Q>,
+struct PollStep {
+    request: ErasedRequest,
     /// The last refusal, unless the request has succeeded since, and the time until which the
     /// request is suspended.
     refused: Option<(DriverError, Instant)>,
@@ -47,8 +48,8 @@ struct PollStep<Q> {
     ignored: Option<(DriverError, Instant)>,
 }
 
-impl<Q> From<ReadRequest<Q>> for PollStep<Q> {
-    fn from(request: ReadRequest<Q>) -> Self {
+impl From<ErasedRequest> for PollStep {
+    fn from(request: ErasedRequest) -> Self {
         Self {
             request,
             refused: None,
@@ -60,13 +61,13 @@ impl<Q> From<ReadRequest<Q>> for PollStep<Q> {
 }
 
 /// The tags and requests of one poll.
-pub(super) struct PollGroup<Q> {
+pub(super) struct PollGroup {
     pub(super) device: usize,
     pub(super) interval: Duration,
     /// The tags whose values the device pushes.
     pub(super) pushed_tags: Vec<usize>,
     tags: Vec<usize>,
-    steps: Vec<PollStep<Q>>,
+    steps: Vec<PollStep>,
     /// The tags that have been read successfully at least once.
     tags_read_ok: BTreeSet<usize>,
     replan_at: Option<Instant>,
@@ -76,11 +77,11 @@ pub(super) struct PollGroup<Q> {
     ignored_pause_until: Option<Instant>,
 }
 
-impl<Q> PollGroup<Q> {
+impl PollGroup {
     /// Returns the poll groups of a device, fastest first. A device without polled tags gets one
     /// empty group, so that it is connected and claimed before the first write.
     pub(super) fn for_device(
-        driver: &impl Driver<Query = Q>,
+        driver: &dyn ErasedDriver,
         device: usize,
         spec: &DeviceSpec,
     ) -> Vec<Self> {
@@ -100,7 +101,7 @@ impl<Q> PollGroup<Q> {
             by_interval.insert(spec.poll, vec![]);
         }
         let group = |(interval, tags): (Duration, Vec<usize>)| {
-            let steps: Vec<PollStep<Q>> = driver
+            let steps: Vec<PollStep> = driver
                 .plan(device, &tags)
                 .into_iter()
                 .map(PollStep::from)
@@ -133,7 +134,7 @@ impl<Q> PollGroup<Q> {
     }
 
     /// Returns the request of a step, or `None` if the group has no requests.
-    pub(super) fn request(&self, index: usize) -> Option<&ReadRequest<Q>> {
+    pub(super) fn request(&self, index: usize) -> Option<&ErasedRequest> {
         self.steps.get(index).map(|step| &step.request)
     }
 
@@ -186,7 +187,7 @@ impl<Q> PollGroup<Q> {
     /// now in its place.
     pub(super) fn record_ignored(
         &mut self,
-        driver: &impl Driver<Query = Q>,
+        driver: &dyn ErasedDriver,
         index: usize,
         error: &DriverError,
         timeout: Duration,
@@ -220,7 +221,7 @@ impl<Q> PollGroup<Q> {
         };
         self.ignored_pause_until = Some(now + timeout);
         let count = narrower.len();
-        let part = |request: ReadRequest<Q>| PollStep {
+        let part = |request: ErasedRequest| PollStep {
             ignored: Some((error.clone(), now)),
             ..PollStep::from(request)
         };
@@ -266,7 +267,7 @@ impl<Q> PollGroup<Q> {
     /// with smaller ones.
     pub(super) fn narrow(
         &mut self,
-        driver: &impl Driver<Query = Q>,
+        driver: &dyn ErasedDriver,
         index: usize,
         refusal: &DriverError,
         now: Instant,
@@ -299,7 +300,7 @@ impl<Q> PollGroup<Q> {
     }
 
     /// Handles the end of a poll: restores the original plan if that is due.
-    pub(super) fn replan_if_due(&mut self, driver: &impl Driver<Query = Q>, now: Instant) {
+    pub(super) fn replan_if_due(&mut self, driver: &dyn ErasedDriver, now: Instant) {
         if self
             .replan_at
             .take_if(|at| *at <= now && self.steps.iter().all(|step| step.ignored.is_none()))

@@ -12,7 +12,7 @@
 
 use super::task::BusLoop;
 use super::timer::now;
-use crate::driver::{Driver, DriverError, Pushed, TransientCause};
+use crate::driver::{DriverError, Pushed, TransientCause};
 use crate::poll_interval::PollTiming;
 use futures::FutureExt as _;
 use std::time::Instant;
@@ -24,7 +24,7 @@ const PUSH_BATCHES_MAX: usize = 64;
 /// would let 128 batches run in a row.
 const UPDATES_IN_A_ROW_MAX: usize = 100;
 
-impl<D: Driver> BusLoop<D> {
+impl BusLoop {
     /// Performs one step of a poll, which is at most one request and the confirmations around it.
     pub(super) async fn poll(&mut self, group: usize, step: usize) {
         if self.must_confirm_before(group, step) && self.confirm_held().await.is_err() {
@@ -132,7 +132,7 @@ impl<D: Driver> BusLoop<D> {
                 narrower_may_work: true,
                 ..
             }
-        ) && poll_group.narrow(&self.driver, step, error, at)
+        ) && poll_group.narrow(&*self.driver, step, error, at)
         {
             self.scheduler
                 .set_request_count(group, poll_group.step_count());
@@ -166,7 +166,7 @@ impl<D: Driver> BusLoop<D> {
                 at + configured_interval.min(self.devices[device].timeout),
             );
         }
-        poll_group.replan_if_due(&self.driver, at);
+        poll_group.replan_if_due(&*self.driver, at);
         self.scheduler
             .set_request_count(group, poll_group.step_count());
         self.update_stats(device, |stats| {
@@ -262,7 +262,8 @@ impl<D: Driver> BusLoop<D> {
     /// job runs or waits.
     pub(super) fn drain_pushed(&mut self) -> Result<(), DriverError> {
         let (mut batches, mut samples) = (0, 0);
-        while batches < PUSH_BATCHES_MAX && samples < D::SAMPLES_BEFORE_REQUEST_MAX {
+        let samples_max = self.driver.samples_before_request_max();
+        while batches < PUSH_BATCHES_MAX && samples < samples_max {
             let has_backlog = self.driver.has_backlog();
             if has_backlog
                 && (self.is_serving_priority_job

@@ -11,13 +11,13 @@
 //! | the bus is restarting or quarantined | refused | served by a run without polls ([`super::BusFactory::priority_run`]) |
 //!
 //! The lease check, the handshake, the claim and the write's guard apply to both.
-//! [`Driver::can_write_unconfirmed`] is the one exception.
+//! [`crate::driver::Driver::can_write_unconfirmed`] is the one exception.
 
 use super::queues::{ReadJob, WriteJob};
 use super::task::BusLoop;
 use super::timer::now;
 use super::{BusHandle, UnchangedDevices};
-use crate::driver::{Driver, WriteError};
+use crate::driver::WriteError;
 use crate::scheduler::Scheduler;
 use labkeeper_model::Name;
 use parking_lot::Mutex;
@@ -256,7 +256,7 @@ impl BusHandle {
     }
 }
 
-impl<D: Driver> BusLoop<D> {
+impl BusLoop {
     /// Serves one priority job. Returns `false` if none may start.
     pub(super) async fn serve_priority_job(&mut self) -> bool {
         let Some(job) = self.shared.priority.take(&self.scheduler) else {

@@ -6,6 +6,7 @@
 
 use super::confirmation::HeldResponse;
 use super::ending::KeptBus;
+use super::erased_driver::ErasedDriver;
 use super::factory::PROGRESS_EVERY;
 use super::handle::BusShared;
 use super::heartbeat::Heartbeat;
@@ -16,7 +17,7 @@ use super::poll_group::PollGroup;
 use super::queues::Job;
 use super::stats::DeviceStats;
 use super::timer::{FAST_POLL_MAX, SLOT_ORIGIN, Timer, now};
-use crate::driver::{Driver, DriverError};
+use crate::driver::DriverError;
 use crate::health::{HealthState, OFFLINE_AFTER};
 use crate::scheduler::{BusAction, Scheduler};
 use labkeeper_host::resolver::AddressCheck;
@@ -47,15 +48,15 @@ pub(super) struct BusDevice {
 }
 
 /// One run of a bus.
-pub(super) struct BusLoop<D: Driver> {
-    pub(super) driver: D,
+pub(super) struct BusLoop {
+    pub(super) driver: Box<dyn ErasedDriver>,
     pub(super) devices: Vec<BusDevice>,
-    pub(super) groups: Vec<PollGroup<D::Query>>,
+    pub(super) groups: Vec<PollGroup>,
     pub(super) heartbeats: Vec<Heartbeat>,
     /// The responses that wait for a confirmation, oldest first. All are from one device and from
     /// the current connection.
     pub(super) held: Vec<HeldResponse>,
-    pub(super) measurement: Option<Measurement<D::Query>>,
+    pub(super) measurement: Option<Measurement>,
     pub(super) scheduler: Scheduler,
     pub(super) shared: Arc<BusShared>,
     /// The reason why a request was interrupted. It ends the run like a fault of the driver.
@@ -70,7 +71,7 @@ pub(super) struct BusLoop<D: Driver> {
 }
 
 // A run can end at any await, so this is the only place that sees every end.
-impl<D: Driver> Drop for BusLoop<D> {
+impl Drop for BusLoop {
     fn drop(&mut self) {
         self.driver.discard_updates();
         self.report_undelivered();
@@ -81,10 +82,14 @@ fn jitter() -> f64 {
     rand::random()
 }
 
-impl<D: Driver> BusLoop<D> {
+impl BusLoop {
     /// Prepares a run. If the bus polls fast and has a `phase`, its polls are shifted by it and
     /// aligned to the slots of the process.
-    pub(super) fn new(driver: D, shared: Arc<BusShared>, phase: Option<f64>) -> Self {
+    pub(super) fn new(
+        driver: Box<dyn ErasedDriver>,
+        shared: Arc<BusShared>,
+        phase: Option<f64>,
+    ) -> Self {
         let devices = &shared.spec.devices;
         let at = now();
         let bus_device = |(name, device): (&Name, &DeviceSpec)| BusDevice {
@@ -106,7 +111,7 @@ impl<D: Driver> BusLoop<D> {
         let groups: Vec<_> = devices
             .values()
             .enumerate()
-            .map(|(index, device)| PollGroup::for_device(&driver, index, device))
+            .map(|(index, device)| PollGroup::for_device(&*driver, index, device))
             .collect();
         let is_fast = groups
             .iter()
@@ -121,7 +126,7 @@ impl<D: Driver> BusLoop<D> {
             }),
             at,
         );
-        let mut scheduler = scheduler.with_keep_alive(D::RECEIVES_PUSHES);
+        let mut scheduler = scheduler.with_keep_alive(driver.receives_pushes());
         if let Some(phase) = phase.filter(|_| is_fast) {
             scheduler = scheduler.with_phase(phase).with_slots(*SLOT_ORIGIN);
         }
@@ -153,10 +158,7 @@ impl<D: Driver> BusLoop<D> {
         generation: u64,
         progress: ProgressCallback,
         kept: Option<KeptBus>,
-    ) -> Option<String>
-    where
-        D: 'static,
-    {
+    ) -> Option<String> {
         let timer = Timer::new(self.is_fast);
         drop(self.shared.priority.run_lock.lock().await);
         if let Some(kept) = kept {
@@ -186,7 +188,7 @@ impl<D: Driver> BusLoop<D> {
             let may_measure = matches!(action, BusAction::Wait { .. }) || !self.has_measured;
             let is_measuring = self.measurement.is_some();
             let due = self.due(action, at);
-            let awaits_pushes = D::RECEIVES_PUSHES && self.driver.is_connected();
+            let awaits_pushes = self.driver.receives_pushes() && self.driver.is_connected();
             tokio::select! {
                 biased;
                 () = self.shared.priority.ready(&self.scheduler), if takes_priority_jobs => {

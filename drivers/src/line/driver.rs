@@ -17,6 +17,7 @@ use crate::driver::{
 };
 use crate::link::Link;
 use crate::send_permit::SendPermit;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::site::DriverKind;
 use labkeeper_model::{BadReason, Epoch, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,8 +92,7 @@ async fn decode(tag: &TagLines, query: &str, response: &Arc<Vec<u8>>) -> Reading
         return tag.decode(String::from_utf8_lossy(response).trim());
     };
     let (query, response) = (query.to_owned(), Arc::clone(response));
-    let decoded =
-        tokio::task::spawn_blocking(move || array::decode(&spec, &query, &response)).await;
+    let decoded = spawn_blocking(move || array::decode(&spec, &query, &response)).await;
     decoded.unwrap_or_else(|error| Reading::Bad(BadReason::Protocol, error.to_string()))
 }
 

@@ -1,6 +1,7 @@
 //! Starts TLS with a broker, and verifies its certificate's issuer, validity period and name.
 
 use crate::driver::DriverError;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_host::tls::{Verification, Verifier};
 use std::io;
 use std::path::PathBuf;
@@ -29,7 +30,7 @@ pub(super) async fn connect(
         .map_or(broker, |(host, _)| host)
         .trim_matches(['[', ']']);
     let name = ServerName::try_from(host.to_owned()).map_err(|cause| tls_error(&cause))?;
-    let verifier = tokio::task::spawn_blocking(|| load_verifier(ca_file))
+    let verifier = spawn_blocking(|| load_verifier(ca_file))
         .await
         .map_err(|cause| tls_error(&cause))?
         .map_err(|cause| tls_error(&cause))?;

@@ -12,6 +12,7 @@ use crate::send_permit::SendPermit;
 use crate::variable::{Login, no_response};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::Value;
 use opcua::client::{Client, ClientBuilder, IdentityToken, Session};
 use opcua::types::{
@@ -90,8 +91,7 @@ impl Connection {
     ) -> Result<Self, DriverError> {
         let patience = wait.max(HANDSHAKE_TIMEOUT);
         let bundle = login.certificate.clone();
-        let created =
-            tokio::task::spawn_blocking(move || create_client(bundle.as_deref(), call)).await;
+        let created = spawn_blocking(move || create_client(bundle.as_deref(), call)).await;
         let (client, _files) =
             created.map_err(|error| DriverError::permanent(error.to_string()))??;
         let url = format!("opc.tcp://{}/", link.address);

@@ -4,6 +4,7 @@
 use super::wire::pb;
 use crate::array::{ARRAY_BYTES_MAX, Array, too_large};
 use crate::driver::Reading;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::BadReason;
 use labkeeper_model::site::{ArraySpec, ElementType};
 use pb::from_driver::ArrayPart;
@@ -44,7 +45,7 @@ pub(super) async fn reading(spec: Option<&ArraySpec>, received: Option<ArrayPart
     let Some(element) = ElementType::parse(&element_name).filter(is_configured) else {
         return mismatch(&format!("an array of {element_name:.8}"));
     };
-    let array = tokio::task::spawn_blocking(move || Array::new(element, shape, data)).await;
+    let array = spawn_blocking(move || Array::new(element, shape, data)).await;
     match array.unwrap_or_else(|error| Err(error.to_string())) {
         Ok(array) => Reading::Array(Arc::new(array)),
         Err(reason) => Reading::Bad(BadReason::Protocol, reason),

@@ -10,6 +10,7 @@ use super::array;
 use super::pushes::PushQueue;
 use super::wire::{self, FromDriverKind, ToDriverKind, pb};
 use bytes::BytesMut;
+use labkeeper_host::task::spawn;
 use parking_lot::Mutex;
 use rustix::net::{RecvFlags, SendFlags};
 use std::io::{self, Read as _, Write as _};
@@ -176,7 +177,7 @@ impl Port {
         });
         shared.send_lease(pb::to_driver::Lease::default());
         let weak_shared = Arc::downgrade(&shared);
-        tokio::spawn(async move {
+        spawn(async move {
             loop {
                 sleep(LEASE_EVERY).await;
                 let Some(shared) = weak_shared.upgrade() else {
@@ -203,7 +204,7 @@ impl Port {
     /// Closes the connection once the condition holds.
     pub(super) fn close_when(&self, condition: impl Fn() -> bool + Send + 'static) {
         let weak_shared = Arc::downgrade(&self.shared);
-        tokio::spawn(async move {
+        spawn(async move {
             loop {
                 sleep(CLOSE_CHECK_EVERY).await;
                 let Some(shared) = weak_shared.upgrade() else {

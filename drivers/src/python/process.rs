@@ -8,6 +8,7 @@
 use super::wire::{self, FromDriverKind, pb};
 use crate::driver::DriverError;
 use labkeeper_host::ThreadLimit;
+use labkeeper_host::task::spawn;
 use labkeeper_model::site::PythonOptions;
 use rustix::net::{SendFlags, Shutdown};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -153,7 +154,7 @@ async fn run(installed: &InstalledDrivers, digest: &str, port: &OwnedFd) -> io::
     };
     let group = KillGroupOnDrop(child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)));
     tracing::info!(pid = child.id(), digest, "driver process started");
-    let tail = tokio::spawn(log_output(child.stderr.take(), child.id()));
+    let tail = spawn(log_output(child.stderr.take(), child.id()));
     tokio::select! {
         _ = child.wait() => {}
         _ = watched.ready(Interest::PRIORITY) => {}

@@ -16,6 +16,7 @@ use crate::tags::Tags;
 use crate::{tree, wire};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use labkeeper_field::telemetry::arrays::{ARRAY_BYTES_MAX, MeasuredArray};
+use labkeeper_host::task::spawn;
 use labkeeper_model::{BadReason, ErrorCode, Quality, Sample, TagPath, Value};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::array_service_client::ArrayServiceClient;
@@ -233,7 +234,7 @@ fn send(
         .clone()
         .try_reserve_owned()
         .expect("the channel is empty");
-    tokio::spawn(async move {
+    spawn(async move {
         let sending = async move {
             let mut messages = Box::pin(messages);
             while let Some(message) = messages.next().await {

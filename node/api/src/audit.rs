@@ -9,6 +9,7 @@ use crate::error::ApiError;
 use crate::watch::parts::PART_BYTES_MAX;
 use labkeeper_audit::file::{Header, target_filter};
 use labkeeper_audit::{Block, Part, View};
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_machine::{AuditEntry, Machine};
 use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_model::message::Wording;
@@ -47,7 +48,7 @@ pub async fn list(
     let (state, site) =
         cluster.read(|machine| (Block::of_state(machine), Arc::clone(machine.site())));
     let (archive, reader) = (cluster.audit_archive(), caller());
-    let query = tokio::task::spawn_blocking(move || {
+    let query = spawn_blocking(move || {
         let _permit = permit;
         page(&archive.view(state), &site, &request, &reader)
     });

@@ -6,6 +6,7 @@ use crate::auth::caller;
 use crate::commit::authorize_via_log;
 use crate::error::ApiError;
 use crate::services::Services;
+use labkeeper_host::task::spawn;
 use labkeeper_keys::{ConnectionInfo, Fingerprint, JoinCode};
 use labkeeper_machine::FeatureLevel;
 use labkeeper_machine::cluster::keys::JoinTicket;
@@ -141,7 +142,7 @@ impl Membership {
     pub fn join(&self, to: String, code: Option<JoinCode>) -> JoinStages {
         let (out, stages) = mpsc::channel(JOIN_QUEUE_LEN);
         let membership = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             membership
                 .join_with_progress(&to, code.as_ref(), &out)
                 .await

@@ -28,6 +28,7 @@ use labkeeper_history::series::{Series, has_setpoint};
 use labkeeper_history::trend::{self, HOUR_MS};
 use labkeeper_history::{summary, wire};
 use labkeeper_host::clock;
+use labkeeper_host::task::{spawn, spawn_blocking};
 use labkeeper_model::site::{DeviceSpec, FormerName, TagSpec};
 use labkeeper_model::{ErrorCode, TagPath};
 use labkeeper_proto::v1;
@@ -39,7 +40,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::task::spawn_blocking;
 use tokio_util::task::AbortOnDropHandle;
 
 /// Blocking threads that read history at the same time, sized for a small machine with two cores.
@@ -168,7 +168,7 @@ impl History {
         }
         let (out, messages) = mpsc::channel(1);
         let history = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             history.stream_results(query, out).await;
             drop(permit);
         });
@@ -313,7 +313,7 @@ impl History {
             let (history, query, rows_sent) = (self.clone(), query.clone(), rows_sent.clone());
             // Use a separate task. Otherwise the future could be granted a thread permit while the
             // client is still reading, and hold it unused.
-            AbortOnDropHandle::new(tokio::spawn(async move {
+            AbortOnDropHandle::new(spawn(async move {
                 if query.is_summary {
                     history.summarize(&series, &query).await
                 } else {

@@ -15,6 +15,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
+use labkeeper_host::task::spawn;
 use percent_encoding::percent_decode_str;
 use rustls::ClientConfig;
 use std::error::Error;
@@ -119,7 +120,7 @@ impl HttpClient {
         let (mut sender, connection) = http1::handshake::<_, Full<Bytes>>(stream)
             .await
             .map_err(describe_error)?;
-        let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
+        let _connection = AbortOnDropHandle::new(spawn(connection));
         let response = timeout_at(deadline, sender.send_request(request))
             .await
             .map_err(|_| timed_out())?

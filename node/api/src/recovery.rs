@@ -7,6 +7,7 @@ use crate::error::ApiError;
 use crate::services::Services;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::ErrorCode;
 use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_proto::v1;
@@ -42,7 +43,7 @@ pub async fn backup(
     })?;
     let encode = async {
         let record = services.cluster.backup().await?;
-        std::io::Result::Ok(tokio::task::spawn_blocking(move || backup::encode(record)).await?)
+        std::io::Result::Ok(spawn_blocking(move || backup::encode(record)).await?)
     };
     let file = encode
         .await

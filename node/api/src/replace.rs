@@ -10,6 +10,7 @@
 use crate::cluster::Membership;
 use crate::error::ApiError;
 use crate::wire::cluster_error;
+use labkeeper_host::task::spawn;
 use labkeeper_keys::JoinCode;
 use labkeeper_machine::NodeInfo;
 use labkeeper_machine::cluster::allowed_voters::temporary_name;
@@ -41,7 +42,7 @@ impl Membership {
         }
         let (out, stages) = mpsc::channel(STAGE_QUEUE_LEN);
         let membership = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let last = membership.replace(request, code, &out).await;
             let _ = out.send(last).await;
         });

@@ -5,6 +5,7 @@ use crate::auth::caller;
 use crate::commit::authorize_via_log;
 use crate::services::Services;
 use crate::tree::{self, TargetNode};
+use labkeeper_host::task::spawn;
 use labkeeper_model::access::Permission;
 use labkeeper_proto::v1;
 use tokio::sync::mpsc;
@@ -44,12 +45,11 @@ pub async fn watch(
     let v1::WatchTreeRequest { node, passed_on } = request;
     let (out, stream) = mpsc::channel(WATCH_QUEUE);
     match tree::resolve_target(&services.status, &node, passed_on).await? {
-        TargetNode::Local => drop(tokio::spawn(
-            services
-                .stop
-                .clone()
-                .run_until_cancelled_owned(tree::watch(services.status.clone(), out)),
-        )),
+        TargetNode::Local => {
+            drop(spawn(services.stop.clone().run_until_cancelled_owned(
+                tree::watch(services.status.clone(), out),
+            )))
+        }
         TargetNode::Remote(mut peer) => {
             let request = v1::WatchTreeRequest {
                 node: node.clone(),
@@ -58,7 +58,7 @@ pub async fn watch(
             let trees = tree::await_forwarded(&node, peer.watch_tree(request))
                 .await?
                 .into_inner();
-            tokio::spawn(
+            spawn(
                 services
                     .stop
                     .clone()

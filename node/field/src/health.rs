@@ -6,6 +6,7 @@
 use crate::peers::Peers;
 use crate::segment::bus_registry::{self, BusRegistry};
 use crate::segment::context::OwnerContext;
+use labkeeper_host::task::spawn;
 use labkeeper_machine::LogCommand;
 use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX};
 use labkeeper_model::NodeId;
@@ -119,7 +120,7 @@ pub async fn check_node(
             .store(self_check.is_hung(), Ordering::Relaxed);
         let before = std::mem::replace(&mut *health.local.lock(), local_health.clone());
         if let Some(to) = handover.check(&local_health, &others, &cluster.transfer_candidates()) {
-            tokio::spawn(transfer(cluster.clone(), to, local_health.clone()));
+            spawn(transfer(cluster.clone(), to, local_health.clone()));
         }
         match local_health.stall {
             stall if stall == before.stall => {}

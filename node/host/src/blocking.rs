@@ -3,9 +3,9 @@
 //! A blocking call continues when its caller gives up. Retries against a hung disk would therefore
 //! use up all blocking threads of a runtime, which consensus and the drivers also need.
 
+use crate::task::spawn_blocking;
 use std::io;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 
 /// The threads for one kind of call.
 #[derive(Debug)]

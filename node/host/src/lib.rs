@@ -1,5 +1,5 @@
-//! The host's services for a Labkeeper process: clocks, shutdown signals, logging, name look-ups
-//! and certificate checks.
+//! The host's services for a Labkeeper process: clocks, shutdown signals, logging, name look-ups,
+//! tasks and certificate checks.
 
 mod blocking;
 pub mod clock;
@@ -10,6 +10,7 @@ pub mod resolver;
 mod signal;
 mod start_error;
 pub mod tail;
+pub mod task;
 pub mod tls;
 
 pub use blocking::ThreadLimit;

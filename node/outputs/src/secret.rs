@@ -2,6 +2,7 @@
 //! owner can read. They are loaded at each use, so they can be changed without a restart.
 
 use labkeeper_drivers::mqtt;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::Name;
 use labkeeper_raft::Cluster;
 use std::fs::File;
@@ -9,7 +10,6 @@ use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tokio::task::spawn_blocking;
 
 /// The permission bits of the group and of others.
 const GROUP_AND_OTHERS: u32 = 0o077;

@@ -9,13 +9,14 @@ pub(crate) use repair::back_up;
 use alarms::{AuditFindings, BudgetGuard, GapWatch};
 use labkeeper_audit::{BLOCK_ENTRIES, Store};
 use labkeeper_config::NodeConfig;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::JoinError;
 use tokio::time::sleep;
 
 /// The pause between two rounds. The fastest sweep queues about four files meanwhile.

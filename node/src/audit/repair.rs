@@ -5,11 +5,11 @@ use super::{INTERVAL, last_evicted};
 use crate::reserve::usable_bytes;
 use labkeeper_audit::{Numbers, Store, copies};
 use labkeeper_config::NodeConfig;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_machine::Machine;
 use labkeeper_raft::Cluster;
 use std::io;
 use std::time::Duration;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 /// The longest pause before the other nodes are asked for the same entries again. Entries that an

@@ -1,10 +1,10 @@
 //! Reads the usage of a disk that may hang.
 
+use labkeeper_host::task::{BlockingTask, spawn_blocking};
 use labkeeper_proto::v1;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
-use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
 /// How long a check waits for the disk. A network share responds within milliseconds, and a later
@@ -14,7 +14,7 @@ const READ_WAIT: Duration = Duration::from_millis(100);
 /// The usage of the disk under one directory. A hung disk occupies only one thread.
 pub(super) struct DiskUsage<'d> {
     dir: &'d Path,
-    reading: Option<JoinHandle<io::Result<v1::DiskSpace>>>,
+    reading: Option<BlockingTask<io::Result<v1::DiskSpace>>>,
     last: Option<v1::DiskSpace>,
 }
 

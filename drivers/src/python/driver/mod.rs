@@ -28,6 +28,7 @@ use crate::driver::{
 };
 use crate::link::{Link, USER_TIMEOUT_FACTOR};
 use crate::send_permit::SendPermit;
+use labkeeper_host::task::spawn;
 use labkeeper_model::site::{DeviceSpec, PythonLink, PythonOptions, Source, TagSpec};
 use labkeeper_model::{BadReason, LogIndex, Name};
 use std::collections::BTreeMap;
@@ -302,7 +303,7 @@ impl PythonDriver {
         let digest = &self.python.digest;
         let Some(launcher) = &access.launcher else {
             let (node_end, driver_end) = std::os::unix::net::UnixStream::pair()?;
-            tokio::spawn(run_driver_process(
+            spawn(run_driver_process(
                 access.installed.clone(),
                 digest.clone(),
                 driver_end.into(),

@@ -8,6 +8,7 @@ use super::throttle::{LoginThrottle, ThrottleKey, source_prefix};
 use crate::auth::{Authenticator, Caller, ConcurrencyLimiter, LimiterSlot};
 use crate::error::ApiError;
 use argon2::{Argon2, PasswordHasher as _, PasswordVerifier as _};
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_machine::access::{Digest, RefusedRequest, digest};
 use labkeeper_model::{ErrorCode, Name};
 use parking_lot::Mutex;
@@ -98,9 +99,7 @@ impl Logins {
             let _permit = permit;
             work()
         };
-        tokio::task::spawn_blocking(work)
-            .await
-            .map_err(internal_error)
+        spawn_blocking(work).await.map_err(internal_error)
     }
 
     fn join_queue(

@@ -8,12 +8,12 @@ use labkeeper_history::StreamId;
 use labkeeper_history::files::{DAY_MS, day_of};
 use labkeeper_history::silence::Silence;
 use labkeeper_host::clock;
+use labkeeper_host::task::{spawn, spawn_blocking};
 use labkeeper_proto::v1;
 use labkeeper_recorder::StorageUsage;
 use std::sync::PoisonError;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 /// Interval between progress messages.
@@ -61,7 +61,7 @@ impl History {
         let permit = self.acquire_query_slot()?;
         let (out, receiver) = mpsc::channel(1);
         let history = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let mut progress = CheckProgress::default();
             let mut last_sent = Instant::now();
             if read {

@@ -6,12 +6,12 @@ use crate::history::History;
 use crate::history::forward::{relay_stream, send_or_abort};
 use labkeeper_history::files::{DAY_MS, FileName, day_of};
 use labkeeper_history::series::Series;
+use labkeeper_host::task::{spawn, spawn_blocking};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_recorder::QueriedTag;
 use std::io;
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 
 /// Bytes per message, below the 4 MB that gRPC clients accept.
 const CHUNK_BYTES: usize = 1024 * 1024;
@@ -103,7 +103,7 @@ impl History {
         }
         let (out, receiver) = mpsc::channel(1);
         let history = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let mut summary = Summary::default();
             for series in query
                 .series

@@ -16,6 +16,7 @@ use labkeeper_history::query::SampleRun;
 use labkeeper_history::rows::Rows;
 use labkeeper_history::series::Series;
 use labkeeper_history::{StreamId, wire};
+use labkeeper_host::task::{spawn, spawn_blocking};
 use labkeeper_model::{Epoch, ErrorCode};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
@@ -26,7 +27,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// Maximum concurrent followers. While it catches up, each one occupies a blocking thread and about
@@ -115,7 +115,7 @@ impl History {
             out,
         });
         positions.retain(|stream, _| follower.follows(base_segment(&stream.segment)));
-        tokio::spawn(async move {
+        spawn(async move {
             if let Err(error) = follower.run(positions).await
                 && error.kind() != io::ErrorKind::BrokenPipe
             {

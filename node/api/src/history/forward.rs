@@ -13,6 +13,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use labkeeper_history::files::{Tier, day_of};
 use labkeeper_history::placement::KeptHistory;
 use labkeeper_history::trend::HOUR_MS;
+use labkeeper_host::task::spawn;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -79,7 +80,7 @@ pub(super) fn relay<M: Send + 'static>(
     permit: OwnedSemaphorePermit,
 ) -> mpsc::Receiver<Result<M, ApiError>> {
     let (out, messages) = mpsc::channel(1);
-    tokio::spawn(async move {
+    spawn(async move {
         while let Some(message) = upstream.next().await {
             let is_error = message.is_err();
             if !send_or_abort(&out, message).await || is_error {
@@ -106,7 +107,7 @@ pub(super) async fn send_or_abort<M: Send + 'static>(
     );
     let out = out.clone();
     // This task holds no query slot, and ends with the client's stream.
-    tokio::spawn(async move { out.send(Err(error)).await.is_ok() });
+    spawn(async move { out.send(Err(error)).await.is_ok() });
     false
 }
 

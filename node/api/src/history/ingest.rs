@@ -14,12 +14,12 @@ use labkeeper_history::series::Series;
 use labkeeper_history::stored_value::StoredValue;
 use labkeeper_history::trend::HOUR_MS;
 use labkeeper_host::clock;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_model::site::{SiteSpec, TagSpec, ValueType};
 use labkeeper_model::{ErrorCode, Name, NodeId, Scope};
 use labkeeper_proto::v1;
 use std::collections::BTreeMap;
-use tokio::task::spawn_blocking;
 
 /// Maximum samples per message. At 17 bytes or more each, they take 4.5 MB.
 const SAMPLES_MAX: usize = 262_144;

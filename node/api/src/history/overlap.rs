@@ -7,10 +7,10 @@ use labkeeper_history::csv::format_time;
 use labkeeper_history::import::ImportBatch;
 use labkeeper_history::rows::Rollup;
 use labkeeper_history::series::Series;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::ErrorCode;
 use labkeeper_recorder::{ImportComparison, Overlap};
 use std::collections::{BTreeMap, BTreeSet};
-use tokio::task::spawn_blocking;
 
 /// The most tags that one audit entry names. They fill a few lines.
 const NAMED_TAGS_MAX: usize = 10;

@@ -15,10 +15,10 @@ use labkeeper_history::gap::normalize_gaps;
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::summary::{self, Summary};
 use labkeeper_history::trend;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_recorder::{QueriedTag, QueryOptions, Recorder, TooManyRows};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 
 /// The shortest piece that is tried. No device is read ten million times in a second.
 const PIECE_MS_MIN: i64 = 1_000;

@@ -13,6 +13,7 @@ use crate::error::ApiError;
 use futures::future::{pending, select_all};
 use futures::{FutureExt as _, StreamExt as _};
 use labkeeper_history::placement::Source;
+use labkeeper_host::task::spawn;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use std::collections::BTreeMap;
@@ -66,7 +67,7 @@ impl History {
             return Err(no_copy(&segment));
         }
         follower.open(plan).await?;
-        tokio::spawn(async move {
+        spawn(async move {
             if let Err(error) = follower.run().await {
                 // The client may have disconnected.
                 let _ = timeout(SEND_TIMEOUT, follower.out.send(Err(error))).await;

@@ -8,8 +8,8 @@ use crate::error::ApiError;
 use crate::history::series_filter::SeriesFilter;
 use labkeeper_history::files::day_of;
 use labkeeper_history::series::{Series, split_setpoint_suffix};
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::{Selector, TagPath};
-use tokio::task::spawn_blocking;
 
 impl History {
     /// Returns the first glob that matches neither a configured tag nor one of the series in

@@ -12,6 +12,7 @@ use crate::auth::caller;
 use crate::commit::{Proposals, commit_and_wait, with_request_id};
 use crate::error::ApiError;
 use labkeeper_audit::Block;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_machine::logbook::{LOGBOOK_ALARM_BYTES, LOGBOOK_BYTES_MAX, Logbook, Note};
 use labkeeper_machine::{LogCommand, Operation};
 use labkeeper_model::{ErrorCode, LogIndex};
@@ -59,7 +60,7 @@ pub async fn list(
     query.add_former_names(&site);
     let used_bytes = logbook.bytes() as u64;
     let (archive, reader) = (cluster.audit_archive(), caller());
-    let scan = tokio::task::spawn_blocking(move || {
+    let scan = spawn_blocking(move || {
         let _permit = permit;
         let view = archive.view(audit.clone());
         let reasons = query.find_reasons(&view, visible_to(&site, &reader))?;

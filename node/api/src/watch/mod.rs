@@ -19,6 +19,7 @@ mod state;
 use crate::tags::Tags;
 use crate::wire;
 use labkeeper_field::telemetry::latest::Cursor;
+use labkeeper_host::task::spawn;
 use labkeeper_machine::Machine;
 use labkeeper_machine::reply::Effect;
 use labkeeper_model::site::{DeviceSpec, TagSpec};
@@ -220,7 +221,7 @@ impl WatchGroup {
             steps,
             state: Mutex::new(state),
         });
-        tokio::spawn(run(Arc::downgrade(&group), step_interval, step_sender));
+        spawn(run(Arc::downgrade(&group), step_interval, step_sender));
         group
     }
 

@@ -27,6 +27,7 @@ use labkeeper_expression::{Evaluation, Formula, Input};
 use labkeeper_history::query::QueryContext;
 use labkeeper_history::series::Series;
 use labkeeper_host::clock;
+use labkeeper_host::task::{spawn, spawn_blocking};
 use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_machine::state::TakeoverCause;
 use labkeeper_model::site::SiteSpec;
@@ -281,7 +282,7 @@ impl SegmentCalculator {
         let windows: Vec<_> = windows.iter().map(Arc::downgrade).collect();
         let cluster = self.cluster.clone();
         let recorder = Arc::clone(&self.recorder);
-        tokio::spawn(async move {
+        spawn(async move {
             let _thread = REFILL_THREAD.acquire().await;
             let refill_all = move || {
                 windows
@@ -289,7 +290,7 @@ impl SegmentCalculator {
                     .filter_map(Weak::upgrade)
                     .for_each(|window| refill_window(&window, &cluster, &recorder))
             };
-            if let Err(error) = tokio::task::spawn_blocking(refill_all).await {
+            if let Err(error) = spawn_blocking(refill_all).await {
                 tracing::warn!(%error, "windows of computed tags were not refilled from the history");
             }
         });
@@ -419,7 +420,7 @@ impl Calculator for SegmentCalculator {
             readings.push(to_reading(outcome));
         }
         for (tag, total) in &round.new_totals {
-            tokio::spawn(
+            spawn(
                 self.previous_totals
                     .clone()
                     .resume(tag.clone(), Arc::downgrade(total)),

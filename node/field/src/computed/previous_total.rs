@@ -10,6 +10,7 @@ use labkeeper_expression::Unit;
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::series::Series;
 use labkeeper_host::clock;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::{NodeId, Quality, TagPath, Timestamp, UncertainReason};
 use labkeeper_raft::Cluster;
 use labkeeper_recorder::{QueryOptions, Recorder};
@@ -62,7 +63,7 @@ impl PreviousTotals {
                     .then(|| sources.find(&tag, relayed))
             };
             if let (Ok(Some(previous)), Some(total)) =
-                (tokio::task::spawn_blocking(search).await, total.upgrade())
+                (spawn_blocking(search).await, total.upgrade())
             {
                 total.lock().resume(previous);
                 return;

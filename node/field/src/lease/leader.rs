@@ -5,6 +5,7 @@
 //! propose nothing.
 
 use labkeeper_host::clock;
+use labkeeper_host::task::spawn;
 use labkeeper_machine::LogCommand;
 use labkeeper_model::{NodeId, SessionId};
 use labkeeper_ownership::expiry::{Expire, Expiry};
@@ -106,7 +107,7 @@ fn due_commands(cluster: &Cluster) -> Vec<LogCommand> {
 /// it would end the session of a healthy holder.
 fn propose_expiry(cluster: &Cluster, expire: Expire) {
     let cluster = cluster.clone();
-    tokio::spawn(async move {
+    spawn(async move {
         let command = encode(&LogCommand::from(expire));
         if let Err(error) = cluster
             .propose_local(command, Instant::now() + PROPOSE_TIMEOUT)
@@ -121,7 +122,7 @@ fn propose_expiry(cluster: &Cluster, expire: Expire) {
 /// then.
 fn propose(cluster: &Cluster, command: LogCommand) {
     let cluster = cluster.clone();
-    tokio::spawn(async move {
+    spawn(async move {
         if let Err(error) = cluster
             .propose(command, Instant::now() + PROPOSE_TIMEOUT)
             .await

@@ -9,6 +9,7 @@
 
 use super::handle::LeaseHandle;
 use labkeeper_host::clock;
+use labkeeper_host::task::spawn;
 use labkeeper_machine::LogCommand;
 use labkeeper_machine::reply::Reply;
 use labkeeper_model::site::SiteSpec;
@@ -256,7 +257,7 @@ impl SessionTask {
         let responses = self.responses.clone();
         // A response that takes longer than the lease is useless.
         let deadline = Instant::now() + self.context.terms.lease;
-        tokio::spawn(async move {
+        spawn(async move {
             let (reply, entry) = match cluster.propose(command, deadline).await {
                 Ok(proposed) => (
                     proposed.reply.map_err(|rejection| rejection.code),

@@ -9,6 +9,7 @@ use super::forced_stops::{has_stop, write_stop};
 use super::overrides::Override;
 use futures::future::join_all;
 use labkeeper_host::clock;
+use labkeeper_host::task::spawn;
 use labkeeper_machine::{AlarmCommand, FeatureLevel, LogCommand, Machine, ReconcileOutcome};
 use labkeeper_model::site::OnLeaseLoss;
 use labkeeper_model::{ErrorCode, Name, Revision, TagPath, Value};
@@ -46,7 +47,7 @@ pub(super) fn write_safe_values(segment: &Arc<Segment>) {
     // A slow stop must not use up the time for the other outputs.
     safe_values.sort_by_cached_key(|(_, tag, _)| has_stop(segment, tag));
     if !safe_values.is_empty() {
-        tokio::spawn(write_and_report(Arc::clone(segment), safe_values));
+        spawn(write_and_report(Arc::clone(segment), safe_values));
     }
 }
 

@@ -22,6 +22,7 @@ use super::setpoint_history;
 use super::subtree::{read_only_subtree, subtree};
 use super::{Buses, Segment};
 use labkeeper_host::clock;
+use labkeeper_host::task::spawn;
 use labkeeper_machine::LogCommand;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{BadReason, Epoch, SessionId};
@@ -503,7 +504,7 @@ impl SegmentManager {
         // A connection that stays open for other devices may retransmit a frame for twice the write
         // timeout.
         let max_write_effect = max_write_effect.max(self.context.write_timeout * 2);
-        tokio::spawn(async move {
+        spawn(async move {
             // A frame that was sent just before its connection was reset can still take effect.
             // Wait that long, because the next owner starts as soon as this entry is committed.
             sleep(max_write_effect).await;
@@ -586,7 +587,7 @@ impl SegmentManager {
     /// then.
     fn propose(&self, command: LogCommand) {
         let cluster = self.context.cluster.clone();
-        tokio::spawn(async move { propose(&cluster, command).await });
+        spawn(async move { propose(&cluster, command).await });
     }
 }
 

@@ -42,6 +42,7 @@ use labkeeper_drivers::bus::{
     BusFactory, BusHandle, BusOptions, BusSpec, LeaseCheck, WriteRules, buses,
 };
 use labkeeper_drivers::computed::Calculator;
+use labkeeper_host::task::spawn;
 use labkeeper_machine::LogCommand;
 use labkeeper_machine::state::TakeoverCause;
 use labkeeper_model::site::{DeviceSpec, SiteSpec};
@@ -327,7 +328,7 @@ impl Segment {
         // `not-controlled` and a drain wait for the report of a takeover, and it never becomes
         // outdated.
         let must_arrive = matches!(command, LogCommand::ReportTakeover { .. });
-        tokio::spawn(async move {
+        spawn(async move {
             loop {
                 // Retrying is safe, because the state machine applies each report only once.
                 let proposed = cluster

@@ -6,6 +6,7 @@ use super::bus_registry::{self, BusRegistry};
 use crate::lease::handle::LeaseHandle;
 use labkeeper_drivers::{capabilities, path};
 use labkeeper_host::clock;
+use labkeeper_host::task::spawn;
 use labkeeper_machine::LogCommand;
 use labkeeper_model::site::{DeviceSpec, Fencing, SiteSpec};
 use labkeeper_model::{Epoch, Name, NodeId, SessionId};
@@ -149,7 +150,7 @@ impl Probes {
                 });
             }
             if let Some(Report { count, epoch }) = actions.report {
-                tokio::spawn(report(
+                spawn(report(
                     context.clone(),
                     session,
                     segment.to_string(),

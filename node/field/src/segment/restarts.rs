@@ -10,6 +10,7 @@ use crate::segment::Segment;
 use crate::telemetry::readings::Readings;
 use crate::telemetry::setpoint_loss::VerifiedSetpoint;
 use labkeeper_host::clock;
+use labkeeper_host::task::spawn;
 use labkeeper_machine::outage::{OutageCheck, Work};
 use labkeeper_machine::restores::RestoreRow;
 use labkeeper_machine::{LogCommand, Machine};
@@ -123,7 +124,7 @@ impl Restarts {
         let (cluster, pending) = (segment.context.cluster.clone(), Arc::clone(&self.pending));
         let (held, session) = (segment.context.lease_handle.session(), segment.session);
         pending.fetch_add(1, Ordering::SeqCst);
-        tokio::spawn(async move {
+        spawn(async move {
             let request = LogCommand::ReportOutageCheck(OutageCheck {
                 work,
                 index: OutageCheck::REQUEST,

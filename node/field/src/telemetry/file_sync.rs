@@ -15,6 +15,7 @@ use labkeeper_history::files::{FileName, Tier, day_of};
 use labkeeper_history::import::base_segment;
 use labkeeper_history::placement::KeptHistory;
 use labkeeper_host::clock;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::{Epoch, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
@@ -23,7 +24,6 @@ use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 

@@ -13,6 +13,7 @@ use crate::peers::Peers;
 use labkeeper_history::StreamId;
 use labkeeper_history::sources::{Positions, PullOrder, choose_sources};
 use labkeeper_host::ThreadLimit;
+use labkeeper_host::task::spawn;
 use labkeeper_model::{Epoch, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
@@ -74,7 +75,7 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>, peers: A
                 let (wanted, receiver) = watch::channel(Streams::new());
                 (
                     wanted,
-                    AbortOnDropHandle::new(tokio::spawn(follow(
+                    AbortOnDropHandle::new(spawn(follow(
                         id,
                         cluster.clone(),
                         recorder.clone(),

@@ -13,6 +13,7 @@ use super::readers::remote_inputs;
 use super::relay_encoding::{StreamWriter, read_names, take_samples};
 use super::relay_rounds::{Position, RelayRounds};
 use crate::peers::{Forwarding, Peers};
+use labkeeper_host::task::spawn;
 use labkeeper_model::{NodeId, Sample, TagPath};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
@@ -68,7 +69,7 @@ pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers
                     peers: peers.clone(),
                     next_change: Mutex::default(),
                 };
-                let task = tokio::spawn(receiver.run(grpc.clone()));
+                let task = spawn(receiver.run(grpc.clone()));
                 (grpc, AbortOnDropHandle::new(task))
             });
         }

@@ -5,6 +5,7 @@
 use super::file_sync::{COMPARE_INTERVAL, PIECE_PAUSE};
 use super::run_files::{RunFiles, keeps};
 use labkeeper_history::runs::files::{RunFile, RunKey, essential, last_rows};
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_machine::run_records::{Parameters, RunOp, RunReport};
 use labkeeper_machine::{Machine, Operation, RequestOrigin};
 use labkeeper_model::{CommandId, NodeId};
@@ -14,7 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 /// The pause between two rounds. Acknowledged rows already have two copies, and a merged file stays

@@ -12,6 +12,7 @@ use labkeeper_disk::{Directory, Folder};
 use labkeeper_history::files::{Tier, day_of};
 use labkeeper_host::clock;
 use labkeeper_host::hang::HISTORY_DISK;
+use labkeeper_host::task::{spawn, spawn_blocking};
 use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::JoinError;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -77,11 +78,10 @@ pub async fn run(
     let Some((writer, files)) = stop.run_until_cancelled(open).await else {
         return Ok(());
     };
-    let _runs_task =
-        AbortOnDropHandle::new(tokio::spawn(open_runs(recorder.clone(), path.join("runs"))));
+    let _runs_task = AbortOnDropHandle::new(spawn(open_runs(recorder.clone(), path.join("runs"))));
     let _compactor_task =
-        AbortOnDropHandle::new(tokio::spawn(run_compactor(recorder.clone(), files, config)));
-    let _stall_task = AbortOnDropHandle::new(tokio::spawn(run_stall_detector(recorder.clone())));
+        AbortOnDropHandle::new(spawn(run_compactor(recorder.clone(), files, config)));
+    let _stall_task = AbortOnDropHandle::new(spawn(run_stall_detector(recorder.clone())));
     let mut unwritten_age = writer.unwritten_age();
     let (rounds, requests) = mpsc::channel(1);
     let writer_thread = spawn_blocking(move || write_rounds(writer, requests));

@@ -5,6 +5,7 @@ use super::hub::Hub;
 use futures::StreamExt as _;
 use labkeeper_epics::Elements;
 use labkeeper_epics::ca::dbr::VALUE_BYTES_MAX;
+use labkeeper_host::task::spawn;
 use labkeeper_model::site::ElementType;
 use labkeeper_model::{TagPath, Value};
 use labkeeper_proto::v1;
@@ -61,7 +62,7 @@ impl ArrayCopy {
         }
         (self.is_fetching, self.summary) = (true, summary);
         let (hub, path) = (Arc::clone(hub), path.clone());
-        tokio::spawn(async move {
+        spawn(async move {
             let elements = timeout(FETCH_TIMEOUT, fetch(&hub, &path))
                 .await
                 .unwrap_or_else(|_| Err("the owner is too slow".to_owned()));

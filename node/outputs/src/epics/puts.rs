@@ -19,6 +19,7 @@ use labkeeper_api::stop::Stop;
 use labkeeper_epics::name::{PvName, Role};
 use labkeeper_epics::{Put, Ticket};
 use labkeeper_host::clock;
+use labkeeper_host::task::spawn;
 use labkeeper_model::site::{SiteSpec, TagSpec};
 use labkeeper_model::{
     CommandId, CommandState, ErrorCode, Name, Quality, Sample, TagPath, Value, WaitLevel,
@@ -92,7 +93,7 @@ impl Lanes {
         let mut lanes = self.0.lock();
         let Some(waiting) = lanes.get_mut(&put.name.tag) else {
             lanes.insert(put.name.tag.clone(), VecDeque::new());
-            tokio::spawn(run_lane(Arc::clone(hub), put));
+            spawn(run_lane(Arc::clone(hub), put));
             return;
         };
         if let Some(replaced) = waiting.pop_back_if(|last| {
@@ -133,11 +134,9 @@ async fn run_lane(hub: Arc<Hub>, first: QueuedPut) {
                 hub.buttons
                     .lock()
                     .handle(put.button(), command.log_index, Instant::now());
-                tokio::spawn(put.finish(Arc::clone(&hub), *command));
+                spawn(put.finish(Arc::clone(&hub), *command));
             }
-            Ok(Committed::Stop(stop)) => {
-                drop(tokio::spawn(put.finish_stop(Arc::clone(&hub), *stop)))
-            }
+            Ok(Committed::Stop(stop)) => drop(spawn(put.finish_stop(Arc::clone(&hub), *stop))),
             Ok(Committed::Nothing) => put.ignore(),
             Err(error) => put.fail(&hub, &error),
         }

@@ -8,6 +8,7 @@ mod publisher;
 mod retained;
 
 use labkeeper_field::segment::context::OwnerContext;
+use labkeeper_host::task::spawn;
 use labkeeper_machine::Ownership;
 use labkeeper_model::{Name, NodeId, SessionId};
 use labkeeper_supervision::{ChildError, Context};
@@ -70,7 +71,7 @@ pub async fn run(
                         ));
                         (
                             publisher.clone(),
-                            AbortOnDropHandle::new(tokio::spawn(publisher.run())),
+                            AbortOnDropHandle::new(spawn(publisher.run())),
                         )
                     });
                 if task.is_finished() {

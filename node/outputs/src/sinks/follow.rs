@@ -9,13 +9,13 @@ use labkeeper_api::error::describe_error;
 use labkeeper_history::series::Series;
 use labkeeper_history::sources::Positions;
 use labkeeper_host::clock;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::Selector;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_recorder::{FollowBatch, Recorder, TimedValue};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// How often to check for new samples if the recorder signals none.

@@ -26,6 +26,7 @@ use futures::FutureExt as _;
 use labkeeper_api::history::Sinks;
 use labkeeper_field::lease::handle::LeaseHandle;
 use labkeeper_host::clock;
+use labkeeper_host::task::spawn;
 use labkeeper_machine::LogCommand;
 use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX};
 use labkeeper_model::site::SinkSpec;
@@ -232,7 +233,7 @@ pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> 
                 statuses,
                 passwords,
             };
-            let task = AbortOnDropHandle::new(tokio::spawn(sink.run()));
+            let task = AbortOnDropHandle::new(spawn(sink.run()));
             running.insert(
                 name,
                 RunningSink {

@@ -31,6 +31,7 @@ use futures::StreamExt as _;
 use labkeeper_api::error::describe_error;
 use labkeeper_history::StreamId;
 use labkeeper_history::sources::Positions;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::Epoch;
 use labkeeper_recorder::FollowBatch;
 use serde::{Deserialize, Serialize};
@@ -38,7 +39,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 /// The timeouts for connecting and for a response.

@@ -17,13 +17,13 @@ use crate::secret;
 use labkeeper_api::error::describe_error;
 use labkeeper_history::StreamId;
 use labkeeper_history::sources::Positions;
+use labkeeper_host::task::{spawn, spawn_blocking};
 use labkeeper_model::{CommandId, Epoch};
 use labkeeper_recorder::FollowBatch;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_postgres::config::{ChannelBinding, Host, SslMode};
 use tokio_postgres::error::SqlState;
@@ -129,7 +129,7 @@ async fn connect(
         let attempt = timeout(2 * CONNECT_TIMEOUT, config.connect(connector.clone())).await;
         let reason = match attempt.map_err(|_| "timed out connecting to the database")? {
             Ok((client, connection)) => {
-                return Ok((client, AbortOnDropHandle::new(tokio::spawn(connection))));
+                return Ok((client, AbortOnDropHandle::new(spawn(connection))));
             }
             Err(error) => describe_connect_error(&error),
         };

@@ -3,13 +3,13 @@
 
 use super::sslmode::TlsOptions;
 use labkeeper_api::error::describe_error;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_host::tls::{Verification, Verifier};
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, Error};
 use std::error::Error as _;
 use std::io;
 use std::path::Path;
-use tokio::task::spawn_blocking;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 const HANDSHAKE_REMEDY: &str = "check sslmode and sslrootcert, and that the server's certificate is of X.509 version 3 and has the host in its subjectAltName";

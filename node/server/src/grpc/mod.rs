@@ -19,6 +19,7 @@ use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use labkeeper_api::services::Services;
 use labkeeper_api::status::StatusSource;
+use labkeeper_host::task::spawn;
 use labkeeper_keys::Port;
 use labkeeper_proto::Call;
 use labkeeper_proto::v1::peer_service_server::PeerServiceServer;
@@ -80,7 +81,7 @@ async fn serve_all(
     stop: CancellationToken,
 ) -> Result<(), String> {
     let (health, health_service) = tonic_health::server::health_reporter();
-    let health_task = tokio::spawn(report_health(health, services.status.clone(), stop.clone()));
+    let health_task = spawn(report_health(health, services.status.clone(), stop.clone()));
     let auth = services.cluster.auth().clone();
     let incoming = port.try_filter_map(|connection| {
         std::future::ready(Ok(services

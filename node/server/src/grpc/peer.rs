@@ -5,6 +5,7 @@ use labkeeper_api::error::ApiError;
 use labkeeper_api::keys::arrival;
 use labkeeper_api::services::Services;
 use labkeeper_field::telemetry::{file_sync, history_sync, relay, run_files};
+use labkeeper_host::task::spawn;
 use labkeeper_model::{ErrorCode, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::peer_service_server::PeerService;
@@ -206,7 +207,7 @@ impl PeerService for Peer {
             ..
         } = request.into_inner();
         match origin {
-            Some(origin) => tokio::spawn(stop.run_until_cancelled_owned(relay::forward(
+            Some(origin) => spawn(stop.run_until_cancelled_owned(relay::forward(
                 NodeId(origin),
                 next_change,
                 me,
@@ -222,7 +223,7 @@ impl PeerService for Peer {
                     cluster,
                     out,
                 );
-                tokio::spawn(stop.run_until_cancelled_owned(serve))
+                spawn(stop.run_until_cancelled_owned(serve))
             }
         };
         Ok(Response::new(ReceiverStream::new(stream)))

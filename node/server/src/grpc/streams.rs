@@ -8,6 +8,7 @@ use labkeeper_api::drain::Drain;
 use labkeeper_api::error::ApiError;
 use labkeeper_api::history::ingest::Import;
 use labkeeper_api::services::Services;
+use labkeeper_host::task::spawn;
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
 use std::future::ready;
@@ -33,7 +34,7 @@ pub(crate) async fn watch_alarms(
         alarms::PAGE_BYTES,
         out,
     );
-    tokio::spawn(services.stop.clone().run_until_cancelled_owned(watch));
+    spawn(services.stop.clone().run_until_cancelled_owned(watch));
     Ok(stream.into())
 }
 
@@ -43,7 +44,7 @@ pub(crate) async fn drain(
 ) -> Started<v1::DrainNodeResponse, Status> {
     let drain = Drain::start(&services.cluster, request).await?;
     let (out, stream) = mpsc::channel(QUEUE_LEN);
-    tokio::spawn(
+    spawn(
         services
             .stop
             .clone()

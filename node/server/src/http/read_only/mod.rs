@@ -11,6 +11,7 @@ use labkeeper_api::error::ApiError;
 use labkeeper_api::services::Services;
 use labkeeper_api::watch::{Watcher, parts};
 use labkeeper_api::{alarms, audit, wire};
+use labkeeper_host::task::spawn;
 use labkeeper_host::{VERSION, clock};
 use labkeeper_machine::reply::Effect;
 use labkeeper_model::{CommandId, ErrorCode, LogIndex, Selector};
@@ -161,7 +162,7 @@ impl ReadOnlyApi {
         &self,
         out: mpsc::Sender<Result<v1::WatchAlarmsResponse, tonic::Status>>,
     ) -> AbortOnDropHandle<()> {
-        AbortOnDropHandle::new(tokio::spawn(alarms::watch(
+        AbortOnDropHandle::new(spawn(alarms::watch(
             Cluster::clone(&self.services.cluster),
             false,
             parts::PART_BYTES_MAX,
