@@ -124,10 +124,28 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .codec_path("crate::codec::SmallBufferCodec")
         .btree_map(".")
         .compile_fds(descriptors)?;
+    erase_unary_calls()?;
+
     pbjson_build::Builder::new()
         .register_descriptors(&encoded)?
         .btree_map(["."])
         .exclude(binary)
         .build(&[".labkeeper.v1"])?;
+    Ok(())
+}
+
+/// Makes the generated clients share one copy of tonic's code for unary calls (`src/erased.rs`).
+/// Their signatures stay the same. tonic's generator has no option for this.
+fn erase_unary_calls() -> Result<(), Box<dyn std::error::Error>> {
+    const TYPED_CALL: &str = "self.inner.unary(";
+    const ERASED_CALL: &str = "crate::erased::unary(&mut self.inner, ";
+
+    let path = Path::new(&std::env::var("OUT_DIR")?).join("labkeeper.v1.rs");
+    let code = std::fs::read_to_string(&path)?;
+    if !code.contains(TYPED_CALL) {
+        return Err(format!("tonic did not generate `{TYPED_CALL}`; adapt proto/build.rs").into());
+    }
+
+    std::fs::write(path, code.replace(TYPED_CALL, ERASED_CALL))?;
     Ok(())
 }

@@ -12,6 +12,10 @@ const BUFFER_BYTES: usize = 1024;
 /// A stream sends its encoded messages once they have this size. It is tonic's default.
 const YIELD_BYTES: usize = 32 * 1024;
 
+pub(crate) fn buffer_settings() -> BufferSettings {
+    BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)
+}
+
 /// Encodes `T` and decodes `U`.
 pub struct SmallBufferCodec<T, U>(PhantomData<(T, U)>);
 
@@ -28,10 +32,10 @@ impl<T: Message + 'static, U: Message + Default + 'static> Codec for SmallBuffer
     type Decoder = <ProstCodec<T, U> as Codec>::Decoder;
 
     fn encoder(&mut self) -> Self::Encoder {
-        ProstCodec::<T, U>::raw_encoder(BufferSettings::new(BUFFER_BYTES, YIELD_BYTES))
+        ProstCodec::<T, U>::raw_encoder(buffer_settings())
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        ProstCodec::<T, U>::raw_decoder(BufferSettings::new(BUFFER_BYTES, YIELD_BYTES))
+        ProstCodec::<T, U>::raw_decoder(buffer_settings())
     }
 }

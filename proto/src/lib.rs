@@ -12,6 +12,9 @@ mod call;
 #[doc(hidden)]
 pub mod codec;
 pub mod convert;
+// Like `codec`, it is not part of the public interface.
+#[doc(hidden)]
+pub mod erased;
 
 pub use call::Call;
 
