@@ -1,15 +1,18 @@
 //! One row of the table of calls, and the functions that build it.
 
-use crate::grpc::method::{FromGrpc, Method};
-use crate::handler::Handler;
+use crate::grpc::method::{FromGrpc, MessageTypes, Method, ResponseStream};
+use crate::handler::{self, BoxedHandler, Handler, HandlerError};
 use crate::http::HttpState;
-use crate::http::route::{Route, json_handler};
+use crate::http::route::Route;
+use crate::http::route_handler::RouteHandler;
 use axum::extract::FromRequest;
 use axum::handler::Handler as HttpHandler;
 use futures::Stream;
 use labkeeper_api::auth::{AccessRequirement, CallPolicy};
 use labkeeper_api::error::ApiError;
+use labkeeper_api::services::Services;
 use labkeeper_proto::Call;
+use labkeeper_proto::erased::AnyMessage;
 use prost::Message;
 use serde::Serialize;
 use std::marker::PhantomData;
@@ -86,31 +89,43 @@ pub fn describe(call: Call) -> Description {
 }
 
 /// Starts the row of a call with one response.
-pub(crate) fn unary<H, R, Types, M>(needs: Needs, handler: H) -> Unary<H, R, Types>
+pub(crate) fn unary<H, Part, M, R, T, E>(needs: Needs, handler: H) -> Unary<R, T>
 where
-    H: Handler<R, Types, Response: Message>,
-    R: FromGrpc<M>,
-    Types: 'static,
+    H: for<'a> Handler<&'a Part, R, Result<T, E>, Future: Send>,
+    Services: AsRef<Part>,
+    Part: Sync + 'static,
     M: Message + Default + 'static,
+    R: FromGrpc<M>,
+    T: Message + 'static,
+    E: Into<HandlerError> + 'static,
 {
+    let handler = handler::boxed::<H, Part, R, T, E, _>(handler, AnyMessage::new);
+    let method = Method::unary(MessageTypes::of::<M, R, T>(), handler.clone());
+
     Unary {
-        rpc: Rpc::new(needs, Method::unary(handler)),
+        rpc: Rpc::new(needs, method),
         handler,
         types: PhantomData,
     }
 }
 
 /// Returns the row of a call with a stream of responses.
-pub(crate) fn stream<H, R, Types, M, T, E>(needs: Needs, handler: H) -> Rpc
+pub(crate) fn stream<H, Part, M, R, S, E, T, ItemError>(needs: Needs, handler: H) -> Rpc
 where
-    H: Handler<R, Types, Response: Stream<Item = Result<T, E>>>,
-    R: FromGrpc<M>,
-    Types: 'static,
+    H: for<'a> Handler<&'a Part, R, Result<S, E>, Future: Send>,
+    Services: AsRef<Part>,
+    Part: Sync + 'static,
     M: Message + Default + 'static,
+    R: FromGrpc<M>,
+    S: Stream<Item = Result<T, ItemError>> + Send + 'static,
+    E: Into<HandlerError> + 'static,
     T: Message + 'static,
-    E: Into<Status> + 'static,
+    ItemError: Into<Status> + 'static,
 {
-    Rpc::new(needs, Method::stream(handler))
+    let handler = handler::boxed::<H, Part, R, S, E, _>(handler, ResponseStream::new);
+    let method = Method::stream(MessageTypes::of::<M, R, T>(), handler);
+
+    Rpc::new(needs, method)
 }
 
 /// Returns the row of a call that only nodes may make. They are authenticated by their
@@ -157,7 +172,7 @@ impl Rpc {
         path: &'static str,
         handler: impl HttpHandler<T, HttpState>,
     ) -> Self {
-        self.with(Route::get(path, handler))
+        self.with(Route::get(path, RouteHandler::custom(handler)))
     }
 
     /// Adds a `POST` route that has an axum handler of its own.
@@ -166,7 +181,7 @@ impl Rpc {
         path: &'static str,
         handler: impl HttpHandler<T, HttpState>,
     ) -> Self {
-        self.with(Route::post(path, handler))
+        self.with(Route::post(path, RouteHandler::custom(handler)))
     }
 
     /// Adds a WebSocket route. The socket must authorize itself, because its token arrives in its
@@ -176,7 +191,7 @@ impl Rpc {
         path: &'static str,
         handler: impl HttpHandler<T, HttpState>,
     ) -> Self {
-        self.with(Route::socket(path, handler))
+        self.with(Route::socket(path, RouteHandler::custom(handler)))
     }
 
     fn with(mut self, route: Route) -> Self {
@@ -185,24 +200,22 @@ impl Rpc {
     }
 }
 
-/// A row that still lacks its HTTP route.
-pub(crate) struct Unary<H, R, Types> {
+/// A row that still lacks its HTTP route. Its handler takes `R` and returns `Response`.
+pub(crate) struct Unary<R, Response> {
     rpc: Rpc,
-    handler: H,
-    types: PhantomData<(R, Types)>,
+    handler: BoxedHandler<AnyMessage>,
+    types: PhantomData<(R, Response)>,
 }
 
-impl<H: Handler<R, Types, Response: Serialize>, R: Send + 'static, Types: 'static>
-    Unary<H, R, Types>
-{
+impl<R: Send + Sync + 'static, Response: Serialize + 'static> Unary<R, Response> {
     /// Adds a `GET` route to the handler. `read` builds the request message from an axum extractor.
     pub(crate) fn get<X, Via>(self, path: &'static str, read: fn(X) -> Result<R, ApiError>) -> Rpc
     where
         X: FromRequest<HttpState, Via> + Send + 'static,
         Via: 'static,
     {
-        self.rpc
-            .with(Route::get(path, json_handler(self.handler, read)))
+        let handler = RouteHandler::json::<X, Via, R, Response>(self.handler, read);
+        self.rpc.with(Route::get(path, handler))
     }
 
     /// Like [`Self::get`], for `POST`.
@@ -211,8 +224,8 @@ impl<H: Handler<R, Types, Response: Serialize>, R: Send + 'static, Types: 'stati
         X: FromRequest<HttpState, Via> + Send + 'static,
         Via: 'static,
     {
-        self.rpc
-            .with(Route::post(path, json_handler(self.handler, read)))
+        let handler = RouteHandler::json::<X, Via, R, Response>(self.handler, read);
+        self.rpc.with(Route::post(path, handler))
     }
 
     /// See [`Rpc::custom_get`].

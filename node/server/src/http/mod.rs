@@ -19,6 +19,7 @@ pub(crate) mod queries;
 mod read_only;
 pub(crate) mod request;
 pub(crate) mod route;
+pub(crate) mod route_handler;
 pub(crate) mod run_data;
 pub(crate) mod site;
 mod tag_metrics;

@@ -1,22 +1,19 @@
 //! The HTTP routes of the table of calls. Each route is authorized with the permission of its call.
 
 use super::HttpState;
-use super::error::{HttpError, JsonResult};
+use super::error::HttpError;
 use super::middleware::HttpAuthContext;
-use crate::handler::Handler;
+use super::route_handler::RouteHandler;
 use crate::reauthorize::ReauthorizingBody;
 use crate::rpc::Rpc;
 use axum::body::{Body, HttpBody as _};
-use axum::extract::{DefaultBodyLimit, FromRequest, Request, State};
-use axum::handler::Handler as HttpHandler;
+use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::Method;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::{MethodRouter, get, post};
-use axum::{Extension, Json, Router};
-use labkeeper_api::error::ApiError;
+use axum::{Extension, Router};
 use labkeeper_proto::Call;
-use serde::Serialize;
 
 tokio::task_local! {
     /// The size limit for the body of the current request. axum's rejection does not contain it.
@@ -31,10 +28,7 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    pub(crate) fn get<T: 'static>(
-        path: &'static str,
-        handler: impl HttpHandler<T, HttpState>,
-    ) -> Self {
+    pub(crate) fn get(path: &'static str, handler: RouteHandler) -> Self {
         Self {
             method: Method::GET,
             path,
@@ -43,10 +37,7 @@ impl Route {
         }
     }
 
-    pub(crate) fn post<T: 'static>(
-        path: &'static str,
-        handler: impl HttpHandler<T, HttpState>,
-    ) -> Self {
+    pub(crate) fn post(path: &'static str, handler: RouteHandler) -> Self {
         Self {
             method: Method::POST,
             path,
@@ -55,32 +46,11 @@ impl Route {
         }
     }
 
-    pub(crate) fn socket<T: 'static>(
-        path: &'static str,
-        handler: impl HttpHandler<T, HttpState>,
-    ) -> Self {
+    pub(crate) fn socket(path: &'static str, handler: RouteHandler) -> Self {
         Self {
             authorizes_itself: true,
             ..Self::get(path, handler)
         }
-    }
-}
-
-/// Returns an axum handler that builds a request with `read`, passes it to `handler`, and sends the
-/// response as JSON.
-pub(crate) fn json_handler<H, R, Types, X, Via>(
-    handler: H,
-    read: fn(X) -> Result<R, ApiError>,
-) -> impl HttpHandler<(Via, State<HttpState>, X), HttpState>
-where
-    H: Handler<R, Types, Response: Serialize>,
-    R: Send + 'static,
-    Types: 'static,
-    X: FromRequest<HttpState, Via> + Send + 'static,
-{
-    move |State(state): State<HttpState>, extracted: X| async move {
-        let request = read(extracted)?;
-        JsonResult::Ok(Json(handler.handle(state.services, request).await?))
     }
 }
 
