@@ -26,6 +26,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 pub use commands::host::about::{Build, Formats};
 pub use commands::host::node::{DataFuture, NodeData, NodeProgram, ReplayedLog, RunNode};
 use error::CliError;
+use futures::FutureExt as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -194,9 +195,8 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
         .enable_all()
         .build()
         .map_err(|error| CliError::internal(format!("cannot start the runtime: {error}")))?;
-    // Run on the main thread, which lives as long as the process. The kernel kills a child of
-    // `demo` when the thread that started it exits.
-    let result = runtime.block_on(async {
+
+    let command = async {
         match arguments.command {
             Command::Dev(args) => Err(commands::host::dev::run(args)),
             Command::Demo(args) => demo::run(args, node.missing_ui_warning).await,
@@ -261,7 +261,13 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Completions(args) => commands::host::about::completions(&args, definition()),
             Command::Man(args) => commands::host::about::man(&args, definition()),
         }
-    });
+    };
+    // Without the box, each layer of `block_on` would repeat the drop code of all commands.
+    let command = command.boxed_local();
+
+    // Run on the main thread, which lives as long as the process. The kernel kills a child of
+    // `demo` when the thread that started it exits.
+    let result = runtime.block_on(command);
     let result = match (result, arguments.named_tags) {
         (Err(error), Some(tags)) if error.has_code(labkeeper_model::ErrorCode::UnknownTag) => {
             Err(runtime.block_on(tags.suggest(error)))

@@ -137,6 +137,9 @@ pub(super) enum Retry {
 /// is erased so that `Client::race` is compiled once instead of once per request type.
 type AttemptFn<'a> = dyn Fn(Channel, Duration) -> LocalBoxFuture<'a, Result<(), Status>> + 'a;
 
+/// A call in progress. It is boxed, so that the futures that await it do not repeat its drop code.
+type CallFuture<'a, T> = LocalBoxFuture<'a, Result<T, Failure>>;
+
 /// A client for one or more nodes of a cluster.
 #[derive(Debug)]
 pub(super) struct Client {
@@ -218,48 +221,62 @@ impl Client {
     /// # Errors
     /// Returns a [`Failure`] if a node returns a final error, no node is reachable, or the timeout
     /// expires.
-    pub(super) async fn call<T>(
-        &self,
+    pub(super) fn call<'a, T: 'a>(
+        &'a self,
         retry: Retry,
-        request: impl AsyncFn(Channel, Duration) -> Result<T, Status>,
-    ) -> Result<T, Failure> {
+        request: impl AsyncFn(Channel, Duration) -> Result<T, Status> + 'a,
+    ) -> CallFuture<'a, T> {
         self.call_until(Instant::now() + self.timeout, retry, request)
-            .await
     }
 
     /// As [`Client::call`], but retries until `deadline` instead of for the client's timeout.
     ///
     /// # Errors
     /// As [`Client::call`].
-    pub(super) async fn call_until<T>(
-        &self,
+    pub(super) fn call_until<'a, T: 'a>(
+        &'a self,
         deadline: Instant,
         retry: Retry,
-        request: impl AsyncFn(Channel, Duration) -> Result<T, Status>,
-    ) -> Result<T, Failure> {
-        if retry == Retry::AtMostOnce && self.endpoints.len() > 1 {
-            // The first node to respond to this health check is neither down nor frozen. It becomes
-            // the preferred node.
-            self.race(deadline, Retry::Idempotent, &|channel, _| {
-                async move { is_ready(channel).await.map(drop) }.boxed_local()
-            })
-            .await?;
-        }
-        let response = Cell::new(None);
-        let slot = &response;
-        let request = &request;
-        let send = move |channel, time_left| {
-            async move {
-                request(channel, time_left)
-                    .await
-                    .map(|response| slot.set(Some(response)))
+        request: impl AsyncFn(Channel, Duration) -> Result<T, Status> + 'a,
+    ) -> CallFuture<'a, T> {
+        // This block is compiled for each call in the CLI. Everything that does not depend on the
+        // call's types belongs in `send_until`.
+        Box::pin(async move {
+            let response = &Cell::new(None);
+            let request = &request;
+            let send = move |channel, time_left| {
+                let attempt = async move {
+                    response.set(Some(request(channel, time_left).await?));
+                    Ok::<(), Status>(())
+                };
+                attempt.boxed_local()
+            };
+
+            self.send_until(deadline, retry, &send).await?;
+            Ok(response
+                .take()
+                .expect("the successful attempt has stored its response"))
+        })
+    }
+
+    fn send_until<'a, 'request: 'a>(
+        &'a self,
+        deadline: Instant,
+        retry: Retry,
+        send: &'a AttemptFn<'request>,
+    ) -> CallFuture<'a, ()> {
+        Box::pin(async move {
+            if retry == Retry::AtMostOnce && self.endpoints.len() > 1 {
+                // The first node to respond to this health check is neither down nor frozen. It
+                // becomes the preferred node.
+                self.race(deadline, Retry::Idempotent, &|channel, _| {
+                    async move { is_ready(channel).await.map(drop) }.boxed_local()
+                })
+                .await?;
             }
-            .boxed_local()
-        };
-        self.race(deadline, retry, &send).await?;
-        Ok(response
-            .take()
-            .expect("the successful attempt has stored its response"))
+
+            self.race(deadline, retry, send).await
+        })
     }
 
     async fn race(
