@@ -25,6 +25,7 @@ use crate::status::{RaftStatus, Role};
 use crate::store::data_dir::{DataDir, Identity};
 use crate::store::snapshots::Snapshots;
 use crate::types::Raft;
+use futures::future::BoxFuture;
 use labkeeper_keys::{Keyring, Route};
 use labkeeper_machine::{Effect, Machine};
 use labkeeper_model::{CommandId, ErrorCode, LogIndex, NodeId};
@@ -425,7 +426,14 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the node is unreachable.
-    pub async fn channel(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
+    pub fn channel<'a>(
+        &'a self,
+        address: &'a str,
+    ) -> BoxFuture<'a, Result<Channel, tonic::transport::Error>> {
+        Box::pin(self.channel_unboxed(address))
+    }
+
+    async fn channel_unboxed(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
         Route::Node(self.keyring().clone())
             .connect(pool::endpoint(address, Lane::Bulk)?)
             .await
@@ -453,7 +461,11 @@ impl Cluster {
 
     /// Shuts down gracefully: transfers leadership if another node can take it, repairs the
     /// snapshot, then closes the log.
-    pub async fn shutdown(&self) {
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.shutdown_unboxed())
+    }
+
+    async fn shutdown_unboxed(&self) {
         let Some(member) = self.shared.member.get() else {
             return;
         };

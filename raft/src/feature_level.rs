@@ -15,7 +15,7 @@
 use crate::cluster::Cluster;
 use crate::codec::command;
 use crate::error::ClusterError;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use labkeeper_machine::{FeatureLevel, Operation, RequestOrigin};
 use labkeeper_model::{ErrorCode, NodeId};
 use labkeeper_proto::v1;
@@ -58,7 +58,14 @@ impl Cluster {
     /// # Errors
     /// Returns [`ClusterError::NotLeader`] on other nodes, or an error that names the nodes that
     /// are unreachable or do not support the level. It is safe to retry.
-    pub async fn raise_level(&self, actor: &str) -> Result<FeatureLevel, ClusterError> {
+    pub fn raise_level<'a>(
+        &'a self,
+        actor: &'a str,
+    ) -> BoxFuture<'a, Result<FeatureLevel, ClusterError>> {
+        Box::pin(self.raise_level_unboxed(actor))
+    }
+
+    async fn raise_level_unboxed(&self, actor: &str) -> Result<FeatureLevel, ClusterError> {
         let member = self.require_leader()?;
         // A refused raise must not delete the backup of a concurrent one.
         let _guard = self.shared.setup_lock.lock().await;

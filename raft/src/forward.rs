@@ -25,7 +25,7 @@ use crate::propose::{BATCH_BYTES_MAX, COMMAND_BYTES_MAX, check_level};
 use crate::run_blocking::{LARGE_COMMAND_BYTES, run_blocking};
 use crate::types::{ProposalOutcome, ReadKind};
 use bytes::Bytes;
-use futures::future::{join, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use labkeeper_machine::{FeatureLevel, LogCommand};
 use labkeeper_model::time::max_transfer_time;
 use labkeeper_model::{ErrorCode, LogIndex, NodeId};
@@ -68,7 +68,15 @@ impl Cluster {
     }
 
     /// Like [`Cluster::propose`], for a caller that keeps the command for a retry.
-    pub(crate) async fn propose_borrowed(
+    pub(crate) fn propose_borrowed<'a>(
+        &'a self,
+        command: &'a LogCommand,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<ProposalOutcome, ProposeError>> {
+        Box::pin(self.propose_borrowed_unboxed(command, deadline))
+    }
+
+    async fn propose_borrowed_unboxed(
         &self,
         command: &LogCommand,
         deadline: Instant,
@@ -230,7 +238,15 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns [`ProposeError`]. A barrier proposes nothing, so it is always safe to retry.
-    pub async fn read_barrier(
+    pub fn read_barrier(
+        &self,
+        kind: ReadKind,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<LogIndex, ProposeError>> {
+        Box::pin(self.read_barrier_unboxed(kind, deadline))
+    }
+
+    async fn read_barrier_unboxed(
         &self,
         kind: ReadKind,
         deadline: Instant,
@@ -260,7 +276,14 @@ impl Cluster {
     /// # Errors
     /// Returns [`ProposeError::NoLeader`] if this node is not the leader, or if no quorum confirms
     /// its leadership.
-    pub async fn read_index_local(&self, _kind: ReadKind) -> Result<LogIndex, ProposeError> {
+    pub fn read_index_local(
+        &self,
+        kind: ReadKind,
+    ) -> BoxFuture<'_, Result<LogIndex, ProposeError>> {
+        Box::pin(self.read_index_local_unboxed(kind))
+    }
+
+    async fn read_index_local_unboxed(&self, _kind: ReadKind) -> Result<LogIndex, ProposeError> {
         match self.member()?.raft.get_read_log_id(READ_POLICY).await {
             Ok((read, _)) => Ok(read.index()),
             Err(error) => Err(match error.into_api_error() {

@@ -26,6 +26,9 @@
 //! * A read after [`Cluster::read_barrier`] includes everything that was committed before that
 //!   call.
 //!
+//! Methods that many callers await return a boxed future. The body of an `async fn` would be
+//! compiled again in each crate that awaits it, with the parts of openraft and tonic that it uses.
+//!
 //! Only this crate depends on openraft, and only `types.rs` spells out openraft's type parameters.
 //! The crate does not depend on devices, clients or the meaning of commands.
 

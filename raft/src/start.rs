@@ -67,7 +67,9 @@ async fn start_unboxed(shared: &Arc<Shared>, identity: Identity) -> Result<(), O
     // This cannot fail, because `core` is set together with `member`, either under `setup_lock` or
     // before the handle is shared.
     let _ = shared.core.set((identity, raft.clone()));
-    handle.spawn(watch_status(Arc::downgrade(shared), raft.clone()));
+
+    // Boxed futures have one type, so Tokio's task code is compiled once for all of them.
+    handle.spawn(watch_status(Arc::downgrade(shared), raft.clone()).boxed());
     let enable_elections =
         lone_voter::enable_elections(Arc::downgrade(shared), raft.clone(), identity.node_id);
     let (replica, me) = (shared.replica.clone(), identity.node_id);
@@ -91,10 +93,10 @@ async fn start_unboxed(shared: &Arc<Shared>, identity: Identity) -> Result<(), O
             monitor_leader.await;
         }
     });
-    handle.spawn(compare::run(Arc::downgrade(shared)));
-    handle.spawn(crate::snapshot_repair::run(snapshots, raft.clone()));
-    handle.spawn(watch_recovery(Arc::downgrade(shared), raft));
-    handle.spawn(reconciler::run(Arc::downgrade(shared)));
+    handle.spawn(compare::run(Arc::downgrade(shared)).boxed());
+    handle.spawn(crate::snapshot_repair::run(snapshots, raft.clone()).boxed());
+    handle.spawn(watch_recovery(Arc::downgrade(shared), raft).boxed());
+    handle.spawn(reconciler::run(Arc::downgrade(shared)).boxed());
     Ok(())
 }
 

@@ -9,6 +9,7 @@ use crate::cluster::Cluster;
 use crate::error::{ClusterError, ProposeError};
 use crate::store::data_dir::Identity;
 use crate::{run_blocking, start};
+use futures::future::BoxFuture;
 use labkeeper_keys::{JoinCode, Route, is_untrusted};
 use labkeeper_machine::cluster::keys::{JoinTicket, KeyCommand};
 use labkeeper_machine::{FeatureLevel, LogCommand, Machine, NodeInfo, Reply};
@@ -281,7 +282,16 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns [`ClusterError`]. A retry returns the same id.
-    pub async fn admit(
+    pub fn admit(
+        &self,
+        node: NodeInfo,
+        newest: FeatureLevel,
+        ticket: Option<JoinTicket>,
+    ) -> BoxFuture<'_, Result<(Identity, FeatureLevel), ClusterError>> {
+        Box::pin(self.admit_unboxed(node, newest, ticket))
+    }
+
+    async fn admit_unboxed(
         &self,
         node: NodeInfo,
         newest: FeatureLevel,
@@ -326,7 +336,15 @@ impl Cluster {
     /// # Errors
     /// Returns [`ClusterError::NotLeader`] on other nodes, or the error of the step that failed. It
     /// is safe to retry.
-    pub async fn promote(&self, id: NodeId, grpc: &str) -> Result<bool, ClusterError> {
+    pub fn promote<'a>(
+        &'a self,
+        id: NodeId,
+        grpc: &'a str,
+    ) -> BoxFuture<'a, Result<bool, ClusterError>> {
+        Box::pin(self.promote_unboxed(id, grpc))
+    }
+
+    async fn promote_unboxed(&self, id: NodeId, grpc: &str) -> Result<bool, ClusterError> {
         self.refuse_in_rehearsal()?;
         self.require_leader()?;
         let registered = self

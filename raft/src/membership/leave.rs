@@ -5,7 +5,7 @@ use super::{STEP_TIMEOUT, call_with_timeout};
 use crate::cluster::Cluster;
 use crate::error::{ClusterError, ProposeError};
 use crate::store::data_dir::Identity;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use labkeeper_keys::Route;
 use labkeeper_machine::{NodeInfo, Operation, RequestOrigin};
 use labkeeper_model::{ErrorCode, NodeId};
@@ -31,7 +31,15 @@ impl Cluster {
     /// # Errors
     /// Returns [`ClusterError::NotLeader`] on other nodes, or the error of the step that failed. It
     /// is safe to retry.
-    pub async fn remove(&self, id: NodeId, actor: &str) -> Result<(), ClusterError> {
+    pub fn remove<'a>(
+        &'a self,
+        id: NodeId,
+        actor: &'a str,
+    ) -> BoxFuture<'a, Result<(), ClusterError>> {
+        Box::pin(self.remove_unboxed(id, actor))
+    }
+
+    async fn remove_unboxed(&self, id: NodeId, actor: &str) -> Result<(), ClusterError> {
         let member = self.require_leader()?;
         let view = self
             .membership_view(member)
@@ -182,7 +190,11 @@ impl Cluster {
     /// # Errors
     /// Returns [`ClusterError::NotLeader`] on other nodes, [`ClusterError::UnknownNode`] if the
     /// target is not a member, or [`ClusterError::TimedOut`].
-    pub async fn transfer(&self, to: NodeId) -> Result<u64, ClusterError> {
+    pub fn transfer(&self, to: NodeId) -> BoxFuture<'_, Result<u64, ClusterError>> {
+        Box::pin(self.transfer_unboxed(to))
+    }
+
+    async fn transfer_unboxed(&self, to: NodeId) -> Result<u64, ClusterError> {
         let member = self.require_leader()?;
         let status = self.status();
         if to == member.identity.node_id {
