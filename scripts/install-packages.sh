@@ -31,5 +31,17 @@ if [[ " $* " == *" postgresql "* ]]; then
     echo "create_main_cluster = false" >$setting
 fi
 
+new_packages=()
+for package in "$@"; do
+    dpkg --status "$package" >/dev/null 2>&1 || new_packages+=("$package")
+done
+
 apt-get update -qq
 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@"
+
+# Debian would start a new server at the next boot.
+for package in "${new_packages[@]}"; do
+    if systemctl is-enabled --quiet "$package.service" 2>/dev/null; then
+        systemctl disable --quiet "$package.service"
+    fi
+done
