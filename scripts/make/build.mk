@@ -74,7 +74,7 @@ build-optimized: ui ## compile the node and the test programs of the long suites
 
 build-node: ui
 	@scripts/setup-rust.sh
-	@$(STEP) "build the node" cargo build --profile $(BUILD)
+	$(if $(LABKEEPER_BIN),,@$(STEP) "build the node" cargo build --profile $(BUILD))
 
 released: ## build the released versions from their commits into target/released, for the mixed-version tests
 	@$(STEP) "released versions" scripts/build-released.sh

@@ -11,7 +11,7 @@ CONFORMANCE := $(IN_MEMORY) scripts/interop.sh -m pytest -c tests/conformance/py
 
 ##@ Stages of `make test` and of CI
 
-crates: build ## run the repository rules and the crates' tests, without the long simulations
+crates: build doc-tests ## run the repository rules and the crates' tests, without the long simulations
 	@$(STEP) "crates" $(SUITE) crates
 	@$(STEP) "ownership simulation, 20 seeds" env LABKEEPER_SEEDS=0..20 $(SUITE) few-seeds
 
@@ -23,9 +23,8 @@ main-job: build python-package browser-setup ## test control, failover, alarms, 
 SLICE_COUNT := 8
 SLICE = $(shell scripts/suites/slice-number.sh $(SLICE_COUNT))
 # These suites are too small to divide. Each is in one slice.
-WHOLE_IN_SLICE_5 := python-qcodes
 WHOLE_IN_SLICE_6 := python-pyqt
-WHOLE_IN_SLICE_7 := doc-tests
+WHOLE_IN_SLICE_7 := python-qcodes
 WHOLE_IN_SLICE_8 := look-alike
 NEXTEST_SLICE = --partition count:$(SLICE)/$(SLICE_COUNT)
 PYTEST_SLICE = -p slicing --slice $(SLICE)/$(SLICE_COUNT)
@@ -105,7 +104,11 @@ browser: build-node python-package browser-setup $(if $(ONLY),,look-alike) ## te
 	@$(STEP) "browser tests" $(WITH_NODE) $(SUITE) browser --cargo-profile $(BUILD) --test browser
 
 look-alike: ui browser-setup
-	@$(STEP) "screenshot comparison" npm --prefix tests/browser run look-alike
+	@if tests/browser/chromium.sh --version >/dev/null 2>&1; then \
+		$(STEP) "screenshot comparison" npm --prefix tests/browser run look-alike; \
+	else \
+		echo "SKIPPED (missing) look-alike: it needs Chromium; install it, or set LABKEEPER_CHROMIUM to its path"; \
+	fi
 
 .PHONY: crates main-job test-slice slice-rust slice-conformance slice-interop slice-python
 .PHONY: slice-browser rules unit doc-tests raft simulation system conformance python python-pyqt

@@ -18,7 +18,8 @@ NEXTEST_CONFIG = ".config/nextest.toml"
 FILTER_FILES = [NEXTEST_CONFIG, "scripts/check.sh"]
 # The files that list Python tests, and the folder to which their lines are relative.
 PYTEST_LISTS = {".config/pytest-main-job.txt": "python", ".config/pytest-optimized-only.txt": "."}
-# The folder in which each stage runs the files test_*.py.
+# The folder in which each stage runs the files test_*.py. The cases of tests/interop without the
+# mark `quick` have their own target, `make interop`.
 PYTEST_STAGES = {
     "python": "python/tests",
     "conformance": "tests/conformance",
