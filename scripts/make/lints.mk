@@ -1,7 +1,7 @@
 ##@ Lints
 
 # The checked Python files outside the package, relative to python/.
-OTHER_PYTHON := $(addprefix ../,scripts tests/deploy tests/interop tests/conformance benches/measure benches/interop)
+OTHER_PYTHON := $(addprefix ../,scripts tests/deploy tests/interop tests/conformance tests/scenarios benches/measure benches/interop)
 
 lint: lint-rust lint-ui lint-python lint-suites ## run all format checks, linters and type checkers; changes no files
 

@@ -1,0 +1,211 @@
+"""Draws the events of a run.
+
+Events come in bursts: some work starts, and random events meet it. The pause after a burst gives
+the checks time to see the result. No sequence is written for a known fault.
+"""
+
+import math
+from dataclasses import dataclass
+from random import Random
+from typing import Any
+
+from plan import (
+    EDITS,
+    FAULTS,
+    GUARDS,
+    MOVER,
+    NO_VALUE,
+    NODES,
+    OUTPUTS,
+    TAKEOVERS,
+    Event,
+    Keys,
+    Kind,
+    as_stored,
+)
+
+from .alarms import SENSOR_VALUES
+from .choices import chance
+
+# Leaves room for bursts before the takeover, after it, and after the node's return.
+EVENTS_S = 64
+# Covers a lease, and then the checks' patience with the new owner.
+ABSENCE_S = 20
+BAD_READINGS = (math.nan, NO_VALUE)
+
+
+@dataclass(frozen=True)
+class Schedule:
+    """The moments that all scenarios share. One `site apply` carries the edits of many."""
+
+    takeover: Event
+    comeback: Event
+    edits_at_s: tuple[float, ...]
+
+
+def draw_schedule(random: Random) -> Schedule:
+    node = random.choice(NODES)
+    takeover = Event(random.randint(22, 36), random.choice(TAKEOVERS), node)
+    comeback = Event(takeover.at_s + ABSENCE_S, Kind.RETURN, node)
+    return Schedule(takeover, comeback, (random.randint(8, 16), comeback.at_s - 2))
+
+
+def draw_events(random: Random, site: Keys, device: str, schedule: Schedule) -> list[Event]:
+    script = _Script(random, site, device)
+    # A new request would hide what the takeover has done by itself.
+    is_unattended = chance(random, 0.6)
+
+    script.now = random.uniform(0, 2)
+    while script.now < EVENTS_S:
+        script.burst()
+        script.now += random.uniform(6, 15)
+        if 0 < script.now - schedule.takeover.at_s < ABSENCE_S and is_unattended:
+            script.now = schedule.comeback.at_s - random.uniform(0, 3)
+
+    script.now = random.uniform(0, 8)
+    while script.now < EVENTS_S:
+        script.sensor()
+        script.now += random.uniform(10, 25)
+
+    script.now = schedule.takeover.at_s - random.uniform(1, 5)
+    script.start_work()
+
+    for at_s in schedule.edits_at_s:
+        if chance(random, 0.4):
+            script.edit(at_s)
+
+    return [event for event in script.events if event.at_s <= EVENTS_S]
+
+
+class _Script:
+    """Collects one scenario's events. Those of a burst concern one output, so that they meet."""
+
+    def __init__(self, random: Random, site: Keys, device: str) -> None:
+        self.random = random
+        self.device = device
+        self.tags = site["devices"][device]["tags"]
+        self.interlocks = site["interlocks"]
+        self.guards = [guard for guard in GUARDS if f"{device}-{guard}" in self.interlocks]
+        self.events: list[Event] = []
+        self.tripped_until: dict[str, float] = {}
+        self.now = 0.0
+        self.output = MOVER
+
+        # With every kind of event in every scenario, the frequent ones would hide the others.
+        extras = [self.steer, self.confirm, self.reset, self.reset, self.fault, self.fault]
+        self.moves = [self.set, self.set_safe, *random.sample(extras, 3)]
+        if self.guards:
+            self.moves += [self.trip, self.trip, random.choice([self.trip, self.defeat])]
+
+    def add(self, kind: Kind, subject: str = "", after_s: float = 0, **details: Any) -> None:
+        at_s = round(self.now + after_s, 2)
+        self.events.append(Event(at_s, kind, subject, device=self.device, **details))
+
+    def burst(self) -> None:
+        self.start_work()
+        for _ in range(self.random.randint(1, 3)):
+            self.now += self.random.choice([0.05, 1, 2, 3, 4, 5]) * self.random.uniform(0.8, 1.2)
+            self.random.choice(self.moves)()
+
+    def start_work(self) -> None:
+        if chance(self.random, 0.3):
+            self.preset()
+            return
+
+        for output in self.random.sample(OUTPUTS, self.random.randint(1, len(OUTPUTS))):
+            self.output = output
+            self.set()
+
+    def set(self) -> None:
+        # Some values are beyond the limits.
+        self.add(Kind.SET, self.output, value=self.random.randint(5, 90))
+
+    def set_safe(self) -> None:
+        tag = self.tags[self.output]
+        if "safe" in tag:
+            self.add(Kind.SET, self.output, value=as_stored(tag, tag["safe"]))
+
+    def preset(self) -> None:
+        order = self.random.sample(OUTPUTS, len(OUTPUTS))
+        self.add(Kind.PRESET, rows={name: self.random.randint(21, 40) for name in order})
+
+    def steer(self) -> None:
+        kind = self.random.choice([Kind.STOP, Kind.PAUSE])
+        self.add(kind, self.output)
+        if kind == Kind.PAUSE:
+            self.add(Kind.RESUME, self.output, after_s=self.duration_s())
+
+    def confirm(self) -> None:
+        self.add(Kind.CONFIRM, self.output)
+
+    def reset(self) -> None:
+        self.add(Kind.RESET, self.output, value=self.random.choice([0, 0, 60, 110]))
+
+    def fault(self) -> None:
+        kind = self.random.choice(FAULTS)
+        subject = {Kind.JAM: MOVER, Kind.OFFLINE: ""}.get(kind, self.output)
+        self.add(kind, subject, lasts_s=self.duration_s())
+
+    def sensor(self) -> None:
+        if chance(self.random, 0.4):
+            self.add(Kind.INPUT, "mute", value=1)
+            self.add(Kind.INPUT, "mute", after_s=self.duration_s(), value=0)
+        if chance(self.random, 0.4):
+            noisy = self.random.choice(["sensor", "position"])
+            self.add(Kind.NOISE, noisy, lasts_s=self.duration_s())
+
+        value = self.random.choice([*SENSOR_VALUES, *BAD_READINGS])
+        self.add(Kind.INPUT, "sensor", after_s=self.random.uniform(1, 6), value=value)
+
+    def trip(self) -> None:
+        """The device may misbehave in the trip, and the operator may react to it."""
+        guard = self.random.choice(self.guards)
+        self.output = self.random.choice(self.protected(guard))
+        if chance(self.random, 0.25):
+            self.fault()
+
+        if self.now > self.tripped_until.get(guard, 0):
+            self.violate(guard)
+
+        if chance(self.random, 0.6):
+            self.now += self.random.uniform(1, 5)
+            self.random.choice([self.set, self.set_safe, self.set_safe, self.reset])()
+
+    def violate(self, guard: str) -> None:
+        lasts_s = self.duration_s()
+        self.tripped_until[guard] = self.now + lasts_s
+        self.add(Kind.INPUT, guard, value=self.random.choice([1, 1, 1, *BAD_READINGS]))
+        self.add(Kind.INPUT, guard, after_s=lasts_s, value=0)
+        if chance(self.random, 0.6):
+            self.add(Kind.UNLATCH, guard, after_s=lasts_s + self.random.uniform(2, 5))
+
+    def protected(self, guard: str) -> list[str]:
+        paths = self.interlocks[f"{self.device}-{guard}"]["tags"]
+        return [path.rpartition("/")[2] for path in paths]
+
+    def defeat(self) -> None:
+        guard = self.random.choice(self.guards)
+        self.add(Kind.DEFEAT, guard, lasts_s=self.duration_s())
+        if chance(self.random, 0.3):
+            self.add(Kind.END_DEFEAT, guard, after_s=self.duration_s())
+
+    def edit(self, at_s: float) -> None:
+        """Setpoints around the edit show what the site allows before it and after it."""
+        self.now = at_s - 2
+        self.start_work()
+
+        self.now = at_s
+        kind = self.random.choice(EDITS)
+        if kind == Kind.RESCALE:
+            self.add(kind, self.output, value=self.random.choice([0.001, 1000]))
+        elif kind != Kind.RENAME_INTERLOCK:
+            self.add(kind, self.output)
+        elif self.guards:
+            self.add(kind, self.random.choice(self.guards))
+
+        self.now += self.random.uniform(4, 8)
+        self.set()
+
+    def duration_s(self) -> float:
+        """From about one poll to much more than the checks' patience."""
+        return self.random.choice([1, 4, 12, 12, 20])

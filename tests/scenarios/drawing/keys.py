@@ -1,0 +1,122 @@
+"""Compares the keys that the generator draws with those of the program's JSON Schema.
+
+A key is named by its path, without the names that a user chooses, as in `devices.tags.ramp`.
+"""
+
+from collections.abc import Iterator
+
+from plan import Keys
+
+# The tables whose entries a user names.
+NAMED = ("segments", "classes", "notify", "conditions", "interlocks", "devices", "devices.tags")
+
+# For each reason, the keys of each table. Excluding a table excludes the keys in it.
+EXCLUSIONS = {
+    "It only changes what people read, or what the web UI offers": {
+        "site": "timezone phone_writes browser_editing",
+        "segments": "description",
+        "classes": "description",
+        "conditions": "description",
+        "interlocks": "description",
+        "devices": "description",
+        "devices.tags": "description title digits decimals display labels",
+        "devices.tags.alarms": "guidance consequence response_time link",
+    },
+    "It concerns the history, or the export of readings": {
+        "": "sinks",
+        "devices.tags.record": "every deadband",
+    },
+    "It offers the same commands through another protocol": {"": "publish"},
+    "It is expanded into the other keys when the file is read": {
+        "": "profiles",
+        "devices": "profile without",
+    },
+    "Only `labkeeper sim` or `site check` uses it": {"devices": "simulate quirk watchdog"},
+    "It belongs to one driver's connection or encoding, below the code that all outputs share": {
+        "devices": "unit_id base modbus line max_age online partial password request tls user "
+        "certificate fingerprint security class code digest link open_timeout settings "
+        "equipment_id",
+        "devices.fence": "gate register",
+        "devices.tags": "bit byte_order word_order encoding of trim read_modify_write ask block "
+        "example field parse reply status write json payload publish time topic index monitor "
+        "pv method node pushed command parameter expr x",
+        "devices.tags.scale": "exponent",
+    },
+    "It changes the quality of all readings, which the conformance suite tests for each driver": {
+        "devices": "alive",
+    },
+    "It writes a tag that can have no interlock and no hold": {"devices": "heartbeat"},
+    "The model's only action is its stop, which has no options": {
+        "devices.tags.action": "probe within timeout parameters needs_value",
+    },
+    "It concerns the rights of several users, and a scenario has one operator": {
+        "": "groups",
+        "devices.tags": "two_person measure_needs_operate",
+    },
+    "A renaming keeps the unit, so it needs only the short form of `was`": {
+        "devices.tags.was": "tag factor",
+    },
+    "It applies when an alarm is acknowledged or shelved, which no event does": {
+        "classes": "shelvable max_shelve needs_comment highly_managed",
+        "devices.tags.alarms": "re_alarm",
+    },
+    "It changes how a notification is delivered, and not which alarms are sent": {
+        "": "mail",
+        "notify": "email headers success template",
+        "notify.webhook": "secret",
+    },
+    "It would make the result of a seed depend on the time of day": {"notify": "hours"},
+}
+
+
+def excluded_keys() -> set[str]:
+    keys = set()
+    for tables in EXCLUSIONS.values():
+        for table, names in tables.items():
+            keys |= {_join(table, name) for name in names.split()}
+    return keys
+
+
+def unaccounted(schema: Keys, drawn: set[str]) -> set[str]:
+    """Returns the schema's keys that are neither drawn nor excluded."""
+    excluded = tuple(f"{key}." for key in excluded_keys())
+    return {key for key in schema_keys(schema) - drawn if not f"{key}.".startswith(excluded)}
+
+
+def schema_keys(schema: Keys) -> set[str]:
+    def walk(node: object, path: str) -> Iterator[str]:
+        if isinstance(node, list):
+            for alternative in node:
+                yield from walk(alternative, path)
+        if not isinstance(node, dict):
+            return
+
+        for keyword, inner in node.items():
+            if keyword == "$ref":
+                yield from walk(schema["definitions"][inner.rpartition("/")[2]], path)
+            elif keyword == "properties":
+                for name, description in inner.items():
+                    yield _join(path, name)
+                    yield from walk(description, _join(path, name))
+            elif keyword != "definitions":
+                yield from walk(inner, path)
+
+    return set(walk(schema, ""))
+
+
+def used_keys(value: object, path: str = "") -> Iterator[str]:
+    """Yields the keys that a site's tables contain."""
+    if isinstance(value, list):
+        for item in value:
+            yield from used_keys(item, path)
+    if not isinstance(value, dict):
+        return
+
+    for name, inner in value.items():
+        key = _join(path, name)
+        yield key
+        yield from used_keys(list(inner.values()) if key in NAMED else inner, key)
+
+
+def _join(path: str, name: str) -> str:
+    return f"{path}.{name}" if path else name

@@ -1,0 +1,145 @@
+"""The input of a run: a site configuration and a list of events.
+
+A scenario is one device with its interlocks and its events. Events give values as the device stores
+them, so they keep their physical meaning when an edit changes a unit.
+"""
+
+import json
+import tomllib
+from dataclasses import asdict, dataclass, field
+from enum import StrEnum, auto
+from pathlib import Path
+from typing import Any
+
+from labkeeper.driver import _site_file
+
+Keys = dict[str, Any]
+
+NODES = ("lab-a", "lab-b", "lab-c")
+OUTPUTS = ("main", "second", "third")
+# This output has a `position` that follows it, a `done` flag and the stop action `halt`.
+MOVER = "main"
+# Each is the input of one interlock, which requires it to be 0.
+GUARDS = ("door", "leak")
+# The first values of a device's registers. `mute` suppresses alarms. Only polls read `running`.
+VARIABLES = dict.fromkeys((*OUTPUTS, *GUARDS, "position", "mute"), 0.0) | {
+    "done": 1.0,
+    "sensor": 50.0,
+    "running": 1.0,
+}
+# The reading by which an input says that it has no value.
+NO_VALUE = 9999.0
+# The route that gets the start and the end of every alarm.
+FULL_ROUTE = "all"
+
+
+class Kind(StrEnum):
+    # Requests of an operator.
+    SET = auto()
+    PRESET = auto()
+    STOP = auto()
+    PAUSE = auto()
+    RESUME = auto()
+    CONFIRM = auto()
+    DEFEAT = auto()
+    END_DEFEAT = auto()
+    UNLATCH = auto()
+    # Changes at the device.
+    INPUT = auto()
+    NOISE = auto()
+    RESET = auto()
+    IGNORE = auto()
+    REFUSE = auto()
+    BUSY = auto()
+    JAM = auto()
+    OFFLINE = auto()
+    # Edits of the site.
+    RESCALE = auto()
+    RENAME_TAG = auto()
+    RENAME_INTERLOCK = auto()
+    CHANGE_TIMEOUT = auto()
+    # Events of a node.
+    KILL = auto()
+    FREEZE = auto()
+    DRAIN = auto()
+    ISOLATE = auto()
+    RETURN = auto()
+
+
+FAULTS = (Kind.IGNORE, Kind.REFUSE, Kind.BUSY, Kind.JAM, Kind.OFFLINE)
+DEVICE_CHANGES = (Kind.INPUT, Kind.NOISE, Kind.RESET, *FAULTS)
+EDITS = (Kind.RESCALE, Kind.RENAME_TAG, Kind.RENAME_INTERLOCK, Kind.CHANGE_TIMEOUT)
+TAKEOVERS = (Kind.KILL, Kind.FREEZE, Kind.DRAIN, Kind.ISOLATE)
+
+
+@dataclass(frozen=True)
+class Event:
+    at_s: float
+    kind: Kind
+    # A variable or a node. A guard also stands for its interlock.
+    subject: str = ""
+    value: float = 0
+    lasts_s: float = 0
+    # The rows of a preset, in order.
+    rows: dict[str, float] = field(default_factory=dict)
+    # Empty for the event of a node, which is part of every scenario.
+    device: str = ""
+
+
+@dataclass(frozen=True)
+class Plan:
+    site: Keys
+    events: list[Event]
+
+    def only(self, device: str) -> "Plan":
+        """Returns the plan of one scenario."""
+        site = self.site | {"devices": {device: self.site["devices"][device]}}
+        for table in ("interlocks", "conditions"):
+            entries = self.site.get(table, {})
+            site[table] = {name: entries[name] for name in entries if name.startswith(f"{device}-")}
+
+        return Plan(site, [event for event in self.events if event.device in (device, "")])
+
+    def save(self, directory: Path) -> None:
+        lines = []
+        for event in self.events:
+            given = {key: value for key, value in asdict(event).items() if value or key == "at_s"}
+            lines.append(json.dumps(given) + "\n")
+
+        directory.mkdir(parents=True, exist_ok=True)
+        (directory / "site.toml").write_text(site_text(self.site))
+        (directory / "events.jsonl").write_text("".join(lines))
+
+    @staticmethod
+    def load(directory: Path) -> "Plan":
+        events = []
+        for line in (directory / "events.jsonl").read_text().splitlines():
+            given = json.loads(line)
+            events.append(Event(**given | {"kind": Kind(given["kind"])}))
+
+        return Plan(tomllib.loads((directory / "site.toml").read_text()), events)
+
+
+def site_text(site: Keys) -> str:
+    """Returns the site file, with one line for each tag."""
+    tables = {name: keys for name, keys in site.items() if name != "devices"}
+    for name, device in site["devices"].items():
+        tables[f"devices.{name}"] = {key: device[key] for key in device if key != "tags"}
+        tables[f"devices.{name}.tags"] = device["tags"]
+
+    lines = []
+    for table, entries in tables.items():
+        lines.append(f"[{table}]")
+        lines += [f"{key} = {_site_file._value(value)}" for key, value in entries.items()]
+        lines.append("")
+
+    return "\n".join(lines)
+
+
+def in_unit(tag: Keys, stored: float) -> float:
+    """Converts a device's value to the tag's unit. Rounding keeps the safe value exact."""
+    return round(stored * tag.get("scale", 1) + tag.get("offset", 0), 9)
+
+
+def as_stored(tag: Keys, value: float) -> float:
+    return round((value - tag.get("offset", 0)) / tag.get("scale", 1), 6)

@@ -1,0 +1,1 @@
+"""Performs a plan with real nodes and model devices, and records the evidence."""

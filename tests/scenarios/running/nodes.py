@@ -1,0 +1,85 @@
+"""Causes a takeover, and the node's return. The cluster's status only paces these events."""
+
+import json
+import time
+
+from harness import DEADLINE_S, Site, http
+from plan import Event, Kind
+
+# The lease outlasts the stalls of a busy host. A longer one would use up the run's time.
+LEASE_S = 6
+TIMING = f"""
+[timing]
+heartbeat = "400ms"
+election_timeout = ["1200ms", "1600ms"]
+renew = "1200ms"
+lease = "{LEASE_S}s"
+write_timeout = "800ms"
+guard = "1s"
+"""
+# The lease and the guard have ended, and read-only polling has not begun.
+ISOLATION_S = LEASE_S + 2
+# More frequent requests for the status would cost more than the scenarios.
+STATUS_INTERVAL_S = 0.5
+
+
+class Nodes:
+    def __init__(self, site: Site, home: str) -> None:
+        self._site = site
+        self._home = site.nodes[home]
+        self._others = [node for node in site.nodes.values() if node is not self._home]
+        self._cause: Kind | None = None
+        # Clients use a node that is never killed.
+        self.entry = self._others[0]
+
+    def cli(self, *arguments: object) -> str:
+        return self._site.cli(*arguments, "--endpoint", self.entry.endpoint)
+
+    def perform(self, event: Event) -> None:
+        if event.kind == Kind.RETURN:
+            self._bring_back()
+            return
+
+        self._cause = event.kind
+        match event.kind:
+            case Kind.ISOLATE:
+                self._isolate()
+                return
+            case Kind.KILL:
+                self._home.kill()
+            case Kind.FREEZE:
+                self._home.freeze()
+            case Kind.DRAIN:
+                self.cli("cluster", "drain", self._home.name, "--reason", "scenario")
+
+        self.wait_for_owners({node.name for node in self._others})
+
+    def wait_for_owners(self, names: set[str]) -> None:
+        deadline = time.monotonic() + DEADLINE_S
+        while True:
+            _, text = http(self.entry.http_port, "GET", "/api/v1/cluster")
+            owners = {segment.get("owner") for segment in json.loads(text).get("segments", [])}
+            if owners and owners <= names:
+                return
+
+            assert time.monotonic() < deadline, f"the owners are {owners}, and not among {names}"
+            time.sleep(STATUS_INTERVAL_S)
+
+    def _isolate(self) -> None:
+        """Lets the owner's lease end while it still reaches its devices."""
+        for node in self._others:
+            node.freeze()
+
+        time.sleep(ISOLATION_S)
+
+        for node in self._others:
+            node.thaw()
+
+    def _bring_back(self) -> None:
+        match self._cause:
+            case Kind.KILL:
+                self._home.start()
+            case Kind.FREEZE:
+                self._home.thaw()
+            case Kind.DRAIN:
+                self.cli("cluster", "undrain", self._home.name)

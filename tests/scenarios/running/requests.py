@@ -1,0 +1,90 @@
+"""Sends an operator's events to a node's HTTP API."""
+
+import json
+import time
+import uuid
+from http.client import HTTPException
+
+from harness import http
+from plan import Event, Keys, Kind, in_unit
+from record import Outcome
+
+from .edits import current_name
+
+ACTOR = "operator"
+STEERING = {
+    Kind.STOP: "RAMP_STEER_HALT",
+    Kind.PAUSE: "RAMP_STEER_HOLD",
+    Kind.RESUME: "RAMP_STEER_RESUME",
+}
+# A stop waits for rest, which takes two seconds to see. A longer wait would delay the next event.
+STEER_WAIT_MS_MAX = 3000
+# These errors can follow a request that has taken effect: superseded, timed out, not at rest, and
+# the whole range of the cluster's errors.
+INCONCLUSIVE_CODES = ("LAB3010", "LAB3018", "LAB3032", "LAB4")
+
+
+def send(port: int, site: Keys, event: Event) -> tuple[Outcome, str]:
+    """`site` is the configuration with all edits so far."""
+    request: Keys = {"id": str(uuid.uuid4()), "actor": ACTOR}
+
+    if event.kind == Kind.PRESET:
+        rows = [_setting(site, event.device, name, value) for name, value in event.rows.items()]
+        preset = {"name": event.device, "actor": ACTOR, "preset": {"rows": rows}}
+        _post(port, "presets/save", preset | {"id": str(uuid.uuid4())})
+        return _post(port, "restores/start", request | {"name": event.device, "rows": rows})
+
+    if event.kind in (Kind.DEFEAT, Kind.END_DEFEAT, Kind.UNLATCH):
+        return _operate_interlock(port, site, event, request)
+
+    setting = _setting(site, event.device, event.subject, event.value)
+    request["tag"] = setting["tag"]
+    if event.kind == Kind.CONFIRM:
+        return _post(port, "holds/confirm", request | {"reason": "scenario"})
+    if event.kind in STEERING:
+        request |= {"how": STEERING[event.kind], "waitMsMax": STEER_WAIT_MS_MAX}
+        return _post(port, "commands/steer", request)
+
+    tags = site["devices"][event.device]["tags"]
+    tag = tags[current_name(tags, event.subject)]
+    if tag.get("select") and setting["value"]["number"] != tag.get("safe"):
+        _post(port, "commands/select", request | setting)
+    return _post(port, "commands", request | setting | {"wait": "WAIT_LEVEL_COMMITTED"})
+
+
+def _operate_interlock(port: int, site: Keys, event: Event, request: Keys) -> tuple[Outcome, str]:
+    name = current_name(site["interlocks"], f"{event.device}-{event.subject}")
+    request = request | {"interlock": name, "reason": "scenario"}
+
+    if event.kind == Kind.UNLATCH:
+        return _post(port, "interlocks/reset", request)
+    if event.kind == Kind.END_DEFEAT:
+        return _post(port, "interlocks/restore", request)
+
+    until_ms = round((time.time() + event.lasts_s) * 1000)
+    return _post(port, "interlocks/defeat", request | {"untilUnixMs": until_ms})
+
+
+def _setting(site: Keys, device: str, output: str, stored: float) -> Keys:
+    keys = site["devices"][device]
+    name = current_name(keys["tags"], output)
+    value = in_unit(keys["tags"][name], stored)
+    return {"tag": f"{keys['segment']}/{device}/{name}", "value": {"number": value}}
+
+
+def _post(port: int, route: str, request: Keys) -> tuple[Outcome, str]:
+    try:
+        response, text = http(port, "POST", f"/api/v1/{route}", json.dumps(request))
+    except (OSError, HTTPException) as failure:
+        return Outcome.UNKNOWN, repr(failure)
+
+    body = json.loads(text)
+    command = body.get("command", {})
+    if response.status < 300 and command.get("state") != "COMMAND_STATE_REJECTED":
+        return Outcome.ACCEPTED, ""
+
+    error = command.get("error") or body.get("error", body)
+    answer = f"{error.get('code')} {error.get('message')}"
+    if response.status >= 500 or answer.startswith(INCONCLUSIVE_CODES):
+        return Outcome.UNKNOWN, answer
+    return Outcome.REFUSED, answer
