@@ -58,6 +58,7 @@ while IFS= read -r file; do
     tests/browser/* | tests/tests/browser/*) select_spec page ;;
     tests/interop/*) targets+=([lint-python]= [interop-quick]=) ;;
     tests/conformance/*) targets+=([lint-python]= [conformance]=) ;;
+    tests/scenarios/*) targets+=([lint-python]= [scenario-checks]=) ;;
     python/tests/test_*.py)
         targets[lint-python]=
         [ ! -e "$file" ] || python_tests[${file#python/}]=

@@ -23,6 +23,7 @@ main-job: build python-package browser-setup ## test control, failover, alarms, 
 SLICE_COUNT := 8
 SLICE = $(shell scripts/suites/slice-number.sh $(SLICE_COUNT))
 # These suites are too small to divide. Each is in one slice.
+WHOLE_IN_SLICE_5 := scenario-checks
 WHOLE_IN_SLICE_6 := python-pyqt
 WHOLE_IN_SLICE_7 := python-qcodes
 WHOLE_IN_SLICE_8 := look-alike
@@ -86,6 +87,9 @@ conformance-only: SELECTED = $(ONLY)
 conformance-%:
 	@$(STEP) "conformance: $*" $(WITH_NODE) $(CONFORMANCE) -k '$(or $(SELECTED),$*)' $(END_HANGS)
 
+scenario-checks: build-node python-package ## test the checks and the generator of `make scenarios`, and that it knows every key of site.toml
+	@$(STEP) "scenario checks" $(WITH_NODE) $(IN_PYTHON) -m pytest -c ../tests/scenarios/pytest.ini ../tests/scenarios -k '$(ONLY)'
+
 python: build-node python-package $(if $(ONLY),,lint-python) ## check the Python package: lints, tests with real nodes, the wheel, Qt, the manual's examples
 	@$(STEP) "Python: tests, with PySide6" $(WITH_NODE) $(PYTEST) --durations 20 -k '$(ONLY)'
 	@$(if $(ONLY),,$(MAKE) python-pyqt)
@@ -112,4 +116,4 @@ look-alike: ui browser-setup
 
 .PHONY: crates main-job test-slice slice-rust slice-conformance slice-interop slice-python
 .PHONY: slice-browser rules unit doc-tests raft simulation system conformance python python-pyqt
-.PHONY: python-qcodes interop-quick browser look-alike
+.PHONY: scenario-checks python-qcodes interop-quick browser look-alike

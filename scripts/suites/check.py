@@ -24,6 +24,7 @@ PYTEST_STAGES = {
     "python": "python/tests",
     "conformance": "tests/conformance",
     "interop-quick": "tests/interop",
+    "scenario-checks": "tests/scenarios",
 }
 # python/src has tests only as text, in the templates for a new driver.
 SKIPPED_FOLDERS = ["target", "python/src"]

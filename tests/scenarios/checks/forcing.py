@@ -1,0 +1,154 @@
+"""A trip or a lost lease writes the safe values in order, and safe is proved, never assumed."""
+
+from collections.abc import Iterator
+
+from plan import Kind
+from record import Logged
+
+from .evidence import ACKNOWLEDGED, PATIENCE_S, REACTION_S, Evidence, Verdict, free_until
+from .settings import Output
+from .trips import Trip, certain_trips, forced_outputs, possible_forcings
+
+# The documented delay of the alarm `not-safe`.
+NOT_SAFE_DELAY_S = 3
+
+
+def trip_writes_safe(evidence: Evidence) -> Iterator[Verdict]:
+    """An output that has another value, or was set to one, gets its safe value without a ramp."""
+    for trip, output in forced_outputs(evidence):
+        deadline = evidence.after(trip.start, PATIENCE_S)
+        if output.safe is None or not evidence.is_controlled(trip.start, deadline):
+            continue
+
+        # After a safe value that the device has not taken, the next attempt can be much later.
+        earlier = evidence.writes(output.name, end=trip.start)[-1:]
+        if earlier and output.is_safe(earlier[0].value) and earlier[0].kind != Logged.TAKEN:
+            continue
+
+        acknowledged = evidence.entries(output.name, ACKNOWLEDGED, end=trip.start)[-1:]
+        was_set = any(not output.is_safe(write.value) for write in acknowledged)
+        if was_set or _stays_on(evidence, output, trip):
+            holds = _gets_safe_value(evidence, output, trip.start, deadline)
+            yield Verdict(trip.start, holds, f"{output.name} gets its safe value")
+
+
+def trip_undoes_reset(evidence: Evidence) -> Iterator[Verdict]:
+    for trip, output in forced_outputs(evidence):
+        for reset in evidence.entries(output.name, [Logged.DISPLACED], trip.start, trip.end):
+            deadline = evidence.after(reset.time, PATIENCE_S)
+            others = [span for span in evidence.faults(output.name) if span.start != reset.time]
+            end = min(trip.end, free_until(others + evidence.interruptions, trip.start))
+            if deadline < end and _is_on(output, reset.value):
+                holds = _gets_safe_value(evidence, output, reset.time, deadline)
+                yield Verdict(reset.time, holds, f"{output.name} gets its safe value again")
+
+
+def trip_stops_move(evidence: Evidence) -> Iterator[Verdict]:
+    for trip, output in forced_outputs(evidence):
+        deadline = evidence.after(trip.start, PATIENCE_S)
+        if "stop" not in output.keys or not evidence.is_controlled(trip.start, deadline):
+            continue
+
+        is_moving = any(done.value == 0 for done in evidence.reads("done", trip.start)[:1])
+        is_needed = is_moving or _stays_on(evidence, output, trip)
+        if is_needed and _is_only_cause(evidence, output, trip):
+            holds = bool(evidence.writes("halt", trip.start, deadline))
+            yield Verdict(trip.start, holds, f"{output.name} gets its stop action")
+
+
+def not_safe_alarm(evidence: Evidence) -> Iterator[Verdict]:
+    """A forced output raises `not-safe` while its value, readback or `done` denies that it is."""
+    for trip, output in forced_outputs(evidence):
+        deadline = evidence.after(trip.start, NOT_SAFE_DELAY_S + PATIENCE_S)
+        if deadline > trip.end or not evidence.is_controlled(trip.start, deadline):
+            continue
+
+        is_denied = False
+        for name in (output.name, output.readback):
+            readings = evidence.reads(name, trip.start, deadline)
+            is_denied |= all(_is_on(output, reading.value) for reading in readings)
+        if "done" in output.keys:
+            readings = evidence.reads("done", trip.settled, deadline)
+            is_denied |= all(reading.value == 0 for reading in readings)
+
+        if is_denied:
+            holds = evidence.is_announced("system/not-safe/", trip.start)
+            yield Verdict(trip.start, holds, f"{output.name} raises not-safe")
+
+
+def lease_loss_writes_safe(evidence: Evidence) -> Iterator[Verdict]:
+    """An isolated owner has only a moment for its writes. If it misses that, it must say so."""
+    if evidence.device.get("on_lease_loss") != "safe":
+        return
+
+    for act in evidence.acts([Kind.ISOLATE]):
+        was_polling = evidence.after(act.time, REACTION_S + 1) < act.answered
+        is_offline = any(
+            act.time <= fault.time + fault.event.lasts_s and fault.time <= act.answered
+            for fault in evidence.acts([Kind.OFFLINE])
+        )
+        if not was_polling or is_offline:
+            continue
+
+        for output in evidence.outputs.values():
+            if _is_on(output, evidence.value(output.name, act.time)):
+                holds = _gets_safe_value(evidence, output, act.time, act.answered)
+                holds |= evidence.is_announced("system/lease-loss/", act.time)
+                yield Verdict(act.time, holds, f"{output.name} is safe before the lease ends")
+
+
+def trip_keeps_order(evidence: Evidence) -> Iterator[Verdict]:
+    """An output's first write is its stop action, if it has one."""
+    for trip in certain_trips(evidence):
+        if not trip.interlock.forces:
+            continue
+
+        started = {}
+        for name in trip.interlock.outputs:
+            output = evidence.outputs[name]
+            writes = evidence.writes(name, trip.start, trip.settled)
+            writes = [write for write in writes if output.is_safe(write.value)]
+            if "stop" in output.keys:
+                writes += evidence.writes("halt", trip.start, trip.settled)
+
+            is_needed = _stays_on(evidence, output, trip)
+            if writes and is_needed and _is_only_cause(evidence, output, trip):
+                started[name] = min(write.time for write in writes)
+
+        if len(started) > 1:
+            order = sorted(started, key=started.__getitem__)
+            text = f"the writes start in the order {list(started)}; it was {order}"
+            yield Verdict(trip.start, order == list(started), text)
+
+
+def _is_on(output: Output, value: float) -> bool:
+    return output.safe is not None and abs(value - output.safe) > output.tolerance
+
+
+def _stays_on(evidence: Evidence, output: Output, trip: Trip) -> bool:
+    is_reset = evidence.entries(output.name, [Logged.DISPLACED], trip.start, trip.settled)
+    return _is_on(output, evidence.value(output.name, trip.start)) and not is_reset
+
+
+def _gets_safe_value(evidence: Evidence, output: Output, start: float, end: float) -> bool:
+    return any(output.is_safe(write.value) for write in evidence.writes(output.name, start, end))
+
+
+def _is_only_cause(evidence: Evidence, output: Output, trip: Trip) -> bool:
+    """Whether nothing but this trip can have stopped the output or sent it to its safe value."""
+    if any(start < trip.start <= end for start, end in possible_forcings(evidence, output)):
+        return False
+
+    for other in evidence.interlocks:
+        readings = evidence.reads(other.guard, trip.start, trip.settled)
+        if other != trip.interlock and any(reading.value != 0 for reading in readings):
+            return False
+
+    requests = evidence.acts([Kind.SET, Kind.STOP], output.name)
+    current = [act for act in requests if act.time < trip.start][-1:]
+    current += [act for act in requests if trip.start <= act.time < trip.settled]
+    if any(act.event.kind == Kind.STOP or output.is_safe(act.event.value) for act in current):
+        return False
+
+    last_write = evidence.writes(output.name, end=trip.start)[-1:]
+    return not any(output.is_safe(write.value) for write in last_write)

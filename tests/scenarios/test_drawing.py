@@ -1,0 +1,67 @@
+"""A seed gives the same valid plan each time, and one scenario of it can be saved and loaded."""
+
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from checks.settings import Output
+from drawing import draw
+from harness import PROGRAM
+from plan import EDITS, Event, Kind, Plan
+from running.edits import edit
+
+
+def assert_valid(plan: Plan, directory: Path) -> None:
+    plan.save(directory)
+    command = [PROGRAM, "site", "check", directory / "site.toml"]
+    result = subprocess.run(command, capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr
+
+
+def test_a_scenario_depends_only_on_its_seed_and_its_device() -> None:
+    scenario = draw(1, device_count=3).only("d002")
+
+    assert scenario == draw(1, device_count=9).only("d002")
+    assert scenario != draw(2, device_count=3).only("d002")
+
+
+def test_every_kind_of_event_is_drawn() -> None:
+    kinds = {event.kind for seed in range(20) for event in draw(seed, device_count=5).events}
+
+    assert kinds == set(Kind)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_site_is_valid_before_and_after_its_edits(seed: int, tmp_path: Path) -> None:
+    plan = draw(seed, device_count=60)
+    assert_valid(plan, tmp_path)
+
+    for event in plan.events:
+        if event.kind in EDITS:
+            edit(plan.site, event)
+    assert_valid(plan, tmp_path)
+
+
+def test_a_saved_scenario_is_valid_and_loads_unchanged(tmp_path: Path) -> None:
+    scenario = draw(1, device_count=9).only("d007")
+    assert_valid(scenario, tmp_path)
+
+    loaded = Plan.load(tmp_path)
+
+    assert loaded.site == scenario.site
+    for found, saved in zip(loaded.events, scenario.events, strict=True):
+        assert found.value == pytest.approx(saved.value, nan_ok=True)
+        assert replace(found, value=0) == replace(saved, value=0)
+
+
+def test_a_new_unit_keeps_the_physical_settings() -> None:
+    site = draw(1, device_count=20).site
+    for name, device in site["devices"].items():
+        output = Output("second", device["tags"]["second"])
+        before = (output.safe, output.rate_per_s, output.tolerance)
+
+        edit(site, Event(0, Kind.RESCALE, "second", 0.001, device=name))
+
+        assert output.keys["unit"] == "A"
+        assert (output.safe, output.rate_per_s, output.tolerance) == pytest.approx(before)
