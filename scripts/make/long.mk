@@ -47,6 +47,12 @@ history-sim: nights ## simulate the history under hours of faults: make history-
 nights: ## same as history-sim
 	@$(STEP) "history simulation, seeds $(SEEDS)" env LABKEEPER_SEEDS=$(SEEDS) $(if $(filter command line,$(origin RATE)),LABKEEPER_RATE=$(RATE)) cargo test --release -p labkeeper-recorder --lib -- simulation --nocapture
 
+# The default of SEEDS is for the simulations, and would take days here.
+SCENARIO_SEEDS = $(if $(filter file,$(origin SEEDS)),--minutes $(MINUTES),--seeds $(SEEDS))
+scenarios: $(if $(LABKEEPER_BIN),,build-node) python-package ## run generated configurations and events on real nodes: make scenarios MINUTES=10, SEEDS=1..5 or REPLAY=FOLDER
+	@$(STEP) "scenarios" $(WITH_NODE) $(IN_MEMORY) PYTHONPATH=tests/conformance:python/src:python/tests \
+		python/.venv/bin/python tests/scenarios/run.py $(if $(REPLAY),--replay $(REPLAY),$(SCENARIO_SEEDS)) $(if $(DEVICES),--devices $(DEVICES))
+
 ROUNDS ?= 100
 soak: build-node ## repeat the failover tests for hours: make soak ROUNDS=1000
 	@$(STEP) "soak, $(ROUNDS) rounds" $(WITH_NODE) env $(NEW_SEED) LABKEEPER_ROUNDS=$(ROUNDS) $(LONG_TEST) --test system -- failover:: acked_writes:: --nocapture --test-threads=1
@@ -84,4 +90,4 @@ rounding-test: ## check the rounding of 32-bit Modbus values for every number in
 
 .PHONY: interop python-airflow python-queues python-windows upgrade-test python-programs
 .PHONY: python-faults sim history-sim nights soak chaos chaos-drivers chaos-liveness endurance fuzz
-.PHONY: rounding-test
+.PHONY: rounding-test scenarios
