@@ -27,7 +27,7 @@ ALL_STAGES := setup build build-optimized +simulation lint rules docs unit raft 
 ##@ Every day
 
 # The demo's procedure needs the Python package, which the tests' environment has.
-DEMO_PYTHON = $(if $(LABKEEPER_PYTHON),,$(if $(wildcard python/.venv/bin/python),LABKEEPER_PYTHON=$(CURDIR)/python/.venv/bin/python))
+DEMO_PYTHON = $(if $(LABKEEPER_PYTHON),,$(if $(wildcard python/.venv/bin/python),LABKEEPER_PYTHON="$(CURDIR)/python/.venv/bin/python"))
 demo: build-tools ui ## run a simulated lab and three nodes on this machine; DEMO="--nodes 5 --fresh" passes options
 	@$(STEP) "build the node" cargo build
 	@# Scripts for versions up to 0.4 look for the program in target/demo.
@@ -38,7 +38,7 @@ check: ## check a change in minutes: format, lints, the tests of what differs fr
 	@$(IN_MEMORY) scripts/check.sh $(BASE)
 
 # ALSO names more stages for the same summary.
-test: ## test the crates, and the main job with real nodes
+test: ## test the crates, and control and failover with real nodes
 	@scripts/steps.sh setup-quick build crates main-job $(ALSO)
 
 test-all: ## run every lint and every suite, with optimized nodes

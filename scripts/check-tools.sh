@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks the tools without which nothing can be built or tested, and names all that are missing.
 # The README lists the same tools.
-# Usage: scripts/check-tools.sh build|test
+# Usage: scripts/check-tools.sh build|test|wheel
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -25,7 +25,7 @@ has_python() {
 }
 
 rust_version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-has_rust "$rust_version" || missing+=("Rust $rust_version or later: https://rustup.rs")
+has_rust "$rust_version" || missing+=("Rust $rust_version or later: \`rustup update\`, or https://rustup.rs")
 command -v cc >/dev/null || missing+=("a C compiler: the package gcc")
 if ! has_node || ! command -v npm >/dev/null; then
     missing+=("Node.js 20.19, or 22.12 or later, with npm: https://nodejs.org
@@ -35,7 +35,14 @@ fi
 if [ "$1" = test ]; then
     # It ends a test's processes when the test itself is killed.
     command -v setpriv >/dev/null || missing+=("setpriv: the package util-linux")
+fi
 
+if [ "$1" = wheel ]; then
+    command -v objdump >/dev/null || missing+=("objdump: the package binutils")
+    python3 -m pip --version >/dev/null 2>&1 || missing+=("pip: activate a virtual environment")
+fi
+
+if [ "$1" != build ]; then
     if ! has_python; then
         missing+=("Python 3.11 or later, as python3")
     elif ! python3 -c 'import ensurepip' 2>/dev/null; then
@@ -44,7 +51,7 @@ if [ "$1" = test ]; then
 fi
 
 if [ ${#missing[@]} -gt 0 ]; then
-    echo "Install these tools, and run the command again:" >&2
+    echo "These tools are missing or too old. Install them, and run the command again:" >&2
     printf '  - %s\n' "${missing[@]}" >&2
     exit 1
 fi

@@ -64,7 +64,7 @@ measure-bench: ui python-package ## compare set-and-measure from Python with p4p
 runs-bench: ui python-package ## record and load 100,000 rows beside QCoDeS, and list 10,000 runs: make runs-bench [LABKEEPER_BIN=PATH]
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
 	@$(STEP) "QCoDeS" scripts/setup-python.sh target/qcodes python/tests/requirements-qcodes.txt
-	@$(STEP) "rows of runs" env -C python LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(MEASURED))) PYTHONPATH=$(CURDIR)/python/src ../target/qcodes/bin/python tests/bench_runs.py
+	@$(STEP) "rows of runs" env -C python LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(MEASURED))) PYTHONPATH="$(CURDIR)/python/src" ../target/qcodes/bin/python tests/bench_runs.py
 
 blocks-bench: ui python-package ## record fifty tags at 1 kHz on three nodes, and fail on a lost sample or above one core: make blocks-bench [LABKEEPER_BIN=PATH]
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))

@@ -19,11 +19,11 @@ python-queues: build-node ## test the Redis, RabbitMQ, Kafka, Ray and Dash examp
 	@$(STEP) "Python: install the package" scripts/setup-package.sh
 	@$(STEP) "Tansu, a Kafka-compatible broker" cargo install tansu@0.6.0 --debug --locked --features dynostore --root target/tansu
 	@$(STEP) "clients" scripts/setup-python.sh target/queues python/tests/requirements-queues.txt
-	@$(STEP) "examples" $(WITH_NODE) env -C python PYTHONPATH=$(CURDIR)/python/src ../target/queues/bin/python -m pytest tests/queue_examples.py
+	@$(STEP) "examples" $(WITH_NODE) env -C python PYTHONPATH="$(CURDIR)/python/src" ../target/queues/bin/python -m pytest tests/queue_examples.py
 
 python-windows: build-node python-package ## test driver hosts, login and deploy with CPython for Windows under wine (needs root and micromamba)
 	@$(STEP) "wine and CPython for Windows" scripts/setup-windows.sh
-	@$(STEP) "Windows" $(WITH_NODE) $(IN_MEMORY) LABKEEPER_WINDOWS=$(CURDIR)/target/windows $(IN_PYTHON) -m pytest --timeout 600 tests/test_driver_host.py tests/windows_only.py
+	@$(STEP) "Windows" $(WITH_NODE) $(IN_MEMORY) LABKEEPER_WINDOWS="$(CURDIR)/target/windows" $(IN_PYTHON) -m pytest --timeout 600 tests/test_driver_host.py tests/windows_only.py
 
 ##@ Long runs
 

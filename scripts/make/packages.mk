@@ -25,7 +25,10 @@ package-again: ## check that the packages are reproducible from another folder, 
 	@$(STEP) "reproducible build" tests/deploy/twice.sh
 	@$(STEP) "install from source" tests/deploy/from-source.sh
 
-wheel: ui docs ## build the Python package and the wheel with the program into python/dist; takes TARGET like `make package`
+wheel-tools:
+	@scripts/check-tools.sh wheel
+
+wheel: wheel-tools ui docs ## build the Python package and the wheel with the program into python/dist; takes TARGET like `make package`
 	@$(STEP) "release build" scripts/package/build.sh
 	@rm -f python/dist/labkeeper*.whl
 	@$(STEP) "wheel of the program" scripts/package/wheel.sh target/manual python/dist
@@ -41,6 +44,7 @@ ui-shots: ui ## take screenshots of every page at 360, 800 and 1280 px, light an
 pictures: ui python-package ## retake the pictures of the README and the manual from the demo, into docs/images
 	@$(STEP) "build the node" cargo build
 	@$(STEP) "browser" tests/browser/setup.sh
-	@$(STEP) "pictures" env LABKEEPER_PYTHON=$(CURDIR)/python/.venv/bin/python node tests/browser/pictures.mjs target/debug/labkeeper
+	@$(STEP) "pictures" env LABKEEPER_PYTHON="$(CURDIR)/python/.venv/bin/python" node tests/browser/pictures.mjs target/debug/labkeeper
 
 .PHONY: package package-test target-test package-again wheel wheel-test ui-shots pictures
+.PHONY: wheel-tools

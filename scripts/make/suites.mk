@@ -1,7 +1,7 @@
 # Runs a suite of .config/nextest.toml.
 SUITE := $(IN_MEMORY) cargo nextest run --workspace $(ONLY) --profile
 # Gives a test the node of the profile BUILD, unless the user has chosen another program.
-WITH_NODE = env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(or $(CARGO_TARGET_DIR),target)/$(BUILD:dev=debug)/labkeeper))
+WITH_NODE = env LABKEEPER_BIN="$(abspath $(or $(LABKEEPER_BIN),$(or $(CARGO_TARGET_DIR),target)/$(BUILD:dev=debug)/labkeeper))"
 # pytest-timeout raises one exception, which cannot end a deadlock or a cleanup that waits. After
 # the longest timeout, this prints all stacks and ends the process.
 END_HANGS := -o faulthandler_timeout=930 -o faulthandler_exit_on_timeout=true
@@ -99,7 +99,7 @@ python-pyqt: build-node python-package
 
 python-qcodes: python-package ## test `driver wrap` with classes of QCoDeS, in its own virtual environment
 	@$(STEP) "QCoDeS" scripts/setup-python.sh target/qcodes python/tests/requirements-qcodes.txt
-	@$(STEP) "driver wrap" env -C python PYTHONPATH=$(CURDIR)/python/src ../target/qcodes/bin/python -m pytest tests/qcodes_example.py
+	@$(STEP) "driver wrap" env -C python PYTHONPATH="$(CURDIR)/python/src" ../target/qcodes/bin/python -m pytest tests/qcodes_example.py
 
 interop-quick: build-node python-package interop-peers ## test the main cases of EPICS, OPC UA and SECoP against third-party peers
 	@$(STEP) "EPICS, OPC UA and SECoP" $(WITH_NODE) $(INTEROP) -m quick tests/interop -k '$(ONLY)' $(END_HANGS)
