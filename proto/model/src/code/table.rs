@@ -152,7 +152,7 @@ error_codes! {
         "Compare the setpoint with the reading; check the device, the tolerance and the timeout.";
     BadCommandId = 3013, "bad_command_id",
         "The command id is not a UUID, or is all zeros.",
-        "Send a UUID, preferably version 7, or omit the id.";
+        "Send a UUID, preferably version 7.";
     UnknownCommand = 3014, "unknown_command",
         "No command with that id is known; outcomes are retained for one day.",
         "Check the id; use `labkeeper audit` for older commands.";
