@@ -47,8 +47,10 @@ def _method(owner: Any, name: str) -> Any:
 
 
 def _waits(function: Any, owners: list[Any], seen: set[Any], *, is_in_loop: bool) -> bool:
+    # A decorator may wrap a callable object, which has no source code.
+    function = inspect.unwrap(function)
     while isinstance(function, functools.partial):
-        function = function.func
+        function = inspect.unwrap(function.func)
     function = getattr(function, "__func__", function)
     if not inspect.isfunction(function) or (function, is_in_loop) in seen:
         return False
