@@ -27,6 +27,11 @@ VARIABLES = dict.fromkeys((*OUTPUTS, *GUARDS, "position", "mute"), 0.0) | {
     "sensor": 50.0,
     "running": 1.0,
 }
+# Some devices have these two actions. Each has a register after those of the variables.
+START_ACTION = "start"
+SAFE_ACTION = "off"
+ACTIONS = (START_ACTION, SAFE_ACTION)
+REGISTERS = VARIABLES | dict.fromkeys(ACTIONS, 0.0)
 # The reading by which an input says that it has no value.
 NO_VALUE = 9999.0
 # The route that gets the start and the end of every alarm.
@@ -36,6 +41,7 @@ FULL_ROUTE = "all"
 class Kind(StrEnum):
     # Requests of an operator.
     SET = auto()
+    RUN = auto()
     PRESET = auto()
     STOP = auto()
     PAUSE = auto()
@@ -52,6 +58,7 @@ class Kind(StrEnum):
     REFUSE = auto()
     BUSY = auto()
     JAM = auto()
+    BLIND = auto()
     OFFLINE = auto()
     # Edits of the site.
     RESCALE = auto()
@@ -66,7 +73,7 @@ class Kind(StrEnum):
     RETURN = auto()
 
 
-FAULTS = (Kind.IGNORE, Kind.REFUSE, Kind.BUSY, Kind.JAM, Kind.OFFLINE)
+FAULTS = (Kind.IGNORE, Kind.REFUSE, Kind.BUSY, Kind.JAM, Kind.BLIND, Kind.OFFLINE)
 DEVICE_CHANGES = (Kind.INPUT, Kind.NOISE, Kind.RESET, *FAULTS)
 EDITS = (Kind.RESCALE, Kind.RENAME_TAG, Kind.RENAME_INTERLOCK, Kind.CHANGE_TIMEOUT)
 TAKEOVERS = (Kind.KILL, Kind.FREEZE, Kind.DRAIN, Kind.ISOLATE)

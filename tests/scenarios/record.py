@@ -11,6 +11,8 @@ class Logged(StrEnum):
     # A request came on another connection than the one before it.
     CONNECTION = auto()
     READ = auto()
+    # An output or its position was read as NaN.
+    UNREADABLE = auto()
     # The three results of a write. The device acknowledges the first two.
     TAKEN = auto()
     IGNORED = auto()
@@ -69,7 +71,8 @@ class Record:
         readings: dict[str, str] = {}
         for entry in self.log:
             text = f"device {entry.kind} {entry.name} {entry.value:g}"
-            if readings.get(entry.name) != text or entry.kind != Logged.READ:
+            is_reading = entry.kind in (Logged.READ, Logged.UNREADABLE)
+            if readings.get(entry.name) != text or not is_reading:
                 lines.append((entry.time, text))
             readings[entry.name] = text
 

@@ -10,6 +10,7 @@ class Tally:
     def __init__(self) -> None:
         self.scenario_count = 0
         self.failed_count = 0
+        self.unfinished_sites: list[str] = []
         self._occasions: Counter[str] = Counter()
         self._exercised: Counter[str] = Counter()
         self._failed: Counter[str] = Counter()
@@ -42,4 +43,6 @@ class Tally:
                 lines.append(row.format(name, *counts) + remark)
 
         lines.append(f"{self.failed_count} of {self.scenario_count} scenarios failed.")
+        if self.unfinished_sites:
+            lines.append(f"These runs did not finish: {', '.join(self.unfinished_sites)}.")
         return "\n".join(lines)

@@ -23,6 +23,7 @@ class Story:
         )
         self._changes: list[tuple[float, str, float]] = []
         self._polls = list(range(LENGTH_S))
+        self._blind_polls: list[int] = []
 
     def configure(self, path: str, **keys: Any) -> Self:
         story = copy.deepcopy(self)
@@ -83,12 +84,19 @@ class Story:
         story._polls = [time for time in self._polls if not start < time < end]
         return story
 
+    def blind(self, start: float, end: float) -> Self:
+        story = self.act(start, Kind.BLIND, lasts_s=end - start)
+        story._blind_polls = [time for time in self._polls if start < time < end]
+        return story
+
     def record(self) -> Record:
         record = copy.deepcopy(self._record)
         for poll in self._polls:
             changed = {name: value for time, name, value in sorted(self._changes) if time < poll}
             for name, value in (VARIABLES | changed).items():
-                record.log.append(Entry(poll, Logged.READ, name, value))
+                is_blind = name == "main" and poll in self._blind_polls
+                kind = Logged.UNREADABLE if is_blind else Logged.READ
+                record.log.append(Entry(poll, kind, name, value))
 
         record.log.sort(key=lambda entry: entry.time)
         return record

@@ -31,6 +31,25 @@ inherited = ramp.configure("devices.d.tags.main", takeover="safe").takeover(5, 1
 dangerous = inherited.configure("devices.d.tags.main", dangerous=True)
 watched = ramp.configure("devices.d.tags.main", alarms=[{"name": "off", "type": "deviation"}])
 
+spared = Story(ramp=2, ramp_interval="8s").set(1, 32)
+quick_off = ramp.configure("devices.d.tags.main", safe_ramp="immediate").set(5, 0)
+blind_ramp = ramp.blind(4.6, 20)
+
+magnet = tripped.configure("devices.d.tags.main", safe_ramp=5)
+falling = magnet.takes(10.5, 45, 40, 35, 30, 25, 20)
+discharged = falling.takes(16.5, 15, 10, 5, 0)
+recharged = discharged.logs(25.5, Logged.DISPLACED, 60)
+released = falling.shows(11.5, "door", 0)
+orphaned = released.takeover(16, 20)
+blind_magnet = magnet.blind(8, 25)
+
+pump = Story().configure("devices.d.tags.off", action={"safe": True})
+tripped_pump = pump.trip(9.5, outputs="start off")
+stopped_pump = tripped_pump.takes(10.1, 1, name="off")
+busy_pump = tripped_pump.logs(10.1, Logged.REFUSED, 1, "off").shows(11.5, "door", 0)
+restarted_pump = stopped_pump.act(15, Kind.RUN, "start")
+isolated_pump = pump.configure("devices.d", on_lease_loss="safe").takeover(10, 18, Kind.ISOLATE)
+
 moving = made_safe.configure("devices.d.tags.main", stop="halt", done="done").shows(2, "done", 0)
 preset = Story().act(1, Kind.PRESET, "", rows={"main": 50, "second": 40, "third": 30})
 tripped_preset = preset.takes(1.5, 50).trip(4.5).takes(5.1, 0)
@@ -45,6 +64,33 @@ routed = hot.pages(14, HOT, route="team")
 PAIRS = [
     ("step_size", ramp, ramp.takes(5.5, 50)),
     ("step_size", ramp.trip(4.6).takes(5.1, 0), blocked_ramp.takes(5.1, 0)),
+    ("step_size", discharged, magnet.takes(10.1, 0)),
+    ("step_size", quick_off.takes(5.5, 0), ramp.set(5, 0).takes(5.5, 0)),
+    ("reset_keeps_safe_rate", recharged.takes(26.5, 55), recharged.takes(26.5, 0)),
+    ("step_needs_reading", blind_ramp.takes(21.5, 10), blind_ramp.takes(8.5, 10)),
+    ("ramp_keeps_interval", spared.takes(9.5, 16, 32, every_s=8), spared.takes(4.5, 2, 4, 6)),
+    (
+        "safe_setpoint_arrives",
+        spared.takes(9.5, 16).set(32, 0).takes(36.5, 14),
+        spared.takes(9.5, 16).set(32, 0),
+    ),
+    ("forced_ramp_arrives", discharged, falling),
+    ("forced_ramp_arrives", discharged, magnet.takes(10.5, *range(49, 20, -1))),
+    ("ramp_outlasts_trip", released.takes(16.5, 15, 10, 5, 0), released),
+    ("ramp_outlasts_owner", orphaned.takes(21.5, 15, 10, 5, 0), orphaned),
+    ("blind_ramp_alarm", blind_magnet.pages(14, NOT_SAFE), blind_magnet),
+    ("forced_ramp_is_quiet", discharged, discharged.pages(14, NOT_SAFE)),
+    (
+        "safe_action_is_accepted",
+        pump.act(5, Kind.RUN, "off").takes(5.5, 1, name="off"),
+        pump.act(5, Kind.RUN, "off", "LAB7201"),
+    ),
+    ("trip_blocks_action", restarted_pump, restarted_pump.takes(15.5, 1, name="start")),
+    ("trip_sends_safe_action", stopped_pump, tripped_pump),
+    ("trip_sends_safe_action", busy_pump.takes(13.5, 1, name="off"), busy_pump),
+    ("safe_action_is_sent_once", stopped_pump, stopped_pump.takes(11.1, 1, name="off")),
+    ("lease_loss_sends_action", isolated_pump.takes(14.5, 1, name="off"), isolated_pump),
+    ("mean_rate", discharged, magnet.takes(10.5, 45, 40, 35, 30, 25, every_s=0.1)),
     ("mean_rate", ramp, ramp.takes(5.5, 10, 12, 14, 16, every_s=0.1)),
     ("follows_reading", reset_in_ramp.takes(6.5, 2), reset_in_ramp.takes(6.5, 10)),
     ("contradiction_alarm", reset_in_ramp.pages(7, "system/ramp-stalled/d"), reset_in_ramp),
@@ -97,6 +143,10 @@ planned = latched.act(15, Kind.RENAME_INTERLOCK, "door", "this releases the latc
 EXCUSED = {
     "a stalled owner": ("trip_writes_safe", tripped.stalls(10, 30).takes(30.5, 0)),
     "a takeover in a trip": ("trip_writes_safe", tripped.takeover(11, 20).takes(21.5, 0)),
+    "a setpoint after the trip": ("ramp_outlasts_trip", released.set(16, 30).takes(16.5, 30)),
+    "a stalled forced ramp": ("forced_ramp_is_quiet", falling.stalls(15, 20).pages(20, NOT_SAFE)),
+    "a stalled ramp": ("ramp_is_quiet", watched.stalls(5, 9).pages(9, "east/d/main/off")),
+    "a ramp that progresses": ("not_safe_alarm", discharged),
     "a defeat": ("trip_writes_safe", tripped.act(5, Kind.DEFEAT, "door", lasts_s=60)),
     "a step on its way": ("follows_reading", reset_in_ramp.takes(5.01, 10)),
     "two bunched steps": ("mean_rate", ramp.takes(6.4, 10).takes(6.41, 12)),

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from checks.settings import Output
 from drawing import draw
+from drawing.keys import program_has_safe_keys
 from harness import PROGRAM
 from plan import EDITS, Event, Kind, Plan
 from running.edits import edit
@@ -34,7 +35,7 @@ def test_every_kind_of_event_is_drawn() -> None:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_site_is_valid_before_and_after_its_edits(seed: int, tmp_path: Path) -> None:
-    plan = draw(seed, device_count=60)
+    plan = draw(seed, device_count=60, has_safe_keys=program_has_safe_keys())
     assert_valid(plan, tmp_path)
 
     for event in plan.events:
@@ -44,7 +45,7 @@ def test_a_site_is_valid_before_and_after_its_edits(seed: int, tmp_path: Path) -
 
 
 def test_a_saved_scenario_is_valid_and_loads_unchanged(tmp_path: Path) -> None:
-    scenario = draw(1, device_count=9).only("d007")
+    scenario = draw(1, device_count=9, has_safe_keys=program_has_safe_keys()).only("d007")
     assert_valid(scenario, tmp_path)
 
     loaded = Plan.load(tmp_path)
@@ -59,9 +60,11 @@ def test_a_new_unit_keeps_the_physical_settings() -> None:
     site = draw(1, device_count=20).site
     for name, device in site["devices"].items():
         output = Output("second", device["tags"]["second"])
-        before = (output.safe, output.rate_per_s, output.tolerance)
+        before = (output.safe, *output.pace, *output.safe_pace, output.tolerance)
 
         edit(site, Event(0, Kind.RESCALE, "second", 0.001, device=name))
 
         assert output.keys["unit"] == "A"
-        assert (output.safe, output.rate_per_s, output.tolerance) == pytest.approx(before)
+        assert (output.safe, *output.pace, *output.safe_pace, output.tolerance) == pytest.approx(
+            before
+        )

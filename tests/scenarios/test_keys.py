@@ -1,27 +1,31 @@
 """Every key of site.toml is drawn, or is excluded with a reason."""
 
-import json
-import subprocess
-
 import pytest
 from drawing import draw
-from drawing.keys import excluded_keys, schema_keys, unaccounted, used_keys
-from harness import PROGRAM
+from drawing.keys import (
+    excluded_keys,
+    program_has_safe_keys,
+    program_schema,
+    schema_keys,
+    unaccounted,
+    used_keys,
+)
 from plan import EDITS, Keys
 from running.edits import edit
 
 
 @pytest.fixture
 def schema() -> Keys:
-    return json.loads(subprocess.check_output([PROGRAM, "site", "schema"]))
+    return program_schema()
 
 
 @pytest.fixture(scope="module")
 def drawn() -> set[str]:
     keys: set[str] = set()
+    has_safe_keys = program_has_safe_keys()
     # The rarest key of a site is in a fifth of them, and that of a tag in a twentieth.
     for seed in range(40):
-        plan = draw(seed, device_count=3)
+        plan = draw(seed, device_count=3, has_safe_keys=has_safe_keys)
         for event in plan.events:
             if event.kind in EDITS:
                 edit(plan.site, event)

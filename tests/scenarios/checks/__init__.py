@@ -6,24 +6,42 @@ leaves the right result open.
 
 from record import Record
 
-from . import admission, alarms, arrival, ended_work, forcing, ramps
+from . import actions, admission, alarms, arrival, ended_work, forced_ramps, forcing, ramps
 from .evidence import Evidence, Verdict
 
 RULES = {
-    "No step is faster than the tag allows": [ramps.step_size, ramps.mean_rate],
+    "No step is faster than the tag allows": [
+        ramps.step_size,
+        ramps.mean_rate,
+        forcing.reset_keeps_safe_rate,
+    ],
     "A ramp follows the device": [
         ramps.follows_reading,
+        ramps.step_needs_reading,
         ramps.contradiction_alarm,
         arrival.setpoint_arrives,
+    ],
+    "A forced ramp waits for no person": [
+        forced_ramps.forced_ramp_arrives,
+        forced_ramps.ramp_outlasts_trip,
+        forced_ramps.ramp_outlasts_owner,
+        forced_ramps.blind_ramp_alarm,
     ],
     "The safe value is never refused": [
         admission.safe_is_accepted,
         arrival.safe_setpoint_arrives,
         arrival.takeover_passes_hold,
     ],
+    "An action can be the safe one": [
+        actions.safe_action_is_accepted,
+        actions.trip_sends_safe_action,
+        actions.safe_action_is_sent_once,
+        actions.lease_loss_sends_action,
+    ],
     "Other values are checked": [
         admission.limits_refuse,
         admission.trip_refuses,
+        actions.trip_blocks_action,
         ended_work.permit_blocks_steps,
         ended_work.write_has_cause,
     ],
@@ -46,8 +64,10 @@ RULES = {
         admission.edit_keeps_latch,
         admission.edit_keeps_hold,
     ],
+    "A ramp can spare the device": [ramps.ramp_keeps_interval],
     "A correct plant is quiet": [
         alarms.ramp_is_quiet,
+        forced_ramps.forced_ramp_is_quiet,
         alarms.alarm_has_cause,
         alarms.suppression_is_quiet,
     ],

@@ -7,6 +7,7 @@ from itertools import pairwise
 from plan import EDITS, Kind
 from record import Act, Outcome
 
+from .causes import leads_to
 from .evidence import Evidence, Verdict, free_until
 from .trips import Trip, certain_trips
 
@@ -79,6 +80,6 @@ def _is_blocked(evidence: Evidence, trip: Trip, act: Act) -> Verdict:
     """The leader may learn of a trip late, so it is enough if the owner writes nothing."""
     output = evidence.outputs[act.event.subject]
     writes = evidence.writes(output.name, act.time, trip.end)
-    is_written = any(not output.is_safe(write.value) for write in writes)
+    is_written = any(not leads_to(evidence, output, write, output.safe) for write in writes)
     holds = act.outcome == Outcome.REFUSED or not is_written
     return Verdict(act.time, holds, f"{trip.interlock.name} blocks {output.name}")

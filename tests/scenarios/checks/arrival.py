@@ -46,8 +46,8 @@ def _follow_setpoint(evidence: Evidence, act: Act, excuses: list[Span]) -> Itera
     excuses = excuses + others + evidence.faults(output.name) + evidence.interruptions
 
     end = free_until(excuses, act.time)
-    if evidence.after(act.answered, PATIENCE_S) < end:
-        yield _approaches(evidence, output, act.event.value, Span(act.time, end))
+    if evidence.after(act.answered, _patience_s(output, act.event.value)) < end:
+        yield approaches(evidence, output, act.event.value, Span(act.time, end))
 
 
 def _safe_policies(evidence: Evidence) -> Iterator[tuple[Act, Output]]:
@@ -75,18 +75,24 @@ def _follow_policy(evidence: Evidence, takeover: Act, output: Output) -> Iterato
 
     end = free_until(excuses, takeover.time)
     if evidence.after(started, PATIENCE_S) < end:
-        yield _approaches(evidence, output, output.safe, Span(takeover.time, end))
+        yield approaches(evidence, output, output.safe, Span(takeover.time, end))
 
 
-def _approaches(evidence: Evidence, output: Output, target: float, span: Span) -> Verdict:
+def approaches(evidence: Evidence, output: Output, target: float, span: Span) -> Verdict:
     """At the end of the span, the output is at its target, or its ramp is still getting closer."""
     last = evidence.value(output.name, span.end)
     holds = abs(last - target) <= output.tolerance
 
-    recent = evidence.writes(output.name, evidence.before(span.end, PATIENCE_S), span.end)
-    if recent and "ramp" in output.keys and not is_same(last, target):
+    recently = evidence.before(span.end, _patience_s(output, target))
+    recent = evidence.writes(output.name, recently, span.end)
+    if recent and not output.pace_to(target).is_immediate and not is_same(last, target):
         previous = evidence.value(output.name, recent[-1].time)
         holds |= abs(last - target) < abs(previous - target)
 
     text = f"{output.name} goes to {target:g}; it is {last:g} at {span.end:.1f} s"
     return Verdict(span.start, holds, text)
+
+
+def _patience_s(output: Output, target: float) -> float:
+    """`ramp_interval` never delays a safe value."""
+    return PATIENCE_S if output.is_safe(target) else PATIENCE_S + output.interval_s

@@ -5,8 +5,9 @@ from collections.abc import Iterator
 from plan import Kind
 from record import Entry
 
-from .evidence import ACKNOWLEDGED, DEMANDS, PATIENCE_S, REACTION_S, Evidence, Verdict, free_until
-from .settings import EPSILON, Output, is_same
+from .causes import leads_to, requested_targets
+from .evidence import DEMANDS, REACTION_S, Evidence, Verdict, free_until
+from .settings import Output
 from .trips import certain_trips, forced_outputs
 
 
@@ -37,9 +38,12 @@ def trip_ends_preset(evidence: Evidence) -> Iterator[Verdict]:
             for name in order[order.index(forced.name) + 1 :]:
                 others = [span for span in evidence.requests(name) if span.start != preset.time]
                 end = free_until(others + evidence.interruptions, preset.time)
-                has_started = evidence.writes(name, preset.time, trip.settled)
-                if trip.settled < end and not has_started:
-                    yield _rests(evidence, evidence.outputs[name], trip.settled, end)
+
+                # A row that has started shows only at its first step.
+                output = evidence.outputs[name]
+                start = evidence.after(trip.start, REACTION_S + output.interval_s)
+                if start < end and not evidence.writes(name, preset.time, start):
+                    yield _rests(evidence, output, start, end)
 
 
 def stop_ends_work(evidence: Evidence) -> Iterator[Verdict]:
@@ -73,39 +77,12 @@ def edit_keeps_meaning(evidence: Evidence) -> Iterator[Verdict]:
 def _rests(evidence: Evidence, output: Output, start: float, end: float) -> Verdict:
     text = f"{output.name} moves only to its safe value after {start:.1f} s"
     for write in evidence.writes(output.name, start, end):
-        if not _leads_to(evidence, output, write, output.safe):
+        if not leads_to(evidence, output, write, output.safe):
             return Verdict(write.time, False, f"{text}; it got {write.value:g}")
     return Verdict(start, True, text)
 
 
 def _is_wanted(evidence: Evidence, output: Output, write: Entry) -> Verdict:
-    known = evidence.before(write.time, PATIENCE_S)
-    setpoints = evidence.accepted(Kind.SET, output.name)
-    since = max((act.time for act in setpoints if act.answered < known), default=0)
-
-    targets = [output.safe]
-    for act in evidence.acts([Kind.SET, Kind.PRESET], output.name):
-        if since <= act.time < write.time:
-            targets.append(act.event.rows.get(output.name, act.event.value))
-
-    # A stop makes the position a setpoint, which a new owner may reassert.
-    for stop in evidence.requests(output.name, [Kind.STOP]):
-        if since <= stop.start < write.time:
-            end = min(write.time, evidence.after(stop.end, REACTION_S))
-            targets += [reading.value for reading in evidence.reads(output.name, stop.start, end)]
-
-    holds = any(_leads_to(evidence, output, write, target) for target in targets)
+    targets = [output.safe, *requested_targets(evidence, output, write.time)]
+    holds = any(leads_to(evidence, output, write, target) for target in targets)
     return Verdict(write.time, holds, f"{output.name} = {write.value:g} leads to a wanted value")
-
-
-def _leads_to(evidence: Evidence, output: Output, write: Entry, target: float | None) -> bool:
-    if target is None or "ramp" not in output.keys:
-        return is_same(write.value, target)
-
-    recently = evidence.before(write.time, REACTION_S)
-    origins = evidence.entries(output.name, ACKNOWLEDGED, end=write.time)[-1:]
-    origins += evidence.reads(output.name, recently, write.time)
-    origins += evidence.reads(output.readback, recently, write.time)
-
-    values = [target, *(origin.value for origin in origins)]
-    return min(values) - EPSILON <= write.value <= max(values) + EPSILON

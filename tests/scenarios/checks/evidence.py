@@ -6,8 +6,9 @@ uses up no patience.
 
 import math
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import cached_property
+from itertools import pairwise
 from typing import NamedTuple
 
 from plan import EDITS, FAULTS, FULL_ROUTE, OUTPUTS, VARIABLES, Kind
@@ -21,6 +22,9 @@ REACTION_S = 2
 PATIENCE_S = 5
 # An alarm that has begun this often is chattering, and is not sent again.
 CHATTER_COUNT = 3
+# A poll that is this late shows that the host has stalled the owner or the device.
+STALL_S = 0.7
+ANSWERED_READS = (Logged.READ, Logged.UNREADABLE)
 WRITES = (Logged.TAKEN, Logged.IGNORED, Logged.REFUSED)
 ACKNOWLEDGED = (Logged.TAKEN, Logged.IGNORED)
 # The requests that can make an output move, and all that can change its course.
@@ -44,6 +48,15 @@ class Span(NamedTuple):
 def free_until(spans: Iterable[Span], start: float) -> float:
     """Returns the first moment from `start` on that lies in one of the spans."""
     return min((max(span.start, start) for span in spans if span.end >= start), default=math.inf)
+
+
+def free_spans(spans: Iterable[Span], within: Span) -> Iterator[Span]:
+    """Yields the parts of `within` that lie in none of the spans."""
+    start = within.start
+    for span in sorted([*spans, Span(within.end, math.inf)]):
+        if start < span.start:
+            yield Span(start, span.start)
+        start = max(start, span.end)
 
 
 class Evidence:
@@ -109,12 +122,12 @@ class Evidence:
 
     def requests(self, name: str, kinds: Iterable[Kind] = REQUESTS) -> list[Span]:
         """Returns the times at which a request for an output may have been committed."""
-        spans = []
-        for act in self.acts(kinds, name):
-            is_decided = act.outcome == Outcome.ACCEPTED
-            end = act.answered if is_decided else self.after(act.answered, PATIENCE_S)
-            spans.append(Span(act.time, end))
-        return spans
+        return [self.commit_span(act) for act in self.acts(kinds, name)]
+
+    def commit_span(self, act: Act) -> Span:
+        if act.outcome == Outcome.ACCEPTED:
+            return Span(act.time, act.answered)
+        return Span(act.time, self.after(act.answered, PATIENCE_S))
 
     def waiting_rows(self, name: str) -> list[Span]:
         """Returns the times in which a preset may still start its row for an output."""
@@ -131,6 +144,27 @@ class Evidence:
         spans = [Span(act.time, act.time + act.event.lasts_s) for act in self.acts(FAULTS, name)]
         spans += [Span(entry.time, entry.time) for entry in self.entries(name, [Logged.DISPLACED])]
         return [Span(start, self.after(end, REACTION_S)) for start, end in spans]
+
+    def retry_delays(self, name: str) -> list[Span]:
+        """Returns the waits after writes without effect. Each may be twice the one before it."""
+        spans = []
+        failing_since = math.inf
+        for write in self.writes(name):
+            if write.kind == Logged.TAKEN:
+                failing_since = math.inf
+                continue
+
+            failing_since = min(failing_since, write.time)
+            failing_s = write.time - failing_since
+            spans.append(Span(write.time, write.time + failing_s + REACTION_S))
+        return spans
+
+    @cached_property
+    def stalls(self) -> list[Span]:
+        """The gaps between polls. The delay of an alarm runs on in them."""
+        gap_s_max = seconds(self.device["poll"]) + STALL_S
+        gaps = [Span(one.time, other.time) for one, other in pairwise(self.reads("running"))]
+        return [gap for gap in gaps if gap.end - gap.start > gap_s_max]
 
     @cached_property
     def interruptions(self) -> list[Span]:

@@ -2,19 +2,21 @@
 
 from collections.abc import Iterator
 
-from plan import Kind
-from record import Logged
+from plan import SAFE_ACTION, Kind
+from record import Entry, Logged
 
+from .causes import leads_to
 from .evidence import ACKNOWLEDGED, PATIENCE_S, REACTION_S, Evidence, Verdict, free_until
 from .settings import Output
-from .trips import Trip, certain_trips, forced_outputs, possible_forcings
+from .trips import Trip, certain_trips, forced_outputs, is_fresh, lost_leases
 
+NOT_SAFE = "system/not-safe/"
 # The documented delay of the alarm `not-safe`.
 NOT_SAFE_DELAY_S = 3
 
 
 def trip_writes_safe(evidence: Evidence) -> Iterator[Verdict]:
-    """An output that has another value, or was set to one, gets its safe value without a ramp."""
+    """An output that has another value, or was set to one, gets its safe value or a step to it."""
     for trip, output in forced_outputs(evidence):
         deadline = evidence.after(trip.start, PATIENCE_S)
         if output.safe is None or not evidence.is_controlled(trip.start, deadline):
@@ -23,6 +25,10 @@ def trip_writes_safe(evidence: Evidence) -> Iterator[Verdict]:
         # After a safe value that the device has not taken, the next attempt can be much later.
         earlier = evidence.writes(output.name, end=trip.start)[-1:]
         if earlier and output.is_safe(earlier[0].value) and earlier[0].kind != Logged.TAKEN:
+            continue
+
+        hindrances = evidence.faults(output.name) + evidence.retry_delays(output.name)
+        if output.has_safe_rate and free_until(hindrances, trip.start) < deadline:
             continue
 
         acknowledged = evidence.entries(output.name, ACKNOWLEDGED, end=trip.start)[-1:]
@@ -38,9 +44,27 @@ def trip_undoes_reset(evidence: Evidence) -> Iterator[Verdict]:
             deadline = evidence.after(reset.time, PATIENCE_S)
             others = [span for span in evidence.faults(output.name) if span.start != reset.time]
             end = min(trip.end, free_until(others + evidence.interruptions, trip.start))
-            if deadline < end and _is_on(output, reset.value):
+            if deadline < end and output.is_on(reset.value):
                 holds = _gets_safe_value(evidence, output, reset.time, deadline)
                 yield Verdict(reset.time, holds, f"{output.name} gets its safe value again")
+
+
+def reset_keeps_safe_rate(evidence: Evidence) -> Iterator[Verdict]:
+    """An output that rests at its safe value has no step on its way, so one reading binds it."""
+    for trip, output in forced_outputs(evidence):
+        if not output.has_safe_rate or output.readback != output.name:
+            continue
+
+        for reset in evidence.entries(output.name, [Logged.DISPLACED], trip.settled, trip.end):
+            recently = evidence.before(reset.time, REACTION_S)
+            is_written = evidence.writes(output.name, recently, reset.time)
+            if is_written or output.is_on(evidence.value(output.name, reset.time)):
+                continue
+
+            for write in evidence.writes(output.name, reset.time, trip.end)[:1]:
+                distance = abs(write.value - evidence.value(output.name, write.time))
+                holds = distance <= output.safe_pace.step_max
+                yield Verdict(write.time, holds, f"{output.name} ramps back from {reset.value:g}")
 
 
 def trip_stops_move(evidence: Evidence) -> Iterator[Verdict]:
@@ -63,56 +87,43 @@ def not_safe_alarm(evidence: Evidence) -> Iterator[Verdict]:
         if deadline > trip.end or not evidence.is_controlled(trip.start, deadline):
             continue
 
+        is_progressing = evidence.entries(
+            output.name, [Logged.TAKEN, Logged.DISPLACED], trip.start, deadline
+        )
+        if output.has_safe_rate and is_progressing:
+            continue
+
         is_denied = False
         for name in (output.name, output.readback):
             readings = evidence.reads(name, trip.start, deadline)
-            is_denied |= all(_is_on(output, reading.value) for reading in readings)
+            is_denied |= {output.is_on(reading.value) for reading in readings} == {True}
         if "done" in output.keys:
             readings = evidence.reads("done", trip.settled, deadline)
             is_denied |= all(reading.value == 0 for reading in readings)
 
         if is_denied:
-            holds = evidence.is_announced("system/not-safe/", trip.start)
+            holds = evidence.is_announced(NOT_SAFE, trip.start)
             yield Verdict(trip.start, holds, f"{output.name} raises not-safe")
 
 
 def lease_loss_writes_safe(evidence: Evidence) -> Iterator[Verdict]:
     """An isolated owner has only a moment for its writes. If it misses that, it must say so."""
-    if evidence.device.get("on_lease_loss") != "safe":
-        return
-
-    for act in evidence.acts([Kind.ISOLATE]):
-        was_polling = evidence.after(act.time, REACTION_S + 1) < act.answered
-        is_offline = any(
-            act.time <= fault.time + fault.event.lasts_s and fault.time <= act.answered
-            for fault in evidence.acts([Kind.OFFLINE])
-        )
-        if not was_polling or is_offline:
-            continue
-
+    for act in lost_leases(evidence):
         for output in evidence.outputs.values():
-            if _is_on(output, evidence.value(output.name, act.time)):
+            if output.is_on(evidence.value(output.name, act.time)):
                 holds = _gets_safe_value(evidence, output, act.time, act.answered)
                 holds |= evidence.is_announced("system/lease-loss/", act.time)
                 yield Verdict(act.time, holds, f"{output.name} is safe before the lease ends")
 
 
 def trip_keeps_order(evidence: Evidence) -> Iterator[Verdict]:
-    """An output's first write is its stop action, if it has one."""
     for trip in certain_trips(evidence):
         if not trip.interlock.forces:
             continue
 
         started = {}
-        for name in trip.interlock.outputs:
-            output = evidence.outputs[name]
-            writes = evidence.writes(name, trip.start, trip.settled)
-            writes = [write for write in writes if output.is_safe(write.value)]
-            if "stop" in output.keys:
-                writes += evidence.writes("halt", trip.start, trip.settled)
-
-            is_needed = _stays_on(evidence, output, trip)
-            if writes and is_needed and _is_only_cause(evidence, output, trip):
+        for name in trip.interlock.tags:
+            if writes := _ordered_writes(evidence, trip, name):
                 started[name] = min(write.time for write in writes)
 
         if len(started) > 1:
@@ -121,28 +132,56 @@ def trip_keeps_order(evidence: Evidence) -> Iterator[Verdict]:
             yield Verdict(trip.start, order == list(started), text)
 
 
-def _is_on(output: Output, value: float) -> bool:
-    return output.safe is not None and abs(value - output.safe) > output.tolerance
+def _ordered_writes(evidence: Evidence, trip: Trip, name: str) -> list[Entry]:
+    """Returns the trip's writes for a tag, unless they may have waited for a reading."""
+    writes = evidence.writes(name, trip.start, trip.settled)
+    if name == SAFE_ACTION:
+        has_other_cause = evidence.acts([Kind.RUN], name) or evidence.retry_delays(name)
+        return writes if _is_only_trip(evidence, trip, name) and not has_other_cause else []
+
+    output = evidence.outputs.get(name)
+    if not output or not _stays_on(evidence, output, trip):
+        return []
+    if not _is_only_cause(evidence, output, trip):
+        return []
+
+    writes = [write for write in writes if output.is_safe(write.value)]
+    if "stop" in output.keys:
+        return writes + evidence.writes("halt", trip.start, trip.settled)
+
+    readings = evidence.reads(name, evidence.before(trip.start, REACTION_S), trip.start)
+    seems_safe = any(not output.is_on(reading.value) for reading in readings)
+    return [] if output.has_safe_rate or seems_safe else writes
 
 
 def _stays_on(evidence: Evidence, output: Output, trip: Trip) -> bool:
     is_reset = evidence.entries(output.name, [Logged.DISPLACED], trip.start, trip.settled)
-    return _is_on(output, evidence.value(output.name, trip.start)) and not is_reset
+    return output.is_on(evidence.value(output.name, trip.start)) and not is_reset
 
 
 def _gets_safe_value(evidence: Evidence, output: Output, start: float, end: float) -> bool:
-    return any(output.is_safe(write.value) for write in evidence.writes(output.name, start, end))
+    writes = evidence.writes(output.name, start, end)
+    if output.has_safe_rate:
+        return any(leads_to(evidence, output, write, output.safe) for write in writes)
+    return any(output.is_safe(write.value) for write in writes)
 
 
-def _is_only_cause(evidence: Evidence, output: Output, trip: Trip) -> bool:
-    """Whether nothing but this trip can have stopped the output or sent it to its safe value."""
-    if any(start < trip.start <= end for start, end in possible_forcings(evidence, output)):
+def _is_only_trip(evidence: Evidence, trip: Trip, name: str) -> bool:
+    if not is_fresh(evidence, trip, name):
         return False
 
     for other in evidence.interlocks:
         readings = evidence.reads(other.guard, trip.start, trip.settled)
         if other != trip.interlock and any(reading.value != 0 for reading in readings):
             return False
+
+    return True
+
+
+def _is_only_cause(evidence: Evidence, output: Output, trip: Trip) -> bool:
+    """Whether nothing but this trip can have stopped the output or sent it to its safe value."""
+    if not _is_only_trip(evidence, trip, output.name):
+        return False
 
     requests = evidence.acts([Kind.SET, Kind.STOP], output.name)
     current = [act for act in requests if act.time < trip.start][-1:]
@@ -151,4 +190,6 @@ def _is_only_cause(evidence: Evidence, output: Output, trip: Trip) -> bool:
         return False
 
     last_write = evidence.writes(output.name, end=trip.start)[-1:]
-    return not any(output.is_safe(write.value) for write in last_write)
+    return not any(
+        _gets_safe_value(evidence, output, write.time, trip.start) for write in last_write
+    )

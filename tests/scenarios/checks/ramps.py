@@ -7,8 +7,17 @@ from typing import NamedTuple
 from plan import Kind
 from record import Entry, Logged
 
-from .evidence import ACKNOWLEDGED, PATIENCE_S, REACTION_S, Evidence, Verdict, free_until
-from .settings import Output, is_same
+from .causes import allowed_pace
+from .evidence import (
+    ACKNOWLEDGED,
+    ANSWERED_READS,
+    PATIENCE_S,
+    REACTION_S,
+    Evidence,
+    Verdict,
+    free_until,
+)
+from .settings import Output, Pace, is_same
 from .trips import possible_blocks, possible_forcings
 
 # A step can already be on its way when the device sends a reading, so one reading proves nothing.
@@ -23,48 +32,83 @@ class Contradiction(NamedTuple):
 
 
 def step_size(evidence: Evidence) -> Iterator[Verdict]:
-    """Each write of a ramped output is one step from its last write or from a recent reading."""
-    for output in evidence.ramped:
-        for write in _steps(evidence, output):
+    """Each write of a ramp is one step from its last write or from a recent reading."""
+    for output in evidence.outputs.values():
+        for write, pace in _steps(evidence, output).items():
             origins = evidence.entries(output.name, ACKNOWLEDGED, end=write.time)[-1:]
             origins += _recent_readings(evidence, output, write.time)
-            text = f"{output.name} = {write.value:g} is a step of at most {output.step_max:g}"
-            yield Verdict(write.time, _is_one_step(output, origins, write), text)
+            text = f"{output.name} = {write.value:g} is a step of at most {pace.step_max:g}"
+            yield Verdict(write.time, _is_one_step(pace, origins, write), text)
 
 
 def mean_rate(evidence: Evidence) -> Iterator[Verdict]:
     """A series of small steps keeps the rate. A delay can bunch at most one step with the next."""
-    for output in evidence.ramped:
+    for output in evidence.outputs.values():
+        steps = _steps(evidence, output)
         series: list[Entry] = []
-        for write in _steps(evidence, output):
+        for write, pace in steps.items():
             origin = evidence.value(output.name, write.time)
-            is_small = abs(write.value - origin) <= output.step_max
+            is_small = abs(write.value - origin) <= pace.step_max
             if series and not (is_small and is_same(series[-1].value, origin)):
+                series = []
+            if series and steps[series[-1]] != pace:
                 series = []
 
             if series:
                 lead = max(
-                    abs(write.value - step.value) - output.rate_per_s * (write.time - step.time)
+                    abs(write.value - step.value) - pace.rate_per_s * (write.time - step.time)
                     for step in series
                 )
-                text = f"{output.name} moves by at most {output.rate_per_s:g} per second"
-                yield Verdict(write.time, lead <= output.step_max, text)
+                text = f"{output.name} moves by at most {pace.rate_per_s:g} per second"
+                yield Verdict(write.time, lead <= pace.step_max, text)
             series.append(write)
+
+
+def ramp_keeps_interval(evidence: Evidence) -> Iterator[Verdict]:
+    """A ramp writes once in each `ramp_interval`, and once more when it arrives."""
+    for act in evidence.accepted(Kind.SET):
+        output = evidence.outputs[act.event.subject]
+        if not output.interval_s or output.is_safe(act.event.value):
+            continue
+
+        excuses = [span for span in evidence.requests(output.name) if span.start != act.time]
+        excuses += evidence.interruptions + evidence.faults(output.name)
+        excuses += possible_forcings(evidence, output)
+        start = evidence.after(act.answered, REACTION_S)
+        writes = evidence.writes(output.name, start, free_until(excuses, act.time))
+
+        if writes:
+            count_max = (writes[-1].time - act.time) / output.interval_s + 1
+            text = f"{output.name} is written once in {output.interval_s:g} s"
+            yield Verdict(act.time, len(writes) <= count_max, text)
 
 
 def follows_reading(evidence: Evidence) -> Iterator[Verdict]:
     """After readings that contradict a write, a ramp steps from those readings or not at all."""
-    for output in evidence.ramped:
+    for output in evidence.outputs.values():
         steps = _steps(evidence, output)
-        for _, reading in _contradictions(evidence, output):
+        step_max = min(output.pace.step_max, output.safe_pace.step_max)
+        for _, reading in _contradictions(evidence, output, step_max):
             following = evidence.writes(output.name, reading.time)[:1]
             holds = all(
-                _is_one_step(output, _recent_readings(evidence, output, write.time), write)
+                _is_one_step(steps[write], _recent_readings(evidence, output, write.time), write)
                 for write in following
                 if write in steps
             )
             text = f"the next step of {output.name} starts at its reading of {reading.value:g}"
             yield Verdict(reading.time, holds, text)
+
+
+def step_needs_reading(evidence: Evidence) -> Iterator[Verdict]:
+    """No ramp steps while its output has no value."""
+    for output in evidence.outputs.values():
+        if not evidence.entries(output.name, [Logged.UNREADABLE]):
+            continue
+
+        for write in _steps(evidence, output):
+            recent = evidence.entries(output.name, ANSWERED_READS, end=write.time)[-READINGS_MIN:]
+            holds = any(reading.kind == Logged.READ for reading in recent)
+            yield Verdict(write.time, holds, f"{output.name} = {write.value:g} follows a reading")
 
 
 def contradiction_alarm(evidence: Evidence) -> Iterator[Verdict]:
@@ -75,7 +119,7 @@ def contradiction_alarm(evidence: Evidence) -> Iterator[Verdict]:
     for output in evidence.ramped:
         excuses = evidence.interruptions + evidence.requests(output.name)
         excuses += possible_blocks(evidence, output) + possible_forcings(evidence, output)
-        contradictions = list(_contradictions(evidence, output))
+        contradictions = list(_contradictions(evidence, output, output.pace.step_max))
 
         for act in evidence.accepted(Kind.SET, output.name):
             end = free_until([span for span in excuses if span.start != act.time], act.time)
@@ -86,31 +130,20 @@ def contradiction_alarm(evidence: Evidence) -> Iterator[Verdict]:
                 if not is_under_way or is_finished or output.is_safe(act.event.value):
                     continue
 
-                if evidence.after(reading.time, PATIENCE_S) < end:
+                if evidence.after(reading.time, PATIENCE_S + output.interval_s) < end:
                     alarms = ("system/ramp-", "system/outage/site")
                     holds = any(evidence.is_announced(alarm, act.time) for alarm in alarms)
                     yield Verdict(reading.time, holds, f"the ramp of {output.name} raises an alarm")
                 break
 
 
-def _steps(evidence: Evidence, output: Output) -> list[Entry]:
-    """Returns the writes that must keep the rate. A forced safe value is immediate."""
-    forcings = possible_forcings(evidence, output)
-    setpoints = evidence.accepted(Kind.SET, output.name)
-
-    steps = []
-    for write in evidence.writes(output.name):
-        if output.is_safe(write.value):
-            # The owner repeats a forced value after the trip, until there is a new setpoint.
-            known = evidence.before(write.time, REACTION_S)
-            since = max((act.time for act in setpoints if act.answered < known), default=0)
-            if free_until(forcings, since) <= write.time:
-                continue
-        steps.append(write)
-    return steps
+def _steps(evidence: Evidence, output: Output) -> dict[Entry, Pace]:
+    """Returns the writes that must keep a rate."""
+    paces = {write: allowed_pace(evidence, output, write) for write in evidence.writes(output.name)}
+    return {write: pace for write, pace in paces.items() if not pace.is_immediate}
 
 
-def _contradictions(evidence: Evidence, output: Output) -> Iterator[Contradiction]:
+def _contradictions(evidence: Evidence, output: Output, step_max: float) -> Iterator[Contradiction]:
     """Yields each write from which the device's readings differ by more than a step."""
     writes = evidence.entries(output.name, ACKNOWLEDGED)
     ends = [write.time for write in writes[1:]] + [math.inf]
@@ -123,7 +156,7 @@ def _contradictions(evidence: Evidence, output: Output) -> Iterator[Contradictio
         for reading in evidence.reads(output.name, write.time, end):
             distance = abs(reading.value - write.value)
             count = count + 1 if distance > output.tolerance else 0
-            if count >= READINGS_MIN and distance > output.step_max:
+            if count >= READINGS_MIN and distance > step_max:
                 yield Contradiction(write, reading)
                 break
 
@@ -133,5 +166,5 @@ def _recent_readings(evidence: Evidence, output: Output, time: float) -> list[En
     return own + evidence.reads(output.readback, end=time)[-READINGS_MIN:]
 
 
-def _is_one_step(output: Output, origins: list[Entry], write: Entry) -> bool:
-    return any(abs(write.value - origin.value) <= output.step_max for origin in origins)
+def _is_one_step(pace: Pace, origins: list[Entry], write: Entry) -> bool:
+    return any(abs(write.value - origin.value) <= pace.step_max for origin in origins)

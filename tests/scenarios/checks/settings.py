@@ -2,13 +2,16 @@
 
 import math
 from dataclasses import dataclass
+from typing import NamedTuple
 
-from plan import Keys, as_stored
+from plan import OUTPUTS, Keys, as_stored
 
 # Covers the rounding of a 32-bit float, and is far below every step and tolerance.
 EPSILON = 0.001
-# A ramp steps at least once a second, and may catch up one late step.
-STEP_S_MAX = 2
+# Without `ramp_interval`, and on its way to the safe value, a ramp steps at least this often.
+STEP_INTERVAL_S = 1
+# A ramp may catch up one late step.
+STEPS_AT_ONCE_MAX = 2
 
 
 def is_same(one: float, other: float | None) -> bool:
@@ -18,6 +21,18 @@ def is_same(one: float, other: float | None) -> bool:
 def seconds(duration: str) -> float:
     number = duration.rstrip("msh")
     return float(number) * {"ms": 0.001, "s": 1, "m": 60, "h": 3600}[duration[len(number) :]]
+
+
+class Pace(NamedTuple):
+    rate_per_s: float
+    step_max: float
+
+    @property
+    def is_immediate(self) -> bool:
+        return self.rate_per_s == math.inf
+
+
+IMMEDIATE = Pace(math.inf, math.inf)
 
 
 @dataclass(frozen=True)
@@ -30,12 +45,38 @@ class Output:
         return as_stored(self.keys, self.keys["safe"]) if "safe" in self.keys else None
 
     @property
-    def rate_per_s(self) -> float:
-        return self.keys.get("ramp", math.inf) / self.keys.get("scale", 1)
+    def has_safe_rate(self) -> bool:
+        return self.keys.get("safe_ramp", "immediate") != "immediate"
 
     @property
-    def step_max(self) -> float:
-        return self.rate_per_s * STEP_S_MAX + self.tolerance
+    def interval_s(self) -> float:
+        """The declared time between the steps towards any value but the safe one, or 0."""
+        return seconds(self.keys.get("ramp_interval", "0s")) if "ramp" in self.keys else 0
+
+    @property
+    def pace(self) -> Pace:
+        """Towards any value but the safe one."""
+        return self._pace("ramp", max(self.interval_s, STEP_INTERVAL_S))
+
+    @property
+    def safe_pace(self) -> Pace:
+        """Of a command or a takeover policy, towards the safe value."""
+        return self._pace("safe_ramp" if "safe_ramp" in self.keys else "ramp", STEP_INTERVAL_S)
+
+    @property
+    def forced_pace(self) -> Pace:
+        """Of a trip or a lost lease."""
+        return self._pace("safe_ramp", STEP_INTERVAL_S)
+
+    def pace_to(self, target: float) -> Pace:
+        return self.safe_pace if self.is_safe(target) else self.pace
+
+    def _pace(self, key: str, interval_s: float) -> Pace:
+        if self.keys.get(key, "immediate") == "immediate":
+            return IMMEDIATE
+
+        rate_per_s = self.keys[key] / self.keys.get("scale", 1)
+        return Pace(rate_per_s, STEPS_AT_ONCE_MAX * rate_per_s * interval_s + self.tolerance)
 
     @property
     def readback(self) -> str:
@@ -51,6 +92,9 @@ class Output:
 
     def is_safe(self, value: float) -> bool:
         return is_same(value, self.safe)
+
+    def is_on(self, value: float) -> bool:
+        return self.safe is not None and abs(value - self.safe) > self.tolerance
 
     def is_within_limits(self, value: float) -> bool:
         limits = self.keys.get("limits")
@@ -70,6 +114,10 @@ class Interlock:
 
     @property
     def outputs(self) -> list[str]:
+        return [name for name in self.tags if name in OUTPUTS]
+
+    @property
+    def tags(self) -> list[str]:
         return [path.rpartition("/")[2] for path in self.keys["tags"]]
 
     @property

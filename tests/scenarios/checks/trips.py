@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from plan import Kind
+from record import Act
 
 from .evidence import PATIENCE_S, REACTION_S, Evidence, Span, free_until
 from .settings import Interlock, Output, seconds
@@ -25,7 +26,7 @@ class Trip(NamedTuple):
 
 def certain_trips(evidence: Evidence) -> Iterator[Trip]:
     for interlock in evidence.interlocks:
-        defeats = _defeats(evidence, interlock)
+        defeats = possible_defeats(evidence, interlock)
         end = 0.0
         for reading in evidence.reads(interlock.guard):
             if reading.value == 0 or reading.time < end:
@@ -45,6 +46,27 @@ def forced_outputs(evidence: Evidence) -> Iterator[tuple[Trip, Output]]:
             yield from ((trip, evidence.outputs[name]) for name in trip.interlock.outputs)
 
 
+def is_fresh(evidence: Evidence, trip: Trip, name: str) -> bool:
+    """Whether nothing can have been forcing this tag when the trip began."""
+    forcings = possible_forcings(evidence, Output(name, evidence.device["tags"][name]))
+    return not any(start < trip.start <= end for start, end in forcings)
+
+
+def lost_leases(evidence: Evidence) -> Iterator[Act]:
+    """Yields the isolations in which the owner must make the device safe, and can reach it."""
+    if evidence.device.get("on_lease_loss") != "safe":
+        return
+
+    for act in evidence.acts([Kind.ISOLATE]):
+        was_polling = evidence.after(act.time, REACTION_S + 1) < act.answered
+        is_offline = any(
+            act.time <= fault.time + fault.event.lasts_s and fault.time <= act.answered
+            for fault in evidence.acts([Kind.OFFLINE])
+        )
+        if was_polling and not is_offline:
+            yield act
+
+
 def possible_blocks(evidence: Evidence, output: Output) -> list[Span]:
     """Returns the times in which any interlock may have refused values of the output."""
     interlocks = [each for each in evidence.interlocks if output.name in each.outputs]
@@ -55,7 +77,7 @@ def possible_forcings(evidence: Evidence, output: Output) -> list[Span]:
     """Returns the times in which a trip or a lost lease may have forced the output."""
     spans = []
     for interlock in evidence.interlocks:
-        if interlock.forces and output.name in interlock.outputs:
+        if interlock.forces and output.name in interlock.tags:
             spans += possible_trips(evidence, interlock)
 
     if evidence.device.get("on_lease_loss") == "safe":
@@ -90,7 +112,7 @@ def possible_trips(evidence: Evidence, interlock: Interlock) -> list[Span]:
     return spans
 
 
-def _defeats(evidence: Evidence, interlock: Interlock) -> list[Span]:
+def possible_defeats(evidence: Evidence, interlock: Interlock) -> list[Span]:
     endings = evidence.accepted(Kind.END_DEFEAT, interlock.guard)
     spans = []
     for act in evidence.acts([Kind.DEFEAT], interlock.guard):

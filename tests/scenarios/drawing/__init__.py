@@ -4,11 +4,13 @@ from random import Random
 
 from plan import Plan
 
+from .choices import chance
 from .configuration import add_scenario, draw_site
 from .events import draw_events, draw_schedule
+from .safe_keys import add_safe_keys
 
 
-def draw(seed: int, device_count: int) -> Plan:
+def draw(seed: int, device_count: int, has_safe_keys: bool = True) -> Plan:
     """Each device has its own generator, so its scenario does not depend on `device_count`."""
     random = Random(seed)
     schedule = draw_schedule(random)
@@ -18,7 +20,13 @@ def draw(seed: int, device_count: int) -> Plan:
     for number in range(device_count):
         device = f"d{number:03}"
         random = Random(f"{seed}/{device}")
-        add_scenario(random, site, device)
-        events += draw_events(random, site, device, schedule)
+        # In a sparse scenario, one event from the plant meets the work, and nobody reacts. Results
+        # that take long then have the time to show.
+        is_sparse = chance(random, 0.35)
+
+        add_scenario(random, site, device, is_sparse)
+        if has_safe_keys:
+            add_safe_keys(random, site, device)
+        events += draw_events(random, site, device, schedule, is_sparse)
 
     return Plan(site, sorted(events, key=lambda event: event.at_s))

@@ -33,7 +33,7 @@ def draw_site(random: Random, home: str) -> Keys:
     }
 
 
-def add_scenario(random: Random, site: Keys, name: str) -> None:
+def add_scenario(random: Random, site: Keys, name: str, is_sparse: bool) -> None:
     segment = random.choice(SEGMENTS)
     path = f"{segment}/{name}"
     device = {
@@ -57,8 +57,9 @@ def add_scenario(random: Random, site: Keys, name: str) -> None:
     )
     site["devices"][name] = device
 
-    for guard in GUARDS[: random.choice([0, 1, 1, 1, 2])]:
-        interlock = _interlock(random, device["tags"], path, guard)
+    interlock_count = 1 if is_sparse else random.choice([0, 1, 1, 2, 2])
+    for guard in GUARDS[:interlock_count]:
+        interlock = _interlock(random, device["tags"], path, guard, is_sparse)
         if chance(random, 0.2):
             site["conditions"][f"{name}-{guard}"] = {"expr": interlock["require"]}
             interlock["require"] = f"condition {name}-{guard}"
@@ -120,12 +121,15 @@ def _output(random: Random, name: str) -> Keys:
     return tag
 
 
-def _interlock(random: Random, tags: Keys, path: str, guard: str) -> Keys:
+def _interlock(random: Random, tags: Keys, path: str, guard: str, is_sparse: bool) -> Keys:
     stage = random.choice(["permit", "interlock", "protect"])
     candidates = list(OUTPUTS)
     if stage != "permit":
         candidates = [name for name in OUTPUTS if "safe" in tags[name] or "stop" in tags[name]]
-    protected = random.sample(candidates, random.randint(1, len(candidates)))
+
+    # An interlock on one output leaves the others free, so the work on them meets its trip.
+    count = 1 if is_sparse else random.randint(1, len(candidates))
+    protected = random.sample(candidates, count)
 
     return {
         "stage": stage,

@@ -10,6 +10,7 @@ from random import Random
 from typing import Any
 
 from plan import (
+    ACTIONS,
     EDITS,
     FAULTS,
     GUARDS,
@@ -17,6 +18,7 @@ from plan import (
     NO_VALUE,
     NODES,
     OUTPUTS,
+    SAFE_ACTION,
     TAKEOVERS,
     Event,
     Keys,
@@ -50,15 +52,17 @@ def draw_schedule(random: Random) -> Schedule:
     return Schedule(takeover, comeback, (random.randint(8, 16), comeback.at_s - 2))
 
 
-def draw_events(random: Random, site: Keys, device: str, schedule: Schedule) -> list[Event]:
-    script = _Script(random, site, device)
+def draw_events(
+    random: Random, site: Keys, device: str, schedule: Schedule, is_sparse: bool
+) -> list[Event]:
+    script = _Script(random, site, device, is_sparse)
     # A new request would hide what the takeover has done by itself.
     is_unattended = chance(random, 0.6)
 
     script.now = random.uniform(0, 2)
     while script.now < EVENTS_S:
         script.burst()
-        script.now += random.uniform(6, 15)
+        script.now += random.uniform(12, 20) if is_sparse else random.uniform(6, 15)
         if 0 < script.now - schedule.takeover.at_s < ABSENCE_S and is_unattended:
             script.now = schedule.comeback.at_s - random.uniform(0, 3)
 
@@ -67,11 +71,16 @@ def draw_events(random: Random, site: Keys, device: str, schedule: Schedule) -> 
         script.sensor()
         script.now += random.uniform(10, 25)
 
-    script.now = schedule.takeover.at_s - random.uniform(1, 5)
-    script.start_work()
+    # The takeover meets the work of an interlock, or that of the operator.
+    if script.guards and chance(random, 0.35):
+        script.now = schedule.takeover.at_s - random.uniform(2, 9)
+        script.violate(random.choice(script.guards))
+    else:
+        script.now = schedule.takeover.at_s - random.uniform(1, 5)
+        script.start_work()
 
     for at_s in schedule.edits_at_s:
-        if chance(random, 0.4):
+        if chance(random, 0.2 if is_sparse else 0.5):
             script.edit(at_s)
 
     return [event for event in script.events if event.at_s <= EVENTS_S]
@@ -80,14 +89,14 @@ def draw_events(random: Random, site: Keys, device: str, schedule: Schedule) -> 
 class _Script:
     """Collects one scenario's events. Those of a burst concern one output, so that they meet."""
 
-    def __init__(self, random: Random, site: Keys, device: str) -> None:
+    def __init__(self, random: Random, site: Keys, device: str, is_sparse: bool) -> None:
         self.random = random
         self.device = device
         self.tags = site["devices"][device]["tags"]
         self.interlocks = site["interlocks"]
         self.guards = [guard for guard in GUARDS if f"{device}-{guard}" in self.interlocks]
         self.events: list[Event] = []
-        self.tripped_until: dict[str, float] = {}
+        self.violations: dict[str, list[tuple[float, float]]] = {guard: [] for guard in GUARDS}
         self.now = 0.0
         self.output = MOVER
 
@@ -96,6 +105,11 @@ class _Script:
         self.moves = [self.set, self.set_safe, *random.sample(extras, 3)]
         if self.guards:
             self.moves += [self.trip, self.trip, random.choice([self.trip, self.defeat])]
+        if SAFE_ACTION in self.tags:
+            self.moves.append(self.run)
+
+        self.is_sparse = is_sparse
+        self.preset_share = 0.7 if is_sparse else 0.1
 
     def add(self, kind: Kind, subject: str = "", after_s: float = 0, **details: Any) -> None:
         at_s = round(self.now + after_s, 2)
@@ -103,12 +117,23 @@ class _Script:
 
     def burst(self) -> None:
         self.start_work()
+        if self.is_sparse:
+            self.now += self.random.uniform(1, 10)
+            self.disturb()
+            return
+
         for _ in range(self.random.randint(1, 3)):
             self.now += self.random.choice([0.05, 1, 2, 3, 4, 5]) * self.random.uniform(0.8, 1.2)
             self.random.choice(self.moves)()
 
+    def disturb(self) -> None:
+        if self.guards and chance(self.random, 0.8):
+            self.violate(self.random.choice(self.guards))
+        else:
+            self.random.choice([self.reset, self.fault])()
+
     def start_work(self) -> None:
-        if chance(self.random, 0.3):
+        if chance(self.random, self.preset_share):
             self.preset()
             return
 
@@ -125,9 +150,23 @@ class _Script:
         if "safe" in tag:
             self.add(Kind.SET, self.output, value=as_stored(tag, tag["safe"]))
 
+    def run(self) -> None:
+        if chance(self.random, 0.3):
+            kind = self.random.choice([Kind.REFUSE, Kind.BUSY])
+            self.add(kind, SAFE_ACTION, lasts_s=self.duration_s())
+        self.add(Kind.RUN, self.random.choice(ACTIONS), value=1)
+
     def preset(self) -> None:
         order = self.random.sample(OUTPUTS, len(OUTPUTS))
-        self.add(Kind.PRESET, rows={name: self.random.randint(21, 40) for name in order})
+        # Events come soon after the start, so they mostly meet the first rows.
+        if self.guards and chance(self.random, 0.8):
+            protected = self.protected(self.random.choice(self.guards))
+            order.sort(key=lambda name: name not in protected)
+
+        self.output = order[0]
+        # A short first row lets events meet finished rows too.
+        values = [self.random.randint(21, 30), *self.random.sample(range(21, 80), len(order) - 1)]
+        self.add(Kind.PRESET, rows=dict(zip(order, values, strict=True)))
 
     def steer(self) -> None:
         kind = self.random.choice([Kind.STOP, Kind.PAUSE])
@@ -142,7 +181,7 @@ class _Script:
         self.add(Kind.RESET, self.output, value=self.random.choice([0, 0, 60, 110]))
 
     def fault(self) -> None:
-        kind = self.random.choice(FAULTS)
+        kind = self.random.choice([*FAULTS, Kind.BLIND])
         subject = {Kind.JAM: MOVER, Kind.OFFLINE: ""}.get(kind, self.output)
         self.add(kind, subject, lasts_s=self.duration_s())
 
@@ -161,19 +200,24 @@ class _Script:
         """The device may misbehave in the trip, and the operator may react to it."""
         guard = self.random.choice(self.guards)
         self.output = self.random.choice(self.protected(guard))
-        if chance(self.random, 0.25):
+        if chance(self.random, 0.4):
             self.fault()
 
-        if self.now > self.tripped_until.get(guard, 0):
-            self.violate(guard)
+        self.violate(guard)
 
+        reactions = [self.set, self.set_safe, self.set_safe, self.reset, self.steer]
+        if SAFE_ACTION in self.tags:
+            reactions += [self.run, self.run]
         if chance(self.random, 0.6):
             self.now += self.random.uniform(1, 5)
-            self.random.choice([self.set, self.set_safe, self.set_safe, self.reset])()
+            self.random.choice(reactions)()
 
     def violate(self, guard: str) -> None:
+        if any(start <= self.now <= end for start, end in self.violations[guard]):
+            return
+
         lasts_s = self.duration_s()
-        self.tripped_until[guard] = self.now + lasts_s
+        self.violations[guard].append((self.now, self.now + lasts_s))
         self.add(Kind.INPUT, guard, value=self.random.choice([1, 1, 1, *BAD_READINGS]))
         self.add(Kind.INPUT, guard, after_s=lasts_s, value=0)
         if chance(self.random, 0.6):
@@ -181,7 +225,8 @@ class _Script:
 
     def protected(self, guard: str) -> list[str]:
         paths = self.interlocks[f"{self.device}-{guard}"]["tags"]
-        return [path.rpartition("/")[2] for path in paths]
+        names = [path.rpartition("/")[2] for path in paths]
+        return [name for name in names if name in OUTPUTS]
 
     def defeat(self) -> None:
         guard = self.random.choice(self.guards)

@@ -3,8 +3,11 @@
 A key is named by its path, without the names that a user chooses, as in `devices.tags.ramp`.
 """
 
+import json
+import subprocess
 from collections.abc import Iterator
 
+from harness import PROGRAM
 from plan import Keys
 
 # The tables whose entries a user names.
@@ -46,7 +49,7 @@ EXCLUSIONS = {
         "devices": "alive",
     },
     "It writes a tag that can have no interlock and no hold": {"devices": "heartbeat"},
-    "The model's only action is its stop, which has no options": {
+    "The model's actions end at once, and take no arguments": {
         "devices.tags.action": "probe within timeout parameters needs_value",
     },
     "It concerns the rights of several users, and a scenario has one operator": {
@@ -67,6 +70,15 @@ EXCLUSIONS = {
     },
     "It would make the result of a seed depend on the time of day": {"notify": "hours"},
 }
+
+
+def program_schema() -> Keys:
+    return json.loads(subprocess.check_output([PROGRAM, "site", "schema"]))
+
+
+def program_has_safe_keys() -> bool:
+    """Whether the program knows the keys of `safe_keys.py`. Version 0.4.0 has none of them."""
+    return "devices.tags.safe_ramp" in schema_keys(program_schema())
 
 
 def excluded_keys() -> set[str]:

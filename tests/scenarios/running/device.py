@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable
 from random import Random
 
-from plan import MOVER, VARIABLES, Event, Kind
+from plan import MOVER, REGISTERS, Event, Kind
 from record import Entry, Logged
 from rig.instrument import Fault, Refused
 
@@ -21,7 +21,7 @@ class Device:
     lock = contextlib.nullcontext()
 
     def __init__(self, name: str, is_fenced: bool, clock: Callable[[], float]) -> None:
-        self.values = dict(VARIABLES)
+        self.values = dict(REGISTERS)
         self.log: list[Entry] = []
         self._is_fenced = is_fenced
         self._clock = clock
@@ -45,6 +45,10 @@ class Device:
         self._admit()
         if name in ("position", "done"):
             self._move()
+
+        if self._is_active(Kind.BLIND, MOVER if name == "position" else name):
+            self._note(Logged.UNREADABLE, name)
+            return math.nan
 
         value = self.values[name]
         if self._is_active(Kind.NOISE, name):

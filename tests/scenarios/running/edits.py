@@ -4,7 +4,17 @@ from plan import MOVER, Event, Keys, Kind
 
 UNITS = ("nA", "uA", "mA", "A", "kA")
 # The keys of a tag, and of its inner tables, whose values are in the tag's unit.
-KEYS_WITH_UNIT = ("scale", "offset", "ramp", "safe", "min", "max", "tolerance", "limit")
+KEYS_WITH_UNIT = (
+    "scale",
+    "offset",
+    "ramp",
+    "safe_ramp",
+    "safe",
+    "min",
+    "max",
+    "tolerance",
+    "limit",
+)
 
 
 def current_name(table: Keys, first_name: str) -> str:
@@ -57,4 +67,5 @@ def _rescale(tag: Keys, factor: float) -> None:
 
     for table in (tag, tag.get("limits", {}), tag.get("verify", {}), *tag.get("alarms", [])):
         for key in table.keys() & KEYS_WITH_UNIT:
-            table[key] = round(table[key] * factor, 12)
+            if table[key] != "immediate":
+                table[key] = round(table[key] * factor, 12)

@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+import multiprocessing
 import time
 from collections import defaultdict
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
@@ -27,7 +28,9 @@ EDIT_BATCH_S = 0.2
 
 def run(plan: Plan, directory: Path) -> dict[str, Record]:
     """Returns each device's record. The run has its own process, whose end frees all its ports."""
-    with ProcessPoolExecutor(max_workers=1) as pool:
+    # A plain fork would copy the locks that the threads of other sites hold.
+    context = multiprocessing.get_context("forkserver")
+    with ProcessPoolExecutor(max_workers=1, mp_context=context) as pool:
         return pool.submit(_run_here, plan, directory).result()
 
 
