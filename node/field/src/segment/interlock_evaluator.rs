@@ -2,13 +2,13 @@
 //! each write.
 //!
 //! ```text
-//!   inputs ──► requirement ──► Interlock (pure) ──► verdict ──► report, safe values          every evaluation
+//!   inputs ──► requirement ──► Interlock (pure) ──► verdict ──► report, forced tags          every evaluation
 //!                   └───────────────────┬────────────────────► may this value be written?   every write
 //!   replicated state: latched, defeated ┘
 //! ```
 //!
-//! A [`Monitor`] evaluates the readings in between. Its violations are collected at each periodic
-//! evaluation and before each write.
+//! A [`Monitor`] evaluates the readings in between. A violation wakes the interlock task, and is
+//! collected at the next evaluation or write.
 //!
 //! The evaluation uses the readings available on this node, so it also works while there is no
 //! leader. It is not a safety system.
@@ -18,6 +18,7 @@
 use super::reconfigure::ChangedInputs;
 use crate::telemetry::inputs::TagInputs;
 use crate::telemetry::monitor::{Monitor, Violation};
+use crate::telemetry::wakeup::Wakeup;
 use labkeeper_drivers::bus::Restriction;
 use labkeeper_expression::{Expression, Input, Inputs};
 use labkeeper_host::clock;
@@ -26,7 +27,7 @@ use labkeeper_machine::interlocks::Verdict as ReportedVerdict;
 use labkeeper_model::site::{InterlockSpec, SiteSpec};
 use labkeeper_model::{Epoch, Moment, Name, TagPath, Value};
 use labkeeper_ownership::interlock::{
-    Interlock, RecordedInterlock, Requirement, Verdict, block_reason, of_segment, safe_values,
+    Interlock, RecordedInterlock, Requirement, Verdict, block_reason, of_segment,
 };
 use labkeeper_raft::Cluster;
 use parking_lot::{Mutex, RwLock};
@@ -42,6 +43,7 @@ pub struct InterlockEvaluator {
     config: RwLock<Arc<Config>>,
     /// The number of corrections of the site time at the last evaluation.
     time_corrections: Mutex<u64>,
+    wakeup: Arc<Wakeup>,
 }
 
 /// The interlocks of one site configuration.
@@ -49,8 +51,6 @@ pub struct InterlockEvaluator {
 struct Config {
     site: Arc<SiteSpec>,
     interlocks: Vec<InterlockEntry>,
-    /// The safe values of all guarded tags. Interlocks never block these values.
-    safe: BTreeMap<TagPath, Value>,
 }
 
 /// The reason why an interlock blocks a write.
@@ -58,14 +58,16 @@ struct Config {
 pub struct Blocked {
     /// A message that names the interlock and the cause.
     pub reason: String,
-    /// `false` while the interlock's verdict is still unknown, as it is right after a takeover.
+    /// `false` while the interlock's verdict is still unknown, as it is right after a takeover or
+    /// in the middle of a poll.
     pub is_known: bool,
 }
 
 struct InterlockEntry {
     name: Name,
     tags: BTreeSet<TagPath>,
-    safe_values: Vec<(TagPath, Value)>,
+    /// The same tags in the configured order.
+    ordered_tags: Vec<TagPath>,
     /// The parsed requirement, or the reason why it cannot be evaluated.
     require: Result<Expression, String>,
     /// The reason given while the requirement is false.
@@ -97,7 +99,7 @@ impl InterlockEntry {
         let requirement = match self
             .monitor
             .as_ref()
-            .and_then(|monitor| monitor.take_violation())
+            .and_then(|monitor| monitor.take_violation(clock::boot()))
         {
             Some(Violation::False) => Requirement::Violated(self.not_met.clone()),
             Some(Violation::Undecidable(reason)) => Requirement::Indeterminate(reason),
@@ -113,10 +115,8 @@ impl InterlockEntry {
 pub struct InterlockEvaluation {
     /// The verdicts that must be reported, because the replicated state does not have them.
     pub changes: Vec<(Name, ReportedVerdict)>,
-    /// The tags that must be forced, each with its safe value and the interlock that requires it.
-    pub forced: BTreeMap<TagPath, (Value, Name)>,
-    /// All tags of the interlocks that force, each with one of these interlocks.
-    pub tripped: BTreeMap<TagPath, Name>,
+    /// The tags of each interlock that forces, in the configured order. A tag can repeat.
+    pub tripped: Vec<(TagPath, Name)>,
     /// The tags of the interlocks that have no verdict yet.
     pub undecided: BTreeSet<TagPath>,
 }
@@ -138,6 +138,7 @@ impl InterlockEvaluator {
             inputs,
             config: RwLock::default(),
             time_corrections,
+            wakeup: Arc::default(),
         };
         evaluator.reconfigure(site, segment);
         evaluator
@@ -154,7 +155,7 @@ impl InterlockEvaluator {
             let mut entry = InterlockEntry {
                 name: name.clone(),
                 tags: spec.tags.iter().cloned().collect(),
-                safe_values: safe_values(site, name),
+                ordered_tags: spec.tags.clone(),
                 require: Expression::condition(&spec.require, site.as_ref())
                     .map_err(|error| error.to_string()),
                 not_met: format!(
@@ -181,14 +182,9 @@ impl InterlockEvaluator {
             );
             interlocks.push(entry);
         }
-        let guarded = interlocks.iter().flat_map(|interlock| &interlock.tags);
-        let safe = guarded
-            .filter_map(|tag| Some((tag.clone(), site.tag(tag)?.1.safe.clone()?)))
-            .collect();
         *self.config.write() = Arc::new(Config {
             site: Arc::clone(site),
             interlocks,
-            safe,
         });
     }
 
@@ -214,13 +210,18 @@ impl InterlockEvaluator {
                 .clone()
                 .ok()
                 .map(|requirement| Monitor::new(requirement, spec.max_age, site))
-                .inspect(|monitor| self.inputs.connect(monitor)),
+                .inspect(|monitor| {
+                    self.inputs.connect(monitor);
+                    monitor.set_wakeup(Some(&self.wakeup), clock::boot());
+                }),
         };
         if let Some(previous) = previous {
-            previous
-                .monitor
-                .as_ref()
-                .inspect(|monitor| monitor.flush(clock::boot()));
+            // A monitor that is replaced does not get the rest of its poll.
+            if let (Some(old), Some(new)) = (&previous.monitor, &entry.monitor)
+                && !Arc::ptr_eq(old, new)
+            {
+                old.flush();
+            }
             previous.handle_violation(record);
             for (tag, times) in previous.awaited.lock().iter() {
                 entry.awaited.get_mut().entry(tag.clone()).or_insert(*times);
@@ -293,7 +294,13 @@ impl InterlockEvaluator {
                 .state
                 .lock()
                 .handle(Requirement::Violated(reason), record, clock::boot());
+            self.wakeup.request(Duration::ZERO);
         }
+    }
+
+    /// Waits until an interlock may have tripped. Call [`Self::evaluate_all`] then. Cancel safe.
+    pub async fn violated(&self) {
+        self.wakeup.wait().await;
     }
 
     /// Evaluates every interlock.
@@ -302,23 +309,26 @@ impl InterlockEvaluator {
         let mut evaluation = InterlockEvaluation::default();
         let config = self.config();
         for interlock in &config.interlocks {
-            let requirement = self.evaluate(interlock);
+            let requirement = self.evaluate_settled(interlock);
             let record = self.recorded(&interlock.name);
-            if let Some(monitor) = &interlock.monitor {
-                monitor.flush(clock::boot());
-            }
             interlock.handle_violation(record);
+
             // A newer configuration may have renamed an input. The next evaluation uses that
             // configuration.
-            let is_outdated = matches!(requirement, Requirement::Indeterminate(_))
+            let is_outdated = matches!(requirement, Some(Requirement::Indeterminate(_)))
                 && !self
                     .cluster
                     .read(|machine| Arc::ptr_eq(machine.site(), &config.site));
-            let mut state = interlock.state.lock();
-            if !is_outdated {
-                interlock.excuse(&requirement, &mut state, record);
-                state.handle(requirement, record, clock::boot());
+            if !is_outdated && let Some(requirement) = requirement {
+                self.update_verdict(interlock, requirement, record);
             }
+
+            let state = interlock.state.lock();
+            if let Some(monitor) = &interlock.monitor {
+                let can_trip = !matches!(state.verdict(), Verdict::Tripped(_));
+                monitor.set_wakeup(can_trip.then_some(&self.wakeup), clock::boot());
+            }
+
             if state.differs_from(record)
                 && let Some(verdict) = to_reported_verdict(state.verdict())
             {
@@ -328,14 +338,9 @@ impl InterlockEvaluator {
                 evaluation.undecided.extend(interlock.tags.iter().cloned());
             }
             if state.forces(record) {
-                let forced = interlock
-                    .safe_values
-                    .iter()
-                    .map(|(tag, value)| (tag.clone(), (value.clone(), interlock.name.clone())));
-                evaluation.forced.extend(forced);
                 evaluation.tripped.extend(
                     interlock
-                        .tags
+                        .ordered_tags
                         .iter()
                         .map(|tag| (tag.clone(), interlock.name.clone())),
                 );
@@ -346,15 +351,47 @@ impl InterlockEvaluator {
         evaluation
     }
 
+    fn update_verdict(
+        &self,
+        interlock: &InterlockEntry,
+        requirement: Requirement,
+        record: RecordedInterlock,
+    ) {
+        // The grace is for inputs that have not been read. A broken sensor has been.
+        let is_tripped = matches!(interlock.state.lock().verdict(), Verdict::Tripped(_));
+        let requirement = match requirement {
+            Requirement::Indeterminate(reason) if !is_tripped && self.is_broken(interlock) => {
+                Requirement::Violated(reason)
+            }
+            other => other,
+        };
+
+        let mut state = interlock.state.lock();
+        interlock.excuse(&requirement, &mut state, record);
+        state.handle(requirement, record, clock::boot());
+    }
+
+    /// Returns whether broken sensors alone make the requirement indeterminate.
+    fn is_broken(&self, interlock: &InterlockEntry) -> bool {
+        let Ok(expression) = &interlock.require else {
+            return false;
+        };
+
+        // The evaluation comes last, because a redundant input may just have had its first reading.
+        self.inputs
+            .lack_only_broken(&expression.tags(), interlock.max_age)
+            && matches!(self.evaluate(interlock), Requirement::Indeterminate(_))
+    }
+
     /// Returns why an interlock blocks writing `value` to `tag` right now, or `None` if no
     /// interlock does. The tag's safe value is never blocked.
     #[must_use]
     pub fn check_write(&self, tag: &TagPath, value: &Value) -> Option<Blocked> {
         let config = self.config();
         if config
-            .safe
-            .get(tag)
-            .is_some_and(|safe| safe.within(value, 0.0))
+            .site
+            .tag(tag)
+            .is_some_and(|(_, spec)| spec.is_safe(value))
         {
             return None;
         }
@@ -370,14 +407,21 @@ impl InterlockEvaluator {
                     return None;
                 }
                 let record = self.recorded(&interlock.name);
-                let requirement = self.evaluate(interlock);
+                let settled = self.evaluate_settled(interlock);
+                let is_settled = settled.is_some();
+                let requirement = settled.unwrap_or_else(|| self.evaluate(interlock));
                 interlock.handle_violation(record);
                 let mut state = interlock.state.lock();
                 interlock.excuse(&requirement, &mut state, record);
                 let reason = block_reason(state.verdict(), &requirement, record)?;
+                let is_known = match state.verdict() {
+                    Verdict::Unknown => false,
+                    Verdict::Healthy => is_settled,
+                    Verdict::Tripped(_) => true,
+                };
                 Some(Blocked {
                     reason: format!("interlock {}: {reason}", interlock.name),
-                    is_known: *state.verdict() != Verdict::Unknown,
+                    is_known,
                 })
             })
     }
@@ -410,6 +454,19 @@ impl InterlockEvaluator {
             }
         }
         restriction
+    }
+
+    /// Returns `None` if the requirement may have failed on a half-updated poll. The monitor
+    /// decides that case.
+    fn evaluate_settled(&self, interlock: &InterlockEntry) -> Option<Requirement> {
+        let Some(monitor) = &interlock.monitor else {
+            return Some(self.evaluate(interlock));
+        };
+
+        let version = monitor.settled_version();
+        let requirement = self.evaluate(interlock);
+        let is_settled = version.is_some() && version == monitor.settled_version();
+        (is_settled || requirement == Requirement::Holds).then_some(requirement)
     }
 
     fn evaluate(&self, interlock: &InterlockEntry) -> Requirement {

@@ -7,8 +7,9 @@
 
 use super::latest::LatestSamples;
 use super::monitor::Monitor;
-use super::raw_readings::RawReadings;
+use super::raw_readings::{RawReadings, denies_value};
 use super::readings::{Readings, stale_after};
+use crate::computed::inputs_of;
 use crate::peers::Peers;
 use labkeeper_expression::{Input, Inputs};
 use labkeeper_host::clock;
@@ -56,7 +57,7 @@ impl TagInputs {
                 None => self.latest.connect(input),
             }
         }
-        monitor.reset();
+        monitor.reset(clock::boot());
     }
 
     /// Returns whether the readings of a tag come directly from the segment's buses.
@@ -70,6 +71,43 @@ impl TagInputs {
     pub fn input_with_max_age(&self, tag: &TagPath, max_age: Duration) -> Option<Input> {
         let input = self.input(tag)?;
         Some(apply_max_age(input, self.last_good(tag), max_age))
+    }
+
+    /// Returns whether one of the tags has a broken sensor, and no other still lacks a reading.
+    pub(crate) fn lack_only_broken(&self, tags: &[TagPath], max_age: Duration) -> bool {
+        let is_usable = |input: Input| {
+            matches!(
+                input.quality,
+                Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
+            )
+        };
+        let mut lacking = tags
+            .iter()
+            .filter(|tag| !self.input_with_max_age(tag, max_age).is_some_and(is_usable))
+            .peekable();
+
+        lacking.peek().is_some() && lacking.all(|tag| self.is_broken(tag, max_age))
+    }
+
+    /// Returns whether the tag's device has answered that it has no valid value.
+    fn is_broken(&self, tag: &TagPath, max_age: Duration) -> bool {
+        let has_no_value = if let Some(shared) = self.raw_readings.tag(tag) {
+            shared.lock().readings.is_broken()
+        } else {
+            // The current quality differs if the sample is from an earlier owner.
+            let is_denied = self
+                .input(tag)
+                .is_some_and(|input| denies_value(input.quality));
+            is_denied && self.latest.get(tag).is_some_and(|last| last.is_unreliable)
+        };
+        if !has_no_value {
+            return false;
+        }
+
+        // A computed tag also has no value while its window fills, or while a source is busy.
+        let site = self.cluster.read(|machine| Arc::clone(machine.site()));
+        let sources = inputs_of(&site, tag);
+        sources.is_empty() || self.lack_only_broken(&sources, max_age)
     }
 
     /// Returns the value and the age of the tag's last good reading, if that may still be correct.

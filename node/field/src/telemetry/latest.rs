@@ -21,6 +21,7 @@ use labkeeper_model::{
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
+use tokio::sync::watch;
 
 /// A sample with the node that measured it.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,6 +42,8 @@ pub struct LatestSamples {
     tags: RwLock<Tags>,
     /// It is locked after `tags`.
     changes: Mutex<ChangeLog<MeasuredSample>>,
+    /// The number that follows the latest change of an urgent input.
+    pub(super) urgent_end: watch::Sender<u64>,
     /// When this node last learned that it has missed changes of another node's tag.
     missed: Mutex<BTreeMap<TagPath, Moment>>,
     /// The arrays that this node has read. Their samples are only summaries.
@@ -56,6 +59,7 @@ impl Default for LatestSamples {
         Self {
             tags: RwLock::default(),
             changes,
+            urgent_end: watch::channel(0).0,
             missed: Mutex::default(),
             arrays: LatestArrays::default(),
             relay_rounds: OnceLock::new(),
@@ -92,6 +96,8 @@ struct Row {
     stale: Option<Box<MeasuredSample>>,
     /// Whether an interlock, an alarm or a computed tag of another segment reads this tag.
     is_remote_input: bool,
+    /// Whether an interlock of another segment reads this tag.
+    is_urgent: bool,
     /// It is boxed because most tags have none.
     readers: Option<Box<Readers>>,
     /// The number of samples published for this tag.
@@ -264,6 +270,7 @@ impl LatestSamples {
             good: None,
             stale: None,
             is_remote_input: false,
+            is_urgent: false,
             readers: None,
             count: 0,
         });
@@ -290,16 +297,21 @@ impl LatestSamples {
             previous.sample.value == measured.sample.value
                 && previous.sample.quality == measured.sample.quality
         };
-        if tags
-            .rows
-            .get(id as usize)
-            .is_some_and(|row| row.is_remote_input && !row.measured.as_ref().is_some_and(is_same))
+        if let Some(row) = tags.rows.get(id as usize)
+            && row.is_remote_input
+            && !row.measured.as_ref().is_some_and(is_same)
         {
-            self.changes
-                .lock()
-                .push(id, measured.clone(), clock::boot());
+            self.log_change(id, &measured, row.is_urgent);
         }
         tags.store(id, measured);
+    }
+
+    fn log_change(&self, id: u32, measured: &MeasuredSample, is_urgent: bool) {
+        let mut changes = self.changes.lock();
+        changes.push(id, measured.clone(), clock::boot());
+        if is_urgent {
+            self.urgent_end.send_replace(changes.end());
+        }
     }
 
     /// Stores the samples of one message from another node.
@@ -359,9 +371,7 @@ impl LatestSamples {
             return;
         }
         measured.is_unreliable = true;
-        self.changes
-            .lock()
-            .push(id, measured.clone(), clock::boot());
+        self.log_change(id, measured, row.is_urgent && row.good.is_some());
         watchers
             .iter()
             .filter_map(Weak::upgrade)
@@ -387,6 +397,14 @@ impl LatestSamples {
         let ids: BTreeSet<u32> = inputs.iter().map(|path| self.id(path)).collect();
         for (id, row) in (0u32..).zip(&mut self.tags.write().rows) {
             row.is_remote_input = ids.contains(&id);
+        }
+    }
+
+    /// Sets the remote inputs whose changes do not wait for the relay's next regular round.
+    pub(super) fn set_urgent_inputs(&self, inputs: &BTreeSet<TagPath>) {
+        let ids: BTreeSet<u32> = inputs.iter().map(|path| self.id(path)).collect();
+        for (id, row) in (0u32..).zip(&mut self.tags.write().rows) {
+            row.is_urgent = ids.contains(&id);
         }
     }
 

@@ -6,14 +6,15 @@
 //! locked. The time is passed in.
 //!
 //! The tags of one poll arrive one by one, and a half-updated set of values may never have existed
-//! at the device. Changes from one poll of one device are therefore evaluated together, either just
-//! before the next unrelated change or at the next flush.
+//! at the device. Changes from one poll of one device are therefore judged together.
 //!
 //! The monitor of a computed tag has no requirement. It keeps each state of its inputs until the
 //! tag's bus takes it.
 
 use super::inputs::apply_max_age;
 use super::raw_readings::TagReadings;
+use super::requirement_check::RequirementCheck;
+use super::wakeup::Wakeup;
 use labkeeper_drivers::capabilities;
 use labkeeper_expression::{Expression, Input, Inputs};
 use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec};
@@ -25,7 +26,7 @@ use std::time::Duration;
 
 /// MQTT values that arrive within this time count as one message. The values of one message are
 /// microseconds apart, unless the thread is preempted for a time slice of some milliseconds.
-const SAME_MESSAGE_WINDOW: Duration = Duration::from_millis(10);
+pub(super) const SAME_MESSAGE_WINDOW: Duration = Duration::from_millis(10);
 /// The most states that wait for a computed tag. The bus takes them ten times a second, and a block
 /// of one second at 1 kHz fits.
 const STATES_MAX: usize = 1_000;
@@ -60,7 +61,6 @@ pub struct InputState {
 /// The monitor of one requirement or one computed tag.
 #[derive(Debug)]
 pub struct Monitor {
-    requirement: Option<Expression>,
     state: Mutex<State>,
 }
 
@@ -68,23 +68,22 @@ pub struct Monitor {
 struct State {
     inputs: BTreeMap<TagPath, Slot>,
     max_age: Duration,
-    /// The changes since the last evaluation, with their sample times. At most one for each input.
+    /// Without a requirement: the changes since the last kept state, with their sample times. At
+    /// most one for each input.
     unevaluated: Vec<(Arc<TagPath>, Timestamp)>,
     /// When the last change arrived.
     changed_at: Moment,
     /// Without a requirement: the states that have not been taken, and whether some did not fit.
     kept: (Vec<InputState>, bool),
-    was_true: bool,
-    /// The first violation since the last one was fetched.
-    violation: Option<Violation>,
+    check: Option<RequirementCheck>,
 }
 
 #[derive(Debug)]
-struct Slot {
-    readings: TagReadings,
+pub(super) struct Slot {
+    pub(super) readings: TagReadings,
     unit: String,
     /// Readings of the same device that are closer together than this belong to one poll.
-    same_poll_window: Duration,
+    pub(super) same_poll_window: Duration,
 }
 
 /// Delivers the readings of one tag to one monitor.
@@ -132,10 +131,9 @@ impl Monitor {
             unevaluated: vec![],
             changed_at: Moment(0),
             kept: (vec![], false),
-            was_true: false,
-            violation: None,
+            check: requirement.map(RequirementCheck::new),
         });
-        Arc::new(Self { requirement, state })
+        Arc::new(Self { state })
     }
 
     /// Returns one input for each tag.
@@ -154,15 +152,40 @@ impl Monitor {
 
     /// Discards the results so far. They are meaningless while the inputs are being connected one
     /// by one.
-    pub fn reset(&self) {
-        let mut state = self.state.lock();
-        (state.was_true, state.violation) = (false, None);
+    pub fn reset(&self, now: Moment) {
+        let state = &mut *self.state.lock();
         state.kept = (vec![], false);
+
+        if let Some(check) = &mut state.check {
+            check.reset(&InputsAt {
+                slots: &state.inputs,
+                max_age: state.max_age,
+                now,
+            });
+        }
     }
 
-    /// Evaluates the pending changes.
-    pub fn flush(&self, now: Moment) {
-        self.state.lock().evaluate(self.requirement.as_ref(), now);
+    /// Stops waiting for the rest of a poll.
+    pub fn flush(&self) {
+        if let Some(check) = &mut self.state.lock().check {
+            check.confirm();
+        }
+    }
+
+    /// Sets whom a violation wakes, including one that has not been taken yet.
+    pub fn set_wakeup(&self, wakeup: Option<&Arc<Wakeup>>, now: Moment) {
+        if let Some(check) = &mut self.state.lock().check {
+            check.set_wakeup(wakeup.cloned(), now);
+        }
+    }
+
+    /// Returns a number that grows with each change of an input, or `None` while only an incomplete
+    /// poll speaks against the requirement.
+    #[must_use]
+    pub fn settled_version(&self) -> Option<u64> {
+        let state = self.state.lock();
+        let check = state.check.as_ref()?;
+        (!check.is_in_doubt()).then_some(check.change_count)
     }
 
     /// Returns the states since the last call, and whether some were dropped. A state is held back
@@ -178,15 +201,18 @@ impl Monitor {
             others.any(|(_, slot)| now.saturating_since(state.changed_at) < slot.same_poll_window)
         });
         if !is_incomplete {
-            state.evaluate(self.requirement.as_ref(), now);
+            state.keep();
         }
         std::mem::take(&mut state.kept)
     }
 
     /// Returns the first violation since the last call.
     #[must_use]
-    pub fn take_violation(&self) -> Option<Violation> {
-        self.state.lock().violation.take()
+    pub fn take_violation(&self, now: Moment) -> Option<Violation> {
+        let mut state = self.state.lock();
+        let check = state.check.as_mut()?;
+        check.confirm_if_overdue(now);
+        check.violation.take()
     }
 }
 
@@ -218,7 +244,8 @@ impl MonitorInput {
         let Some(monitor) = self.monitor.upgrade() else {
             return;
         };
-        let mut state = monitor.state.lock();
+        let mut guard = monitor.state.lock();
+        let state = &mut *guard;
         let Some(slot) = state.inputs.get(self.tag()) else {
             return;
         };
@@ -230,7 +257,9 @@ impl MonitorInput {
                 .or(readings.last.as_ref())
                 .map(|reading| (reading.sample.value.clone(), reading.sample.quality))
         };
-        if effective(&readings) != effective(&slot.readings) {
+        let is_change = effective(&readings) != effective(&slot.readings);
+
+        if is_change && state.check.is_none() {
             let time = readings
                 .last
                 .as_ref()
@@ -244,7 +273,7 @@ impl MonitorInput {
                     && time_difference < slot.same_poll_window
             };
             if !state.unevaluated.iter().all(is_same_poll) {
-                state.evaluate(monitor.requirement.as_ref(), now);
+                state.keep();
             }
             state.unevaluated.push((Arc::clone(&self.tag), time));
             state.changed_at = now;
@@ -252,52 +281,51 @@ impl MonitorInput {
         if let Some(slot) = state.inputs.get_mut(self.tag()) {
             slot.readings = readings;
         }
+
+        if let Some(check) = &mut state.check {
+            let inputs = InputsAt {
+                slots: &state.inputs,
+                max_age: state.max_age,
+                now,
+            };
+            check.handle_reading(&self.tag, is_change, &inputs);
+        }
     }
 }
 
 impl State {
-    fn evaluate(&mut self, requirement: Option<&Expression>, now: Moment) {
+    /// Keeps the current readings, if they have changed.
+    fn keep(&mut self) {
         if self.unevaluated.is_empty() {
             return;
         }
         self.unevaluated.clear();
-        let Some(requirement) = requirement else {
-            let (states, has_dropped) = &mut self.kept;
-            *has_dropped |= states.len() >= STATES_MAX;
-            states.truncate(STATES_MAX - 1);
-            let readings = self
-                .inputs
-                .values()
-                .map(|slot| slot.readings.clone())
-                .collect();
-            return states.push(InputState {
-                changed_at: self.changed_at,
-                readings,
-            });
-        };
-        let evaluated = requirement.eval(&InputsAt { state: self, now });
-        let is_satisfied = evaluated.as_bool();
-        let violation = match is_satisfied {
-            Some(false) => Some(Violation::False),
-            // Inputs that have not been read yet are not a violation.
-            None if self.was_true => {
-                Some(Violation::Undecidable(evaluated.reason.unwrap_or_default()))
-            }
-            Some(true) | None => None,
-        };
-        self.was_true = is_satisfied == Some(true);
-        self.violation = self.violation.take().or(violation);
+
+        let (states, has_dropped) = &mut self.kept;
+        *has_dropped |= states.len() >= STATES_MAX;
+        states.truncate(STATES_MAX - 1);
+        let readings = self
+            .inputs
+            .values()
+            .map(|slot| slot.readings.clone())
+            .collect();
+        states.push(InputState {
+            changed_at: self.changed_at,
+            readings,
+        });
     }
 }
 
-struct InputsAt<'a> {
-    state: &'a State,
-    now: Moment,
+/// The inputs of a monitor at one time.
+pub(super) struct InputsAt<'a> {
+    pub(super) slots: &'a BTreeMap<TagPath, Slot>,
+    max_age: Duration,
+    pub(super) now: Moment,
 }
 
 impl Inputs for InputsAt<'_> {
     fn input(&self, tag: &TagPath) -> Option<Input> {
-        let Slot { readings, unit, .. } = self.state.inputs.get(tag)?;
+        let Slot { readings, unit, .. } = self.slots.get(tag)?;
         let (value, quality, age) = readings.last.as_ref().map_or(
             (None, Quality::Bad(BadReason::NotYetRead), Duration::MAX),
             |reading| {
@@ -322,7 +350,7 @@ impl Inputs for InputsAt<'_> {
                 age,
             },
             good,
-            self.state.max_age,
+            self.max_age,
         ))
     }
 }
@@ -414,8 +442,8 @@ mod tests {
                 inputs[*tag].invalidate_last_good(now);
             }
         }
-        monitor.flush(now);
-        monitor.take_violation()
+        monitor.flush();
+        monitor.take_violation(now)
     }
 
     #[test]

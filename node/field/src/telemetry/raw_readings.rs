@@ -6,7 +6,7 @@
 
 use super::monitor::MonitorInput;
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{Moment, Quality, Sample, TagPath};
+use labkeeper_model::{BadReason, Moment, Quality, Sample, TagPath, UncertainReason};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,11 +33,24 @@ pub struct TagReadings {
     good: Option<Box<TimedReading>>,
     /// The `input_age` of the next reading.
     input_age: Duration,
+    /// Whether the latest reading has invalidated the earlier ones.
+    is_unreliable: bool,
+}
+
+/// Returns whether an unreliable reading of this quality is the device's answer that it has no
+/// valid value. With any other quality, the value may just not have arrived yet.
+pub(super) const fn denies_value(quality: Quality) -> bool {
+    matches!(
+        quality,
+        Quality::Bad(BadReason::NoValue | BadReason::DeviceError | BadReason::Protocol)
+            | Quality::Uncertain(UncertainReason::Source)
+    )
 }
 
 impl TagReadings {
     /// Stores a reading with its arrival time.
     pub fn put(&mut self, sample: &Sample, at: Moment) {
+        self.is_unreliable = false;
         let previous = self.last.replace(TimedReading {
             sample: sample.clone(),
             at,
@@ -59,6 +72,13 @@ impl TagReadings {
     /// value.
     pub fn invalidate_last_good(&mut self) {
         self.good = None;
+        self.is_unreliable = true;
+    }
+
+    /// Returns whether the device has answered that it has no valid value.
+    pub(super) fn is_broken(&self) -> bool {
+        let last = self.last.as_ref();
+        self.is_unreliable && last.is_some_and(|last| denies_value(last.sample.quality))
     }
 
     /// Returns the latest good reading. Later lost or "busy" responses do not invalidate it,
@@ -166,13 +186,30 @@ impl RawReadings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::{BadReason, Timestamp, Value};
+    use labkeeper_model::{Timestamp, Value};
 
     fn sample(value: i64, quality: Quality) -> Sample {
         Sample {
             time: Timestamp(0),
             value: Some(Value::I64(value)),
             quality,
+        }
+    }
+
+    #[test]
+    fn only_an_answer_without_a_value_is_broken() {
+        let mut readings = TagReadings::default();
+        for (reason, is_broken) in [
+            (BadReason::NoValue, true),
+            (BadReason::DeviceError, true),
+            (BadReason::NotYetRead, false),
+            (BadReason::CommFailure, false),
+        ] {
+            readings.put(&sample(0, Quality::Bad(reason)), Moment(1));
+            assert!(!readings.is_broken(), "a failed request is no answer");
+
+            readings.invalidate_last_good();
+            assert_eq!(readings.is_broken(), is_broken, "{reason:?}");
         }
     }
 

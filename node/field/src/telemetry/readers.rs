@@ -42,7 +42,16 @@ pub(crate) fn evaluated_inputs(site: &SiteSpec) -> BTreeSet<SegmentInput<'_>> {
     found
 }
 
-fn condition_inputs(site: &SiteSpec) -> Vec<SegmentInput<'_>> {
+/// Returns the tags that an interlock of another segment reads directly.
+pub(super) fn urgent_inputs(site: &SiteSpec) -> BTreeSet<TagPath> {
+    interlock_inputs(site)
+        .into_iter()
+        .filter(|(reader, tag)| tag.segment() != *reader)
+        .map(|(_, tag)| tag)
+        .collect()
+}
+
+fn interlock_inputs(site: &SiteSpec) -> Vec<SegmentInput<'_>> {
     let mut inputs = vec![];
     for interlock in site.interlocks.values() {
         if let (Some(guarded), Ok(requirement)) = (
@@ -57,6 +66,11 @@ fn condition_inputs(site: &SiteSpec) -> Vec<SegmentInput<'_>> {
             );
         }
     }
+    inputs
+}
+
+fn condition_inputs(site: &SiteSpec) -> Vec<SegmentInput<'_>> {
+    let mut inputs = interlock_inputs(site);
     for (name, device) in &site.devices {
         for (tag, spec) in device
             .tags

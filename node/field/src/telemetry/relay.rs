@@ -2,14 +2,14 @@
 //! time.
 //!
 //! Each node pulls from every other node. Seven nodes therefore have 42 streams, and each stream is
-//! flushed at most once per [`FLUSH_INTERVAL`]. A stream starts with the changes of inputs since
-//! the previous stream ended, and a full snapshot of its source.
+//! flushed at most once per [`FLUSH_INTERVAL`], unless an urgent input changes. A stream starts
+//! with the changes of inputs since the previous stream ended, and a full snapshot of its source.
 //!
 //! While a direct stream cannot be opened, a third node forwards it. A failed link between two
 //! nodes therefore stops no evaluation.
 
 use super::latest::{LatestSamples, MeasuredSample};
-use super::readers::remote_inputs;
+use super::readers::{remote_inputs, urgent_inputs};
 use super::relay_encoding::{StreamWriter, read_names, take_samples};
 use super::relay_rounds::{Position, RelayRounds};
 use crate::peers::{Forwarding, Peers};
@@ -29,6 +29,9 @@ use tonic::{Status, Streaming};
 /// How long samples are batched into one message. Users do not notice this delay, and 40 messages
 /// per second are cheap.
 pub const FLUSH_INTERVAL: Duration = Duration::from_millis(25);
+/// How long an urgent change waits for the other readings of its response, which computed tags at
+/// the receiver must see together. They follow within microseconds, and no timer is shorter.
+const REST_OF_RESPONSE: Duration = Duration::from_millis(1);
 /// The interval of keepalives while there are no samples. It is a quarter of [`IDLE_TIMEOUT`].
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 /// A stream without a message for this long is considered dead and is reopened.
@@ -48,6 +51,7 @@ pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers
         let site = cluster.read(|machine| Arc::clone(machine.site()));
         if !Arc::ptr_eq(&site, &known_site) {
             latest.set_remote_inputs(&remote_inputs(&site));
+            latest.set_urgent_inputs(&urgent_inputs(&site));
             known_site = site;
         }
         let nodes: BTreeMap<NodeId, String> = cluster.read(|machine| {
@@ -336,15 +340,15 @@ pub async fn serve(
         next_change,
     };
     let mut writer = StreamWriter::new(accepts_encoded);
+    let mut urgent_end = latest.urgent_end.subscribe();
     loop {
-        let (batch, due, mut next_round) = {
-            let mut rounds = rounds.lock().await;
-            (
-                rounds.read(&latest, &mut position, Instant::now()),
-                rounds.due,
-                rounds.signal.subscribe(),
-            )
-        };
+        let mut locked = rounds.lock().await;
+        let batch = locked.read(&latest, &mut position, Instant::now());
+        let due = locked.due;
+        let urgent_due = locked.urgent_due;
+        let mut next_round = locked.signal.subscribe();
+        drop(locked);
+
         for index in 0.. {
             let Some(mut message) = writer.message(&latest, &batch, index) else {
                 break;
@@ -354,10 +358,19 @@ pub async fn serve(
                 return;
             }
         }
-        sleep_until(due).await;
+
+        let regular = async {
+            sleep_until(due).await;
+            let _ = timeout(KEEPALIVE_INTERVAL, pending.changed()).await;
+        };
+        let urgent = async {
+            let _ = urgent_end.wait_for(|end| *end > batch.next_change).await;
+            sleep_until(urgent_due.max(Instant::now() + REST_OF_RESPONSE)).await;
+        };
         // A change wakes only one stream. That stream starts the round, which wakes the others.
         tokio::select! {
-            _ = timeout(KEEPALIVE_INTERVAL, pending.changed()) => {}
+            () = regular => {}
+            () = urgent => {}
             _ = next_round.changed() => {}
         }
     }

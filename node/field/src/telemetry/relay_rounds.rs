@@ -16,8 +16,13 @@ use super::relay_encoding::EncodedBatch;
 use super::subscription::Subscription;
 use labkeeper_model::NodeId;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
+
+/// The shortest time between two rounds with urgent changes. It is half of the 10 ms in which a
+/// trip should cross nodes, and limits a noisy input to 200 messages per second.
+const URGENT_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How far one stream has come.
 #[derive(Debug, Default)]
@@ -34,8 +39,10 @@ pub(super) struct RelayRounds {
     pub(super) pending: Arc<Subscription>,
     /// Signals each new round.
     pub(super) signal: watch::Sender<()>,
-    /// The earliest time of the next round.
+    /// The earliest time of the next regular round.
     pub(super) due: Instant,
+    /// The earliest time of the next round if an urgent input has changed.
+    pub(super) urgent_due: Instant,
     /// The number of the latest round, counted from 1.
     round: u64,
     /// The number of the first change in the latest round.
@@ -53,6 +60,7 @@ impl RelayRounds {
             pending: latest.subscribe(Filter::by_origin(origin)),
             signal: watch::channel(()).0,
             due: now,
+            urgent_due: now,
             round: 0,
             first_change: None,
             batch: RelayBatch::default(),
@@ -68,10 +76,16 @@ impl RelayRounds {
         position: &mut Position,
         now: Instant,
     ) -> Arc<EncodedBatch> {
-        if now >= self.due {
+        let has_urgent_change = *latest.urgent_end.borrow() > self.batch.next_change;
+        let is_urgent = has_urgent_change && now >= self.urgent_due;
+        if is_urgent {
+            self.urgent_due = now + URGENT_INTERVAL;
+        }
+        if is_urgent || now >= self.due {
             self.start_round(latest);
             self.due = now + FLUSH_INTERVAL;
         }
+
         let sent = self.changes_already_sent(position);
         let batch = &self.batch;
         let encoded = match sent {

@@ -156,3 +156,23 @@ fn discarded_changes_are_named_and_only_the_last_message_advances_the_receiver()
         Some(stream.messages.len() - 1)
     );
 }
+
+#[test]
+fn only_a_change_of_an_interlock_input_starts_a_round_early_and_at_a_limited_rate() {
+    let mut origin = Origin::new();
+    let mut stream = stream(true);
+    origin.latest.set_urgent_inputs(&[path("input")].into());
+    origin.read(&mut stream);
+
+    origin.publish(1, "a", 1);
+    assert!(origin.read(&mut stream).is_empty());
+    origin.publish(1, "input", 2);
+    assert_eq!(origin.read(&mut stream), ["input 2", "a 1"]);
+
+    origin.publish(1, "input", 3);
+    origin.read(&mut stream);
+    assert_eq!(origin.rounds.round, 2);
+    origin.now += URGENT_INTERVAL;
+    origin.read(&mut stream);
+    assert_eq!(origin.rounds.round, 3);
+}
