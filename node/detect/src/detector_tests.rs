@@ -1,6 +1,6 @@
 use super::*;
 use crate::condition::ConditionLevel;
-use crate::inputs::LastWrite;
+use crate::inputs::{LastWrite, RampPosition};
 use labkeeper_expression::Input;
 use labkeeper_model::site::{Levels, SiteSpec, TagSpec, Verify};
 use labkeeper_model::{BadReason, Moment};
@@ -12,6 +12,7 @@ use std::time::Duration;
 struct TestInputs {
     other: RefCell<Option<Sample>>,
     setpoint: RefCell<Option<Value>>,
+    ramp: Option<RampPosition>,
     written: RefCell<Option<LastWrite>>,
 }
 
@@ -30,6 +31,9 @@ impl labkeeper_expression::Inputs for TestInputs {
 impl Inputs for TestInputs {
     fn setpoint(&self, _: &TagPath) -> Option<Value> {
         self.setpoint.borrow().clone()
+    }
+    fn ramp_position(&self, _: &TagPath) -> Option<RampPosition> {
+        self.ramp
     }
     fn last_write(&self, _: &TagPath) -> Option<LastWrite> {
         self.written.borrow().clone()
@@ -222,6 +226,41 @@ fn deviation_alarm_compares_with_another_tag_or_the_setpoint() {
     );
     *fixture.inputs.setpoint.borrow_mut() = Some(Value::F64(25.0));
     assert_eq!(fixture.read(200, 99.0), active(1, 99.0));
+}
+
+#[test]
+fn deviation_alarm_compares_with_the_position_of_a_ramp() {
+    let mut fixture = Fixture::new(AlarmKind::Deviation {
+        from: None,
+        limit: 2.0,
+    });
+    *fixture.inputs.setpoint.borrow_mut() = Some(Value::F64(100.0));
+    fixture.inputs.ramp = Some(RampPosition::Unknown);
+    assert_eq!(fixture.read(100, 0.0), []);
+
+    fixture.inputs.ramp = Some(RampPosition::At(10.0));
+    assert_eq!(fixture.read(200, 9.0), []);
+    assert_eq!(fixture.read(300, 5.0), active(1, 5.0));
+
+    fixture.inputs.ramp = Some(RampPosition::Unknown);
+    assert_eq!(fixture.read(400, 100.0), [], "the alarm keeps its state");
+}
+
+#[test]
+fn forced_ramp_is_no_discrepancy() {
+    let mut fixture = Fixture::new(AlarmKind::Discrepancy {
+        tolerance: 1.0,
+        settle: Duration::from_secs(1),
+    });
+    *fixture.inputs.written.borrow_mut() = Some(LastWrite {
+        value: Value::F64(80.0),
+        age: Duration::from_secs(60),
+    });
+    fixture.inputs.ramp = Some(RampPosition::At(40.0));
+    assert_eq!(fixture.read(100, 40.0), []);
+
+    fixture.inputs.ramp = None;
+    assert_eq!(fixture.read(200, 40.0), active(1, 40.0));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! reports.
 
 use crate::condition::{ConditionLevel, SEVERITY_INNER};
-use crate::inputs::Inputs;
+use crate::inputs::{Inputs, RampPosition};
 use crate::levels::Levels;
 use crate::rate::Rate;
 use crate::trigger::Trigger;
@@ -198,7 +198,15 @@ fn deviation(
                 (quality, _) => return Finding::Unusable(format!("{other} is {quality}")),
             }
         }
-        None => inputs.setpoint(tag),
+        None => {
+            // In the other order, the target of a ramp that starts in between would be compared.
+            let setpoint = inputs.setpoint(tag);
+            match inputs.ramp_position(tag) {
+                Some(RampPosition::At(position)) => Some(Value::F64(position)),
+                Some(RampPosition::Unknown) => return Finding::Inconclusive,
+                None => setpoint,
+            }
+        }
     };
     // Without a setpoint there is nothing to deviate from.
     let Some(reference) = reference else {
@@ -216,6 +224,11 @@ fn discrepancy(
     trigger: &mut Trigger,
     inputs: &dyn Inputs,
 ) -> Finding {
+    // A forced ramp leaves the last written setpoint without a command.
+    if inputs.ramp_position(tag).is_some() {
+        return Finding::Inconclusive;
+    }
+
     let Some(written) = inputs.last_write(tag) else {
         return Finding::Inconclusive;
     };

@@ -42,7 +42,7 @@ pub use condition::{ConditionLevel, RecordedCondition, SEVERITY_INNER, SEVERITY_
 pub use debounce::Debounce;
 pub use detector::Detector;
 pub use freshness::{FIRST_READING_TIMEOUT, stale_timeout};
-pub use inputs::{Inputs, LastWrite, Now};
+pub use inputs::{Inputs, LastWrite, Now, RampPosition};
 pub use labkeeper_model::AlarmReport;
 pub use node_monitors::{
     CLOCK_SKEW_S, ClockMonitor, DISK_USED, DiskMonitor, HISTORY_USED, HistoryMonitor,

@@ -8,7 +8,7 @@
 //! at the device. An alarm with several inputs from one device is therefore evaluated just before
 //! its next unrelated change, or at the first periodic check after the poll.
 
-use crate::inputs::{Inputs, LastWrite};
+use crate::inputs::{Inputs, LastWrite, RampPosition};
 use labkeeper_expression::{Expression, Input, Scope};
 use labkeeper_model::site::{AlarmKind, AlarmSpec};
 use labkeeper_model::{
@@ -215,6 +215,10 @@ impl labkeeper_expression::Inputs for ReplayedInputs<'_> {
 impl Inputs for ReplayedInputs<'_> {
     fn setpoint(&self, tag: &TagPath) -> Option<Value> {
         self.current.setpoint(tag)
+    }
+
+    fn ramp_position(&self, tag: &TagPath) -> Option<RampPosition> {
+        self.current.ramp_position(tag)
     }
 
     fn last_write(&self, tag: &TagPath) -> Option<LastWrite> {

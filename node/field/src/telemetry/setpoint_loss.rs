@@ -124,12 +124,14 @@ impl<'a> VerifiedSetpoint<'a> {
         (!value.within(&self.setpoint.value, self.verify.tolerance)).then_some(value)
     }
 
-    /// Returns whether an interlock has forced the tag to its safe value, and is still tripped or
-    /// latched.
+    /// Returns whether an interlock is moving the tag to its safe value, or has done so and is
+    /// still tripped or latched.
     pub(crate) fn is_forced(&self) -> bool {
-        self.machine
-            .interlocks_of(self.path)
-            .any(|(_, view)| view.state.latched || view.state.forced.contains(self.path))
+        self.machine.is_forcing_unfinished(self.path)
+            || self
+                .machine
+                .interlocks_of(self.path)
+                .any(|(_, view)| view.state.latched || view.state.forced.contains(self.path))
     }
 
     /// Returns why the device has the value `actual`, as far as the replicated state shows it.
@@ -169,6 +171,8 @@ impl<'a> VerifiedSetpoint<'a> {
             "a takeover wrote the safe value"
         } else if was_set_safe {
             "Labkeeper wrote the safe value"
+        } else if self.spec.safe.is_some() && self.machine.is_forcing_unfinished(self.path) {
+            "an interlock is moving it to the safe value"
         } else if capabilities(self.device).is_program {
             "the program changed it"
         } else if was_raised(&AlarmId::comm_fault(&self.device.segment, &device)) {

@@ -135,7 +135,7 @@ impl DeviceAlarms {
                     .map(|alarms| describe_unexplained(machine, name, device, alarms));
                 (
                     alarms.unwrap_or_default(),
-                    setpoints.update(&readings, name, device, running_time),
+                    setpoints.update(&readings, &segment.outputs, name, device, running_time),
                 )
             });
             segment

@@ -132,6 +132,8 @@ impl AlarmTask {
         let inputs = DetectorInputs {
             tags: segment.inputs(),
             cluster: segment.context.cluster.clone(),
+            outputs: Arc::clone(&segment.outputs),
+            started_at: now().moment,
         };
         let detectors = build_detectors(&segment, &name);
         let remote_inputs = connect_remote_inputs(&segment, &detectors);

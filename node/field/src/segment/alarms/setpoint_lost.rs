@@ -2,12 +2,13 @@
 //! the time are passed in.
 
 use super::summary;
+use crate::output::Controllers;
 use crate::telemetry::readings::Readings;
 use crate::telemetry::setpoint_loss::VerifiedSetpoint;
 use labkeeper_detect::Debounce;
 use labkeeper_drivers::capabilities;
 use labkeeper_machine::alarms::OwnerAlarm;
-use labkeeper_model::site::{AlarmKind, DeviceSpec, TagSpec, Takeover};
+use labkeeper_model::site::{AlarmKind, DeviceSpec, TagSpec};
 use labkeeper_model::{Moment, Name, Quality, Revision, TagPath, UncertainReason};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,8 +35,6 @@ struct TagCheck {
     is_inherited: bool,
     debounce: Debounce,
     is_lost: Option<bool>,
-    /// The smallest distance from the setpoint so far, for a tag that a takeover ramps back to it.
-    closest: Option<f64>,
     cause: Option<String>,
 }
 
@@ -44,6 +43,7 @@ impl SetpointCheck {
     pub(super) fn update(
         &mut self,
         readings: &Readings<'_>,
+        outputs: &Controllers,
         name: &Name,
         device: &DeviceSpec,
         now: Moment,
@@ -99,7 +99,8 @@ impl SetpointCheck {
                 is_inherited,
                 ..TagCheck::default()
             });
-            match check.update(readings, &verified, device, spec, now) {
+            let is_ramping = outputs.ramp_position(&path).is_some();
+            match check.update(readings, &verified, device, is_ramping, now) {
                 Some(true) => lost.push(check.describe(&path)),
                 Some(false) => {}
                 None => {
@@ -176,7 +177,7 @@ impl TagCheck {
         readings: &Readings<'_>,
         verified: &VerifiedSetpoint<'_>,
         device: &DeviceSpec,
-        spec: &TagSpec,
+        is_ramping: bool,
         now: Moment,
     ) -> Option<bool> {
         let own = verified.own_contradiction(|tag| Some(readings.sample(tag, device)));
@@ -192,22 +193,12 @@ impl TagCheck {
             Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
         );
         let differs = sample.value.filter(|_| is_live).and_then(|value| {
-            let distance = value
-                .as_f64()
-                .zip(verified.setpoint.value.as_f64())
-                .map(|(actual, wanted)| (actual - wanted).abs());
-            let is_ramping_back = spec.takeover == Takeover::Reassert
-                && spec.ramp_per_s.is_some()
-                && (self.closest.is_none() || distance < self.closest);
-            if is_ramping_back {
-                self.closest = distance;
-            }
             if !verified.is_contradicted_by(&value, sample.time) {
                 return Some(false);
             }
             self.cause = verified.cause(&value);
-            // The interlock's own alarm covers a forced tag.
-            (!is_ramping_back && !verified.is_forced()).then_some(true)
+            // The interlock's own alarm covers a forced tag, and a ramp checks its own progress.
+            (!is_ramping && !verified.is_forced()).then_some(true)
         });
         // A separate readback may leave its tolerance for as long as it was given to arrive. Two
         // polls ensure a second reading.

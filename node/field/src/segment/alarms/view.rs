@@ -1,16 +1,25 @@
 //! Adapts the replicated state for the alarm detectors, and converts their reports for the state
 //! machine.
 
+use crate::output::Controllers;
 use crate::telemetry::inputs::TagInputs;
 use labkeeper_detect::{
-    ConditionLevel, Inputs, LastWrite, Now, PendingReport, RecordedCondition, SEVERITY_INNER,
+    ConditionLevel, Inputs, LastWrite, Now, PendingReport, RampPosition, RecordedCondition,
+    SEVERITY_INNER,
 };
 use labkeeper_expression::Input;
 use labkeeper_host::clock;
-use labkeeper_machine::Machine;
 use labkeeper_machine::alarms::ConditionReport;
-use labkeeper_model::{AlarmId, CommandState, TagPath, Timestamp, Value};
+use labkeeper_machine::{Machine, RampState};
+use labkeeper_model::site::Takeover;
+use labkeeper_model::{AlarmId, CommandState, Moment, TagPath, Timestamp, Value};
 use labkeeper_raft::Cluster;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time in which a new owner starts the ramps of its takeover policies. It is twice the
+/// duration of a takeover.
+const POLICY_START_MAX: Duration = Duration::from_secs(5);
 
 /// Returns the current time on both clocks.
 #[must_use]
@@ -53,6 +62,32 @@ pub(super) struct DetectorInputs {
     pub(super) tags: TagInputs,
     /// The source of setpoints.
     pub(super) cluster: Cluster,
+    /// The source of the positions of ramps.
+    pub(super) outputs: Arc<Controllers>,
+    /// When this owner began to detect alarms.
+    pub(super) started_at: Moment,
+}
+
+impl DetectorInputs {
+    /// Returns whether a ramp without a command may be about to start, or has forced the tag.
+    fn expects_ramp(&self, machine: &Machine, tag: &TagPath) -> bool {
+        let Some((_, spec)) = machine.site().tag(tag) else {
+            return false;
+        };
+
+        let has_safe_rate = spec
+            .safe_ramp
+            .is_some_and(|ramp| ramp.rate_per_s().is_some());
+        if !has_safe_rate && spec.ramp_per_s.is_none() {
+            return false;
+        }
+
+        let is_forced =
+            machine.is_forcing_unfinished(tag) || self.outputs.forced_value(tag).is_some();
+        let is_new_owner = clock::boot().saturating_since(self.started_at) < POLICY_START_MAX;
+        let has_policy = matches!(spec.takeover, Takeover::Reassert | Takeover::Safe);
+        (is_forced && has_safe_rate) || (is_new_owner && has_policy)
+    }
 }
 
 impl labkeeper_expression::Inputs for DetectorInputs {
@@ -67,9 +102,45 @@ impl Inputs for DetectorInputs {
             .read(|machine| machine.setpoint(tag).map(|setpoint| setpoint.value.clone()))
     }
 
+    fn ramp_position(&self, tag: &TagPath) -> Option<RampPosition> {
+        if let Some(position) = self.outputs.ramp_position(tag) {
+            return Some(RampPosition::At(position));
+        }
+
+        self.cluster.read(|machine| {
+            if self.expects_ramp(machine, tag) {
+                return Some(RampPosition::Unknown);
+            }
+            commanded_ramp(machine, tag)
+        })
+    }
+
     fn last_write(&self, tag: &TagPath) -> Option<LastWrite> {
         self.cluster
             .read(|machine| last_write(machine, tag, clock::now()))
+    }
+}
+
+/// Returns what the replicated state knows about the unfinished ramp of a tag's setpoint.
+fn commanded_ramp(machine: &Machine, tag: &TagPath) -> Option<RampPosition> {
+    let setpoint = machine.setpoint(tag)?;
+    if !matches!(
+        setpoint.state,
+        CommandState::Committed | CommandState::Dispatched
+    ) {
+        return None;
+    }
+
+    let command = machine.command(&setpoint.command_id)?;
+    let Some(ramp) = machine.ramp_of(command) else {
+        let (_, spec) = machine.site().tag(tag)?;
+        let rate = spec.ramp_rate(&setpoint.value, command.ramp_per_s);
+        return rate.map(|_| RampPosition::Unknown);
+    };
+
+    match ramp.position.as_ref().and_then(Value::as_f64) {
+        Some(position) if ramp.state == RampState::Paused => Some(RampPosition::At(position)),
+        _ => Some(RampPosition::Unknown),
     }
 }
 
