@@ -310,6 +310,14 @@ impl Unit {
             .map(|conversion| conversion.apply(amount))
     }
 
+    /// Like [`Self::convert_amount`], but a temperature is an absolute one.
+    #[must_use]
+    pub fn convert_value(&self, value: f64, target: &Self) -> Option<f64> {
+        self.si_conversion_to(target, Some(1.0))
+            .ok()
+            .map(|conversion| conversion.apply(value))
+    }
+
     /// Like [`Self::conversion_to`], with all prefixes and compound units.
     pub(crate) fn si_conversion_to(
         &self,

@@ -1,12 +1,16 @@
 //! Applies a site configuration atomically: either completely or not at all.
 //!
 //! All checks run before the first change. A tag whose configuration changes keeps its setpoint,
-//! because the device keeps its value. A removed tag loses its setpoint, and its outstanding
-//! command is cancelled. If a tag with the same name is added later, it starts without a setpoint,
-//! and its first revision is 1.
+//! because the device keeps its value. `carry_over` handles a new name, unit or scaling. A removed
+//! tag loses its setpoint, and its outstanding command is cancelled. If a tag with the same name is
+//! added later, it starts without a setpoint, and its first revision is 1.
 
+mod carry_over;
 pub(crate) mod diff;
+mod succession;
+mod tag_edit;
 pub(crate) mod versions;
+mod warnings;
 
 use crate::audit::AuditEvent;
 use crate::ownership::OwnerExit;
@@ -17,7 +21,8 @@ use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, diff};
 use labkeeper_expression::{FunctionSet, Rules, check_site_with};
 use labkeeper_model::site::{
-    DeviceSpec, Fencing, Problem, Severity, SiteSpec, UnitSharing, ValueType, check_with,
+    DeviceSpec, Fencing, Problem, SafeLimits, Severity, SiteSpec, UnitSharing, ValueType,
+    check_with,
 };
 use labkeeper_model::{CommandState, ErrorCode, Message, Name, TagPath, msg};
 use std::collections::BTreeSet;
@@ -44,6 +49,7 @@ impl Machine {
             find_problems(site, self.feature_level()),
             self.failover_warnings(site),
             self.timing_warnings(site),
+            self.edit_warnings(site),
         ]
         .concat();
         SitePlan {
@@ -82,6 +88,9 @@ impl Machine {
         // one per microsecond.
         self.site_version = self.site_version.saturating_add(1);
         self.record_device_moves(&site, self.site_version);
+        if self.feature_level() >= FeatureLevel::Five {
+            self.carry_over(&site, effects);
+        }
         let previous = std::mem::replace(&mut self.site, Arc::new(site));
         if self.feature_level() >= FeatureLevel::Four {
             self.record_site_version(&previous, &changes, origin);
@@ -298,8 +307,13 @@ fn find_problems(site: &SiteSpec, level: FeatureLevel) -> Vec<Problem> {
     } else {
         Rules::Level3
     };
+    let safe_limits = if level >= FeatureLevel::Five {
+        SafeLimits::Exempt
+    } else {
+        SafeLimits::Enforced
+    };
     if problems.is_empty() {
-        check_with(site, units, level >= FeatureLevel::Four)
+        check_with(site, units, level >= FeatureLevel::Four, safe_limits)
             .into_iter()
             .chain(check_site_with(site, functions, rules))
             .collect()

@@ -26,18 +26,25 @@ macro_rules! messages {
     };
 }
 
+mod edit;
 mod expression;
 mod site;
 mod state;
 
+pub use edit::*;
 pub use expression::*;
 pub use site::*;
 pub use state::*;
 
 /// Returns the current template of every id.
 pub fn entries() -> impl Iterator<Item = Entry<'static>> {
-    [expression::ENTRIES, site::ENTRIES, state::ENTRIES]
-        .into_iter()
-        .flatten()
-        .copied()
+    [
+        edit::ENTRIES,
+        expression::ENTRIES,
+        site::ENTRIES,
+        state::ENTRIES,
+    ]
+    .into_iter()
+    .flatten()
+    .copied()
 }
