@@ -46,6 +46,7 @@ impl<'a> SiteEdit<'a> {
 
     /// Returns one entry for each device that stops or restarts.
     pub(crate) fn interruptions(&self, machine: &Machine) -> Vec<v1::Interruption> {
+        let ended = machine.commands_ended_by(self.new);
         let mut commands: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
         for command in self
             .old
@@ -53,10 +54,16 @@ impl<'a> SiteEdit<'a> {
             .keys()
             .flat_map(|segment| machine.outstanding(segment.as_str()))
         {
+            let is_cancelled = ended.contains(&command.id) || self.new.tag(&command.tag).is_none();
+            let effect = if self.is_ended_by_policy(command) {
+                Some(format!("the command for {} ends", command.tag.tag()))
+            } else {
+                Self::effect_on_command(command, is_cancelled)
+            };
             commands
                 .entry(command.tag.device())
                 .or_default()
-                .extend(self.effect_on_command(command));
+                .extend(effect);
         }
         let successors: BTreeMap<_, _> = self
             .old
@@ -106,25 +113,33 @@ impl<'a> SiteEdit<'a> {
         })
     }
 
-    fn effect_on_command(&self, command: &TagCommand) -> Option<String> {
+    fn is_ended_by_policy(&self, command: &TagCommand) -> bool {
+        let tag = self.new.tag(&command.tag);
+        let Some(((_, spec), target)) = tag.zip(command.accepted.as_ref()) else {
+            return false;
+        };
+        let has_started =
+            command.kind == CommandKind::Setpoint && command.state() != CommandState::Committed;
+        has_started && spec.takeover == Takeover::Safe && !spec.is_safe(target)
+    }
+
+    fn effect_on_command(command: &TagCommand, is_cancelled: bool) -> Option<String> {
         let tag = command.tag.tag();
         match command.kind {
             CommandKind::Action if command.state() == CommandState::Dispatched => {
                 Some(format!("the running action {tag} is interrupted"))
             }
             CommandKind::Setpoint if command.state() == CommandState::Written => {
-                let fate = if self.new.tag(&command.tag).is_some() {
-                    "stays open"
-                } else {
+                let fate = if is_cancelled {
                     "is cancelled"
+                } else {
+                    "stays open"
                 };
                 Some(format!(
                     "the command for {tag} {fate}, and the device continues to its setpoint"
                 ))
             }
-            _ if self.new.tag(&command.tag).is_none() => {
-                Some(format!("the command for {tag} is cancelled"))
-            }
+            _ if is_cancelled => Some(format!("the command for {tag} is cancelled")),
             CommandKind::Setpoint => Some(format!("the command for {tag} pauses")),
             CommandKind::Action => None,
         }

@@ -7,6 +7,7 @@
 use super::{pagination, wire};
 use crate::auth::caller;
 use crate::commit::Proposals;
+use crate::documents::{broken_by, rescaled_presets};
 use crate::error::ApiError;
 use crate::formula_preview;
 use crate::interruptions::SiteEdit;
@@ -175,16 +176,14 @@ pub(crate) async fn plan_parsed(
         } else {
             None
         };
-        let broken = crate::documents::broken_by(
-            &cluster.read(|machine| machine.documents().clone()),
-            &old,
-            &site,
-        );
+        let broken = document_warnings(cluster, &site);
+        let of_safety = labkeeper_config::safety_warnings(&site);
         let (mut plan, active, versions) = cluster.read(|machine| {
             let mut plan = machine.plan_site(&site);
             plan.problems.extend(trips);
             plan.problems.extend(needs_level);
             plan.problems.extend(broken);
+            plan.problems.extend(of_safety);
             if !may_see_secrets {
                 // Redact both sides. Otherwise the plan would reveal whether a guessed URL is
                 // correct.
@@ -278,20 +277,21 @@ pub(crate) async fn apply_parsed(
                 replication + thread_cpu_time().saturating_sub(started),
             )
         })?;
-        let of_nodes = cluster.read(|machine| {
+        let of_state = cluster.read(|machine| {
             [
                 machine.failover_warnings(&site),
                 machine.timing_warnings(&site),
+                machine.edit_warnings(&site),
             ]
             .concat()
         });
-        let (old, documents) =
-            cluster.read(|machine| (machine.site().clone(), machine.documents().clone()));
-        let broken = crate::documents::broken_by(&documents, &old, &site);
+        let broken = document_warnings(cluster, &site);
+        let of_safety = labkeeper_config::safety_warnings(&site);
         let warnings = labkeeper_model::site::check(&site)
             .iter()
-            .chain(&of_nodes)
+            .chain(&of_state)
             .chain(&broken)
+            .chain(&of_safety)
             .map(Into::into)
             .collect();
         Ok::<_, ApiError>((site, warnings))
@@ -327,6 +327,17 @@ pub(crate) async fn apply_parsed(
             error: Some(ApiError::from(rejection).to_wire()),
         },
     })
+}
+
+/// Warns of the screens and presets that do not fit a new configuration.
+fn document_warnings(cluster: &Cluster, new: &SiteSpec) -> Vec<Problem> {
+    let old = cluster.read(|machine| machine.site().clone());
+    let store = cluster.read(|machine| machine.documents().clone());
+    let rescaled = cluster.read(|machine| machine.tags_rescaled_by(new));
+
+    let mut warnings = broken_by(&store, &old, new);
+    warnings.extend(rescaled_presets(&store, &old, new, &rescaled));
+    warnings
 }
 
 /// Waits for the first session of a new site. Its lease terms are needed to check the timing of the

@@ -5,9 +5,11 @@
 
 mod references;
 pub(crate) mod renames;
+mod rescaled;
 pub mod screens;
 
 pub(crate) use references::broken_by;
+pub(crate) use rescaled::rescaled_presets;
 
 use crate::auth::caller;
 use crate::commit::{Proposals, commit_and_wait, with_request_id};

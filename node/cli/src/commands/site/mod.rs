@@ -279,6 +279,8 @@ async fn plan_for_level(
     site: &mut SiteSpec,
 ) -> Result<(v1::PlanSiteResponse, Vec<v1::SiteProblem>), CliError> {
     let mut plan = fetch_plan(args, site).await?;
+    level::check_level_5_keys(site, plan.level)?;
+
     let warnings = if plan.level < level::LEVEL_UNCHANGED {
         level::adapt(site)?
     } else {
