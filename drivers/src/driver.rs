@@ -413,6 +413,17 @@ pub struct WriteRequest {
     /// For an action of a Python driver: the step to run. With `None`, an action runs to its end
     /// and its result is dropped.
     pub step: Option<ActionStep>,
+    /// The validated target of a ramp, if `value` is a step before it. Such a step may be outside
+    /// the tag's limits.
+    pub ramp_target: Option<Value>,
+}
+
+impl WriteRequest {
+    /// Returns the value by which rules judge this write: the target of its ramp, or else its own.
+    #[must_use]
+    pub fn target(&self) -> &Value {
+        self.ramp_target.as_ref().unwrap_or(&self.value)
+    }
 }
 
 /// One step of an action that is a method of a Python driver. The bus serves other requests between

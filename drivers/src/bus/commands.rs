@@ -15,7 +15,8 @@ use super::task::BusLoop;
 use super::timer::now;
 use super::write_trace::{PendingWrite, WriteEntry, WriteStatus};
 use crate::driver::{
-    ActionStep, Change, Delivery, DriverError, NotSentReason, Reading, WriteError, WriteRequest,
+    ActionStep, Change, Delivery, DriverError, NotSentReason, Reading, Shortfall, WriteError,
+    WriteRequest,
 };
 use crate::send_permit::SendPermit;
 use labkeeper_model::{Name, Sample, Timestamp};
@@ -323,18 +324,31 @@ impl BusLoop {
         if job.reply.is_closed() {
             return;
         }
-        let outcome = match self.check_available(job.device) {
+        let ready = match self.check_available(job.device) {
             Ok(()) => self.prepare(job.device).await,
             Err(error) => Err(error),
         };
-        let outcome = match outcome {
+        self.answer_read(job, ready).await;
+    }
+
+    /// Reads the job's tag if its device is ready, and replies.
+    pub(super) async fn answer_read(&mut self, job: ReadJob, ready: Result<(), DriverError>) {
+        let mut outcome = match ready {
             Ok(()) => self.read_tag(job.device, job.tag).await,
             Err(error) => Err(error),
         };
-        if let Some((sender, shortfall)) = job
-            .shortfall
-            .zip(self.driver.shortfall(job.device, job.tag))
-        {
+        let shortfall = self.driver.shortfall(job.device, job.tag);
+
+        // A device may be busy during a whole ramp. Its reading then proves no arrival, but it is
+        // still the ramp's position.
+        let wants_position = job.is_for_ramp && job.shortfall.is_none();
+        let has_fault = matches!(shortfall, Some(Shortfall::Fault(_)));
+        if wants_position && !has_fault && self.driver.is_settling(job.device, job.tag) {
+            let last_values = self.shared.last_values.lock();
+            outcome = outcome.map(|_| last_values.read_back(job.device, job.tag, false));
+        }
+
+        if let Some((sender, shortfall)) = job.shortfall.zip(shortfall) {
             drop(sender.send(shortfall));
         }
         // Ignore the error: if the caller has stopped waiting, the sink still has the sample.

@@ -194,7 +194,7 @@ impl BusLoop {
         drop(self.confirm_held().await);
         match request {
             EndRequest::ShutDown(permit, _done) => {
-                while self.serve_priority_job().await {}
+                while self.serve_urgent_job().await {}
                 // A backlog must not delay the driver's cleanup.
                 if self.driver.is_connected() && !self.driver.has_backlog() {
                     drop(self.drain_pushed());

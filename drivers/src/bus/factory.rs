@@ -13,6 +13,7 @@
 use super::erased_driver::ErasedDriver;
 use super::handle::BusShared;
 use super::options::ProgressCallback;
+use super::priority_queue::JobKind;
 use super::task::BusLoop;
 use super::{BusSpec, KeptBus};
 use crate::link::CONNECT_TIMEOUT;
@@ -172,7 +173,7 @@ impl BusFactory {
     /// crashes the driver cannot prevent a safe value. It ends by itself.
     #[must_use]
     pub fn priority_run(&self) -> Option<BoxFuture<'static, ()>> {
-        if !self.shared.priority.has_job()
+        if !self.shared.priority.has_job(JobKind::ALL)
             || self.shared.queues.is_open()
             || self.shared.ending.begun.is_cancelled()
         {

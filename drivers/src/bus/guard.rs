@@ -32,7 +32,7 @@ pub trait WriteRules: Send + Sync {
         Ok(())
     }
 
-    /// Checks the holds and the interlocks of a tag.
+    /// Checks the holds and the interlocks of a tag. For a step of a ramp, the value is its target.
     ///
     /// # Errors
     /// Returns the reason why the value must not be written.
@@ -118,7 +118,7 @@ impl BusShared {
             Arc::clone(&self.options.rules),
             device.clone(),
             tag.clone(),
-            request.value.clone(),
+            request.target().clone(),
         );
         let rules: WriteGuard = Box::new(move || {
             rules.check_owner()?;

@@ -12,7 +12,8 @@ use super::last_values::LastValues;
 use super::measure::{MeasureJob, Measured};
 use super::milestones::{MilestoneTracker, Milestones};
 use super::options::BusOptions;
-use super::priority::{PriorityJob, PriorityLane};
+use super::priority::PriorityLane;
+use super::priority_queue::PriorityJob;
 use super::quality::ValueStatus;
 use super::queues::{
     CommandQueues, EnqueueError, ProbeJob, QUEUE_LEN, ReadJob, WriteJob, WriteReceipt,
@@ -84,6 +85,7 @@ impl BusShared {
                 self.next_write_id.fetch_add(1, Ordering::Relaxed)
             ),
             step: None,
+            ramp_target: None,
         }
     }
 
@@ -110,6 +112,7 @@ impl BusShared {
 pub struct BusHandle {
     pub(super) shared: Arc<BusShared>,
     deadline: Option<Timestamp>,
+    ramp_target: Option<Value>,
 }
 
 /// Abandons a write when its caller stops waiting, so that the write is not sent.
@@ -191,6 +194,7 @@ impl BusHandle {
             Self {
                 shared,
                 deadline: None,
+                ramp_target: None,
             },
             factory,
         )
@@ -217,6 +221,20 @@ impl BusHandle {
     pub fn with_deadline(&self, deadline: Option<Timestamp>) -> Self {
         Self {
             deadline,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a handle for the requests of a ramp to `target`.
+    ///
+    /// If the tag accepts the target, a step may be outside its limits, and every rule judges the
+    /// step by the target. [`Self::read`] and [`Self::read_priority`] give a good reading even
+    /// while the device is settling. In the priority lane, all requests but the write of the target
+    /// itself take turns with the bus's other work.
+    #[must_use]
+    pub fn towards(&self, target: Option<Value>) -> Self {
+        Self {
+            ramp_target: target,
             ..self.clone()
         }
     }
@@ -299,6 +317,26 @@ impl BusHandle {
     /// # Errors
     /// Returns a [`DriverError`]. If a request was sent, the sink has already received the failure.
     pub async fn read_priority(&self, device: &Name, tag: &Name) -> Result<Sample, DriverError> {
+        self.run_priority_read(device, tag, None).await
+    }
+
+    /// Like [`Self::read_back`], but in the priority lane.
+    pub async fn read_back_priority(
+        &self,
+        device: &Name,
+        tag: &Name,
+    ) -> (Result<Sample, DriverError>, Option<Shortfall>) {
+        let (sender, mut shortfall) = oneshot::channel();
+        let reading = self.run_priority_read(device, tag, Some(sender)).await;
+        (reading, shortfall.try_recv().ok())
+    }
+
+    async fn run_priority_read(
+        &self,
+        device: &Name,
+        tag: &Name,
+        shortfall: Option<oneshot::Sender<Shortfall>>,
+    ) -> Result<Sample, DriverError> {
         let bus = self.serving(device.as_str());
         let found = bus.find_readable(device.as_str(), tag.as_str());
         let (device, tag) = found
@@ -309,7 +347,8 @@ impl BusHandle {
                 device,
                 tag,
                 reply,
-                shortfall: None,
+                shortfall,
+                is_for_ramp: self.ramp_target.is_some(),
             }),
             response,
         )
@@ -350,12 +389,27 @@ impl BusHandle {
     ) -> Result<(WriteJob, WriteResponse, AbandonOnDrop), WriteError> {
         let not_sent = |error: DriverError| WriteError::NotSent(NotSentReason::Driver(error));
         let (device_index, tag_index, spec) = self.find_tag(device, tag).map_err(not_sent)?;
-        let value = spec.accept(&value).map_err(|invalid| {
+
+        // The stop action of a ramped tag is not one of its steps.
+        let target = self
+            .ramp_target
+            .as_ref()
+            .filter(|_| spec.action.is_none())
+            .and_then(|target| spec.accept(target).ok());
+        let accepted = if target.is_some() {
+            spec.accept_step(&value)
+        } else {
+            spec.accept(&value)
+        };
+        let value = accepted.map_err(|invalid| {
             not_sent(DriverError::permanent(format!("{device}/{tag}: {invalid}")))
         })?;
+        let ramp_target = target.filter(|target| *target != value);
+
         let (reply, response) = oneshot::channel();
         let request = WriteRequest {
             step,
+            ramp_target,
             ..self.shared.write_request(device_index, tag_index, value)
         };
         let permit = self
@@ -390,6 +444,7 @@ impl BusHandle {
             tag: tag_index,
             reply,
             shortfall: None,
+            is_for_ramp: self.ramp_target.is_some(),
         }) {
             Err(EnqueueError::Full) => {
                 bus.update_queue_stats(device, |queues| queues.reads_refused += 1);
@@ -429,6 +484,7 @@ impl BusHandle {
                 tag,
                 reply,
                 shortfall: Some(sender),
+                is_for_ramp: self.ramp_target.is_some(),
             }) != Err(EnqueueError::Full)
             {
                 return (
@@ -645,15 +701,14 @@ impl BusHandle {
         let (device_index, (_, device_spec)) = found.ok_or_else(|| {
             DriverError::permanent(format!("no device {device} on the bus to {}", spec.address))
         })?;
-        let tag_spec = device_spec
-            .tags
-            .get(tag)
-            .ok_or_else(|| DriverError::permanent(format!("{device} has no tag {tag}")))?;
-        Ok((
-            device_index,
-            device_spec.tags.range::<Name, _>(..tag).count(),
-            tag_spec,
-        ))
+
+        let unknown_tag = || DriverError::permanent(format!("{device} has no tag {tag}"));
+        let tag_spec = device_spec.tags.get(tag).ok_or_else(unknown_tag)?;
+        let last_values = self.shared.last_values.lock();
+        let tag_index = last_values
+            .find(device_index, tag.as_str())
+            .ok_or_else(unknown_tag)?;
+        Ok((device_index, tag_index, tag_spec))
     }
 }
 

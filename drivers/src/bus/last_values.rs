@@ -124,12 +124,18 @@ impl LastValues {
         self.devices[device].tags[tag].last.clone()
     }
 
+    /// Returns the index of a tag.
+    pub(super) fn find(&self, device: usize, tag: &str) -> Option<usize> {
+        self.devices[device]
+            .tags
+            .binary_search_by(|state| state.name.as_str().cmp(tag))
+            .ok()
+    }
+
     /// Returns the index of a readable tag.
     pub(super) fn find_readable(&self, device: usize, tag: &str) -> Option<usize> {
-        let tags = &self.devices[device].tags;
-        tags.binary_search_by(|state| state.name.as_str().cmp(tag))
-            .ok()
-            .filter(|index| tags[*index].is_readable)
+        self.find(device, tag)
+            .filter(|index| self.devices[device].tags[*index].is_readable)
     }
 
     /// Returns whether the tag, or a tag that it verifies, was written after the last reading.

@@ -43,6 +43,7 @@ mod overtaken;
 mod poll_group;
 mod polls;
 mod priority;
+mod priority_queue;
 mod quality;
 mod queues;
 mod stats;

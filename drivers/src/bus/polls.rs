@@ -254,7 +254,7 @@ impl BusLoop {
     /// so other tasks run between the batches.
     pub(super) async fn serve_backlog(&mut self) {
         while self.serve_backlog_batch().await
-            && !self.shared.priority.has_ready_job(&self.scheduler)
+            && !self.shared.priority.has_ready_urgent_job(&self.scheduler)
         {}
     }
 
@@ -267,7 +267,7 @@ impl BusLoop {
             let has_backlog = self.driver.has_backlog();
             if has_backlog
                 && (self.is_serving_priority_job
-                    || self.shared.priority.has_ready_job(&self.scheduler))
+                    || self.shared.priority.has_ready_urgent_job(&self.scheduler))
             {
                 break;
             }

@@ -12,8 +12,11 @@
 //!
 //! The lease check, the handshake, the claim and the write's guard apply to both.
 //! [`crate::driver::Driver::can_write_unconfirmed`] is the one exception.
+//!
+//! Ramps can fill a slow line for minutes. Their jobs therefore follow the lane's other jobs, and
+//! take turns with the rest of the bus's work.
 
-use super::queues::{ReadJob, WriteJob};
+use super::priority_queue::{JobKind, PriorityJob, PriorityQueue, Ticket};
 use super::task::BusLoop;
 use super::timer::now;
 use super::{BusHandle, UnchangedDevices};
@@ -21,7 +24,6 @@ use crate::driver::WriteError;
 use crate::scheduler::Scheduler;
 use labkeeper_model::Name;
 use parking_lot::Mutex;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, oneshot};
@@ -34,32 +36,10 @@ const INTERRUPT_AFTER: Duration = Duration::from_secs(2);
 /// repetition of a safe value.
 const LINGER: Duration = Duration::from_millis(1_500);
 
-/// A job in the priority lane.
-pub(super) enum PriorityJob {
-    Write(WriteJob),
-    Read(ReadJob),
-}
-
-impl PriorityJob {
-    const fn device(&self) -> usize {
-        match self {
-            Self::Write(job) => job.request.device,
-            Self::Read(job) => job.device,
-        }
-    }
-
-    fn is_awaited(&self) -> bool {
-        match self {
-            Self::Write(job) => !job.reply.is_closed(),
-            Self::Read(job) => !job.reply.is_closed(),
-        }
-    }
-}
-
-/// The waiting priority jobs, oldest first. They outlive the bus task.
+/// The waiting priority jobs. They outlive the bus task.
 #[derive(Default)]
 pub(super) struct PriorityLane {
-    jobs: Mutex<VecDeque<PriorityJob>>,
+    jobs: Mutex<PriorityQueue>,
     added: Notify,
     interrupt: Notify,
     /// Held while a priority write is served.
@@ -72,13 +52,14 @@ pub(super) struct PriorityLane {
 /// everything alive that its guard refers to.
 pub(super) struct WaitingCaller<'a, T> {
     lane: &'a PriorityLane,
+    ticket: Ticket,
     pub(super) response: oneshot::Receiver<T>,
 }
 
 impl<T> Drop for WaitingCaller<'_, T> {
     fn drop(&mut self) {
         self.response.close();
-        self.lane.jobs.lock().retain(PriorityJob::is_awaited);
+        self.lane.jobs.lock().remove(self.ticket);
     }
 }
 
@@ -88,10 +69,11 @@ impl PriorityLane {
         job: PriorityJob,
         response: oneshot::Receiver<T>,
     ) -> WaitingCaller<'_, T> {
-        self.jobs.lock().push_back(job);
+        let ticket = self.jobs.lock().push(job);
         self.added.notify_waiters();
         WaitingCaller {
             lane: self,
+            ticket,
             response,
         }
     }
@@ -99,7 +81,7 @@ impl PriorityLane {
     /// Moves the jobs of the unchanged devices to the lane of the replacing bus. The other jobs
     /// fail.
     pub(super) fn move_jobs(&self, next: &Self, unchanged: &UnchangedDevices) {
-        let jobs = std::mem::take(&mut *self.jobs.lock());
+        let jobs = self.jobs.lock().take_all();
         for mut job in jobs {
             let Some(&device) = unchanged.get(&job.device()) else {
                 continue;
@@ -108,26 +90,32 @@ impl PriorityLane {
                 PriorityJob::Write(job) => job.request.device = device,
                 PriorityJob::Read(job) => job.device = device,
             }
-            next.jobs.lock().push_back(job);
+            next.jobs.lock().push(job);
         }
         next.added.notify_waiters();
     }
 
     /// Fails all jobs.
     pub(super) fn clear(&self) {
-        self.jobs.lock().clear();
+        self.jobs.lock().take_all();
     }
 
-    pub(super) fn has_job(&self) -> bool {
-        !self.jobs.lock().is_empty()
+    pub(super) fn has_job(&self, kinds: &[JobKind]) -> bool {
+        self.has_job_for(kinds, &|_| true)
     }
 
-    pub(super) fn has_ready_job(&self, scheduler: &Scheduler) -> bool {
+    pub(super) fn has_ready_urgent_job(&self, scheduler: &Scheduler) -> bool {
+        self.ready_at(JobKind::URGENT, scheduler)
+            .is_some_and(|at| at <= now())
+    }
+
+    fn ready_at(&self, kinds: &[JobKind], scheduler: &Scheduler) -> Option<Instant> {
         let at = now();
         self.jobs
             .lock()
-            .iter()
-            .any(|job| scheduler.priority_ready_at(job.device(), at) <= at)
+            .devices(kinds)
+            .map(|device| scheduler.priority_ready_at(device, at))
+            .min()
     }
 
     fn is_writing(&self) -> bool {
@@ -135,7 +123,7 @@ impl PriorityLane {
     }
 
     fn has_write(&self) -> bool {
-        self.has_write_for(&|_| true)
+        self.has_job(&[JobKind::Write])
     }
 
     /// Passes interruptions on to a driver's `interrupter`. If it has none, returns at the first
@@ -152,29 +140,23 @@ impl PriorityLane {
         }
     }
 
-    /// Takes the oldest job that may start. Devices that respond go first.
-    pub(super) fn take(&self, scheduler: &Scheduler) -> Option<PriorityJob> {
+    /// Takes the first job of these kinds that may start.
+    fn take(&self, kinds: &[JobKind], scheduler: &Scheduler) -> Option<PriorityJob> {
         let mut jobs = self.jobs.lock();
-        let at = now();
-        let ready = jobs
-            .iter()
-            .enumerate()
-            .filter(|(_, job)| scheduler.priority_ready_at(job.device(), at) <= at);
-        let (index, _) = ready.min_by_key(|(_, job)| scheduler.is_failing(job.device()))?;
-        jobs.remove(index)
+        loop {
+            let job = jobs.take(kinds, scheduler, now())?;
+            // A caller cannot remove a job that was moved here from a replaced bus.
+            if job.is_awaited() {
+                return Some(job);
+            }
+        }
     }
 
-    /// Waits until a job may start.
-    pub(super) async fn ready(&self, scheduler: &Scheduler) {
+    /// Waits until a job of these kinds may start.
+    pub(super) async fn ready(&self, kinds: &[JobKind], scheduler: &Scheduler) {
         loop {
             let added = self.added.notified();
-            let ready_at: Option<Instant> = self
-                .jobs
-                .lock()
-                .iter()
-                .map(|job| scheduler.priority_ready_at(job.device(), now()))
-                .min();
-            match ready_at {
+            match self.ready_at(kinds, scheduler) {
                 Some(at) if at <= now() => return,
                 Some(at) => drop(timeout_at(at.into(), added).await),
                 None => added.await,
@@ -182,8 +164,8 @@ impl PriorityLane {
         }
     }
 
-    /// Waits until a write has waited for so long that a running step of an action must be
-    /// interrupted.
+    /// Waits until a write or a ramp has waited for so long that a running step of an action must
+    /// be interrupted.
     pub(super) async fn write_overdue(&self) {
         self.write_overdue_for(&|_| true).await;
     }
@@ -194,7 +176,7 @@ impl PriorityLane {
         let interrupted = async {
             loop {
                 self.interrupt.notified().await;
-                if self.has_write_for(&counts) {
+                if self.has_job_for(&[JobKind::Write], &counts) {
                     return;
                 }
             }
@@ -205,20 +187,17 @@ impl PriorityLane {
         }
     }
 
-    fn has_write_for(&self, counts: &(dyn Fn(usize) -> bool + Sync)) -> bool {
-        self.jobs
-            .lock()
-            .iter()
-            .any(|job| matches!(job, PriorityJob::Write(_)) && counts(job.device()))
+    fn has_job_for(&self, kinds: &[JobKind], counts: &(dyn Fn(usize) -> bool + Sync)) -> bool {
+        self.jobs.lock().devices(kinds).any(counts)
     }
 
     async fn write_overdue_for(&self, counts: &(dyn Fn(usize) -> bool + Sync)) {
-        let has_write = || self.has_write_for(counts);
+        let is_waiting = || self.has_job_for(JobKind::MOVING, counts);
         loop {
             let added = self.added.notified();
-            if has_write() {
+            if is_waiting() {
                 sleep(INTERRUPT_AFTER).await;
-                if has_write() {
+                if is_waiting() {
                     return;
                 }
             }
@@ -227,7 +206,8 @@ impl PriorityLane {
     }
 
     /// Waits until the running write has exceeded its device's timeout and must give way. A
-    /// priority write gives way without a further delay.
+    /// priority write gives way without a further delay, but not to a ramp: two slow ramps would
+    /// interrupt each other at every step.
     pub(super) async fn slow_write_overdue(&self, device_timeout: Duration) {
         if !self.is_writing() {
             futures::future::join(sleep(device_timeout), self.write_overdue()).await;
@@ -257,11 +237,12 @@ impl BusHandle {
 }
 
 impl BusLoop {
-    /// Serves one priority job. Returns `false` if none may start.
-    pub(super) async fn serve_priority_job(&mut self) -> bool {
-        let Some(job) = self.shared.priority.take(&self.scheduler) else {
-            return false;
-        };
+    /// Serves one priority job of these kinds, and returns its kind. Returns `None` if none may
+    /// start.
+    pub(super) async fn serve_priority_job(&mut self, kinds: &[JobKind]) -> Option<JobKind> {
+        let job = self.shared.priority.take(kinds, &self.scheduler)?;
+        let kind = job.kind();
+
         let shared = Arc::clone(&self.shared);
         let _writing =
             matches!(job, PriorityJob::Write(_)).then(|| shared.priority.writing.try_lock());
@@ -288,15 +269,17 @@ impl BusLoop {
             (PriorityJob::Write(job), Err(error)) => {
                 drop(job.reply.send(Err(WriteError::NotSent(error.into()))))
             }
-            (PriorityJob::Read(job), Ok(())) => {
-                drop(job.reply.send(self.read_tag(device, job.tag).await))
-            }
-            (PriorityJob::Read(job), Err(error)) => drop(job.reply.send(Err(error))),
+            (PriorityJob::Read(job), ready) => self.answer_read(job, ready).await,
         }
         self.is_serving_priority_job = false;
         self.scheduler
             .record_priority_attempt(device, started, now());
-        true
+        Some(kind)
+    }
+
+    /// Serves one priority job that is not part of a ramp. Returns `false` if none may start.
+    pub(super) async fn serve_urgent_job(&mut self) -> bool {
+        self.serve_priority_job(JobKind::URGENT).await.is_some()
     }
 
     /// Serves only priority jobs while the response to an interrupted request can still arrive,
@@ -309,11 +292,16 @@ impl BusLoop {
                 .map(|device| device.timeout)
                 .max()
                 .unwrap_or_default();
-        while timeout_at(until.into(), self.shared.priority.ready(&self.scheduler))
+        // A timeout never ends a wait for a job that is ready, and ramps may always have one.
+        while (now() < until || self.shared.priority.has_ready_urgent_job(&self.scheduler))
+            && timeout_at(
+                until.into(),
+                self.shared.priority.ready(JobKind::ALL, &self.scheduler),
+            )
             .await
             .is_ok()
         {
-            self.serve_priority_job().await;
+            self.serve_priority_job(JobKind::ALL).await;
             self.serve_backlog().await;
         }
         "a request was interrupted, because it blocked a safe value".to_owned()
@@ -323,11 +311,17 @@ impl BusLoop {
     /// driver's fault, if one ended the run.
     pub(super) async fn run_priority_jobs(mut self, step_max: Duration) -> Option<String> {
         while !self.shared.queues.is_open()
-            && timeout(LINGER, self.shared.priority.ready(&self.scheduler))
-                .await
-                .is_ok()
+            && timeout(
+                LINGER,
+                self.shared.priority.ready(JobKind::ALL, &self.scheduler),
+            )
+            .await
+            .is_ok()
         {
-            if timeout(step_max, self.serve_priority_job()).await.is_err() {
+            if timeout(step_max, self.serve_priority_job(JobKind::ALL))
+                .await
+                .is_err()
+            {
                 return Some("the driver hung".to_owned());
             }
             self.serve_backlog().await;

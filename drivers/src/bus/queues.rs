@@ -57,6 +57,8 @@ pub(super) struct ReadJob {
     pub(super) reply: oneshot::Sender<Result<Sample, DriverError>>,
     /// Receives the driver's [`Shortfall`] before the reply, if there is one.
     pub(super) shortfall: Option<oneshot::Sender<Shortfall>>,
+    /// Whether it comes from a handle of [`super::BusHandle::towards`].
+    pub(super) is_for_ramp: bool,
 }
 
 /// A queued ad hoc query.

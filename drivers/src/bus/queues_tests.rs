@@ -16,6 +16,7 @@ fn write(device: usize) -> (WriteJob, ReplyReceiver<WriteReceipt, WriteError>) {
         value: Value::U64(0),
         id: String::new(),
         step: None,
+        ramp_target: None,
     };
     (
         WriteJob {
@@ -34,6 +35,7 @@ fn read(device: usize) -> ReadJob {
         tag: 0,
         reply: oneshot::channel().0,
         shortfall: None,
+        is_for_ramp: false,
     }
 }
 

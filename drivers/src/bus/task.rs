@@ -14,6 +14,7 @@ use super::ignored_reads::ResponseCheck;
 use super::measure::Measurement;
 use super::options::ProgressCallback;
 use super::poll_group::PollGroup;
+use super::priority_queue::JobKind;
 use super::queues::Job;
 use super::stats::DeviceStats;
 use super::timer::{FAST_POLL_MAX, SLOT_ORIGIN, Timer, now};
@@ -68,6 +69,8 @@ pub(super) struct BusLoop {
     commands_in_a_row: u32,
     /// Whether a measurement has used the bus since the last poll request.
     has_measured: bool,
+    /// Whether the last turn went to a ramp in the priority lane.
+    has_served_ramp: bool,
 }
 
 // A run can end at any await, so this is the only place that sees every end.
@@ -148,6 +151,7 @@ impl BusLoop {
             priority_jobs_in_a_row: 0,
             commands_in_a_row: 0,
             has_measured: false,
+            has_served_ramp: false,
         }
     }
 
@@ -174,7 +178,7 @@ impl BusLoop {
                     self.send_heartbeat(heartbeat).await;
                 }
             }
-            if !self.shared.priority.has_job() {
+            if !self.shared.priority.has_job(JobKind::URGENT) {
                 self.serve_event().await;
                 self.serve_backlog().await;
             }
@@ -189,13 +193,18 @@ impl BusLoop {
             let is_measuring = self.measurement.is_some();
             let due = self.due(action, at);
             let awaits_pushes = self.driver.receives_pushes() && self.driver.is_connected();
+
+            // After a job of a ramp, any other work goes before the next one.
+            let ramps_give_way = std::mem::take(&mut self.has_served_ramp);
+            let first_kinds = if ramps_give_way {
+                JobKind::URGENT
+            } else {
+                JobKind::ALL
+            };
             tokio::select! {
                 biased;
-                () = self.shared.priority.ready(&self.scheduler), if takes_priority_jobs => {
-                    if self.shared.queues.is_newest(generation) && self.serve_priority_job().await {
-                        self.priority_jobs_in_a_row = self.priority_jobs_in_a_row.saturating_add(1);
-                        self.commands_in_a_row = self.commands_in_a_row.saturating_add(1);
-                    }
+                () = self.shared.priority.ready(first_kinds, &self.scheduler), if takes_priority_jobs => {
+                    self.serve_lane(generation).await;
                 }
                 job = self.shared.queues.take(generation), if takes_commands => match job {
                     Some(job) => self.serve(job).await,
@@ -207,6 +216,9 @@ impl BusLoop {
                 }
                 () = timer.until(due) => self.perform(action).await,
                 pushed = self.driver.next_pushed(), if awaits_pushes => self.serve_pushed(pushed).await,
+                () = self.shared.priority.ready(JobKind::ALL, &self.scheduler), if ramps_give_way => {
+                    self.serve_lane(generation).await;
+                }
             }
             self.serve_backlog().await;
             self.report_undelivered();
@@ -242,6 +254,22 @@ impl BusLoop {
             .map(|heartbeat| heartbeat.due)
             .chain(until)
             .fold(at + PROGRESS_EVERY, Instant::min)
+    }
+
+    async fn serve_lane(&mut self, generation: u64) {
+        if !self.shared.queues.is_newest(generation) {
+            return;
+        }
+        let Some(kind) = self.serve_priority_job(JobKind::ALL).await else {
+            return;
+        };
+
+        self.has_served_ramp = kind == JobKind::Ramp;
+        self.commands_in_a_row = self.commands_in_a_row.saturating_add(1);
+        // Ramps must not use up the jobs that a trip may send before the next poll.
+        if !self.has_served_ramp {
+            self.priority_jobs_in_a_row = self.priority_jobs_in_a_row.saturating_add(1);
+        }
     }
 
     async fn serve(&mut self, job: Job) {
@@ -280,7 +308,8 @@ impl BusLoop {
                 break;
             };
             self.perform(action).await;
-            while self.serve_priority_job().await || self.serve_backlog_batch().await {}
+            self.serve_priority_job(JobKind::ALL).await;
+            while self.serve_urgent_job().await || self.serve_backlog_batch().await {}
         }
     }
 

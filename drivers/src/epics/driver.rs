@@ -150,7 +150,7 @@ impl Driver for EpicsDriver {
             .map(|bytes| u16::from_be_bytes(*bytes));
         // A binary record has the states 0 and 1 even without names.
         if let Some(code @ 2..) =
-            code.filter(|_| !self.tags.all[position].0.is_safe(&request.value))
+            code.filter(|_| !self.tags.all[position].0.is_safe(request.target()))
         {
             let properties = circuit
                 .read(&[position], Form::Control, wait)

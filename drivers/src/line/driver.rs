@@ -505,7 +505,10 @@ impl Driver for LineDriver {
                 "{end:?} in a string value would end the command and start another; remove it"
             )));
         }
-        if let Some(sent) = template.rounded_outside_limits(&tag.spec, &request.value) {
+        // No step of a ramp is rounded beyond its rounded target, so only the target counts.
+        if !tag.spec.is_safe(request.target())
+            && let Some(sent) = template.rounded_outside_limits(&tag.spec, request.target())
+        {
             return Err(unencodable(format!(
                 "`write` would round the value to {sent}, which is outside the tag's limits; set another value"
             )));

@@ -88,6 +88,7 @@ mod tests {
                 value,
                 id: "7-1".into(),
                 step: None,
+                ramp_target: None,
             },
         )
     }

@@ -268,6 +268,7 @@ fn configuration_change_keeps_a_value_with_its_age_only_if_it_is_still_valid() {
         value: Value::U64(8),
         id: "1".into(),
         step: None,
+        ramp_target: None,
     });
     assert_eq!(
         after_change(&topics, device()),

@@ -125,7 +125,7 @@ impl OpenSession {
         position: usize,
         tag: &TagSpec,
         target: &NodeId,
-        value: &Value,
+        request: &WriteRequest,
     ) -> Result<Option<Variant>, WriteError> {
         if !self.write_types.contains_key(&position) {
             let write_type = if tag
@@ -152,10 +152,12 @@ impl OpenSession {
         let Some(input) = &self.write_types[&position] else {
             return Ok(None);
         };
-        let variant = input.builtin.variant(tag, value)?;
+        let variant = input.builtin.variant(tag, &request.value)?;
         // Many servers store any number in an enumeration. A safe value is never delayed or refused
         // for that.
-        if let Some(Value::I64(code)) = value::scalar(&variant).filter(|_| !tag.is_safe(value)) {
+        if let Some(Value::I64(code)) =
+            value::scalar(&variant).filter(|_| !tag.is_safe(request.target()))
+        {
             if !self.codes.contains_key(&position) {
                 let codes = defined_codes(&mut self.connection, target, input)
                     .await
@@ -201,7 +203,7 @@ impl OpenSession {
         &mut self,
         position: usize,
         tag: &TagSpec,
-        value: &Value,
+        request: &WriteRequest,
         permit: &Arc<SendPermit>,
     ) -> Result<Result<Delivery, WriteError>, WriteError> {
         let unknown = |reason: String| variable::unencodable(tag, &reason);
@@ -215,7 +217,7 @@ impl OpenSession {
             .transpose()
             .map_err(unknown)?;
         let variant = self
-            .encode(position, tag, method.as_ref().unwrap_or(&node_id), value)
+            .encode(position, tag, method.as_ref().unwrap_or(&node_id), request)
             .await?;
         // A later refusal costs the connection, so one that is already certain is found here.
         if !permit.check() {
@@ -405,7 +407,7 @@ impl Driver for OpcUaDriver {
             .map_err(|error| WriteError::NotSent(error.into()))?;
         let position = self.tags.position(request.device, request.tag);
         let tag = &self.tags.all[position].0;
-        let outcome = session.write(position, tag, &request.value, permit).await;
+        let outcome = session.write(position, tag, request, permit).await;
         if !matches!(outcome, Ok(Ok(_))) {
             // A new program in the PLC may have changed the type.
             session.write_types.remove(&position);

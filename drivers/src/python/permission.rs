@@ -5,9 +5,11 @@
 
 use super::wire::{self, ToDriverKind, pb};
 use crate::bus::{BusOptions, Restriction};
+use crate::driver::WriteRequest;
 use crate::send_permit::SendPermit;
 use labkeeper_model::site::{DeviceSpec, Fencing};
 use labkeeper_model::{LogIndex, Name, Value};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A permission is shortened by this fraction, because the clock of a driver host may run slower.
@@ -21,12 +23,16 @@ pub(super) struct Permissions {
     pub(super) name: Name,
     pub(super) device: DeviceSpec,
     pub(super) options: BusOptions,
-    /// The tag of the current request, if that writes a safe value or is a stop.
+    /// The tag of the current request, if that is a stop, a safe value or a step towards one.
     pub(super) making_safe: Option<Name>,
     /// Whether the current request must not send, because of [`UNGUARDED`].
     pub(super) refuses_sends: bool,
     /// The log entry at which the action began, if the current request is one of its steps.
     pub(super) action_began: Option<LogIndex>,
+    /// The node's latest write of each tag. A long setter asks about it again at each of its steps.
+    pub(super) last_writes: BTreeMap<Name, WriteRequest>,
+    /// Whether the current request starts or continues a setter.
+    pub(super) runs_setter: bool,
 }
 
 impl Permissions {
@@ -129,7 +135,7 @@ impl Permissions {
             .map_err(|error| error.to_string())
     }
 
-    /// Checks a write that the driver's own code makes. Returns whether its value is the tag's safe
+    /// Checks a write that the driver's own code makes. Returns whether it leads to the tag's safe
     /// value.
     fn check_tag(
         &self,
@@ -148,14 +154,25 @@ impl Permissions {
         let value = write
             .value
             .and_then(wire::model_value)
-            .and_then(|value| spec.coerce(&value).ok())
+            .and_then(|value| spec.accept_step(&value).ok())
             .unwrap_or(Value::F64(f64::NAN));
-        self.options.rules.check_tag(&self.name, tag, &value)?;
+        let target = self.target_of(tag, &value);
+
+        self.options.rules.check_tag(&self.name, tag, target)?;
         if let Some(began) = self.action_began {
             self.options
                 .rules
-                .check_not_overtaken(&self.name, tag, &value, began)?;
+                .check_not_overtaken(&self.name, tag, target, began)?;
         }
-        Ok(spec.is_safe(&value))
+        Ok(spec.is_safe(target))
+    }
+
+    /// Returns the value by which rules judge a write. The process knows nothing of ramps, so a
+    /// step is recognized by its value. An action or an `@on` method cannot pass as one.
+    fn target_of<'a>(&'a self, tag: &Name, value: &'a Value) -> &'a Value {
+        match self.last_writes.get(tag) {
+            Some(write) if self.runs_setter && write.value == *value => write.target(),
+            _ => value,
+        }
     }
 }

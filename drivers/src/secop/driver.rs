@@ -338,10 +338,18 @@ impl Driver for SecopDriver {
     }
 
     fn shortfall(&self, device: usize, tag: usize) -> Option<Shortfall> {
-        self.connection
+        let (_, source) = &self.tags.all[self.tags.position(device, tag)];
+        let reported = self
+            .connection
             .as_ref()?
             .parameters
-            .shortfall(self.tags.all[self.tags.position(device, tag)].1.name())
+            .shortfall(source.name());
+
+        // Without its `go`, even a busy module is not on its way to the safe value.
+        if reported.is_none() && self.unstarted.contains(source.name()) {
+            return Some(Shortfall::Distance(NOT_STARTED.to_owned()));
+        }
+        reported
     }
 
     async fn write(
@@ -368,13 +376,15 @@ impl Driver for SecopDriver {
                 .parameters,
             source.name().to_owned(),
         );
-        let (action, line) = parameters.request(tag, &request.value)?;
+        let (action, line) = parameters.request(tag, request)?;
         let Some(go) = parameters.go_command(&specifier) else {
             return self
                 .send(request.device, (action, &line), &specifier, permit, report)
                 .await
                 .map(|()| Delivery::Confirmed);
         };
+        // A step of a ramp gets no mark, because the next step needs a good reading and sends its
+        // own `go`.
         let is_safe = tag.is_safe(&request.value);
         let is_stored = matches!(parameters.reading(tag), Some(Reading::Value(value) | Reading::Timestamped(value, _)) if tag.is_safe(&value));
         // The bus may drop this future at any await, so the mark precedes the change.

@@ -10,7 +10,7 @@
 
 use super::datainfo::DataInfo;
 use super::message::{Message, ascii_json};
-use crate::driver::{Reading, Shortfall, WriteError};
+use crate::driver::{Reading, Shortfall, WriteError, WriteRequest};
 use crate::mqtt::parse_json;
 use crate::variable;
 use labkeeper_model::site::{TagSpec, ValueType};
@@ -385,7 +385,7 @@ impl Parameters {
     pub(super) fn request(
         &self,
         tag: &TagSpec,
-        value: &Value,
+        write: &WriteRequest,
     ) -> Result<(&'static str, String), WriteError> {
         let specifier = tag.source.to_string();
         let accessible = self
@@ -413,9 +413,12 @@ impl Parameters {
         let value_type = info.value_type().ok_or_else(|| {
             variable::unencodable(tag, &format!("it takes a {:.40}", info.kind()))
         })?;
-        let encoded = info.encode(variable::raw_value(tag, value, value_type)?);
-        // Only the node may refuse a safe value.
-        if let Some(reason) = info.violation(&encoded).filter(|_| !tag.is_safe(value)) {
+        let encoded = info.encode(variable::raw_value(tag, &write.value, value_type)?);
+        // Only the node may refuse a safe value, or a step towards it.
+        if let Some(reason) = info
+            .violation(&encoded)
+            .filter(|_| !tag.is_safe(write.target()))
+        {
             return Err(variable::unencodable(tag, &reason));
         }
         Ok((

@@ -169,6 +169,7 @@ async fn driver_survives_random_responses() {
                 value: Value::Bool(true),
                 id: String::new(),
                 step: None,
+                ramp_target: None,
             };
             writer.connect().await.unwrap();
             let permit = Arc::new(SendPermit::new(Box::new(|| Ok(())), Arc::new(SystemClock)));

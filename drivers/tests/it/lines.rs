@@ -144,6 +144,7 @@ impl BareDriver {
                     value,
                     id: "1".into(),
                     step: None,
+                    ramp_target: None,
                 },
                 permit,
             )

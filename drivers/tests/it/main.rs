@@ -22,6 +22,7 @@ mod mqtt;
 mod poll_interval;
 mod priority;
 mod quirks;
+mod ramps;
 mod restart;
 mod rig;
 mod rtu;

@@ -142,3 +142,25 @@ async fn interruption_ends_a_slow_poll_and_spares_the_priority_write() {
         "a late response may still arrive"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn jobs_keep_their_order_across_devices_and_an_abandoned_one_is_left_out() {
+    let rig = two_units();
+    let writes =
+        ["pump", "heater", "heater", "pump", "heater"].map(|device| write_priority(&rig, device));
+    advance(1).await;
+    writes[1].abort();
+    advance(1).await;
+
+    let _task = rig.run();
+    advance(1_000).await;
+
+    let units: String = rig
+        .script
+        .since(0)
+        .iter()
+        .filter(|(_, operation)| operation.starts_with("write"))
+        .filter_map(|(_, operation)| operation.chars().last())
+        .collect();
+    assert_eq!(units, "2121");
+}

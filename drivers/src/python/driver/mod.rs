@@ -126,6 +126,8 @@ impl PythonDriver {
             making_safe: None,
             refuses_sends: false,
             action_began: None,
+            last_writes: BTreeMap::new(),
+            runs_setter: false,
         };
         let (path, mut device) = (format!("{}/{name}", device.segment), device.clone());
         let python = device.python.take().unwrap_or_default();
@@ -235,6 +237,7 @@ impl PythonDriver {
             .as_ref()
             .ok_or_else(not_running_error)?
             .send(ToDriverKind::ResumeSetter(true), self.begin_by());
+        self.permissions.runs_setter = true;
         let response = self
             .await_response("a step of a long setter", self.device.timeout, &permit)
             .await;
@@ -507,11 +510,12 @@ impl PythonDriver {
         }
         .response()
         .await;
-        (
-            self.permissions.making_safe,
-            self.permissions.action_began,
-            self.permissions.refuses_sends,
-        ) = (None, None, false);
+
+        self.permissions.making_safe = None;
+        self.permissions.action_began = None;
+        self.permissions.refuses_sends = false;
+        self.permissions.runs_setter = false;
+
         let key = if operation == OPEN {
             "open_timeout"
         } else {
@@ -754,7 +758,13 @@ impl Driver for PythonDriver {
                 .iter()
                 .any(|(_, tag)| tag.stop.as_ref() == Some(&name));
         self.permissions.making_safe =
-            (is_stop || tag.is_safe(&request.value)).then(|| name.clone());
+            (is_stop || tag.is_safe(request.target())).then(|| name.clone());
+        if tag.action.is_none() {
+            self.permissions.runs_setter = true;
+            self.permissions
+                .last_writes
+                .insert(name.clone(), request.clone());
+        }
         if matches!(request.step, Some(ActionStep::Start(_))) {
             self.action_began = self.options.rules.applied();
         }

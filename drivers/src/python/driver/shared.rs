@@ -10,7 +10,7 @@
 //! A response that may be outstanding passes to the next device with the turn, so that device
 //! resynchronizes the link before it reads.
 
-use super::PythonDriver;
+use super::{PUSHED_SOURCE, PythonDriver};
 use crate::bus::{BusOptions, BusSpec, UnchangedDevices};
 use crate::clock::SystemClock;
 use crate::driver::{
@@ -236,8 +236,16 @@ impl Driver for PythonBus {
         outcome
     }
 
-    fn shortfall(&self, device: usize, _: usize) -> Option<Shortfall> {
-        self.members[device]
+    fn shortfall(&self, device: usize, tag: usize) -> Option<Shortfall> {
+        let member = &self.members[device];
+        let (_, spec) = &member.tags[tag];
+
+        // The report belongs to the getter that ran last, and a pushed tag has none.
+        if spec.source == PUSHED_SOURCE {
+            return None;
+        }
+
+        member
             .port
             .as_ref()?
             .unfinished_setter
