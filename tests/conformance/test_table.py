@@ -11,7 +11,7 @@ from harness import PROGRAM, ROOT
 from rig.drivers import DRIVERS, EXEMPT, Lacks
 from rules import RULES
 
-PAGE = ROOT / "docs/concepts/guarantees.md"
+PAGE = ROOT / "docs/reference/driver-conformance.md"
 BEGIN, END = (
     "<!-- Generated from tests/conformance by `make fix`. -->\n",
     "<!-- End of the generated table. -->\n",

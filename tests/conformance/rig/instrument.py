@@ -34,6 +34,7 @@ class Fault(Enum):
     REFUSES = auto()
     BUSY = auto()
     IGNORES = auto()  # Acknowledges a write, and does nothing.
+    RESETS = auto()  # Acknowledges a write, and falls back to 0.
     SLOW = auto()  # A move lasts until `end_move`.
 
 
@@ -90,6 +91,8 @@ class Instrument:
                 raise Refused(fault)
             if fault is Fault.IGNORES:
                 return
+            if fault is Fault.RESETS:
+                value = 0
             if name == "heater":
                 self.set(heater=value, power=value)
             elif name == "target":

@@ -8,6 +8,7 @@ from . import (
     failover,
     lost_setpoints,
     quality,
+    ramps,
     recording,
     safe,
     stop,
@@ -29,5 +30,6 @@ RULES = {
         edits,
         lost_setpoints,
         recording,
+        ramps,
     )
 }

@@ -21,6 +21,21 @@ def trip(device: Device) -> None:
 
 
 @check(ONE_NODE)
+def safe_action(device: Device) -> Steps:
+    """An action that is declared as safe is sent once"""
+    device.keys["tags"]["pulse"]["action"] = {"safe": True}
+    device.site.draft["interlocks"][device.door]["tags"].append(device.path("pulse"))
+    yield device.site.apply
+    device.expect_ready()
+
+    began = time.time()
+    device.trip()
+    device.expect_write("pulse", began)
+    device.await_polls()
+    assert device.instrument.written("pulse", began) == [1]
+
+
+@check(ONE_NODE)
 def unreadable_output(device: Device) -> None:
     """It arrives although the output and its readback are bad"""
     device.set("heater")

@@ -115,3 +115,24 @@ class Gauge(Readable):
         while Path(self.path).exists():
             time.sleep(0.05)
         return self.value + self.step
+
+
+class Supply(Drivable):
+    """It moves at `go`, and is busy until it reaches 0. It fails at a target below `floor`."""
+
+    value = Parameter("Current", FloatRange(), default=5)
+    target = Parameter("Target current", FloatRange(0, 10), default=5)
+    floor = Parameter("", FloatRange(), default=0, readonly=False)
+    largest_move = Parameter("", FloatRange(), default=0)
+    pollinterval = Parameter(export=False)
+
+    @Command()
+    def go(self) -> None:
+        """Starts the move"""
+        if self.target < self.floor:
+            self.status = ERROR, "the supply has tripped"
+            return
+
+        self.largest_move = max(self.largest_move, abs(self.target - self.value))
+        self.value = self.target
+        self.status = (BUSY, "ramping") if self.value else (IDLE, "")
