@@ -7,7 +7,7 @@ use crate::{map_enum, v1};
 use labkeeper_model::TagPath;
 use labkeeper_model::site::{
     Access, ActionSpec, AlarmSpec, ArraySpec, Done, ElementType, FormerName, Labels, Limits,
-    NoValueCodes, Recording, TagDisplay, TagSpec, Takeover, Verify, WordOrder,
+    NoValueCodes, Recording, SafeRamp, TagDisplay, TagSpec, Takeover, Verify, WordOrder,
 };
 use std::time::Duration;
 
@@ -36,6 +36,8 @@ impl From<&TagSpec> for v1::Tag {
             select,
             two_person,
             ramp_per_s,
+            safe_ramp,
+            ramp_interval,
             record,
             was,
             poll,
@@ -76,16 +78,21 @@ impl From<&TagSpec> for v1::Tag {
                      timeout,
                      parameters,
                      needs_value,
+                     safe,
                  }| v1::Action {
                     probe: text_or_empty(probe.as_ref()),
                     within_ms: within.map(millis),
                     timeout_ms: timeout.map(millis),
                     parameters: parameters.clone(),
                     needs_value: *needs_value,
+                    safe: *safe,
                 },
             ),
             select_ms: select.map(millis),
             ramp_per_s: *ramp_per_s,
+            safe_ramp_per_s: safe_ramp.and_then(SafeRamp::rate_per_s),
+            safe_immediate: *safe_ramp == Some(SafeRamp::Immediate),
+            ramp_interval_ms: ramp_interval.map(millis),
             record: recording_to_wire(*record),
             was: was
                 .iter()
@@ -163,11 +170,17 @@ impl TryFrom<v1::Tag> for TagSpec {
                         timeout: action.timeout_ms.map(Duration::from_millis),
                         parameters: action.parameters,
                         needs_value: action.needs_value,
+                        safe: action.safe,
                     })
                 })
                 .transpose()?,
             select: tag.select_ms.map(Duration::from_millis),
             ramp_per_s: tag.ramp_per_s,
+            safe_ramp: match tag.safe_ramp_per_s {
+                Some(rate) => Some(SafeRamp::PerSecond(rate)),
+                None => tag.safe_immediate.then_some(SafeRamp::Immediate),
+            },
+            ramp_interval: tag.ramp_interval_ms.map(Duration::from_millis),
             record: tag
                 .record
                 .map_or_else(|| Some(Recording::default()), recording),

@@ -3,8 +3,8 @@
 use labkeeper_model::site::{
     Access, ActionSpec, AlarmClass, AlarmKind, AlarmSpec, ConditionSpec, DeviceSpec, Fencing,
     FormerName, Guidance, HeaderSource, InterlockSpec, InterlockStage, Levels, Limits, MailSpec,
-    OnLeaseLoss, Priority, Recording, Register, RegisterSource, RouteSpec, SegmentSpec, SinkSpec,
-    SiteSpec, TagSpec, Takeover, ValueType, Verify, WordOrder,
+    OnLeaseLoss, Priority, Recording, Register, RegisterSource, RouteSpec, SafeRamp, SegmentSpec,
+    SinkSpec, SiteSpec, TagSpec, Takeover, ValueType, Verify, WordOrder,
 };
 use labkeeper_model::{Name, TagPath, Value};
 use labkeeper_proto::convert::ConvertError;
@@ -335,15 +335,24 @@ fn takeover_settings_round_trip() {
             timeout: Some(Duration::from_secs(120)),
             parameters: vec!["speed".to_owned()],
             needs_value: true,
+            safe: true,
         }),
         select: Some(Duration::from_secs(9)),
         ramp_per_s: Some(0.25),
+        ramp_interval: Some(Duration::from_secs(60)),
         was: vec![FormerName {
             tag: TagPath::parse("a/b/c").expect("a tag"),
             factor: Some(0.5),
         }],
         ..tag("holding:0", "f32")
     };
+    for safe_ramp in [SafeRamp::Immediate, SafeRamp::PerSecond(0.5)] {
+        let tag = TagSpec {
+            safe_ramp: Some(safe_ramp),
+            ..tag.clone()
+        };
+        assert_eq!(TagSpec::try_from(v1::Tag::from(&tag)), Ok(tag));
+    }
     for record in [
         None,
         Some(Recording::default()),

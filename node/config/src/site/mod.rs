@@ -4,6 +4,7 @@
 pub(crate) mod edit;
 pub(crate) mod pull;
 pub(crate) mod read;
+pub(crate) mod safety_warnings;
 pub(crate) mod schema;
 pub(crate) mod write;
 

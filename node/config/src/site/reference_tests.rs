@@ -79,6 +79,7 @@ fn type_name(format: &Format) -> String {
         Format::NoValueCodes => "boolean or list of numbers",
         Format::Poll => "`false` or duration",
         Format::Quirks => "string or list of strings",
+        Format::SafeRamp => "`\"immediate\"` or number",
         Format::Select => "boolean or duration",
         Format::Values => "value or list of values",
         Format::Writes => "boolean or secret",

@@ -6,7 +6,7 @@
 use super::write::{self, table::value};
 use labkeeper_model::NAME_LEN_MAX;
 use labkeeper_model::site::keys::{self, Case, Format, Key, Keys, Setting};
-use labkeeper_model::site::{AlarmKind, DriverKind, ElementType};
+use labkeeper_model::site::{AlarmKind, DriverKind, ElementType, SafeRamp};
 use serde_json::{Map, Value, json};
 
 const VALUE_TYPES: [&str; 11] = [
@@ -291,6 +291,7 @@ fn format(format: &Format, case: &Case, required: Required) -> Value {
         Format::Quirks => either(of(&Format::Text), list(&Format::Text)),
         Format::Register | Format::RegisterWithBase => string(REGISTER),
         Format::RegisterWithBits => string(&format!("{REGISTER}(\\.[0-9 ]+(-[0-9 ]+)?)?")),
+        Format::SafeRamp => either(of(&Format::Number), keywords(&[SafeRamp::IMMEDIATE])),
         Format::Select => either(of(&Format::Flag), of(&Format::Duration)),
         Format::TagType => {
             let arrays = ElementType::ALL.map(|element| format!("array({})", element.as_str()));

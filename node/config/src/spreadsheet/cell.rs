@@ -7,7 +7,7 @@
 use crate::site::write::duration;
 use crate::values::InvalidValue;
 use labkeeper_model::csv_escape::escape_cell;
-use labkeeper_model::site::ValueType;
+use labkeeper_model::site::{SafeRamp, ValueType};
 use std::time::Duration;
 use toml_edit::Value;
 
@@ -35,6 +35,8 @@ pub(super) enum CellType {
     Identifier,
     /// A float. For a scale, it may also be the table that names the exponent register.
     Number,
+    /// A float, or `immediate`.
+    Rate,
     /// A duration in seconds, or `false` for a key that can be turned off.
     Seconds,
     /// `true` or empty.
@@ -153,7 +155,12 @@ pub(super) fn decode(
             parse_toml(trimmed).map(Some)
         }
         CellType::Identifier => Ok(Some(trimmed.into())),
-        CellType::Number => number(trimmed, decimals).map(|number| Some(number.into())),
+        CellType::Rate if trimmed.eq_ignore_ascii_case(SafeRamp::IMMEDIATE) => {
+            Ok(Some(SafeRamp::IMMEDIATE.into()))
+        }
+        CellType::Number | CellType::Rate => {
+            number(trimmed, decimals).map(|number| Some(number.into()))
+        }
         CellType::Seconds if trimmed.eq_ignore_ascii_case("false") => Ok(Some(false.into())),
         CellType::Seconds => {
             parse_seconds(trimmed, decimals).map(|time| Some(duration(time).into()))
@@ -276,6 +283,21 @@ mod tests {
             .map(drop)
             .expect_err(cell)
             .message
+    }
+
+    #[test]
+    fn rate_is_a_number_or_immediate() {
+        for (cell, expected) in [("0,5", "0.5"), ("Immediate", "immediate")] {
+            let value = decode(
+                CellType::Rate,
+                cell,
+                ValueType::F32,
+                DecimalSeparator::Comma,
+            )
+            .expect("a rate")
+            .expect("not empty");
+            assert_eq!(encode(CellType::Rate, &value), expected);
+        }
     }
 
     #[test]

@@ -5,7 +5,9 @@
 //! stable interface, because users keep exported files and import them later.
 
 use super::CsvKind;
-use super::cell::CellType::{self, Action, Flag, Identifier, Number, Seconds, Text, Toml, Value};
+use super::cell::CellType::{
+    self, Action, Flag, Identifier, Number, Rate, Seconds, Text, Toml, Value,
+};
 
 /// The row's tag, as `segment/device/tag`.
 pub(super) const TAG: &str = "tag";
@@ -132,6 +134,8 @@ const TAGS: &[Column] = &[
     key("relative_tolerance", &["verify", "relative"], Number),
     key("stop_action", &["stop"], Identifier),
     key("done_tag", &["done"], Identifier),
+    key("safe_ramp_in_unit_per_s", &["safe_ramp"], Rate),
+    key("ramp_interval_s", &["ramp_interval"], Seconds),
 ];
 
 impl CsvKind {

@@ -103,7 +103,7 @@ fn detect_decimal_separator(kind: CsvKind, rows: &[Row]) -> DecimalSeparator {
     let has_numbers = |column: &&Column| {
         matches!(
             column.kind,
-            CellType::Number | CellType::Seconds | CellType::Value
+            CellType::Number | CellType::Rate | CellType::Seconds | CellType::Value
         )
     };
     DecimalSeparator::detect(rows.iter().flat_map(|row| {

@@ -3,4 +3,5 @@
 mod deploy;
 mod devices;
 mod liveness;
+mod safe_outputs;
 mod site_files;

@@ -111,16 +111,37 @@ impl TagSpec {
 
     /// Validates a client's value for a write and converts it to the tag's type. An integer becomes
     /// a float for a float tag, a whole float becomes an integer for an integer tag, and a label
-    /// becomes its code.
+    /// becomes its code. The limits do not apply to the safe value.
     ///
     /// # Errors
     /// Returns [`TagValueError`] if the tag is read-only, or if the value has the wrong type, is
     /// not finite, or is outside the limits or the range of the registers.
     pub fn accept(&self, value: &Value) -> Result<Value, TagValueError> {
+        self.accept_within_limits(value)
+            .or_else(|error| match self.accept_step(value) {
+                Ok(accepted) if self.is_safe(&accepted) => Ok(accepted),
+                _ => Err(error),
+            })
+    }
+
+    /// Like [`accept`](Self::accept), without the limits. A ramp can start or end outside them.
+    ///
+    /// # Errors
+    /// Fails like [`accept`](Self::accept), but never with [`TagValueError::OutOfLimits`].
+    pub fn accept_step(&self, value: &Value) -> Result<Value, TagValueError> {
+        self.accept_with(value, None)
+    }
+
+    /// Like [`accept`](Self::accept), without the exemption of the safe value.
+    pub(super) fn accept_within_limits(&self, value: &Value) -> Result<Value, TagValueError> {
+        self.accept_with(value, self.limits)
+    }
+
+    fn accept_with(&self, value: &Value, limits: Option<Limits>) -> Result<Value, TagValueError> {
         if !self.access.is_writable() {
             return Err(TagValueError::ReadOnly);
         }
-        match self.coerce(value)? {
+        match self.coerce_with(value, limits)? {
             Value::Text(text)
                 if self.source.line().is_some()
                     && text.contains(|c: char| c == ';' || c.is_control()) =>
@@ -132,11 +153,15 @@ impl TagSpec {
     }
 
     /// Converts a value to the tag's type, even if the tag is read-only. The result can be compared
-    /// with a reading.
+    /// with a reading. The limits also apply to the safe value.
     ///
     /// # Errors
     /// Fails like [`accept`](Self::accept), but never with [`TagValueError::ReadOnly`].
     pub fn coerce(&self, value: &Value) -> Result<Value, TagValueError> {
+        self.coerce_with(value, self.limits)
+    }
+
+    fn coerce_with(&self, value: &Value, limits: Option<Limits>) -> Result<Value, TagValueError> {
         let wrong_type = TagValueError::WrongType {
             expected: self.value_type,
             got: value.kind(),
@@ -157,10 +182,10 @@ impl TagSpec {
             }
             (ValueType::Text(max), Value::Text(_)) => Err(TagValueError::TooLong { max }),
             (_, Value::Text(label)) if !self.labels.is_empty() => {
-                self.coerce(&Value::I64(self.code_of(label)?))
+                self.coerce_with(&Value::I64(self.code_of(label)?), limits)
             }
             (kind, _) if kind.is_number() => {
-                self.accept_number(value, value.as_f64().ok_or(wrong_type)?)
+                self.accept_number(value, value.as_f64().ok_or(wrong_type)?, limits)
             }
             _ => Err(wrong_type),
         }
@@ -183,11 +208,16 @@ impl TagSpec {
         })
     }
 
-    fn accept_number(&self, value: &Value, number: f64) -> Result<Value, TagValueError> {
+    fn accept_number(
+        &self,
+        value: &Value,
+        number: f64,
+        limits: Option<Limits>,
+    ) -> Result<Value, TagValueError> {
         if !number.is_finite() {
             return Err(TagValueError::NotFinite);
         }
-        if let Some(limits) = self.limits.filter(|l| number < l.min || number > l.max) {
+        if let Some(limits) = limits.filter(|l| number < l.min || number > l.max) {
             return Err(TagValueError::OutOfLimits { limits });
         }
         let (min, max) = self.engineering_range();
@@ -263,24 +293,18 @@ impl TagSpec {
         Some(sent * self.scale + self.offset)
     }
 
-    /// Returns whether an accepted value is the tag's safe value. Any operator may set the safe
-    /// value at any time.
+    /// Returns the key `safe` in the tag's type.
     #[must_use]
-    pub fn is_safe(&self, accepted: &Value) -> bool {
-        self.safe
-            .as_ref()
-            .is_some_and(|safe| self.accept(safe).as_ref() == Ok(accepted))
+    pub fn safe_value(&self) -> Option<Value> {
+        self.accept_step(self.safe.as_ref()?).ok()
     }
 
-    /// Returns the ramp rate in units per second: the requested rate, capped at the configured one.
-    /// `None` means that the setpoint is written in one step.
+    /// Returns whether an accepted value is the tag's safe value, or runs it as a safe action. Any
+    /// operator may send it at any time.
     #[must_use]
-    pub fn ramp_rate(&self, requested_per_s: Option<f64>) -> Option<f64> {
-        let rates = [requested_per_s, self.ramp_per_s]
-            .into_iter()
-            .flatten()
-            .filter(|rate| rate.is_finite() && *rate > 0.0);
-        rates.min_by(f64::total_cmp)
+    pub fn is_safe(&self, accepted: &Value) -> bool {
+        let safe = self.safe_value().or_else(|| self.safe_action_value());
+        safe.as_ref() == Some(accepted)
     }
 
     /// Returns the smallest and largest value that the registers can hold, in the tag's unit.

@@ -19,6 +19,7 @@ mod motion;
 mod mqtt;
 mod notify;
 mod python;
+mod ramp;
 pub(super) mod safeguards;
 mod sink;
 pub(super) mod tag;
@@ -90,22 +91,38 @@ pub enum UnitSharing {
     Shared,
 }
 
+/// Whether a tag's `limits` apply to its safe value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SafeLimits {
+    /// The safe value must be within the limits. This is the rule below feature level 5.
+    Enforced,
+    /// The safe value may be outside the limits, such as 0 for a supply that works from 10 A.
+    #[default]
+    Exempt,
+}
+
 /// Returns all errors and warnings of a configuration, in key order.
 #[must_use]
 pub fn check(site: &SiteSpec) -> Vec<Problem> {
-    check_with(site, UnitSharing::Shared, true)
+    check_with(site, UnitSharing::Shared, true, SafeLimits::Exempt)
 }
 
 /// Like [`check`], with the rules that depend on the feature level. With `has_stops`, a stop action
 /// can replace a safe value, an OPC UA method can have a timeout, and Python drivers can share a
 /// link. All of these came with level 4.
 #[must_use]
-pub fn check_with(site: &SiteSpec, sharing: UnitSharing, has_stops: bool) -> Vec<Problem> {
+pub fn check_with(
+    site: &SiteSpec,
+    sharing: UnitSharing,
+    has_stops: bool,
+    safe_limits: SafeLimits,
+) -> Vec<Problem> {
     let mut findings = Findings::default();
     (
         findings.allows_method_timeouts,
         findings.allows_shared_links,
     ) = (has_stops, has_stops);
+    findings.safe_limits = safe_limits;
     findings.check_text_len("site", "name", &site.name);
     display::check_timezone(&mut findings, &site.timezone);
     if let Some(failback) = site

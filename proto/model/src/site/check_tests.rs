@@ -246,7 +246,7 @@ fn unit_is_shared_only_within_a_segment_and_from_level_2() {
     site.devices
         .insert(name("chiller-3"), second_device.clone());
     assert_eq!(errors(&site), [""; 0]);
-    let message = check_with(&site, UnitSharing::Exclusive, false)[0]
+    let message = check_with(&site, UnitSharing::Exclusive, false, SafeLimits::Enforced)[0]
         .message
         .to_string();
     assert_eq!(

@@ -202,8 +202,8 @@ keys! {
         pub alive: Option<Alive> => "alive": alive(),
         /// The owner's [behaviour when it cannot renew its
         /// lease](../../concepts/fencing.md#behaviour-on-lease-loss). `hold` writes nothing. `safe`
-        /// sends each tag's stop action and `safe` value. `stop_polling` writes nothing and relies
-        /// on the watchdog.
+        /// sends each tag's stop action and `safe` value, and each safe action. `stop_polling`
+        /// writes nothing and relies on the watchdog.
         pub on_lease_loss: OnLeaseLoss => "on_lease_loss": keyword(OnLeaseLoss::KEYWORDS),
         /// If true, only the holder of a [control lock](../../concepts/commands.md#control-locks)
         /// can write to the device.

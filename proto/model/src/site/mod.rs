@@ -21,6 +21,7 @@ mod motion;
 mod mqtt;
 mod notify;
 mod python;
+mod ramp;
 mod register;
 mod renames;
 mod secret;
@@ -38,7 +39,9 @@ mod variable;
 pub use accept::TagValueError;
 pub use alarm::{AlarmClass, AlarmKind, AlarmSpec, Guidance, Levels, Priority};
 pub use array::{ArraySpec, ElementType};
-pub use check::{ELECTION_DEFAULT, Problem, Severity, TAGS_MAX, UnitSharing, check, check_with};
+pub use check::{
+    ELECTION_DEFAULT, Problem, SafeLimits, Severity, TAGS_MAX, UnitSharing, check, check_with,
+};
 pub use codes::{Labels, NoValueCodes};
 pub use device::{Alive, DeviceSpec, DriverKind, Heartbeat, OnLeaseLoss};
 pub use display::TagDisplay;
@@ -54,6 +57,7 @@ pub use mqtt::{
 };
 pub use notify::{HeaderSource, MailSpec, RouteSpec, Webhook};
 pub use python::{PythonLink, PythonOptions};
+pub use ramp::SafeRamp;
 pub use register::{Register, Table, ValueType, WordOrder};
 pub use renames::{Rename, Renames};
 pub use sink::SinkSpec;

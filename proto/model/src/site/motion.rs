@@ -54,12 +54,21 @@ impl TagSpec {
         self.action.as_ref().filter(|action| {
             action.timeout.is_none() && !action.needs_value && self.select.is_none()
         })?;
-        self.accept(&if self.value_type == ValueType::Bool {
+        self.accept_within_limits(&if self.value_type == ValueType::Bool {
             Value::Bool(true)
         } else {
             Value::U64(1)
         })
         .ok()
+    }
+
+    /// Returns the value that a trip sends, if this tag is a safe action.
+    #[must_use]
+    pub fn safe_action_value(&self) -> Option<Value> {
+        if !self.action.as_ref()?.safe {
+            return None;
+        }
+        self.stop_value()
     }
 
     /// Returns the SECoP module whose `target` this tag sets, unless the tag names its own stop

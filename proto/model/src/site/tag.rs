@@ -2,8 +2,8 @@
 
 use super::keys::kinds::*;
 use super::{
-    AlarmSpec, ArraySpec, Done, Labels, NoValueCodes, Register, Source, Sparse, TagDisplay,
-    ValueType, alarm, array, check, codes, display, motion, source,
+    AlarmSpec, ArraySpec, Done, Labels, NoValueCodes, Register, SafeRamp, Source, Sparse,
+    TagDisplay, ValueType, alarm, array, check, codes, display, motion, ramp, source,
 };
 use crate::{Name, TagPath, Value};
 use std::time::Duration;
@@ -114,6 +114,8 @@ keys! {
         /// Rejects a run without a value, which otherwise writes true or 1. An import sets it for a
         /// method or a command that has an argument.
         pub needs_value: bool => "needs_value": flag(),
+        /// Makes this a [safe action](tags.md#safe-actions), which a trip sends.
+        pub safe: bool => "safe": flag(),
     }
 }
 
@@ -185,8 +187,8 @@ keys! {
         /// The smallest change that is sent to clients, in the tag's unit. It does not affect the
         /// history, interlocks, alarms or computed tags.
         pub deadband: f64 => "deadband": number().not_negative(),
-        /// A setpoint outside this [range](tags.md#ranges) is refused. Default: the range of the
-        /// type
+        /// A setpoint outside this [range](tags.md#ranges) is refused, except the safe value.
+        /// Default: the range of the type
         pub limits: Option<Limits> => "limits": table(&RANGE),
         /// The [verification](tags.md#verification) of a write. Default: reads the tag itself back
         pub verify: Option<Verify> => "verify": table(&VERIFY),
@@ -226,6 +228,12 @@ keys! {
         /// The maximum rate at which a setpoint is [approached](../../concepts/commands.md#ramps),
         /// in units per second.
         pub ramp_per_s: Option<f64> => "ramp": number().not_negative(),
+        /// The [rate of every move to the safe value](tags.md#rate-of-the-safe-value), in units per
+        /// second. `"immediate"` writes it in one step.
+        pub safe_ramp: Option<SafeRamp> => "safe_ramp": ramp::safe_ramp(),
+        /// The interval between the [writes of a ramp](tags.md#writes-of-a-ramp). It never delays
+        /// the safe value. Default: the device's `poll`, within 100 ms to 1 s
+        pub ramp_interval: Option<Duration> => "ramp_interval": duration().between(ramp::STEP_INTERVAL_MIN, INTERVAL_MAX),
         // `None` disables recording.
         /// `false` records nothing. A table sets `every` and `deadband`.
         pub record: Option<Recording> = Some(Recording::default()) => "record": flag_or_table(&RECORD),

@@ -322,6 +322,12 @@ fn diff_covers_all_fields_of_devices_and_tags() {
         ("tags.setpoint.select: none -> 10s", |_, t| {
             t.select = Some(TagSpec::SELECT_DEFAULT)
         }),
+        ("tags.setpoint.safe_ramp: none -> immediate", |_, t| {
+            t.safe_ramp = Some(labkeeper_model::site::SafeRamp::Immediate)
+        }),
+        ("tags.setpoint.ramp_interval: none -> 5s", |_, t| {
+            t.ramp_interval = Some(Duration::from_secs(5))
+        }),
         ("tags.setpoint.ramp: none -> 0.5", |_, t| {
             t.ramp_per_s = Some(0.5)
         }),

@@ -1,4 +1,4 @@
-//! Adapts a site configuration to a site below feature level 4. The module does no I/O.
+//! Adapts a site configuration to an older feature level. The module does no I/O.
 //!
 //! Imports and `driver wrap` do not know the site's level, so the keys that they generate are left
 //! out with a warning. Other keys of level 4 are refused here, because a node of an older version
@@ -12,6 +12,36 @@ use labkeeper_proto::v1;
 
 /// The lowest feature level that needs no adaptation.
 pub(super) const LEVEL_UNCHANGED: u32 = 4;
+
+/// The feature level of `safe_ramp`, `ramp_interval` and safe actions.
+const LEVEL_SAFE_OUTPUTS: u32 = 5;
+
+/// Refuses the keys of level 5 at a lower level. A node of version 0.4 would drop them silently,
+/// and a trip would then ignore a declared rate.
+///
+/// # Errors
+/// Fails at the first such key.
+pub(super) fn check_level_5_keys(site: &SiteSpec, level: u32) -> Result<(), CliError> {
+    if level >= LEVEL_SAFE_OUTPUTS {
+        return Ok(());
+    }
+
+    for (path, _, tag) in site.tags() {
+        let key = if tag.safe_ramp.is_some() {
+            "safe_ramp"
+        } else if tag.ramp_interval.is_some() {
+            "ramp_interval"
+        } else if tag.safe_action_value().is_some() {
+            "action.safe"
+        } else {
+            continue;
+        };
+
+        let message = format!("{key} of {path} requires feature level {LEVEL_SAFE_OUTPUTS}");
+        return Err(CliError::failed(ErrorCode::LevelNeeded, message));
+    }
+    Ok(())
+}
 
 /// Removes the generated keys of level 4, and returns a warning for each changed device.
 ///

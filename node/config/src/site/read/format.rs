@@ -4,7 +4,8 @@ use super::{display, source};
 use crate::values::{self, InvalidValue};
 use labkeeper_model::site::keys::{Case, Format, Keys, Setting};
 use labkeeper_model::site::{
-    ArraySpec, DriverKind, Fencing, Network, PythonLink, RegisterSource, RouteSpec, ValueType,
+    ArraySpec, DriverKind, Fencing, Network, PythonLink, RegisterSource, RouteSpec, SafeRamp,
+    ValueType,
 };
 use labkeeper_model::{TagPath, Value};
 use std::collections::BTreeSet;
@@ -50,6 +51,11 @@ pub(super) fn parse(format: &Format, value: &DeValue<'_>, case: &Case) -> Parsed
         Format::Failback if value.as_str() == Some("off") => Ok(Setting::word("off")),
         Format::Failback => parse(&Format::Duration, value, case)
             .map_err(|error| error.with_remedy("write it like \"30s\", or \"off\"")),
+        Format::SafeRamp if value.as_str() == Some(SafeRamp::IMMEDIATE) => {
+            Ok(Setting::word(SafeRamp::IMMEDIATE))
+        }
+        Format::SafeRamp => parse(&Format::Number, value, case)
+            .map_err(|error| error.with_remedy("write it like 0.5, or \"immediate\"")),
         Format::Select | Format::NoValueCodes | Format::Writes if let Some(flag) = flag => Ok(flag),
         Format::Select => parse(&Format::Duration, value, case)
             .map_err(|error| error.with_remedy("write it like \"30s\", or true")),

@@ -17,6 +17,7 @@ mod table;
 mod tag;
 mod warnings;
 
+use super::safety_warnings::safety_warnings;
 use crate::encoding::read_text;
 use crate::finding::{ConfigError, Finding};
 use crate::source::{Table, TomlSource};
@@ -141,6 +142,7 @@ fn check_whole_site(source: &TomlSource<'_>, site: &SiteSpec, extra_problems: Ve
         .into_iter()
         .chain(expressions)
         .chain(warnings::warnings(site))
+        .chain(safety_warnings(site))
         .chain(former_names::check(site))
         .chain(extra_problems)
     {

@@ -1,6 +1,7 @@
 //! Finds device settings that are valid but rarely intended. The warnings are for the author of the
 //! site file. Nodes do not check them.
 
+use crate::site::safety_warnings::TAKEOVER;
 use labkeeper_expression::{Expression, Formula};
 use labkeeper_model::msg;
 use labkeeper_model::site::{
@@ -13,9 +14,6 @@ use std::time::Duration;
 /// The longest string that one Modbus request can write, in bytes. A request holds 123 registers of
 /// two bytes each.
 const WRITABLE_TEXT_LEN_MAX: u16 = 246;
-/// The usual duration of a takeover. It counts towards the `max_age` of an interlock in another
-/// segment.
-const TAKEOVER: Duration = Duration::from_secs(2);
 
 /// Returns the warnings about the device settings of a site.
 pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {

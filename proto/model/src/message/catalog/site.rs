@@ -429,7 +429,21 @@ messages! {
     not_for_python_driver() "does not apply to the driver python";
     return_scaled_value() "have the method return the value in its unit, or None";
 
+    // ramp
+    give_rate_or_immediate() "give units per second above 0, or \"immediate\"";
+    safe_ramp_outlasts_lease() "on_lease_loss = \"safe\" cannot keep this rate, because the lease ends before a ramp does";
+    hold_or_ramp_in_device() "choose on_lease_loss = \"hold\", or let the device limit the rate and write safe_ramp = \"immediate\"";
+    safe_ramp_has_no_position() "the rate cannot be kept, because the tag's position cannot be read";
+    make_position_readable() "set access = \"rw\", or add verify with a numeric readback";
+    safe_ramp_leaves_valid_range() "the ramp would lose its position, because the safe value is outside the valid range of the readings";
+    safe_ramp_position_lags() "a readback that lags cannot show where this tag is set, so a ramp from it could raise the output";
+    read_tag_or_shorten_timeout(limit) "set access = \"rw\", or choose a readback that follows within a verify timeout of {limit}";
+    widen_valid_range() "widen valid to include the safe value";
+
     // safeguards
+    invalid_safe_action() "a trip cannot send this action";
+    simplify_safe_action() "choose an action that accepts true or 1, and has no select, timeout or needs_value";
+    safe_action_with_safe_value() "the tag would have two safe values, because a safe action is sent with true or 1";
     group_is_empty() "the group is empty";
     name_devices_or_remove() "name its devices, or remove it";
     unknown_group_device(device) "there is no device {device}";

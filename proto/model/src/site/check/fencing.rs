@@ -31,10 +31,9 @@ pub(super) fn check(findings: &mut Findings, device: &DeviceSpec) {
     check_watchdog(findings, device);
     check_dangerous_tags(findings, device);
     if device.on_lease_loss == OnLeaseLoss::Safe
-        && device
-            .tags
-            .values()
-            .all(|tag| tag.safe.is_none() && tag.stop.is_none())
+        && device.tags.values().all(|tag| {
+            tag.safe.is_none() && tag.stop.is_none() && tag.safe_action_value().is_none()
+        })
     {
         findings.error(
             &["on_lease_loss"],

@@ -243,8 +243,13 @@ fn safe_value_must_be_accepted_by_the_tag() {
         [""; 0]
     );
     assert_eq!(safe_value_errors(None, Takeover::Safe), ["tags.t.takeover"]);
+    assert_eq!(
+        safe_value_errors(Some(Value::I64(4)), Takeover::Safe),
+        [""; 0],
+        "the limits do not apply"
+    );
     for bad in [
-        Value::I64(4),
+        Value::I64(-4),
         Value::Bool(true),
         Value::F64(5.5),
         Value::F64(f64::NAN),

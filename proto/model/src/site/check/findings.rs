@@ -1,6 +1,6 @@
 //! Collects the problems that validation finds, each with the path of its configuration key.
 
-use super::{Problem, Severity};
+use super::{Problem, SafeLimits, Severity};
 use crate::{Message, msg};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -18,6 +18,7 @@ pub(super) struct Findings {
     pub(super) allows_method_timeouts: bool,
     /// Whether Python drivers may share a link.
     pub(super) allows_shared_links: bool,
+    pub(super) safe_limits: SafeLimits,
 }
 
 impl Findings {

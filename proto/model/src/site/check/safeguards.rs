@@ -162,6 +162,9 @@ pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag
             );
         }
         check_method(findings, device, tag, action);
+        if action.safe {
+            check_safe_action(findings, tag);
+        }
     }
     if tag.two_person && tag.select.is_none() {
         findings.error(
@@ -193,6 +196,23 @@ pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag
                 msg!(give_units_per_second_above_zero),
             );
         }
+    }
+}
+
+fn check_safe_action(findings: &mut Findings, tag: &TagSpec) {
+    if tag.safe_action_value().is_none() {
+        findings.error(
+            &["action", "safe"],
+            msg!(invalid_safe_action),
+            msg!(simplify_safe_action),
+        );
+    }
+    if tag.safe.is_some() {
+        findings.error(
+            &["safe"],
+            msg!(safe_action_with_safe_value),
+            msg!(remove_it),
+        );
     }
 }
 

@@ -3,7 +3,8 @@
 //! Conflicts between tags are checked with the device.
 
 use super::{
-    Findings, INTERVAL_MAX, POLL_MIN, alarm, array, codes, display, driver, motion, safeguards,
+    Findings, INTERVAL_MAX, POLL_MIN, SafeLimits, alarm, array, codes, display, driver, motion,
+    ramp, safeguards,
 };
 use crate::message::Argument;
 use crate::site::{DeviceSpec, SiteSpec, TagSpec, Takeover, Verify};
@@ -53,6 +54,7 @@ pub(super) fn check(
         }
     }
     safeguards::check_tag(findings, device, tag);
+    ramp::check_tag(findings, device, tag);
 }
 
 fn check_verify(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, verify: &Verify) {
@@ -124,7 +126,11 @@ fn check_safe(findings: &mut Findings, tag: &TagSpec) {
             );
         }
         Some(safe) => {
-            if let Err(error) = tag.accept(safe) {
+            let accepted = match findings.safe_limits {
+                SafeLimits::Enforced => tag.accept_within_limits(safe),
+                SafeLimits::Exempt => tag.accept_step(safe),
+            };
+            if let Err(error) = accepted {
                 findings.error(
                     &["safe"],
                     error.to_message(),

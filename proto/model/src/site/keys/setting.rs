@@ -128,6 +128,7 @@ pub enum Format {
     RegisterWithBase,
     /// The same, with optional bits.
     RegisterWithBits,
+    SafeRamp,
     Select,
     TagType,
     TimeZone,

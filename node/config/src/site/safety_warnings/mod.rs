@@ -1,0 +1,36 @@
+//! Finds protections that are valid, but would not work as their author expects.
+//!
+//! The state machine does not run these checks. Its rejection of a site lists the warnings too, and
+//! must be the same in every version.
+
+mod inputs;
+mod outputs;
+
+use labkeeper_model::site::{Problem, Severity, SiteSpec};
+use std::time::Duration;
+
+/// The usual duration of a takeover. It counts towards the `max_age` of an interlock in another
+/// segment.
+pub(super) const TAKEOVER: Duration = Duration::from_secs(2);
+
+/// Returns the warnings about a site's interlocks and safe values. The site need not be valid.
+#[must_use]
+pub fn safety_warnings(site: &SiteSpec) -> Vec<Problem> {
+    let mut warnings = outputs::ignored_ramps(site);
+    warnings.extend(outputs::ramps_outside_limits(site));
+
+    for (name, interlock) in &site.interlocks {
+        warnings.extend(inputs::trips_by_itself(site, name, interlock));
+        warnings.extend(outputs::sends_nothing(site, name, interlock));
+    }
+    warnings
+}
+
+fn warning(path: &[&str], message: &str, remedy: &str) -> Problem {
+    Problem {
+        severity: Severity::Warning,
+        path: path.iter().map(|key| (*key).to_owned()).collect(),
+        message: message.into(),
+        remedy: remedy.into(),
+    }
+}
