@@ -5,7 +5,7 @@ use crate::commit::{ProposalSlot, Proposals};
 use crate::error::ApiError;
 use crate::services::Services;
 use crate::timeouts::COMMIT_TIMEOUT;
-use crate::{arguments, request, wire};
+use crate::{arguments, ramp_writes, request, wire};
 use labkeeper_expression::Unit;
 use labkeeper_host::clock;
 use labkeeper_machine::log_command::LogCommand;
@@ -30,8 +30,12 @@ pub async fn set(
     services: &Services,
     request: v1::SetSetpointRequest,
 ) -> Result<v1::SetSetpointResponse, ApiError> {
+    let command = services.commands.set(request).await?;
+    let id = request::id(&command.id)?;
+
     Ok(v1::SetSetpointResponse {
-        command: Some(services.commands.set(request).await?),
+        command: Some(command),
+        ramp_writes: ramp_writes::remaining(&services.tags, &id),
     })
 }
 

@@ -46,6 +46,7 @@ pub mod outage;
 mod pagination;
 pub mod presets;
 pub mod ramp;
+mod ramp_writes;
 pub mod recovery;
 mod replace;
 pub mod request;

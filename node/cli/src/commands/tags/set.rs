@@ -15,6 +15,10 @@ use labkeeper_model::{CommandState, ErrorCode, WaitLevel};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use std::io::IsTerminal as _;
+use std::sync::Once;
+
+/// A ramp with more writes gets a note. It takes 1 % of a memory that lasts for 100,000 writes.
+const SHORT_RAMP_WRITES_MAX: u64 = 1_000;
 
 /// Set a tag's setpoint
 ///
@@ -165,18 +169,33 @@ pub(crate) async fn send(
         tag: request.tag.clone(),
         value: request.value.clone(),
     };
+    let wear_note = Once::new();
     let call = async |channel, wait_ms_max| {
         let attempt = v1::SetSetpointRequest {
             wait_ms_max,
             ..request.clone()
         };
-        Ok(CommandServiceClient::new(channel)
+        let response = CommandServiceClient::new(channel)
             .set_setpoint(attempt)
             .await?
-            .into_inner()
-            .command)
+            .into_inner();
+
+        if let Some(text) = response.ramp_writes.and_then(describe_wear) {
+            wear_note.call_once(|| note(text));
+        }
+        Ok(response.command)
     };
     outcome::send(client, &requested, level, call).await
+}
+
+/// Returns the note about the writes of a long ramp.
+fn describe_wear(writes: u64) -> Option<String> {
+    if writes <= SHORT_RAMP_WRITES_MAX {
+        return None;
+    }
+    Some(format!(
+        "this ramp takes about {writes} writes; if they wear out the device's memory, lengthen the tag's ramp_interval, which applies to every target but the safe value"
+    ))
 }
 
 #[cfg(test)]

@@ -49,6 +49,7 @@ async fn outcome_json_keys_are_stable() {
     let fake = FakeNode::start().await;
     fake.on_set_setpoint(|_| {
         Ok(v1::SetSetpointResponse {
+            ramp_writes: None,
             command: Some(command(CommandState::Committed)),
         })
     });
@@ -83,6 +84,7 @@ async fn command_is_retried_with_the_same_id_until_the_wait_level() {
             CommandState::Verified
         };
         Ok(v1::SetSetpointResponse {
+            ramp_writes: None,
             command: Some(command(state)),
         })
     });
@@ -113,6 +115,7 @@ async fn rejection_code_appears_in_json_and_in_the_error() {
     };
     fake.on_set_setpoint(move |_| {
         Ok(v1::SetSetpointResponse {
+            ramp_writes: None,
             command: Some(v1::Command {
                 error: Some(error.clone()),
                 ..command(CommandState::Rejected)
@@ -135,6 +138,7 @@ async fn wait_timeout_is_an_error_and_reports_the_last_state() {
     let fake = FakeNode::start().await;
     fake.on_set_setpoint(|_| {
         Ok(v1::SetSetpointResponse {
+            ramp_writes: None,
             command: Some(command(CommandState::Committed)),
         })
     });
@@ -171,6 +175,7 @@ async fn superseded_command_still_counts_as_committed() {
     };
     fake.on_set_setpoint(move |_| {
         Ok(v1::SetSetpointResponse {
+            ramp_writes: None,
             command: Some(superseded.clone()),
         })
     });
@@ -271,4 +276,12 @@ fn default_actor_has_a_user_and_a_host() {
         "{}",
         whoami()
     );
+}
+
+#[test]
+fn only_a_long_ramp_gets_a_note_about_its_writes() {
+    assert_eq!(describe_wear(1_000), None);
+
+    let text = describe_wear(6_480).expect("a note");
+    assert!(text.contains("6480 writes") && text.contains("ramp_interval"));
 }
