@@ -6,8 +6,9 @@ import tomllib
 import pytest
 from rigging import HEAD
 
+from labkeeper.driver import Driver, action
 from labkeeper.driver._port import ConfigError
-from labkeeper.driver._site_file import remove_table, update_site
+from labkeeper.driver._site_file import remove_table, tags, update_site
 
 
 def merged(before, in_site, in_class):
@@ -40,6 +41,20 @@ def test_limits_follow_the_class_unless_they_are_edited_and_a_narrowed_bound_alw
     keys, [note] = merged(limits(before), limits(in_site), limits(in_class))
     assert keys == limits(expected)
     assert ("stays" if expected == in_site else "changes from") in note
+
+
+def test_class_can_declare_a_safe_action() -> None:
+    class Pump(Driver):
+        @action(action={"safe": True})
+        def off(self) -> None:
+            pass
+
+    assert tags(Pump)["off"]["action"] == {"safe": True}
+
+
+def test_action_that_the_site_has_declared_safe_stays_safe() -> None:
+    keys, _ = merged({"action": True}, {"action": {"safe": True}}, {"action": True})
+    assert keys["action"] == {"safe": True}
 
 
 def test_limits_that_exclude_each_other_are_refused():

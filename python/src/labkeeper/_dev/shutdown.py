@@ -36,6 +36,10 @@ def bring_to_rest(lab: Lab, cli: Cli) -> bool:
         for name, keys in devices.items()
         for tag, table in keys.get("tags", {}).items()
     }
+    for table in filter(_is_safe_action, tags.values()):
+        # It is then sent like an action that has a safe value.
+        table["safe"] = True if table["type"] == "bool" else 1
+
     results = []
     for name, keys in devices.items():
         if keys.get("link") == "none" and keys.get("tags", {}).keys() >= {
@@ -114,6 +118,16 @@ def _stop_runs(lab: Lab, program: str) -> None:
         lab.until(f"{program}/state", lambda state: state != "running", timeout=CLEANUP_S)
 
 
+def _is_safe_action(table: dict[str, Any]) -> bool:
+    action = table.get("action")
+    return isinstance(action, dict) and bool(action.get("safe"))
+
+
+def _is_slow_to_become_safe(table: dict[str, Any]) -> bool:
+    rate = table.get("safe_ramp", table.get("ramp"))
+    return "done" in table or rate not in (None, "immediate")
+
+
 def _write_safe_values(lab: Lab, tags: dict[str, dict[str, Any]]) -> list[bool]:
     """Commits all values before it waits for the first, so that a ramp or a dead instrument does
     not delay the others.
@@ -132,7 +146,7 @@ def _write_safe_values(lab: Lab, tags: dict[str, dict[str, Any]]) -> list[bool]:
     }
     results = {tag: _attempt(failure.format(tag), write) for tag, write in writes.items()}
     for tag in filter(results.get, tags):
-        if is_long := bool(tags[tag].keys() & {"ramp", "done"}):
+        if is_long := _is_slow_to_become_safe(tags[tag]):
             say(f"{tag} is moving to its safe value; Ctrl-C ends the wait")
         # A long setter is written after its first step, and would end with the node.
         wait = partial(

@@ -7,7 +7,7 @@ import contextlib
 import difflib
 import tomllib
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, TypedDict
+from typing import Any, Literal, TypedDict
 
 from ._port import ConfigError
 
@@ -44,7 +44,9 @@ class TagKeys(TypedDict, total=False):
     stop: str
     done: str | Mapping[str, Any]
     ramp: float
+    ramp_interval: str
     safe: bool | int | float | str
+    safe_ramp: float | Literal["immediate"]
     takeover: str
     dangerous: bool
     setpoint_alarm: bool

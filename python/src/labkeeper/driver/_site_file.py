@@ -56,6 +56,9 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
             action_keys: Keys = {
                 key: keys.pop(key) for key in ("probe", "within", "timeout") if key in keys
             }
+            # The keyword `safe` is the tag's safe value, so a safe action is declared in a table.
+            if isinstance(declared := keys.get("action"), dict) and declared.get("safe"):
+                action_keys["safe"] = True
             # A selection and a safe value cover only the tag's value, and a node cannot map a named
             # argument to a bool value.
             if member.parameters.names and not (
@@ -306,9 +309,9 @@ def update_site(
                 table if isinstance(table, dict) else {}
                 for table in (action, old_class.get("action"))
             )
-            preserved = (
-                ("timeout", "needs_value", "within") if action else ("timeout", "needs_value")
-            )
+            preserved = ["timeout", "needs_value", "safe"]
+            if action:
+                preserved.append("within")
             keys["action"] = {
                 key: before[key] for key in preserved if key in before and key not in declared
             } | action or True
