@@ -137,7 +137,11 @@ export function kindOf(type: string, config: Pick<TagConfig, 'action'> | undefin
  * except a ramp, which a new target replaces.
  */
 export function canStart(reading: TagReading, flow: Flow | undefined): boolean {
-  if (!takesSetpoint(reading)) return false;
+  return takesSetpoint(reading) && canStartSafe(reading, flow);
+}
+
+/** Like `canStart`, for the safe value or a safe action, which pass a write hold. */
+export function canStartSafe(reading: TagReading, flow: Flow | undefined): boolean {
   return !flow || (flow.stage === 'sent' && (flow.finished || isRampActive(reading.ramp)));
 }
 

@@ -17,6 +17,7 @@ import {
   applyUpdate,
   isSelecting,
   canStart,
+  canStartSafe,
   needsSelection,
   review,
   select,
@@ -151,6 +152,7 @@ describe('a draft cannot begin', () => {
   it('while a command is in flight, except for a ramp', () => {
     const sent = confirm(review(edit(begin(reading()), { text: '5' })), CONTEXT);
     expect(canStart(reading(), sent)).toBe(false);
+    expect(canStartSafe(reading({ hold: {} }), undefined)).toBe(true);
     expect(canStart(reading({ ramp: { state: RampState.HELD } }), sent)).toBe(true);
     expect(canStart(reading({ ramp: { state: RampState.DONE } }), sent)).toBe(false);
   });

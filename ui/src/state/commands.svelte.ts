@@ -15,6 +15,7 @@ import {
   applyUpdate,
   isSelecting,
   canStart,
+  canStartSafe,
   review,
   select,
   applySelection,
@@ -102,13 +103,22 @@ export class Commands implements StatePart {
   }
 
   /**
-   * Goes straight to review for a switch state, the safe value or an action. Without `text`, uses
-   * the draft's default.
+   * Goes straight to review for a switch state or an action. Without `text`, uses the draft's
+   * default.
    */
   propose(reading: TagReading, readback: Value | undefined, text?: string): void {
     this.startDraft(reading, readback);
     const flow = this.flows.get(reading.tag);
     if (flow) this.setFlow(reading.tag, review(text === undefined ? flow : edit(flow, { text })));
+  }
+
+  /** Like `propose`, for the safe value or a safe action. */
+  proposeSafe(reading: TagReading, readback: Value | undefined, text?: string): void {
+    const previous = this.flows.get(reading.tag);
+    if (!canStartSafe(reading, previous)) return;
+
+    const draft = begin(reading, readback, this.configOf(reading.tag), previous);
+    this.setFlow(reading.tag, review(text === undefined ? draft : edit(draft, { text })));
   }
 
   setFlow(tag: string, flow: Flow | undefined): void {

@@ -4,7 +4,7 @@
 -->
 <script lang="ts">
   import { deltaOf, formatSetpoint, warningOf } from '../../command/entry';
-  import { type Flow, hasConflict, needsSelection } from '../../command/flow';
+  import { type Flow, hasConflict, isSafe, needsSelection } from '../../command/flow';
   import { nameOf } from '../../command/progress';
   import { formatUnit } from '../../format/number';
   import type { AppState } from '../../state/page.svelte';
@@ -41,6 +41,7 @@
     if (!reading) return '';
     if (flow.kind !== 'action' && hasConflict(flow, reading))
       return 'was changed by another user: the site will refuse it';
+    if (isSafe(flow.value, flow.config)) return '';
     return warningOf(flow.value, reading.limits, reading.unit);
   }
 

@@ -6,7 +6,15 @@
   import { type Snippet, tick } from 'svelte';
   import { ANYWHERE } from '../../access/permissions';
   import { formatSetpoint, isWritable } from '../../command/entry';
-  import { back, editable, kindOf, canStart, needsSelection, selectedMs } from '../../command/flow';
+  import {
+    back,
+    editable,
+    kindOf,
+    canStart,
+    canStartSafe,
+    needsSelection,
+    selectedMs,
+  } from '../../command/flow';
   import { isPending } from '../../command/progress';
   import { isRampActive } from '../../command/ramp';
   import { formatUnit } from '../../format/number';
@@ -119,14 +127,11 @@
     isLive && !isRefused && reading !== undefined && canStart(reading, flow),
   );
   /**
-   * The safe value can be set despite interlocks and control locks, and even if the user's grant is
-   * for another scope.
+   * The safe value and a safe action pass interlocks, holds and control locks, even if the user's
+   * grant is for another scope.
    */
-  const safe = $derived(
-    isRefused && isLive && reading && canStart(reading, flow) && kind !== 'action'
-      ? config?.safe
-      : undefined,
-  );
+  const offersSafe = $derived(isRefused && isLive && reading && canStartSafe(reading, flow));
+  const safe = $derived(offersSafe && kind !== 'action' ? config?.safe : undefined);
   const switchState = $derived.by(() => {
     void page.site.ms;
     return isLive ? formatSetpoint(readback()) : '';
@@ -167,6 +172,11 @@
   /** Goes straight to review, for values that need no typing. */
   async function propose(text?: string) {
     if (reading) page.commands.propose(reading, readback(), text);
+    await keepFocus();
+  }
+
+  async function proposeSafe(text?: string) {
+    if (reading) page.commands.proposeSafe(reading, readback(), text);
     await keepFocus();
   }
 
@@ -229,8 +239,11 @@
         {kind === 'action' ? 'Run …' : isRamping ? 'New target …' : flow ? 'Set again' : 'Set …'}
       </button>
     {/if}
+    {#if offersSafe && config?.action?.safe && !page.access.denial('RunAction', ANYWHERE)}
+      <button onclick={() => proposeSafe()}>Run the safe action</button>
+    {/if}
     {#if safe && !page.access.denial('SetSetpoint', ANYWHERE)}
-      <button onclick={() => propose(editable(safe))}
+      <button onclick={() => proposeSafe(editable(safe))}
         >To the safe value, {formatSetpoint(safe, reading?.labels)}
         {formatUnit(reading?.unit ?? '')}</button
       >

@@ -3,6 +3,7 @@
   import type { Snippet } from 'svelte';
   import { ANYWHERE } from '../../access/permissions';
   import { formatSetpoint, formatMeasured } from '../../command/entry';
+  import { isSafe } from '../../command/flow';
   import { formatRate, rampProgress, rampControls } from '../../command/ramp';
   import { STEER_WAIT_MS, stopName, untilConfirmed } from '../../command/stop';
   import { formatUnit } from '../../format/number';
@@ -28,7 +29,10 @@
   const unit = $derived(formatUnit(reading.unit));
   const value = $derived(live.shown?.value ?? '—');
   const progress = $derived(ramp ? rampProgress(ramp, live.number) : NaN);
-  const isStalled = $derived(reading.hold || !reading.owner);
+  const isToSafe = $derived(ramp?.target && isSafe(ramp.target, page.config.tagOf(tag)));
+  /** A ramp to the safe value passes a hold. The node then still gives its remaining time. */
+  const passesHold = $derived(isToSafe && ramp?.timeToTargetS !== undefined);
+  const isStalled = $derived((reading.hold && !passesHold) || !reading.owner);
   const leftMs = $derived(isStalled ? NaN : (ramp?.timeToTargetS ?? NaN) * 1_000);
   const state = $derived.by(() => {
     if (ramp?.state === RampState.HELD) return `Held${ramp.by ? ` by ${ramp.by}` : ''}`;

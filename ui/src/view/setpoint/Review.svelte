@@ -7,6 +7,7 @@
     edit,
     type Flow,
     hasConflict,
+    isSafe,
     isSelecting,
     needsSelection,
     review,
@@ -14,6 +15,7 @@
     requestedRate,
   } from '../../command/flow';
   import { formatRate, rampDurationMs } from '../../command/ramp';
+  import { highestRate, rampWrites, SHORT_RAMP_WRITES_MAX } from '../../command/ramp-plan';
   import { numberOf } from '../../data/store';
   import { formatUnit } from '../../format/number';
   import { formatAge } from '../../format/time';
@@ -40,28 +42,31 @@
 
   const unit = $derived(formatUnit(reading.unit));
   const delta = $derived(deltaOf(flow.seen.value, flow.value));
-  const warning = $derived(warningOf(flow.value, reading.limits, reading.unit));
+  const isToSafe = $derived(isSafe(flow.value, flow.config));
+  const warning = $derived(isToSafe ? '' : warningOf(flow.value, reading.limits, reading.unit));
   const isConflict = $derived(flow.kind !== 'action' && hasConflict(flow, reading));
   const offline = $derived(page.site.link.phase !== 'live');
-  const [segment, , name] = $derived(reading.tag.split('/'));
+  const [segment, device = '', name] = $derived(reading.tag.split('/'));
 
+  const config = $derived(page.config.tagOf(reading.tag));
   const rateMax = $derived(
-    flow.kind === 'setpoint' ? page.config.tagOf(reading.tag)?.rampPerS : undefined,
+    flow.kind === 'setpoint' && config ? highestRate(config, flow.value) : undefined,
   );
   const requested = $derived(requestedRate(flow));
   const rate = $derived(
     requested === undefined ? rateMax : Math.min(requested, rateMax ?? Infinity),
   );
   const origin = $derived(reading.setpoint ? describeOrigin(reading.setpoint, page.site.ms) : '');
+  const from = $derived(numberOf(page.tags.store.goodValueOf(reading.tag) ?? flow.seen.value));
   const durationMs = $derived(
-    rate === undefined
-      ? NaN
-      : rampDurationMs(
-          numberOf(page.tags.store.goodValueOf(reading.tag) ?? flow.seen.value),
-          numberOf(flow.value),
-          rate,
-        ),
+    rate === undefined ? NaN : rampDurationMs(from, numberOf(flow.value), rate),
   );
+  const writes = $derived.by(() => {
+    if (!config || rate === undefined) return NaN;
+
+    const pollMs = Number(page.config.site?.devices[device]?.pollMs);
+    return rampWrites(config, pollMs, { from, target: flow.value, ratePerS: rate });
+  });
   const leftMs = $derived(selectedMs(flow, page.site.ms));
   const otherDrafts = $derived(
     [...page.commands.flows.values()].filter(
@@ -117,6 +122,12 @@
         ? ''
         : `, for ${formatAge(durationMs)}`}.
       {#if requested && rate < requested}This is the tag’s highest rate.{/if}
+    </p>
+  {/if}
+  {#if writes > SHORT_RAMP_WRITES_MAX}
+    <p class="quiet" data-testid="ramp-writes">
+      This takes about {writes} writes.
+      {#if !isToSafe}If they wear out the device’s memory, lengthen the tag’s ramp_interval.{/if}
     </p>
   {/if}
   {#if origin && !isConflict}<p class="quiet" data-testid="origin">Last set {origin}</p>{/if}

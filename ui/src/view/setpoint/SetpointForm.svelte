@@ -1,7 +1,7 @@
 <!-- The form for typing a value. Enter never writes; it only opens the review. -->
 <script lang="ts">
   import { deltaOf, parseEntry, warningOf } from '../../command/entry';
-  import { edit, type Flow, review } from '../../command/flow';
+  import { edit, type Flow, isSafe, review } from '../../command/flow';
   import { RATE_UNITS, type RateUnit } from '../../command/ramp';
   import { formatUnit } from '../../format/number';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
@@ -30,7 +30,11 @@
   const step = $derived(
     entry.value && flow.kind !== 'action' ? deltaOf(flow.seen.value, entry.value) : '',
   );
-  const warning = $derived(entry.value ? warningOf(entry.value, reading.limits, reading.unit) : '');
+  const warning = $derived(
+    entry.value && !isSafe(entry.value, flow.config)
+      ? warningOf(entry.value, reading.limits, reading.unit)
+      : '',
+  );
 
   const set = (next: Flow | undefined) => page.commands.setFlow(reading.tag, next);
 
