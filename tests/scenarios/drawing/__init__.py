@@ -20,7 +20,7 @@ def draw(seed: int, device_count: int, has_safe_keys: bool = True) -> Plan:
     for number in range(device_count):
         device = f"d{number:03}"
         random = Random(f"{seed}/{device}")
-        # In a sparse scenario, one event from the plant meets the work, and nobody reacts. Results
+        # In a sparse scenario, a trip or a fault meets the work, and nobody reacts. Results
         # that take long then have the time to show.
         is_sparse = chance(random, 0.35)
 

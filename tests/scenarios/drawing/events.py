@@ -127,10 +127,16 @@ class _Script:
             self.random.choice(self.moves)()
 
     def disturb(self) -> None:
-        if self.guards and chance(self.random, 0.8):
-            self.violate(self.random.choice(self.guards))
-        else:
-            self.random.choice([self.reset, self.fault])()
+        if chance(self.random, 0.8):
+            guard = self.random.choice(self.guards)
+            self.violate(guard)
+            if chance(self.random, 0.5):
+                return
+
+            self.output = self.random.choice(self.protected(guard))
+            self.now += self.random.uniform(0, 5)
+
+        self.random.choice([self.reset, self.fault, self.blind])()
 
     def start_work(self) -> None:
         if chance(self.random, self.preset_share):
@@ -181,9 +187,12 @@ class _Script:
         self.add(Kind.RESET, self.output, value=self.random.choice([0, 0, 60, 110]))
 
     def fault(self) -> None:
-        kind = self.random.choice([*FAULTS, Kind.BLIND])
+        kind = self.random.choice(FAULTS)
         subject = {Kind.JAM: MOVER, Kind.OFFLINE: ""}.get(kind, self.output)
         self.add(kind, subject, lasts_s=self.duration_s())
+
+    def blind(self) -> None:
+        self.add(Kind.BLIND, self.output, lasts_s=self.duration_s())
 
     def sensor(self) -> None:
         if chance(self.random, 0.4):

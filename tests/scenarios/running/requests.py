@@ -39,6 +39,8 @@ def send(port: int, site: Keys, event: Event) -> tuple[Outcome, str]:
 
     setting = _setting(site, event.device, event.subject, event.value)
     request["tag"] = setting["tag"]
+    if event.kind == Kind.RUN:
+        return _post(port, "commands/run", request | {"wait": "WAIT_LEVEL_COMMITTED"})
     if event.kind == Kind.CONFIRM:
         return _post(port, "holds/confirm", request | {"reason": "scenario"})
     if event.kind in STEERING:
