@@ -412,8 +412,14 @@ impl Site {
 
     /// Runs checks while both nodes renew their sessions, and returns the active health alarms.
     fn run(&mut self, checks: usize) -> Vec<String> {
+        self.run_with_renewals(checks, &[NodeId(1), NodeId(2)])
+    }
+
+    /// Like `run`, but only these nodes renew their sessions.
+    fn run_with_renewals(&mut self, checks: usize, nodes: &[NodeId]) -> Vec<String> {
         for _ in 0..checks {
-            for (node, session) in self.machine.sessions().clone() {
+            for &node in nodes {
+                let session = self.machine.sessions()[&node];
                 self.apply(LogCommand::RenewSession {
                     node,
                     session: session.id,
@@ -592,6 +598,69 @@ fn flapping_owner_raises_an_alarm_at_once_that_outlasts_a_missing_status() {
         },
     );
     assert_eq!(site.run(1), [""; 0]);
+}
+
+#[test]
+fn stalled_owner_does_not_regain_its_segment_with_a_new_session() {
+    for (level, owner) in [
+        (FeatureLevel::Four, NodeId(2)),
+        (FeatureLevel::Five, NodeId(1)),
+    ] {
+        let mut site = Site::new(level);
+        site.owner().health.stall = Some(FLAPPING.into());
+        site.run(1);
+
+        site.open(NodeId(2));
+
+        let takeover = site.machine.takeovers().last().expect("a takeover");
+        assert_eq!(takeover.to, owner, "{level:?}");
+        assert_eq!(takeover.cause, TakeoverCause::Restarted);
+    }
+}
+
+#[test]
+fn stalled_owner_regains_a_segment_that_no_healthy_node_can_take() {
+    let mut site = Site::new(FeatureLevel::Five);
+    for peer in site.peers.values_mut() {
+        peer.health.stall = Some(FLAPPING.into());
+    }
+    assert_eq!(site.run(1).len(), 2);
+
+    site.open(NodeId(2));
+
+    assert_eq!(site.machine.ownership("cryo").owner, Some(NodeId(2)));
+}
+
+#[test]
+fn second_lease_loss_moves_the_segment_although_its_owner_reports_no_fault() {
+    let mut site = Site::new(FeatureLevel::Five);
+
+    for owner in [NodeId(2), NodeId(1)] {
+        assert_eq!(site.run(8), [""; 0]);
+        site.run_with_renewals(5, &[NodeId(1)]);
+        site.open(NodeId(2));
+
+        assert_eq!(site.machine.ownership("cryo").owner, Some(owner));
+    }
+}
+
+#[test]
+fn slow_first_renewal_and_planned_stop_are_not_a_second_outage() {
+    let mut site = Site::new(FeatureLevel::Five);
+    site.run(8);
+    site.open(NodeId(2));
+    assert_eq!(site.run_with_renewals(8, &[NodeId(1)]), [""; 0]);
+
+    let mut site = Site::new(FeatureLevel::Five);
+    site.run(8);
+    site.open(NodeId(2));
+    site.run(1);
+    let session = site.machine.sessions()[&NodeId(2)].id;
+    site.apply(LogCommand::EndSession {
+        node: NodeId(2),
+        session,
+    });
+    assert_eq!(site.run_with_renewals(8, &[NodeId(1)]), [""; 0]);
 }
 
 #[test]

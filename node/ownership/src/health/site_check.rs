@@ -59,12 +59,9 @@ impl NodeHistory {
             self.since_renewal = self.since_renewal.saturating_add(1);
             return;
         };
-        // After three quarters of its lease, an owner has started to write the safe values.
-        self.was_late =
-            std::mem::take(&mut self.since_renewal) >= checks(before.terms.lease * 3 / 4);
-        let was_planned = before
-            .ended
-            .is_some_and(|ended| ended < before.renewed.saturating_add(before.terms.lease));
+        self.was_late = self.is_renewal_overdue(&before);
+        self.since_renewal = 0;
+        let was_planned = has_ended_as_planned(&before);
         // After a partition, a delayed opening can be committed just before the node's next one.
         // Both belong to the same outage.
         let was_unused = before.id != now.id && before.alive && before.seq == 0;
@@ -74,6 +71,22 @@ impl NodeHistory {
             }
             self.outage = LINGER;
         }
+    }
+
+    /// After three quarters of its lease, an owner has started to write the safe values.
+    fn is_renewal_overdue(&self, session: &Session) -> bool {
+        self.since_renewal >= checks(session.terms.lease * 3 / 4)
+    }
+
+    /// Returns whether the node has had two outages in a short time. The second one counts from its
+    /// start, so that the alarm is active before a new session can regain the node's segments.
+    fn is_unstable(&self) -> bool {
+        // A session that was never renewed is still part of the previous outage.
+        let is_in_new_outage = self.session.is_some_and(|session| {
+            session.seq > 0 && self.is_renewal_overdue(&session) && !has_ended_as_planned(&session)
+        });
+
+        self.unstable > 0 || (self.outage > 0 && is_in_new_outage)
     }
 
     fn is_renewing(&self) -> bool {
@@ -128,7 +141,7 @@ impl SiteCheck {
                 node.outage = 0;
             }
             let unstable =
-                (node.unstable > 0).then_some("keeps losing its lease: its connection is unstable, or its process stalls or restarts");
+                node.is_unstable().then_some("keeps losing its lease: its connection is unstable, or its process stalls or restarts");
             node.flapping = match peers.get(id).map(|peer| &peer.health) {
                 Some(health) if health.is_flapping() => LINGER,
                 Some(health) if !health.is_blocked => 0,
@@ -169,7 +182,7 @@ impl SiteCheck {
     pub fn changes(&self, machine: &Machine, peers: &PeerMap) -> Vec<(AlarmId, bool, String)> {
         let stalled = self.nodes.iter().filter_map(|(id, node)| {
             let (fault, _) = node.fault.as_ref().filter(|(_, elapsed_checks)| {
-                *elapsed_checks >= STALLED_AFTER || node.unstable > 0 || node.flapping > 0
+                *elapsed_checks >= STALLED_AFTER || node.is_unstable() || node.flapping > 0
             })?;
             Some((
                 alarm_id(NODE_STALLED, &machine.nodes().get(id)?.name)?,
@@ -348,6 +361,11 @@ fn checks_without_devices(machine: &Machine, segment: &Name) -> Option<u32> {
         .filter(|report| report.is_poor() && report.reached == 0)?;
     let age = machine.time().saturating_since(report.since);
     (age < CHECK_EVERY * UNCONTROLLED_AFTER).then(|| checks(age))
+}
+
+fn has_ended_as_planned(session: &Session) -> bool {
+    let lease_end = session.renewed.saturating_add(session.terms.lease);
+    session.ended.is_some_and(|ended| ended < lease_end)
 }
 
 fn has_failed(peers: &PeerMap, owner: NodeId, segment: &str) -> bool {

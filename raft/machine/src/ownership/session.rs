@@ -18,11 +18,11 @@
 //! waits for longer by its own clock.
 //!
 //! **Opening a new session** confirms that the node controls no device under its earlier session.
-//! So the same entry grants the node's segments to it again, under the next epoch. They do not go
-//! to another node at that moment. If they should move, the move is planned afterwards. The command
-//! names the newest session of the node that its sender knew, and is rejected if there is a newer
-//! one. Otherwise a delayed command would end a session that was opened in the meantime and is in
-//! use.
+//! So the same entry grants the node's segments to it again, under the next epoch. If they should
+//! move, the move is planned afterwards, but a stalled node's segments go straight to their planned
+//! successors. The command names the newest session of the node that its sender knew, and is
+//! rejected if there is a newer one. Otherwise a delayed command would end a session that was
+//! opened in the meantime and is in use.
 //!
 //! A node that was removed from the site keeps its session until it ends or expires, because the
 //! removal does not stop its process. It cannot renew the session.
@@ -116,7 +116,8 @@ impl Machine {
 
     /// Grants a restarted node the segments that it owned before, except those that it is not
     /// configured to reach any more. (A node updates its reach list before it opens a session, so
-    /// the new process cannot be controlling such a segment.)
+    /// the new process cannot be controlling such a segment.) A stalled node gets only the segments
+    /// that no healthy node can take.
     fn regrant_after_restart(&mut self, node: NodeId, exit: OwnerExit, effects: &mut Vec<Effect>) {
         for segment in self.owned_by(node) {
             let configured = self
@@ -128,7 +129,10 @@ impl Machine {
                 .zip(self.nodes.get(&node))
                 .is_some_and(|(name, node)| reaches(node, name));
             if reached {
-                self.grant(&segment, Some(node), Some(exit), effects);
+                // A successor also gets the cause `Restarted`, which tells it that the lease was
+                // lost and that outputs may have been made safe.
+                let owner = self.successor_if_stalled(node, &segment).unwrap_or(node);
+                self.grant(&segment, Some(owner), Some(exit), effects);
             } else {
                 self.reassign_segments(
                     vec![segment],
@@ -140,6 +144,17 @@ impl Machine {
                 );
             }
         }
+    }
+
+    /// Returns the node that should take a segment from its owner, if the owner is stalled. Such an
+    /// owner may never learn of a new grant, so it would not release the segment. Its session would
+    /// not expire either, because each opening restarts the leader's timer.
+    fn successor_if_stalled(&self, owner: NodeId, segment: &str) -> Option<NodeId> {
+        if self.feature_level < FeatureLevel::Five || self.stall_cause(owner).is_none() {
+            return None;
+        }
+
+        self.stored_ownership(segment).successor
     }
 
     pub(crate) fn renew_session(
