@@ -91,8 +91,9 @@ conformance-%:
 scenario-checks: build-node python-package ## test the checks and the generator of `make scenarios`, and that it knows every key of site.toml
 	@$(STEP) "scenario checks" $(WITH_NODE) $(IN_PYTHON) -m pytest -c ../tests/scenarios/pytest.ini ../tests/scenarios -k '$(ONLY)'
 
+# The first seed kills the owner, and the second lets its lease end.
 scenarios-quick: build-node python-package ## run the generated scenarios of two fixed seeds, side by side
-	@$(STEP) "scenarios, two seeds" $(WITH_NODE) $(SCENARIOS) --seeds 1..2 --sites 2 --devices 24
+	@$(STEP) "scenarios, two seeds" $(WITH_NODE) $(SCENARIOS) --seeds 6..7 --sites 2 --devices 24
 
 python: build-node python-package $(if $(ONLY),,lint-python) ## check the Python package: lints, tests with real nodes, the wheel, Qt, the manual's examples
 	@$(STEP) "Python: tests, with PySide6" $(WITH_NODE) $(PYTEST) --durations 20 -k '$(ONLY)'
