@@ -1,8 +1,8 @@
-//! Tests how a new owner judges the first readings of an interlock's inputs.
+//! Tests the alarms that follow from a broken or briefly violating input of an interlock.
 
 use anyhow::ensure;
 use labkeeper_tests::harness::plant::Plant;
-use labkeeper_tests::harness::{alarms, wait};
+use labkeeper_tests::harness::{alarms, cli, wait};
 use labkeeper_tests::{Lab, Setup};
 
 const HEATER: &str =
@@ -60,5 +60,58 @@ async fn broken_first_reading_trips_unless_another_input_is_still_unread() -> an
         !raised.iter().any(|path| path.contains("redundant")),
         "{raised:?}"
     );
+    cluster.finish()
+}
+
+const MAGNET: &str = r#"
+quench = { register = "holding:0", type = "u16", access = "rw" }
+current = { register = "holding:1", type = "u16", access = "rw", safe = 0, safe_ramp = 10 }
+"#;
+const QUENCH: &str = r#"
+[interlocks.quench]
+stage = "interlock"
+require = "a/magnet/quench == 0"
+tags = ["a/magnet/current"]
+"#;
+
+#[tokio::test]
+async fn ramp_that_outlasts_its_trip_loses_the_setpoint_only_at_its_end() -> anyhow::Result<()> {
+    let lab = Lab::empty()
+        .segment("a", "lab-a")
+        .device("a", "magnet", "bank", MAGNET)?
+        .text(QUENCH);
+    let cluster = Setup::new(1, lab).with_long_lease().start().await?;
+    let endpoints = cluster.endpoints();
+
+    for (tag, value) in [
+        ("a/magnet/current", "90"),
+        ("a/magnet/quench", "1"),
+        ("a/magnet/quench", "0"),
+    ] {
+        wait::until("a verified setpoint", wait::SOON, || async {
+            cli::run(&endpoints, &["set", tag, value, "--wait", "verified"])
+                .await?
+                .with_code(0)?;
+            Ok(())
+        })
+        .await?;
+    }
+
+    wait::until("the lost setpoint", 4 * wait::SOON, || async {
+        let raised = alarms::raised_paths(&cluster.nodes[0].client).await?;
+        ensure!(
+            raised
+                .iter()
+                .any(|path| path == "system/setpoint-lost/magnet"),
+            "{raised:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    let current = cluster
+        .plant
+        .read_registers("magnet", "holding", 1, 1)
+        .await?;
+    assert_eq!(current, [0]);
     cluster.finish()
 }

@@ -7,6 +7,7 @@
 
 use super::readings::Readings;
 use labkeeper_drivers::capabilities;
+use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::{Machine, ReconcileOutcome, Setpoint};
 use labkeeper_model::site::{DeviceSpec, TagSpec, Takeover, Verify};
 use labkeeper_model::{AlarmId, CommandState, Name, Quality, Sample, TagPath, Timestamp, Value};
@@ -127,11 +128,15 @@ impl<'a> VerifiedSetpoint<'a> {
     /// Returns whether an interlock is moving the tag to its safe value, or has done so and is
     /// still tripped or latched.
     pub(crate) fn is_forced(&self) -> bool {
-        self.machine.is_forcing_unfinished(self.path)
-            || self
-                .machine
-                .interlocks_of(self.path)
-                .any(|(_, view)| view.state.latched || view.state.forced.contains(self.path))
+        if self.machine.is_forcing_unfinished(self.path) {
+            return true;
+        }
+
+        // A safe value that arrives after its trip has ended stays listed until the next trip.
+        self.machine.interlocks_of(self.path).any(|(_, view)| {
+            let is_tripped = matches!(view.state.verdict, Some(Verdict::Tripped { .. }));
+            view.state.latched || (is_tripped && view.state.forced.contains(self.path))
+        })
     }
 
     /// Returns why the device has the value `actual`, as far as the replicated state shows it.
