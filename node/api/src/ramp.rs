@@ -7,14 +7,14 @@ use labkeeper_model::{TagPath, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_raft::codec::ramp_state_to_wire;
 
-/// Converts a ramp. The time to the target is omitted while the tag has a write hold or its segment
+/// Converts a ramp. The time to the target is omitted while a write hold blocks it or its segment
 /// has no owner, because the ramp does not move then. A ramp that is paused after an outage is
 /// shown as held.
 #[must_use]
 pub fn to_wire(machine: &Machine, tag: &TagPath, ramp: &Ramp) -> v1::Ramp {
     let is_paused = machine.is_paused_by_outage(&Work::Ramp(tag.clone()));
     let is_moving = !is_paused
-        && machine.hold(tag).is_none()
+        && !machine.is_ramp_held(tag)
         && machine.ownership(tag.segment()).owner.is_some();
     v1::Ramp {
         state: ramp_state_to_wire(if is_paused {

@@ -63,7 +63,10 @@ pub async fn get(
             idle_queue.and_then(|queue| queue.last_start),
         )
     });
+    let forced_output =
+        cluster.read(|machine| machine.forced_output_of(&device).map(ToString::to_string));
     Ok(v1::GetRunResponse {
+        forced_output: forced_output.unwrap_or_default(),
         run: found.as_ref().map(|(run, _)| run_to_wire(&device, run)),
         step_count: found.map_or(0, |(_, count)| u32::try_from(count).unwrap_or(u32::MAX)),
         suspended,

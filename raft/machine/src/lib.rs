@@ -17,6 +17,7 @@
 //!        documents     screens, presets and images    uploads        the parts of large commands
 //!        runs          the run journals of programs   restores       restores of presets
 //!        outage        work that waits after an outage
+//!        forced        work whose output is forced
 //!        run_records   the records and queues of runs
 //! ```
 //!
@@ -46,6 +47,7 @@ pub mod commands;
 pub mod dedup;
 pub mod documents;
 pub mod dump;
+mod forced;
 pub mod interlocks;
 pub mod invariant;
 pub mod log_command;
@@ -107,6 +109,7 @@ pub use state::{
 
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, LogIndex, Name, NodeId, SessionId, TagPath, Timestamp, msg};
+use ownership::hold_exemption::PROGRAM_PREFIX;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -166,6 +169,9 @@ pub struct Machine {
     access: access::AccessState,
     /// The authenticated caller of the command that is being applied; `None` between commands.
     audit_identity: Option<audit::AuditIdentity>,
+    /// Whether the command that is being applied claims to come from a program or an actor; false
+    /// between commands. Authentication replaces the name that shows this.
+    is_program_request: bool,
     dedup_table: dedup::DedupTable,
     keys: cluster::keys::KeyState,
     /// The highest Raft term of any applied entry.
@@ -243,7 +249,12 @@ impl Machine {
                     self.record_program_command(program.clone(), *id, &restore.equal_rows);
                     return Ok(Reply::Done);
                 }
-                let reply = self.handle_request(*request, effects)?;
+
+                self.is_program_request = request.origin.actor.starts_with(PROGRAM_PREFIX);
+                let handled = self.handle_request(*request, effects);
+                self.is_program_request = false;
+
+                let reply = handled?;
                 if let Some((program, command)) = sender {
                     self.record_program_command(program, command, &[]);
                 }

@@ -179,6 +179,7 @@ pub struct RunAppend {
     pub code: String,
     pub step: Option<RunStep>,
     pub end: Option<RunEnd>,
+    pub pause_if_forced: bool,
 }
 
 impl RunAppend {
@@ -271,6 +272,7 @@ impl Machine {
             code,
             step,
             end,
+            pause_if_forced,
         } = append;
         let now = self.time;
         let stored = self.runs.remove(&device).filter(|run| run.id == id);
@@ -307,6 +309,9 @@ impl Machine {
         if is_new {
             self.suspend_late_start(&device, effects);
             self.record_new_journal(&device, actor, effects);
+        }
+        if pause_if_forced && !is_new {
+            self.pause_forced_run(&device, effects);
         }
         if let Some(end) = new_end {
             self.record_journal_end(&device, &end, effects);

@@ -111,6 +111,7 @@ impl Machine {
             keys: dump.keys,
             access: dump.access,
             audit_identity: None,
+            is_program_request: false,
             dedup_table: dump.dedup_table,
             term: dump.term,
             running_hash: dump.running_hash,

@@ -240,6 +240,10 @@ impl StateChecker<'_> {
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
             format!("interlock {unconfigured:?}")
         });
+        let removed = machine.first_removed_forcing();
+        self.check(removed.is_none(), Invariant::RecordsConfigured, || {
+            format!("unfinished forcing of {removed:?}")
+        });
         let unconfigured = machine.operate.first_unconfigured(&machine.site);
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
             format!("ramp or selection of {unconfigured:?}")

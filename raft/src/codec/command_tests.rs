@@ -424,6 +424,7 @@ fn every_interlock_command() -> Vec<LogCommand> {
             epoch,
             states: vec![(lid(), verdict)],
             forced,
+            finished: vec![],
         })
     };
     let commands = [

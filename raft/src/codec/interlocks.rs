@@ -8,6 +8,7 @@ use labkeeper_model::{Epoch, Name, NodeId, TagPath, Timestamp};
 use labkeeper_proto::convert::{ConvertError, name, required, tag_path};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::interlock_command_record::Kind;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn command_to_wire(command: &InterlockCommand) -> v1::InterlockCommandRecord {
     let InterlockCommand::Report {
@@ -16,6 +17,7 @@ pub(super) fn command_to_wire(command: &InterlockCommand) -> v1::InterlockComman
         epoch,
         states,
         forced,
+        finished,
     } = command;
     let states = states.iter().map(report_to_wire).collect();
     let forced = forced.iter().map(forced_to_wire).collect();
@@ -25,6 +27,7 @@ pub(super) fn command_to_wire(command: &InterlockCommand) -> v1::InterlockComman
         epoch: epoch.0,
         states,
         forced,
+        finished: finished.iter().map(ToString::to_string).collect(),
     };
     v1::InterlockCommandRecord {
         kind: Some(Kind::Report(report)),
@@ -77,6 +80,11 @@ pub(super) fn command_from_wire(
                 .iter()
                 .map(forced_from_wire)
                 .collect::<Result<_, _>>()?,
+            finished: report
+                .finished
+                .iter()
+                .map(|tag| tag_path("finished", tag))
+                .collect::<Result<_, _>>()?,
         }),
         Kind::Reset(reset) => {
             Operation::Interlock(interlock(&reset.interlock)?, InterlockOp::Reset)
@@ -97,7 +105,15 @@ pub(super) fn command_from_wire(
 }
 
 pub(super) fn state_to_wire(state: &Interlocks) -> v1::InterlockStateRecord {
+    let mut unfinished = Vec::new();
+    for (tag, forcing) in &state.unfinished {
+        for interlock in forcing {
+            unfinished.push(forced_to_wire(&(interlock.clone(), tag.clone())));
+        }
+    }
+
     v1::InterlockStateRecord {
+        unfinished,
         interlocks: state
             .states
             .iter()
@@ -109,9 +125,18 @@ pub(super) fn state_to_wire(state: &Interlocks) -> v1::InterlockStateRecord {
 pub(super) fn state_from_wire(
     record: Option<v1::InterlockStateRecord>,
 ) -> Result<Interlocks, ConvertError> {
-    let interlocks = record.unwrap_or_default().interlocks;
+    let record = record.unwrap_or_default();
+
+    let mut unfinished: BTreeMap<TagPath, BTreeSet<Name>> = BTreeMap::new();
+    for forcing in &record.unfinished {
+        let (interlock, tag) = forced_from_wire(forcing)?;
+        unfinished.entry(tag).or_default().insert(interlock);
+    }
+
     Ok(Interlocks {
-        states: interlocks
+        unfinished,
+        states: record
+            .interlocks
             .into_iter()
             .map(record_from_wire)
             .collect::<Result<_, _>>()?,
@@ -210,4 +235,49 @@ fn forced_from_wire(record: &v1::InterlockForcedRecord) -> Result<(Name, TagPath
         name("forced.interlock", &record.interlock)?,
         tag_path("forced.tag", &record.tag)?,
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::{command, levels, snapshot};
+    use labkeeper_machine::outage::ProgramCommands;
+    use labkeeper_machine::{Dump, FeatureLevel};
+    use labkeeper_model::CommandId;
+
+    #[test]
+    fn forcings_round_trip_and_need_level_five() {
+        let lid = Name::new("lid").expect("a name");
+        let tag = TagPath::parse("a/b/c").expect("a path");
+
+        let report = LogCommand::Interlock(InterlockCommand::Report {
+            node: NodeId(1),
+            segment: "a".into(),
+            epoch: Epoch(1),
+            states: vec![],
+            forced: vec![],
+            finished: vec![tag.clone()],
+        });
+        let bytes = command::encode(&report);
+        let needed = levels::required_level(&bytes).expect("known fields");
+        assert_eq!(needed.level, FeatureLevel::Five);
+        assert_eq!(command::decode(&bytes), Ok(report));
+
+        let mut dump = Dump {
+            feature_level: FeatureLevel::Five,
+            ..Dump::default()
+        };
+        let sent = ProgramCommands {
+            run: "first".into(),
+            commands: [(tag.clone(), CommandId([7; 16]))].into(),
+            needed: [tag.clone()].into(),
+            forced: [tag.clone()].into(),
+        };
+        dump.outages.programs.insert(lid.clone(), sent);
+        dump.interlocks.unfinished.insert(tag, [lid].into());
+
+        let decoded = snapshot::decode(&snapshot::encode(&dump)).expect("a snapshot");
+        assert_eq!(decoded.interlocks, dump.interlocks);
+        assert_eq!(decoded.outages, dump.outages);
+    }
 }

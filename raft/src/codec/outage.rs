@@ -60,6 +60,7 @@ pub(super) fn outages_to_wire(outages: &Outages) -> Vec<v1::OutageRecord> {
             waits_stopped_unix_ns: outage.waits_stopped.0,
             index: outage.index,
             follows_restart: outage.follows_restart,
+            admits_cleanup: outage.admits_cleanup,
             paused: paused.map(|cause| cause.as_stored().to_owned()),
             paused_has_id: paused.is_some_and(Message::has_id),
             continued_after_ns,
@@ -78,6 +79,8 @@ pub(super) fn program_commands_to_wire(outages: &Outages) -> Vec<v1::ProgramComm
                 run,
                 tag: tag.to_string(),
                 command_id: id.0.to_vec(),
+                needed: sent.needed.contains(tag),
+                forced: sent.forced.contains(tag),
             });
         }
     }
@@ -115,6 +118,7 @@ pub(super) fn state_from_wire(
                 waits_stopped,
                 index,
                 follows_restart,
+                admits_cleanup: record.admits_cleanup,
                 state,
             },
         );
@@ -123,10 +127,15 @@ pub(super) fn state_from_wire(
         let device = Name::new(&record.device)
             .map_err(|error| ConvertError::new("device", error.to_string()))?;
         let sent = outages.programs.entry(device).or_default();
-        sent.commands.insert(
-            tag_path("tag", &record.tag)?,
-            command_id("command_id", &record.command_id)?,
-        );
+        let tag = tag_path("tag", &record.tag)?;
+        if record.needed {
+            sent.needed.insert(tag.clone());
+        }
+        if record.forced {
+            sent.forced.insert(tag.clone());
+        }
+        sent.commands
+            .insert(tag, command_id("command_id", &record.command_id)?);
         sent.run = record.run;
     }
     Ok(outages)
@@ -153,6 +162,7 @@ mod tests {
             ProgramCommands {
                 run: "first".into(),
                 commands: [(tag.clone(), id)].into(),
+                ..ProgramCommands::default()
             },
         );
         for (work, state) in [
@@ -189,6 +199,7 @@ mod tests {
                     waits_stopped: Timestamp(6),
                     index: 3,
                     follows_restart: true,
+                    admits_cleanup: false,
                     state,
                 },
             );

@@ -19,6 +19,7 @@ pub(super) fn append_to_wire(append: &RunAppend, actor: String) -> v1::AppendRun
         step: append.step.as_ref().map(step_to_wire),
         end: append.end.as_ref().map(end_to_wire),
         actor,
+        pause_if_forced: append.pause_if_forced,
     }
 }
 
@@ -38,6 +39,7 @@ pub fn append_from_wire(
         step,
         end,
         actor,
+        pause_if_forced,
     } = request;
     let step = step.map(step_from_wire);
     Ok((
@@ -49,6 +51,7 @@ pub fn append_from_wire(
             code,
             step,
             end: end.map(end_from_wire),
+            pause_if_forced,
         },
         actor,
     ))
@@ -226,6 +229,7 @@ mod tests {
             code: "c".into(),
             step: Some(step()),
             end: end(),
+            pause_if_forced: false,
         };
         let original = Operation::AppendRun(append).into_command(RequestOrigin::new("ann", ""));
         let bytes = command::encode(&original);

@@ -63,6 +63,7 @@ fn commands() -> Vec<GoldenCommand> {
             epoch: EPOCH,
             states,
             forced,
+            finished: vec![],
         };
         (file, LogCommand::Interlock(report))
     };

@@ -54,6 +54,7 @@ fn append_matches_golden_bytes() {
         code: "c".into(),
         step,
         end,
+        pause_if_forced: false,
     };
     let request = Operation::AppendRun(append).into_command(RequestOrigin::new("ann", ""));
     let decode = |bytes: Vec<u8>| command::decode(&bytes).expect("a command");

@@ -13,8 +13,8 @@ use labkeeper_model::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A ramp has taken its first step after this time and two polls. It covers a write that is retried
-/// once.
+/// A ramp has taken its first step after this time and two intervals of its polls or steps. It
+/// covers a write that is retried once.
 const FIRST_STEP_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) type Samples = BTreeMap<TagPath, Sample>;
@@ -148,6 +148,14 @@ fn difference(
         .ramp(tag)
         .filter(|ramp| Some(ramp.command) == command && ramp.state == RampState::Ramping)
     {
+        // A ramp to the safe value continues from any reading.
+        if machine
+            .command(&ramp.command)
+            .is_some_and(|record| machine.is_safe_move(record))
+        {
+            return None;
+        }
+
         let expected = format!(
             "on its way from {} to {}",
             show(&ramp.start.as_ref()?.0),
@@ -187,7 +195,9 @@ fn difference(
                 position.as_f64()?,
                 tolerance.max(step),
                 since,
-                device.poll,
+                device
+                    .poll
+                    .max(device.ramp_step_interval(spec, &ramp.target)),
             )?;
         return if is_lost {
             differs(expected, Some(show(&position)))
@@ -235,7 +245,7 @@ fn has_left_ramp(
     position: f64,
     tolerance: f64,
     since: Timestamp,
-    poll: Duration,
+    interval: Duration,
 ) -> Option<bool> {
     let (start, started) = ramp.start.as_ref()?;
     let (start, target) = (start.as_f64()?, ramp.target.as_f64()?);
@@ -243,7 +253,7 @@ fn has_left_ramp(
         position < start.min(target) - tolerance || position > start.max(target) + tolerance;
     let moving = since
         .saturating_since(*started)
-        .saturating_sub(FIRST_STEP_WITHIN.saturating_add(poll.saturating_mul(2)));
+        .saturating_sub(FIRST_STEP_WITHIN.saturating_add(interval.saturating_mul(2)));
     let distance = (moving.as_secs_f64() * ramp.rate_per_s).min((target - start).abs());
     Some(is_outside || (distance > 2.0 * tolerance && (position - start).abs() <= tolerance))
 }

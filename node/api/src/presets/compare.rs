@@ -269,7 +269,10 @@ fn with_lab(site: &SiteSpec, row: &Row, lab: Option<&LabValue>) -> v1::ComparedR
 }
 
 fn ramp_ms(spec: &TagSpec, from: Option<&Value>, to: Option<&Value>) -> Option<u64> {
-    let seconds = (to?.as_f64()? - from?.as_f64()?).abs() / spec.ramp_rate(None)?;
+    // A row that the tag refuses is listed with its time too.
+    let to = to?;
+    let target = spec.accept(to).unwrap_or_else(|_| to.clone());
+    let seconds = (to.as_f64()? - from?.as_f64()?).abs() / spec.ramp_rate(&target, None)?;
     u64::try_from(Duration::try_from_secs_f64(seconds).ok()?.as_millis()).ok()
 }
 

@@ -61,8 +61,11 @@ impl LabValue {
 
 /// Returns whether `actual` would verify a write of `wanted`.
 pub(crate) fn is_equal(tag: &TagPath, spec: &TagSpec, wanted: &Value, actual: &Value) -> bool {
-    let [wanted, actual] =
-        [wanted, actual].map(|value| spec.coerce(value).unwrap_or_else(|_| value.clone()));
+    let [wanted, actual] = [wanted, actual].map(|value| {
+        spec.accept(value)
+            .or_else(|_| spec.coerce(value))
+            .unwrap_or_else(|_| value.clone())
+    });
     let verification = Name::new(tag.tag())
         .ok()
         .and_then(|name| spec.verification(&name, &wanted));

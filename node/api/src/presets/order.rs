@@ -18,9 +18,14 @@ enum Stage {
     On,
 }
 
+/// Converts a value to the tag's type. Only `accept` passes a safe value outside the limits.
+fn typed(spec: &TagSpec, value: &Value) -> Option<Value> {
+    spec.accept(value).or_else(|_| spec.coerce(value)).ok()
+}
+
 /// Returns the value at which a switch is off; `None` if the tag is not a switch.
 fn off_value(spec: &TagSpec) -> Option<Value> {
-    let accept = |value: Value| spec.coerce(&value).ok();
+    let accept = |value: Value| typed(spec, &value);
     let is_plain_integer = spec.value_type.is_integer() && spec.is_unscaled();
     let has_two_values = is_plain_integer && spec.limits == Some(Limits { min: 0.0, max: 1.0 });
     let zero = if has_two_values {
@@ -49,7 +54,7 @@ fn stage(site: &SiteSpec, row: &PresetRow) -> Stage {
     };
     match off_value(spec) {
         None => Stage::Setting,
-        Some(off) if spec.coerce(&row.value).is_ok_and(|value| value == off) => Stage::Off,
+        Some(off) if typed(spec, &row.value).is_some_and(|value| value == off) => Stage::Off,
         Some(_) => Stage::On,
     }
 }

@@ -356,7 +356,7 @@ fn ramp_progress(machine: &Machine, tag: &TagPath, command: &CommandId) -> Optio
     if machine.is_paused_by_outage(&Work::Ramp(tag.clone())) {
         return Some((RampState::Paused.as_str().to_owned(), 0));
     }
-    if ramp.state == RampState::Ramping && machine.hold(tag).is_some() {
+    if ramp.state == RampState::Ramping && machine.is_ramp_held(tag) {
         return Some(("stalled".to_owned(), 0));
     }
     let left = ramp.arrival().map_or(Duration::ZERO, |arrival| {

@@ -195,7 +195,7 @@ impl Machine {
         }
     }
 
-    fn is_safe_value(&self, tag: &TagPath, value: &Value) -> bool {
+    pub(crate) fn is_safe_value(&self, tag: &TagPath, value: &Value) -> bool {
         self.site
             .tag(tag)
             .is_some_and(|(_, spec)| spec.accept(value).is_ok_and(|value| spec.is_safe(&value)))

@@ -80,6 +80,12 @@ impl Machine {
                 reason: "",
             });
             self.set_system_alarm(&id, true, alarm_text, effects);
+
+            for tag in written.iter().chain(unconfirmed) {
+                if tag.device() == device {
+                    self.force_for_lease_loss(tag, at, effects);
+                }
+            }
         }
         Ok(Reply::Done)
     }
@@ -112,6 +118,7 @@ impl Machine {
         {
             let text = msg!(found_at_safe_value, tag);
             self.set_internal_alarm(&id, true, system::priority(&id), text, effects);
+            self.interrupt_work_on(tag, ErrorCode::Cancelled, &msg!(by_lease_loss));
         }
     }
 

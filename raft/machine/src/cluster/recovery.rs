@@ -78,7 +78,8 @@ impl Machine {
             .or(self.site_id)
     }
 
-    /// Returns whether a tag is held because of a restore. Nothing at all is written to such a tag.
+    /// Returns whether a tag is held because of a restore. Only a person's command for the safe
+    /// value is written to such a tag.
     #[must_use]
     pub fn has_restore_hold(&self, tag: &TagPath) -> bool {
         self.holds
@@ -137,6 +138,7 @@ impl Machine {
         if is_stale {
             self.end_outstanding_commands(effects);
             self.hold_tags_after_restore();
+            self.interlocks.unfinished.clear();
             self.skip_occurrences(NUMBERS_TO_SKIP);
             self.logbook.skip_numbers(NUMBERS_TO_SKIP);
             self.notifications.drop_pending();
@@ -236,7 +238,8 @@ impl Machine {
                 .heartbeat
                 .as_ref()
                 .is_some_and(|heartbeat| heartbeat.tag.as_str() == path.tag());
-            if is_heartbeat || tag.safe.is_some() || self.setpoints.contains_key(&path) {
+            let can_be_forced = tag.safe.is_some() || tag.safe_action_value().is_some();
+            if is_heartbeat || can_be_forced || self.setpoints.contains_key(&path) {
                 let epoch = self.stored_ownership(path.segment()).epoch;
                 self.holds.insert(
                     path,

@@ -44,7 +44,7 @@ impl Machine {
             let message = msg!(value_rounded_by_format, tag, wanted, sent);
             return Err((ErrorCode::OutOfRange, message));
         }
-        if let Some(message) = self.describe_hold(tag) {
+        if let Some(message) = self.hold_refusal(tag, &accepted, actor) {
             return Err((ErrorCode::Held, message));
         }
         self.check_control_and_interlocks(tag, &accepted, actor)?;

@@ -87,6 +87,13 @@ impl Machine {
         if self.accept_as_stop(tag, None, "").is_some() {
             return self.explain_owner(tag);
         }
+        if let Some(safe) = spec.safe_action_value() {
+            let refusal = self.hold_refusal(tag, &safe, actor);
+            let hold =
+                refusal.map(|message| Explanation::refuses("hold", ErrorCode::Held, message));
+            return hold.into_iter().chain(self.explain_owner(tag)).collect();
+        }
+
         let mut explanations = Vec::new();
         if !spec.access.is_writable() {
             explanations.push(Explanation::refuses(
@@ -95,10 +102,7 @@ impl Machine {
                 format!("{tag} is read-only"),
             ));
         }
-        explanations.extend(
-            self.describe_hold(tag)
-                .map(|message| Explanation::refuses("hold", ErrorCode::Held, message)),
-        );
+        explanations.extend(self.explain_hold(tag, spec, actor));
         explanations.extend(self.explain_control(tag, device, actor));
         explanations.extend(self.explain_interlocks(tag));
         explanations.extend(self.explain_selection(tag, spec, actor));
@@ -106,6 +110,16 @@ impl Machine {
         explanations.extend(explain_limits(tag, spec));
         explanations.sort_by_key(|explanation| explanation.impact);
         explanations
+    }
+
+    fn explain_hold(&self, tag: &TagPath, spec: &TagSpec, actor: &str) -> Option<Explanation> {
+        let mut message: String = self.describe_hold(tag)?.into();
+        if let Some(safe) = &spec.safe
+            && self.hold_refusal(tag, safe, actor).is_none()
+        {
+            message.push_str("; only its safe value can be set");
+        }
+        Some(Explanation::refuses("hold", ErrorCode::Held, message))
     }
 
     fn explain_control(

@@ -90,6 +90,8 @@ impl Machine {
             .entry(interlock.clone())
             .or_default()
             .defeat = Some(defeat);
+        self.drop_removed_forcings(effects);
+
         let detail = msg!(interlock_defeated, text::time_of_day(until));
         self.write_audit(AuditEvent {
             actor,
@@ -171,6 +173,7 @@ impl Machine {
         if let Some(Verdict::Tripped { reason }) = state.verdict.clone() {
             latch(state, stage, &reason);
         }
+        self.start_forcing(interlock);
         true
     }
 

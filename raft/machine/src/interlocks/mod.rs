@@ -24,6 +24,7 @@
 
 mod defeat;
 mod report;
+mod unfinished;
 mod view;
 
 pub use view::{InterlockStatus, InterlockView};
@@ -54,6 +55,8 @@ pub enum InterlockCommand {
         /// The tags that the owner has forced to their safe values, each with the interlock that
         /// caused it.
         forced: Vec<(Name, TagPath)>,
+        /// The tags whose forcing the owner has finished. It must be empty below feature level 5.
+        finished: Vec<TagPath>,
     },
 }
 
@@ -115,6 +118,8 @@ pub struct InterlockState {
 pub struct Interlocks {
     /// The interlocks that have had a report or a defeat.
     pub states: BTreeMap<Name, InterlockState>,
+    /// The tags that are not known to be safe yet, each with the interlocks that have forced it.
+    pub unfinished: BTreeMap<TagPath, BTreeSet<Name>>,
 }
 
 impl Interlocks {
@@ -146,12 +151,17 @@ impl Machine {
             epoch,
             states,
             forced,
+            finished,
         } = command;
         self.report_interlocks(
             node,
             &segment,
             epoch,
-            report::InterlockReport { states, forced },
+            report::InterlockReport {
+                states,
+                forced,
+                finished,
+            },
             effects,
         )
     }

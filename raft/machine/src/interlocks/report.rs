@@ -9,11 +9,14 @@ use crate::text::{self, MESSAGE_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::{InterlockSpec, InterlockStage, SiteSpec};
 use labkeeper_model::{AlarmId, CommandState, Epoch, ErrorCode, Name, NodeId, TagPath, msg};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The content of one report.
 pub(super) struct InterlockReport {
     pub(super) states: Vec<(Name, Verdict)>,
     pub(super) forced: Vec<(Name, TagPath)>,
+    pub(super) finished: Vec<TagPath>,
 }
 
 /// Returns whether the owner of this segment evaluates an interlock. All tags of an interlock are
@@ -47,13 +50,27 @@ impl Machine {
                 None => refused = refused.saturating_add(1),
             }
         }
-        for (interlock, tag) in report.forced {
-            let guards = |spec: &InterlockSpec| {
-                is_in_segment(spec, segment) && spec.stage.forces_safe() && spec.tags.contains(&tag)
-            };
-            if self.site.interlocks.get(&interlock).is_some_and(guards) {
-                self.record_stopped_tag(&interlock, &tag, effects);
-                self.record_forced_tag(&interlock, &tag, epoch, effects);
+
+        let site = Arc::clone(&self.site);
+        let mut guarded = BTreeSet::new();
+        for (interlock, spec) in &site.interlocks {
+            if is_in_segment(spec, segment) && spec.stage.forces_safe() {
+                guarded.extend(spec.tags.iter().map(|tag| (interlock, tag)));
+            }
+        }
+        for (interlock, tag) in &report.forced {
+            if guarded.contains(&(interlock, tag)) {
+                self.record_safe_action(interlock, tag, effects);
+                self.record_stopped_tag(interlock, tag, effects);
+                self.record_forced_tag(interlock, tag, epoch, effects);
+            } else {
+                refused = refused.saturating_add(1);
+            }
+        }
+
+        for tag in &report.finished {
+            if tag.segment() == segment {
+                self.finish_forcing(tag, effects);
             } else {
                 refused = refused.saturating_add(1);
             }
@@ -85,6 +102,9 @@ impl Machine {
         if previous.epoch == epoch && !has_changed {
             return;
         }
+        // An edit may have added tags to an interlock that stays tripped or latched.
+        let follows_edit = previous.epoch == Epoch(0);
+        let has_tripped = has_changed && verdict != Verdict::Healthy;
         let since = if has_changed {
             self.time
         } else {
@@ -117,6 +137,9 @@ impl Machine {
         let needs_audit = has_changed && (state.verdict.is_some() || verdict != Verdict::Healthy);
         state.verdict = Some(verdict);
         self.interlocks.states.insert(interlock.clone(), state);
+        if has_tripped || follows_edit {
+            self.start_forcing(interlock);
+        }
         if needs_audit {
             self.write_audit(AuditEvent {
                 actor: SYSTEM_ACTOR,
@@ -127,6 +150,30 @@ impl Machine {
             });
         }
         self.interlock_changed(interlock, effects);
+    }
+
+    /// Audits a safe action, once for each trip.
+    fn record_safe_action(&mut self, interlock: &Name, tag: &TagPath, effects: &mut Vec<Effect>) {
+        if !self.is_safe_action(tag) {
+            return;
+        }
+        let Some(state) = self.interlocks.states.get_mut(interlock) else {
+            return;
+        };
+        if !state.forced.insert(tag.clone()) {
+            return;
+        }
+
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "interlock",
+            target: tag.as_str(),
+            detail: msg!(safe_action_sent, interlock),
+            reason: "",
+        });
+        effects.push(Effect::InterlockChanged {
+            interlock: interlock.clone(),
+        });
     }
 
     /// Records that an interlock has run a tag's stop action, and cancels the move. A move to the
@@ -241,20 +288,45 @@ impl Machine {
             else {
                 continue;
             };
-            if setpoint.state == CommandState::Written || spec.is_safe(&setpoint.value) {
+            let is_written = setpoint.state == CommandState::Written;
+            let stays_open = is_written && self.feature_level() < FeatureLevel::Five;
+            if stays_open || spec.is_safe(&setpoint.value) {
                 continue;
             }
             if self.stop_action(&tag).is_some() {
                 self.cancel_move(&tag, (&format!("interlock {interlock}"), ""), effects);
             } else if spec.safe.is_some() {
                 let message = msg!(tripped_after_acceptance, interlock);
-                self.end_command(
-                    &id,
-                    CommandState::Failed,
-                    (ErrorCode::InterlockTripped, message),
-                    effects,
-                );
+                let state = if is_written {
+                    CommandState::VerifyFailed
+                } else {
+                    CommandState::Failed
+                };
+                self.end_command(&id, state, (ErrorCode::InterlockTripped, message), effects);
             }
+        }
+    }
+
+    /// Fails the unsent actions that would undo an interlock's safe action after the trip.
+    fn end_undone_actions(&mut self, interlock: &Name, effects: &mut Vec<Effect>) {
+        let undone = self.actions_undone_by(interlock);
+        if undone.is_empty() {
+            return;
+        }
+
+        let mut unsent = Vec::new();
+        for record in self.commands.all_outstanding() {
+            if undone.contains(&record.tag)
+                && record.state() == CommandState::Committed
+                && !self.sets_safe_value(record)
+            {
+                unsent.push(record.id);
+            }
+        }
+        for id in unsent {
+            let message = msg!(tripped_after_acceptance, interlock);
+            let error = (ErrorCode::InterlockTripped, message);
+            self.end_command(&id, CommandState::Failed, error, effects);
         }
     }
 
@@ -285,6 +357,7 @@ impl Machine {
             && self.feature_level() >= FeatureLevel::Four
         {
             self.end_forced_setpoints(interlock, effects);
+            self.end_undone_actions(interlock, effects);
         }
         self.set_internal_alarm(
             &AlarmId::interlock_tripped(interlock),
@@ -320,6 +393,8 @@ impl Machine {
         previous: &SiteSpec,
         effects: &mut Vec<Effect>,
     ) {
+        self.drop_removed_forcings(effects);
+
         for interlock in self.interlocks.states.keys().cloned().collect::<Vec<_>>() {
             let spec = self.site.interlocks.get(&interlock);
             let before = previous.interlocks.get(&interlock);

@@ -4,8 +4,20 @@ use super::{Defeat, InterlockState, Verdict};
 use crate::Machine;
 use crate::text;
 use labkeeper_model::site::InterlockSpec;
-use labkeeper_model::{Epoch, ErrorCode, Message, Name, TagPath, Value, msg};
+use labkeeper_model::{Epoch, ErrorCode, Message, Name, TagPath, Timestamp, Value, msg};
+use std::collections::BTreeSet;
 use std::fmt;
+
+/// The state of an interlock that has had no report and no defeat.
+static NEVER_REPORTED: InterlockState = InterlockState {
+    verdict: None,
+    since: Timestamp(0),
+    epoch: Epoch(0),
+    latched: false,
+    latch_cause: String::new(),
+    forced: BTreeSet::new(),
+    defeat: None,
+};
 
 /// The status of an interlock. A defeat is tracked separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,7 +57,7 @@ pub struct InterlockView<'a> {
     pub spec: &'a InterlockSpec,
     /// The stored state. Unless [`Self::is_current`] is true, its verdict is from a previous owner
     /// or configuration.
-    pub state: InterlockState,
+    pub state: &'a InterlockState,
     /// Whether the verdict was reported under the current epoch and configuration.
     pub is_current: bool,
 }
@@ -92,12 +104,7 @@ impl Machine {
     #[must_use]
     pub fn interlock(&self, name: &str) -> Option<InterlockView<'_>> {
         let spec = self.site.interlocks.get(name)?;
-        let state = self
-            .interlocks
-            .states
-            .get(name)
-            .cloned()
-            .unwrap_or_default();
+        let state = self.interlocks.states.get(name).unwrap_or(&NEVER_REPORTED);
         let epoch = spec
             .tags
             .first()

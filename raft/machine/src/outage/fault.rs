@@ -92,7 +92,7 @@ impl Machine {
             .collect()
     }
 
-    pub(super) fn sets_safe_value(&self, record: &TagCommand) -> bool {
+    pub(crate) fn sets_safe_value(&self, record: &TagCommand) -> bool {
         self.site
             .tag(&record.tag)
             .zip(record.accepted.as_ref())
@@ -116,7 +116,7 @@ impl Machine {
 
     /// Returns whether a command follows a stop of its program, or the start of its current
     /// cleanup. An earlier ramp keeps waiting.
-    pub(super) fn is_cleanup(&self, program: &Name, record: &TagCommand) -> bool {
+    pub(crate) fn is_cleanup(&self, program: &Name, record: &TagCommand) -> bool {
         let running = self
             .running_tag(program)
             .and_then(|tag| self.setpoints.get(&tag));

@@ -62,6 +62,8 @@ pub struct Outage {
     /// Whether an owner was started during an outage of this work. Its clock may not have counted
     /// the time without power.
     pub follows_restart: bool,
+    /// Whether a run is paused only because of a forced output. Its cleanup then does not wait.
+    pub admits_cleanup: bool,
     pub state: OutageState,
 }
 
@@ -119,9 +121,12 @@ impl Machine {
 
     /// Returns whether a command must not be written now. A stop, an action that has started, and a
     /// ramp that a user has paused or stopped follow their own rules. A safe value without a ramp
-    /// never waits.
+    /// never waits. From feature level 5 on, neither does its ramp or a safe action.
     #[must_use]
     pub fn is_suspended(&self, record: &TagCommand) -> bool {
+        if self.is_safe_move(record) {
+            return false;
+        }
         if self.is_suspended_message(record) {
             return true;
         }
@@ -136,11 +141,9 @@ impl Machine {
             return record.state() == CommandState::Committed && !self.is_stop(record);
         }
         let is_safe = self.site.tag(&record.tag).is_some_and(|(_, spec)| {
-            spec.ramp_rate(record.ramp_per_s).is_none()
-                && record
-                    .accepted
-                    .as_ref()
-                    .is_some_and(|value| spec.is_safe(value))
+            record.accepted.as_ref().is_some_and(|value| {
+                spec.is_safe(value) && spec.ramp_rate(value, record.ramp_per_s).is_none()
+            })
         });
         !is_safe
             && self
@@ -154,6 +157,8 @@ impl Machine {
     pub fn is_sender_waiting(&self, record: &TagCommand) -> bool {
         (self.suspended_sender(record).is_some() || self.awaits_end_of_fault(record))
             && !self.is_delayed_cleanup(record)
+            && !self.is_admitted_cleanup(record)
+            && !self.is_safe_move(record)
     }
 
     /// Suspends the work that uses the segment of the newest takeover.
@@ -251,7 +256,7 @@ impl Machine {
             .collect()
     }
 
-    fn suspend(
+    pub(crate) fn suspend(
         &mut self,
         work: Work,
         since: Timestamp,
@@ -286,10 +291,31 @@ impl Machine {
                 waits_stopped,
                 index: self.applied,
                 follows_restart,
+                admits_cleanup: false,
                 state: OutageState::Checking,
             },
         );
         self.pause_if_too_long(&work, self.time.saturating_since(since), effects);
+    }
+
+    /// Returns the work that an owner pauses when a reading contradicts a command's ramp; `None` if
+    /// the ramp cannot be paused.
+    #[must_use]
+    pub fn work_to_pause(&self, record: &TagCommand) -> Option<Work> {
+        let ramp = Work::Ramp(record.tag.clone());
+        let is_current = self.outstanding_setpoint_command(&record.tag) == Some(record.id);
+        if !is_current || !self.may_owner_pause(&ramp) {
+            return None;
+        }
+        Some(self.dependent_sender(record).unwrap_or(ramp))
+    }
+
+    /// From feature level 5 on, a contradicted ramp pauses even with `resume_unattended`.
+    fn may_owner_pause(&self, work: &Work) -> bool {
+        if self.feature_level >= FeatureLevel::Five {
+            return self.identify_work(work).is_some();
+        }
+        self.work_using(|_| true).contains(work)
     }
 
     /// Applies the result of a check, unless a newer outage or a user has made it obsolete.
@@ -304,7 +330,12 @@ impl Machine {
             problem,
         } = check;
         if index == OutageCheck::REQUEST {
-            if self.work_using(|_| true).contains(&work) {
+            let is_accepted = if problem.is_empty() {
+                self.work_using(|_| true).contains(&work)
+            } else {
+                self.may_owner_pause(&work)
+            };
+            if is_accepted {
                 self.suspend(work.clone(), self.time, false, effects);
                 if !problem.is_empty() {
                     self.pause_work(&work, problem.into(), effects);
@@ -392,7 +423,7 @@ impl Machine {
 
     /// Pauses work. Its ramps get their own records, so that they stay paused if the restore fails
     /// or the run ends.
-    fn pause_work(&mut self, work: &Work, cause: Message, effects: &mut Vec<Effect>) {
+    pub(crate) fn pause_work(&mut self, work: &Work, cause: Message, effects: &mut Vec<Effect>) {
         let cause = self.stored(cause, MESSAGE_LEN_MAX);
         let Some(outage) = self
             .outages
@@ -408,7 +439,9 @@ impl Machine {
         };
         for record in self.unwritten_commands_of(work) {
             let ramp = Work::Ramp(record.tag.clone());
-            if let Some((id, _)) = self.identify_work(&ramp) {
+            if let Some((id, _)) = self.identify_work(&ramp)
+                && !self.is_admitted_cleanup(&record)
+            {
                 self.outages.work.insert(
                     ramp,
                     Outage {

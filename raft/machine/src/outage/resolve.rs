@@ -89,6 +89,12 @@ impl Machine {
         {
             run.extend_waits(outage.waits_stopped, self.time);
         }
+        if let Work::Program(device) = work
+            && let Some(sent) = self.outages.programs.get_mut(device)
+        {
+            // The user accepts the outputs as they are.
+            sent.forced.clear();
+        }
         let tags: Vec<TagPath> = self
             .unwritten_commands_of(work)
             .iter()
@@ -115,7 +121,7 @@ impl Machine {
         if let Some(message) = self
             .tags_used_by(work)
             .iter()
-            .find_map(|tag| self.describe_hold(tag))
+            .find_map(|tag| self.hold_against(work, tag, actor))
         {
             return Err((ErrorCode::Held, message));
         }
@@ -137,6 +143,32 @@ impl Machine {
             }
         }
         Ok(())
+    }
+
+    /// Describes a tag's hold, unless the work needs only a value that passes it.
+    fn hold_against(&self, work: &Work, tag: &TagPath, actor: &str) -> Option<Message> {
+        let description = self.describe_hold(tag)?;
+        match self.value_set_by(work, tag) {
+            Some(value) => self.hold_refusal(tag, value, actor),
+            None => Some(description),
+        }
+    }
+
+    fn value_set_by(&self, work: &Work, tag: &TagPath) -> Option<&Value> {
+        let id = match work {
+            Work::Restore(id) => *id,
+            _ => *self.commands_of(work).get(tag)?,
+        };
+        let Some(restore) = self.find_restore(&id) else {
+            return self.commands.get(&id)?.accepted.as_ref();
+        };
+
+        let mut rows = restore
+            .request
+            .rows
+            .iter()
+            .chain(&restore.request.equal_rows);
+        rows.find(|row| row.tag == *tag).map(|row| &row.value)
     }
 
     fn end_work(

@@ -1,12 +1,13 @@
 //! Gives ramps, restores, runs and actors one interface: whether they are in progress, which tags
 //! they use, and which commands they have sent.
 
+use crate::ownership::hold_exemption::PROGRAM_PREFIX;
 use crate::restores::RestoreRow;
 use crate::{ClientRequest, CommandKind, FeatureLevel, Machine, Operation, RampState, TagCommand};
 use labkeeper_model::{
     CommandId, CommandState, LogIndex, Name, TagPath, Timestamp, Value, text_arguments,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -62,6 +63,11 @@ pub struct ProgramCommands {
     /// The latest accepted command for each tag. A tag that the run has only restored has the id of
     /// that restore, which is separate work.
     pub commands: BTreeMap<TagPath, CommandId>,
+    /// Those of these tags that the run has set to another value than the safe one. It is empty
+    /// below feature level 5.
+    pub needed: BTreeSet<TagPath>,
+    /// The needed tags that have been forced since.
+    pub forced: BTreeSet<TagPath>,
 }
 
 impl Machine {
@@ -117,6 +123,10 @@ impl Machine {
                 let (record, _) = self
                     .active_ramp(tag)
                     .filter(|(_, ramp)| ramp.state == RampState::Ramping)?;
+                // No outage suspends a ramp to the safe value.
+                if self.is_safe_move(&record) {
+                    return None;
+                }
                 Some((record.id.to_string(), record.steps.first()?.1))
             }
         }
@@ -221,7 +231,7 @@ impl Machine {
     }
 
     /// Returns the suspended restore or program that has sent a command.
-    pub(super) fn suspended_sender(&self, record: &TagCommand) -> Option<&Work> {
+    pub(crate) fn suspended_sender(&self, record: &TagCommand) -> Option<&Work> {
         // Ramps are ordered last.
         let mut senders = self
             .suspended_work()
@@ -239,6 +249,11 @@ impl Machine {
         if self.feature_level < FeatureLevel::Four || self.site.resume_unattended || has_started {
             return None;
         }
+        self.dependent_sender(record)
+    }
+
+    /// Returns the restore or program that has sent a command, except for safe values and cleanups.
+    pub(super) fn dependent_sender(&self, record: &TagCommand) -> Option<Work> {
         let programs = self.outages.programs.keys().cloned().map(Work::Program);
         let restores = self
             .restores
@@ -313,7 +328,7 @@ impl Machine {
         let (_, device) = request
             .origin
             .actor
-            .strip_prefix("program ")?
+            .strip_prefix(PROGRAM_PREFIX)?
             .split_once('/')?;
         let id = match &request.operation {
             Operation::Setpoint(setpoint) => setpoint.id,
@@ -353,12 +368,13 @@ impl Machine {
         let Some(run) = self.runs.get(&device).filter(|run| run.end.is_none()) else {
             return;
         };
-        let sent = self.outages.programs.entry(device).or_default();
+        let sent = self.outages.programs.entry(device.clone()).or_default();
         sent.run.clone_from(&run.id);
         sent.commands
             .extend(record.map(|record| (record.tag.clone(), id)));
         for tag in restored {
             sent.commands.entry(tag).or_insert(id);
         }
+        self.record_needed_values(&device, id, equal_rows);
     }
 }

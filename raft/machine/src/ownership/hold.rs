@@ -11,7 +11,8 @@
 //!
 //! The entry that grants a segment also places the holds, so no setpoint can be committed in
 //! between. A held tag accepts no setpoints, and its owner writes nothing to it. A setpoint that
-//! was committed before the hold waits for the confirmation until its deadline.
+//! was committed before the hold waits for the confirmation until its deadline. `hold_exemption`
+//! has the exception for the safe value.
 //!
 //! **Why dangerous tags are held.** A process that freezes between checking its lease and sending a
 //! write will send it when it resumes. A device that compares epochs rejects that write. If only
@@ -148,6 +149,10 @@ impl Machine {
         let Some(hold) = self.holds.remove(tag) else {
             return Ok(Reply::Done);
         };
+        if hold.reason == HoldReason::Restored {
+            self.start_held_forcings(tag);
+        }
+
         let actual = hold.actual.as_ref().map_or_else(
             || msg!(not_read),
             |actual| msg!(reading, crate::text::value(actual)),

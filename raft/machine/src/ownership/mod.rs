@@ -28,6 +28,7 @@ pub(crate) mod device_moves;
 pub(crate) mod drain;
 pub(crate) mod failover;
 pub(crate) mod hold;
+pub(crate) mod hold_exemption;
 pub mod placement;
 mod planned_moves;
 pub(crate) mod quarantine;
@@ -182,6 +183,9 @@ impl Machine {
         self.end_quarantines(segment, effects);
         if let Some(to) = owner {
             self.begin_takeover(segment, to, vacancy);
+            if let Some(vacancy) = vacancy {
+                self.force_for_takeover(segment, vacancy.since, effects);
+            }
             self.suspend_for_takeover(effects);
             let same_process = before.owner == owner
                 && vacancy.is_some_and(|vacancy| vacancy.cause != TakeoverCause::Restarted);

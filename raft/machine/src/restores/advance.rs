@@ -26,13 +26,13 @@ const FAILURE_ALARMS_MAX: usize = 200;
 
 impl Machine {
     /// Advances the restores if the entry has changed a command. A new configuration can also end a
-    /// command that is `written`.
+    /// command that is `written`. A restore can be abandoned without a change of any command.
     pub(crate) fn update_restores(&mut self, effects: &mut Vec<Effect>) {
-        if !self.restores.is_empty()
-            && effects
-                .iter()
-                .any(|effect| matches!(effect, Effect::CommandChanged { .. } | Effect::SiteChanged))
-        {
+        let has_changed = !self.restores.is_empty()
+            && effects.iter().any(|effect| {
+                matches!(effect, Effect::CommandChanged { .. } | Effect::SiteChanged)
+            });
+        if has_changed || self.restores.iter().any(|restore| restore.is_abandoned()) {
             self.advance_restores(effects);
         }
     }
@@ -106,7 +106,7 @@ impl Machine {
             if let Some((row, result)) = rows
                 .iter()
                 .zip(results)
-                .find(|(_, result)| result.is_failure())
+                .find(|(row, result)| self.is_fatal(&restore, row, result))
             {
                 let (code, cause) = result
                     .error
@@ -117,12 +117,24 @@ impl Machine {
                 } else {
                     joined!(row.tag, ": ", cause)
                 };
+                if !restore.is_abandoned() && self.has_trip_failed(row, result) {
+                    let message = self.stored(message, MESSAGE_LEN_MAX);
+                    Arc::make_mut(&mut self.restores[index]).error = Some((code, message));
+                    continue;
+                }
                 self.fail_restore(index, (code, message), effects);
                 return;
             }
-            if self
-                .suspension(&Work::Restore(restore.request.id))
-                .is_some()
+            if let Some(error) = &restore.error
+                && !self.has_safe_rows_left(&restore)
+            {
+                self.fail_restore(index, error.clone(), effects);
+                return;
+            }
+            if !restore.is_abandoned()
+                && self
+                    .suspension(&Work::Restore(restore.request.id))
+                    .is_some()
             {
                 return;
             }
@@ -170,6 +182,14 @@ impl Machine {
             .rows
             .get(number)
             .ok_or_else(|| Rejection::new(ErrorCode::Internal, msg!(restore_has_no_row)))?;
+        if restore.is_abandoned() && !self.is_safe_row(row) {
+            let message = self.stored(msg!(row_skipped), MESSAGE_LEN_MAX);
+            return Ok(RowResult {
+                state: CommandState::Cancelled,
+                is_ended: true,
+                error: Some((ErrorCode::Cancelled, message)),
+            });
+        }
         if let Some((code, message)) = self.unit_refusal(row) {
             return Err(Rejection::new(code, message));
         }
@@ -259,7 +279,7 @@ impl Machine {
 
     /// Ends a running restore as failed, and raises `system/restore-failed/PRESET`. The alarm
     /// clears when it is acknowledged.
-    fn fail_restore(
+    pub(crate) fn fail_restore(
         &mut self,
         index: usize,
         (code, message): (ErrorCode, Message),

@@ -70,7 +70,7 @@ impl Machine {
             .map_or(Revision(0), |setpoint| setpoint.revision);
         let checks = [
             self.admit_write((tag, spec), &row.value, actor).err(),
-            self.describe_hold(tag)
+            self.hold_refusal(tag, &value, actor)
                 .map(|message| (ErrorCode::Held, message)),
             self.check_control_lock(tag, &value, actor).err(),
             self.check_interlocks(tag, &value).err(),

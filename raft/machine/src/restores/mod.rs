@@ -11,6 +11,7 @@
 //! and `advance` submits the rows. A restore carries its own rows, so it does not depend on the
 //! stored preset.
 
+mod abandon;
 mod advance;
 mod check;
 
@@ -147,9 +148,9 @@ pub struct Restore {
     pub started: Timestamp,
     pub ended: Option<Timestamp>,
     pub state: RestoreState,
-    /// Why the restore failed or was cancelled.
+    /// Why the restore failed or was cancelled, or why it is [abandoned](Self::is_abandoned).
     pub error: Option<(ErrorCode, Message)>,
-    /// One result for each row that has been submitted.
+    /// One result for each row that has been submitted or skipped.
     pub results: Vec<RowResult>,
 }
 

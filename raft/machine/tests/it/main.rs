@@ -6,6 +6,7 @@ mod alarms;
 mod bounds;
 mod delivery;
 mod documents;
+mod edits;
 mod failover;
 mod feature_levels;
 mod generate;

@@ -173,9 +173,16 @@ fn rewording_changes_no_state_of_a_script_at_level_4() {
             .filter(|line| !line.starts_with('#'))
             .map(str::to_owned)
             .collect();
+        // A script about the rules of level 5 keeps that level.
+        let level = if script.contains("found a level=5") {
+            FeatureLevel::Five
+        } else {
+            FeatureLevel::Four
+        };
+
         let mut interpreter = Interpreter::default();
         for command in arguments::join_indented(&lines) {
-            let command = if command.starts_with("found ") {
+            let command = if command.starts_with("found ") && level == FeatureLevel::Four {
                 command.replacen("found ", "found level=4 ", 1)
             } else {
                 command
@@ -184,7 +191,7 @@ fn rewording_changes_no_state_of_a_script_at_level_4() {
             drop(interpreter.run(&command));
             let machine = interpreter.machine();
             assert!(
-                machine.nodes().is_empty() || machine.feature_level() == FeatureLevel::Four,
+                machine.nodes().is_empty() || machine.feature_level() == level,
                 "{}",
                 path.display()
             );

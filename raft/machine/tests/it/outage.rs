@@ -1,6 +1,8 @@
 //! Tests which ramps, restores and programs continue after an outage, and how a user resumes or
 //! ends the others.
 
+mod forced;
+
 use labkeeper_alarm::AlarmReport;
 use labkeeper_machine::outage::{OutageCheck, Work};
 use labkeeper_machine::restores::{RestoreRequest, RestoreRow, RestoreState};
@@ -159,6 +161,7 @@ impl Lab {
             code: "v1".into(),
             step,
             end: None,
+            pause_if_forced: false,
         };
         lab.request(Operation::AppendRun(run)).expect("a run");
         lab.set("pump", "program hall/anneal");
@@ -772,6 +775,7 @@ fn only_safe_values_and_cleanups_pass_the_fault_of_another_device() {
         code: "v1".into(),
         step,
         end: None,
+        pause_if_forced: false,
     };
     lab.request(Operation::AppendRun(run)).expect("a step");
     assert!(lab.is_blocked("gas"), "it was sent before the cleanup");
@@ -900,6 +904,7 @@ fn start_that_was_accepted_before_a_long_outage_is_paused() {
                 code: "v1".into(),
                 step: None,
                 end,
+                pause_if_forced: false,
             })
         };
         lab.request(append("1", 1, Some(RunEnd::default())))
@@ -1005,6 +1010,7 @@ fn cleanup_reaches_a_device_that_returns_in_time() {
             code: "v1".into(),
             step,
             end: None,
+            pause_if_forced: false,
         };
         lab.request(Operation::AppendRun(run)).expect("a step");
         lab.set("voltage", "program hall/anneal");

@@ -277,6 +277,7 @@ impl Lab {
             code: "v1".into(),
             step: None,
             end,
+            pause_if_forced: false,
         };
         self.request(Operation::AppendRun(append))
     }

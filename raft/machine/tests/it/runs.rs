@@ -35,6 +35,7 @@ fn claim(attempt: u64, writer: &str) -> RunAppend {
         code: "v1".into(),
         step: None,
         end: None,
+        pause_if_forced: false,
     }
 }
 

@@ -299,6 +299,13 @@ messages! {
     interlock_tripped(reason) "tripped: {reason}";
     interlock_latched() "its condition is true again; it needs a reset";
     safe_value_forced(value, interlock) "set to its safe value {value} by {interlock}";
+    safe_action_sent(interlock) "run as the safe action by {interlock}";
+    output_forced(tag, cause) "{tag} was forced to its safe state {cause}";
+    by_interlock(interlock) "by the interlock {interlock}";
+    by_takeover() "by its takeover policy";
+    by_lease_loss() "because its owner could not renew its lease";
+    run_output_forced(tag) "{tag} was forced to its safe state after the run had set it";
+    row_skipped() "skipped, because another row was forced to its safe state";
     tripped_after_acceptance(interlock) "interlock {interlock}: it tripped after the command was accepted";
     needs_reset_after(cause) "needs a reset after: {cause}";
     defeated_by(by, until, reason) "by {by} until {until}: {reason}";
@@ -347,7 +354,7 @@ messages! {
     route_tested() "test";
 
     // outage
-    work_paused() "Work is paused after an outage. Resume or end it on the Overview page, or with `labkeeper outage`.";
+    work_paused() "Work is paused after an outage, or because an output has lost its value. Resume or end it on the Overview page, or with `labkeeper outage`.";
     outage_too_long(time) "control did not return within {time}";
     paused_because(cause) "paused: {cause}";
     setpoints_held_after_outage() "Setpoints were not written again after an outage. Find the held tags with `labkeeper cluster status`.";

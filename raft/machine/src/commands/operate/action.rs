@@ -120,6 +120,8 @@ impl Machine {
         self.audit_command(&record, None, detail);
         if record.error.is_none() && self.is_stop(&record) {
             self.cancel_for_stop(&record, effects);
+        } else if record.error.is_none() && !self.sets_safe_value(&record) {
+            self.replace_safe_actions(&record.tag);
         }
         Ok(self.command_reply(record, refusal))
     }
@@ -163,7 +165,7 @@ impl Machine {
             }
             // A selection covers only the value. The safe value bypasses interlocks and control
             // locks, and arguments must not do that.
-            if spec.select.is_some() || spec.safe.is_some() {
+            if spec.select.is_some() || spec.safe.is_some() || self.is_safe_action(tag) {
                 return Err(rejected(
                     ErrorCode::BadRequest,
                     msg!(no_named_arguments_with_select, tag),
@@ -203,11 +205,12 @@ impl Machine {
         let is_device_action = |record: &&Arc<TagCommand>| {
             record.kind == CommandKind::Action && record.tag.device() == tag.device()
         };
-        // Other actions must not crowd out a stop.
+        // Other actions must not crowd out a stop or a safe action.
+        let has_own_limit = is_stop || spec.safe_action_value().as_ref() == Some(&accepted);
         if self
             .outstanding(tag.segment())
             .filter(is_device_action)
-            .filter(|record| !is_stop || record.tag == *tag)
+            .filter(|record| !has_own_limit || record.tag == *tag)
             .count()
             >= ACTIONS_MAX
         {

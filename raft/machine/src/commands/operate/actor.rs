@@ -109,6 +109,7 @@ impl Machine {
                 state: CommandState::Verified,
                 time: self.new_setpoint_time(),
             };
+            self.replace_forcing(&tag, &setpoint.value);
             self.setpoints.insert(tag.clone(), Arc::new(setpoint));
             self.end_drift(&tag, effects);
             self.operate.ramps.remove(&tag);

@@ -179,7 +179,7 @@ impl Machine {
     }
 
     /// Raises `system/ramp-stalled/DEVICE` while a ramp of the device should be moving, but its tag
-    /// has a write hold. This applies from feature level 3 on.
+    /// has a write hold that blocks it. This applies from feature level 3 on.
     pub(crate) fn update_ramp_alarms(&mut self, effects: &mut Vec<Effect>) {
         // Raising the feature level counts as a change of the nodes.
         let is_relevant = |effect: &Effect| {
@@ -200,8 +200,8 @@ impl Machine {
             .into_iter()
             .flatten();
         let mut stalled: BTreeMap<AlarmId, Vec<Message>> = BTreeMap::new();
-        for (tag, ramp) in ramps
-            .filter(|(tag, ramp)| ramp.state == RampState::Ramping && self.holds.contains_key(*tag))
+        for (tag, ramp) in
+            ramps.filter(|(tag, ramp)| ramp.state == RampState::Ramping && self.is_ramp_held(tag))
         {
             let Some(alarm) = AlarmId::parse(&format!("{STALLED_ALARM_PREFIX}{}", tag.device()))
             else {
@@ -244,9 +244,24 @@ impl Machine {
             .commands
             .get(id)
             .filter(|record| record.kind == CommandKind::Setpoint)
+            .cloned()
         else {
             return;
         };
+
+        let target = record.accepted.as_ref();
+        if target.is_some_and(|target| self.check_interlocks(&record.tag, target).is_ok()) {
+            self.announce_ramp_failure(&record, cause, effects);
+        }
+    }
+
+    /// Like [`Self::raise_ramp_failed`], for a cause that is known not to be an interlock.
+    pub(crate) fn announce_ramp_failure(
+        &mut self,
+        record: &TagCommand,
+        cause: &Message,
+        effects: &mut Vec<Effect>,
+    ) {
         let Some(((_, spec), target)) = self.site.tag(&record.tag).zip(record.accepted.as_ref())
         else {
             return;
@@ -254,11 +269,7 @@ impl Machine {
         let has_started = self.ramp_of(record).is_some()
             || (record.state() == CommandState::Dispatched
                 && self.active_ramp(&record.tag).is_some());
-        if self.feature_level() < FeatureLevel::Four
-            || !has_started
-            || self.has_sender(record)
-            || self.check_interlocks(&record.tag, target).is_err()
-        {
+        if self.feature_level() < FeatureLevel::Four || !has_started || self.has_sender(record) {
             return;
         }
         let text = msg!(
@@ -354,7 +365,7 @@ impl Machine {
             .clone()
             .filter(|target| is_in_progress && target.as_f64().is_some_and(f64::is_finite))?;
         let existing = self.ramp_of(record).cloned();
-        let rate_per_s = spec.ramp_rate(record.ramp_per_s)?;
+        let rate_per_s = spec.ramp_rate(&target, record.ramp_per_s)?;
         let new_ramp = || Ramp {
             command: record.id,
             revision: record.revision,

@@ -7,7 +7,7 @@ use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, TagCommand};
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::site::Takeover;
+use labkeeper_model::site::{SafeRamp, Takeover};
 use labkeeper_model::{CommandState, ErrorCode, Message, TagPath, Value, msg};
 use std::sync::Arc;
 
@@ -145,7 +145,7 @@ impl Machine {
 
     /// Marks a setpoint whose command has succeeded as cancelled. No takeover policy writes it
     /// again.
-    fn withdraw_setpoint(&mut self, tag: &TagPath, effects: &mut Vec<Effect>) {
+    pub(crate) fn withdraw_setpoint(&mut self, tag: &TagPath, effects: &mut Vec<Effect>) {
         if let Some(setpoint) = self.setpoints.get_mut(tag)
             && matches!(
                 setpoint.state,
@@ -163,7 +163,8 @@ impl Machine {
     /// That ends such a ramp.
     fn end_policy_ramp(&mut self, tag: &TagPath, effects: &mut Vec<Effect>) {
         let has_policy_ramp = self.site.tag(tag).is_some_and(|(_, spec)| {
-            spec.ramp_per_s.is_some()
+            let has_safe_rate = matches!(spec.safe_ramp, Some(SafeRamp::PerSecond(_)));
+            (spec.ramp_per_s.is_some() || has_safe_rate)
                 && matches!(spec.takeover, Takeover::Reassert | Takeover::Safe)
         });
         if has_policy_ramp

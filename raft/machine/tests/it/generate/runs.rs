@@ -61,6 +61,7 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
                 code: "v1".into(),
                 step,
                 end,
+                pause_if_forced: false,
             };
             Operation::AppendRun(append).into_command(RequestOrigin::new(actor, ""))
         })

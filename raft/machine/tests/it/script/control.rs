@@ -3,7 +3,7 @@
 //! ```text
 //! control take SCOPE by=ann through=desk for=30s because=..      control renew SCOPE by=ann through=desk
 //! control give SCOPE by=ann      control ask SCOPE by=bob because=..      control break SCOPE by=bob because=..
-//! interlock report NODE SEGMENT epoch=1 NAME=healthy NAME="tripped:why" forced=NAME:TAG,NAME:TAG
+//! interlock report NODE SEGMENT epoch=1 NAME=healthy NAME="tripped:why" forced=NAME:TAG,NAME:TAG finished=TAG
 //! interlock reset NAME by=ann because=..      interlock defeat NAME in=2h by=ann because=..      interlock restore NAME by=ann
 //! ```
 
@@ -49,7 +49,7 @@ fn report(args: &ScriptArgs) -> Result<InterlockCommand, String> {
     let pairs = args
         .pairs
         .iter()
-        .filter(|(key, _)| key != "epoch" && key != "forced");
+        .filter(|(key, _)| key != "epoch" && key != "forced" && key != "finished");
     let verdict = |text: &str| match text.split_once(':') {
         Some(("tripped", reason)) => Ok(Verdict::Tripped {
             reason: reason.to_owned(),
@@ -74,7 +74,13 @@ fn report(args: &ScriptArgs) -> Result<InterlockCommand, String> {
         });
     let node = args.arg(2)?.parse().map_err(|_| "invalid node id")?;
     let epoch = args.number("epoch")?.ok_or("epoch=")?;
+    let finished = args
+        .key("finished")
+        .map(TagPath::parse)
+        .transpose()
+        .map_err(|error| error.to_string())?;
     Ok(InterlockCommand::Report {
+        finished: finished.into_iter().collect(),
         node,
         segment: args.arg(3)?.to_owned(),
         epoch: Epoch(epoch),

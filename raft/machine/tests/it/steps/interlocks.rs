@@ -2,7 +2,7 @@
 
 use labkeeper_machine::interlocks::{DEFEAT_MAX, InterlockState, Verdict};
 use labkeeper_machine::{
-    Dump, InterlockCommand, InterlockOp, LogCommand, Machine, Operation, Reply,
+    Dump, FeatureLevel, InterlockCommand, InterlockOp, LogCommand, Machine, Operation, Reply,
 };
 use labkeeper_model::site::InterlockStage;
 use labkeeper_model::{CommandState, Name};
@@ -15,6 +15,9 @@ pub(crate) fn check_interlocks(
     machine: &Machine,
 ) -> Result<(), TestCaseError> {
     let after = machine.dump();
+    prop_assert!(
+        after.feature_level >= FeatureLevel::Five || after.interlocks.unfinished.is_empty()
+    );
     let blank = InterlockState::default();
     for name in after.site.interlocks.keys() {
         let old = before.interlocks.states.get(name).unwrap_or(&blank);
@@ -55,6 +58,14 @@ pub(crate) fn check_interlocks(
         let is_non_safe_write = tag
             .zip(record.accepted.as_ref())
             .is_some_and(|((_, spec), accepted)| !spec.is_safe(accepted));
+        prop_assert!(
+            !is_non_safe_write
+                || machine
+                    .unfinished_forcings(request.tag.segment())
+                    .iter()
+                    .all(|(_, tag)| *tag != request.tag),
+            "{request:?} has not ended the forcing"
+        );
         let blocking = machine
             .interlocks_of(&request.tag)
             .find(|(_, view)| view.blocks());

@@ -1,6 +1,9 @@
 //! Checks how a single log entry may change sessions, segment ownership and write holds.
 
-use labkeeper_machine::{ApplyResult, Dump, LogCommand, Operation, Ownership, Reply, Session};
+use labkeeper_machine::{
+    ApplyResult, Dump, FeatureLevel, LogCommand, Operation, Ownership, Reply, Session,
+};
+use labkeeper_model::site::Takeover;
 use labkeeper_model::{CommandState, NodeId, SessionId};
 use proptest::prelude::*;
 
@@ -19,6 +22,9 @@ pub(crate) fn check_ownership(
             );
         }
         if new.epoch != old.epoch && new.session != SessionId(0) {
+            if old.session != SessionId(0) && after.feature_level >= FeatureLevel::Five {
+                check_safe_policy(before, segment, after)?;
+            }
             prop_assert!(
                 is_valid_grant(after, segment, &old, new),
                 "{segment}: {old:?} -> {new:?} by {command:?}"
@@ -34,11 +40,32 @@ pub(crate) fn check_ownership(
             .iter()
             .all(|earlier| earlier.id() != record.id);
         let committed = is_new && record.state() == CommandState::Committed;
+        let spec = after.site.tag(&request.tag).map(|(_, spec)| spec);
+        let safe = spec.and_then(|spec| spec.accept(spec.safe.as_ref()?).ok());
+        let passes_hold = after.feature_level >= FeatureLevel::Five && safe == record.accepted;
         prop_assert!(
-            !committed || !before.holds.contains_key(&request.tag),
+            !committed || passes_hold || !before.holds.contains_key(&request.tag),
             "{} is held",
             request.tag
         );
+    }
+    Ok(())
+}
+
+/// Checks that a new owner inherits no write that would undo `takeover = "safe"`.
+fn check_safe_policy(before: &Dump, segment: &str, after: &Dump) -> Result<(), TestCaseError> {
+    for (tag, _, spec) in after.site.tags_of(segment) {
+        let Some(setpoint) = after.setpoints.get(&tag) else {
+            continue;
+        };
+        let is_inherited = before.setpoints.get(&tag) == Some(setpoint);
+        let is_open = matches!(
+            setpoint.state,
+            CommandState::Committed | CommandState::Dispatched
+        );
+        if spec.takeover == Takeover::Safe && is_inherited && is_open {
+            prop_assert!(spec.is_safe(&setpoint.value), "{tag}: {setpoint:?}");
+        }
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use labkeeper_machine::outage::Work;
 use labkeeper_machine::restores::{Restore, RestoreState};
-use labkeeper_machine::{Dump, Machine, TagCommand};
+use labkeeper_machine::{Dump, FeatureLevel, Machine, TagCommand};
 use labkeeper_model::CommandState;
 use proptest::prelude::*;
 
@@ -33,6 +33,7 @@ pub(crate) fn check_restores(before: &Dump, machine: &Machine) -> Result<(), Tes
             continue;
         };
         prop_assert!(restore.results.len() >= earlier.results.len());
+        check_new_rows(earlier, restore, machine)?;
         let is_final = earlier
             .results
             .iter()
@@ -50,12 +51,39 @@ pub(crate) fn check_restores(before: &Dump, machine: &Machine) -> Result<(), Tes
     Ok(())
 }
 
+/// Checks that only safe values are submitted after a restore was abandoned or a row has failed.
+fn check_new_rows(
+    earlier: &Restore,
+    restore: &Restore,
+    machine: &Machine,
+) -> Result<(), TestCaseError> {
+    for number in earlier.results.len()..restore.results.len() {
+        let follows_failure = restore.results[..number]
+            .iter()
+            .any(|result| result.is_failure());
+        let Some(record) = machine.command(&restore.request.command_id(number)) else {
+            continue;
+        };
+        if let Some((_, spec)) = machine.site().tag(&record.tag)
+            && let Some(value) = &record.accepted
+            && (earlier.is_abandoned() || follows_failure)
+        {
+            prop_assert!(spec.is_safe(value), "{:?} in {:?}", record, restore);
+        }
+    }
+    Ok(())
+}
+
 fn check_state(restore: &Restore, machine: &Machine) -> Result<(), TestCaseError> {
     let (rows, results) = (&restore.request.rows, &restore.results);
     for (number, (row, result)) in rows.iter().zip(results).enumerate() {
         let has_succeeded = result.is_ended && !result.is_failure();
+        // Only rows to safe values follow a forced row, which `check_restores` checks.
+        let is_passed_over = result.is_ended
+            && restore.error.is_some()
+            && machine.feature_level() >= FeatureLevel::Five;
         prop_assert!(
-            number + 1 == results.len() || !row.wait || has_succeeded,
+            number + 1 == results.len() || !row.wait || has_succeeded || is_passed_over,
             "a row did not wait: {:?}",
             restore
         );
@@ -75,6 +103,9 @@ fn check_state(restore: &Restore, machine: &Machine) -> Result<(), TestCaseError
         .suspension(&Work::Restore(restore.request.id))
         .is_some();
     match restore.state {
+        RestoreState::Running if restore.is_abandoned() => {
+            prop_assert!(is_waiting, "a restore is stuck: {:?}", restore);
+        }
         RestoreState::Running => prop_assert!(
             (is_waiting || is_suspended) && !has_failed,
             "a restore is stuck: {:?}",

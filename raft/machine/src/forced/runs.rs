@@ -1,0 +1,109 @@
+//! Tracks which outputs of a run have been forced.
+//!
+//! ```text
+//!            set to another value            a trip, a takeover or a lost lease
+//!   (none) ───────────────────────► needed ────────────────────────────────────► forced
+//!      ▲                             │  ▲                                          │
+//!      └─── set to the safe value ───┘  └─── set again, or resumed by a user ──────┘
+//! ```
+//!
+//! The program asks for its pause before it records a row. A pause at the moment of the trip would
+//! keep it from setting the output again, and from failing into its cleanup.
+
+use crate::outage::Work;
+use crate::reply::Effect;
+use crate::restores::RestoreRow;
+use crate::{FeatureLevel, Machine, TagCommand};
+use labkeeper_model::{CommandId, Name, TagPath, Value, msg};
+
+impl Machine {
+    /// Returns an output that was forced after a program's run had set it to another value.
+    #[must_use]
+    pub fn forced_output_of(&self, program: &Name) -> Option<&TagPath> {
+        self.outages.programs.get(program)?.forced.first()
+    }
+
+    /// Records the values that a run needs after its command or restore `id`.
+    pub(crate) fn record_needed_values(
+        &mut self,
+        program: &Name,
+        id: CommandId,
+        equal_rows: &[RestoreRow],
+    ) {
+        if self.feature_level < FeatureLevel::Five {
+            return;
+        }
+
+        let mut rows: Vec<&RestoreRow> = equal_rows.iter().collect();
+        if let Some(restore) = self.find_restore(&id) {
+            rows.extend(&restore.request.rows);
+            rows.extend(&restore.request.equal_rows);
+        }
+        let mut written = Vec::new();
+        for row in rows {
+            written.push((row.tag.clone(), self.is_safe_value(&row.tag, &row.value)));
+        }
+        if let Some(record) = self
+            .commands
+            .get(&id)
+            .filter(|record| record.accepted.is_some())
+        {
+            written.push((record.tag.clone(), self.sets_safe_value(record)));
+        }
+
+        let Some(sent) = self.outages.programs.get_mut(program) else {
+            return;
+        };
+        for (tag, is_safe) in written {
+            sent.forced.remove(&tag);
+            if is_safe {
+                sent.needed.remove(&tag);
+            } else if sent.commands.contains_key(&tag) {
+                sent.needed.insert(tag);
+            }
+        }
+    }
+
+    pub(crate) fn mark_forced_in_runs(&mut self, tag: &TagPath) {
+        for sent in self.outages.programs.values_mut() {
+            if sent.needed.contains(tag) {
+                sent.forced.insert(tag.clone());
+            }
+        }
+    }
+
+    /// Pauses a run that is about to record a row, if one of its outputs has been forced.
+    pub(crate) fn pause_forced_run(&mut self, program: &Name, effects: &mut Vec<Effect>) {
+        let Some(tag) = self.forced_output_of(program) else {
+            return;
+        };
+        let cause = msg!(run_output_forced, tag);
+
+        // Only a later stop ends a pause, so a run whose stop is on its way must not pause.
+        let running = self
+            .running_tag(program)
+            .and_then(|tag| self.setpoints.get(&tag));
+        if running.is_some_and(|setpoint| setpoint.value == Value::Bool(false)) {
+            return;
+        }
+
+        let work = Work::Program(program.clone());
+        if self.suspension(&work).is_none() {
+            self.suspend(work.clone(), self.time, false, effects);
+            if let Some(outage) = self.outages.work.get_mut(&work) {
+                outage.admits_cleanup = true;
+            }
+        }
+        self.pause_work(&work, cause, effects);
+    }
+
+    /// Returns whether a command is the cleanup of a run that waits only for a forced output.
+    pub(crate) fn is_admitted_cleanup(&self, record: &TagCommand) -> bool {
+        let Some(work @ Work::Program(program)) = self.suspended_sender(record) else {
+            return false;
+        };
+        self.suspension(work)
+            .is_some_and(|outage| outage.admits_cleanup)
+            && self.is_cleanup(program, record)
+    }
+}

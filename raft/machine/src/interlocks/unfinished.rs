@@ -1,0 +1,227 @@
+//! Remembers the outputs that an interlock has begun to force, from feature level 5 on. A ramp to
+//! the safe value can outlast both its trip and its owner.
+//!
+//! ```text
+//!            a trip, or the end of a defeat
+//!   (none) ─────────────────────────────────► unfinished
+//!      ▲                                          │
+//!      └──────────────────────────────────────────┘
+//!        the owner's report, a write of another value, a defeat, or an edit
+//! ```
+
+use super::Verdict;
+use super::report::is_in_segment;
+use crate::reply::Effect;
+use crate::{FeatureLevel, Machine, TagCommand};
+use labkeeper_model::site::SafeRamp;
+use labkeeper_model::{CommandState, ErrorCode, Name, TagPath, Value, msg};
+use std::collections::BTreeSet;
+
+impl Machine {
+    /// Returns the interlocks and tags of a segment's unfinished forcings, in the configured order.
+    /// It omits those that wait for the outcome of a newer command.
+    #[must_use]
+    pub fn unfinished_forcings(&self, segment: &str) -> Vec<(Name, TagPath)> {
+        let mut forcings = Vec::new();
+        if self.interlocks.unfinished.is_empty() {
+            return forcings;
+        }
+
+        for (interlock, spec) in &self.site.interlocks {
+            if !is_in_segment(spec, segment) {
+                continue;
+            }
+            for tag in &spec.tags {
+                let forcing = self.interlocks.unfinished.get(tag);
+                if forcing.is_some_and(|names| names.contains(interlock))
+                    && !self.has_replacing_command(tag)
+                {
+                    forcings.push((interlock.clone(), tag.clone()));
+                }
+            }
+        }
+        forcings
+    }
+
+    /// Returns whether an interlock has begun to force a tag, and no owner has finished that.
+    #[must_use]
+    pub fn is_forcing_unfinished(&self, tag: &TagPath) -> bool {
+        self.interlocks.unfinished.contains_key(tag)
+    }
+
+    /// Records that an interlock starts to force its tags, if it does. Call it before their
+    /// commands are ended, which hides the moves that a stop interrupts.
+    pub(super) fn start_forcing(&mut self, interlock: &Name) {
+        let cause = msg!(by_interlock, interlock);
+
+        for tag in self.tags_forced_by(interlock) {
+            self.add_unfinished(interlock, &tag);
+            self.interrupt_work_on(&tag, ErrorCode::InterlockTripped, &cause);
+        }
+        for action in self.actions_undone_by(interlock) {
+            self.mark_forced_in_runs(&action);
+        }
+    }
+
+    /// Starts the forcings that the hold after a restore has kept from a tag.
+    pub(crate) fn start_held_forcings(&mut self, tag: &TagPath) {
+        let guarding: Vec<Name> = self
+            .interlocks_of(tag)
+            .map(|(name, _)| name.clone())
+            .collect();
+
+        for interlock in guarding {
+            if self.tags_forced_by(&interlock).contains(tag) {
+                self.add_unfinished(&interlock, tag);
+            }
+        }
+    }
+
+    fn add_unfinished(&mut self, interlock: &Name, tag: &TagPath) {
+        if self.can_be_forced(tag) {
+            let forcing = self.interlocks.unfinished.entry(tag.clone()).or_default();
+            forcing.insert(interlock.clone());
+        }
+    }
+
+    /// Returns the tags that an interlock forces now.
+    fn tags_forced_by(&self, interlock: &Name) -> Vec<TagPath> {
+        let Some(view) = self.interlock(interlock.as_str()) else {
+            return Vec::new();
+        };
+        let is_tripped =
+            view.state.latched || matches!(view.state.verdict, Some(Verdict::Tripped { .. }));
+        let is_forcing = is_tripped && view.spec.stage.forces_safe() && view.defeat().is_none();
+        if self.feature_level < FeatureLevel::Five || !is_forcing {
+            return Vec::new();
+        }
+
+        let tags = view.spec.tags.iter();
+        tags.filter(|tag| !self.has_restore_hold(tag))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns a forcing interlock's other actions on the devices to which it sends a safe action,
+    /// such as the `start` of a pump that it switches `off`.
+    pub(super) fn actions_undone_by(&self, interlock: &Name) -> BTreeSet<TagPath> {
+        let tags = self.tags_forced_by(interlock);
+        let safe_actions = tags.iter().filter(|tag| self.is_safe_action(tag));
+        let devices: BTreeSet<&str> = safe_actions.map(TagPath::device).collect();
+
+        let mut undone = BTreeSet::new();
+        for tag in &tags {
+            let is_action = self
+                .site
+                .tag(tag)
+                .is_some_and(|(_, spec)| spec.action.is_some());
+            if is_action
+                && devices.contains(tag.device())
+                && !self.is_safe_action(tag)
+                && self.accept_as_stop(tag, None, "").is_none()
+            {
+                undone.insert(tag.clone());
+            }
+        }
+        undone
+    }
+
+    /// Applies an owner's report that a tag is safe.
+    pub(super) fn finish_forcing(&mut self, tag: &TagPath, effects: &mut Vec<Effect>) {
+        for interlock in self.interlocks.unfinished.remove(tag).unwrap_or_default() {
+            effects.push(Effect::InterlockChanged { interlock });
+        }
+    }
+
+    fn has_replacing_command(&self, tag: &TagPath) -> bool {
+        let open = self.outstanding_setpoint_command(tag);
+        open.and_then(|id| self.commands.get(&id))
+            .is_some_and(|record| !self.sets_safe_value(record))
+    }
+
+    /// Ends a forcing when a newer command reaches the device. After a command that fails before
+    /// that, the output would otherwise stay half way, at a value that nobody has chosen.
+    pub(crate) fn replace_forcing_if_sent(&mut self, record: &TagCommand) {
+        use CommandState::{Dispatched, Verified, Written};
+
+        if matches!(record.state(), Dispatched | Written | Verified)
+            && let Some(value) = &record.accepted
+        {
+            self.replace_forcing(&record.tag, value);
+        }
+    }
+
+    /// Ends the forcing that a new setpoint replaces.
+    pub(crate) fn replace_forcing(&mut self, tag: &TagPath, value: &Value) {
+        if self.is_forcing_unfinished(tag) && !self.is_safe_value(tag, value) {
+            self.interlocks.unfinished.remove(tag);
+        }
+    }
+
+    /// Withdraws the unsent safe actions that would undo a new action.
+    pub(crate) fn replace_safe_actions(&mut self, action: &TagPath) {
+        if self.interlocks.unfinished.is_empty() {
+            return;
+        }
+
+        let guarding: BTreeSet<Name> = self
+            .interlocks_of(action)
+            .map(|(name, _)| name.clone())
+            .collect();
+        self.retain_forcings(|machine, interlock, tag| {
+            !guarding.contains(interlock)
+                || tag.device() != action.device()
+                || !machine.is_safe_action(tag)
+        });
+    }
+
+    /// Ends the forcings that a defeat or an edit has removed.
+    pub(super) fn drop_removed_forcings(&mut self, effects: &mut Vec<Effect>) {
+        let forced: Vec<TagPath> = self.interlocks.unfinished.keys().cloned().collect();
+        self.retain_forcings(Self::may_force);
+
+        // A ramp ends somewhere on its way, and `takeover = "reassert"` must not undo it.
+        for tag in forced {
+            let safe_ramp = self.site.tag(&tag).and_then(|(_, spec)| spec.safe_ramp);
+            if matches!(safe_ramp, Some(SafeRamp::PerSecond(_)))
+                && !self.is_forcing_unfinished(&tag)
+                && self.outstanding_setpoint_command(&tag).is_none()
+            {
+                self.withdraw_setpoint(&tag, effects);
+            }
+        }
+    }
+
+    /// Returns a tag whose unfinished forcing should have been dropped.
+    pub(crate) fn first_removed_forcing(&self) -> Option<&TagPath> {
+        for (tag, forcing) in &self.interlocks.unfinished {
+            if forcing.is_empty() || forcing.iter().any(|name| !self.may_force(name, tag)) {
+                return Some(tag);
+            }
+        }
+        None
+    }
+
+    fn retain_forcings(&mut self, keep: impl Fn(&Self, &Name, &TagPath) -> bool) {
+        let mut unfinished = std::mem::take(&mut self.interlocks.unfinished);
+        unfinished.retain(|tag, forcing| {
+            forcing.retain(|interlock| keep(self, interlock, tag));
+            !forcing.is_empty()
+        });
+        self.interlocks.unfinished = unfinished;
+    }
+
+    fn may_force(&self, interlock: &Name, tag: &TagPath) -> bool {
+        let Some(view) = self.interlock(interlock.as_str()) else {
+            return false;
+        };
+        view.spec.stage.forces_safe()
+            && view.defeat().is_none()
+            && view.spec.tags.contains(tag)
+            && self.can_be_forced(tag)
+    }
+
+    fn can_be_forced(&self, tag: &TagPath) -> bool {
+        self.has_safe_setpoint(tag) || self.is_safe_action(tag) || self.stop_action(tag).is_some()
+    }
+}

@@ -1,0 +1,66 @@
+//! Decides which commands pass a write hold. From feature level 5 on, those for exactly the safe
+//! value do. The hold itself stays.
+//!
+//! After a restore from a backup, the safe value may be outdated, so only a person may set it. The
+//! restore has ended all earlier commands. An open command under such a hold is thus a person's.
+
+use crate::{FeatureLevel, Machine, TagCommand};
+use labkeeper_model::{Message, TagPath, Value};
+
+/// Programs and actors of every version send their requests as `program SEGMENT/DEVICE`.
+pub(crate) const PROGRAM_PREFIX: &str = "program ";
+/// The start of the name of a token that belongs to no user.
+const SERVICE_TOKEN_PREFIX: &str = "token:";
+
+impl Machine {
+    /// Returns whether a command's tag has no hold, or the command passes it.
+    #[must_use]
+    pub fn hold_admits(&self, record: &TagCommand) -> bool {
+        !self.holds.contains_key(&record.tag) || self.is_safe_move(record)
+    }
+
+    /// Returns whether a person has an open command for this value, and it is the safe one.
+    #[must_use]
+    pub fn restore_hold_admits(&self, tag: &TagPath, value: &Value) -> bool {
+        self.is_safe_value(tag, value)
+            && self
+                .outstanding(tag.segment())
+                .any(|record| record.tag == *tag && self.is_safe_move(record))
+    }
+
+    /// Returns whether a write hold keeps a tag's ramp from moving.
+    #[must_use]
+    pub fn is_ramp_held(&self, tag: &TagPath) -> bool {
+        if !self.holds.contains_key(tag) {
+            return false;
+        }
+        let record = self
+            .ramp(tag)
+            .and_then(|ramp| self.commands.get(&ramp.command));
+        record.is_none_or(|record| !self.is_safe_move(record))
+    }
+
+    /// Returns whether a command waits for no hold and no outage, because its target is safe.
+    #[must_use]
+    pub fn is_safe_move(&self, record: &TagCommand) -> bool {
+        self.feature_level >= FeatureLevel::Five && self.sets_safe_value(record)
+    }
+
+    /// Describes the hold that refuses an actor's new command for a value.
+    pub(crate) fn hold_refusal(
+        &self,
+        tag: &TagPath,
+        value: &Value,
+        actor: &str,
+    ) -> Option<Message> {
+        let description = self.describe_hold(tag)?;
+
+        let is_person = !self.is_program_request
+            && !actor.starts_with(PROGRAM_PREFIX)
+            && !actor.starts_with(SERVICE_TOKEN_PREFIX);
+        let passes = self.feature_level >= FeatureLevel::Five
+            && self.is_safe_value(tag, value)
+            && (is_person || !self.has_restore_hold(tag));
+        (!passes).then_some(description)
+    }
+}
