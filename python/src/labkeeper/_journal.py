@@ -311,6 +311,19 @@ class Journal:
         self.is_suspended = False
         return True
 
+    def read_forced_output(self) -> str:
+        """Returns an output that was forced to its safe value after the run had set it, if any."""
+        if not self.is_stored:
+            return ""
+        return str(read_last_run(self._lab, self._identity["device"]).forced_output)
+
+    def pause_if_forced(self) -> None:
+        with self._lock:
+            self._append_or_exit(pause_if_forced=True)
+
+    def refresh_suspension(self) -> None:
+        self.is_suspended = self._read(device=self._identity["device"], limit=1).suspended
+
     def refresh_wait(self, step: Step) -> None:
         """Learns whether the run is suspended, and by how much a pause has extended this wait."""
         if not self.is_stored or step.number < 0 or step.wait is None or step.deadline is None:

@@ -204,6 +204,9 @@ class RunCommands(DirectWrites):
         """Returns the request to send, or the response in a dry run. Lets a stop interrupt a `once`
         that waits for a ramp or an action.
         """
+        # The response may have been measured after a trip, so the next row needs a new check.
+        self._outputs_checked_at = -math.inf
+
         method = call.method.partition("/")[2]
         if self._has_returned or not self._tasks.is_in_run():
             return call

@@ -48,7 +48,7 @@ class ProgramRecord:
         try:
             self._lab._execute(plan)
         except LabError as error:
-            self._warn(f"{what} were not stored: {error}")
+            self.warn(f"{what} were not stored: {error}")
 
     def _report(self, **fields: Any) -> None:
         try:
@@ -56,9 +56,9 @@ class ProgramRecord:
         except Rejected as error:
             # The journal reports a lack of permissions.
             if "parameters" in fields:
-                self._warn(f"the parameters are only in the steps: {error}")
+                self.warn(f"the parameters are only in the steps: {error}")
 
-    def _warn(self, text: str) -> None:
+    def warn(self, text: str) -> None:
         self._warning = truncate(
             f"{self._warning}; {text}" if self._warning else text, MESSAGE_BYTES_MAX
         )

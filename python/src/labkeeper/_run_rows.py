@@ -20,7 +20,7 @@ from ._journal import POLL_EVERY_S, Step
 from ._replay import NAMED, WAITS
 from ._row_buffer import RowBatch, RowBuffer, to_cells
 from ._run_data import append_rows, read_rows
-from ._run_journaling import JournaledRun
+from ._run_forced import ForcedOutputs
 from ._run_recording import SEND_EVERY_S
 from ._run_state import Failed
 from ._wire import Message
@@ -40,7 +40,7 @@ def recording_run() -> RunRows | None:
     return run if run and run._has_rows() and run._program._active_run is run else None
 
 
-class RunRows(JournaledRun):
+class RunRows(ForcedOutputs):
     def _init_rows(self) -> None:
         self._buffer: RowBuffer | None = None
         self._rows_lock = threading.RLock()
@@ -69,6 +69,10 @@ class RunRows(JournaledRun):
             self._calls = calls
             return
         cells = to_cells(row, self._lab._session.nodes.clock.now())
+        if forced := self._find_forced_output():
+            self.flush_rows()
+            self._pause_before_row(forced, buffer.acknowledged)
+
         stored_steps, stored_calls = self._stored
         position = calls
         if stored_steps == self._steps_begun:

@@ -87,6 +87,9 @@ class RunState:
             ),
             "",
         )
+        self.forced_output = ""
+        """The forced output for which the run is paused."""
+        self._outputs_checked_at = -math.inf
         self.activity = ""
         """The latest step of any task, for the tag `step`."""
         if not self._tasks.legacy:
@@ -146,6 +149,9 @@ class RunState:
         """Waits until the run may continue. Returns whether it had to wait. A cleanup gets its full
         time again.
         """
+        if self.forced_output and self._is_in_cleanup():
+            return False
+
         # A pause can outlast the site's record of a command that fails during it.
         has_waited = self.journal.wait_while_suspended(
             lambda: self._commands.is_due() and self._commands.check()

@@ -257,6 +257,10 @@ class Program(Computed):
     """Whether this code may continue a run that other code has started. Otherwise such a run is
     cleaned up, and fails.
     """
+    pause_when_forced: bool = True
+    """Whether a run pauses before its next row if an output that it has set was forced to its safe
+    value. Turn it off for a run that measures a trip.
+    """
     _active_run: Run | None = None
     _checkpoint_error = ""
     _may_have_open_journal = True
@@ -304,7 +308,9 @@ class Program(Computed):
             if run
             else ""
         )
-        if run and run.journal.is_suspended:
+        if run and run.forced_output:
+            activity = f"(paused, because {run.forced_output} was forced) {activity}".strip()
+        elif run and run.journal.is_suspended:
             activity = f"(waiting after an outage) {activity}".strip()
         return truncate(
             self._checkpoint_error or self._read_checkpoint()[2] or activity, _TEXT_BYTES_MAX

@@ -1,0 +1,26 @@
+"""Programs whose source a test trips between two rows."""
+
+from labkeeper import Lab
+from labkeeper.program import Kept, Program
+
+LEVEL = "hall/rack/level"
+
+
+class Curve(Program):
+    sets_again = Kept(False)
+
+    def run(self, lab: Lab) -> None:
+        try:
+            self.once("set", lab.set, LEVEL, 5, wait="verified")
+            self.record(level=lab.measure(LEVEL))
+
+            self.until("hall/rack/may_continue", bool)
+            if self.sets_again:
+                self.once("set again", lab.set, LEVEL, 6, wait="verified")
+            self.record(level=lab.measure(LEVEL))
+        finally:
+            self.once("park", lab.set, LEVEL, 1, wait="verified")
+
+
+class Decay(Curve):
+    pause_when_forced = False

@@ -1,0 +1,119 @@
+"""A run on real nodes pauses before its next row when a trip has forced one of its outputs."""
+
+from collections.abc import Iterator
+
+import pytest
+from conftest import LONG_LEASE
+from harness import ROOT, Site, on_free_ports, until
+from rigging import HEAD, good, tool
+
+import labkeeper
+from labkeeper import Lab, RunRecord
+from labkeeper.driver._code import Code
+from labkeeper.driver._site_file import tags, update_site
+
+LEVEL = "hall/rack/level"
+RACK = """
+[devices.rack]
+segment = "hall"
+driver = "modbus-tcp"
+address = "127.0.0.1:1"
+poll = "50ms"
+timeout = "2s"
+simulate = "bank"
+[devices.rack.tags]
+level = { register = "holding:0", type = "f64", access = "rw", safe = 0 }
+may_continue = { register = "coil:0", type = "bool", access = "rw" }
+lid = { register = "holding:8", type = "u16", access = "rw" }
+[interlocks.lid]
+stage = "interlock"
+require = "hall/rack/lid == 0"
+tags = ["hall/rack/level"]
+"""
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    folder = tmp_path_factory.mktemp("forced")
+    code = Code(ROOT / "python/tests/forced")
+    env = {"LABKEEPER_DRIVERS": str(folder / "drivers")}
+    tool("install", code.folder, **env)
+
+    text = on_free_ports(HEAD + RACK)
+    for name in ("Curve", "Decay"):
+        keys = {
+            "segment": "hall",
+            "driver": "python",
+            "code": code.title,
+            "digest": code.digest(),
+            "class": name,
+            "link": "none",
+            "timeout": "20s",
+        }
+        text, _ = update_site(text, name.lower(), keys, tags(code.load(name)))
+
+    with Site(folder, text, env=env, node_toml=LONG_LEASE) as running:
+        running.wait_for_sessions()
+        yield running
+
+
+@pytest.fixture
+def lab(site: Site) -> Iterator[Lab]:
+    with labkeeper.connect(site.endpoints, timeout=60) as client:
+        yield client
+
+
+def wait_for_lid(lab: Lab, state: str) -> None:
+    def has_state() -> bool:
+        listed = lab._execute(lab._session.call("InterlockService/ListInterlocks"))
+        return listed.interlocks[0].state == state
+
+    until(has_state, f"the interlock is {state}")
+
+
+def run_with_trip(lab: Lab, program: str, *, sets_again: bool = False) -> RunRecord:
+    good(lab, f"{program}/state")
+    wait_for_lid(lab, "healthy")
+    lab.set("hall/rack/may_continue", False, wait="verified")
+    run = lab.start_run(program, {"sets_again": sets_again})
+    until(lambda: len(lab.load_run(run)) == 1, "the first row is stored")
+
+    lab.set("hall/rack/lid", 1, wait="verified")
+    wait_for_lid(lab, "tripped")
+    until(lambda: lab.measure(LEVEL).value == 0, "the level is safe")
+    lab.set("hall/rack/lid", 0, wait="verified")
+    wait_for_lid(lab, "healthy")
+
+    lab.set("hall/rack/may_continue", True, wait="verified")
+    return run
+
+
+@pytest.mark.parametrize(
+    ("decision", "state", "levels"), [("resume", "done", [5, 0]), ("end", "stopped", [5])]
+)
+def test_run_pauses_and_pages_before_its_next_row(
+    site: Site, lab: Lab, decision: str, state: str, levels: list[int]
+) -> None:
+    run = run_with_trip(lab, "hall/curve")
+    until(lambda: "system/outage/site" in site.cli("alarms"), "the pause has an alarm")
+    until(lambda: LEVEL in site.cli("outage"), "the pause names the output")
+    assert len(lab.load_run(run)) == 1
+
+    site.cli("outage", decision, "program/curve")
+    ended = lab.wait_run(run, 60, check=False)
+    assert ended.state == state
+    assert "before row 1" in ended.warning
+    assert lab.load_run(run)["level"].tolist() == levels
+    assert lab.measure(LEVEL).value == 1, "the cleanup has run"
+
+
+@pytest.mark.parametrize(
+    ("program", "sets_again", "levels"),
+    [("hall/curve", True, [5, 6]), ("hall/decay", False, [5, 0])],
+)
+def test_run_continues_if_it_sets_the_output_again_or_opts_out(
+    lab: Lab, program: str, sets_again: bool, levels: list[int]
+) -> None:
+    run = run_with_trip(lab, program, sets_again=sets_again)
+    assert not lab.wait_run(run, 60).warning
+    assert lab.load_run(run)["level"].tolist() == levels
