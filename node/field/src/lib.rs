@@ -8,6 +8,7 @@
 //!              state                        ├──────► alarms: evaluates alarm conditions
 //!                                           └──────► control: takeover, one job per command, reachability
 //!  execute                                              └──► runners ──► reporter ──► log
+//!  output      commands, trips, takeover policies, a lost lease ──► one controller per output ──► bus
 //!  telemetry   deadband, latest samples, alarm feed, relay
 //!  computed    evaluates computed tags for their buses
 //!  measure     reads devices for clients
@@ -25,6 +26,7 @@ pub mod health;
 pub mod history_copies;
 pub mod lease;
 pub mod measure;
+pub mod output;
 pub mod peers;
 pub mod segment;
 pub mod start_clock;

@@ -154,7 +154,7 @@ pub fn steps(
 }
 
 /// Returns the commands of a segment that may be executed now, each with its verification. A
-/// command qualifies if it is outstanding, its device is enabled, its tag has no write hold, and it
+/// command qualifies if it is outstanding, its device is enabled, no write hold blocks it, and it
 /// need not wait for an earlier command.
 ///
 /// No command overtakes an action on the same device. No action overtakes a setpoint that the same
@@ -199,8 +199,7 @@ pub fn commands_from(
             record.kind == CommandKind::Action,
             machine.is_stop(record),
         );
-        let is_allowed =
-            is_stop || (takeover.is_enabled(device) && machine.hold(&record.tag).is_none());
+        let is_allowed = is_stop || (takeover.is_enabled(device) && machine.hold_admits(record));
         let blocked = if is_action {
             &with_command
         } else {
@@ -237,12 +236,11 @@ pub fn is_overdue(
         && !has_ramp_started()
 }
 
-fn is_ramp(machine: &Machine, record: &TagCommand) -> bool {
-    record.ramp_per_s.is_some()
-        || machine
-            .site()
-            .tag(&record.tag)
-            .is_some_and(|(_, tag)| tag.ramp_per_s.is_some())
+/// Returns whether a command's value is approached in steps.
+pub fn is_ramp(machine: &Machine, record: &TagCommand) -> bool {
+    let tag = machine.site().tag(&record.tag);
+    tag.zip(record.accepted.as_ref())
+        .is_some_and(|((_, tag), target)| tag.ramp_rate(target, record.ramp_per_s).is_some())
 }
 
 fn with_verification(

@@ -83,6 +83,25 @@ pub enum Event {
     Faulted(String),
 }
 
+impl Event {
+    /// Returns the result of a write that only an intermediary has accepted.
+    pub fn forwarded() -> Self {
+        Self::MayHaveReached("the write was forwarded, but the device has not confirmed it".into())
+    }
+
+    /// Returns why a write has failed.
+    pub fn error(&self) -> Option<&str> {
+        match self {
+            Self::Read(_) | Self::Written(_) => None,
+            Self::NotSent(error)
+            | Self::Busy(error)
+            | Self::Refused(_, error)
+            | Self::MayHaveReached(error)
+            | Self::Faulted(error) => Some(error),
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq)]
 enum Phase {
     Comparing,

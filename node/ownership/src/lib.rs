@@ -13,12 +13,13 @@
 //!   read_only  what to poll without a lease <-----+---------- read ----------> start, stop
 //!   takeover   read first, then reconcile <-------+---------- milestones <---- |
 //!   reach      should another node try? -------> log                           |
-//!   job        one setpoint to its device <-------+---------- read, write ---> |
-//!   ramp_job   one setpoint, in steps (ramp) <----+---------- read, write ---> |
+//!   output     which value, and how to get there <+---------- read, write ---> |
 //!   action     one action, at most once <---------+---------- intent, write -> |
 //!   interlock  may its tags be written? <---------+---------- inputs <-------- |
-//!   safe_write is a forced output safe? <---------+---------- read, write ---> |
 //! ```
+//!
+//! The controller in `output` is built from `job`, `ramp_job`, `arrival`, `safe_write`, `safe_check`
+//! and `forced_stop`.
 //!
 //! Most state machines with timers have the same methods. `handle_*(.., now)` processes an event.
 //! `poll_timeout` returns the next deadline and its reason. `handle_timeout(now)` processes a
@@ -38,6 +39,7 @@ pub mod health;
 pub mod interlock;
 pub mod job;
 pub mod lease;
+pub mod output;
 pub mod ramp;
 pub mod ramp_job;
 pub mod reach;

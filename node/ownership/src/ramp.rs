@@ -22,13 +22,8 @@ use labkeeper_model::site::{DeviceSpec, TagSpec};
 use labkeeper_model::{Timestamp, Value};
 use std::time::Duration;
 
-/// The bounds of the interval between two steps. Within these bounds, the interval equals the
-/// device's poll interval, because a step that is never read has no use. Ten steps per second are
-/// smoother than a thermostat can follow, and use a tenth of the hundred requests per second that a
-/// bus handles. At least one step per second keeps a device that is polled once a minute from
-/// moving in jumps.
-const STEP_INTERVAL_RANGE: (Duration, Duration) =
-    (Duration::from_millis(100), Duration::from_secs(1));
+/// The longest time between two updates of a ramp. A user does not wait longer for a pause.
+const STEP_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The maximum number of step intervals by which one update advances the ramp. It allows for the
 /// current step and one late step. A process that was frozen for a minute continues from where it
 /// was, and does not jump ahead by a minute.
@@ -51,30 +46,41 @@ pub enum RampControl {
 pub struct RampProfile {
     /// Units per second; positive.
     pub rate_per_s: f64,
-    /// The smallest step that the device's registers can represent, in the tag's unit; 0 if there
-    /// is no minimum.
+    /// The smallest step that the device's registers and `ramp_interval` allow, in the tag's unit;
+    /// 0 if there is no minimum.
     pub resolution: f64,
-    /// The interval between two steps.
+    /// The interval between two updates. Each writes a step if that is large enough.
     pub step_interval: Duration,
 }
 
 impl RampProfile {
-    /// Returns the profile for a tag. It uses the requested rate, capped at the tag's configured
-    /// rate. Returns `None` if the value is written in one step.
+    /// Returns the profile for a move of a tag. It uses the requested rate, capped at the tag's rate
+    /// for this target. Returns `None` if the value is written in one step.
     #[must_use]
-    pub fn of(device: &DeviceSpec, tag: &TagSpec, requested_per_s: Option<f64>) -> Option<Self> {
-        let rate_per_s = tag.ramp_rate(requested_per_s)?;
-        let resolution = if tag.value_type.is_integer() {
+    pub fn of(
+        device: &DeviceSpec,
+        tag: &TagSpec,
+        target: &Value,
+        requested_per_s: Option<f64>,
+    ) -> Option<Self> {
+        let rate_per_s = tag.ramp_rate(target, requested_per_s)?;
+        let mut resolution = if tag.value_type.is_integer() {
             tag.scale.abs()
         } else {
             0.0
         };
+
+        // A long `ramp_interval` makes the steps larger, but must not delay a pause or a stop.
+        let write_interval = device.ramp_step_interval(tag, target);
+        let updates = write_interval.div_duration_f64(STEP_INTERVAL_MAX).ceil();
+        if updates > 1.0 {
+            resolution = resolution.max(rate_per_s * write_interval.as_secs_f64());
+        }
+
         Some(Self {
             rate_per_s,
             resolution,
-            step_interval: device
-                .poll
-                .clamp(STEP_INTERVAL_RANGE.0, STEP_INTERVAL_RANGE.1),
+            step_interval: write_interval.div_f64(updates.max(1.0)),
         })
     }
 
@@ -141,6 +147,12 @@ impl Ramp {
             self.position = self.written;
         }
         self.is_paused = is_paused;
+    }
+
+    /// Continues from the last written step.
+    pub(crate) fn discard_progress(&mut self, now: Moment) {
+        self.advance(now);
+        self.position = self.written;
     }
 
     /// Advances the ramp to `now`, and returns the value to write if a step is due. The last step

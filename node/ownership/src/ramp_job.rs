@@ -33,6 +33,9 @@ use std::time::Duration;
 /// The delay before a read is retried. The bus has its own back-off, and fails at once if a request
 /// cannot succeed.
 const READ_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Steps that are further apart than this could miss a deadline. It is twice the longest default
+/// interval.
+const RARE_STEP_AFTER: Duration = Duration::from_secs(2);
 
 /// The next step for the caller, which performs the I/O.
 #[derive(Clone, Debug, PartialEq)]
@@ -158,8 +161,22 @@ impl RampJob {
         match step {
             _ if self.is_too_late(now) => self.give_up(now),
             None if ramp.is_at_target(ramp.written()) => self.arrive(now),
-            None => Next::Wait(ramp.time_to_next_step(at)),
+            None => {
+                // A ramp with rare steps has started in time, although its first step is later.
+                let profile = self.plan.profile;
+                if !self.is_paused && profile.duration(0.0, profile.resolution) > RARE_STEP_AFTER {
+                    self.mark_dispatched(now);
+                }
+                Next::Wait(ramp.time_to_next_step(at))
+            }
             Some(step) => Next::Write(as_value(step, &self.plan.target)),
+        }
+    }
+
+    /// Drops the step that [`Self::tick`] has returned, so that the next one is no larger.
+    pub(crate) fn skip_step(&mut self, at: Moment) {
+        if let Phase::Ramping(ramp) = &mut self.phase {
+            ramp.discard_progress(at);
         }
     }
 
@@ -221,7 +238,14 @@ impl RampJob {
         self.is_paused
     }
 
-    fn begin(&mut self, reading: f64, control: RampControl, now: Timestamp, at: Moment) -> Next {
+    /// Starts or restarts the ramp at a reading.
+    pub(crate) fn begin(
+        &mut self,
+        reading: f64,
+        control: RampControl,
+        now: Timestamp,
+        at: Moment,
+    ) -> Next {
         self.last_read_failed = false;
         if control != RampControl::Stop {
             self.reports
@@ -261,13 +285,13 @@ impl RampJob {
         }
     }
 
-    fn arrive(&mut self, time: Timestamp) -> Next {
+    pub(crate) fn arrive(&mut self, time: Timestamp) -> Next {
         self.mark_dispatched(time);
         self.report_state(CommandState::Written, time, None);
         Next::Arrived(time)
     }
 
-    fn mark_dispatched(&mut self, time: Timestamp) {
+    pub(crate) fn mark_dispatched(&mut self, time: Timestamp) {
         if !self.is_dispatched {
             self.is_dispatched = true;
             self.report_state(CommandState::Dispatched, time, None);

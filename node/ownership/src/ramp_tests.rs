@@ -134,7 +134,7 @@ fn rate_is_the_lower_of_the_requested_and_the_configured_rate() {
         ..TagSpec::default()
     };
     let rate = |tag: &TagSpec, requested| {
-        RampProfile::of(&device, tag, requested).map(|profile| profile.rate_per_s)
+        RampProfile::of(&device, tag, &Value::F64(1.0), requested).map(|profile| profile.rate_per_s)
     };
     assert_eq!(rate(&configured, None), Some(0.5));
     assert_eq!(rate(&configured, Some(0.2)), Some(0.2));
@@ -146,10 +146,10 @@ fn rate_is_the_lower_of_the_requested_and_the_configured_rate() {
     assert_eq!(rate(&TagSpec::default(), None), None);
     assert_eq!(rate(&TagSpec::default(), Some(2.0)), Some(2.0));
     assert_eq!(rate(&TagSpec::default(), Some(f64::NAN)), None);
-    let profile = RampProfile::of(&device, &configured, None).expect("a ramp");
+    let profile = RampProfile::of(&device, &configured, &Value::F64(1.0), None).expect("a ramp");
     assert_eq!(
         (profile.step_interval, profile.resolution),
-        (STEP_INTERVAL_RANGE.1, 0.1)
+        (STEP_INTERVAL_MAX, 0.1)
     );
 }
 

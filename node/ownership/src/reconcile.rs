@@ -20,6 +20,8 @@
 //! progress, and its job reads the device first. A setpoint that never reached its device (because
 //! it expired, was refused or was cancelled) says nothing about the value that the device should
 //! have.
+//!
+//! The policy `safe` has none of these three exceptions. Only the hold after a restore stops it.
 
 use labkeeper_machine::interlocks::{InterlockView, Verdict};
 use labkeeper_machine::{Machine, ReconcileOutcome, Setpoint};
@@ -75,13 +77,10 @@ pub fn reconcile_device(
 }
 
 fn override_of(machine: &Machine, path: &TagPath, spec: &TagSpec) -> PolicyOverride {
-    // With the policy `safe`, the outcome `DrivenSafe` comes from a takeover, and does not indicate
-    // an interlock.
     let was_forced = || {
-        let is_set_safe = machine
+        machine
             .drift(path)
-            .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
-        is_set_safe && spec.takeover != Takeover::Safe
+            .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }))
     };
     let may_force = |status: InterlockView<'_>| {
         let has_tripped =
@@ -90,7 +89,10 @@ fn override_of(machine: &Machine, path: &TagPath, spec: &TagSpec) -> PolicyOverr
     };
     if machine.has_restore_hold(path) {
         PolicyOverride::Held
+    } else if spec.takeover == Takeover::Safe {
+        PolicyOverride::Free
     } else if was_forced()
+        || machine.is_forcing_unfinished(path)
         || machine
             .interlocks_of(path)
             .any(|(_, interlock)| may_force(interlock))
@@ -114,13 +116,14 @@ pub fn reconcile(
 ) -> Option<Decision> {
     use CommandState::{Unknown, Verified, VerifyFailed, Written};
     // A stop leaves the device anywhere on its way, and a failed setpoint leaves it at the earlier
-    // value.
-    let may_be_unsafe = setpoint.state.is_terminal() && spec.takeover == Takeover::Safe;
+    // value. The grant has ended the earlier commands, so one that has not started is a new one.
+    let may_be_unsafe =
+        setpoint.state != CommandState::Committed && spec.takeover == Takeover::Safe;
     if !may_be_unsafe && !matches!(setpoint.state, Written | Verified | VerifyFailed | Unknown) {
         return None;
     }
     let verification = spec.verification(name, &setpoint.value);
-    if verification.is_some() && setpoint.state == Written {
+    if !may_be_unsafe && verification.is_some() && setpoint.state == Written {
         return None;
     }
     let tolerance = verification.as_ref().map_or(0.0, |verify| verify.tolerance);
@@ -160,14 +163,19 @@ pub fn reconcile(
         _ if policy_override == PolicyOverride::Held => {
             report_only(ReconcileOutcome::Held { actual })
         }
-        (Takeover::Safe, Some(safe)) if matches(safe) && matches(&setpoint.value) => {
-            report_only(ReconcileOutcome::Matches)
-        }
         (Takeover::Safe, Some(safe)) => {
-            let write = (!matches(safe)).then(|| safe.clone());
+            // A readback can be safe for a while after the output was set to another value.
+            let own = readings.get(name).and_then(|sample| sample.value.as_ref());
+            let is_set_safe = setpoint.state == Verified
+                && spec.is_safe(&setpoint.value)
+                && own.is_none_or(|own| own.within(safe, tolerance));
+            if is_set_safe && matches(safe) {
+                return report_only(ReconcileOutcome::Matches);
+            }
+
             Some(Decision {
                 outcome: ReconcileOutcome::DrivenSafe { actual },
-                write,
+                write: Some(safe.clone()),
             })
         }
         _ if matches(&setpoint.value) => report_only(ReconcileOutcome::Matches),

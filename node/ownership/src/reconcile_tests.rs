@@ -123,9 +123,9 @@ fn safe_and_hold_act_even_where_the_device_has_the_setpoint() {
             ReconcileOutcome::DrivenSafe {
                 actual: actual(SAFE)
             },
-            None
+            Some(Value::F64(SAFE))
         ),
-        "the device already has the safe value"
+        "an output that was set to another value is written, although it reads safe"
     );
     assert_eq!(
         check(Takeover::Hold, DESIRED),
@@ -349,7 +349,8 @@ fn policy_safe_also_applies_after_a_stop() {
 
 #[test]
 fn policy_safe_also_applies_after_a_setpoint_that_never_arrived() {
-    for state in [CommandState::Failed, CommandState::Expired] {
+    use CommandState::{Dispatched, Expired, Failed, Written};
+    for state in [Failed, Expired, Dispatched, Written] {
         let decision = reconcile(
             &name(),
             &tag(Takeover::Safe),

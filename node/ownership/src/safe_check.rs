@@ -135,6 +135,7 @@ mod tests {
                 output,
                 readback,
                 is_offline: false,
+                needs_write: false,
             };
             assert_eq!(
                 doubt(&Value::F64(0.0), 0.5, &state, is_acknowledged).is_none(),

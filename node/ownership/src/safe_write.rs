@@ -1,9 +1,9 @@
-//! Decides when to write the safe value of an output that an interlock forces. The module does no
+//! Decides when to write the safe value of a forced output. The module does no
 //! I/O, and the caller supplies the time.
 //!
 //! | the output and its readback | the safe value is written |
 //! |---|---|
-//! | both are good and safe | no |
+//! | both are good and safe | only with [`OutputState::needs_write`] |
 //! | either shows another value | repeatedly |
 //! | the readback is bad | repeatedly |
 //! | otherwise, as with a write-only output | until the device has acknowledged it |
@@ -60,6 +60,9 @@ pub struct OutputState {
     pub readback: Option<Sample>,
     /// Whether the device has stopped responding.
     pub is_offline: bool,
+    /// Whether the output needs a write whatever it reads: it was set to another value, or its
+    /// device says that it has not arrived.
+    pub needs_write: bool,
 }
 
 /// Schedules the writes of one tag's safe value for as long as an interlock forces the tag.
@@ -169,10 +172,9 @@ impl SafeWriteSchedule {
         };
     }
 
-    /// Returns the number of attempts that count towards the backoff.
-    #[must_use]
-    pub const fn attempts(&self) -> u32 {
-        self.attempts
+    /// Makes the next attempt due within a second.
+    pub(crate) const fn skip_backoff(&mut self) {
+        self.prompt_attempts = 1;
     }
 
     fn is_safe(&self, safe: &Value, tolerance: f64, state: &OutputState) -> bool {
@@ -180,7 +182,8 @@ impl SafeWriteSchedule {
             |sample: &Sample| shown_value(sample).map(|value| value.within(safe, tolerance));
         let is_good = |sample: &Sample| sample.quality == Quality::Good;
         let (output, readback) = (state.output.as_ref(), state.readback.as_ref());
-        output.and_then(shows_safe) != Some(false)
+        !state.needs_write
+            && output.and_then(shows_safe) != Some(false)
             && readback.is_none_or(|sample| shows_safe(sample) == Some(true))
             && (self.was_acknowledged
                 || (output.is_some_and(is_good) && readback.is_some_and(is_good)))

@@ -24,6 +24,7 @@ fn state(output: (f64, Quality), readback: (f64, Quality)) -> OutputState {
         output: Some(sample(output)),
         readback: Some(sample(readback)),
         is_offline: false,
+        needs_write: false,
     }
 }
 

@@ -41,6 +41,7 @@ mod host_services;
 mod http_live;
 mod idempotency;
 mod instruments;
+mod interlock_inputs;
 mod interlocks;
 mod isolation;
 mod join_codes;

@@ -196,6 +196,7 @@ impl Runner {
     async fn write_once(&self, value: Value) -> Event {
         let epoch = self.segment.epoch;
         self.write_if(
+            None,
             value,
             Some(self.current_record().deadline),
             move |machine, record| {

@@ -7,6 +7,7 @@ use super::runner::Runner;
 use labkeeper_drivers::driver::ActorState;
 use labkeeper_machine::{Assignment, Machine, ReconcileOutcome, Setpoint};
 use labkeeper_model::{CommandState, Name, Revision, TagPath, Value};
+use labkeeper_ownership::assignment::is_ramp;
 use std::collections::BTreeMap;
 
 /// The revisions of an actor's setpoints when an action started.
@@ -68,14 +69,9 @@ impl Runner {
 fn is_in_effect(machine: &Machine, tag: &TagPath, setpoint: &Setpoint) -> bool {
     let is_due = match setpoint.state {
         CommandState::Written | CommandState::Verified => true,
-        CommandState::Committed => machine.command(&setpoint.command_id).is_some_and(|record| {
-            let is_ramp = record.ramp_per_s.is_some()
-                || machine
-                    .site()
-                    .tag(tag)
-                    .is_some_and(|(_, spec)| spec.ramp_per_s.is_some());
-            record.deadline > machine.time() && !is_ramp
-        }),
+        CommandState::Committed => machine
+            .command(&setpoint.command_id)
+            .is_some_and(|record| record.deadline > machine.time() && !is_ramp(machine, record)),
         _ => false,
     };
     let was_made_safe = machine

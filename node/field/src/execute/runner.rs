@@ -1,31 +1,20 @@
-//! Executes one command on its device. Contains the bus operations that all kinds of commands use,
-//! and the loop for a plain setpoint.
+//! The conditions under which a command is sent: its deadline, its replicated state, and the check
+//! for restarted devices. The bus adds the rest of the write guard.
 //!
-//! ```text
-//!   setpoint, ramp or action job (pure) --- next ---> Runner ---> bus: lease check, write guard, frame
-//!                   ^--------------- event ------------'  '------> reports
-//! ```
-//!
-//! The bus applies the write guard. A command adds its deadline and [`Runner::write_condition`].
+//! A setpoint or a stop is sent through the [`Link`] to its controller. Other actions have no
+//! controller, because they move no output to a value.
 
-use super::pending_reports::{PendingReports, may_delay};
-use super::restart_check::RampPosition;
+use crate::output::Link;
 use crate::segment::Segment;
 use labkeeper_drivers::bus::{BusHandle, WriteReceipt};
-use labkeeper_drivers::capabilities;
-use labkeeper_drivers::driver::{
-    Delivery, DriverError, NotSentReason, Shortfall, TransientCause, WriteError,
-};
+use labkeeper_drivers::driver::{Delivery, DriverError, NotSentReason, TransientCause, WriteError};
 use labkeeper_host::clock;
 use labkeeper_machine::Machine;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
-use labkeeper_model::site::OnLeaseLoss;
-use labkeeper_model::{ErrorCode, Name, Sample, Timestamp, Value, WaitLevel};
-use labkeeper_ownership::arrival::Motion;
-use labkeeper_ownership::job::{Event, Next, SetpointJob, Timed, current_value};
-use parking_lot::Mutex;
-use std::pin::pin;
+use labkeeper_model::{ErrorCode, Name, Sample, Timestamp, Value};
+use labkeeper_ownership::job::{Event, Timed, current_value};
+use labkeeper_ownership::output::Suspension;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -33,13 +22,10 @@ use tokio::time::{Instant, sleep};
 /// How often to check whether a device reports a value that was written through an intermediary,
 /// such as an MQTT broker. Such a device pushes its values, so a check sends no request.
 const CONFIRM_CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a planned stop waits for the commit of a write's report. It covers two commits on a
-/// slow disk, but not an election.
-const REPORT_WAIT_MAX: Duration = Duration::from_millis(100);
 /// How often a command that waits after an outage checks whether it may continue. It adds about 2%
 /// to a takeover.
 pub(super) const SUSPENSION_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-pub(super) const WAITS_AFTER_OUTAGE: &str = "it relies on a device that is faulty or has not been checked yet; see the alarms and `labkeeper outage`";
+pub(super) const WAITS_AFTER_OUTAGE: &str = Suspension::REASON;
 
 /// Performs the I/O for one command.
 pub struct Runner {
@@ -51,12 +37,10 @@ pub struct Runner {
     pub(super) tag: Name,
     /// Makes a planned stop of the device wait for this command.
     _job: tokio::sync::watch::Receiver<bool>,
-    is_stop: bool,
+    pub(super) is_stop: bool,
     /// Whether the job was started only to end its command. It has skipped its turn, so it must not
     /// write even if the clock steps back.
     is_overdue: bool,
-    /// `None` unless the command is a ramp that has read its device.
-    pub(super) position: Mutex<Option<RampPosition>>,
 }
 
 impl Runner {
@@ -83,92 +67,8 @@ impl Runner {
             _job,
             is_stop,
             is_overdue,
-            position: Mutex::new(None),
         })
         .filter(|runner| !runner.must_end())
-    }
-
-    /// Runs a setpoint's job until it ends, or until this node may not execute the command any
-    /// more.
-    pub async fn run_setpoint(&self, mut job: SetpointJob, readback: Option<Name>) {
-        let is_final = self
-            .segment
-            .site
-            .devices
-            .get(&self.device)
-            .is_some_and(|device| capabilities(device).confirms_final_value);
-        if is_final && readback.as_ref() == Some(&self.tag) {
-            job.expect_final_readback();
-        }
-        let now = self.now_for(&mut job);
-        let mut next = job.start(now);
-        let mut pending = PendingReports::new(&self.segment.context.reports);
-        let (mut delays_reports, mut has_written) = (false, false);
-        loop {
-            for report in job.take_reports() {
-                self.log_report(&report);
-                pending.push(report);
-            }
-            if !delays_reports && !pending.flush().await {
-                return;
-            }
-            let event = match next {
-                Next::End => break,
-                _ if !self.should_continue() => break,
-                Next::Read(pause) => {
-                    sleep_unless_zero(pause).await;
-                    let (motion, reading) = pending
-                        .delay_during(pin!(self.read_evidence(readback.as_ref())))
-                        .await;
-                    let now = self.now_for(&mut job);
-                    job.handle_motion(
-                        self.interruption(job.wanted(), &motion).unwrap_or(motion),
-                        now,
-                    );
-                    Event::Read(reading)
-                }
-                Next::Write(pause) => {
-                    sleep_unless_zero(pause).await;
-                    self.send(
-                        job.wanted().clone(),
-                        Some(self.current_record().deadline),
-                        |_, _| true,
-                    )
-                    .await
-                    .unwrap_or_else(unconfirmed)
-                }
-            };
-            has_written |= matches!(event, Event::Written(_));
-            // A confirmed write is followed at once by its first readback, or by the end of the
-            // job.
-            delays_reports = matches!(event, Event::Written(_))
-                && self
-                    .segment
-                    .context
-                    .cluster
-                    .read(|machine| may_delay(machine.site(), &self.record.tag));
-            let now = self.now_for(&mut job);
-            next = job.handle(event, now);
-        }
-        if pending.flush().await && has_written && self.must_end() {
-            self.wait_for_write_report().await;
-        }
-    }
-
-    /// Delays a handover or an edit until the write is in the log. The next job would otherwise
-    /// send it again if the readback lags (A18).
-    async fn wait_for_write_report(&self) {
-        let id = self.record.id;
-        let is_reported = |machine: &Machine| {
-            machine
-                .command(&id)
-                .is_none_or(|record| WaitLevel::Written.is_reached_by(record.state()))
-        };
-        self.segment
-            .context
-            .cluster
-            .wait_for_command(id, Instant::now() + REPORT_WAIT_MAX, is_reported)
-            .await;
     }
 
     /// Returns the site time, and moves the job's timers if that time has been corrected. One read
@@ -201,79 +101,19 @@ impl Runner {
             .is_ok()
     }
 
-    fn log_report(&self, report: &CommandReport) {
+    pub(super) fn log_report(&self, report: &CommandReport) {
         tracing::debug!(command = %report.id, tag = %self.record.tag, state = %report.state, "command");
     }
 
     /// Reads a tag of the command's device.
     pub(crate) async fn read(&self, tag: Option<&Name>) -> Event {
-        Event::Read(self.read_back(tag).await.0)
+        Event::Read(self.read_back(tag).await)
     }
 
-    async fn read_back(&self, tag: Option<&Name>) -> (Result<Sample, String>, Option<Shortfall>) {
-        let Some(tag) = tag else {
-            return (Err("no tag to read back".into()), None);
-        };
-        let (reading, shortfall) = self.handle.read_back(&self.device, tag).await;
-        (reading.map_err(|error| error.to_string()), shortfall)
-    }
-
-    /// Reads the `done` tag and then the readback. In the other order, the readback could be from
-    /// before the end of the move.
-    async fn read_evidence(&self, readback: Option<&Name>) -> (Motion, Result<Sample, String>) {
-        let motion = match self
-            .segment
-            .site
-            .tag(&self.record.tag)
-            .and_then(|(device, tag)| Some((device, tag.done.as_ref()?)))
-        {
-            Some((device, done)) => match self.read_back(Some(&done.tag)).await {
-                (_, Some(Shortfall::Fault(reason))) => Motion::Faulty(reason),
-                (reading, _) => Motion::of_done(done, device, reading),
-            },
-            None => Motion::Unreported,
-        };
-        let (reading, shortfall) = self.read_back(readback).await;
-        let motion = match (motion, shortfall) {
-            (_, Some(Shortfall::Fault(reason))) => Motion::Faulty(reason),
-            (Motion::Unreported | Motion::AtRest, Some(Shortfall::Distance(reason))) => {
-                Motion::Short(reason)
-            }
-            (motion, _) => motion,
-        };
-        (motion, reading)
-    }
-
-    /// Returns why no reading can verify the command any more, if Labkeeper itself may have ended
-    /// the move.
-    fn interruption(&self, wanted: &Value, motion: &Motion) -> Option<Motion> {
-        let (segment, record) = (&self.segment, &self.record);
-        if let Some((_, reason)) = segment
-            .overrides
-            .refusal(&record.tag, wanted, record.log_index)
-        {
-            // `Short` leaves time for the interlock's report, which cancels a stopped command.
-            return Some(if segment.site.stop_action(&record.tag).is_some() {
-                Motion::Short(reason)
-            } else {
-                Motion::Faulty(reason)
-            });
-        }
-        let (device, spec) = segment
-            .site
-            .tag(&record.tag)
-            .filter(|_| *motion == Motion::AtRest)?;
-        let is_own_readback = spec
-            .verify
-            .as_ref()
-            .is_none_or(|verify| verify.readback == self.tag);
-        let is_inherited = record
-            .dispatched_epoch
-            .is_some_and(|epoch| epoch != segment.epoch);
-        let may_be_stopped =
-            is_inherited && device.on_lease_loss == OnLeaseLoss::Safe && spec.stop.is_some();
-        (may_be_stopped && is_own_readback && !capabilities(device).confirms_final_value)
-            .then(|| Motion::Short("the previous owner may have stopped the move".into()))
+    async fn read_back(&self, tag: Option<&Name>) -> Result<Sample, String> {
+        let tag = tag.ok_or("no tag to read back")?;
+        let (reading, _) = self.handle.read_back(&self.device, tag).await;
+        reading.map_err(|error| error.to_string())
     }
 
     /// Writes to the command's tag, but only before `deadline` and while `precondition` holds for
@@ -281,16 +121,17 @@ impl Runner {
     /// confirm it.
     pub(crate) async fn write_if(
         &self,
+        link: Option<&Link>,
         value: Value,
         deadline: Option<Timestamp>,
         precondition: impl Fn(&Machine, &TagCommand) -> bool + Copy + Send + 'static,
     ) -> Event {
-        match self.send(value.clone(), deadline, precondition).await {
+        match self.send(link, value.clone(), deadline, precondition).await {
             Some(event) => event,
             None => self
                 .wait_for_confirmation(&value)
                 .await
-                .map_or_else(unconfirmed, Event::Written),
+                .map_or_else(Event::forwarded, Event::Written),
         }
     }
 
@@ -306,7 +147,7 @@ impl Runner {
             .verification(&self.tag, value)?;
         let until = Instant::now() + verify.timeout;
         loop {
-            match self.read_back(Some(&verify.readback)).await.0 {
+            match self.read_back(Some(&verify.readback)).await {
                 Ok(sample)
                     if current_value(&sample)
                         .is_some_and(|actual| actual.within(value, verify.tolerance)) =>
@@ -322,26 +163,31 @@ impl Runner {
 
     /// Sends one fenced write and returns its outcome. Returns `None` if an intermediary accepted
     /// the write and the device has not confirmed it.
-    async fn send(
+    pub(super) async fn send(
         &self,
+        link: Option<&Link>,
         value: Value,
         deadline: Option<Timestamp>,
         precondition: impl Fn(&Machine, &TagCommand) -> bool + Copy + Send + 'static,
     ) -> Option<Event> {
-        if let Some(blocked) = self.interlock_event(&value) {
+        if let Some(blocked) = self.interlock_event(self.target(&value)) {
             return Some(blocked);
         }
-        let handle = self.handle.with_deadline(deadline);
-        let outcome = if self.is_stop {
-            let condition = self.write_condition(value.clone(), precondition);
-            handle
-                .write_priority(&self.device, &self.tag, value, None, condition)
+
+        let outcome = match link {
+            Some(link) if self.is_stop => {
+                let condition = self.write_condition(value.clone(), precondition);
+                let outcome = link.write(value, deadline, condition).await;
+                self.notify_stopped_outputs();
+                outcome
+            }
+            _ => match self
+                .write_checked(link, value, deadline, precondition)
                 .await
-        } else {
-            match self.write_checked(&handle, value, precondition).await {
+            {
                 Ok(outcome) => outcome,
                 Err(reason) => return Some(Event::NotSent(reason)),
-            }
+            },
         };
         Some(match outcome {
             Ok(written) if written.delivery == Delivery::Forwarded => return None,
@@ -356,10 +202,12 @@ impl Runner {
     /// its connection after every request.
     async fn write_checked(
         &self,
-        handle: &BusHandle,
+        link: Option<&Link>,
         value: Value,
+        deadline: Option<Timestamp>,
         precondition: impl Fn(&Machine, &TagCommand) -> bool + Copy + Send + 'static,
     ) -> Result<Result<WriteReceipt, WriteError>, String> {
+        let handle = self.handle.with_deadline(deadline);
         let mut is_first = true;
         loop {
             let count = handle.interruptions(&self.device);
@@ -371,7 +219,7 @@ impl Runner {
             let (bus, device, condition) = (
                 handle.clone(),
                 self.device.clone(),
-                self.write_condition(value.clone(), precondition),
+                self.write_condition(self.target(&value).clone(), precondition),
             );
             let is_unchecked = move || is_guarded && bus.interruptions(&device) != count;
             let must_repeat = is_unchecked.clone();
@@ -382,10 +230,13 @@ impl Runner {
                     condition()
                 }
             };
-            match handle
-                .write(&self.device, &self.tag, value.clone(), guard)
-                .await
-            {
+
+            let value = value.clone();
+            let outcome = match link {
+                Some(link) => link.write(value, deadline, guard).await,
+                None => handle.write(&self.device, &self.tag, value, guard).await,
+            };
+            match outcome {
                 Err(WriteError::NotSent(reason))
                     if !matches!(reason, NotSentReason::Driver(_)) && must_repeat() =>
                 {
@@ -396,13 +247,24 @@ impl Runner {
         }
     }
 
+    /// Returns the value by which a write is judged. For a step, that is the target of its ramp.
+    fn target<'a>(&'a self, value: &'a Value) -> &'a Value {
+        self.record.accepted.as_ref().unwrap_or(value)
+    }
+
+    /// Lets the controllers repeat a move to a safe value that this stop has ended.
+    pub(super) fn notify_stopped_outputs(&self) {
+        let stopped = self.segment.site.stopped_by(&self.record.tag);
+        self.segment.outputs.handle_stop(&stopped);
+    }
+
     /// Returns the outcome of a write of `value` if an interlock blocks it, or if the tag was
     /// forced to its safe value after the commit.
     pub(super) fn interlock_event(&self, value: &Value) -> Option<Event> {
         let Some(blocked) = self.segment.interlocks.check_write(&self.record.tag, value) else {
             let (code, reason) =
                 self.segment
-                    .overrides
+                    .outputs
                     .refusal(&self.record.tag, value, self.record.log_index)?;
             return Some(Event::Refused(code, reason));
         };
@@ -428,7 +290,7 @@ impl Runner {
 
     /// Returns whether the device is stopping. A stop command is still sent while a handover waits
     /// for other jobs.
-    fn must_end(&self) -> bool {
+    pub(super) fn must_end(&self) -> bool {
         let is_bus_open = || {
             !self.segment.handover.is_cancelled()
                 && self
@@ -463,7 +325,7 @@ impl Runner {
             }
             if let Some((_, reason)) =
                 segment
-                    .overrides
+                    .outputs
                     .refusal(&record.tag, &value, record.log_index)
             {
                 return Err(reason);
@@ -506,10 +368,6 @@ fn is_suspended(segment: &Segment, record: &TagCommand) -> bool {
             .command(&record.id)
             .is_some_and(|record| machine.is_suspended(record))
     })
-}
-
-fn unconfirmed() -> Event {
-    Event::MayHaveReached("the write was forwarded, but the device has not confirmed it".into())
 }
 
 /// Sleeps, unless `pause` is zero. Tokio's timer would round zero up to the next millisecond, which

@@ -83,6 +83,7 @@ impl Runner {
                     .handle
                     .write_priority(&self.device, &self.tag, value.clone(), None, condition)
                     .await;
+                self.notify_stopped_outputs();
             }
         }
     }

@@ -11,10 +11,10 @@
 //! aborted, because it must not wait for anything.
 
 use super::Segment;
-use super::overrides::Override;
 use crate::execute::Execution;
-use crate::execute::policy_write::PolicyWrite;
 use crate::execute::runner::Runner;
+use crate::output::lease_loss;
+use crate::output::policy::Policy;
 use crate::start_clock::StartClock;
 use futures::StreamExt as _;
 use futures::stream::{BoxStream, SelectAll, unfold};
@@ -25,12 +25,14 @@ use labkeeper_machine::{LogCommand, ReconcileOutcome, TagCommand, TakeoverReport
 use labkeeper_model::{CommandId, ErrorCode, LogIndex, Name, Quality, TagPath, Value};
 use labkeeper_ownership::assignment;
 use labkeeper_ownership::earlier_trips::EarlierTrips;
+use labkeeper_ownership::output::Override;
 use labkeeper_ownership::reconcile::{Decision, reconcile_device};
 use labkeeper_ownership::takeover::{Event, Stage, Takeover};
 use labkeeper_supervision::{ChildError, Context};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::task::{Id, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -67,7 +69,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             biased;
             () = ctx.cancelled() => return Ok(()),
             () = control.segment.handover.cancelled() => break,
-            Ok(()) = expiry_warnings.changed() => super::lease_loss::write_safe_values(&control.segment.current()),
+            Ok(()) = expiry_warnings.changed() => lease_loss::write_safe_values(&control.segment.current()),
             Ok(()) = edits.changed() => {
                 control.follow_edit();
                 milestones = milestone_changes(&control.segment);
@@ -79,7 +81,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
                 control.update_takeover();
             }
             Some(bus) = milestones.next() => control.update_takeover_of(bus.spec().devices.keys()),
-            Some(_) = control.long_writes.join_next() => {}
+            Some(_) = control.policies.join_next() => {}
             Some(written) = control.writes.join_next() => control.handle_write_result(written.ok()),
             Some(ended) = control.jobs.join_next_with_id() => control.mark_job_finished(ended.map_or_else(|error| error.id(), |(id, ())| id)),
             changed = applied.changed() => if changed.is_err() { return Ok(()) },
@@ -91,7 +93,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
         ctx.progress();
         tokio::select! {
             () = ctx.cancelled() => return Ok(()),
-            Ok(()) = expiry_warnings.changed() => super::lease_loss::write_safe_values(&control.segment.current()),
+            Ok(()) = expiry_warnings.changed() => lease_loss::write_safe_values(&control.segment.current()),
             _ = checks.tick() => {}
         }
     }
@@ -140,10 +142,10 @@ struct Control {
     /// The commands in `started` whose device has restarted. Each gets a new job when its old one
     /// has ended.
     interrupted: BTreeSet<CommandId>,
-    /// The immediate writes for takeover policies: at most one per tag.
-    writes: JoinSet<(PolicyWrite, bool)>,
-    /// The ramps and repeated writes for takeover policies: at most one per tag.
-    long_writes: JoinSet<()>,
+    /// The first results of the takeover policies: at most one per tag.
+    writes: JoinSet<(Name, TagPath, bool)>,
+    /// The moves of the takeover policies: at most one per tag.
+    policies: JoinSet<()>,
 }
 
 impl Control {
@@ -163,19 +165,18 @@ impl Control {
             .context
             .cluster
             .read(|machine| EarlierTrips::new(machine, &segment.name, segment.epoch));
-        let (jobs, writes, long_writes) = (JoinSet::new(), JoinSet::new(), JoinSet::new());
         Self {
             segment,
             inherited_until,
             inherited_at: Instant::now(),
             takeover,
             earlier_trips,
-            jobs,
+            jobs: JoinSet::new(),
             started: BTreeMap::new(),
             interrupted: BTreeSet::new(),
             cursor: 0,
-            writes,
-            long_writes,
+            writes: JoinSet::new(),
+            policies: JoinSet::new(),
         }
     }
 
@@ -288,7 +289,7 @@ impl Control {
                         write: None,
                     };
                 }
-                // A setpoint with a decision has no open command.
+                // The setpoint has no open command, or its policy ends that command.
                 continue;
             }
             if segment
@@ -300,10 +301,10 @@ impl Control {
             }
             let (applied, code) = (self.inherited_until, ErrorCode::WriteFailed);
             let reason = "the tag went to its safe value before the takeover, after the command was accepted".to_owned();
-            segment.overrides.insert(
+            segment.outputs.insert_override(
                 output.tag,
                 Override {
-                    safe: output.safe,
+                    safe: Some(output.safe),
                     applied,
                     blocks_until: now,
                     code,
@@ -336,7 +337,7 @@ impl Control {
         let segment = Arc::clone(&self.segment);
         while let Some(event) = self.takeover.poll_event() {
             match event {
-                Event::Write { device, tag, value } => self.apply_policy(&device, &tag, value),
+                Event::Write { device, tag, value } => self.apply_policy(device, tag, value),
                 Event::Enabled { device } => {
                     tracing::info!(segment = segment.name, %device, epoch = segment.epoch.0, "control enabled")
                 }
@@ -375,61 +376,22 @@ impl Control {
         }
     }
 
-    /// Starts the write that a takeover policy requires. The device's commands wait only for a
-    /// single, immediate write.
-    fn apply_policy(&mut self, device: &Name, tag: &TagPath, value: Value) {
-        let Some(policy) = PolicyWrite::new(&self.segment, device, tag, value) else {
-            return self
-                .takeover
-                .handle_written(device, tag, false, clock::now());
-        };
-        if !policy.is_immediate() {
+    /// Starts the move that a takeover policy requires.
+    fn apply_policy(&mut self, device: Name, tag: TagPath, value: Value) {
+        let (sender, first_result) = oneshot::channel();
+        if let Some(policy) = Policy::new(&self.segment, &tag, value, sender) {
+            self.policies.spawn(policy.run());
+        }
+
+        self.writes
+            .spawn(async move { (device, tag, first_result.await.unwrap_or(false)) });
+    }
+
+    fn handle_write_result(&mut self, result: Option<(Name, TagPath, bool)>) {
+        if let Some((device, tag, is_written)) = result {
             self.takeover
-                .handle_written(device, tag, true, clock::now());
-            return self.continue_policy(policy, None);
+                .handle_written(&device, &tag, is_written, clock::now());
         }
-        let job = self.segment.register_job(device);
-        self.writes.spawn(async move {
-            let _job = job;
-            let written = policy.attempt().await.inspect_err(
-                |error| tracing::warn!(tag = %policy.tag, %error, "a takeover write failed"),
-            );
-            (policy, written.is_ok())
-        });
-    }
-
-    fn handle_write_result(&mut self, written: Option<(PolicyWrite, bool)>) {
-        let Some((policy, is_written)) = written else {
-            return;
-        };
-        self.takeover
-            .handle_written(&policy.device, &policy.tag, is_written, clock::now());
-        if policy.is_safe_value {
-            self.continue_policy(policy, Some(is_written));
-        }
-    }
-
-    /// Runs a policy beside the device's commands. `is_written` is the result of its immediate
-    /// write, if it had one. The final result is reported if the takeover has reported another one.
-    fn continue_policy(&mut self, mut policy: PolicyWrite, is_written: Option<bool>) {
-        let segment = Arc::clone(&self.segment);
-        let job = segment.register_job(&policy.device);
-        self.long_writes.spawn(async move {
-            let _job = job;
-            let reading = |policy: &PolicyWrite| segment.readings(&policy.device).remove(policy.tag.tag())?.value;
-            let actual = reading(&policy).unwrap_or_else(|| policy.target.clone());
-            let outcome = match (policy.run(is_written == Some(true)).await, is_written) {
-                (Ok(()), Some(false)) => ReconcileOutcome::DrivenSafe { actual },
-                // A device that has restarted is reconciled again.
-                (Err(error), None) if segment.current().continues(&segment, &policy.device) => {
-                    tracing::warn!(tag = %policy.tag, %error, "a takeover ramp ended before reaching its target");
-                    reading(&policy).map_or(ReconcileOutcome::Unreadable, |actual| ReconcileOutcome::Adopted { actual })
-                }
-                _ => return,
-            };
-            let (node, epoch, outcomes) = (segment.context.me, segment.epoch, vec![(policy.tag.clone(), outcome)]);
-            segment.report(LogCommand::ReportReconciled { node, segment: segment.name.clone(), epoch, outcomes });
-        });
     }
 
     /// Removes the entries of finished jobs whose outcome is in the replicated state, and has all
@@ -478,19 +440,17 @@ impl Control {
             );
             commands
                 .into_iter()
-                .map(|(record, verification)| (is_overdue(&record), record, verification))
+                .map(|(record, _)| (is_overdue(&record), record))
                 .collect()
         });
-        for (is_overdue, record, verification) in executable {
+        for (is_overdue, record) in executable {
             let Some(runner) = Runner::new(Arc::clone(&segment), Arc::clone(&record), is_overdue)
             else {
                 continue;
             };
             let is_inherited =
                 self.interrupted.remove(&record.id) || record.log_index <= self.inherited_until;
-            let Some(execution) =
-                Execution::for_command(&segment, &record, verification, is_inherited)
-            else {
+            let Some(execution) = Execution::for_command(&runner, is_inherited) else {
                 continue;
             };
             let running = self.jobs.spawn(async move { execution.run(&runner).await });

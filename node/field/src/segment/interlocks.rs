@@ -3,30 +3,29 @@
 //!
 //! ```text
 //!   evaluator ──┬──► verdicts that the replicated state lacks ──► one report at a time
-//!               └──► tags to force ──► safe_outputs.rs ──► the owner's alarms ──► one report at a time
+//!               └──► tags to force ──► their controllers ──► the owner's alarms ──► one report at a time
 //! ```
 //!
 //! The interlock state machines make all decisions. The task keeps running while there is no
 //! leader.
 
 use super::Segment;
-use super::forced_stops::ForcedStops;
-use super::interlock_evaluator::InterlockEvaluation;
-use super::safe_outputs::{SafeOutputs, update_alarms};
+use crate::output::alarm::update_alarms;
+use crate::output::trips::Trips;
 use labkeeper_host::clock;
 use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_machine::{AlarmCommand, InterlockCommand, LogCommand, write_timing_problem};
-use labkeeper_model::{CommandId, Name, TagPath};
+use labkeeper_model::{Name, TagPath};
 use labkeeper_ownership::safe_check::Safety;
 use labkeeper_supervision::{ChildError, Context};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
-/// How often interlocks are evaluated. That is five times per default poll interval. Evaluating 100
-/// interlocks with ten inputs each takes 1 ms.
+/// How often interlocks are evaluated without a violating reading, which finds inputs that have
+/// become too old. That is five times per default poll interval. Evaluating 100 interlocks with ten
+/// inputs each takes 1 ms.
 const EVALUATE_INTERVAL: Duration = Duration::from_millis(100);
 /// The time without progress after which the supervisor considers this task hung. It equals 50
 /// evaluation intervals.
@@ -40,16 +39,12 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// Never fails. The supervisor handles panics.
 pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> {
-    let (reports, alarm_reports, safe_outputs, forced_stops, tripped, priority_runs) =
-        Default::default();
     let mut task = InterlockTask {
         segment,
-        reports,
-        alarm_reports,
-        safe_outputs,
-        forced_stops,
-        tripped,
-        priority_runs,
+        reports: JoinSet::new(),
+        alarm_reports: JoinSet::new(),
+        trips: Trips::default(),
+        priority_runs: JoinSet::new(),
         outputs: None,
     };
     task.check_timing();
@@ -60,17 +55,18 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             return Ok(());
         }
         task.follow_edit();
-        task.evaluate();
+        let is_verdict_waiting = task.evaluate();
         task.serve_stopped_buses();
         task.report_owner_alarms();
         tokio::select! {
             biased;
             () = ctx.cancelled() => return Ok(()),
-            () = task.safe_outputs.next_response() => {}
+            () = task.segment.interlocks.violated() => {}
             Some(_) = task.priority_runs.join_next() => {}
-            Some(lost) = task.reports.join_next() => task.safe_outputs.unreported.extend(lost.unwrap_or_default()),
+            Some(lost) = task.reports.join_next(), if is_verdict_waiting => task.trips.unreported.extend(lost.unwrap_or_default()),
             Some(_) = task.alarm_reports.join_next() => {}
             () = sleep(EVALUATE_INTERVAL) => {}
+            () = task.trips.run() => {}
         }
     }
 }
@@ -81,11 +77,7 @@ struct InterlockTask {
     reports: JoinSet<Vec<(Name, TagPath)>>,
     /// At most one report of the owner's alarms is in flight.
     alarm_reports: JoinSet<()>,
-    safe_outputs: SafeOutputs,
-    forced_stops: ForcedStops,
-    /// The tags of the last evaluation's trips, each with its interlock and the command of its
-    /// setpoint.
-    tripped: BTreeMap<TagPath, (Name, Option<CommandId>)>,
+    trips: Trips,
     /// The runs that serve the priority lanes of restarting and quarantined buses. There is at most
     /// one for each bus.
     priority_runs: JoinSet<()>,
@@ -103,74 +95,41 @@ impl InterlockTask {
                 Name::new(tag.device())
                     .is_ok_and(|device| segment.continues(&self.segment, &device))
             };
-            self.safe_outputs.retain(continues);
-            self.forced_stops.retain(continues);
+            self.trips.retain(continues);
             (self.segment, self.outputs) = (segment, None);
             self.check_timing();
         }
     }
 
-    /// Keeps forcing a tag after its trip, until its device has got the safe value or the stop. A
-    /// new setpoint or a defeat ends that.
-    fn add_undelivered(&mut self, evaluation: &mut InterlockEvaluation) {
-        let earlier = std::mem::take(&mut self.tripped);
-        self.tripped = self.segment.context.cluster.read(|machine| {
-            let command_of =
-                |tag: &TagPath| machine.setpoint(tag).map(|setpoint| setpoint.command_id);
-            for (tag, (interlock, command)) in earlier {
-                let safe = self.safe_outputs.undelivered(&tag);
-                if evaluation.tripped.contains_key(&tag)
-                    || (safe.is_none() && !self.forced_stops.is_undelivered(&tag))
-                {
-                    continue;
-                }
-                let is_enforced = machine.interlocks_of(&tag).any(|(name, view)| {
-                    *name == interlock && view.spec.stage.forces_safe() && view.defeat().is_none()
-                });
-                if is_enforced && command_of(&tag) == command && !machine.has_restore_hold(&tag) {
-                    evaluation
-                        .forced
-                        .extend(safe.map(|safe| (tag.clone(), (safe.clone(), interlock.clone()))));
-                    evaluation.tripped.insert(tag, interlock);
-                }
-            }
-            evaluation
-                .tripped
-                .iter()
-                .map(|(tag, interlock)| (tag.clone(), (interlock.clone(), command_of(tag))))
-                .collect()
-        });
-    }
+    /// Returns whether a verdict waits for the report in flight. Forced tags wait for the next
+    /// evaluation instead, so that a large trip does not take one log entry for each.
+    fn evaluate(&mut self) -> bool {
+        if let Some(lost) = self.reports.try_join_next() {
+            self.trips.unreported.extend(lost.unwrap_or_default());
+        }
 
-    fn evaluate(&mut self) {
-        let mut evaluation = self.segment.interlocks.evaluate_all();
-        self.add_undelivered(&mut evaluation);
-        let mut outputs = self.safe_outputs.update(&self.segment, &evaluation);
-        outputs.extend(self.forced_stops.update(
-            &self.segment,
-            &evaluation.tripped,
-            &mut self.safe_outputs.unreported,
-        ));
-        outputs.extend(
-            evaluation
-                .undecided
-                .into_iter()
-                .map(|tag| (tag, Safety::Pending)),
-        );
-        outputs.extend(self.segment.policy_doubts.lock().clone());
+        let evaluation = self.segment.interlocks.evaluate_all();
+        let finished = self.trips.update(&self.segment, evaluation.tripped);
+
+        let mut outputs = self.segment.outputs.safety(clock::boot());
+        let undecided = evaluation.undecided.into_iter();
+        outputs.extend(undecided.map(|tag| (tag, Safety::Pending)));
         if self.outputs.as_ref() != Some(&outputs) {
             update_alarms(&self.segment, &outputs);
             self.outputs = Some(outputs);
         }
-        if self.reports.is_empty()
-            && !(evaluation.changes.is_empty() && self.safe_outputs.unreported.is_empty())
-        {
+
+        let is_verdict_waiting = !self.reports.is_empty() && !evaluation.changes.is_empty();
+        let is_reported = evaluation.changes.is_empty()
+            && self.trips.unreported.is_empty()
+            && finished.is_empty();
+        if self.reports.is_empty() && !is_reported {
             let (node, segment, epoch) = (
                 self.segment.context.me,
                 self.segment.name.clone(),
                 self.segment.epoch,
             );
-            let forced: Vec<_> = std::mem::take(&mut self.safe_outputs.unreported)
+            let forced: Vec<_> = std::mem::take(&mut self.trips.unreported)
                 .into_iter()
                 .collect();
             let report = InterlockCommand::Report {
@@ -179,23 +138,31 @@ impl InterlockTask {
                 epoch,
                 states: evaluation.changes,
                 forced: forced.clone(),
+                finished,
             };
             let cluster = self.segment.context.cluster.clone();
             self.reports.spawn(async move {
-                if let Err(error) = cluster
-                    .propose(
-                        LogCommand::Interlock(report),
-                        Instant::now() + REPORT_TIMEOUT,
-                    )
+                let deadline = Instant::now() + REPORT_TIMEOUT;
+                match cluster
+                    .propose(LogCommand::Interlock(report), deadline)
                     .await
                 {
-                    tracing::debug!(%error, "an interlock report failed and will be retried");
-                    sleep(EVALUATE_INTERVAL).await;
-                    return forced;
+                    Ok(outcome) => {
+                        // Until this node's replica has the report, it would be sent again.
+                        let mut applied = cluster.applied();
+                        let has_report = applied.wait_for(|index| *index >= outcome.log_index);
+                        let _ = timeout_at(deadline, has_report).await;
+                        vec![]
+                    }
+                    Err(error) => {
+                        tracing::debug!(%error, "an interlock report failed and will be retried");
+                        sleep(EVALUATE_INTERVAL).await;
+                        forced
+                    }
                 }
-                vec![]
             });
         }
+        is_verdict_waiting
     }
 
     fn serve_stopped_buses(&mut self) {

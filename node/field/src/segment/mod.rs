@@ -10,13 +10,10 @@ pub mod bus_registry;
 pub mod context;
 pub mod control;
 mod edit;
-mod forced_stops;
 pub mod interlock_evaluator;
 pub mod interlocks;
-mod lease_loss;
 pub mod manager;
 pub mod node_clock;
-pub mod overrides;
 pub mod owner_alarms;
 pub mod probes;
 pub mod quarantine;
@@ -24,12 +21,12 @@ pub mod read_only;
 pub mod reconfigure;
 mod restarts;
 mod running;
-mod safe_outputs;
 pub(crate) mod setpoint_history;
 pub mod subtree;
 mod write_rules;
 
 use crate::computed::SegmentCalculator;
+use crate::output::Controllers;
 use crate::segment::context::OwnerContext;
 use crate::segment::edit::DeviceRun;
 use crate::segment::interlock_evaluator::InterlockEvaluator;
@@ -48,9 +45,7 @@ use labkeeper_machine::state::TakeoverCause;
 use labkeeper_model::site::{DeviceSpec, SiteSpec};
 use labkeeper_model::{Epoch, Name, Sample, SessionId, TagPath};
 use labkeeper_ownership::effect;
-use labkeeper_ownership::safe_check::Safety;
 use labkeeper_recorder::Recording;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -81,10 +76,8 @@ pub struct Segment {
     pub alarm_feed: Arc<AlarmFeed>,
     /// Decides whether an interlock blocks a write.
     pub interlocks: Arc<InterlockEvaluator>,
-    /// Keeps earlier work from undoing a safe value.
-    pub overrides: Arc<overrides::Overrides>,
-    /// The tags whose takeover policy has failed to write their safe value so far.
-    pub(crate) policy_doubts: Arc<Mutex<BTreeMap<TagPath, Safety>>>,
+    /// The controllers of the outputs.
+    pub outputs: Arc<Controllers>,
     /// The system alarms about the segment's devices.
     pub owner_alarms: Arc<owner_alarms::OwnerAlarms>,
     /// Records the readings in the history.
@@ -186,8 +179,7 @@ impl Segment {
                 inputs,
             )),
             owner_alarms: Arc::default(),
-            overrides: Arc::default(),
-            policy_doubts: Arc::default(),
+            outputs: Arc::default(),
             restarts: Arc::default(),
             alarm_feed: Arc::new(AlarmFeed::new(recording.tags().cloned())),
             recording,
@@ -250,7 +242,7 @@ impl Segment {
             segment: self.name.clone(),
             epoch: self.epoch,
             interlocks: Arc::clone(&self.interlocks),
-            overrides: Arc::clone(&self.overrides),
+            outputs: Arc::clone(&self.outputs),
         });
         let buses = open_buses(
             context,

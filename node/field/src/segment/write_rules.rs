@@ -4,13 +4,15 @@
 //! | condition | exceptions |
 //! |---|---|
 //! | this node owns the segment under the same session and epoch | none |
-//! | the tag is not held after a restore | a stop; not the safe value, because the restored one may be out of date |
+//! | the tag is not held after a restore | a stop; the safe value only if a person asks, because the restored one may be out of date |
 //! | the tag is not held after a takeover | a stop and the safe value |
 //! | the tag was not just made safe for an expiring lease | a stop and the safe value |
 //! | no interlock blocks the tag | a stop and the safe value |
+//!
+//! For a step of a ramp, the bus passes the ramp's target.
 
 use super::interlock_evaluator::InterlockEvaluator;
-use super::overrides::Overrides;
+use crate::output::Controllers;
 use labkeeper_drivers::bus::{Restriction, WriteRules};
 use labkeeper_host::clock;
 use labkeeper_model::{Epoch, LogIndex, Name, NodeId, SessionId, TagPath, Value};
@@ -25,7 +27,7 @@ pub(super) struct SegmentRules {
     pub(super) segment: String,
     pub(super) epoch: Epoch,
     pub(super) interlocks: Arc<InterlockEvaluator>,
-    pub(super) overrides: Arc<Overrides>,
+    pub(super) outputs: Arc<Controllers>,
 }
 
 impl WriteRules for SegmentRules {
@@ -53,7 +55,7 @@ impl WriteRules for SegmentRules {
             return Ok(());
         }
         self.cluster.read(|machine| {
-            if machine.has_restore_hold(&path) {
+            if machine.has_restore_hold(&path) && !machine.restore_hold_admits(&path, value) {
                 return Err("the tag has been under a write hold since the site was restored");
             }
             let is_exempt = || {
@@ -68,7 +70,7 @@ impl WriteRules for SegmentRules {
                 Ok(())
             }
         })?;
-        self.overrides.check_write(&path, value, clock::boot())?;
+        self.outputs.check_write(&path, value, clock::boot())?;
         self.interlocks
             .check_write(&path, value)
             .map_or(Ok(()), |blocked| Err(blocked.reason))
@@ -90,7 +92,7 @@ impl WriteRules for SegmentRules {
             device,
             tag,
         );
-        self.overrides
+        self.outputs
             .refusal(&path, value, began)
             .map_or(Ok(()), |(_, reason)| Err(reason))
     }

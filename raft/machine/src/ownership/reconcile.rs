@@ -63,6 +63,10 @@ impl Machine {
             if self.keeps_safe_drift(&tag, &outcome) {
                 return;
             }
+            if matches!(outcome, ReconcileOutcome::DrivenSafe { .. }) {
+                self.force_for_policy(&tag);
+            }
+
             let since = self
                 .drifts
                 .get(&tag)

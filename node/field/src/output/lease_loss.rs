@@ -4,15 +4,15 @@
 //! The report needs a leader, which the node may reach only long after the segment was stopped. Its
 //! task is therefore not part of the segment's subtree.
 
-use super::Segment;
-use super::forced_stops::{has_stop, write_stop};
-use super::overrides::Override;
+use super::{Link, Source, drive, output_spec};
+use crate::segment::Segment;
 use futures::future::join_all;
 use labkeeper_host::clock;
 use labkeeper_host::task::spawn;
 use labkeeper_machine::{AlarmCommand, FeatureLevel, LogCommand, Machine, ReconcileOutcome};
 use labkeeper_model::site::OnLeaseLoss;
-use labkeeper_model::{ErrorCode, Name, Revision, TagPath, Value};
+use labkeeper_model::{Name, Revision, TagPath, Value};
+use labkeeper_ownership::output::{Cause, Demand, Facts, Forcing, Operation, Report};
 use std::sync::Arc;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -27,49 +27,45 @@ struct SafeWrite {
     is_written: bool,
 }
 
+/// The demand on one output.
+struct LeaseLoss {
+    link: Link,
+    outcome: SafeWrite,
+}
+
 /// Starts the writes. Call it while the lease still allows them.
-pub(super) fn write_safe_values(segment: &Arc<Segment>) {
-    let devices = segment.site.devices.iter().filter(|(_, device)| {
-        device.segment.as_str() == segment.name && device.on_lease_loss == OnLeaseLoss::Safe
-    });
-    let tags = devices.flat_map(|(name, device)| {
-        device.tags.iter().map(move |(tag, spec)| {
-            (
-                name.clone(),
-                TagPath::new(&device.segment, name, tag),
-                spec.safe.clone(),
-            )
-        })
-    });
-    let mut safe_values: Vec<_> = tags
-        .filter(|(_, tag, safe)| safe.is_some() || has_stop(segment, tag))
+pub(crate) fn write_safe_values(segment: &Arc<Segment>) {
+    let mut outputs: Vec<_> = segment
+        .site
+        .tags_of(&segment.name)
+        .filter(|(_, device, _)| device.on_lease_loss == OnLeaseLoss::Safe)
+        .filter_map(|(tag, ..)| LeaseLoss::new(segment, tag))
         .collect();
+
     // A slow stop must not use up the time for the other outputs.
-    safe_values.sort_by_cached_key(|(_, tag, _)| has_stop(segment, tag));
-    if !safe_values.is_empty() {
-        spawn(write_and_report(Arc::clone(segment), safe_values));
+    outputs.sort_by_key(|output| output.link.spec.has_stop);
+    if !outputs.is_empty() {
+        spawn(write_and_report(Arc::clone(segment), outputs));
     }
 }
 
-async fn write_and_report(segment: Arc<Segment>, safe_values: Vec<(Name, TagPath, Option<Value>)>) {
-    let (cluster, node, at) = (
-        segment.context.cluster.clone(),
-        segment.context.me,
-        clock::now(),
-    );
+async fn write_and_report(segment: Arc<Segment>, outputs: Vec<LeaseLoss>) {
+    let cluster = segment.context.cluster.clone();
+    let node = segment.context.me;
+    let at = clock::now();
     let lease_end = Instant::now() + segment.context.lease_handle.remaining_of(segment.session);
-    let writes = join_all(
-        safe_values
-            .iter()
-            .cloned()
-            .map(|(device, tag, safe)| write(&segment, device, tag, safe)),
-    );
+
+    let devices: Vec<Name> = outputs
+        .iter()
+        .map(|output| output.link.device.clone())
+        .collect();
+    let writes = join_all(outputs.into_iter().map(LeaseLoss::run));
     // The writes must start within one write timeout. A running request gets a third of it, and so
     // does the cleanup of an action.
     let interruptions = async {
         for _ in 0..2 {
             sleep(segment.context.write_timeout / 3).await;
-            for (device, ..) in &safe_values {
+            for device in &devices {
                 segment.bus_of(device).inspect(|bus| bus.interrupt(device));
             }
         }
@@ -108,64 +104,71 @@ async fn write_and_report(segment: Arc<Segment>, safe_values: Vec<(Name, TagPath
     }
 }
 
-async fn write(
-    segment: &Arc<Segment>,
-    device: Name,
-    tag: TagPath,
-    safe: Option<Value>,
-) -> SafeWrite {
-    let (applied, replaced) = segment.context.cluster.read(|machine| {
-        (
-            machine.applied(),
-            safe.as_ref()
-                .and_then(|safe| other_setpoint(machine, &tag, safe)),
-        )
-    });
-    let blocks_until =
-        clock::boot().saturating_add(segment.context.lease_handle.remaining_of(segment.session));
-    let measure = if safe.is_some() {
-        "set to its safe value"
-    } else {
-        "stopped"
-    };
-    let reason =
-        format!("the tag was {measure}, because its owner could not renew its lease in time");
-    // No value equals NaN, so a stopped tag accepts none.
-    let exempt = safe.clone().unwrap_or(Value::F64(f64::NAN));
-    segment.overrides.insert(
-        tag.clone(),
-        Override {
-            safe: exempt,
+impl LeaseLoss {
+    /// Adds the demand. Returns `None` if the tag has neither a safe value nor a stop.
+    fn new(segment: &Arc<Segment>, tag: TagPath) -> Option<Self> {
+        let spec = output_spec(segment, &tag)?;
+        let safe = spec.safe_value();
+        let (applied, replaced) = segment.context.cluster.read(|machine| {
+            let replaced = safe
+                .as_ref()
+                .and_then(|safe| other_setpoint(machine, &tag, safe));
+            (machine.applied(), replaced)
+        });
+
+        let now = clock::boot();
+        let remaining = segment.context.lease_handle.remaining_of(segment.session);
+        let measure = match safe {
+            Some(_) => "set to its safe value",
+            None => "stopped",
+        };
+        let forcing = Forcing {
+            cause: Cause::LeaseLoss,
             applied,
-            blocks_until,
-            code: ErrorCode::WriteFailed,
-            reason,
-        },
-    );
-    let mut is_written = false;
-    if has_stop(segment, &tag) {
-        tracing::warn!(%tag, "the lease is about to expire: stopping the tag");
-        is_written = write_stop(segment, &tag)
-            .await
-            .inspect_err(|error| tracing::warn!(%tag, %error, "failed to stop the tag"))
-            .is_ok();
+            reason: format!(
+                "the tag was {measure}, because its owner could not renew its lease in time"
+            ),
+            blocks_until: now.saturating_add(remaining),
+            was_set: true,
+            is_unverified: true,
+        };
+
+        let demand = Demand::forcing(spec.clone(), forcing, now)?;
+        Some(Self {
+            link: Link::open(segment, spec, demand)?,
+            outcome: SafeWrite {
+                tag,
+                safe,
+                replaced,
+                is_written: false,
+            },
+        })
     }
-    if let (Some(safe), Some(handle), Ok(name)) =
-        (&safe, segment.bus_of(&device), Name::new(tag.tag()))
-    {
-        tracing::warn!(%tag, value = %safe, "the lease is about to expire: writing the safe value");
-        let result = handle
-            .write_priority(&device, &name, safe.clone(), None, || Ok(()))
-            .await;
-        is_written = result
-            .inspect_err(|error| tracing::warn!(%tag, %error, "failed to write the safe value"))
-            .is_ok();
+
+    async fn run(mut self) -> SafeWrite {
+        tracing::warn!(tag = %self.outcome.tag, "the lease is about to expire: making the tag safe");
+        drive(&mut self).await;
+        self.outcome
     }
-    SafeWrite {
-        tag,
-        safe,
-        replaced,
-        is_written,
+}
+
+impl Source for LeaseLoss {
+    fn link(&self) -> &Link {
+        &self.link
+    }
+
+    fn facts(&mut self) -> Facts {
+        self.link.facts()
+    }
+
+    async fn report(&mut self, reports: Vec<Report>, _: &Operation) -> bool {
+        for report in reports {
+            self.outcome.is_written = report == Report::Forced;
+            if let Report::NotForced(error) = report {
+                tracing::warn!(tag = %self.outcome.tag, %error, "failed to make the tag safe");
+            }
+        }
+        true
     }
 }
 

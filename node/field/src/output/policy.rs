@@ -1,0 +1,216 @@
+//! The demand of a takeover policy.
+//!
+//! It has no command, so no client waits for it. A newer setpoint for the tag ends it. A safe value
+//! goes on if that setpoint fails.
+
+use super::{Link, Source, drive, output_spec};
+use crate::segment::Segment;
+use labkeeper_host::clock;
+use labkeeper_machine::{LogCommand, ReconcileOutcome, Setpoint};
+use labkeeper_model::site::Takeover;
+use labkeeper_model::{CommandState, TagPath, Value};
+use labkeeper_ownership::output::{Cause, Demand, Facts, Forcing, Operation, Report, Response};
+use labkeeper_ownership::ramp_job::RampReport;
+use std::sync::Arc;
+use tokio::sync::{oneshot, watch};
+
+/// The takeover policy of one tag.
+pub(crate) struct Policy {
+    link: Link,
+    target: Value,
+    is_safe_value: bool,
+    /// The setpoint that the policy acts on.
+    setpoint: Setpoint,
+    /// Receives whether the takeover can report the value as written. The device's commands wait
+    /// for that, but only for one immediate write.
+    first_result: Option<oneshot::Sender<bool>>,
+    is_reported_written: bool,
+    has_failed: bool,
+    /// Makes a planned stop of the device wait for the policy.
+    _job: Option<watch::Receiver<bool>>,
+}
+
+#[derive(PartialEq)]
+enum NewerSetpoint {
+    None,
+    /// It may still fail, which would leave the output unchanged.
+    Open,
+    InEffect,
+}
+
+impl Policy {
+    /// Adds the demand. Returns `None` if the tag has no bus or no setpoint.
+    pub(crate) fn new(
+        segment: &Arc<Segment>,
+        tag: &TagPath,
+        target: Value,
+        first_result: oneshot::Sender<bool>,
+    ) -> Option<Self> {
+        let spec = output_spec(segment, tag)?;
+        let cluster = &segment.context.cluster;
+        let (setpoint, applied) = cluster.read(|machine| {
+            let setpoint = Setpoint::clone(machine.setpoint(tag)?);
+            Some((setpoint, machine.applied()))
+        })?;
+
+        let is_safe_value = spec.tag().takeover == Takeover::Safe;
+        let demand = if is_safe_value {
+            let now = clock::boot();
+            let forcing = Forcing {
+                cause: Cause::Takeover,
+                applied,
+                reason: "the takeover policy has set the tag to its safe value".into(),
+                blocks_until: now,
+                was_set: true,
+                is_unverified: setpoint.state != CommandState::Verified,
+            };
+            Demand::forcing(spec.clone(), forcing, now)?
+        } else {
+            Demand::reassertion(spec.clone(), target.clone(), applied)
+        };
+
+        let link = Link::open(segment, spec, demand)?;
+        Some(Self {
+            _job: segment.register_job(&link.device),
+            link,
+            target,
+            is_safe_value,
+            setpoint,
+            first_result: Some(first_result),
+            is_reported_written: false,
+            has_failed: false,
+        })
+    }
+
+    /// Moves the output, and reports the result if the takeover has reported another one.
+    pub(crate) async fn run(mut self) {
+        let found = self.reading();
+        let has_ended = drive(&mut self).await;
+
+        // A device that has restarted is reconciled again.
+        if !has_ended || !self.stands() {
+            return;
+        }
+        let outcome = if self.is_safe_value && !self.is_reported_written {
+            let actual = found.unwrap_or_else(|| self.target.clone());
+            ReconcileOutcome::DrivenSafe { actual }
+        } else if self.has_failed && self.is_reported_written {
+            match self.reading() {
+                Some(actual) => ReconcileOutcome::Adopted { actual },
+                None => ReconcileOutcome::Unreadable,
+            }
+        } else {
+            return;
+        };
+
+        let segment = &self.link.segment;
+        segment.report(LogCommand::ReportReconciled {
+            node: segment.context.me,
+            segment: segment.name.clone(),
+            epoch: segment.epoch,
+            outcomes: vec![(self.link.spec.path().clone(), outcome)],
+        });
+    }
+
+    fn reading(&self) -> Option<Value> {
+        let tag = self.link.spec.position_tag()?;
+        self.link.latest(tag)?.value
+    }
+
+    fn stands(&mut self) -> bool {
+        !self.link.segment.is_stopping(&self.link.device)
+            && self.newer_setpoint() != NewerSetpoint::InEffect
+    }
+
+    fn newer_setpoint(&mut self) -> NewerSetpoint {
+        let Some(current) = current_setpoint(&self.link.segment, self.link.spec.path()) else {
+            return NewerSetpoint::InEffect;
+        };
+        if current.revision == self.setpoint.revision {
+            return NewerSetpoint::None;
+        }
+        if !self.is_safe_value {
+            return NewerSetpoint::InEffect;
+        }
+
+        match current.state {
+            CommandState::Failed | CommandState::Expired => {
+                self.setpoint = current;
+                NewerSetpoint::None
+            }
+            CommandState::Committed => NewerSetpoint::Open,
+            // A ramp stays in this state until it arrives, and raises its own alarm if it fails.
+            CommandState::Dispatched if self.link.spec.tag().ramp_per_s.is_none() => {
+                NewerSetpoint::Open
+            }
+            _ => NewerSetpoint::InEffect,
+        }
+    }
+
+    fn send_first_result(&mut self, is_written: bool) {
+        if let Some(sender) = self.first_result.take() {
+            self.is_reported_written = is_written;
+            // The control task may have ended.
+            let _ = sender.send(is_written);
+        }
+    }
+}
+
+impl Source for Policy {
+    fn link(&self) -> &Link {
+        &self.link
+    }
+
+    fn facts(&mut self) -> Facts {
+        if self.is_safe_value {
+            let mut facts = self.link.forcing_facts();
+            facts.is_held |= self.newer_setpoint() != NewerSetpoint::None;
+            return facts;
+        }
+
+        // The policy exists to restore a value that a restart of the device has lost.
+        let mut facts = self.link.facts();
+        facts.resumes_unattended = true;
+        facts.is_held = !self.link.add_verdict(&self.target, &mut facts);
+        facts
+    }
+
+    async fn report(&mut self, reports: Vec<Report>, next: &Operation) -> bool {
+        for report in reports {
+            let error = match report {
+                Report::NotForced(error) if self.first_result.is_some() => Some(error),
+                Report::Progress(RampReport::Command(report)) => {
+                    self.has_failed = report.error.is_some();
+                    report.error.map(|(_, error)| error)
+                }
+                _ => None,
+            };
+            if let Some(error) = error {
+                tracing::warn!(tag = %self.link.spec.path(), %error, "a takeover write failed");
+                self.send_first_result(false);
+            }
+        }
+
+        if !matches!(next, Operation::Write(_) | Operation::Stop { .. }) {
+            self.send_first_result(true);
+        }
+        self.stands()
+    }
+
+    async fn perform(&mut self, operation: Operation) -> Response {
+        let segment = Arc::clone(&self.link.segment);
+        let tag = self.link.spec.path().clone();
+        let revision = self.setpoint.revision;
+        let is_current = move || match current_setpoint(&segment, &tag) {
+            Some(current) if current.revision == revision => Ok(()),
+            _ => Err("there is a newer setpoint".to_owned()),
+        };
+
+        self.link.perform(operation, is_current).await
+    }
+}
+
+fn current_setpoint(segment: &Segment, tag: &TagPath) -> Option<Setpoint> {
+    let cluster = &segment.context.cluster;
+    cluster.read(|machine| Some(Setpoint::clone(machine.setpoint(tag)?)))
+}

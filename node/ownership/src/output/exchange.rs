@@ -1,0 +1,131 @@
+//! What a controller exchanges with the task that performs its I/O.
+
+use crate::Moment;
+use crate::arrival::Motion;
+use crate::job::Event;
+use crate::ramp::RampControl;
+use crate::ramp_job::RampReport;
+use crate::safe_write::OutputState;
+use labkeeper_model::{Sample, Timestamp, Value};
+use std::time::Duration;
+
+/// The next I/O for a demand.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Request {
+    /// How long to wait first.
+    pub delay: Duration,
+    pub operation: Operation,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Operation {
+    /// Nothing follows the delay.
+    Wait,
+    /// Wait for the next evaluation of the interlocks. Demands continue in the order in which they
+    /// began to wait, which keeps the order of a trip.
+    Watch,
+    /// Read [`super::OutputSpec::position_tag`].
+    ReadPosition,
+    /// Read the `done` tag and then the readback, each within the time limit.
+    ReadEvidence(Option<Duration>),
+    Write(Value),
+    /// Send the output's stop action. With `confirms`, also ask the driver whether it is at rest.
+    Stop {
+        confirms: bool,
+    },
+    /// Pause the command's work with an alarm, for this reason.
+    Pause(String),
+    End,
+}
+
+impl Operation {
+    pub(super) fn after(self, delay: Duration) -> Request {
+        Request {
+            delay,
+            operation: self,
+        }
+    }
+}
+
+impl From<Operation> for Request {
+    fn from(operation: Operation) -> Self {
+        operation.after(Duration::ZERO)
+    }
+}
+
+/// The result of a [`Request`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum Response {
+    Waited,
+    Position(Result<Sample, String>),
+    Evidence(Motion, Result<Sample, String>),
+    Write(Event),
+    /// Only an intermediary, such as an MQTT broker, has accepted the write.
+    Forwarded,
+    Stop(Result<(), String>),
+    /// The work cannot be paused. Holds the reason for the pause.
+    NotPaused(String),
+}
+
+/// Progress that the source of a demand passes on.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Report {
+    /// The state of a command or of its ramp has changed.
+    Progress(RampReport),
+    /// The device has accepted the safe value or the stop of a forcing.
+    Forced,
+    /// An attempt to force the output has failed.
+    NotForced(String),
+}
+
+/// Whether a command's work waits after an outage (ADR 0062).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Suspension {
+    #[default]
+    None,
+    /// The suspension of some work is being committed.
+    Requested,
+    Checking,
+    /// The work waits for a user, who may resume it from any value.
+    Paused,
+}
+
+impl Suspension {
+    /// The reason in the error of a command that has waited until its deadline.
+    pub const REASON: &str = "it relies on a device that is faulty or has not been checked yet; \
+        see the alarms and `labkeeper outage`";
+}
+
+/// What the owner knows when a demand takes its next step.
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    pub now: Moment,
+    /// The site time.
+    pub time: Timestamp,
+    /// The number of moments at which the device may have restarted.
+    pub interruptions: u64,
+    /// Whether the demand must not write at present, as under the hold after a restore.
+    pub is_held: bool,
+
+    // For a requested move:
+    /// The command's deadline, which moves with a correction of the site time.
+    pub deadline: Option<Timestamp>,
+    pub control: RampControl,
+    pub suspension: Suspension,
+    /// Whether a ramp continues by itself after a restart of its device.
+    pub resumes_unattended: bool,
+    /// Why a tripped interlock blocks the target.
+    pub blocked: Option<String>,
+
+    // For a forced move:
+    /// The latest readings.
+    pub readings: OutputState,
+    /// What the latest reading of the `done` tag says.
+    pub done: Motion,
+    /// Whether the device has been read under this ownership.
+    pub is_read: bool,
+    /// Whether the bus polls, which it does not while it is restarting or quarantined.
+    pub is_polled: bool,
+    /// Whether the stop action would also stop another output on its way to its safe value.
+    pub stops_safe_move: bool,
+}

@@ -1,0 +1,412 @@
+//! Moves an output to its safe value, and tries again until that is proved.
+//!
+//! ```text
+//!   watching ──► stop, if it has one ──► write, or ramp ──► read the evidence ──┐
+//!      ▲   an attempt is due                                                    │
+//!      └────────────────────────────────────────────────────────────────────────┘
+//! ```
+//!
+//! A trip keeps watching. A takeover policy ends with the proof, and a lost lease with the write.
+
+use super::approach::Approach;
+use super::forced_ramp::ForcedRamp;
+use super::position::response_time;
+use super::proof::Proof;
+use super::{Cause, Facts, Forcing, Operation, OutputSpec, Report, Request, Response, Turn};
+use crate::Moment;
+use crate::job::{Event, WRITES_MAX};
+use crate::ramp::RampProfile;
+use crate::safe_check::{SafeCheck, Safety, doubt};
+use crate::safe_write::{OutputState, SafeWriteOutcome, SafeWriteSchedule, shown_value};
+use labkeeper_model::{Quality, Sample, UncertainReason, Value};
+use std::time::Duration;
+
+/// How long a safe value waits for a reading that can show that no write is needed. It is the
+/// default device timeout.
+const FIRST_READING_WAIT: Duration = Duration::from_secs(1);
+/// How long a later read may delay the next write. It covers the start of a Python driver. A read
+/// does not interrupt an action that blocks the bus.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest pause in watching an output that is safe. A change is still undone within a second.
+const SAFE_REVIEW_DELAY_MAX: Duration = Duration::from_millis(800);
+
+#[derive(Debug)]
+pub(super) struct Forced {
+    spec: OutputSpec,
+    cause: Cause,
+    safe: Value,
+    tolerance: f64,
+    rounding_error: f64,
+    /// `None` if the safe value is immediate.
+    profile: Option<RampProfile>,
+    since: Moment,
+
+    schedule: SafeWriteSchedule,
+    ramp: Option<ForcedRamp>,
+    /// Whether the device may be far short of its stored target. Steps from that target would drive
+    /// it away from the safe value, so the ramp starts at a new readback.
+    may_be_short: bool,
+    awaits_readback: bool,
+    /// How many more times the value is sent to an output that reads safe and does not acknowledge.
+    writes_owed: u32,
+    last_write: LastWrite,
+    is_reported: bool,
+
+    proof: Proof,
+    is_delivered: bool,
+    /// Why the output is not confirmed safe.
+    doubt: Option<String>,
+    /// Whether the output is on its way as planned, which is no reason for an alarm.
+    is_on_schedule: bool,
+    check: SafeCheck,
+}
+
+#[derive(Debug, PartialEq)]
+enum LastWrite {
+    None,
+    Acknowledged,
+    Forwarded,
+    Failed(String),
+}
+
+impl LastWrite {
+    fn is_accepted(&self) -> bool {
+        matches!(self, Self::Acknowledged | Self::Forwarded)
+    }
+}
+
+impl Forced {
+    pub(super) fn new(
+        spec: OutputSpec,
+        safe: Value,
+        profile: Option<RampProfile>,
+        forcing: &Forcing,
+        now: Moment,
+    ) -> Self {
+        let moves_by_itself = spec.has_stop || spec.tag().done.is_some();
+
+        Self {
+            cause: forcing.cause,
+            may_be_short: forcing.is_unverified && moves_by_itself && !spec.is_own_readback(),
+            awaits_readback: false,
+            tolerance: spec.tolerance(&safe),
+            rounding_error: spec.rounding_error(&safe),
+            spec,
+            safe,
+            profile,
+            since: now,
+            schedule: SafeWriteSchedule::default(),
+            ramp: None,
+            writes_owed: if forcing.was_set { WRITES_MAX } else { 0 },
+            last_write: LastWrite::None,
+            is_reported: false,
+            proof: Proof::default(),
+            is_delivered: false,
+            doubt: None,
+            is_on_schedule: false,
+            check: SafeCheck::default(),
+        }
+    }
+
+    pub(super) fn approach(&self) -> Option<&Approach> {
+        self.ramp.as_ref().map(|ramp| &ramp.approach)
+    }
+
+    pub(super) fn is_delivered(&self) -> bool {
+        self.is_delivered && self.ramp.is_none()
+    }
+
+    /// Ends the backoff, because a user may have repaired the device.
+    pub(super) fn retry_now(&mut self) {
+        self.schedule.skip_backoff();
+    }
+
+    /// A stopped device can show its target and rest, although it has not arrived.
+    pub(super) fn handle_stop(&mut self) {
+        if !self.proof.is_complete(&self.spec) {
+            self.writes_owed = WRITES_MAX;
+        }
+    }
+
+    pub(super) fn safety(&mut self, now: Moment) -> Safety {
+        let doubt = match &self.ramp {
+            Some(ramp) => ramp.doubt(now),
+            None => self.doubt.clone().filter(|_| !self.is_on_schedule),
+        };
+
+        match self.check.handle(doubt, now) {
+            Safety::Confirmed if !self.is_proved() => Safety::Pending,
+            safety => safety,
+        }
+    }
+
+    fn is_proved(&self) -> bool {
+        self.ramp.is_none() && self.doubt.is_none() && self.proof.is_complete(&self.spec)
+    }
+
+    pub(super) fn next(
+        &mut self,
+        response: Response,
+        facts: &Facts,
+        turn: &Turn,
+        reports: &mut Vec<Report>,
+    ) -> Request {
+        let may_write = *turn == Turn::Chosen && !facts.is_held;
+
+        if let Some(mut ramp) = self.ramp.take() {
+            if !may_write {
+                return self.watch(facts, turn, reports);
+            }
+            // A safe target whose move has not started stays stale, which the evidence explains.
+            if let Response::Position(Ok(sample)) = &response
+                && sample.quality == Quality::Uncertain(UncertainReason::Stale)
+                && self.is_safe_target(sample)
+            {
+                if self.proof.has_failed() {
+                    return Operation::Write(self.safe.clone()).into();
+                }
+                return Operation::ReadEvidence(Some(READ_TIMEOUT)).into();
+            }
+            if let Some(request) = ramp.next(response.clone(), facts) {
+                self.ramp = Some(ramp);
+                return request;
+            }
+            // The ramp has found the output at the safe value, but the attempt needs a write.
+            if !matches!(response, Response::Write(_) | Response::Forwarded) {
+                return Operation::Write(self.safe.clone()).into();
+            }
+        }
+
+        let starts_ramp = std::mem::take(&mut self.awaits_readback) && may_write;
+        match response {
+            Response::Evidence(_, readback) if starts_ramp => {
+                return self.write_or_ramp(readback.ok(), facts);
+            }
+            Response::Stop(_) if may_write => return self.start_move(facts),
+            Response::Write(event) => self.handle_write(&event, facts, reports),
+            Response::Forwarded => {
+                self.handle_write(&Event::Written(facts.time), facts, reports);
+                self.last_write = LastWrite::Forwarded;
+            }
+            Response::Evidence(motion, reading) => {
+                let is_ok = reading.is_ok() || self.spec.readback().is_none();
+                self.proof.handle_evidence(motion, is_ok, facts);
+            }
+            _ => {}
+        }
+
+        match self.cause {
+            Cause::LeaseLoss if self.last_write != LastWrite::None => Operation::End.into(),
+            Cause::LeaseLoss if self.spec.has_stop => Operation::Stop { confirms: false }.into(),
+            Cause::LeaseLoss => self.start_move(facts),
+            _ => self.watch(facts, turn, reports),
+        }
+    }
+
+    /// Judges the latest readings, and starts the attempt or the read that is due.
+    fn watch(&mut self, facts: &Facts, turn: &Turn, reports: &mut Vec<Report>) -> Request {
+        let state = self.output_state(facts);
+        let is_elsewhere = self.is_set_elsewhere(&state, self.tolerance);
+        self.proof.is_outdated |= is_elsewhere;
+        self.update_doubt(&state, facts, turn);
+        self.update_delivery(&state, reports);
+        if self.cause == Cause::Takeover && self.is_proved() && self.is_delivered {
+            return Operation::End.into();
+        }
+
+        let has_waited = facts.now.saturating_since(self.since) >= FIRST_READING_WAIT;
+        if !(facts.is_read || has_waited) {
+            return Operation::Watch.into();
+        }
+
+        let may_write = *turn == Turn::Chosen && !facts.is_held && !self.proof.needs_read;
+        if may_write
+            && !self.is_responding(&state, facts.now)
+            && self
+                .schedule
+                .is_due(&self.safe, self.tolerance, &state, facts.now)
+        {
+            return self.start_attempt(&state, facts);
+        }
+
+        if self.proof.is_read_due(&self.spec, facts, is_elsewhere) {
+            let timeout = match self.last_write {
+                LastWrite::None if self.proof.was_read.is_none() => FIRST_READING_WAIT,
+                _ => READ_TIMEOUT,
+            };
+            return Operation::ReadEvidence(Some(timeout)).into();
+        }
+        if self.is_proved() && self.is_delivered {
+            // Otherwise the first outputs of a large trip would cost work until its last is safe.
+            let delay = self.spec.device().poll / 2;
+            return Operation::Watch.after(delay.min(SAFE_REVIEW_DELAY_MAX));
+        }
+        Operation::Watch.into()
+    }
+
+    fn output_state(&mut self, facts: &Facts) -> OutputState {
+        let mut state = facts.readings.clone();
+
+        if self.proof.sent_at.is_none() {
+            // A wide tolerance must not hide a small value that was set at the device.
+            if self.is_set_elsewhere(&state, self.rounding_error) {
+                self.writes_owed = WRITES_MAX;
+            }
+
+            // The output may have been switched on since its last poll.
+            if self.proof.was_read == Some(false) {
+                let samples = state.output.iter_mut().chain(&mut state.readback);
+                for sample in samples.filter(|sample| sample.quality == Quality::Good) {
+                    sample.quality = Quality::Uncertain(UncertainReason::Stale);
+                }
+            }
+        }
+
+        state.needs_write = self.writes_owed > 0 || self.proof.has_failed();
+        state
+    }
+
+    fn is_set_elsewhere(&self, state: &OutputState, tolerance: f64) -> bool {
+        let own = state.output.as_ref().and_then(shown_value);
+        own.is_some_and(|value| !value.within(&self.safe, tolerance))
+    }
+
+    /// Returns whether the device still has time to respond to the last write.
+    fn is_responding(&self, state: &OutputState, now: Moment) -> bool {
+        let Some(sent_at) = self.proof.sent_at else {
+            return false;
+        };
+        if !self.last_write.is_accepted() || state.needs_write {
+            return false;
+        }
+        let elapsed = now.saturating_since(sent_at);
+
+        // A new ramp from a reading that lags would move the output away from the safe value.
+        if self.profile.is_some() && elapsed < response_time(&self.spec) {
+            return true;
+        }
+
+        // A takeover is no emergency, so it waits for as long as a setpoint would.
+        let verify = self.spec.verification(&self.safe);
+        self.cause == Cause::Takeover
+            && !self.is_set_elsewhere(state, self.tolerance)
+            && verify.is_some_and(|verify| elapsed < verify.timeout)
+    }
+
+    fn update_doubt(&mut self, state: &OutputState, facts: &Facts, turn: &Turn) {
+        let is_acknowledged = self.last_write == LastWrite::Acknowledged;
+        let doubt = doubt(&self.safe, self.tolerance, state, is_acknowledged);
+
+        self.doubt = doubt
+            .or(self.proof.doubt())
+            .map(|doubt| match &self.last_write {
+                _ if facts.is_held && self.cause == Cause::Trip => {
+                    format!("{doubt}, and it is held after a restore")
+                }
+                LastWrite::Failed(error) => format!("{doubt}, and the write was {error}"),
+                _ => doubt.to_owned(),
+            });
+
+        // The demand that moves the output reports its own failure.
+        let is_policy_waiting =
+            self.cause == Cause::Takeover && self.is_responding(state, facts.now);
+        self.is_on_schedule = *turn != Turn::Chosen || is_policy_waiting;
+    }
+
+    /// A separate readback need not be safe yet, because a furnace cools without further writes.
+    fn update_delivery(&mut self, state: &OutputState, reports: &mut Vec<Report>) {
+        let mut samples = state.output.iter().chain(&state.readback);
+        let shows_safe = samples
+            .find(|sample| sample.quality == Quality::Good)
+            .and_then(shown_value)
+            .is_some_and(|value| value.within(&self.safe, self.tolerance));
+
+        let has_value = shows_safe || self.last_write.is_accepted();
+        let is_contradicted = state.needs_write || self.is_set_elsewhere(state, self.tolerance);
+        if is_contradicted {
+            self.is_delivered = false;
+        } else if has_value && self.proof.is_complete(&self.spec) {
+            self.is_delivered = true;
+        }
+
+        // The write has arrived, although its response did not.
+        if self.is_delivered && self.proof.sent_at.is_some() && !self.is_reported {
+            self.is_reported = true;
+            reports.push(Report::Forced);
+        }
+    }
+
+    fn start_attempt(&mut self, state: &OutputState, facts: &Facts) -> Request {
+        if self.is_set_elsewhere(state, self.tolerance) {
+            // The output's own reading will show whether this write arrives.
+            self.writes_owed = self.writes_owed.min(1);
+        }
+
+        // A moving device may refuse a new target. A move to the safe value is not interrupted.
+        let own = state.output.as_ref().and_then(|own| own.value.as_ref());
+        let is_bound_for_safe = own.is_some_and(|own| own.within(&self.safe, self.tolerance));
+        if self.spec.has_stop && !is_bound_for_safe && !self.last_write.is_accepted() {
+            return Operation::Stop { confirms: true }.into();
+        }
+        self.start_move(facts)
+    }
+
+    fn is_safe_target(&self, sample: &Sample) -> bool {
+        self.spec.own_reading().is_some()
+            && shown_value(sample)
+                .is_some_and(|value| value.within(&self.safe, self.rounding_error))
+    }
+
+    fn start_move(&mut self, facts: &Facts) -> Request {
+        if self.profile.is_some() && self.may_be_short {
+            self.may_be_short = false;
+            self.awaits_readback = true;
+            return Operation::ReadEvidence(Some(READ_TIMEOUT)).into();
+        }
+        self.write_or_ramp(None, facts)
+    }
+
+    fn write_or_ramp(&mut self, readback: Option<Sample>, facts: &Facts) -> Request {
+        let good = readback.filter(|sample| sample.quality == Quality::Good);
+        let actual = good.and_then(|sample| sample.value?.as_f64());
+        self.ramp = self
+            .profile
+            .and_then(|profile| ForcedRamp::new(&self.spec, &self.safe, profile, actual));
+
+        if let Some(ramp) = &mut self.ramp {
+            // A new ramp does not excuse the failure of the previous one.
+            if self.proof.sent_at.is_some() {
+                ramp.setback.clone_from(&self.doubt);
+            }
+            if let Some(request) = ramp.next(Response::Waited, facts) {
+                return request;
+            }
+        }
+        Operation::Write(self.safe.clone()).into()
+    }
+
+    fn handle_write(&mut self, event: &Event, facts: &Facts, reports: &mut Vec<Report>) {
+        let outcome = match event {
+            Event::Written(_) => SafeWriteOutcome::Written,
+            Event::NotSent(_) => SafeWriteOutcome::NotSent,
+            Event::MayHaveReached(_) => SafeWriteOutcome::Unanswered,
+            _ => SafeWriteOutcome::Unconfirmed,
+        };
+        self.schedule.handle_outcome(outcome);
+
+        if outcome != SafeWriteOutcome::NotSent {
+            self.proof.handle_sent(facts.now);
+            self.writes_owed = self.writes_owed.saturating_sub(1);
+        }
+
+        if let Some(error) = event.error() {
+            self.last_write = LastWrite::Failed(error.to_owned());
+            reports.push(Report::NotForced(error.to_owned()));
+        } else {
+            self.last_write = LastWrite::Acknowledged;
+            self.writes_owed = 0;
+            self.is_reported = true;
+            reports.push(Report::Forced);
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! A ramp to the safe value that never gives up. After any setback, it continues from the next
+//! reading.
+
+use super::approach::{Approach, Progress};
+use super::{Facts, Operation, OutputSpec, Request, Response};
+use crate::Moment;
+use crate::job::{Event, WRITES_MAX, current_value};
+use crate::ramp::RampProfile;
+use crate::ramp_job::RampPlan;
+use labkeeper_model::{Epoch, Value};
+use std::time::Duration;
+
+/// The time that the first step covers, which is written without a delay. It is the shortest
+/// interval between two steps.
+const HEAD_START: Duration = Duration::from_millis(100);
+/// The delay after a step that the device has refused. An immediate safe value has the same delay.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How often that delay doubles for a device that accepts steps without following them. Its memory
+/// then gets a sixtieth of a ramp's writes, and its recovery is noticed within about a minute.
+const DOUBLINGS_MAX: u32 = 6;
+/// How long a request may take without a doubt. It is twice the longest wait between two steps.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(super) struct ForcedRamp {
+    pub(super) approach: Approach,
+    spec: OutputSpec,
+    safe: f64,
+    /// How far the latest poll of the readback may be behind the ramp, beyond its tolerance.
+    lag_max: f64,
+    /// The smallest distance from the safe value so far, and the number of deviations since then.
+    closest: f64,
+    deviations: u32,
+    /// What has gone wrong since the device last moved towards the safe value.
+    pub(super) setback: Option<String>,
+    has_step_failed: bool,
+    /// When the last request ended.
+    continued_at: Moment,
+}
+
+impl ForcedRamp {
+    /// Returns `None` if the safe value is not a number.
+    pub(super) fn new(
+        spec: &OutputSpec,
+        safe: &Value,
+        profile: RampProfile,
+        actual: Option<f64>,
+    ) -> Option<Self> {
+        let plan = RampPlan {
+            target: safe.clone(),
+            profile,
+            epoch: Epoch(0),
+            is_inherited: false,
+        };
+        let mut approach = Approach::new(spec, &spec.local_command(safe), plan)?;
+        approach.head_start = HEAD_START;
+        approach.actual = actual;
+
+        let verify = spec.verification(safe)?;
+        let readback = spec.device().tags.get(&verify.readback)?;
+        let lag_time = verify
+            .timeout
+            .saturating_add(spec.device().poll_interval(readback));
+
+        Some(Self {
+            approach,
+            spec: spec.clone(),
+            safe: safe.as_f64()?,
+            lag_max: profile.rate_per_s * lag_time.as_secs_f64(),
+            closest: f64::INFINITY,
+            setback: None,
+            has_step_failed: false,
+            deviations: 0,
+            continued_at: Moment::default(),
+        })
+    }
+
+    /// Returns why the ramp makes no progress.
+    pub(super) fn doubt(&self, now: Moment) -> Option<String> {
+        let doubt = self.approach.doubt(now).or_else(|| self.setback.clone());
+        let is_waiting = now.saturating_since(self.continued_at) >= REQUEST_TIME_MAX;
+        doubt.or_else(|| is_waiting.then(|| "its ramp waits for its device".into()))
+    }
+
+    /// Returns the next request, or `None` at the safe value.
+    pub(super) fn next(&mut self, response: Response, facts: &Facts) -> Option<Request> {
+        self.continued_at = facts.now;
+        if let Response::Write(event) = &response {
+            // One failure says little, and the next step of a slow ramp is later than the alarm.
+            if let Some(error) = event.error().filter(|_| self.has_step_failed) {
+                self.setback = Some(format!("a step of its ramp was {error}"));
+            }
+            self.has_step_failed = event.error().is_some();
+        }
+        let was_refused = matches!(response, Response::Write(Event::Faulted(_)));
+
+        let previous_distance = self.approach.distance();
+        let progress = self.approach.next(response, facts);
+        // No client follows this ramp.
+        drop(self.approach.job.take_reports());
+
+        if matches!(progress, Progress::Deviates(_)) {
+            self.setback = Some("its device does not follow its ramp".into());
+            self.deviations = self.deviations.saturating_add(1);
+        }
+        if self.approach.distance() < previous_distance && !self.has_step_failed {
+            self.setback = None;
+        }
+        if let Some(distance) = self.approach.distance()
+            && distance < self.closest
+        {
+            self.closest = distance;
+            self.deviations = 0;
+        }
+
+        if self.is_readback_behind(facts) {
+            self.setback = Some("its readback does not follow its ramp".into());
+        }
+
+        let delay = match progress {
+            Progress::Arrived(_) => return None,
+            Progress::Next(request) if !was_refused => return Some(request),
+            Progress::Next(_) | Progress::Ended => RETRY_DELAY,
+            Progress::Deviates(_) => self.backoff(),
+        };
+        self.approach.restart(delay, facts);
+        Some(Operation::Wait.after(delay))
+    }
+
+    /// Finds a device that stores each step without moving, long before the ramp ends.
+    fn is_readback_behind(&self, facts: &Facts) -> bool {
+        let readback = facts.readings.readback.as_ref().and_then(current_value);
+        match (readback.and_then(Value::as_f64), self.approach.distance()) {
+            (Some(actual), Some(distance)) => {
+                let tolerance = self.spec.tolerance(&Value::F64(actual));
+                (actual - self.safe).abs() > distance + tolerance + self.lag_max
+            }
+            _ => false,
+        }
+    }
+
+    fn backoff(&self) -> Duration {
+        match self.deviations.checked_sub(WRITES_MAX) {
+            None => Duration::ZERO,
+            Some(doublings) => RETRY_DELAY * (1 << doublings.min(DOUBLINGS_MAX)),
+        }
+    }
+}
