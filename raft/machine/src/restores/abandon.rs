@@ -16,8 +16,8 @@ impl Restore {
 }
 
 impl Machine {
-    /// Abandons the running restores that have set a forced tag to another value, or found it
-    /// there.
+    /// Abandons the running restores that need another value of a forced tag. A row that still
+    /// waits would undo the forcing.
     pub(crate) fn abandon_restores(&mut self, tag: &TagPath, code: ErrorCode, cause: &Message) {
         for index in 0..self.restores.len() {
             let restore = &self.restores[index];
@@ -25,8 +25,8 @@ impl Machine {
                 continue;
             }
 
-            let started = restore.request.rows.iter().take(restore.results.len());
-            let mut relied_on = started.chain(&restore.request.equal_rows);
+            let rows = restore.request.rows.iter();
+            let mut relied_on = rows.chain(&restore.request.equal_rows);
             if relied_on.any(|row| row.tag == *tag && !self.is_safe_row(row)) {
                 let message = self.stored(msg!(output_forced, tag, cause), MESSAGE_LEN_MAX);
                 Arc::make_mut(&mut self.restores[index]).error = Some((code, message));

@@ -339,12 +339,12 @@ fn lost_lease_ends_only_the_work_from_before_it() {
 }
 
 #[test]
-fn restore_fails_when_a_set_or_equal_row_is_forced_to_another_value() {
+fn restore_fails_when_any_row_is_forced_to_another_value() {
     for (forced, equal_value, expected) in [
         ("cooling", 5.0, RestoreState::Failed),
         ("voltage", 5.0, RestoreState::Failed),
         ("voltage", 0.0, RestoreState::Running),
-        ("gas", 5.0, RestoreState::Running),
+        ("gas", 5.0, RestoreState::Failed),
     ] {
         let mut lab = Lab::guarding(&[forced]);
         lab.add_row(equal_value, true);
