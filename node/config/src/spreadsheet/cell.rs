@@ -158,6 +158,9 @@ pub(super) fn decode(
         CellType::Rate if trimmed.eq_ignore_ascii_case(SafeRamp::IMMEDIATE) => {
             Ok(Some(SafeRamp::IMMEDIATE.into()))
         }
+        CellType::Rate if trimmed.starts_with(char::is_alphabetic) => number(trimmed, decimals)
+            .map(|number| Some(number.into()))
+            .map_err(|error| error.with_remedy("write a number, or immediate")),
         CellType::Number | CellType::Rate => {
             number(trimmed, decimals).map(|number| Some(number.into()))
         }

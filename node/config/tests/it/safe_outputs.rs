@@ -191,7 +191,7 @@ fn meaningless_keys_are_refused() {
     for (keys, expected) in [
         ("safe_ramp = 'immediate'", "no safe value"),
         ("safe = 0, safe_ramp = 0", "not a valid rate"),
-        ("safe = 0, safe_ramp = 'fast'", "number"),
+        ("safe = 0, safe_ramp = 'fast'", "unknown value"),
         ("safe = 0, safe_ramp = 1, action = true", "an action"),
         (
             "safe = 0, safe_ramp = 1, labels = { 0 = 'off' }",
@@ -242,6 +242,21 @@ fn interlock_that_sends_nothing_gets_a_warning() {
     assert_eq!(warned_keys(&action, &protect), ["interlocks.guard.tags"]);
     assert!(warned_keys(&safe_action, &protect).is_empty());
     assert!(warned_keys(&action, &interlock("permit", "a/psu/level > 30")).is_empty());
+}
+
+#[test]
+fn other_outputs_do_not_hide_an_action_that_is_not_sent() {
+    let heater = format!("{NUMBER}, safe = 0");
+    let pump = "[devices.pump]\nsegment = 'a'\ndriver = 'modbus-tcp'\naddress = 'pump:502'";
+
+    for (device, header, keys) in [("pump", pump, ""), ("psu", "", ", safe = 1")] {
+        let off = format!("tags.off = {{ register = 'holding:8', {NUMBER}, action = true{keys} }}");
+        let guard = interlock("protect", "a/psu/level > 30")
+            .replace("out']", &format!("out', 'a/{device}/off']"));
+
+        let warned = warned_keys(&heater, &format!("{header}\n{off}\n{guard}"));
+        assert_eq!(warned, ["interlocks.guard.tags"], "{device}");
+    }
 }
 
 #[test]

@@ -51,8 +51,9 @@ pub(super) fn parse(format: &Format, value: &DeValue<'_>, case: &Case) -> Parsed
         Format::Failback if value.as_str() == Some("off") => Ok(Setting::word("off")),
         Format::Failback => parse(&Format::Duration, value, case)
             .map_err(|error| error.with_remedy("write it like \"30s\", or \"off\"")),
-        Format::SafeRamp if value.as_str() == Some(SafeRamp::IMMEDIATE) => {
-            Ok(Setting::word(SafeRamp::IMMEDIATE))
+        Format::SafeRamp if value.as_str().is_some() => {
+            keyword(value, "value", &[SafeRamp::IMMEDIATE])
+                .map_err(|error| error.with_remedy("write a number like 0.5, or \"immediate\""))
         }
         Format::SafeRamp => parse(&Format::Number, value, case)
             .map_err(|error| error.with_remedy("write it like 0.5, or \"immediate\"")),

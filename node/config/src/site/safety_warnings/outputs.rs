@@ -3,7 +3,7 @@
 use super::warning;
 use labkeeper_model::site::{InterlockSpec, OnLeaseLoss, Problem, SiteSpec};
 use labkeeper_model::{Name, TagPath};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Finds the ramped tags that can be forced in one write, although their keys do not say so. A
 /// takeover policy is no such cause, because it follows `ramp`.
@@ -76,27 +76,42 @@ fn forcing_interlocks(site: &SiteSpec) -> BTreeMap<&TagPath, &Name> {
     by_tag
 }
 
-/// Warns if a forcing interlock has only actions that it refuses. A setpoint for which it has
-/// nothing to send is an error already.
+/// Warns if a forcing interlock has only actions that it refuses for one of its devices. A setpoint
+/// for which it has nothing to send is an error already.
 pub(super) fn sends_nothing(
     site: &SiteSpec,
     name: &Name,
     interlock: &InterlockSpec,
 ) -> Option<Problem> {
-    if !interlock.stage.forces_safe() || interlock.tags.is_empty() {
+    if !interlock.stage.forces_safe() {
         return None;
     }
 
+    let mut unwritten: BTreeSet<&str> = interlock.tags.iter().map(TagPath::device).collect();
     for path in &interlock.tags {
         let (_, tag) = site.tag(path)?;
         if tag.action.as_ref().is_none_or(|action| action.safe) {
-            return None;
+            unwritten.remove(path.device());
         }
     }
 
+    // Such an action looks as if a trip would send it.
+    let has_safe_value = |path: &&TagPath| {
+        site.tag(path)
+            .is_some_and(|(_, tag)| tag.action.is_some() && tag.safe.is_some())
+    };
+    let message = if let Some(action) = interlock.tags.iter().find(has_safe_value) {
+        format!("a trip does not send the safe value of the action {action}")
+    } else if !unwritten.is_empty() {
+        let devices = Vec::from_iter(unwritten).join(", ");
+        format!("a trip sends nothing to {devices}, and only refuses the listed actions")
+    } else {
+        return None;
+    };
+
     Some(warning(
         &["interlocks", name.as_str(), "tags"],
-        "a trip sends nothing, and only refuses these actions",
+        &message,
         "list the action that switches the device off and give it action = { safe = true }, or use stage = \"permit\"",
     ))
 }
