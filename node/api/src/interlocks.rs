@@ -24,7 +24,7 @@ pub async fn list(
     let interlocks = cluster.read(|machine| {
         machine
             .interlocks()
-            .map(|(name, state)| status_to_wire(name, &state))
+            .map(|(name, state)| status_to_wire(machine, name, &state))
             .collect()
     });
     Ok(v1::ListInterlocksResponse { interlocks })
@@ -165,7 +165,7 @@ async fn commit_and_respond(
     let after = cluster.read(|machine| {
         machine
             .interlock(interlock.as_str())
-            .map(|state| status_to_wire(interlock, &state))
+            .map(|state| status_to_wire(machine, interlock, &state))
     });
     Ok(v1::InterlockResponse { interlock: after })
 }
@@ -175,13 +175,27 @@ fn parse_name(text: &str) -> Result<Name, ApiError> {
         .map_err(|error| ApiError::new(ErrorCode::UnknownInterlock, format!("{text:?}: {error}")))
 }
 
-fn status_to_wire(name: &Name, state: &InterlockView<'_>) -> v1::InterlockStatus {
+fn status_to_wire(
+    machine: &labkeeper_machine::Machine,
+    name: &Name,
+    state: &InterlockView<'_>,
+) -> v1::InterlockStatus {
     let defeat = state.defeat().map(|defeat| v1::InterlockDefeat {
         by: defeat.by.clone(),
         reason: defeat.reason.clone(),
         since_unix_ms: defeat.since.as_millis(),
         until_unix_ms: defeat.until.as_millis(),
     });
+
+    // A ramp to the safe value can outlast its trip.
+    let mut why: String = state.describe_requirement().into();
+    let mut tags = state.spec.tags.iter();
+    if !state.blocks()
+        && let Some(tag) = tags.find(|tag| machine.is_forcing_unfinished(tag))
+    {
+        why = format!("{why}; {tag} is still being made safe after a trip");
+    }
+
     v1::InterlockStatus {
         name: name.to_string(),
         description: state.spec.description.clone(),
@@ -190,7 +204,7 @@ fn status_to_wire(name: &Name, state: &InterlockView<'_>) -> v1::InterlockStatus
         tags: state.spec.tags.iter().map(ToString::to_string).collect(),
         state: state.status().to_string(),
         blocks: state.blocks(),
-        why: state.describe_requirement().into(),
+        why,
         since_unix_ms: state.state.since.as_millis(),
         forced: state.state.forced.iter().map(ToString::to_string).collect(),
         defeat,

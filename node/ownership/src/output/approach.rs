@@ -208,6 +208,8 @@ impl Approach {
             !position.has_stepped() || Value::F64(value).within(&self.target, tolerance);
 
         let tag = self.spec.path();
+        // A step has more digits than any device shows.
+        let reached = reached as f32;
         let problem = match (comparison, &self.step) {
             (Comparison::Follows, Some(step)) => {
                 return Progress::Next(Operation::Write(step.clone()).into());

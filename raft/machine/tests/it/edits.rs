@@ -573,3 +573,15 @@ fn level_4_keeps_its_results_and_warns_of_them() {
     );
     assert!(!lab.is_latched(FIELD));
 }
+
+#[test]
+fn plan_names_a_rate_that_the_new_scale_makes_faster() {
+    for (new_rate, warns) in [(2.0, true), (0.002, false)] {
+        let ramped = site(FIELD, |spec| spec.ramp_per_s = Some(2.0));
+        let plan = Lab::new(FeatureLevel::Five, ramped).edit_field(|spec| {
+            in_tesla(spec);
+            spec.ramp_per_s = Some(new_rate);
+        });
+        assert_eq!(plan.contains("1000 times as fast"), warns, "{plan}");
+    }
+}

@@ -3,6 +3,8 @@
 messages! {
     edit_changed_tag(tag) "{tag} got another name, unit, scaling or rate in the site configuration";
     edit_rescales(tag) "the numbers of {tag} get another meaning, but programs, queued runs and undos of presets keep theirs";
+    edit_speeds_ramp(tag, key, factor) "with the new scale, {key} moves {tag} {factor} times as fast, also in a ramp that is running";
+    edit_keep_rate(key, rate) "write {key} = {rate} to keep the rate at the device";
     edit_check_numbers() "check them, and the tag's limits, rates, alarms and safe value";
     edit_converts_setpoint(tag, old, new) "the setpoint of {tag} is converted from {old} to {new}";
     edit_check_value() "check the new value";

@@ -221,6 +221,7 @@ messages! {
     ramp_failed(tag, target, cause) "The ramp of {tag} to {target} has failed: {cause}";
     ramp_is_stopping(tag, by) "the ramp of {tag} is being stopped by {by}";
     ramp_operation(operation, target) "{operation} the ramp to {target}";
+    ramp_is_forced(tag) "an interlock is making {tag} safe; only a defeat, or another setpoint after the trip, ends that";
     no_ramp(tag) "{tag} has no ramp in progress";
     position_unknown() "; its position is unknown";
     at_position(position) " at {position}";

@@ -397,7 +397,12 @@ impl Machine {
                 .get(&ramp.command)
                 .filter(|record| ramp.belongs_to(record))
         });
-        let no_ramp_error = || Rejection::new(ErrorCode::NoRamp, msg!(no_ramp, tag));
+        let reason = if self.is_forcing_unfinished(tag) {
+            msg!(ramp_is_forced, tag)
+        } else {
+            msg!(no_ramp, tag)
+        };
+        let no_ramp_error = || Rejection::new(ErrorCode::NoRamp, reason);
         record
             .map(|record| Reply::Command(Arc::clone(record)))
             .ok_or_else(no_ramp_error)

@@ -3,7 +3,7 @@
 use super::{Review, Warnings};
 use crate::site::carry_over::{outdated_row, quantity};
 use crate::site::tag_edit::TagEdit;
-use labkeeper_model::site::Takeover;
+use labkeeper_model::site::{SafeRamp, TagSpec, Takeover};
 use labkeeper_model::{TagPath, msg};
 use std::collections::BTreeSet;
 
@@ -25,6 +25,7 @@ impl Review<'_> {
             if edit.is_rescaled() && edit.old.access.is_writable() && !edit.is_renamed {
                 warnings.about_tag(tag, msg!(edit_rescales, tag), msg!(edit_check_numbers));
             }
+            warn_of_faster_rates(tag, edit, warnings);
         }
     }
 
@@ -117,5 +118,30 @@ impl Review<'_> {
     fn selected_tags(&self) -> impl Iterator<Item = &TagPath> {
         let tags = self.machine.operate.selections.keys();
         tags.filter(|tag| self.machine.selection(tag).is_some())
+    }
+}
+
+/// Names a rate that a new scale makes faster at the device, because its number was not converted.
+fn warn_of_faster_rates(tag: &TagPath, edit: &TagEdit<'_>, warnings: &mut Warnings) {
+    let rounded = |number: f64| format!("{number:.5e}").parse().unwrap_or(number);
+    let factor: f64 = rounded((edit.old.scale / edit.new.scale).abs());
+
+    let safe_rate = |spec: &TagSpec| spec.safe_ramp.and_then(SafeRamp::rate_per_s);
+    let rates = [
+        ("ramp", edit.old.ramp_per_s, edit.new.ramp_per_s),
+        ("safe_ramp", safe_rate(edit.old), safe_rate(edit.new)),
+    ];
+    for (key, old, new) in rates {
+        if let Some(rate) = old
+            && old == new
+            && factor > 1.0
+        {
+            let message = msg!(edit_speeds_ramp, tag, key, factor);
+            warnings.about_tag(
+                tag,
+                message,
+                msg!(edit_keep_rate, key, rounded(rate / factor)),
+            );
+        }
     }
 }
