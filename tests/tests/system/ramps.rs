@@ -251,6 +251,31 @@ async fn takeover_writes_the_safe_value_of_an_unreadable_tag() -> anyhow::Result
 }
 
 #[tokio::test]
+async fn takeover_writes_the_safe_value_if_an_inherited_command_for_it_is_too_late()
+-> anyhow::Result<()> {
+    let (mut cluster, address) = take_over_with_safe_policy(None, 30.5).await?;
+    wait_for_last_step(&cluster, |value| value == 0.0).await?;
+    cluster.nodes[0].stop().await?;
+    write_directly(&address, 30.5).await?;
+    cluster.plant.fault("bank-cryo", "no_answer").await?;
+    cluster.nodes[0].start().await?;
+
+    let command = cluster.set(0, setpoint(TAG, Kind::Number(0.0))).await?;
+    cluster.nodes[0].stop().await?;
+    wait::until("the command's deadline", 2 * wait::SOON, || async {
+        let now_ms = i64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_millis())?;
+        ensure!(now_ms > command.deadline_unix_ms);
+        Ok(())
+    })
+    .await?;
+
+    cluster.plant.clear_fault("bank-cryo").await?;
+    cluster.nodes[0].start().await?;
+    wait_for_last_step(&cluster, |value| value == 0.0).await?;
+    cluster.finish()
+}
+
+#[tokio::test]
 async fn takeover_raises_an_alarm_until_the_readback_confirms_the_safe_value() -> anyhow::Result<()>
 {
     let (mut cluster, address) = take_over_with_safe_policy(None, 30.5).await?;

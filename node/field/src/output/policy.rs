@@ -8,9 +8,11 @@ use crate::segment::Segment;
 use labkeeper_host::clock;
 use labkeeper_machine::{LogCommand, ReconcileOutcome, Setpoint};
 use labkeeper_model::site::Takeover;
-use labkeeper_model::{CommandState, TagPath, Value};
+use labkeeper_model::{CommandState, Name, Revision, TagPath, Value};
 use labkeeper_ownership::output::{Cause, Demand, Facts, Forcing, Operation, Report, Response};
 use labkeeper_ownership::ramp_job::RampReport;
+use labkeeper_ownership::reconcile::Decision;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
 
@@ -19,12 +21,14 @@ pub(crate) struct Policy {
     link: Link,
     target: Value,
     is_safe_value: bool,
-    /// The setpoint that the policy acts on.
-    setpoint: Setpoint,
+    /// The setpoint that the policy acts on; `None` if a newer one had already replaced it.
+    revision: Option<Revision>,
     /// Receives whether the takeover can report the value as written. The device's commands wait
     /// for that, but only for one immediate write.
     first_result: Option<oneshot::Sender<bool>>,
     is_reported_written: bool,
+    /// Whether the takeover reports nothing about the tag.
+    is_unreported: bool,
     has_failed: bool,
     /// Makes a planned stop of the device wait for the policy.
     _job: Option<watch::Receiver<bool>>,
@@ -44,14 +48,26 @@ impl Policy {
         segment: &Arc<Segment>,
         tag: &TagPath,
         target: Value,
-        first_result: oneshot::Sender<bool>,
+        first_result: Option<oneshot::Sender<bool>>,
     ) -> Option<Self> {
         let spec = output_spec(segment, tag)?;
         let cluster = &segment.context.cluster;
-        let (setpoint, applied) = cluster.read(|machine| {
+        let (setpoint, mut applied, accepted_at) = cluster.read(|machine| {
             let setpoint = Setpoint::clone(machine.setpoint(tag)?);
-            Some((setpoint, machine.applied()))
+            let command = machine.command(&setpoint.command_id);
+            Some((
+                setpoint,
+                machine.applied(),
+                command.map(|record| record.log_index),
+            ))
         })?;
+
+        // The grant has ended the earlier commands for other values, so this one is newer.
+        let mut revision = Some(setpoint.revision);
+        if setpoint.state == CommandState::Committed && !spec.tag().is_safe(&setpoint.value) {
+            revision = None;
+            applied = accepted_at.unwrap_or(applied).saturating_sub(1);
+        }
 
         let is_safe_value = spec.tag().takeover == Takeover::Safe;
         let demand = if is_safe_value {
@@ -75,11 +91,39 @@ impl Policy {
             link,
             target,
             is_safe_value,
-            setpoint,
-            first_result: Some(first_result),
+            revision,
+            is_unreported: first_result.is_none(),
+            first_result,
             is_reported_written: false,
             has_failed: false,
         })
+    }
+
+    /// Adds the demands for a device's tags with `takeover = "safe"` whose command has not started.
+    /// The takeover has no outcome to report for them yet, but that command can still fail.
+    pub(crate) fn behind_commands(
+        segment: &Arc<Segment>,
+        device: &Name,
+        decided: &[(TagPath, Decision)],
+    ) -> Vec<Self> {
+        let Some(spec) = segment.site.devices.get(device) else {
+            return vec![];
+        };
+        let decided: BTreeSet<&TagPath> = decided.iter().map(|(tag, _)| tag).collect();
+        let cluster = &segment.context.cluster;
+
+        let mut policies = vec![];
+        for (name, tag) in &spec.tags {
+            let Some(safe) = tag.safe.as_ref().filter(|_| tag.takeover == Takeover::Safe) else {
+                continue;
+            };
+            let path = TagPath::new(&spec.segment, device, name);
+            if !decided.contains(&path) && !cluster.read(|machine| machine.has_restore_hold(&path))
+            {
+                policies.extend(Self::new(segment, &path, safe.clone(), None));
+            }
+        }
+        policies
     }
 
     /// Moves the output, and reports the result if the takeover has reported another one.
@@ -91,7 +135,11 @@ impl Policy {
         if !has_ended || !self.stands() {
             return;
         }
-        let outcome = if self.is_safe_value && !self.is_reported_written {
+
+        let setpoint = current_setpoint(&self.link.segment, self.link.spec.path());
+        let is_set_safe = setpoint.is_some_and(|set| self.link.spec.tag().is_safe(&set.value));
+        let has_no_drift = is_set_safe && self.is_unreported;
+        let outcome = if self.is_safe_value && !self.is_reported_written && !has_no_drift {
             let actual = found.unwrap_or_else(|| self.target.clone());
             ReconcileOutcome::DrivenSafe { actual }
         } else if self.has_failed && self.is_reported_written {
@@ -126,21 +174,32 @@ impl Policy {
         let Some(current) = current_setpoint(&self.link.segment, self.link.spec.path()) else {
             return NewerSetpoint::InEffect;
         };
-        if current.revision == self.setpoint.revision {
+        if Some(current.revision) == self.revision {
             return NewerSetpoint::None;
         }
         if !self.is_safe_value {
             return NewerSetpoint::InEffect;
         }
 
+        let tag = self.link.spec.tag();
+        let is_to_safe = tag.is_safe(&current.value);
+        let has_failed = match current.state {
+            CommandState::Failed | CommandState::Expired | CommandState::Unknown => true,
+            CommandState::VerifyFailed => is_to_safe,
+            _ => false,
+        };
+        if has_failed {
+            self.revision = Some(current.revision);
+            return NewerSetpoint::None;
+        }
+
         match current.state {
-            CommandState::Failed | CommandState::Expired => {
-                self.setpoint = current;
-                NewerSetpoint::None
-            }
             CommandState::Committed => NewerSetpoint::Open,
             // A ramp stays in this state until it arrives, and raises its own alarm if it fails.
-            CommandState::Dispatched if self.link.spec.tag().ramp_per_s.is_none() => {
+            CommandState::Dispatched if is_to_safe || tag.ramp_per_s.is_none() => {
+                NewerSetpoint::Open
+            }
+            CommandState::Written if is_to_safe && self.link.spec.readback().is_some() => {
                 NewerSetpoint::Open
             }
             _ => NewerSetpoint::InEffect,
@@ -200,9 +259,9 @@ impl Source for Policy {
     async fn perform(&mut self, operation: Operation) -> Response {
         let segment = Arc::clone(&self.link.segment);
         let tag = self.link.spec.path().clone();
-        let revision = self.setpoint.revision;
+        let revision = self.revision;
         let is_current = move || match current_setpoint(&segment, &tag) {
-            Some(current) if current.revision == revision => Ok(()),
+            Some(current) if Some(current.revision) == revision => Ok(()),
             _ => Err("there is a newer setpoint".to_owned()),
         };
 

@@ -252,6 +252,9 @@ impl Control {
             // Takeover policies need good readings, so they wait for the `alive` tag.
             if milestones.first_reading_at.is_some() && !bus.is_liveness_unknown(device) {
                 let decisions = self.reconcile(device);
+                for policy in Policy::behind_commands(&segment, device, &decisions) {
+                    self.policies.spawn(policy.run());
+                }
                 self.takeover.handle_read(device, decisions, now);
             }
         }
@@ -379,7 +382,7 @@ impl Control {
     /// Starts the move that a takeover policy requires.
     fn apply_policy(&mut self, device: Name, tag: TagPath, value: Value) {
         let (sender, first_result) = oneshot::channel();
-        if let Some(policy) = Policy::new(&self.segment, &tag, value, sender) {
+        if let Some(policy) = Policy::new(&self.segment, &tag, value, Some(sender)) {
             self.policies.spawn(policy.run());
         }
 
