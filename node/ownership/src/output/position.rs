@@ -95,8 +95,9 @@ impl Position {
         now: Moment,
     ) -> Comparison {
         let step = self.value();
-        let tolerance = spec.tolerance(&Value::F64(step)).max(digit);
-        let allowance = |time: Duration| tolerance + self.rate_per_s * time.as_secs_f64();
+        let tolerance = spec.tolerance(&Value::F64(step));
+        let allowance =
+            |time: Duration| tolerance + digit.max(self.rate_per_s * time.as_secs_f64());
 
         // A device may round a step, or show it late.
         let margin = allowance(START_DELAY_MAX);
@@ -157,6 +158,39 @@ pub(super) fn response_time(spec: &OutputSpec) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use labkeeper_model::site::{Access, DeviceSpec, SiteSpec};
+    use labkeeper_model::{Name, TagPath};
+
+    fn output() -> OutputSpec {
+        let name = Name::new("x").expect("a name");
+        let tag = TagSpec {
+            access: Access::ReadWrite,
+            ..TagSpec::default()
+        };
+        let device = DeviceSpec {
+            segment: name.clone(),
+            tags: [(name.clone(), tag)].into(),
+            ..DeviceSpec::default()
+        };
+        let site = SiteSpec {
+            devices: [(name.clone(), device)].into(),
+            ..SiteSpec::default()
+        };
+        OutputSpec::new(&site.into(), &TagPath::new(&name, &name, &name)).expect("a tag")
+    }
+
+    #[test]
+    fn digit_lengthens_the_lead_of_a_slow_ramp_only() {
+        for (rate_per_s, step, expected) in [
+            (0.01, 30.09, Comparison::Follows),
+            (0.01, 30.2, Comparison::Lags),
+            (2.0, 32.02, Comparison::Lags),
+        ] {
+            let mut position = Position::new(30.0, rate_per_s);
+            position.handle_step(step);
+            assert_eq!(position.compare(30.0, 0.1, &output(), Moment(0)), expected);
+        }
+    }
 
     #[test]
     fn digit_is_the_finest_that_was_read_and_is_small_beside_the_values() {
