@@ -233,7 +233,7 @@ impl Approach {
 
     fn handle_unreadable(&mut self, reading: Result<Sample, String>, facts: &Facts) -> Progress {
         let since = *self.unreadable_since.get_or_insert(facts.now);
-        let limit = UNREADABLE_MAX.max(response_time(&self.spec));
+        let limit = UNREADABLE_MAX.max(response_time(&self.spec, self.is_to_safe));
 
         // A device that does not respond has its own alarm, which suspends the ramp.
         let follows_interruption = facts.interruptions != self.interruptions;
@@ -268,7 +268,7 @@ impl Approach {
     fn start_at(&mut self, reading: f64, facts: &Facts) -> Progress {
         // After a failed write, the ramp has still moved the device, and must notice its reset.
         let has_stepped = self.position.as_ref().is_some_and(Position::has_stepped);
-        let mut position = Position::new(reading, self.profile.rate_per_s);
+        let mut position = Position::new(reading, self.profile.rate_per_s, self.is_to_safe);
         if has_stepped {
             position.handle_step(reading);
         }

@@ -282,7 +282,7 @@ impl Forced {
         let elapsed = now.saturating_since(sent_at);
 
         // A new ramp from a reading that lags would move the output away from the safe value.
-        if self.profile.is_some() && elapsed < response_time(&self.spec) {
+        if self.profile.is_some() && elapsed < response_time(&self.spec, true) {
             return true;
         }
 

@@ -51,6 +51,7 @@ pub(super) enum Comparison {
 #[derive(Debug)]
 pub(super) struct Position {
     rate_per_s: f64,
+    is_to_safe: bool,
     reading: f64,
     /// The last step that may have reached the device.
     step: Option<f64>,
@@ -62,8 +63,9 @@ pub(super) struct Position {
 }
 
 impl Position {
-    pub(super) fn new(reading: f64, rate_per_s: f64) -> Self {
+    pub(super) fn new(reading: f64, rate_per_s: f64, is_to_safe: bool) -> Self {
         Self {
+            is_to_safe,
             rate_per_s,
             reading,
             step: None,
@@ -116,7 +118,7 @@ impl Position {
         // A separate readback, such as a temperature, may lag for as long as `verify` declares. One
         // that does not move at all may belong to a device that ignores the steps.
         let lag_max = if spec.own_reading().is_none() && is_responding {
-            allowance(response_time(spec))
+            allowance(response_time(spec, self.is_to_safe))
         } else {
             margin
         };
@@ -131,7 +133,7 @@ impl Position {
 
         match self.closest {
             Some((closest, since)) if distance >= closest => {
-                if now.saturating_since(since) >= response_time(spec) {
+                if now.saturating_since(since) >= response_time(spec, self.is_to_safe) {
                     return Comparison::Stalled;
                 }
             }
@@ -142,7 +144,12 @@ impl Position {
 }
 
 /// Returns how long the position may take to respond to a write.
-pub(super) fn response_time(spec: &OutputSpec) -> Duration {
+pub(super) fn response_time(spec: &OutputSpec, is_to_safe: bool) -> Duration {
+    // A device that has ignored a step never catches up, and a safe value cannot wait for minutes.
+    if is_to_safe && spec.own_reading().is_some() {
+        return TagSpec::VERIFY_TIMEOUT_DEFAULT;
+    }
+
     let tag = spec.tag();
     // With `done`, the timeout is that of a whole move, although the tag itself responds at once.
     let is_move_timeout = tag.done.is_some() && spec.own_reading().is_some();
@@ -158,13 +165,18 @@ pub(super) fn response_time(spec: &OutputSpec) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::site::{Access, DeviceSpec, SiteSpec};
+    use labkeeper_model::site::{Access, DeviceSpec, SiteSpec, Verify};
     use labkeeper_model::{Name, TagPath};
 
     fn output() -> OutputSpec {
         let name = Name::new("x").expect("a name");
         let tag = TagSpec {
             access: Access::ReadWrite,
+            verify: Some(Verify {
+                readback: name.clone(),
+                timeout: Duration::from_secs(300),
+                ..Verify::default()
+            }),
             ..TagSpec::default()
         };
         let device = DeviceSpec {
@@ -180,13 +192,25 @@ mod tests {
     }
 
     #[test]
+    fn ramp_to_the_safe_value_does_not_wait_for_a_long_verify_timeout() {
+        let later = Moment(0).saturating_add(Duration::from_secs(2));
+
+        for (is_to_safe, expected) in [(true, Comparison::Stalled), (false, Comparison::Lags)] {
+            let mut position = Position::new(30.0, 2.0, is_to_safe);
+            position.handle_step(26.0);
+            position.compare(30.0, 0.0, &output(), Moment(0));
+            assert_eq!(position.compare(30.0, 0.0, &output(), later), expected);
+        }
+    }
+
+    #[test]
     fn digit_lengthens_the_lead_of_a_slow_ramp_only() {
         for (rate_per_s, step, expected) in [
             (0.01, 30.09, Comparison::Follows),
             (0.01, 30.2, Comparison::Lags),
             (2.0, 32.02, Comparison::Lags),
         ] {
-            let mut position = Position::new(30.0, rate_per_s);
+            let mut position = Position::new(30.0, rate_per_s, false);
             position.handle_step(step);
             assert_eq!(position.compare(30.0, 0.1, &output(), Moment(0)), expected);
         }
