@@ -63,14 +63,12 @@ pub(crate) async fn run(args: RunArgs) -> Result<(), CliError> {
     let level = WaitLevel::from(args.wait);
     let value = super::typed_value::parse_optional(&client, &args.tag, args.value, args.text).await;
     let arguments_json = arguments_json(&client, &args.tag, &args.arguments).await?;
-    let request = v1::RunActionRequest {
+    let mut request = v1::RunActionRequest {
         arguments_json,
         id: args.id.unwrap_or_else(new_id),
         tag: args.tag,
         value: value.as_ref().map(Into::into),
-        deadline_unix_ms: crate::commands::cluster::site_time::after(&client, client.timeout())
-            .await
-            .as_millis(),
+        deadline_unix_ms: 0,
         wait: v1::WaitLevel::from(level).into(),
         wait_ms_max: 0,
         actor: args.client.actor(),
@@ -89,6 +87,11 @@ pub(crate) async fn run(args: RunArgs) -> Result<(), CliError> {
     if !args.selection.select_and_confirm(&client, target).await? {
         return Ok(());
     }
+
+    // The wait for a confirmation or a second user must not use up the deadline.
+    let deadline = crate::commands::cluster::site_time::after(&client, client.timeout()).await;
+    request.deadline_unix_ms = deadline.as_millis();
+
     let requested = RequestedCommand {
         id: request.id.clone(),
         tag: request.tag.clone(),

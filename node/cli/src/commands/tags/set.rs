@@ -78,14 +78,12 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
         args.wait.into()
     };
     let value = typed_value::parse(&client, &args.tag, args.value, args.text).await;
-    let request = v1::SetSetpointRequest {
+    let mut request = v1::SetSetpointRequest {
         id: args.id.unwrap_or_else(new_id),
         tag: args.tag,
         value: Some((&value).into()),
         expected_revision: args.expect_revision,
-        deadline_unix_ms: crate::commands::cluster::site_time::after(&client, client.timeout())
-            .await
-            .as_millis(),
+        deadline_unix_ms: 0,
         wait: v1::WaitLevel::from(level).into(),
         wait_ms_max: 0,
         actor: args.client.actor(),
@@ -102,6 +100,11 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
     if !args.selection.select_and_confirm(&client, target).await? {
         return Ok(());
     }
+
+    // The wait for a confirmation or a second user must not use up the deadline.
+    let deadline = crate::commands::cluster::site_time::after(&client, client.timeout()).await;
+    request.deadline_unix_ms = deadline.as_millis();
+
     let mut outcome = send(&client, &request, level)
         .await?
         .with_retry_advice(&client)
