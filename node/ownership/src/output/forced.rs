@@ -316,12 +316,15 @@ impl Forced {
     /// A separate readback need not be safe yet, because a furnace cools without further writes.
     fn update_delivery(&mut self, state: &OutputState, reports: &mut Vec<Report>) {
         let mut samples = state.output.iter().chain(&state.readback);
-        let shows_safe = samples
-            .find(|sample| sample.quality == Quality::Good)
+        let good = samples.find(|sample| sample.quality == Quality::Good);
+        let shows_safe = good
             .and_then(shown_value)
             .is_some_and(|value| value.within(&self.safe, self.tolerance));
 
-        let has_value = shows_safe || self.last_write.is_accepted();
+        // An acknowledgement alone is enough only if the output has no readback.
+        let is_read = good.is_some() && self.proof.was_read == Some(true);
+        let has_evidence = is_read || self.spec.readback().is_none();
+        let has_value = has_evidence && (shows_safe || self.last_write.is_accepted());
         let is_contradicted = state.needs_write || self.is_set_elsewhere(state, self.tolerance);
         if is_contradicted {
             self.is_delivered = false;

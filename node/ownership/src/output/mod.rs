@@ -18,6 +18,8 @@ mod demand;
 mod exchange;
 mod forced;
 mod forced_ramp;
+#[cfg(test)]
+mod forced_tests;
 mod overrides;
 mod position;
 mod proof;

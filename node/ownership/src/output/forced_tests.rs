@@ -1,0 +1,82 @@
+//! Tests when a forcing may end.
+
+use super::{Cause, Controller, Demand, Facts, Forcing, Operation, OutputSpec, Response};
+use crate::Moment;
+use crate::arrival::Motion;
+use crate::job::Event;
+use labkeeper_model::site::{Access, DeviceSpec, SiteSpec, TagSpec, ValueType};
+use labkeeper_model::{Name, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
+use std::time::Duration;
+
+fn trip(access: Access) -> Demand {
+    let name = Name::new("x").expect("a name");
+    let tag = TagSpec {
+        access,
+        value_type: ValueType::F64,
+        safe: Some(Value::F64(0.0)),
+        ..TagSpec::default()
+    };
+    let device = DeviceSpec {
+        segment: name.clone(),
+        tags: [(name.clone(), tag)].into(),
+        ..DeviceSpec::default()
+    };
+    let site = SiteSpec {
+        devices: [(name.clone(), device)].into(),
+        ..SiteSpec::default()
+    };
+    let spec = OutputSpec::new(&site.into(), &TagPath::new(&name, &name, &name)).expect("a tag");
+
+    let forcing = Forcing {
+        cause: Cause::Trip,
+        applied: 0,
+        reason: String::new(),
+        blocks_until: Moment(0),
+        was_set: true,
+        is_unverified: false,
+    };
+    Demand::forcing(spec, forcing, Moment(0)).expect("a safe value")
+}
+
+/// Runs a trip for five seconds. The device acknowledges each write, and `None` fails each read.
+fn is_delivered(access: Access, quality: Option<Quality>) -> bool {
+    let mut controller = Controller::default();
+    let id = controller.add(trip(access));
+
+    let reading = quality.map(|quality| Sample {
+        time: Timestamp(0),
+        value: Some(Value::F64(0.0)),
+        quality,
+    });
+    let mut facts = Facts {
+        is_read: true,
+        is_polled: true,
+        ..Facts::default()
+    };
+    facts.readings.output.clone_from(&reading);
+    facts.readings.readback.clone_from(&reading);
+
+    let mut response = Response::Waited;
+    for _ in 0..50 {
+        let (request, _) = controller.next(id, response, &facts);
+        response = match request.operation {
+            Operation::Write(_) => Response::Write(Event::Written(facts.time)),
+            Operation::ReadEvidence(_) => {
+                Response::Evidence(Motion::Unreported, reading.clone().ok_or_else(String::new))
+            }
+            _ => Response::Waited,
+        };
+        facts.now = facts.now.saturating_add(Duration::from_millis(100));
+    }
+    controller.is_delivered(id)
+}
+
+#[test]
+fn acknowledgement_ends_a_forcing_only_without_a_readback() {
+    let stale = Quality::Uncertain(UncertainReason::Stale);
+
+    assert!(is_delivered(Access::Write, None));
+    assert!(is_delivered(Access::ReadWrite, Some(Quality::Good)));
+    assert!(!is_delivered(Access::ReadWrite, Some(stale)));
+    assert!(!is_delivered(Access::ReadWrite, None));
+}
