@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use labkeeper_host::clock;
-use labkeeper_machine::{Machine, ReconcileOutcome};
+use labkeeper_machine::{Machine, RampState, ReconcileOutcome};
 use labkeeper_model::{CommandId, CommandState, Name, TagPath};
 use labkeeper_ownership::output::{Cause, Demand, Facts, Forcing, Operation, Report};
 use parking_lot::Mutex;
@@ -154,7 +154,12 @@ fn open_link(segment: &Arc<Segment>, tag: &TagPath, interlock: &Name) -> Option<
     let forcing = segment.context.cluster.read(|machine| {
         let setpoint = machine.setpoint(tag);
         let is_unverified = setpoint.is_some_and(|set| set.state != CommandState::Verified);
-        let is_set = is_unverified || setpoint.is_some_and(|set| !spec.tag().is_safe(&set.value));
+        // A stopped ramp leaves a reading as the setpoint, which may differ from its last step.
+        let is_stopped = machine
+            .ramp(tag)
+            .is_some_and(|ramp| ramp.state == RampState::Stopped);
+        let is_elsewhere = setpoint.is_some_and(|set| !spec.tag().is_safe(&set.value));
+        let is_set = is_unverified || is_stopped || is_elsewhere;
         let was_made_safe = machine
             .drift(tag)
             .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
