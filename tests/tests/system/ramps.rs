@@ -15,6 +15,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 const TAG: &str = "cryo/bank-cryo/gain";
+const DOOR: &str = "cryo/bank-cryo/s00";
 const NOT_SAFE: &str = "system/not-safe/bank-cryo";
 /// The tag's register address.
 const REGISTER: u16 = 1000;
@@ -198,6 +199,69 @@ async fn value_changed_at_the_device_is_reasserted_at_the_ramp_rate() -> anyhow:
         steps.len() >= steps_before + 1 + 8,
         "8 mV at 5 mV/s and ten steps a second: {steps:?}"
     );
+    cluster.finish()
+}
+
+/// Starts one node. A 1 in the tag `s00` trips an interlock, which sets the tag to 0.
+async fn start_with_interlock(takeover: v1::Takeover) -> anyhow::Result<(Cluster, String)> {
+    let cluster = Cluster::start(1).await?;
+    reconfigure(&cluster.nodes[0].client, |site| {
+        let gain = tag(site, "bank-cryo", "gain")?;
+        gain.ramp_per_s = Some(RATE);
+        gain.safe = Some(v1::Value {
+            kind: Some(Kind::Integer(0)),
+        });
+        gain.set_takeover(takeover);
+
+        let door = v1::Interlock {
+            stage: "interlock".into(),
+            require: format!("not good({DOOR}) or {DOOR} != 1"),
+            tags: vec![TAG.into()],
+            max_age_ms: 5_000,
+            priority: "high".into(),
+            ..Default::default()
+        };
+        site.interlocks.insert("door".into(), door);
+        Ok(())
+    })
+    .await?;
+    cluster.wait_settled().await?;
+
+    let address = address(&cluster.nodes[0].client).await?;
+    Ok((cluster, address))
+}
+
+#[tokio::test]
+async fn contradicted_reassertion_holds_its_tag_with_an_alarm() -> anyhow::Result<()> {
+    let (mut cluster, address) = start_with_interlock(v1::Takeover::Reassert).await?;
+    let id = cluster.set(0, setpoint(TAG, Kind::Number(1.0))).await?.id;
+    wait_for_state(&cluster.clients(), &id, CommandState::Verified).await?;
+    cluster.nodes[0].stop().await?;
+    write_directly(&address, 90.0).await?;
+    cluster.nodes[0].start().await?;
+
+    wait_for_last_step(&cluster, |value| value < 88.0).await?;
+    cluster.plant.fault("bank-cryo", "stuck").await?;
+
+    let client = &cluster.nodes[0].client;
+    crate::backups::wait_for_transition(client, "system/outage/holds", "RAISED").await?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn trip_writes_an_output_whose_ramp_was_stopped_at_a_safe_reading() -> anyhow::Result<()> {
+    let (cluster, _) = start_with_interlock(v1::Takeover::Adopt).await?;
+    cluster.plant.fault("bank-cryo", "stuck").await?;
+    cluster.set(0, setpoint(TAG, Kind::Number(30.0))).await?;
+    let client = &cluster.nodes[0].client;
+    crate::backups::wait_for_transition(client, "system/outage/site", "RAISED").await?;
+    cli::run(&cluster.endpoints(), &["ramp", "stop", TAG])
+        .await?
+        .with_code(0)?;
+    cluster.plant.clear_fault("bank-cryo").await?;
+
+    cluster.set(0, setpoint(DOOR, Kind::Unsigned(1))).await?;
+    wait_for_last_step(&cluster, |value| value == 0.0).await?;
     cluster.finish()
 }
 

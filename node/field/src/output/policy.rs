@@ -30,6 +30,8 @@ pub(crate) struct Policy {
     /// Whether the takeover reports nothing about the tag.
     is_unreported: bool,
     has_failed: bool,
+    /// Whether a reading has contradicted the ramp of a reassertion.
+    is_contradicted: bool,
     /// Makes a planned stop of the device wait for the policy.
     _job: Option<watch::Receiver<bool>>,
 }
@@ -96,6 +98,7 @@ impl Policy {
             first_result,
             is_reported_written: false,
             has_failed: false,
+            is_contradicted: false,
         })
     }
 
@@ -143,10 +146,7 @@ impl Policy {
             let actual = found.unwrap_or_else(|| self.target.clone());
             ReconcileOutcome::DrivenSafe { actual }
         } else if self.has_failed && self.is_reported_written {
-            match self.reading() {
-                Some(actual) => ReconcileOutcome::Adopted { actual },
-                None => ReconcileOutcome::Unreadable,
-            }
+            self.outcome_of_failure()
         } else {
             return;
         };
@@ -158,6 +158,18 @@ impl Policy {
             epoch: segment.epoch,
             outcomes: vec![(self.link.spec.path().clone(), outcome)],
         });
+    }
+
+    /// A contradicted ramp has no command to pause. A hold makes it wait for a user, with an alarm.
+    fn outcome_of_failure(&self) -> ReconcileOutcome {
+        let cluster = &self.link.segment.context.cluster;
+        let can_hold = cluster.read(|machine| machine.has_reassert_limit(self.link.spec.path()));
+
+        match self.reading() {
+            Some(actual) if self.is_contradicted && can_hold => ReconcileOutcome::Held { actual },
+            Some(actual) => ReconcileOutcome::Adopted { actual },
+            None => ReconcileOutcome::Unreadable,
+        }
     }
 
     fn reading(&self) -> Option<Value> {
@@ -250,6 +262,7 @@ impl Source for Policy {
             }
         }
 
+        self.is_contradicted |= matches!(next, Operation::Pause(_));
         if !matches!(next, Operation::Write(_) | Operation::Stop { .. }) {
             self.send_first_result(true);
         }
