@@ -2,6 +2,7 @@
 //! The tests check the devices' own write logs.
 
 use anyhow::{Context as _, ensure};
+use labkeeper_proto::v1::interlock_service_client::InterlockServiceClient;
 use labkeeper_proto::v1::value::Kind;
 use labkeeper_proto::v1::{self, CommandState};
 use labkeeper_tests::harness::client::setpoint;
@@ -227,7 +228,22 @@ async fn start_with_interlock(takeover: v1::Takeover) -> anyhow::Result<(Cluster
     .await?;
     cluster.wait_settled().await?;
 
-    let address = address(&cluster.nodes[0].client).await?;
+    let client = &cluster.nodes[0].client;
+    wait::until("the interlock's first verdict", wait::SOON, || async {
+        let listed = InterlockServiceClient::new(client.channel())
+            .list_interlocks(v1::ListInterlocksRequest::default())
+            .await?;
+        let door = listed
+            .get_ref()
+            .interlocks
+            .first()
+            .context("an interlock")?;
+        ensure!(door.state == "healthy", "{door:?}");
+        Ok(())
+    })
+    .await?;
+
+    let address = address(client).await?;
     Ok((cluster, address))
 }
 
@@ -250,18 +266,26 @@ async fn contradicted_reassertion_holds_its_tag_with_an_alarm() -> anyhow::Resul
 
 #[tokio::test]
 async fn trip_writes_an_output_whose_ramp_was_stopped_at_a_safe_reading() -> anyhow::Result<()> {
-    let (cluster, _) = start_with_interlock(v1::Takeover::Adopt).await?;
+    let (cluster, address) = start_with_interlock(v1::Takeover::Adopt).await?;
     cluster.plant.fault("bank-cryo", "stuck").await?;
-    cluster.set(0, setpoint(TAG, Kind::Number(30.0))).await?;
+    let id = cluster.set(0, setpoint(TAG, Kind::Number(30.0))).await?.id;
+    wait_for_state(&cluster.clients(), &id, CommandState::Dispatched).await?;
     let client = &cluster.nodes[0].client;
     crate::backups::wait_for_transition(client, "system/outage/site", "RAISED").await?;
     cli::run(&cluster.endpoints(), &["ramp", "stop", TAG])
         .await?
         .with_code(0)?;
+    write_directly(&address, 0.0).await?;
     cluster.plant.clear_fault("bank-cryo").await?;
+    let before = steps(&cluster).await?.len();
 
     cluster.set(0, setpoint(DOOR, Kind::Unsigned(1))).await?;
-    wait_for_last_step(&cluster, |value| value == 0.0).await?;
+    wait::until("the safe value", wait::SOON, || async {
+        let written = steps(&cluster).await?.get(before).context("a write")?.1;
+        ensure!(written == 0.0, "{written}");
+        Ok(())
+    })
+    .await?;
     cluster.finish()
 }
 
