@@ -141,6 +141,10 @@ PAIRS = [
 
 planned = latched.act(15, Kind.RENAME_INTERLOCK, "door", "this releases the latch of d-door")
 EXCUSED = {
+    "a setpoint behind a busy action": (
+        "setpoint_arrives",
+        Story().act(5, Kind.RUN, "off").logs(5.5, Logged.REFUSED, 1, "off").set(6, 50),
+    ),
     "a stalled owner": ("trip_writes_safe", tripped.stalls(10, 30).takes(30.5, 0)),
     "a takeover in a trip": ("trip_writes_safe", tripped.takeover(11, 20).takes(21.5, 0)),
     "a setpoint after the trip": ("ramp_outlasts_trip", released.set(16, 30).takes(16.5, 30)),

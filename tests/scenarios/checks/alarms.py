@@ -19,7 +19,7 @@ def ramp_is_quiet(evidence: Evidence) -> Iterator[Verdict]:
     """An undisturbed ramp raises no `deviation` from its own setpoint."""
     for output in evidence.ramped:
         excuses = evidence.interruptions + evidence.stalls + evidence.faults(output.name)
-        excuses += evidence.requests(output.name, [Kind.STOP, Kind.PAUSE])
+        excuses += evidence.requests(output.name, [Kind.STOP, Kind.PAUSE]) + evidence.busy_actions
         excuses += possible_blocks(evidence, output) + possible_forcings(evidence, output)
         end = free_until(excuses, 0)
 

@@ -44,6 +44,7 @@ def _follow_setpoint(evidence: Evidence, act: Act, excuses: list[Span]) -> Itera
     output = evidence.outputs[act.event.subject]
     others = [span for span in evidence.requests(output.name) if span.start != act.time]
     excuses = excuses + others + evidence.faults(output.name) + evidence.interruptions
+    excuses += evidence.busy_actions
 
     end = free_until(excuses, act.time)
     if evidence.after(act.answered, _patience_s(output, act.event.value)) < end:

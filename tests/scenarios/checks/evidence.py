@@ -11,7 +11,7 @@ from functools import cached_property
 from itertools import pairwise
 from typing import NamedTuple
 
-from plan import EDITS, FAULTS, FULL_ROUTE, OUTPUTS, VARIABLES, Kind
+from plan import EDITS, FAULTS, FULL_ROUTE, OUTPUTS, SAFE_ACTION, VARIABLES, Kind
 from record import Act, Entry, Logged, Outcome, Record
 
 from .settings import Interlock, Output, is_same, seconds
@@ -158,6 +158,15 @@ class Evidence:
             failing_s = write.time - failing_since
             spans.append(Span(write.time, write.time + failing_s + REACTION_S))
         return spans
+
+    @cached_property
+    def busy_actions(self) -> list[Span]:
+        """The retries of a user's action. The device's later commands wait behind it."""
+        requested = min(
+            (act.time for act in self.accepted(Kind.RUN, SAFE_ACTION)), default=math.inf
+        )
+        refusals = self.entries(SAFE_ACTION, [Logged.REFUSED], requested)
+        return [Span(entry.time, self.after(entry.time, REACTION_S)) for entry in refusals]
 
     @cached_property
     def stalls(self) -> list[Span]:
