@@ -158,9 +158,13 @@ impl RampJob {
         self.set_paused(&mut ramp, control == RampControl::Pause, at);
         let step = ramp.step(at);
         self.phase = Phase::Ramping(ramp);
+
+        let is_at_target = ramp.is_at_target(ramp.written());
         match step {
             _ if self.is_too_late(now) => self.give_up(now),
-            None if ramp.is_at_target(ramp.written()) => self.arrive(now),
+            None if is_at_target && self.is_dispatched => self.arrive(now),
+            // A device can show the target, and still have stored another value.
+            None if is_at_target && !self.is_paused => Next::Write(self.plan.target.clone()),
             None => {
                 // A ramp with rare steps has started in time, although its first step is later.
                 let profile = self.plan.profile;

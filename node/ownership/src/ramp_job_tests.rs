@@ -168,6 +168,21 @@ fn new_owner_continues_from_the_reading_even_after_the_deadline() {
 }
 
 #[test]
+fn ramp_that_starts_at_its_target_writes_it_once() {
+    for (state, expected) in [
+        (CommandState::Committed, vec![22.0]),
+        (CommandState::Dispatched, vec![]),
+    ] {
+        let mut harness = RampHarness::new(ramp_job(state, false), 22.0);
+        let next = harness.job.start(RampControl::Run, wall(0));
+        assert!(matches!(harness.run(next, 1_000), Next::Arrived(_)));
+
+        let written: Vec<f64> = harness.writes.iter().map(|write| write.1).collect();
+        assert_eq!(written, expected);
+    }
+}
+
+#[test]
 fn ramp_pauses_and_resumes() {
     let mut harness = RampHarness::new(ramp_job(CommandState::Committed, false), 20.0);
     let next = harness.job.start(RampControl::Run, wall(0));

@@ -7,7 +7,7 @@ use crate::Moment;
 use crate::job::{Event, WRITES_MAX, current_value};
 use crate::ramp::RampProfile;
 use crate::ramp_job::RampPlan;
-use labkeeper_model::{Epoch, Value};
+use labkeeper_model::{Epoch, Timestamp, Value};
 use std::time::Duration;
 
 /// The time that the first step covers, which is written without a delay. It is the shortest
@@ -55,6 +55,8 @@ impl ForcedRamp {
         let mut approach = Approach::new(spec, &spec.local_command(safe), plan)?;
         approach.head_start = HEAD_START;
         approach.actual = actual;
+        // The ramp then leaves an output that reads safe to its forcing, which counts the attempts.
+        approach.job.mark_dispatched(Timestamp(0));
 
         let verify = spec.verification(safe)?;
         let readback = spec.device().tags.get(&verify.readback)?;
