@@ -15,7 +15,8 @@ class Story:
 
     def __init__(self, **main: Any) -> None:
         tags: Keys = {name: {"safe": 0} for name in OUTPUTS} | {"sensor": {}}
-        tags["main"] |= main
+        keys = tags["main"] | main
+        tags["main"] = {key: value for key, value in keys.items() if value is not None}
         device = {"segment": "east", "poll": "1s", "tags": tags}
         self._record = Record(
             {"site": {}, "devices": {"d": device}, "interlocks": {}, "notify": {FULL_ROUTE: {}}},

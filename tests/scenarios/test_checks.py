@@ -145,6 +145,16 @@ EXCUSED = {
         "setpoint_arrives",
         Story().act(5, Kind.RUN, "off").logs(5.5, Logged.REFUSED, 1, "off").set(6, 50),
     ),
+    "a reassertion after a stop": (
+        "trip_ends_work",
+        Story(safe=None, stop="halt", takeover="reassert")
+        .set(1, 50)
+        .takes(1.5, 50)
+        .trip(9.5)
+        .shows(15.5, "door", 0)
+        .takeover(20, 22)
+        .takes(22.5, 50),
+    ),
     "a stalled owner": ("trip_writes_safe", tripped.stalls(10, 30).takes(30.5, 0)),
     "a takeover in a trip": ("trip_writes_safe", tripped.takeover(11, 20).takes(21.5, 0)),
     "a setpoint after the trip": ("ramp_outlasts_trip", released.set(16, 30).takes(16.5, 30)),

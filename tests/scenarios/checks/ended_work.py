@@ -15,6 +15,9 @@ def trip_ends_work(evidence: Evidence) -> Iterator[Verdict]:
     """A forced output gets no other value, even after the trip, until there is a new demand."""
     for trip, output in forced_outputs(evidence):
         end = free_until(evidence.requests(output.name, DEMANDS), trip.start)
+        if _keeps_reassertion(evidence, output, trip.start):
+            end = min(end, max(trip.end, free_until(evidence.interruptions, trip.end)))
+
         if trip.settled < end and evidence.writes(output.name, end=trip.start):
             yield _rests(evidence, output, trip.settled, end)
 
@@ -72,6 +75,20 @@ def edit_keeps_meaning(evidence: Evidence) -> Iterator[Verdict]:
         rescaled = free_until(evidence.requests(output.name, [Kind.RESCALE]), 0)
         for write in evidence.writes(output.name, start=rescaled):
             yield _is_wanted(evidence, output, write)
+
+
+def _keeps_reassertion(evidence: Evidence, output: Output, time: float) -> bool:
+    """A trip that only stops an output does not end a setpoint that the output has reached."""
+    if output.safe is not None or output.keys.get("takeover") != "reassert":
+        return False
+
+    targets = requested_targets(evidence, output, time)
+    readings = evidence.reads(output.readback, end=time)
+    return any(
+        abs(reading.value - target) <= output.tolerance
+        for reading in readings
+        for target in targets
+    )
 
 
 def _rests(evidence: Evidence, output: Output, start: float, end: float) -> Verdict:
