@@ -346,12 +346,23 @@ impl Forced {
         }
 
         // A moving device may refuse a new target. A move to the safe value is not interrupted.
-        let own = state.output.as_ref().and_then(|own| own.value.as_ref());
-        let is_bound_for_safe = own.is_some_and(|own| own.within(&self.safe, self.tolerance));
-        if self.spec.has_stop && !is_bound_for_safe && !self.last_write.is_accepted() {
+        if self.spec.has_stop && !self.is_bound_for_safe(state) && !self.last_write.is_accepted() {
             return Operation::Stop { confirms: true }.into();
         }
         self.start_move(facts)
+    }
+
+    fn is_bound_for_safe(&self, state: &OutputState) -> bool {
+        let Some(own) = &state.output else {
+            return false;
+        };
+
+        // A stale reading may be older than the last write. Some drivers mark each move that way.
+        let is_stale = own.quality == Quality::Uncertain(UncertainReason::Stale);
+        if is_stale && !self.spec.confirms_final_value {
+            return false;
+        }
+        shown_value(own).is_some_and(|value| value.within(&self.safe, self.tolerance))
     }
 
     fn is_safe_target(&self, sample: &Sample) -> bool {

@@ -1,14 +1,16 @@
-//! Tests when a forcing may end.
+//! Tests which readings a forcing trusts.
 
 use super::{Cause, Controller, Demand, Facts, Forcing, Operation, OutputSpec, Response};
 use crate::Moment;
 use crate::arrival::Motion;
 use crate::job::Event;
 use labkeeper_model::site::{Access, DeviceSpec, SiteSpec, TagSpec, ValueType};
-use labkeeper_model::{Name, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
+use labkeeper_model::{
+    BadReason, Name, Quality, Sample, TagPath, Timestamp, UncertainReason, Value,
+};
 use std::time::Duration;
 
-fn trip(access: Access) -> Demand {
+fn trip(access: Access, has_stop: bool) -> Demand {
     let name = Name::new("x").expect("a name");
     let tag = TagSpec {
         access,
@@ -25,7 +27,9 @@ fn trip(access: Access) -> Demand {
         devices: [(name.clone(), device)].into(),
         ..SiteSpec::default()
     };
-    let spec = OutputSpec::new(&site.into(), &TagPath::new(&name, &name, &name)).expect("a tag");
+    let mut spec =
+        OutputSpec::new(&site.into(), &TagPath::new(&name, &name, &name)).expect("a tag");
+    spec.has_stop = has_stop;
 
     let forcing = Forcing {
         cause: Cause::Trip,
@@ -41,7 +45,7 @@ fn trip(access: Access) -> Demand {
 /// Runs a trip for five seconds. The device acknowledges each write, and `None` fails each read.
 fn is_delivered(access: Access, quality: Option<Quality>) -> bool {
     let mut controller = Controller::default();
-    let id = controller.add(trip(access));
+    let id = controller.add(trip(access, false));
 
     let reading = quality.map(|quality| Sample {
         time: Timestamp(0),
@@ -79,4 +83,34 @@ fn acknowledgement_ends_a_forcing_only_without_a_readback() {
     assert!(is_delivered(Access::ReadWrite, Some(Quality::Good)));
     assert!(!is_delivered(Access::ReadWrite, Some(stale)));
     assert!(!is_delivered(Access::ReadWrite, None));
+}
+
+#[test]
+fn outdated_safe_reading_does_not_replace_the_stop() {
+    for (quality, expected) in [
+        (Quality::Good, Operation::Write(Value::F64(0.0))),
+        (
+            Quality::Uncertain(UncertainReason::Stale),
+            Operation::Stop { confirms: true },
+        ),
+        (
+            Quality::Bad(BadReason::DeviceError),
+            Operation::Stop { confirms: true },
+        ),
+    ] {
+        let mut facts = Facts {
+            is_read: true,
+            ..Facts::default()
+        };
+        facts.readings.output = Some(Sample {
+            time: Timestamp(0),
+            value: Some(Value::F64(0.0)),
+            quality,
+        });
+
+        let mut controller = Controller::default();
+        let id = controller.add(trip(Access::ReadWrite, true));
+        let (request, _) = controller.next(id, Response::Waited, &facts);
+        assert_eq!(request.operation, expected);
+    }
 }
