@@ -13,7 +13,7 @@ use super::Verdict;
 use super::report::is_in_segment;
 use crate::reply::Effect;
 use crate::{FeatureLevel, Machine, TagCommand};
-use labkeeper_model::site::SafeRamp;
+use labkeeper_model::site::{SafeRamp, Takeover};
 use labkeeper_model::{CommandState, ErrorCode, Name, TagPath, Value, msg};
 use std::collections::BTreeSet;
 
@@ -180,10 +180,14 @@ impl Machine {
         let forced: Vec<TagPath> = self.interlocks.unfinished.keys().cloned().collect();
         self.retain_forcings(Self::may_force);
 
-        // A ramp ends somewhere on its way, and `takeover = "reassert"` must not undo it.
+        // A ramp ends somewhere on its way, and `takeover = "reassert"` must not undo it. A new
+        // revision would also end the ramp of `takeover = "safe"`, which must go on.
         for tag in forced {
-            let safe_ramp = self.site.tag(&tag).and_then(|(_, spec)| spec.safe_ramp);
-            if matches!(safe_ramp, Some(SafeRamp::PerSecond(_)))
+            let Some((_, spec)) = self.site.tag(&tag) else {
+                continue;
+            };
+            if matches!(spec.safe_ramp, Some(SafeRamp::PerSecond(_)))
+                && spec.takeover != Takeover::Safe
                 && !self.is_forcing_unfinished(&tag)
                 && self.outstanding_setpoint_command(&tag).is_none()
             {

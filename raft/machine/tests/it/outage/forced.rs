@@ -193,13 +193,15 @@ fn defeat_ends_a_forcing_and_its_end_starts_one() {
     assert_eq!(lab.unfinished(), ["field"]);
 }
 
-#[test]
-fn defeat_during_a_forced_ramp_withdraws_the_setpoint() {
+/// Returns the state of a verified setpoint after a defeat during its forced ramp.
+fn state_after_defeat(takeover: Takeover) -> CommandState {
     let mut lab = Lab::guarding(&["field"]);
     let mut dump = lab.machine.dump();
     let psu = Arc::make_mut(&mut dump.site).devices.get_mut("psu");
     let field = psu.and_then(|psu| psu.tags.get_mut("field"));
-    field.expect("the tag").safe_ramp = Some(SafeRamp::PerSecond(1.0));
+    let field = field.expect("the tag");
+    field.takeover = takeover;
+    field.safe_ramp = Some(SafeRamp::PerSecond(1.0));
     lab.machine = Machine::restore(dump);
     lab.report("field", CommandState::Verified);
     lab.trip();
@@ -210,7 +212,19 @@ fn defeat_during_a_forced_ramp_withdraws_the_setpoint() {
         .expect("a defeat");
 
     let setpoint = lab.machine.setpoint(&path("field")).expect("a setpoint");
-    assert_eq!(setpoint.state, CommandState::Cancelled);
+    setpoint.state
+}
+
+#[test]
+fn defeat_during_a_forced_ramp_withdraws_the_setpoint() {
+    for takeover in [Takeover::Adopt, Takeover::Reassert] {
+        assert_eq!(state_after_defeat(takeover), CommandState::Cancelled);
+    }
+}
+
+#[test]
+fn defeat_keeps_the_setpoint_that_a_safe_policy_acts_on() {
+    assert_eq!(state_after_defeat(Takeover::Safe), CommandState::Verified);
 }
 
 #[test]
