@@ -83,7 +83,8 @@ def _keeps_reassertion(evidence: Evidence, output: Output, time: float) -> bool:
         return False
 
     targets = requested_targets(evidence, output, time)
-    readings = evidence.reads(output.readback, end=time)
+    requests = [span.start for span in evidence.requests(output.name, DEMANDS) if span.start < time]
+    readings = evidence.reads(output.readback, max(requests, default=0), time)
     return any(
         abs(reading.value - target) <= output.tolerance
         for reading in readings

@@ -20,6 +20,8 @@ from .settings import Interlock, Output, is_same, seconds
 REACTION_S = 2
 # The polled time in which required work must show. It covers a commit, a reading and two steps.
 PATIENCE_S = 5
+# The default deadline of a command, which ends its retries.
+COMMAND_DEADLINE_S = 10
 # An alarm that has begun this often is chattering, and is not sent again.
 CHATTER_COUNT = 3
 # A poll that is this late shows that the host has stalled the owner or the device.
@@ -162,10 +164,11 @@ class Evidence:
     @cached_property
     def busy_actions(self) -> list[Span]:
         """The retries of a user's action. The device's later commands wait behind it."""
-        requested = min(
-            (act.time for act in self.accepted(Kind.RUN, SAFE_ACTION)), default=math.inf
-        )
-        refusals = self.entries(SAFE_ACTION, [Logged.REFUSED], requested)
+        refusals: list[Entry] = []
+        for act in self.accepted(Kind.RUN, SAFE_ACTION):
+            deadline = act.answered + COMMAND_DEADLINE_S
+            refusals += self.entries(SAFE_ACTION, [Logged.REFUSED], act.time, deadline)
+
         return [Span(entry.time, self.after(entry.time, REACTION_S)) for entry in refusals]
 
     @cached_property
