@@ -3,11 +3,9 @@
 
 use labkeeper_audit::Numbers;
 use labkeeper_machine::{FeatureLevel, Machine};
-use labkeeper_model::{AlarmId, Name};
+use labkeeper_model::{AlarmId, Name, SystemAlarm};
 use std::time::Duration;
 
-const FAULT: &str = "audit-archive";
-const BUDGET: &str = "audit-budget";
 /// The start of the budget alarm's text.
 const BUDGET_TEXT: &str = "the audit archive uses";
 /// The budget alarm is raised at this use, as the history's is. A fifth of the default budget holds
@@ -39,13 +37,15 @@ impl AuditFindings {
         level: FeatureLevel,
         node: &Name,
     ) {
-        for (kind, finding) in [(BUDGET, self.budget), (FAULT, self.fault)] {
-            let (Some(alarm), Some((is_active, text))) = (alarm_id(kind, level, node), finding)
-            else {
+        for (kind, finding) in [
+            (SystemAlarm::AuditBudget, self.budget),
+            (SystemAlarm::AuditArchive, self.fault),
+        ] {
+            let Some((is_active, text)) = finding else {
                 continue;
             };
-            if is_active || level >= FeatureLevel::Four {
-                reports.push((alarm, is_active, text));
+            if is_active || level.has_alarm(kind) {
+                reports.push((alarm_id(kind, level, node), is_active, text));
             }
         }
     }
@@ -53,23 +53,17 @@ impl AuditFindings {
 
 /// Older versions do not know the archive's alarms, so the disk alarm carries their texts below
 /// feature level 4.
-fn alarm_id(kind: &str, level: FeatureLevel, node: &Name) -> Option<AlarmId> {
-    Some(AlarmId::system(
-        &Name::new(if level >= FeatureLevel::Four {
-            kind
-        } else {
-            "disk"
-        })
-        .ok()?,
-        node,
-    ))
+fn alarm_id(kind: SystemAlarm, level: FeatureLevel, node: &Name) -> AlarmId {
+    if level.has_alarm(kind) {
+        kind.id(node)
+    } else {
+        SystemAlarm::Disk.id(node)
+    }
 }
 
 /// Checks whether the site has committed the node's budget alarm.
 pub(super) fn is_budget_announced(machine: &Machine, node: &Name) -> bool {
-    let Some(id) = alarm_id(BUDGET, machine.feature_level(), node) else {
-        return false;
-    };
+    let id = alarm_id(SystemAlarm::AuditBudget, machine.feature_level(), node);
     machine
         .alarm(&id)
         .is_some_and(|alarm| alarm.reported().active.is_some() && alarm.text.contains(BUDGET_TEXT))

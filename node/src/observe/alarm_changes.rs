@@ -4,7 +4,7 @@
 //! change, so a new cause raises it again.
 
 use labkeeper_machine::text::MESSAGE_LEN_MAX;
-use labkeeper_model::AlarmId;
+use labkeeper_model::{AlarmId, SystemAlarm};
 use std::collections::BTreeMap;
 
 const SEPARATOR: &str = "; ";
@@ -30,7 +30,7 @@ pub(super) fn changes(
     let mut reports = vec![];
     for (alarm, texts) in causes {
         if let Some(shown) = committed(&alarm) {
-            let has_new_cause = alarm.to_string().starts_with("system/disk/")
+            let has_new_cause = alarm.system_kind() == Some(SystemAlarm::Disk)
                 && !texts.iter().all(|text| names_cause(&shown, text));
             if !texts.is_empty() && !has_new_cause {
                 continue;

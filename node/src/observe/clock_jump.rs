@@ -1,8 +1,7 @@
 //! The alarm for a jump of most nodes' clocks, and its effect on the alarm for this node's own
 //! clock.
 
-use labkeeper_machine::FeatureLevel;
-use labkeeper_model::{AlarmId, Timestamp};
+use labkeeper_model::{AlarmId, SystemAlarm, Timestamp};
 use labkeeper_raft::{ClockJump, Cluster};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -46,8 +45,11 @@ impl JumpWatch {
 /// Returns the state of the site's clock jump alarm. Only the leader reports it, because the
 /// leader's time is the site's time.
 pub(super) fn site_alarm(cluster: &Cluster) -> Option<(AlarmId, bool, String)> {
-    let alarm = AlarmId::parse("system/clock-jump/site")
-        .filter(|_| cluster.is_leader() && has_jump_alarm(cluster))?;
+    if !cluster.is_leader() || !has_jump_alarm(cluster) {
+        return None;
+    }
+
+    let alarm = SystemAlarm::ClockJump.site_id();
     let jump = cluster.site_clock().jump();
     Some((
         alarm,
@@ -57,7 +59,7 @@ pub(super) fn site_alarm(cluster: &Cluster) -> Option<(AlarmId, bool, String)> {
 }
 
 fn has_jump_alarm(cluster: &Cluster) -> bool {
-    cluster.read(|machine| machine.feature_level() >= FeatureLevel::Three)
+    cluster.read(|machine| machine.feature_level().has_alarm(SystemAlarm::ClockJump))
 }
 
 fn describe(jump: ClockJump) -> String {

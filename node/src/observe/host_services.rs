@@ -4,7 +4,7 @@ use crate::host_names;
 use labkeeper_host::hang::{LOG_OUTPUT, Service};
 use labkeeper_host::resolver;
 use labkeeper_machine::{FeatureLevel, Machine};
-use labkeeper_model::{AlarmId, Name, NodeId};
+use labkeeper_model::{AlarmId, Name, NodeId, SystemAlarm};
 use std::path::Path;
 use std::time::Instant;
 
@@ -20,7 +20,7 @@ pub(super) fn check(machine: &Machine, me: NodeId, node: &Name) -> Vec<(AlarmId,
         .find_map(|name| resolver::problem(name));
     let problems = [
         (
-            "name-lookup",
+            SystemAlarm::NameLookup,
             look_up.map(|problem| {
                 format!(
                     "{problem}; known addresses stay in use: check this host's name servers (DNS)"
@@ -28,20 +28,16 @@ pub(super) fn check(machine: &Machine, me: NodeId, node: &Name) -> Vec<(AlarmId,
             }),
         ),
         (
-            "log-output",
+            SystemAlarm::LogOutput,
             LOG_OUTPUT
                 .is_hung(Instant::now())
                 .then(|| LOG_BLOCKED.to_owned()),
         ),
     ];
-    let report = |(kind, text): (&str, Option<String>)| {
-        Some((
-            AlarmId::system(&Name::new(kind).ok()?, node),
-            text.is_some(),
-            text.unwrap_or_default(),
-        ))
+    let report = |(kind, text): (SystemAlarm, Option<String>)| {
+        (kind.id(node), text.is_some(), text.unwrap_or_default())
     };
-    problems.into_iter().filter_map(report).collect()
+    problems.into_iter().map(report).collect()
 }
 
 /// Returns an active alarm condition while a disk hangs.

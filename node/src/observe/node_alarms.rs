@@ -24,7 +24,7 @@ use labkeeper_keys::ConnectionLimit;
 use labkeeper_machine::access::AccessCommand;
 use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX};
 use labkeeper_machine::{FeatureLevel, LogCommand};
-use labkeeper_model::{AlarmId, Name, NodeId, SessionId};
+use labkeeper_model::{AlarmId, NodeId, SessionId, SystemAlarm};
 use labkeeper_proto::v1;
 use labkeeper_raft::{Cluster, StateAgreement};
 use labkeeper_recorder::{Recorder, StorageUsage};
@@ -78,21 +78,18 @@ pub struct NodeAlarmsContext {
 /// Never fails. The supervisor handles panics.
 pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildError> {
     ctx.ready();
-    let Some(
-        [
-            clock_id,
-            disk_id,
-            divergence_id,
-            quota_id,
-            not_recorded_id,
-            publish_id,
-            backup_id,
-            slow_disk_id,
-        ],
-    ) = alarm_ids(&context.config.name)
-    else {
-        return Ok(());
-    };
+
+    let node = &context.config.name;
+    let clock_id = SystemAlarm::Clock.id(node);
+    let disk_id = SystemAlarm::Disk.id(node);
+    let divergence_id = SystemAlarm::States.id(node);
+    let quota_id = SystemAlarm::HistoryRoom.id(node);
+    let not_recorded_id = SystemAlarm::NotRecorded.id(node);
+    let publish_id = SystemAlarm::NotPublished.id(node);
+    let backup_id = SystemAlarm::Backup.id(node);
+    let slow_disk_id = SystemAlarm::SlowDisk.id(node);
+    let connections_id = SystemAlarm::Connections.id(node);
+
     let [clock_active, disk_active, quota_active] =
         [&clock_id, &disk_id, &quota_id].map(|alarm| is_reported_active(&context.cluster, alarm));
     let mut clock = ClockMonitor::new(clock_active);
@@ -115,9 +112,6 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
     );
     let mut jumps = JumpWatch::default();
     let mut shortages = ShortageWatch::default();
-    let connections_id = Name::new("connections")
-        .ok()
-        .map(|kind| AlarmId::system(&kind, &context.config.name));
     let mut data_disk = DiskUsage::new(&context.config.data_dir);
     let mut history_disk = DiskUsage::new(&context.config.history.dir);
     let check_loop = async {
@@ -126,19 +120,11 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
             let fullest = fullest_disk([data_disk.read().await, history_disk.read().await]);
             *context.status.disk.lock() = fullest.map(|(space, _)| space);
             let is_slow = syncs.handle(&context.cluster.metrics().take_syncs());
-            let has_feature_level = context
-                .cluster
-                .read(|machine| machine.feature_level() >= FeatureLevel::Two);
             let hung_backup = hung_disk(&BACKUP_DISK, &context.config.backup.dir);
             let backup_alarm = hung_backup
                 .or_else(|| context.backup_alarm.borrow().clone())
-                .filter(|_| has_feature_level);
+                .filter(|_| has_alarm(&context.cluster, SystemAlarm::Backup));
             let (is_short, shortage) = shortages.check(&context.connections);
-            let connections_id = connections_id.clone().filter(|_| {
-                context
-                    .cluster
-                    .read(|machine| machine.feature_level() >= FeatureLevel::Three)
-            });
             let Some(session) = *context.lease_handle.session().borrow() else {
                 continue;
             };
@@ -157,22 +143,24 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                 check_history_quota(&context, &mut quota)
                     .map(|(is_active, text)| (quota_id.clone(), is_active, text)),
                 backup_alarm.map(|(is_active, text)| (backup_id.clone(), is_active, text)),
-                has_feature_level.then(|| (slow_disk_id.clone(), is_slow, slow_text.clone())),
+                has_alarm(&context.cluster, SystemAlarm::SlowDisk)
+                    .then(|| (slow_disk_id.clone(), is_slow, slow_text.clone())),
                 check_other_site(&context),
                 check_certificate(&context),
                 check_snapshot(&context),
                 check_links(&context),
                 history_alarm(
                     &context,
-                    "history-lag",
+                    SystemAlarm::HistoryLag,
                     context.recorder.placement().lag_alarm.clone(),
                 ),
                 history_alarm(
                     &context,
-                    "history-copies",
+                    SystemAlarm::HistoryCopies,
                     context.recorder.placement().copies_alarm.clone(),
                 ),
-                connections_id.map(|id| (id, is_short, shortage)),
+                has_alarm(&context.cluster, SystemAlarm::Connections)
+                    .then(|| (connections_id.clone(), is_short, shortage)),
                 check_recording(&context)
                     .map(|(is_active, text)| (not_recorded_id.clone(), is_active, text)),
                 // The shared alarm clears unless a publisher reports under it.
@@ -203,28 +191,12 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
     Ok(())
 }
 
-fn alarm_ids(node: &Name) -> Option<[AlarmId; 8]> {
-    let of_kind = |kind: &str| Some(AlarmId::system(&Name::new(kind).ok()?, node));
-    Some([
-        of_kind("clock")?,
-        of_kind("disk")?,
-        of_kind("states")?,
-        of_kind("history-room")?,
-        of_kind("not-recorded")?,
-        of_kind("not-published")?,
-        of_kind("backup")?,
-        of_kind("slow-disk")?,
-    ])
-}
-
 /// Checks whether the nodes' states have diverged with no majority for any of them. Returns `None`
 /// at feature level 1, which does not compare states.
 fn check_divergence(cluster: &Cluster) -> Option<(bool, String)> {
     let split = cluster.agreement() == StateAgreement::Split;
     let text = "the nodes' states have diverged, and no state has a majority: stop the site, and restore it".to_owned();
-    cluster
-        .read(|machine| machine.feature_level() >= FeatureLevel::Two)
-        .then_some((split, text))
+    has_alarm(cluster, SystemAlarm::States).then_some((split, text))
 }
 
 /// Checks whether the disk quota is about to force samples out before their retention ends. Returns
@@ -242,10 +214,7 @@ fn check_history_quota(
         from_day,
         ..
     } = context.recorder.storage_usage(day_of(now_ms));
-    let is_reported = bytes_max > 0
-        && context
-            .cluster
-            .read(|machine| machine.feature_level() >= FeatureLevel::Two);
+    let is_reported = bytes_max > 0 && has_alarm(&context.cluster, SystemAlarm::HistoryRoom);
     let used = (samples_bytes + hours_bytes) as f64 / bytes_max.max(1) as f64;
     let has_all_days = from_day
         .is_some_and(|from| from <= oldest_retained_day(now_ms, context.config.history.keep));
@@ -288,20 +257,15 @@ fn check_recording(context: &NodeAlarmsContext) -> Option<(bool, String)> {
     );
     let condition = hung_disk(&HISTORY_DISK, &context.config.history.dir)
         .unwrap_or((context.recorder.is_write_failing(), text));
-    context
-        .cluster
-        .read(|machine| machine.feature_level() >= FeatureLevel::Two)
-        .then_some(condition)
+    has_alarm(&context.cluster, SystemAlarm::NotRecorded).then_some(condition)
 }
 
 /// Checks whether this node has contacted a restored copy of its site, or the site that was
 /// replaced by this node's site. Returns `None` below feature level 3.
 fn check_other_site(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
-    let alarm = AlarmId::system(&Name::new("other-site").ok()?, &context.config.name);
+    let alarm = SystemAlarm::OtherSite.id(&context.config.name);
     let report = context.cluster.other_site();
-    context
-        .cluster
-        .read(|machine| machine.feature_level() >= FeatureLevel::Three)
+    has_alarm(&context.cluster, SystemAlarm::OtherSite)
         .then(|| (alarm, report.is_some(), report.unwrap_or_default()))
 }
 
@@ -312,33 +276,26 @@ fn check_snapshot(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)
         .cluster
         .snapshot_damage()
         .map(|cause| format!("check its disk: its snapshot had to be rewritten ({cause})"));
-    let has_feature_level = context
-        .cluster
-        .read(|machine| machine.feature_level() >= FeatureLevel::Four);
-    let alarm = AlarmId::system(
-        &Name::new(if has_feature_level {
-            "snapshot-damaged"
-        } else {
-            "disk"
-        })
-        .ok()?,
-        &context.config.name,
-    );
+    let has_feature_level = has_alarm(&context.cluster, SystemAlarm::SnapshotDamaged);
+    let kind = if has_feature_level {
+        SystemAlarm::SnapshotDamaged
+    } else {
+        SystemAlarm::Disk
+    };
+    let alarm = kind.id(&context.config.name);
     (has_feature_level || text.is_some()).then(|| (alarm, text.is_some(), text.unwrap_or_default()))
 }
 
 /// Checks whether the certificate in `listen.http_cert` expires soon. Returns `None` below feature
 /// level 3.
 fn check_certificate(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
-    let alarm = AlarmId::system(&Name::new("certificate").ok()?, &context.config.name);
+    let alarm = SystemAlarm::Certificate.id(&context.config.name);
     let warning = context
         .cluster
         .keyring()
         .external_certificate()
         .and_then(|certificate| certificate.expiry_warning(clock::host_time()));
-    let has_feature_level = context
-        .cluster
-        .read(|machine| machine.feature_level() >= FeatureLevel::Three);
+    let has_feature_level = has_alarm(&context.cluster, SystemAlarm::Certificate);
     has_feature_level.then(|| (alarm, warning.is_some(), warning.unwrap_or_default()))
 }
 
@@ -346,7 +303,7 @@ fn check_certificate(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, Stri
 /// `None` below feature level 4.
 fn check_links(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
     let me = &context.config.name;
-    let alarm = AlarmId::system(&Name::new("link").ok()?, me);
+    let alarm = SystemAlarm::Link.id(me);
     context.cluster.read(|machine| {
         let describe = |id: &NodeId| {
             let forwarding = context
@@ -361,7 +318,9 @@ fn check_links(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
             ))
         };
         let text = machine.nodes().keys().find_map(describe);
-        (machine.feature_level() >= FeatureLevel::Four)
+        machine
+            .feature_level()
+            .has_alarm(SystemAlarm::Link)
             .then(|| (alarm, text.is_some(), text.unwrap_or_default()))
     })
 }
@@ -369,14 +328,17 @@ fn check_links(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
 /// Reports a finding about the history's copies. Returns `None` below feature level 4.
 fn history_alarm(
     context: &NodeAlarmsContext,
-    kind: &str,
+    kind: SystemAlarm,
     text: Option<String>,
 ) -> Option<(AlarmId, bool, String)> {
-    let alarm = AlarmId::system(&Name::new(kind).ok()?, &context.config.name);
-    let has_feature_level = context
-        .cluster
-        .read(|machine| machine.feature_level() >= FeatureLevel::Four);
+    let alarm = kind.id(&context.config.name);
+    let has_feature_level = has_alarm(&context.cluster, kind);
     has_feature_level.then(|| (alarm, text.is_some(), text.unwrap_or_default()))
+}
+
+/// Returns whether the site's feature level has a kind of alarm.
+fn has_alarm(cluster: &Cluster, kind: SystemAlarm) -> bool {
+    cluster.read(|machine| machine.feature_level().has_alarm(kind))
 }
 
 fn is_reported_active(cluster: &Cluster, alarm: &AlarmId) -> bool {

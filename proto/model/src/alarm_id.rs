@@ -12,7 +12,7 @@
 //! node.
 
 use crate::name::NAME_LEN_MAX;
-use crate::{Name, TagPath};
+use crate::{Name, SystemAlarm, TagPath};
 use std::borrow::Borrow;
 use std::fmt;
 
@@ -36,16 +36,22 @@ impl AlarmId {
         Self(format!("{segment}/{device}/comm-fault"))
     }
 
-    /// Returns the id of an alarm about the site itself.
+    /// Returns the id of a system alarm of any kind, even an undeclared one. For a declared kind,
+    /// use [`SystemAlarm::id`].
     #[must_use]
     pub fn system(kind: &Name, subject: &Name) -> Self {
+        Self::of_system(kind.as_str(), subject.as_str())
+    }
+
+    /// Both parts must be valid names.
+    pub(crate) fn of_system(kind: &str, subject: &str) -> Self {
         Self(format!("system/{kind}/{subject}"))
     }
 
     /// Returns the id of the alarm for a notification route that cannot deliver.
     #[must_use]
     pub fn notify_failed(route: &Name) -> Self {
-        Self(format!("system/notify-failed/{route}"))
+        SystemAlarm::NotifyFailed.id(route)
     }
 
     /// Returns the id that a route's test notification carries. No alarm has this id.
@@ -84,6 +90,12 @@ impl AlarmId {
     #[must_use]
     pub fn area(&self) -> &str {
         self.0.split('/').next().unwrap_or_default()
+    }
+
+    /// Returns the kind, if this is a system alarm.
+    #[must_use]
+    pub fn system_kind(&self) -> Option<SystemAlarm> {
+        SystemAlarm::parse(&self.0).map(|(kind, _)| kind)
     }
 
     /// Returns the tag and the alarm's name, if the alarm is configured on a tag.

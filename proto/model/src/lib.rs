@@ -21,6 +21,7 @@ mod progress;
 mod scope;
 pub mod selector;
 pub mod site;
+pub mod system_alarm;
 pub mod time;
 pub mod value;
 
@@ -36,6 +37,7 @@ pub use name::{NAME_LEN_MAX, Name, NameError, TagPath};
 pub use progress::Progress;
 pub use scope::Scope;
 pub use selector::{Selector, SelectorError};
+pub use system_alarm::SystemAlarm;
 pub use time::Timestamp;
 pub use value::{BadReason, Quality, Sample, UncertainReason, Value};
 

@@ -4,7 +4,7 @@
 
 use super::wire;
 use labkeeper_machine::Machine;
-use labkeeper_model::Timestamp;
+use labkeeper_model::{SystemAlarm, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
 
@@ -22,7 +22,7 @@ pub(super) fn status(
         ))
     };
     let since = machine.no_quorum_since(now).or_else(unreported)?;
-    let id = Machine::no_quorum_alarm()?;
+    let id = SystemAlarm::NoQuorum.site_id();
     let replicated = wire::status(machine, &id)?;
     Some(v1::AlarmStatus {
         state: "unacknowledged".into(),

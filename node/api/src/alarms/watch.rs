@@ -13,7 +13,7 @@
 use super::{no_quorum, statuses, wire};
 use labkeeper_host::clock;
 use labkeeper_machine::{Effect, Machine};
-use labkeeper_model::{AlarmId, LogIndex};
+use labkeeper_model::{AlarmId, LogIndex, SystemAlarm};
 use labkeeper_proto::v1;
 use labkeeper_raft::Cluster;
 use prost::Message as _;
@@ -80,7 +80,8 @@ pub async fn watch(cluster: Cluster, all: bool, page_bytes: usize, out: UpdateSe
             let has_no_quorum = no_quorum.is_some();
             if has_no_quorum != had_no_quorum {
                 changed.order.extend(
-                    Machine::no_quorum_alarm().filter(|alarm| !changed.known.contains(alarm)),
+                    Some(SystemAlarm::NoQuorum.site_id())
+                        .filter(|alarm| !changed.known.contains(alarm)),
                 );
             }
             if changed.missed {

@@ -28,10 +28,9 @@ use labkeeper_history::query::QueryContext;
 use labkeeper_history::series::Series;
 use labkeeper_host::clock;
 use labkeeper_host::task::{spawn, spawn_blocking};
-use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_machine::state::TakeoverCause;
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{Name, Quality, TagPath, Timestamp};
+use labkeeper_model::{Name, Quality, SystemAlarm, TagPath, Timestamp};
 use labkeeper_raft::Cluster;
 use labkeeper_recorder::{QueryOptions, Recorder};
 use parking_lot::{Mutex, MutexGuard};
@@ -229,7 +228,7 @@ impl SegmentCalculator {
     /// Sets `system/total-incomplete/DEVICE`. An acknowledgement accepts the omissions in the
     /// alarm's text. Newer ones raise it again.
     pub(crate) fn update_total_alarm(&self, segment: &str, device: &Name, alarms: &OwnerAlarms) {
-        let (state, kind) = (self.state.lock(), OwnerAlarm::TotalIncomplete);
+        let (state, kind) = (self.state.lock(), SystemAlarm::TotalIncomplete);
         let totals = || {
             state
                 .evaluator

@@ -1,8 +1,7 @@
 //! The alarm `not-safe`, which has one instance for each device.
 
 use crate::segment::Segment;
-use labkeeper_machine::alarms::OwnerAlarm;
-use labkeeper_model::TagPath;
+use labkeeper_model::{SystemAlarm, TagPath};
 use labkeeper_ownership::safe_check::Safety;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +28,7 @@ pub(crate) fn update_alarms(segment: &Segment, outputs: &[(TagPath, Safety)]) {
             .remove(device.as_str())
             .map(|causes| Vec::from_iter(causes).join("; "));
         if text.as_deref() != Some("") {
-            segment.owner_alarms.set(OwnerAlarm::NotSafe, device, text);
+            segment.owner_alarms.set(SystemAlarm::NotSafe, device, text);
         }
     }
 }

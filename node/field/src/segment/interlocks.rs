@@ -13,9 +13,8 @@ use super::Segment;
 use crate::output::alarm::update_alarms;
 use crate::output::trips::Trips;
 use labkeeper_host::clock;
-use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_machine::{AlarmCommand, InterlockCommand, LogCommand, write_timing_problem};
-use labkeeper_model::{Name, TagPath};
+use labkeeper_model::{Name, SystemAlarm, TagPath};
 use labkeeper_ownership::safe_check::Safety;
 use labkeeper_supervision::{ChildError, Context};
 use std::sync::Arc;
@@ -192,7 +191,7 @@ impl InterlockTask {
             .filter(|(_, device)| device.segment.as_str() == segment)
         {
             owner_alarms.set(
-                OwnerAlarm::NotWritable,
+                SystemAlarm::NotWritable,
                 name,
                 write_timing_problem(device, &context.name, context.terms),
             );

@@ -5,8 +5,8 @@
 //! replicated state, so a takeover neither clears it nor raises it again.
 
 use labkeeper_machine::Machine;
-use labkeeper_machine::alarms::{OWNER_REPORTS_MAX, OwnerAlarm};
-use labkeeper_model::{AlarmId, Name};
+use labkeeper_machine::alarms::OWNER_REPORTS_MAX;
+use labkeeper_model::{AlarmId, Name, SystemAlarm};
 use labkeeper_ownership::Moment;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -16,20 +16,20 @@ use std::time::Duration;
 /// for that, which limits a cause that keeps changing to twelve log entries a minute.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The wanted state of a segment's [`OwnerAlarm`]s.
+/// The wanted state of a segment's [`SystemAlarm`]s.
 #[derive(Default)]
 pub struct OwnerAlarms(Mutex<Wanted>);
 
 #[derive(Default)]
 struct Wanted {
-    texts: BTreeMap<(OwnerAlarm, Name), Option<String>>,
+    texts: BTreeMap<(SystemAlarm, Name), Option<String>>,
     compare_at: Moment,
 }
 
 impl OwnerAlarms {
     /// Raises an alarm with a text, or clears it with `None`. Do not call it while the condition is
     /// unknown.
-    pub fn set(&self, kind: OwnerAlarm, subject: &Name, text: Option<String>) {
+    pub fn set(&self, kind: SystemAlarm, subject: &Name, text: Option<String>) {
         let key = (kind, subject.clone());
         let mut wanted = self.0.lock();
         if wanted.texts.get(&key).map(Option::is_some) != Some(text.is_some()) {

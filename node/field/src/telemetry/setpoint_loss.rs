@@ -10,7 +10,9 @@ use labkeeper_drivers::capabilities;
 use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::{Machine, ReconcileOutcome, Setpoint};
 use labkeeper_model::site::{DeviceSpec, TagSpec, Takeover, Verify};
-use labkeeper_model::{AlarmId, CommandState, Name, Quality, Sample, TagPath, Timestamp, Value};
+use labkeeper_model::{
+    AlarmId, CommandState, Name, Quality, Sample, SystemAlarm, TagPath, Timestamp, Value,
+};
 
 /// The factor on the tolerance of a separate readback. Such a reading is verified as it enters the
 /// tolerance, so its noise would take it out again at once. A margin of one more tolerance covers
@@ -168,8 +170,7 @@ impl<'a> VerifiedSetpoint<'a> {
                 return Some(format!("the interlock {name} wrote the safe value"));
             }
         }
-        let cause = if (is_safe || was_set_safe)
-            && was_raised(&AlarmId::system(&Name::new("lease-loss").ok()?, &device))
+        let cause = if (is_safe || was_set_safe) && was_raised(&SystemAlarm::LeaseLoss.id(&device))
         {
             "the owner wrote the safe value when it was losing its lease"
         } else if was_set_safe && self.spec.takeover == Takeover::Safe {

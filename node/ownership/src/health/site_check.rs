@@ -4,9 +4,9 @@
 //! node runs the check, so a new leader continues with the same timers.
 
 use super::{CHECK_EVERY, FLAPPING, LINGER, PeerMap, checks};
-use labkeeper_machine::alarms::{COMMIT_GAP_MAX, NODE_STALLED, NOT_CONTROLLED};
+use labkeeper_machine::alarms::COMMIT_GAP_MAX;
 use labkeeper_machine::{FeatureLevel, Machine, Session};
-use labkeeper_model::{AlarmId, Name, NodeId, SessionId};
+use labkeeper_model::{AlarmId, Name, NodeId, SessionId, SystemAlarm};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -185,7 +185,7 @@ impl SiteCheck {
                 *elapsed_checks >= STALLED_AFTER || node.is_unstable() || node.flapping > 0
             })?;
             Some((
-                alarm_id(NODE_STALLED, &machine.nodes().get(id)?.name)?,
+                SystemAlarm::NodeStalled.id(&machine.nodes().get(id)?.name),
                 fault.clone(),
             ))
         });
@@ -193,14 +193,10 @@ impl SiteCheck {
             .uncontrolled
             .iter()
             .filter(|(_, elapsed_checks)| **elapsed_checks >= UNCONTROLLED_AFTER)
-            .filter_map(|(segment, _)| {
-                Some((
-                    alarm_id(NOT_CONTROLLED, segment)?,
-                    format!(
-                        "{segment} is not controlled: {}",
-                        self.cause(machine, segment, peers)
-                    ),
-                ))
+            .map(|(segment, _)| {
+                let cause = self.cause(machine, segment, peers);
+                let text = format!("{segment} is not controlled: {cause}");
+                (SystemAlarm::NotControlled.id(segment), text)
             });
         machine.health_alarm_changes(stalled.chain(uncontrolled).collect())
     }
@@ -210,8 +206,8 @@ impl SiteCheck {
     #[must_use]
     pub fn unreported_outage(&self, machine: &Machine) -> Option<Duration> {
         let is_reported = |segment| {
-            alarm_id(NOT_CONTROLLED, segment)
-                .and_then(|id| machine.alarm(&id))
+            machine
+                .alarm(&SystemAlarm::NotControlled.id(segment))
                 .is_some_and(|alarm| alarm.reported().active.is_some())
         };
         let overdue = self
@@ -375,8 +371,4 @@ fn has_failed(peers: &PeerMap, owner: NodeId, segment: &str) -> bool {
             .iter()
             .any(|failed| failed == segment)
     })
-}
-
-fn alarm_id(kind: &str, subject: &Name) -> Option<AlarmId> {
-    Some(AlarmId::system(&Name::new(kind).ok()?, subject))
 }

@@ -1,22 +1,15 @@
-//! Raises the alarms about access. Both have low priority.
-//!
-//! | alarm | active while |
-//! |---|---|
-//! | `system/open/site` | authentication is off, and a node listens on more than the loopback interface |
-//! | `system/token-ends/ID` | a token expires within [`EXPIRY_WARNING`], unless its whole lifetime is at most that long |
+//! Raises the alarms about access: a site without authentication, and tokens that expire soon.
 
 use super::Credential;
 use crate::Machine;
 use crate::reply::Effect;
-use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, Message, NodeId, Timestamp, msg};
+use labkeeper_model::{AlarmId, Message, NodeId, SystemAlarm, Timestamp, msg};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long before its expiry a token raises an alarm. The period covers a vacation. The warning is
 /// needed because experiments run at night, when no user is there to create a new token.
 const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 86_400);
-const TOKEN_EXPIRY_PREFIX: &str = "system/token-ends/";
 
 impl Machine {
     /// Returns whether other hosts can act on the site under any name, without authentication.
@@ -43,10 +36,16 @@ impl Machine {
         self.access
             .exposed_nodes
             .retain(|node| self.nodes.contains_key(node));
-        if let Some(alarm) = AlarmId::parse("system/open/site") {
-            let text = msg!(site_is_open);
-            self.set_internal_alarm(&alarm, self.is_exposed(), Priority::Low, text, effects);
-        }
+
+        let kind = SystemAlarm::Open;
+        let text = msg!(site_is_open);
+        self.set_internal_alarm(
+            &kind.site_id(),
+            self.is_exposed(),
+            kind.priority(),
+            text,
+            effects,
+        );
     }
 
     pub(crate) fn update_token_alarms(&mut self, effects: &mut Vec<Effect>) {
@@ -71,14 +70,20 @@ impl Machine {
         self.access.next_token_warning = next;
         for alarm in self
             .alarms
-            .ids_with_prefix(TOKEN_EXPIRY_PREFIX)
+            .ids_of_kind(SystemAlarm::TokenEnds)
             .iter()
             .filter(|alarm| !expiring.contains_key(*alarm))
         {
-            self.set_internal_alarm(alarm, false, Priority::Low, "", effects);
+            self.set_internal_alarm(alarm, false, SystemAlarm::TokenEnds.priority(), "", effects);
         }
         for (alarm, text) in expiring {
-            self.set_internal_alarm(&alarm, true, Priority::Low, text, effects);
+            self.set_internal_alarm(
+                &alarm,
+                true,
+                SystemAlarm::TokenEnds.priority(),
+                text,
+                effects,
+            );
         }
     }
 }
@@ -98,7 +103,7 @@ fn expiry_alarm(token: &Credential) -> Option<(AlarmId, Message)> {
         EXPIRY_WARNING.as_secs() / 86_400
     );
     Some((
-        AlarmId::parse(&format!("{TOKEN_EXPIRY_PREFIX}{}", token.id()))?,
+        SystemAlarm::TokenEnds.try_id(&token.id().to_string())?,
         text,
     ))
 }

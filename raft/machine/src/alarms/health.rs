@@ -8,25 +8,28 @@ use super::system::{self, parts};
 use crate::reply::Effect;
 use crate::text::{MESSAGE_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::{AlarmId, Message, Name, NodeId};
+use labkeeper_model::system_alarm::{RaisedBy, Subject};
+use labkeeper_model::{AlarmId, Message, Name, NodeId, SystemAlarm};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The kind of `system/node-stalled/NODE`: the node runs, but does not work properly.
-pub const NODE_STALLED: &str = "node-stalled";
-/// The kind of `system/not-controlled/SEGMENT`: no node has controlled the segment for 5 s.
-pub const NOT_CONTROLLED: &str = "not-controlled";
-/// The kind of `system/sink/NAME`: a history sink fails, or stays behind the history.
-const SINK: &str = "sink";
+/// Returns whether the leader reports the alarm as a lasting condition of a node, segment or sink.
+pub(super) fn is_health_alarm(id: &AlarmId) -> bool {
+    let Some(kind) = id.system_kind() else {
+        return false;
+    };
+
+    let is_event = kind.declaration().options.clears_on_ack;
+    let is_about_site = matches!(kind.subject(), Subject::Fixed(_));
+    kind.raised_by() == RaisedBy::Leader && !is_event && !is_about_site
+}
 
 impl Machine {
     /// Returns the text of a node's active `node-stalled` alarm.
     #[must_use]
     pub fn stall_cause(&self, node: NodeId) -> Option<&str> {
-        self.active_text(&system::id(
-            NODE_STALLED,
-            self.nodes.get(&node)?.name.as_str(),
-        )?)
+        let name = &self.nodes.get(&node)?.name;
+        self.active_text(&SystemAlarm::NodeStalled.id(name))
     }
 
     /// Returns the reports that are needed so that exactly the node and segment alarms in `active`
@@ -36,7 +39,10 @@ impl Machine {
         &self,
         active: BTreeMap<AlarmId, String>,
     ) -> Vec<(AlarmId, bool, String)> {
-        self.alarm_changes(&[NODE_STALLED, NOT_CONTROLLED], active)
+        self.alarm_changes(
+            &[SystemAlarm::NodeStalled, SystemAlarm::NotControlled],
+            active,
+        )
     }
 
     /// Returns the reports that update the alarms of sinks. `problems` has a sink's alarm text, or
@@ -48,26 +54,24 @@ impl Machine {
         mut problems: BTreeMap<Name, Option<String>>,
     ) -> Vec<(AlarmId, bool, String)> {
         let active = self.site.sinks.keys().filter_map(|sink| {
-            let id = system::id(SINK, sink.as_str())?;
+            let id = SystemAlarm::Sink.id(sink);
             let text = problems
                 .remove(sink)
                 .unwrap_or_else(|| self.active_text(&id).map(str::to_owned))?;
             Some((id, text))
         });
-        self.alarm_changes(&[SINK], active.collect())
+        self.alarm_changes(&[SystemAlarm::Sink], active.collect())
     }
 
     fn alarm_changes(
         &self,
-        kinds: &[&str],
+        kinds: &[SystemAlarm],
         active: BTreeMap<AlarmId, String>,
     ) -> Vec<(AlarmId, bool, String)> {
         if self.feature_level < FeatureLevel::Three {
             return vec![];
         }
-        let recorded = kinds
-            .iter()
-            .flat_map(|kind| self.alarms.ids_with_prefix(&format!("system/{kind}/")));
+        let recorded = kinds.iter().flat_map(|kind| self.alarms.ids_of_kind(*kind));
         let ended =
             recorded.filter(|id| !active.contains_key(id) && self.active_text(id).is_some());
         let mut changes: Vec<_> = ended.map(|id| (id, false, String::new())).collect();
@@ -76,12 +80,6 @@ impl Machine {
             .map(|(id, text)| (id, true, truncate(text, MESSAGE_LEN_MAX)));
         changes.extend(active.filter(|(id, _, text)| self.active_text(id) != Some(text)));
         changes
-    }
-
-    /// Returns whether this is a health alarm, which any node may report.
-    pub(super) fn is_health_alarm(&self, id: &AlarmId) -> bool {
-        self.feature_level >= FeatureLevel::Three
-            && matches!(parts(id), Some((NODE_STALLED | NOT_CONTROLLED | SINK, _)))
     }
 
     /// Applies one report. An alarm about an unknown node, segment or sink can only be cleared,
@@ -96,13 +94,13 @@ impl Machine {
         let Some((kind, subject)) = parts(id) else {
             return;
         };
-        let exists = match kind {
-            NODE_STALLED => self.node_by_name(subject).is_some(),
-            SINK => self.site.sinks.contains_key(subject),
+        let exists = match kind.subject() {
+            Subject::Node => self.node_by_name(subject).is_some(),
+            Subject::Sink => self.site.sinks.contains_key(subject),
             _ => self.has_segment(subject),
         };
         self.set_system_alarm(id, active && exists, text, effects);
-        if kind == NODE_STALLED {
+        if kind == SystemAlarm::NodeStalled {
             self.review_placement(effects);
         }
     }

@@ -12,11 +12,10 @@ use crate::state::{ReconcileOutcome, TakeoverCause};
 use crate::text::{MESSAGE_LEN_MAX, time_of_day};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::OnLeaseLoss;
-use labkeeper_model::{Epoch, ErrorCode, Name, NodeId, TagPath, Timestamp, joined, msg};
+use labkeeper_model::{
+    Epoch, ErrorCode, Name, NodeId, SystemAlarm, TagPath, Timestamp, joined, msg,
+};
 use std::collections::BTreeSet;
-
-/// The kind of `system/lease-loss/DEVICE`.
-pub(super) const LEASE_LOSS: &str = "lease-loss";
 
 impl Machine {
     pub(super) fn report_lease_loss(
@@ -66,7 +65,8 @@ impl Machine {
             }
             let alarm_text = self.stored(text.clone(), MESSAGE_LEN_MAX);
             // The same text means that the report was retried.
-            let Some(id) = system::id(LEASE_LOSS, device)
+            let Some(id) = SystemAlarm::LeaseLoss
+                .try_id(device)
                 .filter(|id| self.active_message(id) != Some(&alarm_text))
             else {
                 continue;
@@ -114,7 +114,7 @@ impl Machine {
                 takeover.cause,
                 TakeoverCause::SessionExpired | TakeoverCause::Restarted
             )
-        }) && let Some(id) = system::id(LEASE_LOSS, tag.device())
+        }) && let Some(id) = SystemAlarm::LeaseLoss.try_id(tag.device())
         {
             let text = msg!(found_at_safe_value, tag);
             self.set_internal_alarm(&id, true, system::priority(&id), text, effects);

@@ -32,15 +32,13 @@ mod view;
 mod voter_replaced;
 
 pub use flood::{FLOODS_MAX, Flood, FloodArea, Floods};
-pub use health::{NODE_STALLED, NOT_CONTROLLED};
 pub use journal::{JOURNAL_MAX, JournalEntry};
 pub use operation::AlarmOp;
-pub use owner::{OWNER_REPORTS_MAX, OwnerAlarm};
+pub use owner::OWNER_REPORTS_MAX;
 pub use quorum_loss::COMMIT_GAP_MAX;
 pub use report::{CONDITION_REPORTS_MAX, ConditionReport, TAKEOVER_GRACE};
 pub use rules::ConfiguredAlarm;
 pub use store::Alarms;
-pub(crate) use system::{MESSAGE_LOST, RAMP_FAILED, RESTORE_FAILED, RUN_QUEUE};
 pub use system::{SYSTEM_REPORTS_MAX, UNKNOWN_OUTCOME_ALARMS_MAX};
 
 use crate::Machine;
@@ -73,7 +71,7 @@ pub enum AlarmCommand {
         /// For each alarm: its id, whether it is active, and its text.
         reports: Vec<(AlarmId, bool, String)>,
     },
-    /// An owner reports the [`OwnerAlarm`]s of its segment. From feature level 4 on.
+    /// An owner reports the system alarms of its segment. From feature level 4 on.
     ReportOwner {
         node: NodeId,
         segment: String,

@@ -5,89 +5,28 @@
 //! changes nothing. An alarm keeps its state across a takeover, until the new owner reports
 //! otherwise. It is cleared when its subject leaves the site.
 
-use super::lease_loss::LEASE_LOSS;
-use super::system::{self, parts};
+use super::system::parts;
+use crate::Machine;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, truncate};
-use crate::{FeatureLevel, Machine};
 use labkeeper_alarm::Ack;
-use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, Epoch, ErrorCode, Name, NodeId, msg};
+use labkeeper_model::system_alarm::RaisedBy;
+use labkeeper_model::{AlarmId, Epoch, ErrorCode, Name, NodeId, SystemAlarm, msg};
 
 /// Maximum number of reports in one command. With the longest texts, the entry has about 60 kB.
 pub const OWNER_REPORTS_MAX: usize = 100;
 
-/// The kind of an alarm `system/KIND/DEVICE` that an owner reports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum OwnerAlarm {
-    /// An output that an interlock forces is not confirmed safe.
-    NotSafe,
-    /// The owner's lease is too short for the device's `effect`.
-    NotWritable,
-    /// An alarm condition cannot be evaluated.
-    NotEvaluated,
-    /// The device has lost a verified setpoint.
-    SetpointLost,
-    /// The device has refused to send the changes of a tag.
-    NotSubscribed,
-    /// An integral lacks a period, or has lost its previous total.
-    TotalIncomplete,
-    /// The history lacks changes of the device, because they came too fast.
-    SamplesLost,
-}
-
-impl OwnerAlarm {
-    const ALL: &[Self] = &[
-        Self::NotSafe,
-        Self::NotWritable,
-        Self::NotEvaluated,
-        Self::SetpointLost,
-        Self::NotSubscribed,
-        Self::TotalIncomplete,
-        Self::SamplesLost,
-    ];
-
-    /// Returns the kind as it appears in the alarm's id.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::NotSafe => "not-safe",
-            Self::NotWritable => "not-writable",
-            Self::NotEvaluated => "not-evaluated",
-            Self::SetpointLost => "setpoint-lost",
-            Self::NotSubscribed => "not-subscribed",
-            Self::TotalIncomplete => "total-incomplete",
-            Self::SamplesLost => "samples-lost",
-        }
-    }
-
-    pub(super) const fn priority(self) -> Priority {
-        match self {
-            Self::NotSafe | Self::NotWritable => Priority::High,
-            Self::NotSubscribed | Self::TotalIncomplete | Self::SamplesLost => Priority::Medium,
-            Self::NotEvaluated | Self::SetpointLost => Priority::Low,
-        }
-    }
-
-    pub(super) fn from_kind(kind: &str) -> Option<Self> {
-        Self::ALL
-            .iter()
-            .copied()
-            .find(|alarm| alarm.as_str() == kind)
-    }
-}
-
 impl Machine {
     /// Returns the text of an owner's alarm while it is active.
     #[must_use]
-    pub fn owner_alarm_text(&self, kind: OwnerAlarm, subject: &Name) -> Option<&str> {
-        self.active_text(&system::id(kind.as_str(), subject.as_str())?)
+    pub fn owner_alarm_text(&self, kind: SystemAlarm, subject: &Name) -> Option<&str> {
+        self.active_text(&kind.id(subject))
     }
 
     /// Returns whether an owner's alarm is active and acknowledged.
     #[must_use]
-    pub fn is_owner_alarm_acknowledged(&self, kind: OwnerAlarm, subject: &Name) -> bool {
-        let alarm = system::id(kind.as_str(), subject.as_str()).and_then(|id| self.alarms.get(&id));
+    pub fn is_owner_alarm_acknowledged(&self, kind: SystemAlarm, subject: &Name) -> bool {
+        let alarm = self.alarms.get(&kind.id(subject));
         alarm.is_some_and(|alarm| {
             alarm.reported().active.is_some() && matches!(alarm.ack, Ack::Acked { .. })
         })
@@ -99,11 +38,11 @@ impl Machine {
     pub fn owner_alarm_change(
         &self,
         segment: &str,
-        kind: OwnerAlarm,
+        kind: SystemAlarm,
         subject: &Name,
         text: Option<&str>,
     ) -> Option<(AlarmId, bool, String)> {
-        let id = system::id(kind.as_str(), subject.as_str())?;
+        let id = kind.id(subject);
         let text = text.map(|text| truncate(text.to_owned(), MESSAGE_LEN_MAX));
         let is_due =
             self.active_text(&id) != text.as_deref() && self.is_owner_alarm_of(segment, &id);
@@ -143,7 +82,8 @@ impl Machine {
             let Some((kind, subject)) = parts(&id) else {
                 continue;
             };
-            let is_from_owner = kind == LEASE_LOSS || OwnerAlarm::from_kind(kind).is_some();
+            let is_from_owner =
+                kind == SystemAlarm::LeaseLoss || kind.raised_by() == RaisedBy::Owner;
             if is_from_owner && !self.site.devices.contains_key(subject) {
                 self.set_system_alarm(&id, false, String::new(), effects);
             }
@@ -151,12 +91,12 @@ impl Machine {
     }
 
     fn is_owner_alarm_of(&self, segment: &str, id: &AlarmId) -> bool {
-        let Some((_, subject)) =
-            parts(id).filter(|(kind, _)| OwnerAlarm::from_kind(kind).is_some())
-        else {
+        let Some((kind, subject)) = parts(id) else {
             return false;
         };
-        self.feature_level >= FeatureLevel::Four
+
+        kind.raised_by() == RaisedBy::Owner
+            && self.feature_level.has_alarm(kind)
             && self
                 .site
                 .devices

@@ -1,13 +1,11 @@
 //! The alarms about publishers. From feature level 4 on, each node has one for each
 //! `[publish.NAME]`. Below it, they share one alarm.
 
-use super::system::{id, priority};
+use super::system::priority;
 use crate::reply::Effect;
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::{AlarmId, Name};
+use labkeeper_model::{AlarmId, Name, SystemAlarm};
 use std::collections::BTreeSet;
-
-const NOT_PUBLISHED: &str = "not-published";
 
 impl Machine {
     /// Returns each publisher with its alarm on a node. If the two names are too long for one, that
@@ -15,9 +13,10 @@ impl Machine {
     #[must_use]
     pub fn publisher_alarms(&self, node: &str) -> Vec<(&Name, AlarmId)> {
         let alarm_of = |publisher: &Name| {
-            let own = id(NOT_PUBLISHED, &format!("{node}.{publisher}"))
+            let own = SystemAlarm::NotPublished
+                .try_id(&format!("{node}.{publisher}"))
                 .filter(|_| self.feature_level >= FeatureLevel::Four);
-            own.or_else(|| id(NOT_PUBLISHED, node))
+            own.or_else(|| SystemAlarm::NotPublished.try_id(node))
         };
         self.site
             .publish
@@ -41,7 +40,7 @@ impl Machine {
             .values()
             .flat_map(|node| self.publisher_alarms(node.name.as_str()));
         let known: BTreeSet<AlarmId> = of_nodes.map(|(_, alarm)| alarm).collect();
-        for alarm in self.alarms.ids_with_prefix("system/not-published/") {
+        for alarm in self.alarms.ids_of_kind(SystemAlarm::NotPublished) {
             if !known.contains(&alarm) {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
             }

@@ -24,7 +24,7 @@ use crate::reply::Effect;
 use crate::state::Session;
 use crate::text::{date_and_time, duration, time_of_day};
 use crate::{FeatureLevel, LogCommand, Machine};
-use labkeeper_model::{AlarmId, Name, Timestamp, msg};
+use labkeeper_model::{SystemAlarm, Timestamp, msg};
 use std::time::Duration;
 
 /// The longest gap between commits that does not raise an alarm. The loss of a leader causes a gap
@@ -32,19 +32,7 @@ use std::time::Duration;
 /// alarm.
 pub const COMMIT_GAP_MAX: Duration = Duration::from_secs(5);
 
-const SUBJECT: &str = "site";
-
 impl Machine {
-    /// Returns the id of the alarm for a lost quorum. There is only one, because a site has only
-    /// one quorum.
-    #[must_use]
-    pub fn no_quorum_alarm() -> Option<AlarmId> {
-        Some(AlarmId::system(
-            &Name::new(system::NO_QUORUM).ok()?,
-            &Name::new(SUBJECT).ok()?,
-        ))
-    }
-
     /// Returns the time since which no session could be renewed, as of `now`. `None` if the gap is
     /// too short to count, or if the site is shut down.
     #[must_use]
@@ -79,9 +67,7 @@ impl Machine {
 
     /// Raises and clears the alarm for an outage that has just ended.
     pub(crate) fn record_quorum_loss(&mut self, since: Timestamp, effects: &mut Vec<Effect>) {
-        let Some(alarm) = Self::no_quorum_alarm() else {
-            return;
-        };
+        let alarm = SystemAlarm::NoQuorum.site_id();
         let day = |time: Timestamp| time.as_millis().div_euclid(86_400_000);
         let needs_dates =
             self.feature_level() >= FeatureLevel::Four && day(since) != day(self.time);

@@ -4,7 +4,7 @@
 use super::flood::Floods;
 use super::journal::{Journal, JournalEntry};
 use labkeeper_alarm::Alarm;
-use labkeeper_model::{AlarmId, Timestamp};
+use labkeeper_model::{AlarmId, SystemAlarm, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -79,6 +79,11 @@ impl Alarms {
             .take_while(|id| id.as_str().starts_with(prefix))
             .cloned()
             .collect()
+    }
+
+    /// Returns the ids of the records of one kind of system alarm.
+    pub(crate) fn ids_of_kind(&self, kind: SystemAlarm) -> Vec<AlarmId> {
+        self.ids_with_prefix(&kind.prefix())
     }
 
     pub(super) fn insert(&mut self, id: AlarmId, alarm: Arc<Alarm>) {

@@ -1,152 +1,50 @@
 //! System alarms, which are about the site itself. The state machine derives them from its own
 //! state after each change, or takes them from the reports of nodes.
 //!
-//! | alarm | active while |
-//! |---|---|
-//! | `system/node-lost/NODE` | the node's session has expired, until it opens a new one |
-//! | `system/no-keeper/SEGMENT` | no node can own the segment, after [`NO_OWNER_DELAY`] |
-//! | `system/no-failover/SEGMENT` | several nodes reach the segment, and at most one has its Python drivers, after [`NO_OWNER_DELAY`]; from feature level 3 on. From level 4 on, also if no standby has a path to the devices |
-//! | `system/quarantined/DEVICE` | the device is quarantined |
-//! | `system/outcome-unknown/COMMAND` | the command's outcome is unknown, until an operator acknowledges that |
-//! | `system/no-quorum/site` | nothing can be committed; recorded after the outage (see `quorum_loss`) |
-//! | `system/clock/NODE`, `system/disk/NODE` | the node reports the problem about itself |
-//! | `system/clock-jump/site` | the leader reports that most clocks disagree with the site time; from feature level 3 on |
-//! | `system/states/NODE` | the node finds that the replicas' states differ, and no majority agrees on one; from feature level 2 on |
-//! | `system/history-room/NODE`, `system/not-recorded/NODE` | the node reports the problem about its history; from feature level 2 on |
-//! | `system/backup/NODE`, `system/slow-disk/NODE` | the node reports that its backup is old, or that its disk is slow; from feature level 2 on |
-//! | `system/not-published/NODE.PUBLISHER` | the node reports that a publisher fails (see `publish`); from feature level 2 on |
-//! | `system/other-site/NODE` | the node has met another site of the same origin; from feature level 3 on |
-//! | `system/node-stalled/NODE`, `system/not-controlled/SEGMENT`, `system/sink/NAME` | the leader reports it (see `health`); from feature level 3 on |
-//! | `system/connections/NODE` | the node reports that a port is full, or that it has no file descriptors; from feature level 3 on |
-//! | `system/certificate/NODE` | the node reports that its `http_cert` expires soon; from feature level 3 on |
-//! | `system/link/NODE` | the node reports that it gets the samples of another node through a third one; from feature level 4 on |
-//! | `system/history-lag/NODE`, `system/history-copies/NODE` | the node reports a lagging or missing copy; from feature level 4 on |
-//! | `system/name-lookup/NODE`, `system/log-output/NODE` | the node reports that this service of its host hangs; from feature level 4 on |
-//! | `system/voter-replaced/NODE` | the leader's report is not acknowledged (see `voter_replaced`); from feature level 4 on |
-//!
-//! The alarms about interlocks, notifications, access, ramps, actors, restores, runs, outages and
-//! the logbook are raised by their own modules. So are those that a segment's owner reports
-//! (`owner` and `lease_loss`).
+//! [`SystemAlarm`] declares the kinds. The alarms about interlocks, notifications, access, ramps,
+//! actors, restores, runs, outages and the logbook are raised by their own modules. So are those
+//! that a segment's owner reports (`owner` and `lease_loss`).
 
-use super::health::{NODE_STALLED, NOT_CONTROLLED};
-use super::lease_loss::LEASE_LOSS;
-use super::owner::OwnerAlarm;
-use super::voter_replaced::VOTER_REPLACED;
+use super::health::is_health_alarm;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine, NoFailover};
 use labkeeper_alarm::{Alarm, AlarmReport, Event, Quality, Rules};
 use labkeeper_model::site::Priority;
+use labkeeper_model::system_alarm::{Options, RaisedBy};
 use labkeeper_model::{
-    AlarmId, CommandId, CommandState, ErrorCode, Message, Name, NodeId, SessionId, msg,
+    AlarmId, CommandId, CommandState, ErrorCode, Message, Name, NodeId, SessionId, SystemAlarm, msg,
 };
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a segment may be unowned before that raises an alarm. When a site starts, its nodes
-/// come up within seconds of each other.
-const NO_OWNER_DELAY: Duration = Duration::from_secs(5);
 /// Maximum number of commands with an unknown outcome that each get an alarm. It is more than an
 /// operator would ever investigate. Further commands appear only in the audit log.
 pub const UNKNOWN_OUTCOME_ALARMS_MAX: usize = 1_000;
-/// Maximum number of system alarm reports in one command. A node has twelve kinds of alarms about
-/// itself.
+/// Maximum number of system alarm reports in one command. Few alarms change at once, and a node
+/// sends the rest with its next check.
 pub const SYSTEM_REPORTS_MAX: usize = 16;
 
-const NODE_LOST: &str = "node-lost";
-const NO_OWNER: &str = "no-keeper";
-const NO_FAILOVER: &str = "no-failover";
-pub(super) const QUARANTINED: &str = "quarantined";
-const OUTCOME_UNKNOWN: &str = "outcome-unknown";
-/// The restore of a preset has failed. From feature level 3 on.
-pub(crate) const RESTORE_FAILED: &str = "restore-failed";
-/// A ramp has failed after its start. From feature level 4 on.
-pub(crate) const RAMP_FAILED: &str = "ramp-failed";
-/// A run could not start, or queued runs wait for a user. From feature level 4 on.
-pub(crate) const RUN_QUEUE: &str = "run-queue";
-/// A message to or from an actor was not executed. From feature level 4 on.
-pub(crate) const MESSAGE_LOST: &str = "message-lost";
-pub(super) const NO_QUORUM: &str = "no-quorum";
-/// Most clocks disagree with the site time.
-const CLOCK_JUMP: &str = "clock-jump";
-/// The alarms that a node may report about itself at every feature level.
-const NODE_KINDS: [&str; 2] = ["clock", "disk"];
-/// The replicas have computed different states from the log.
-const STATES_DIFFER: &str = "states";
-/// The node records no history.
-const NOT_RECORDED: &str = "not-recorded";
-/// The node's disk is too slow for its lease.
-const SLOW_DISK: &str = "slow-disk";
-/// The alarms that a node may report about itself from feature level 2 on.
-const NODE_KINDS_LEVEL_2: [&str; 6] = [
-    STATES_DIFFER,
-    NOT_RECORDED,
-    "history-room",
-    "not-published",
-    "backup",
-    SLOW_DISK,
-];
-/// The node has met a restored copy of this site, or the site that this one has replaced. From
-/// feature level 3 on.
-const OTHER_SITE: &str = "other-site";
-/// The alarms that a node may report about itself from feature level 3 on.
-const NODE_KINDS_LEVEL_3: [&str; 3] = [OTHER_SITE, "connections", "certificate"];
-/// The alarms that a node may report about itself from feature level 4 on.
-const NODE_KINDS_LEVEL_4: [&str; 8] = [
-    "history-lag",
-    "history-copies",
-    "link",
-    "snapshot-damaged",
-    "name-lookup",
-    "log-output",
-    "audit-archive",
-    "audit-budget",
-];
-
-/// Returns the kind of a system alarm; empty for any other alarm.
-fn kind(id: &AlarmId) -> &str {
-    parts(id).map_or("", |(kind, _)| kind)
-}
-
-pub(super) fn parts(id: &AlarmId) -> Option<(&str, &str)> {
-    id.as_str().strip_prefix("system/")?.split_once('/')
+pub(super) fn parts(id: &AlarmId) -> Option<(SystemAlarm, &str)> {
+    SystemAlarm::parse(id.as_str())
 }
 
 pub(super) fn priority(id: &AlarmId) -> Priority {
-    match kind(id) {
-        NODE_LOST | NO_OWNER | NO_QUORUM | STATES_DIFFER | NOT_RECORDED | "disk" => Priority::High,
-        NODE_STALLED | NOT_CONTROLLED | OTHER_SITE | CLOCK_JUMP | LEASE_LOSS => Priority::High,
-        other => OwnerAlarm::from_kind(other).map_or(Priority::Medium, OwnerAlarm::priority),
-    }
+    id.system_kind()
+        .map_or(Priority::Medium, SystemAlarm::priority)
 }
 
 pub(super) fn rules(id: &AlarmId, priority: Priority) -> Rules {
-    let on_delay = if matches!(kind(id), NO_OWNER | NO_FAILOVER) {
-        NO_OWNER_DELAY
-    } else {
-        Duration::ZERO
+    let options = match id.system_kind() {
+        Some(kind) => kind.declaration().options,
+        None => Options::default(),
     };
+
     Rules {
-        on_delay,
-        clears_on_ack: matches!(
-            kind(id),
-            OUTCOME_UNKNOWN
-                | RESTORE_FAILED
-                | RUN_QUEUE
-                | RAMP_FAILED
-                | MESSAGE_LOST
-                | LEASE_LOSS
-                | VOTER_REPLACED
-        ),
+        on_delay: options.on_delay,
+        clears_on_ack: options.clears_on_ack,
         ..Rules::plain(priority)
     }
-}
-
-pub(super) fn id(kind: &str, subject: &str) -> Option<AlarmId> {
-    Some(AlarmId::system(
-        &Name::new(kind).ok()?,
-        &Name::new(subject).ok()?,
-    ))
 }
 
 impl Machine {
@@ -199,9 +97,11 @@ impl Machine {
     /// site's quorum.
     pub(super) fn is_permanent_system_alarm(&self, id: &AlarmId) -> bool {
         match parts(id) {
-            Some((NODE_LOST, node)) => self.node_by_name(node).is_some(),
-            Some((NO_OWNER | NO_FAILOVER, segment)) => self.has_segment(segment),
-            Some((NO_QUORUM, _)) => Self::no_quorum_alarm().as_ref() == Some(id),
+            Some((SystemAlarm::NodeLost, node)) => self.node_by_name(node).is_some(),
+            Some((SystemAlarm::NoOwner | SystemAlarm::NoFailover, segment)) => {
+                self.has_segment(segment)
+            }
+            Some((SystemAlarm::NoQuorum, _)) => true,
             _ => false,
         }
     }
@@ -209,21 +109,17 @@ impl Machine {
     /// Returns whether a node reports that its disk is too slow for its lease.
     #[must_use]
     pub fn has_slow_disk(&self, node: &Name) -> bool {
-        id(SLOW_DISK, node.as_str())
-            .and_then(|alarm| self.alarms.get(&alarm))
+        self.alarms
+            .get(&SystemAlarm::SlowDisk.id(node))
             .is_some_and(|alarm| alarm.reported().active.is_some())
     }
 
     /// Clears the alarms that nodes have reported about themselves. This is needed when all nodes
     /// are removed, because normally only the reporting node clears such an alarm.
     pub(crate) fn clear_node_reported_alarms(&mut self, effects: &mut Vec<Effect>) {
-        for kind in NODE_KINDS
-            .iter()
-            .chain(&NODE_KINDS_LEVEL_2)
-            .chain(&NODE_KINDS_LEVEL_3)
-            .chain(&NODE_KINDS_LEVEL_4)
-        {
-            for alarm in self.alarms.ids_with_prefix(&format!("system/{kind}/")) {
+        let kinds = SystemAlarm::ALL.iter().copied();
+        for kind in kinds.filter(|kind| kind.raised_by() == RaisedBy::Node) {
+            for alarm in self.alarms.ids_of_kind(kind) {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
             }
         }
@@ -232,7 +128,7 @@ impl Machine {
     /// Raises the alarm for a node whose session has expired.
     pub(crate) fn raise_node_lost(&mut self, node: NodeId, effects: &mut Vec<Effect>) {
         let name = self.node_name(node);
-        if let Some(alarm) = id(NODE_LOST, &name) {
+        if let Some(alarm) = SystemAlarm::NodeLost.try_id(&name) {
             self.set_internal_alarm(
                 &alarm,
                 true,
@@ -245,7 +141,7 @@ impl Machine {
 
     /// Clears a node's `node-lost` alarm when the node has a session again.
     pub(crate) fn clear_node_lost(&mut self, node: NodeId, effects: &mut Vec<Effect>) {
-        if let Some(alarm) = id(NODE_LOST, &self.node_name(node)) {
+        if let Some(alarm) = SystemAlarm::NodeLost.try_id(&self.node_name(node)) {
             self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
         }
     }
@@ -287,7 +183,7 @@ impl Machine {
             self.clear_orphaned_publisher_alarms(effects);
         }
         if nodes_changed {
-            self.clear_orphaned_alarms("system/node-lost/", effects);
+            self.clear_orphaned_alarms(SystemAlarm::NodeLost, effects);
             self.update_exposure_alarm(effects);
         }
         if owners_changed && !self.is_sessionless() {
@@ -296,7 +192,7 @@ impl Machine {
         let reach_changed = effects
             .iter()
             .any(|effect| matches!(effect, Effect::ReachChanged { .. }));
-        if (owners_changed && self.feature_level() >= FeatureLevel::Three)
+        if (owners_changed && self.feature_level.has_alarm(SystemAlarm::NoFailover))
             || (reach_changed && self.feature_level() >= FeatureLevel::Four)
         {
             self.update_failover_alarms(effects);
@@ -311,9 +207,9 @@ impl Machine {
         self.update_ramp_alarms(effects);
     }
 
-    /// Clears the alarms with this prefix whose node or segment was removed from the site.
-    fn clear_orphaned_alarms(&mut self, prefix: &str, effects: &mut Vec<Effect>) {
-        for alarm in self.alarms.ids_with_prefix(prefix) {
+    /// Clears the alarms of this kind whose node or segment was removed from the site.
+    fn clear_orphaned_alarms(&mut self, kind: SystemAlarm, effects: &mut Vec<Effect>) {
+        for alarm in self.alarms.ids_of_kind(kind) {
             if !self.is_permanent_system_alarm(&alarm) {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
             }
@@ -321,7 +217,7 @@ impl Machine {
     }
 
     fn update_no_owner_alarms(&mut self, effects: &mut Vec<Effect>) {
-        self.clear_orphaned_alarms("system/no-keeper/", effects);
+        self.clear_orphaned_alarms(SystemAlarm::NoOwner, effects);
         let segments: Vec<(Name, bool)> = self
             .site
             .segments
@@ -334,15 +230,14 @@ impl Machine {
             })
             .collect();
         for (segment, unowned) in segments {
-            if let Some(alarm) = id(NO_OWNER, segment.as_str()) {
-                self.set_internal_alarm(
-                    &alarm,
-                    unowned,
-                    priority(&alarm),
-                    msg!(segment_has_no_owner, segment),
-                    effects,
-                );
-            }
+            let alarm = SystemAlarm::NoOwner.id(&segment);
+            self.set_internal_alarm(
+                &alarm,
+                unowned,
+                priority(&alarm),
+                msg!(segment_has_no_owner, segment),
+                effects,
+            );
         }
     }
 
@@ -351,17 +246,16 @@ impl Machine {
         if self.feature_level() >= FeatureLevel::Four {
             without_failover.extend(self.segments_without_standby_path());
         }
-        for alarm in self.alarms.ids_with_prefix("system/no-failover/") {
+        for alarm in self.alarms.ids_of_kind(SystemAlarm::NoFailover) {
             if parts(&alarm).is_none_or(|(_, segment)| !without_failover.contains_key(segment)) {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
             }
         }
         for (segment, no_failover) in without_failover {
-            if let Some(alarm) = id(NO_FAILOVER, segment.as_str()) {
-                let NoFailover { cause, .. } = no_failover;
-                let text = msg!(segment_has_no_failover, segment, cause, no_failover.remedy);
-                self.set_internal_alarm(&alarm, true, priority(&alarm), text, effects);
-            }
+            let alarm = SystemAlarm::NoFailover.id(&segment);
+            let NoFailover { cause, .. } = no_failover;
+            let text = msg!(segment_has_no_failover, segment, cause, no_failover.remedy);
+            self.set_internal_alarm(&alarm, true, priority(&alarm), text, effects);
         }
     }
 
@@ -370,8 +264,7 @@ impl Machine {
     /// active, because segments are briefly unowned when a site starts.
     pub(super) fn mark_unowned_alarms_bad(&mut self, effects: &mut Vec<Effect>) {
         let is_unowned = |segment: &&Name| {
-            let no_owner_alarm =
-                id(NO_OWNER, segment.as_str()).and_then(|alarm| self.alarms.get(&alarm));
+            let no_owner_alarm = self.alarms.get(&SystemAlarm::NoOwner.id(segment));
             self.stored_ownership(segment.as_str()).owner.is_none()
                 && no_owner_alarm.is_some_and(|alarm| alarm.condition.is_active())
         };
@@ -406,7 +299,7 @@ impl Machine {
     }
 
     fn update_quarantine_alarms(&mut self, effects: &mut Vec<Effect>) {
-        for alarm in self.alarms.ids_with_prefix("system/quarantined/") {
+        for alarm in self.alarms.ids_of_kind(SystemAlarm::Quarantined) {
             if parts(&alarm).is_none_or(|(_, device)| !self.quarantined.contains_key(device)) {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
             }
@@ -417,9 +310,8 @@ impl Machine {
             .map(|(device, quarantine)| (device.clone(), quarantine.reason.clone()))
             .collect();
         for (device, reason) in quarantined {
-            if let Some(alarm) = id(QUARANTINED, device.as_str()) {
-                self.set_internal_alarm(&alarm, true, priority(&alarm), reason, effects);
-            }
+            let alarm = SystemAlarm::Quarantined.id(&device);
+            self.set_internal_alarm(&alarm, true, priority(&alarm), reason, effects);
         }
     }
 
@@ -432,13 +324,31 @@ impl Machine {
             return;
         };
         let text = msg!(outcome_unknown, record.tag);
-        if self.alarms.ids_with_prefix("system/outcome-unknown/").len()
-            >= UNKNOWN_OUTCOME_ALARMS_MAX
+        if self.alarms.ids_of_kind(SystemAlarm::OutcomeUnknown).len() >= UNKNOWN_OUTCOME_ALARMS_MAX
         {
             return;
         }
-        if let Some(alarm) = id(OUTCOME_UNKNOWN, &command.to_string()) {
+        if let Some(alarm) = SystemAlarm::OutcomeUnknown.try_id(&command.to_string()) {
             self.set_internal_alarm(&alarm, true, priority(&alarm), text, effects);
+        }
+    }
+
+    /// Returns whether a node may send a `ReportSystem` about an alarm.
+    fn may_report(&self, node: &str, alarm: &AlarmId) -> bool {
+        let Some((kind, subject)) = parts(alarm) else {
+            return false;
+        };
+        if !self.feature_level.has_alarm(kind) {
+            return false;
+        }
+
+        match kind.raised_by() {
+            RaisedBy::Node => subject == node || self.is_publisher_alarm(node, alarm),
+            RaisedBy::Leader if kind == SystemAlarm::VoterReplaced => {
+                self.replaced_voter(alarm).is_some()
+            }
+            RaisedBy::Leader => true,
+            RaisedBy::Machine | RaisedBy::Owner => false,
         }
     }
 
@@ -459,23 +369,7 @@ impl Machine {
         }
         for (alarm, _, text) in &reports {
             check_len("the text", text, MESSAGE_LEN_MAX)?;
-            let may_report = |kind: &str| {
-                NODE_KINDS.contains(&kind)
-                    || (NODE_KINDS_LEVEL_2.contains(&kind)
-                        && self.feature_level >= FeatureLevel::Two)
-                    || (NODE_KINDS_LEVEL_3.contains(&kind)
-                        && self.feature_level >= FeatureLevel::Three)
-                    || (NODE_KINDS_LEVEL_4.contains(&kind)
-                        && self.feature_level >= FeatureLevel::Four)
-            };
-            let is_clock_jump = self.feature_level >= FeatureLevel::Three
-                && parts(alarm) == Some((CLOCK_JUMP, "site"));
-            if !is_clock_jump
-                && !self.is_health_alarm(alarm)
-                && self.replaced_voter(alarm).is_none()
-                && !self.is_publisher_alarm(&name, alarm)
-                && !parts(alarm).is_some_and(|(kind, subject)| may_report(kind) && subject == name)
-            {
+            if !self.may_report(&name, alarm) {
                 return Err(Rejection::new(
                     ErrorCode::BadRequest,
                     msg!(alarm_not_reportable, name, alarm),
@@ -483,7 +377,7 @@ impl Machine {
             }
         }
         for (alarm, active, text) in reports {
-            if self.is_health_alarm(&alarm) {
+            if is_health_alarm(&alarm) {
                 self.report_health(&alarm, active, text, effects);
             } else if active && let Some(voter) = self.replaced_voter(&alarm) {
                 self.record_voter_replacement(&alarm, voter, text, effects);

@@ -4,7 +4,7 @@ use super::{Flood, JournalEntry};
 use crate::Machine;
 use labkeeper_alarm::Alarm;
 use labkeeper_model::site::{Guidance, TagSpec};
-use labkeeper_model::{AlarmId, Name, TagPath};
+use labkeeper_model::{AlarmId, Name, SystemAlarm, TagPath};
 use std::sync::Arc;
 
 impl Machine {
@@ -42,7 +42,7 @@ impl Machine {
     #[must_use]
     pub fn alarm_guidance(&self, id: &AlarmId) -> Option<Guidance> {
         match super::system::parts(id) {
-            Some((super::system::QUARANTINED, device)) => Some(Guidance {
+            Some((SystemAlarm::Quarantined, device)) => Some(Guidance {
                 action: self.quarantine_remedy(device)?,
                 consequence: "The device is not read, and commands to it expire.".to_owned(),
                 ..Guidance::default()

@@ -4,11 +4,8 @@
 use super::{AlarmCommand, system};
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::Effect;
-use crate::{FeatureLevel, LogCommand, Machine};
-use labkeeper_model::{AlarmId, NodeId};
-
-/// The kind of `system/voter-replaced/NODE`.
-pub(super) const VOTER_REPLACED: &str = "voter-replaced";
+use crate::{LogCommand, Machine};
+use labkeeper_model::{AlarmId, NodeId, SystemAlarm};
 
 impl Machine {
     /// Returns the leader's report that the vote of `old` goes to `new`. Returns `None` if the
@@ -23,7 +20,7 @@ impl Machine {
         let session = self.session(leader).filter(|session| session.alive)?.id;
         let (old, new) = (self.node_name(old), self.node_name(new));
         let text = format!("{old} stayed unreachable or far behind, so its vote goes to {new}");
-        let reports = vec![(system::id(VOTER_REPLACED, &old)?, true, text)];
+        let reports = vec![(SystemAlarm::VoterReplaced.try_id(&old)?, true, text)];
         Some(LogCommand::Alarm(AlarmCommand::ReportSystem {
             node: leader,
             session,
@@ -34,8 +31,8 @@ impl Machine {
     /// Returns the name of the member that a `voter-replaced` alarm is about.
     pub(super) fn replaced_voter<'a>(&self, id: &'a AlarmId) -> Option<&'a str> {
         let (kind, name) = system::parts(id)?;
-        (self.feature_level >= FeatureLevel::Four
-            && kind == VOTER_REPLACED
+        (self.feature_level.has_alarm(kind)
+            && kind == SystemAlarm::VoterReplaced
             && self.node_by_name(name).is_some())
         .then_some(name)
     }

@@ -20,7 +20,7 @@ use crate::Machine;
 use crate::audit::AuditEvent;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, check_len};
-use labkeeper_model::{ErrorCode, NodeId, joined, msg, text_arguments};
+use labkeeper_model::{ErrorCode, NodeId, SystemAlarm, joined, msg, text_arguments};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -50,6 +50,12 @@ impl FeatureLevel {
     #[must_use]
     pub const fn number(self) -> u32 {
         self as u32
+    }
+
+    /// Returns whether a kind of system alarm exists at this level.
+    #[must_use]
+    pub fn has_alarm(self, kind: SystemAlarm) -> bool {
+        self.number() >= kind.declaration().level
     }
 
     /// Returns the level with this number; `None` if this version does not support it.

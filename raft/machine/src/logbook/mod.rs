@@ -16,9 +16,8 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len, quoted};
 use crate::{FeatureLevel, Machine, RequestOrigin};
 use labkeeper_model::access::{AccessTarget, Permission};
-use labkeeper_model::site::Priority;
 use labkeeper_model::{
-    AlarmId, CommandId, ErrorCode, LogIndex, Message, Name, Scope, TagPath, Timestamp, msg,
+    CommandId, ErrorCode, LogIndex, Message, Name, Scope, SystemAlarm, TagPath, Timestamp, msg,
 };
 
 /// Maximum length of a note's text, and of its reference to a trend. It is about a page of text, or
@@ -34,8 +33,6 @@ pub const LOGBOOK_ALARM_BYTES: usize = 32 << 20;
 /// The size above which new text is refused. The margin above the alarm lasts a year at 100 notes a
 /// day.
 pub const LOGBOOK_BYTES_MAX: usize = 48 << 20;
-/// The id of the alarm that asks for an export.
-pub const LOGBOOK_ALARM: &str = "system/logbook-full/site";
 /// Maximum length of a subject, which is that of a tag path.
 const SUBJECT_LEN_MAX: usize = crate::audit::TARGET_LEN_MAX;
 
@@ -208,16 +205,16 @@ impl Machine {
                 exported,
             } => self.prune_notes(before_ms, exported, origin),
         }
-        if let Some(alarm) = AlarmId::parse(LOGBOOK_ALARM) {
-            let text = msg!(logbook_almost_full);
-            self.set_internal_alarm(
-                &alarm,
-                self.logbook.bytes() >= LOGBOOK_ALARM_BYTES,
-                Priority::Medium,
-                text,
-                effects,
-            );
-        }
+
+        let alarm = SystemAlarm::LogbookFull.site_id();
+        let text = msg!(logbook_almost_full);
+        self.set_internal_alarm(
+            &alarm,
+            self.logbook.bytes() >= LOGBOOK_ALARM_BYTES,
+            SystemAlarm::LogbookFull.priority(),
+            text,
+            effects,
+        );
         Ok(Reply::Done)
     }
 

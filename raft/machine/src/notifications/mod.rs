@@ -31,7 +31,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, check_len, truncate};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, ErrorCode, Message, Name, Timestamp, msg};
+use labkeeper_model::{AlarmId, ErrorCode, Message, Name, SystemAlarm, Timestamp, msg};
 use std::sync::Arc;
 
 /// The leader's reports on the delivery of notifications. A report about a notification that has
@@ -94,8 +94,6 @@ pub struct Notification {
 pub const CLEARED_PREFIX: &str = "CLEARED";
 /// The transition that marks a test notification.
 pub const TEST_TRANSITION: &str = "TEST";
-/// The priority of the alarm for a route whose deliveries fail.
-const FAILED_PRIORITY: Priority = Priority::High;
 
 impl Machine {
     /// Returns the pending notifications, oldest first.
@@ -382,6 +380,12 @@ impl Machine {
             detail,
             reason: "",
         });
-        self.set_internal_alarm(&alarm, error.is_some(), FAILED_PRIORITY, text, effects);
+        self.set_internal_alarm(
+            &alarm,
+            error.is_some(),
+            SystemAlarm::NotifyFailed.priority(),
+            text,
+            effects,
+        );
     }
 }

@@ -27,12 +27,12 @@ use crate::reply::{Effect, Reply};
 use crate::text::{MESSAGE_LEN_MAX, duration};
 use crate::{CommandKind, FeatureLevel, Machine, RampState, TagCommand};
 use labkeeper_alarm::{Ack, Alarm};
-use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, CommandState, LogIndex, Message, Name, TagPath, Timestamp, msg};
+use labkeeper_model::{
+    AlarmId, CommandState, LogIndex, Message, Name, SystemAlarm, TagPath, Timestamp, msg,
+};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const ALARM: &str = "system/outage/site";
 /// How long a correction of the time can still pause an actor after a restart. It is four times as
 /// long as a node distrusts its clock. Other work needs no such limit, because it ends.
 const ACTOR_CORRECTED_WITHIN: Duration = Duration::from_secs(3_600);
@@ -465,8 +465,10 @@ impl Machine {
         });
         // An earlier acknowledgement does not cover this work, so the alarm gets a new occurrence
         // at the end of the entry.
-        if AlarmId::parse(ALARM)
-            .and_then(|id| self.alarms.records().get(&id))
+        if self
+            .alarms
+            .records()
+            .get(&SystemAlarm::Outage.site_id())
             .is_some_and(|alarm| matches!(alarm.ack, Ack::Acked { .. }))
         {
             self.set_outage_alarm(false, effects);
@@ -527,14 +529,13 @@ impl Machine {
     }
 
     fn set_outage_alarm(&mut self, is_active: bool, effects: &mut Vec<Effect>) {
-        if let Some(alarm) = AlarmId::parse(ALARM) {
-            self.set_internal_alarm(
-                &alarm,
-                is_active,
-                Priority::High,
-                msg!(work_paused),
-                effects,
-            );
-        }
+        let alarm = SystemAlarm::Outage.site_id();
+        self.set_internal_alarm(
+            &alarm,
+            is_active,
+            SystemAlarm::Outage.priority(),
+            msg!(work_paused),
+            effects,
+        );
     }
 }

@@ -4,11 +4,10 @@
 use crate::reply::Effect;
 use crate::runs::is_program;
 use crate::{FeatureLevel, Hold, HoldReason, Machine, ReconcileOutcome};
-use labkeeper_model::site::{Priority, Takeover};
-use labkeeper_model::{AlarmId, CommandState, Epoch, Name, TagPath, Timestamp, msg};
+use labkeeper_model::site::Takeover;
+use labkeeper_model::{CommandState, Epoch, Name, SystemAlarm, TagPath, Timestamp, msg};
 use std::time::Duration;
 
-const ALARM: &str = "system/outage/holds";
 /// An owner reads a device and reports the end of its fault in either order. Both happen within the
 /// time limit of a takeover.
 const RECONCILED_WITHIN: Duration = Duration::from_secs(10);
@@ -91,15 +90,14 @@ impl Machine {
         if effects
             .iter()
             .any(|effect| matches!(effect, Effect::TagChanged { .. } | Effect::SiteChanged))
-            && let Some(alarm) = AlarmId::parse(ALARM)
         {
             let is_active = self.holds.iter().any(|(tag, hold)| {
                 hold.reason == HoldReason::Outage && self.drifts.contains_key(tag)
             });
             self.set_internal_alarm(
-                &alarm,
+                &SystemAlarm::OutageHolds.site_id(),
                 is_active,
-                Priority::High,
+                SystemAlarm::OutageHolds.priority(),
                 msg!(setpoints_held_after_outage),
                 effects,
             );

@@ -5,15 +5,13 @@
 
 use super::{Restore, RestoreState, RowResult};
 use crate::access::{AuthenticatedCaller, Authentication, Credential, Identity};
-use crate::alarms::RESTORE_FAILED;
 use crate::audit::{AuditIdentity, SYSTEM_ACTOR};
 use crate::outage::Work;
 use crate::reply::{Effect, Rejection};
 use crate::text::{MESSAGE_LEN_MAX, REASON_LEN_MAX, truncate};
 use crate::{Machine, Operation, RequestOrigin, SetpointRequest};
 use labkeeper_model::message::Argument;
-use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, CommandId, CommandState, ErrorCode, Message, joined, msg};
+use labkeeper_model::{CommandId, CommandState, ErrorCode, Message, SystemAlarm, joined, msg};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -298,21 +296,19 @@ impl Machine {
             restore.actor,
             message
         );
-        let prefix = format!("system/{RESTORE_FAILED}/");
-        let alarm = AlarmId::parse(&format!("{prefix}{}", restore.request.preset));
+        let kind = SystemAlarm::RestoreFailed;
+        let alarm = kind.id(&restore.request.preset);
         self.end_restore(
             index,
             RestoreState::Failed,
             Some((code, message)),
             (SYSTEM_ACTOR, ""),
         );
-        let stored = self.alarms.ids_with_prefix(&prefix);
-        if let Some(alarm) =
-            alarm.filter(|alarm| stored.len() < FAILURE_ALARMS_MAX || stored.contains(alarm))
-        {
+        let stored = self.alarms.ids_of_kind(kind);
+        if stored.len() < FAILURE_ALARMS_MAX || stored.contains(&alarm) {
             // Each failure is a new occurrence with its own text.
-            self.set_internal_alarm(&alarm, false, Priority::Medium, "", effects);
-            self.set_internal_alarm(&alarm, true, Priority::Medium, text, effects);
+            self.set_internal_alarm(&alarm, false, kind.priority(), "", effects);
+            self.set_internal_alarm(&alarm, true, kind.priority(), text, effects);
         }
     }
 }

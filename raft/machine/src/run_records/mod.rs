@@ -25,8 +25,7 @@ use crate::cluster::time_correction::TimeStep;
 use crate::reply::Effect;
 use crate::text::DETAIL_LEN_MAX;
 use labkeeper_model::access::AccessTarget;
-use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, CommandId, Message, Name, Scope, Timestamp, joined, msg};
+use labkeeper_model::{CommandId, Message, Name, Scope, SystemAlarm, Timestamp, joined, msg};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -40,7 +39,6 @@ const RECORD_OVERHEAD_BYTES: usize = 250;
 /// The share of either limit at which an alarm asks users to delete runs. It leaves a year at the
 /// rate above.
 const ALMOST_FULL_PERCENT: usize = 90;
-const ALMOST_FULL_ALARM: &str = "system/runs-full/site";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RunState {
@@ -337,16 +335,15 @@ impl Machine {
     }
 
     fn update_runs_full_alarm(&mut self, effects: &mut Vec<Effect>) {
-        if let Some(alarm) = AlarmId::parse(ALMOST_FULL_ALARM) {
-            let is_almost_full = self.run_records.is_above(ALMOST_FULL_PERCENT);
-            self.set_internal_alarm(
-                &alarm,
-                is_almost_full,
-                Priority::Medium,
-                msg!(runs_almost_full, ALMOST_FULL_PERCENT),
-                effects,
-            );
-        }
+        let alarm = SystemAlarm::RunsFull.site_id();
+        let is_almost_full = self.run_records.is_above(ALMOST_FULL_PERCENT);
+        self.set_internal_alarm(
+            &alarm,
+            is_almost_full,
+            SystemAlarm::RunsFull.priority(),
+            msg!(runs_almost_full, ALMOST_FULL_PERCENT),
+            effects,
+        );
     }
 
     /// Gives a run its final state, and takes it out of its queue. It does nothing if the run has

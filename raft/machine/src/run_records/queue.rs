@@ -7,7 +7,6 @@
 
 use super::parameters::Parameters;
 use super::{RunRecord, RunState};
-use crate::alarms::RUN_QUEUE;
 use crate::audit::{AuditEvent, AuditIdentity, SYSTEM_ACTOR};
 use crate::commands::admission::AdmissionError;
 use crate::commands::kept::is_undelivered;
@@ -15,8 +14,8 @@ use crate::reply::{Effect, Rejection};
 use crate::runs::{RunEnd, is_program};
 use crate::text::{MESSAGE_LEN_MAX, REASON_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine, ReconcileOutcome, RequestOrigin, Setpoint, SetpointRequest};
-use labkeeper_model::site::{DeviceSpec, Priority};
-use labkeeper_model::{AlarmId, CommandId, ErrorCode, Message, Name, TagPath, Value, msg};
+use labkeeper_model::site::DeviceSpec;
+use labkeeper_model::{CommandId, ErrorCode, Message, Name, SystemAlarm, TagPath, Value, msg};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +29,6 @@ const QUEUE_ALARMS_MAX: usize = 200;
 /// Only a runtime that takes its parameters from the record has this tag. An older one would
 /// silently use the values of its kept tags.
 const RECORD_TAG: &str = "run_record";
-
-fn queue_alarm(program: &Name) -> Option<AlarmId> {
-    AlarmId::parse(&format!("system/{RUN_QUEUE}/{program}"))
-}
 
 impl Machine {
     /// Returns the configuration of a program.
@@ -619,20 +614,24 @@ impl Machine {
 
     pub(super) fn end_pause(&mut self, program: &Name, effects: &mut Vec<Effect>) {
         self.run_records.queue_mut(program).pause = None;
-        if let Some(alarm) = queue_alarm(program) {
-            self.set_internal_alarm(&alarm, false, Priority::Medium, "", effects);
-        }
+        let alarm = SystemAlarm::RunQueue.id(program);
+        self.set_internal_alarm(&alarm, false, SystemAlarm::RunQueue.priority(), "", effects);
     }
 
     /// Raises `system/run-queue/PROGRAM` as a new occurrence with its own text. It clears when it
     /// is acknowledged, or the pause ends.
     fn raise_queue_alarm(&mut self, program: &Name, text: Message, effects: &mut Vec<Effect>) {
-        let stored = self.alarms.ids_with_prefix(&format!("system/{RUN_QUEUE}/"));
-        if let Some(alarm) = queue_alarm(program)
-            .filter(|alarm| stored.len() < QUEUE_ALARMS_MAX || stored.contains(alarm))
-        {
-            self.set_internal_alarm(&alarm, false, Priority::Medium, "", effects);
-            self.set_internal_alarm(&alarm, true, Priority::Medium, text, effects);
+        let alarm = SystemAlarm::RunQueue.id(program);
+        let stored = self.alarms.ids_of_kind(SystemAlarm::RunQueue);
+        if stored.len() < QUEUE_ALARMS_MAX || stored.contains(&alarm) {
+            self.set_internal_alarm(&alarm, false, SystemAlarm::RunQueue.priority(), "", effects);
+            self.set_internal_alarm(
+                &alarm,
+                true,
+                SystemAlarm::RunQueue.priority(),
+                text,
+                effects,
+            );
         }
     }
 

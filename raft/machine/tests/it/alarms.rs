@@ -10,7 +10,9 @@ use labkeeper_machine::{
 use labkeeper_model::site::{
     AlarmKind, AlarmSpec, DeviceSpec, Levels, Register, RouteSpec, SegmentSpec, SiteSpec, TagSpec,
 };
-use labkeeper_model::{AlarmId, Epoch, LeaseTerms, Name, NodeId, SessionId, Timestamp};
+use labkeeper_model::{
+    AlarmId, Epoch, LeaseTerms, Name, NodeId, SessionId, SystemAlarm, Timestamp,
+};
 
 fn name(text: &str) -> Name {
     Name::new(text).expect("a name")
@@ -513,7 +515,7 @@ fn resent_alarm_reports_are_applied_once() {
 
 /// Returns the journal rows of the no-quorum alarm, oldest first.
 fn no_quorum_rows(lab: &Lab) -> Vec<(Transition, String)> {
-    let is_no_quorum = |alarm: &AlarmId| Some(alarm) == Machine::no_quorum_alarm().as_ref();
+    let is_no_quorum = |alarm: &AlarmId| *alarm == SystemAlarm::NoQuorum.site_id();
     let rows = lab
         .machine
         .alarm_journal()

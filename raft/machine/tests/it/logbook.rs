@@ -1,7 +1,7 @@
 //! Tests the logbook: versions, retries, limits, the alarm that asks for an export, and pruning.
 
 use labkeeper_machine::logbook::{
-    LOGBOOK_ALARM, LOGBOOK_ALARM_BYTES, LOGBOOK_BYTES_MAX, Logbook, LogbookOp, NOTE_TEXT_BYTES_MAX,
+    LOGBOOK_ALARM_BYTES, LOGBOOK_BYTES_MAX, Logbook, LogbookOp, NOTE_TEXT_BYTES_MAX,
     NOTE_VERSIONS_MAX, Note, NoteContent, NoteVersion,
 };
 use labkeeper_machine::{
@@ -131,7 +131,7 @@ fn numbers(machine: &Machine) -> Vec<u64> {
 
 fn is_alarm_active(machine: &Machine) -> bool {
     machine
-        .alarm(&AlarmId::parse(LOGBOOK_ALARM).expect("an alarm id"))
+        .alarm(&AlarmId::parse("system/logbook-full/site").expect("an alarm id"))
         .is_some_and(|alarm| alarm.condition.is_active())
 }
 

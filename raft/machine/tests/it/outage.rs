@@ -18,7 +18,7 @@ use labkeeper_model::site::{
 };
 use labkeeper_model::{
     AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, Revision, SessionId,
-    TagPath, Timestamp, Value,
+    SystemAlarm, TagPath, Timestamp, Value,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -1032,7 +1032,7 @@ fn loss_of_quorum_over_several_days_has_dates_at_level_four() {
         lab.restart_after(DAYS_S);
         let alarm = lab
             .machine
-            .alarm(&Machine::no_quorum_alarm().expect("an id"))
+            .alarm(&SystemAlarm::NoQuorum.site_id())
             .expect("an alarm");
         assert!(alarm.text.ends_with(end), "{}", alarm.text);
     }

@@ -1,13 +1,14 @@
 //! The alarms that an owner reports about its devices, the record of a lease loss, and the warning
 //! about a lease that is too short.
 
-use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_machine::{
     AlarmCommand, AlarmOp, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation,
     RequestOrigin,
 };
 use labkeeper_model::site::{DeviceSpec, Register, SegmentSpec, SiteSpec, TagSpec};
-use labkeeper_model::{AlarmId, Epoch, LeaseTerms, Name, NodeId, SessionId, TagPath, Timestamp};
+use labkeeper_model::{
+    AlarmId, Epoch, LeaseTerms, Name, NodeId, SessionId, SystemAlarm, TagPath, Timestamp,
+};
 use std::time::Duration;
 
 const NODE: NodeId = NodeId(1);
@@ -133,7 +134,7 @@ fn report(machine: &mut Machine, segment: &str, epoch: Option<Epoch>, text: &str
         }),
     );
     machine
-        .owner_alarm_text(OwnerAlarm::NotSafe, &name("oven"))
+        .owner_alarm_text(SystemAlarm::NotSafe, &name("oven"))
         .unwrap_or_default()
         .to_owned()
 }
@@ -172,7 +173,7 @@ fn level_three_has_the_timing_warning_but_no_owner_alarms() {
     let mut machine = start(FeatureLevel::Three);
     assert_eq!(report(&mut machine, "hall", None, "on"), "");
     assert_eq!(
-        machine.owner_alarm_change("hall", OwnerAlarm::NotSafe, &name("oven"), Some("on")),
+        machine.owner_alarm_change("hall", SystemAlarm::NotSafe, &name("oven"), Some("on")),
         None
     );
     assert_eq!(

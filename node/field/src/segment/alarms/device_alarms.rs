@@ -11,9 +11,8 @@ use crate::telemetry::readers::evaluated_inputs;
 use crate::telemetry::readings::Readings;
 use labkeeper_detect::{Debounce, Now, SegmentDetectors};
 use labkeeper_machine::Machine;
-use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_model::site::{DeviceSpec, SiteSpec};
-use labkeeper_model::{AlarmId, Moment, Name};
+use labkeeper_model::{AlarmId, Moment, Name, SystemAlarm};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -140,9 +139,9 @@ impl DeviceAlarms {
             });
             segment
                 .owner_alarms
-                .set(OwnerAlarm::SetpointLost, name, lost);
+                .set(SystemAlarm::SetpointLost, name, lost);
             segment.owner_alarms.set(
-                OwnerAlarm::SamplesLost,
+                SystemAlarm::SamplesLost,
                 name,
                 describe_lost_samples(segment, name, now.moment),
             );
@@ -161,7 +160,7 @@ impl DeviceAlarms {
             };
             segment
                 .owner_alarms
-                .set(OwnerAlarm::NotEvaluated, name, text);
+                .set(SystemAlarm::NotEvaluated, name, text);
         }
     }
 }
@@ -209,7 +208,7 @@ pub(super) fn announce_crash(segment: &Segment, site: &SiteSpec) {
         );
         segment
             .owner_alarms
-            .set(OwnerAlarm::NotEvaluated, device, Some(text));
+            .set(SystemAlarm::NotEvaluated, device, Some(text));
     }
 }
 

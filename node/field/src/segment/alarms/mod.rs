@@ -23,9 +23,8 @@ use labkeeper_detect::{PendingReport, Responding, SegmentDetectors};
 use labkeeper_drivers::ValueStatus;
 use labkeeper_drivers::health::HealthState;
 use labkeeper_machine::alarms::AlarmCommand;
-use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_machine::{LogCommand, Reply};
-use labkeeper_model::{LogIndex, Name, TagPath};
+use labkeeper_model::{LogIndex, Name, SystemAlarm, TagPath};
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
 use std::sync::Arc;
@@ -178,7 +177,7 @@ impl AlarmTask {
             {
                 if responding_from_health(stats.health) == Responding::Yes {
                     self.segment.owner_alarms.set(
-                        OwnerAlarm::NotSubscribed,
+                        SystemAlarm::NotSubscribed,
                         &device,
                         missed.map(|reason| format!("{device}: {reason}")),
                     );

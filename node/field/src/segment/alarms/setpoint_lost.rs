@@ -7,9 +7,8 @@ use crate::telemetry::readings::Readings;
 use crate::telemetry::setpoint_loss::VerifiedSetpoint;
 use labkeeper_detect::Debounce;
 use labkeeper_drivers::capabilities;
-use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_model::site::{AlarmKind, DeviceSpec, TagSpec};
-use labkeeper_model::{Moment, Name, Quality, Revision, TagPath, UncertainReason};
+use labkeeper_model::{Moment, Name, Quality, Revision, SystemAlarm, TagPath, UncertainReason};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -50,7 +49,7 @@ impl SetpointCheck {
     ) -> Option<String> {
         let recorded = readings
             .machine
-            .owner_alarm_text(OwnerAlarm::SetpointLost, name);
+            .owner_alarm_text(SystemAlarm::SetpointLost, name);
         let is_inherited = !std::mem::replace(&mut self.has_run, true);
         let mut previous = std::mem::take(&mut self.tags);
         let (mut lost, mut keeps_recorded) = (vec![], false);

@@ -2,6 +2,7 @@
 //! texts that may contain them. The kept fields are an allowlist, so a new field is hidden by
 //! default.
 
+use labkeeper_model::SystemAlarm;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::live_response::Kind;
 
@@ -48,7 +49,7 @@ pub(super) fn readings(readings: Vec<v1::TagReading>) -> Vec<v1::TagReading> {
 /// Checks whether viewers may see an alarm. Alarms that reveal disabled authentication or the
 /// site's tokens are hidden.
 fn is_visible(alarm: &str) -> bool {
-    !alarm.starts_with("system/open/") && !alarm.starts_with("system/token-ends/")
+    SystemAlarm::parse(alarm).is_none_or(|(kind, _)| !kind.declaration().options.is_confidential)
 }
 
 pub(super) fn alarms(alarms: Vec<v1::AlarmStatus>) -> Vec<v1::AlarmStatus> {

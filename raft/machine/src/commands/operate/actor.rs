@@ -7,15 +7,13 @@
 //! - A call that would close a cycle of waiting actors is rejected.
 //! - A lost message raises `system/message-lost/DEVICE`.
 
-use crate::alarms::MESSAGE_LOST;
 use crate::cluster::time_correction::TimeStep;
 use crate::commands::admission::invalid_value_error;
 use crate::reply::Effect;
 use crate::state::{CommandKind, Setpoint, TagCommand};
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::site::Priority;
 use labkeeper_model::{
-    AlarmId, CommandId, CommandState, ErrorCode, Message, Name, Revision, TagPath, Timestamp,
+    CommandId, CommandState, ErrorCode, Message, Name, Revision, SystemAlarm, TagPath, Timestamp,
     Value, msg,
 };
 use std::collections::{BTreeSet, VecDeque};
@@ -242,12 +240,23 @@ impl Machine {
             return;
         };
         let text = msg!(message_lost, record.id, record.actor, record.tag, cause);
-        let Some(alarm) = AlarmId::parse(&format!("system/{MESSAGE_LOST}/{}", record.tag.device()))
-        else {
+        let Some(alarm) = SystemAlarm::MessageLost.try_id(record.tag.device()) else {
             return;
         };
         // Each loss is a new occurrence with its own text.
-        self.set_internal_alarm(&alarm, false, Priority::Medium, "", effects);
-        self.set_internal_alarm(&alarm, true, Priority::Medium, text, effects);
+        self.set_internal_alarm(
+            &alarm,
+            false,
+            SystemAlarm::MessageLost.priority(),
+            "",
+            effects,
+        );
+        self.set_internal_alarm(
+            &alarm,
+            true,
+            SystemAlarm::MessageLost.priority(),
+            text,
+            effects,
+        );
     }
 }

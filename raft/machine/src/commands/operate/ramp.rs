@@ -21,24 +21,19 @@
 //! The owner computes the size and the timing of the steps.
 
 use crate::Machine;
-use crate::alarms::RAMP_FAILED;
 use crate::audit::AuditEvent;
 use crate::cluster::feature_level::FeatureLevel;
 use crate::ownership::reconcile::is_storable;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, Setpoint, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX};
-use labkeeper_model::site::Priority;
 use labkeeper_model::{
-    AlarmId, CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, Revision, TagPath,
-    Timestamp, Value, msg,
+    AlarmId, CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, Revision, SystemAlarm,
+    TagPath, Timestamp, Value, msg,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The start of the id of the alarm about a stalled ramp. The name of the device follows.
-const STALLED_ALARM_PREFIX: &str = "system/ramp-stalled/";
 
 /// A user's operation on a ramp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -191,7 +186,9 @@ impl Machine {
                     | Effect::NodesChanged
             )
         };
-        if self.feature_level() < FeatureLevel::Three || !effects.iter().any(is_relevant) {
+        if !self.feature_level.has_alarm(SystemAlarm::RampStalled)
+            || !effects.iter().any(is_relevant)
+        {
             return;
         }
         // This runs after every command. Usually no tag is held, and then no ramp is visited.
@@ -203,8 +200,7 @@ impl Machine {
         for (tag, ramp) in
             ramps.filter(|(tag, ramp)| ramp.state == RampState::Ramping && self.is_ramp_held(tag))
         {
-            let Some(alarm) = AlarmId::parse(&format!("{STALLED_ALARM_PREFIX}{}", tag.device()))
-            else {
+            let Some(alarm) = SystemAlarm::RampStalled.try_id(tag.device()) else {
                 continue;
             };
             let unit = self
@@ -219,15 +215,27 @@ impl Machine {
         }
         for alarm in self
             .alarms
-            .ids_with_prefix(STALLED_ALARM_PREFIX)
+            .ids_of_kind(SystemAlarm::RampStalled)
             .into_iter()
             .filter(|alarm| !stalled.contains_key(alarm))
         {
-            self.set_internal_alarm(&alarm, false, Priority::High, "", effects);
+            self.set_internal_alarm(
+                &alarm,
+                false,
+                SystemAlarm::RampStalled.priority(),
+                "",
+                effects,
+            );
         }
         for (alarm, ramps) in stalled {
             let text = msg!(ramp_held, Message::join(ramps, msg!(and)));
-            self.set_internal_alarm(&alarm, true, Priority::High, text, effects);
+            self.set_internal_alarm(
+                &alarm,
+                true,
+                SystemAlarm::RampStalled.priority(),
+                text,
+                effects,
+            );
         }
     }
 
@@ -278,13 +286,24 @@ impl Machine {
             text::with_unit(&text::value(target), spec.unit.as_str()),
             cause
         );
-        let Some(alarm) = AlarmId::parse(&format!("system/{RAMP_FAILED}/{}", record.tag.device()))
-        else {
+        let Some(alarm) = SystemAlarm::RampFailed.try_id(record.tag.device()) else {
             return;
         };
         // Each failure is a new occurrence with its own text.
-        self.set_internal_alarm(&alarm, false, Priority::Medium, "", effects);
-        self.set_internal_alarm(&alarm, true, Priority::Medium, text, effects);
+        self.set_internal_alarm(
+            &alarm,
+            false,
+            SystemAlarm::RampFailed.priority(),
+            "",
+            effects,
+        );
+        self.set_internal_alarm(
+            &alarm,
+            true,
+            SystemAlarm::RampFailed.priority(),
+            text,
+            effects,
+        );
     }
 
     /// Returns the ramp of a command.

@@ -3,7 +3,7 @@
 
 use super::Finding;
 use labkeeper_host::VERSION;
-use labkeeper_model::{ErrorCode, LeaseTerms};
+use labkeeper_model::{ErrorCode, LeaseTerms, SystemAlarm};
 use labkeeper_proto::v1::{self, GetClusterStatusResponse as Status, NodeStatus};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -125,7 +125,7 @@ pub(super) fn other_sites(status: &Status, alarms: &[v1::AlarmStatus]) -> Vec<Fi
     let active = alarms.iter().filter(|alarm| alarm.active);
     let raised = active.filter_map(|alarm| {
         Some((
-            alarm.alarm.strip_prefix("system/other-site/")?,
+            alarm.alarm.strip_prefix(&SystemAlarm::OtherSite.prefix())?,
             alarm.text.as_str(),
         ))
     });

@@ -1,0 +1,683 @@
+//! The declaration of every kind of system alarm.
+//!
+//! The comment of a kind is its condition on the reference page, which `make fix` writes. Its links
+//! start in `docs/reference`. Comments, titles and remedies are never stored, so they may be
+//! reworded. The other properties decide results of the state machine: after a release, a change
+//! needs a feature level.
+
+use super::{Declaration, Options, RaisedBy, Subject};
+use crate::site::Priority;
+use std::time::Duration;
+
+/// How long a segment may lack an owner or a standby before that raises an alarm. When a site
+/// starts, its nodes come up within seconds of each other.
+const START_DELAY: Duration = Duration::from_secs(5);
+
+macro_rules! system_alarms {
+    ($(
+        $(#[doc = $condition:literal])+
+        $kind:ident {
+            name: $name:literal,
+            subject: $subject:ident $(($word:literal))?,
+            raised_by: $raised_by:ident,
+            priority: $priority:ident,
+            level: $level:literal,
+            title: $title:literal,
+            remedy: $remedy:literal,
+            $($option:ident: $value:expr,)*
+        }
+    )*) => {
+        /// A kind of system alarm.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum SystemAlarm {
+            $($(#[doc = $condition])+ $kind,)*
+        }
+
+        impl SystemAlarm {
+            /// Every kind, in the order of declaration.
+            pub const ALL: &[Self] = &[$(Self::$kind),*];
+
+            /// Returns all properties of the kind.
+            #[must_use]
+            pub fn declaration(self) -> Declaration {
+                match self {
+                    $(Self::$kind => Declaration {
+                        name: $name,
+                        subject: Subject::$subject $(($word))?,
+                        raised_by: RaisedBy::$raised_by,
+                        priority: Priority::$priority,
+                        level: $level,
+                        title: $title,
+                        remedy: $remedy,
+                        condition: concat!($($condition),+),
+                        options: Options {
+                            $($option: $value,)*
+                            ..Options::default()
+                        },
+                    },)*
+                }
+            }
+        }
+    };
+}
+
+system_alarms! {
+    // An owner sends its reports in this order, so the most urgent kinds come first.
+
+    /// An output that an interlock or a takeover sets to its safe value is [not confirmed
+    /// safe](../concepts/interlocks.md#outputs-that-are-not-safe).
+    NotSafe {
+        name: "not-safe",
+        subject: Device,
+        raised_by: Owner,
+        priority: High,
+        level: 4,
+        title: "An output is not confirmed safe",
+        remedy: "The output may still be on. Check it at the device, and switch it off there if \
+            necessary.",
+    }
+
+    /// The owner's lease is too short for the device's `effect`, so writes are refused.
+    NotWritable {
+        name: "not-writable",
+        subject: Device,
+        raised_by: Owner,
+        priority: High,
+        level: 4,
+        title: "Writes to the device are refused",
+        remedy: "Put a gate before the device, or set a longer `lease` in node.toml.",
+    }
+
+    /// Alarms of the device [cannot be evaluated](../concepts/alarms.md#bad-quality). The text
+    /// names them, with the cause.
+    NotEvaluated {
+        name: "not-evaluated",
+        subject: Device,
+        raised_by: Owner,
+        priority: Low,
+        level: 4,
+        title: "Alarms cannot be evaluated",
+        remedy: "Watch the equipment yourself until the readings return. `labkeeper why TAG` \
+            shows the cause.",
+    }
+
+    /// The device [has lost a verified setpoint](../concepts/commands.md#lost-setpoints). The text
+    /// names the tags.
+    SetpointLost {
+        name: "setpoint-lost",
+        subject: Device,
+        raised_by: Owner,
+        priority: Low,
+        level: 4,
+        title: "The device has lost a setpoint",
+        remedy: "Check the device. Then set the old value again, or set the value that it has \
+            now.",
+    }
+
+    /// The server refuses a monitor, or [pushed
+    /// changes](../concepts/reading.md#changes-between-polls) were lost in the last minute.
+    NotSubscribed {
+        name: "not-subscribed",
+        subject: Device,
+        raised_by: Owner,
+        priority: Medium,
+        level: 4,
+        title: "Changes between polls are missed",
+        remedy: "Raise the server's limits, or let the device send fewer changes.",
+    }
+
+    /// An [integral](../guides/computed-tags.md#integrals) lacks a period, or has lost its history.
+    /// Acknowledging accepts the total.
+    TotalIncomplete {
+        name: "total-incomplete",
+        subject: Device,
+        raised_by: Owner,
+        priority: Medium,
+        level: 4,
+        title: "A total is incomplete",
+        remedy: "Check the gap in the tag's history. Acknowledge the alarm to accept the total.",
+    }
+
+    /// The history has lost [fast changes](../concepts/history.md#fast-changes) of the device in
+    /// the last minute.
+    SamplesLost {
+        name: "samples-lost",
+        subject: Device,
+        raised_by: Owner,
+        priority: Medium,
+        level: 4,
+        title: "The history has lost fast changes",
+        remedy: "Check the gaps with `labkeeper history TAG`. If they recur, let the device send \
+            fewer changes.",
+    }
+
+    // A node reports these about itself.
+
+    /// The node's clock differs from most others by 100 ms more than the round trips can explain.
+    /// Also raised when every log entry for ten seconds shows a difference of a second. On a quiet
+    /// site with a long `renew`, that takes longer.
+    Clock {
+        name: "clock",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 1,
+        title: "The node's clock is wrong",
+        remedy: "Give all nodes the same time service.",
+    }
+
+    /// The node's disk is [nearly full](../guides/troubleshoot.md#systemdisk).
+    Disk {
+        name: "disk",
+        subject: Node,
+        raised_by: Node,
+        priority: High,
+        level: 1,
+        title: "The node's disk needs attention",
+        remedy: "Check the disk, and free some space if it is nearly full.",
+    }
+
+    /// The nodes have [different states](../concepts/failover.md#state-divergence) for the same
+    /// log, and no state has a majority.
+    States {
+        name: "states",
+        subject: Node,
+        raised_by: Node,
+        priority: High,
+        level: 2,
+        title: "The nodes have different states",
+        remedy: "Take a backup from each node. Then rejoin the nodes whose state is wrong.",
+    }
+
+    /// The node records no history, because the disk is [nearly
+    /// full](../guides/troubleshoot.md#the-disk-is-full), fails or hangs.
+    NotRecorded {
+        name: "not-recorded",
+        subject: Node,
+        raised_by: Node,
+        priority: High,
+        level: 2,
+        title: "The node records no history",
+        remedy: "Free some space on the history disk, or repair it.",
+    }
+
+    /// The history is near its disk limit, and does not yet cover its [retention
+    /// period](../concepts/history.md#retention).
+    HistoryRoom {
+        name: "history-room",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 2,
+        title: "The history is near its disk limit",
+        remedy: "Raise `disk` or lower `keep` under [history] in node.toml.",
+    }
+
+    /// The node cannot [publish its tags](../guides/mqtt.md#publish-tags) to an MQTT broker, or
+    /// cannot [serve them over EPICS](../guides/epics-server.md#configure-a-site).
+    NotPublished {
+        name: "not-published",
+        subject: Publisher,
+        raised_by: Node,
+        priority: Medium,
+        level: 2,
+        title: "Tags are not published",
+        remedy: "Check the MQTT broker and its credentials, or `listen.epics` in node.toml.",
+    }
+
+    /// The node's [backup](../guides/backup.md#configure-automatic-backups) is overdue, its backup
+    /// disk hangs, or its [history cannot be
+    /// copied](../guides/history-backup.md#configure-automatic-copies).
+    Backup {
+        name: "backup",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 2,
+        title: "The backup is overdue or incomplete",
+        remedy: "Check that the backup directory is writable and has free space.",
+    }
+
+    /// The node's disk is too slow for the lease.
+    SlowDisk {
+        name: "slow-disk",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 2,
+        title: "The node's disk is too slow",
+        remedy: "Remove other load from the disk, use a faster disk, or set a longer `lease`.",
+    }
+
+    /// Within the last minute, the node met [a restored copy of this site, or the site that this
+    /// one replaced](../guides/backup.md#when-a-restored-site-meets-the-original).
+    OtherSite {
+        name: "other-site",
+        subject: Node,
+        raised_by: Node,
+        priority: High,
+        level: 3,
+        title: "Another copy of this site is running",
+        remedy: "Stop one of the two sites. Then check the values of the devices.",
+    }
+
+    /// Within the last minute, a port reached its connection limit, or no file descriptor was free.
+    Connections {
+        name: "connections",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 3,
+        title: "The node has too many connections",
+        remedy: "Fix the program that leaks connections, or raise the limit of open files.",
+    }
+
+    /// The node's [own TLS certificate](../guides/secure.md#use-your-own-tls-certificate) has
+    /// expired, or expires soon.
+    Certificate {
+        name: "certificate",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 3,
+        title: "The node's certificate needs renewal",
+        remedy: "Replace the files of `http_cert` with a renewed certificate.",
+    }
+
+    /// The node's [copy](../concepts/history.md#copies) of the history is behind.
+    HistoryLag {
+        name: "history-lag",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 4,
+        title: "A copy of the history is behind",
+        remedy: "If the node does not catch up, check its link and its history disk.",
+    }
+
+    /// A segment's history has had too few [copies](../concepts/history.md#copies) for a minute.
+    HistoryCopies {
+        name: "history-copies",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 4,
+        title: "The history has too few copies",
+        remedy: "Start the missing node, add a node, or lower `copies` in node.toml.",
+    }
+
+    /// For ten seconds, the node has received the samples of another node only through a third one.
+    /// The text names both.
+    Link {
+        name: "link",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 4,
+        title: "A link between two nodes is down",
+        remedy: "Check the cables, routes and firewalls between the two nodes.",
+    }
+
+    /// Within the last hour, the node could not read its snapshot file, and has rewritten it from
+    /// memory.
+    SnapshotDamaged {
+        name: "snapshot-damaged",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 4,
+        title: "The node's snapshot was damaged",
+        remedy: "Copy a backup to another machine, and check the node's disk.",
+    }
+
+    /// The look-up of a node's or device's host name is slow, or a known name fails. The text gives
+    /// the name.
+    NameLookup {
+        name: "name-lookup",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 4,
+        title: "A host name cannot be looked up",
+        remedy: "Check the name servers of the node's host.",
+    }
+
+    /// The node's [log output is blocked](../concepts/failover.md#host-services-that-hang).
+    LogOutput {
+        name: "log-output",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 4,
+        title: "The node's log output is blocked",
+        remedy: "Check journald or the container's log driver, or resume the paused terminal.",
+    }
+
+    /// The node cannot write its [audit archive](../guides/audit-archive.md), or the archive has
+    /// had a gap for 30 s.
+    AuditArchive {
+        name: "audit-archive",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 4,
+        title: "The audit archive is incomplete",
+        remedy: "Check the space and the permissions of the data directory before you restart the \
+            node.",
+    }
+
+    /// The audit archive is [near its disk
+    /// budget](../guides/audit-archive.md#set-the-retention-and-the-budget).
+    AuditBudget {
+        name: "audit-budget",
+        subject: Node,
+        raised_by: Node,
+        priority: Medium,
+        level: 4,
+        title: "The audit archive is nearly full",
+        remedy: "Raise `disk` or lower `keep` under [audit] in node.toml.",
+    }
+
+    // The leader reports these.
+
+    /// Most clocks differ from the [site's time](../concepts/time.md) after a jump. No individual
+    /// clock is reported meanwhile.
+    ClockJump {
+        name: "clock-jump",
+        subject: Fixed("site"),
+        raised_by: Leader,
+        priority: High,
+        level: 3,
+        title: "The clocks have jumped",
+        remedy: "Run `labkeeper cluster time`. Then fix the time service, or correct the site's \
+            time.",
+    }
+
+    /// The node runs but [cannot work](../concepts/failover.md#stalled-nodes), for example because
+    /// of a firewall or a hung disk. The text names the cause.
+    NodeStalled {
+        name: "node-stalled",
+        subject: Node,
+        raised_by: Leader,
+        priority: High,
+        level: 3,
+        title: "The node runs but cannot work",
+        remedy: "Run `labkeeper doctor` on a healthy node. Drain the stalled node while you \
+            repair it.",
+    }
+
+    /// No node has controlled the segment for five seconds. The text names the cause.
+    NotControlled {
+        name: "not-controlled",
+        subject: Segment,
+        raised_by: Leader,
+        priority: High,
+        level: 3,
+        title: "No node controls the segment",
+        remedy: "Watch the equipment yourself, because its interlocks and alarms are not \
+            evaluated. Repair a node that reaches it.",
+    }
+
+    /// A [history sink](../guides/history-sinks.md#monitor-a-sink) fails or lags. The text names
+    /// the cause.
+    Sink {
+        name: "sink",
+        subject: Sink,
+        raised_by: Leader,
+        priority: Medium,
+        level: 3,
+        title: "A history sink fails or lags",
+        remedy: "Repair the server, the network or the credentials before the missing samples \
+            expire.",
+    }
+
+    /// The node's vote [goes to another node](../concepts/failover.md#replacement-of-a-dead-voter),
+    /// which the text names.
+    VoterReplaced {
+        name: "voter-replaced",
+        subject: Node,
+        raised_by: Leader,
+        priority: Medium,
+        level: 4,
+        title: "The node has lost its vote",
+        remedy: "Repair or remove the node. Check the result with `labkeeper cluster voters`.",
+        clears_on_ack: true,
+    }
+
+    // The state machine raises these.
+
+    /// The node's lease expired without a renewal. A planned stop does not raise this alarm.
+    NodeLost {
+        name: "node-lost",
+        subject: Node,
+        raised_by: Machine,
+        priority: High,
+        level: 1,
+        title: "The node does not respond",
+        remedy: "Check the machine's power, network and log.",
+    }
+
+    /// For five seconds, no node has been able to own the segment. "Keeper" means owner.
+    NoOwner {
+        name: "no-keeper",
+        subject: Segment,
+        raised_by: Machine,
+        priority: High,
+        level: 1,
+        title: "The segment has no owner",
+        remedy: "Start or undrain a node that reaches the segment. `labkeeper cluster status \
+            --why` shows the cause.",
+        on_delay: START_DELAY,
+    }
+
+    /// For five seconds, several nodes have reached the segment, but at most one has had its
+    /// [Python drivers](../guides/python-drivers.md#install-a-driver-on-every-node), or no standby
+    /// has had a [path to its devices](../concepts/failover.md#path-checks).
+    NoFailover {
+        name: "no-failover",
+        subject: Segment,
+        raised_by: Machine,
+        priority: Medium,
+        level: 3,
+        title: "No other node can take the segment over",
+        remedy: "Check that the other nodes reach the devices and have their Python drivers.",
+        on_delay: START_DELAY,
+    }
+
+    /// Nothing could be committed for more than five seconds. During the outage, each node without
+    /// a quorum shows the alarm locally. It is recorded and sent afterwards, with its start and
+    /// end.
+    NoQuorum {
+        name: "no-quorum",
+        subject: Fixed("site"),
+        raised_by: Machine,
+        priority: High,
+        level: 1,
+        title: "The site lost its quorum",
+        remedy: "Start the missing nodes, or repair the network. Then check the devices.",
+    }
+
+    /// The device's driver failed too often, so its owner [restarts it less
+    /// often](../guides/troubleshoot.md#systemquarantined).
+    Quarantined {
+        name: "quarantined",
+        subject: Device,
+        raised_by: Machine,
+        priority: Medium,
+        level: 1,
+        title: "The device's driver is quarantined",
+        remedy: "Read the failure in `labkeeper tree`, fix its cause, and release the driver.",
+    }
+
+    /// It is unknown whether a command was executed.
+    OutcomeUnknown {
+        name: "outcome-unknown",
+        subject: Command,
+        raised_by: Machine,
+        priority: Medium,
+        level: 1,
+        title: "A command's outcome is unknown",
+        remedy: "Check at the device whether the command was executed.",
+        clears_on_ack: true,
+    }
+
+    /// A node [wrote the device's safe values](../concepts/fencing.md#behaviour-on-lease-loss),
+    /// because it could not renew its lease in time.
+    LeaseLoss {
+        name: "lease-loss",
+        subject: Device,
+        raised_by: Machine,
+        priority: High,
+        level: 4,
+        title: "Safe values were written after a lost lease",
+        remedy: "Check the device and the node's network and disk. Then set the tags again.",
+        clears_on_ack: true,
+    }
+
+    /// A [ramp](../concepts/commands.md#ramps) outside a restore or a program has failed after its
+    /// start.
+    RampFailed {
+        name: "ramp-failed",
+        subject: Device,
+        raised_by: Machine,
+        priority: Medium,
+        level: 4,
+        title: "A ramp has failed",
+        remedy: "The device may be at an intermediate value. Check it, and set the tag again.",
+        clears_on_ack: true,
+    }
+
+    /// A [ramp](../concepts/commands.md#ramps) has stopped because a takeover holds its tag.
+    RampStalled {
+        name: "ramp-stalled",
+        subject: Device,
+        raised_by: Machine,
+        priority: High,
+        level: 3,
+        title: "A ramp has stopped after a takeover",
+        remedy: "Check the device. Then continue with `labkeeper cluster confirm TAG`.",
+    }
+
+    /// A [message](../guides/actors.md#mailbox) to or from an actor has expired or failed.
+    MessageLost {
+        name: "message-lost",
+        subject: Device,
+        raised_by: Machine,
+        priority: Medium,
+        level: 4,
+        title: "An actor's message was not executed",
+        remedy: "Send the message again if it is still needed.",
+        clears_on_ack: true,
+    }
+
+    /// The [restore of a preset](../guides/presets.md#failures) has failed.
+    RestoreFailed {
+        name: "restore-failed",
+        subject: Preset,
+        raised_by: Machine,
+        priority: Medium,
+        level: 3,
+        title: "A preset was not fully restored",
+        remedy: "Remove the cause and restore the preset again, or run `labkeeper preset undo`.",
+        clears_on_ack: true,
+    }
+
+    /// A run could not start, [queued runs wait](../guides/runs.md#when-the-queue-pauses) after a
+    /// failure, or the program was removed with unfinished runs. Resuming the queue clears it.
+    RunQueue {
+        name: "run-queue",
+        subject: Program,
+        raised_by: Machine,
+        priority: Medium,
+        level: 4,
+        title: "Queued runs cannot start",
+        remedy: "Check the devices, remove the cause, and run `labkeeper runs resume PROGRAM`.",
+        clears_on_ack: true,
+    }
+
+    /// A ramp, a restore, a program or an actor's timer is [paused after an
+    /// outage](../guides/power-return.md).
+    Outage {
+        name: "outage",
+        subject: Fixed("site"),
+        raised_by: Machine,
+        priority: High,
+        level: 4,
+        title: "Work is paused after an outage",
+        remedy: "Check the devices. Then resume or end each item that `labkeeper outage` lists.",
+    }
+
+    /// A tag is [held instead of
+    /// reasserted](../guides/power-return.md#confirm-tags-that-are-not-reasserted) after a long
+    /// outage.
+    OutageHolds {
+        name: "outage",
+        subject: Fixed("holds"),
+        raised_by: Machine,
+        priority: High,
+        level: 4,
+        title: "Setpoints are held after an outage",
+        remedy: "Check the devices. Then confirm each held tag with `labkeeper cluster confirm \
+            TAG`.",
+    }
+
+    /// A [notification](../guides/notifications.md#the-alarm-of-a-failing-route) was refused
+    /// permanently, has failed ten times, or was abandoned.
+    NotifyFailed {
+        name: "notify-failed",
+        subject: Route,
+        raised_by: Machine,
+        priority: High,
+        level: 1,
+        title: "Notifications are not delivered",
+        remedy: "Check the route with `labkeeper notify ls`, repair it, and run `labkeeper notify \
+            test`.",
+    }
+
+    /// The [logbook](../guides/logbook.md#free-space) is nearly full, and needs an export.
+    LogbookFull {
+        name: "logbook-full",
+        subject: Fixed("site"),
+        raised_by: Machine,
+        priority: Medium,
+        level: 3,
+        title: "The logbook is nearly full",
+        remedy: "Export and delete old notes with `labkeeper logbook prune`.",
+    }
+
+    /// The run records have reached 90 % of their [limit](../guides/runs.md#limits).
+    RunsFull {
+        name: "runs-full",
+        subject: Fixed("site"),
+        raised_by: Machine,
+        priority: Medium,
+        level: 4,
+        title: "The run records are near their limit",
+        remedy: "Download the runs that you need, and delete old runs.",
+    }
+
+    /// Authentication is disabled, and a node listens on an address other than loopback.
+    Open {
+        name: "open",
+        subject: Fixed("site"),
+        raised_by: Machine,
+        priority: Low,
+        level: 2,
+        title: "The site requires no authentication",
+        remedy: "Enable authentication, or let the nodes listen only on loopback.",
+        is_confidential: true,
+    }
+
+    /// A token [expires soon](../guides/troubleshoot.md#systemtoken-ends). The alarm lasts until
+    /// the token is revoked or expires.
+    TokenEnds {
+        name: "token-ends",
+        subject: Token,
+        raised_by: Machine,
+        priority: Low,
+        level: 2,
+        title: "A token expires soon",
+        remedy: "Create a new token for its program, and revoke the old one.",
+        is_confidential: true,
+    }
+}
