@@ -444,7 +444,13 @@ impl NodeContext {
     }
 
     pub(crate) async fn watchdog(self, ctx: Context) -> Result<(), ChildError> {
-        crate::observe::watchdog::run(self.cluster.runtime(), &self.status.health, ctx).await
+        crate::observe::watchdog::run(
+            self.cluster.runtime(),
+            &self.status.health,
+            self.config.timing.lease,
+            ctx,
+        )
+        .await
     }
 
     pub(crate) async fn audit(self, ctx: Context) -> Result<(), ChildError> {

@@ -352,23 +352,34 @@ fn optional_listen_keys_are_parsed_and_validated() {
     }
 }
 
-#[test]
-fn documented_fast_preset_is_valid_and_reassigns_within_a_second() {
+fn documented_preset(heading: &str) -> crate::timing::Timing {
     let page = std::fs::read_to_string(concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../docs/concepts/failover.md"
     ))
     .expect("the page");
-    let (_, section) = page
-        .split_once("## Fast timing preset")
-        .expect("the page has the section");
+    let (_, section) = page.split_once(heading).expect("the page has the section");
     let (_, block) = section
         .split_once("```toml\n")
         .expect("the section has a TOML block");
     let (preset, _) = block.split_once("```").expect("the block ends");
-    let timing = NodeConfig::parse(&format!("{MINIMAL}{preset}"), "node.toml")
+    NodeConfig::parse(&format!("{MINIMAL}{preset}"), "node.toml")
         .expect("a valid file")
-        .timing;
+        .timing
+}
+
+#[test]
+fn documented_preset_for_shared_hosts_tolerates_pauses_and_slow_syncs() {
+    let timing = documented_preset("## Timing preset for shared and virtual hosts");
+
+    assert!(timing.lease_window() > Duration::from_secs(4) + timing.write_timeout);
+    assert_eq!(timing.slow_disk_warning(Duration::from_millis(750)), None);
+    assert_eq!(timing.terms().expiry_delay().as_millis() / 10, 732);
+}
+
+#[test]
+fn documented_fast_preset_is_valid_and_reassigns_within_a_second() {
+    let timing = documented_preset("## Fast timing preset");
     let ms = Duration::from_millis;
     // tests/sim/src/config.rs simulates these values.
     assert_eq!(
