@@ -197,6 +197,7 @@ impl RunningRecorder {
         std::fs::write(path.join("FORMAT"), "1 bench\n")?;
         let config = labkeeper_recorder::RecorderConfig {
             path,
+            mount_record: None,
             site: "bench".into(),
             retention: RETENTION,
             bytes_max: None,

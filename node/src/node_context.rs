@@ -371,6 +371,7 @@ impl NodeContext {
         } = self.config.history.clone();
         let config = RecorderConfig {
             path: dir,
+            mount_record: Some(self.config.data_dir.join("history-mount")),
             site: CommandId(site).to_string(),
             retention: keep,
             bytes_max: disk,

@@ -255,7 +255,12 @@ fn check_recording(context: &NodeAlarmsContext) -> Option<(bool, String)> {
     let text = format!(
         "history is not being recorded: less than 2 GiB are free on the disk under {dir}, or it cannot be written to"
     );
+    let open_failure = context.recorder.open_error().map(|error| {
+        let text = format!("history is not being recorded: cannot open {dir}: {error}");
+        (true, text)
+    });
     let condition = hung_disk(&HISTORY_DISK, &context.config.history.dir)
+        .or(open_failure)
         .unwrap_or((context.recorder.is_write_failing(), text));
     has_alarm(&context.cluster, SystemAlarm::NotRecorded).then_some(condition)
 }

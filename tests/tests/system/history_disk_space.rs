@@ -9,7 +9,7 @@ use labkeeper_tests::harness::alarms::alarm;
 use labkeeper_tests::harness::history::{
     now_ms, query, query_tags, random_samples, wait_for_agreement,
 };
-use labkeeper_tests::harness::{disk, wait};
+use labkeeper_tests::harness::{cli, disk, wait};
 use labkeeper_tests::{Cluster, Nemesis, Step, timing};
 use std::time::Instant;
 
@@ -65,6 +65,33 @@ async fn node_without_history_space_keeps_control_alarms_and_resumes() -> anyhow
     );
     wait_for_agreement(&cluster, TAG, resized_ms - 60_000, |history| {
         history.gap_reasons().contains(&v1::HistoryGapReason::Disk)
+    })
+    .await?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn history_that_cannot_be_opened_at_the_start_raises_an_alarm() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(1).await?;
+    cluster.nodes[0].stop().await?;
+    let obstacle = cluster.nodes[0].config().with_extension("disk");
+    std::fs::write(&obstacle, "not a directory")?;
+    let dir_key = format!("dir = \"{}/history\"", obstacle.display());
+    cluster.nodes[0].add_to_table("history", &dir_key)?;
+
+    cluster.nodes[0].start().await?;
+    wait_for_alarm(&cluster, 0, "not-recorded").await?;
+
+    let config = cluster.nodes[0].config().display().to_string();
+    let doctor = cli::run("", &["doctor", "--config", &config]).await?;
+    ensure!(doctor.out.contains("is not being recorded"), "{doctor:?}");
+
+    std::fs::remove_file(&obstacle)?;
+    let name = format!("system/not-recorded/{}", cluster.nodes[0].name);
+    wait::until("recording to resume", 2 * wait::SOON, || async {
+        let status = alarm(&cluster.nodes[0].client, &name).await?;
+        ensure!(!status.active, "{status:?}");
+        Ok(())
     })
     .await?;
     cluster.finish()

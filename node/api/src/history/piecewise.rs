@@ -304,6 +304,7 @@ mod tests {
         let stop = CancellationToken::new();
         let config = RecorderConfig {
             path: dir.path().to_owned(),
+            mount_record: None,
             site: "lab".into(),
             retention: Duration::from_secs(90 * 86_400),
             bytes_max: Some(1 << 30),

@@ -29,6 +29,7 @@ mod import_overlap;
 pub mod input;
 mod journal;
 mod missing;
+mod mount;
 mod names;
 mod overload;
 mod placement;

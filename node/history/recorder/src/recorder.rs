@@ -45,6 +45,7 @@ pub struct Recorder {
     pub(crate) files: JournalFiles,
     /// The journal has been replayed into the head.
     pub(crate) is_open: AtomicBool,
+    pub(crate) open_error: Mutex<Option<String>>,
     /// The last write failed.
     pub(crate) is_write_failing: AtomicBool,
     pub(crate) setpoint_cursors: Mutex<SetpointCursors>,
@@ -169,6 +170,12 @@ impl Recorder {
     #[must_use]
     pub fn is_write_failing(&self) -> bool {
         self.is_write_failing.load(Ordering::Relaxed)
+    }
+
+    /// Returns why the history's directory cannot be opened, if the last attempt has failed.
+    #[must_use]
+    pub fn open_error(&self) -> Option<String> {
+        self.open_error.lock().clone()
     }
 
     /// Returns the positions of the streams that other nodes can pull from this node.

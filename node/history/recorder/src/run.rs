@@ -3,6 +3,7 @@
 
 use crate::compactor::{Compactor, Retention};
 use crate::folder;
+use crate::mount;
 use crate::recorder::Recorder;
 use crate::retention::RetentionClock;
 use crate::runs::RunStore;
@@ -46,6 +47,8 @@ const COMPACT_INTERVAL: Duration = Duration::from_secs(5);
 pub struct RecorderConfig {
     /// The history directory.
     pub path: PathBuf,
+    /// A file on another disk that records where the history's disk is mounted.
+    pub mount_record: Option<PathBuf>,
     /// The UUID of the site that the history belongs to.
     pub site: String,
     /// How long samples are kept.
@@ -69,7 +72,8 @@ pub async fn run(
             match open(&recorder, &config).await {
                 Ok(opened) => return opened,
                 Err(error) => {
-                    tracing::warn!(%error, "history is not being recorded: cannot open {}", path.display())
+                    tracing::warn!(%error, "history is not being recorded: cannot open {}", path.display());
+                    *recorder.open_error.lock() = Some(error.to_string());
                 }
             }
             sleep(OPEN_RETRY_INTERVAL).await;
@@ -78,6 +82,8 @@ pub async fn run(
     let Some((writer, files)) = stop.run_until_cancelled(open).await else {
         return Ok(());
     };
+    *recorder.open_error.lock() = None;
+
     let _runs_task = AbortOnDropHandle::new(spawn(open_runs(recorder.clone(), path.join("runs"))));
     let _compactor_task =
         AbortOnDropHandle::new(spawn(run_compactor(recorder.clone(), files, config)));
@@ -158,14 +164,27 @@ async fn open(
 ) -> io::Result<(JournalWriter, [Directory; 2])> {
     let (recorder, config) = (recorder.clone(), config.clone());
     let open = move || {
-        let [journal, samples, hours] =
-            HISTORY_DISK.call(|| folder::open(&config.path, &config.site))?;
+        let [journal, samples, hours] = HISTORY_DISK.call(|| open_folders(&config))?;
         Ok((
             JournalWriter::open(recorder, Box::new(journal), clock::boot(), clock::now())?,
             [samples, hours],
         ))
     };
     spawn_blocking(open).await.map_err(io::Error::other)?
+}
+
+fn open_folders(config: &RecorderConfig) -> io::Result<[Directory; 3]> {
+    let Some(record) = &config.mount_record else {
+        return folder::open(&config.path, &config.site);
+    };
+
+    mount::check(&config.path, record)?;
+    let folders = folder::open(&config.path, &config.site)?;
+
+    if let Err(error) = mount::remember(&config.path, record) {
+        tracing::warn!(%error, "cannot write {}", record.display());
+    }
+    Ok(folders)
 }
 
 /// Opens the folder of runs. Listing a large one must not delay the recording of samples.
