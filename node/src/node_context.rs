@@ -434,14 +434,22 @@ impl NodeContext {
     }
 
     pub(crate) async fn self_check(self, ctx: Context) -> Result<(), ChildError> {
-        labkeeper_field::health::check_node(
+        let measurement = self.status.health.measure_lateness(self.cluster.runtime());
+        let checks = labkeeper_field::health::check_node(
             self.cluster,
             &self.peers,
             &self.status.health,
             self.config.timing.lease,
+            &self.lease_handle,
             ctx,
-        )
-        .await
+        );
+
+        tokio::select! {
+            // The first check after a pause should already know of it.
+            biased;
+            () = measurement => Ok(()),
+            result = checks => result,
+        }
     }
 
     pub(crate) async fn watchdog(self, ctx: Context) -> Result<(), ChildError> {

@@ -3,6 +3,7 @@
 //! There are two tasks. [`check_node`] never reads the replicated state, so it still runs when the
 //! state machine hangs. [`check_site`] reads it, and reports alarms while this node is the leader.
 
+use crate::lease::handle::LeaseHandle;
 use crate::peers::Peers;
 use crate::segment::bus_registry::{self, BusRegistry};
 use crate::segment::context::OwnerContext;
@@ -11,7 +12,8 @@ use labkeeper_machine::LogCommand;
 use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX};
 use labkeeper_model::NodeId;
 use labkeeper_ownership::health::{
-    CHECK_EVERY, Handover, NodeHealth, Peer, PeerMap, Resources, SelfCheck, SiteCheck, less_healthy,
+    CHECK_EVERY, Handover, LATENESS_TIMER, Lateness, NodeHealth, Peer, PeerMap, Resources,
+    SelfCheck, SiteCheck, less_healthy,
 };
 use labkeeper_proto::v1;
 use labkeeper_raft::{Cluster, HealthFindings, Role};
@@ -20,8 +22,9 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep, timeout};
 
 /// How long a report or a leadership transfer may take. A later check repeats it if it is still
 /// needed.
@@ -34,6 +37,7 @@ const OUT_OF_FILES: [i32; 2] = [23, 24];
 pub struct Health {
     local: Mutex<NodeHealth>,
     is_hung: AtomicBool,
+    lateness: Mutex<Lateness>,
     failed_segments: Mutex<Vec<String>>,
 }
 
@@ -44,12 +48,14 @@ impl Health {
         let NodeHealth {
             stall,
             is_blocked,
+            is_starved,
             links,
             failed_segments,
         } = self.local.lock().clone();
         v1::NodeHealth {
             stall: stall.unwrap_or_default(),
             blocked: is_blocked,
+            starved: is_starved,
             links,
             failed_segments,
         }
@@ -59,6 +65,32 @@ impl Health {
     #[must_use]
     pub fn is_hung(&self) -> bool {
         self.is_hung.load(Ordering::Relaxed)
+    }
+
+    /// Whether the node lacks processor time.
+    #[must_use]
+    pub fn is_starved(&self) -> bool {
+        self.local.lock().is_starved
+    }
+
+    /// Returns the longest delay of the node's own timers within the last `period`.
+    #[must_use]
+    pub fn timer_delay_within(&self, period: Duration) -> Duration {
+        self.lateness.lock().longest_within(period)
+    }
+
+    /// Measures the node's timers until the consensus runtime shuts down. Each measurement passes
+    /// through that runtime, because a scheduler can starve its threads and spare others.
+    pub async fn measure_lateness(&self, consensus: Handle) {
+        let mut started = Instant::now();
+
+        while consensus.spawn(async {}).await.is_ok() {
+            sleep(LATENESS_TIMER).await;
+
+            let now = Instant::now();
+            self.lateness.lock().record(now - started);
+            started = now;
+        }
     }
 
     /// Sets the segments whose tasks have failed too often to be restarted.
@@ -77,6 +109,7 @@ pub async fn check_node(
     peers: &Peers,
     health: &Health,
     lease: Duration,
+    lease_handle: &LeaseHandle,
     ctx: Context,
 ) -> Result<(), ChildError> {
     let mut self_check = SelfCheck::new(lease);
@@ -97,12 +130,20 @@ pub async fn check_node(
             .iter()
             .map(|state| (NodeId(state.node_id), peer_from_wire(state, me)))
             .collect();
+        let session = *lease_handle.session().borrow();
+        let lost_time = health.lateness.lock().lost_time();
         let resources = Resources {
+            lost_time,
+            valid_session: session.filter(|session| !lease_handle.remaining_of(*session).is_zero()),
             is_out_of_files: is_out_of_files(),
             is_link_flapping: peers.own_link.lock().check(),
             failed_segments: health.failed_segments.lock().clone(),
         };
         let local_health = self_check.check(cluster.progress(), &others, resources);
+        peers
+            .own_link
+            .lock()
+            .excuse_starvation(local_health.is_starved, &others);
         cluster.set_findings(HealthFindings {
             blocked: local_health
                 .stall
@@ -121,6 +162,12 @@ pub async fn check_node(
         let before = std::mem::replace(&mut *health.local.lock(), local_health.clone());
         if let Some(to) = handover.check(&local_health, &others, &cluster.transfer_candidates()) {
             spawn(transfer(cluster.clone(), to, local_health.clone()));
+        }
+        if local_health.is_starved && !before.is_starved {
+            tracing::info!(
+                ?lost_time,
+                "this node lacks processor time: its timers are late"
+            );
         }
         match local_health.stall {
             stall if stall == before.stall => {}
@@ -238,6 +285,7 @@ fn peer_from_wire(state: &v1::GetNodeStateResponse, me: NodeId) -> Peer {
     let v1::NodeHealth {
         stall,
         blocked,
+        starved,
         links,
         failed_segments,
     } = state.health.clone().unwrap_or_else(derived_health);
@@ -245,6 +293,7 @@ fn peer_from_wire(state: &v1::GetNodeStateResponse, me: NodeId) -> Peer {
         health: NodeHealth {
             stall: (!stall.is_empty()).then_some(stall),
             is_blocked: blocked,
+            is_starved: starved,
             links,
             failed_segments,
         },

@@ -119,7 +119,7 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
             sleep(CHECK_INTERVAL).await;
             let fullest = fullest_disk([data_disk.read().await, history_disk.read().await]);
             *context.status.disk.lock() = fullest.map(|(space, _)| space);
-            let is_slow = syncs.handle(&context.cluster.metrics().take_syncs());
+            let is_slow = syncs.handle(&take_sync_times(&context));
             let hung_backup = hung_disk(&BACKUP_DISK, &context.config.backup.dir);
             let backup_alarm = hung_backup
                 .or_else(|| context.backup_alarm.borrow().clone())
@@ -129,7 +129,11 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                 continue;
             };
             offset_ms = offset_from_peers(&context, offset_ms);
-            let own_clock = check_clock(&context.cluster, &mut clock, offset_ms).await;
+            // A starved node applies entries late, which looks like a clock that is ahead.
+            let can_blame_clock = offset_ms.is_some() || !context.status.health.is_starved();
+            let own_clock = check_clock(&context.cluster, &mut clock, offset_ms)
+                .await
+                .filter(|(is_off, _)| can_blame_clock || !is_off);
             let reports = [
                 clock_jump::site_alarm(&context.cluster),
                 jumps
@@ -411,6 +415,19 @@ async fn check_clock(
             ),
         ),
     })
+}
+
+/// Returns the durations of the syncs since the last check, less the time that the process may have
+/// waited for a processor.
+fn take_sync_times(context: &NodeAlarmsContext) -> Vec<Duration> {
+    let since_last_check = CHECK_INTERVAL + ENTRY_TIMEOUT;
+    let waited = context.status.health.timer_delay_within(since_last_check);
+    let syncs = context.cluster.metrics().take_syncs();
+
+    syncs
+        .iter()
+        .map(|took| took.saturating_sub(waited))
+        .collect()
 }
 
 /// Checks whether a disk is too full.

@@ -141,7 +141,7 @@ impl World {
         let resources = Resources {
             is_out_of_files: self.has_fault(index, HalfAliveKind::NoFiles),
             is_link_flapping,
-            failed_segments: vec![],
+            ..Resources::default()
         };
         let node = &mut self.nodes[index];
         let progress = node.process.storage.progress(node.replica.applied());

@@ -63,14 +63,14 @@ fn status(
 ) -> Option<v1::NodeStatus> {
     let node = machine.nodes().get(&id)?;
     let state_or_default = state.cloned().unwrap_or_default();
-    let own_stall = state
-        .and_then(|state| state.health.as_ref())
-        .filter(|health| !health.stall.is_empty());
+    let health = state.and_then(|state| state.health.as_ref());
+    let own_stall = health.filter(|health| !health.stall.is_empty());
     let stall = own_stall
         .map(|health| format!("{} {}", node.name, health.stall))
         .or_else(|| machine.stall_cause(id).map(str::to_owned));
     Some(v1::NodeStatus {
         stall: stall.unwrap_or_default(),
+        starved: health.is_some_and(|health| health.starved),
         name: node.name.to_string(),
         id: id.0,
         role: role(id, raft, state).into(),

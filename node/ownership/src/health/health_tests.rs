@@ -746,3 +746,88 @@ fn nothing_is_reported_below_feature_level_3() {
     };
     assert_eq!(site.run(40), [""; 0]);
 }
+
+fn after_losing(time_ms: u64, session: u64) -> Resources {
+    Resources {
+        lost_time: Duration::from_millis(time_ms),
+        valid_session: Some(SessionId(session)),
+        ..Resources::default()
+    }
+}
+
+#[test]
+fn starvation_is_a_stall_from_the_loss_of_the_lease_until_it_ends() {
+    let mut check = SelfCheck::new(LEASE);
+    let mut stall = |resources| {
+        check
+            .check(Progress::default(), &PeerMap::new(), resources)
+            .stall
+    };
+    let starved = Some(starvation_fault(LOSES_LEASE));
+
+    assert_eq!(stall(after_losing(5_000, 1)), None, "the lease holds");
+    assert_eq!(stall(after_losing(400, 2)), None, "another cause");
+    assert_eq!(stall(after_losing(2_000, 3)), starved);
+    for _ in 0..100 {
+        assert_eq!(stall(after_losing(400, 3)), starved);
+    }
+    assert_eq!(stall(after_losing(0, 3)), None);
+}
+
+#[test]
+fn starved_node_blames_its_disk_only_if_that_hangs() {
+    let stall_after = |count: usize, progress: Progress| {
+        let mut check = SelfCheck::new(LEASE);
+        let mut health = NodeHealth::default();
+        for _ in 0..count {
+            health = check.check(progress, &PeerMap::new(), after_losing(400, 1));
+        }
+        health.stall.expect("a stall")
+    };
+    let slow = Progress {
+        recent_sync: LEASE,
+        ..Progress::default()
+    };
+    let stuck = Progress {
+        is_syncing: true,
+        ..Progress::default()
+    };
+
+    assert!(stall_after(1, slow).starts_with("lacks processor time"));
+    assert!(stall_after(8, stuck).starts_with("lacks processor time"));
+    assert!(stall_after(18, stuck).starts_with("cannot store the log"));
+}
+
+#[test]
+fn starvation_of_this_node_or_of_all_peers_is_not_a_flapping_link() {
+    let flaps = |is_starved: bool, starved_peers: usize| {
+        let mut peers = PeerMap::from([(NodeId(2), peer(2)), (NodeId(3), peer(2))]);
+        for peer in peers.values_mut().take(starved_peers) {
+            peer.health.is_starved = true;
+        }
+
+        let mut link = OwnLink::default();
+        for _ in 0..3 {
+            link.record_round(&[true, true], true);
+            link.record_round(&[false, false], false);
+            link.excuse_starvation(is_starved, &peers);
+        }
+        link.check()
+    };
+
+    assert!(!flaps(true, 0));
+    assert!(!flaps(false, 2));
+    assert!(flaps(false, 1));
+}
+
+#[test]
+fn leader_names_the_starvation_of_a_node_whose_status_stops_arriving() {
+    let mut site = Site::new(FeatureLevel::Three);
+    site.owner().health.is_starved = true;
+    assert_eq!(site.run(40), [""; 0]);
+
+    site.peers.remove(&NodeId(2));
+
+    let alarms = site.run(9);
+    assert!(alarms[0].starts_with("system/node-stalled/b: b lacks processor time"));
+}

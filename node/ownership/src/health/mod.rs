@@ -14,11 +14,13 @@
 //! does not mistake the freeze for a fault of its disk or its peers.
 
 mod handover;
+mod lateness;
 mod own_link;
 mod self_check;
 mod site_check;
 
 pub use handover::{Handover, less_healthy};
+pub use lateness::{LATENESS_TIMER, Lateness};
 pub use own_link::{OwnLink, RESPONSE_DELAY_MAX};
 pub use self_check::{Resources, SelfCheck};
 pub use site_check::SiteCheck;
@@ -50,6 +52,8 @@ pub struct NodeHealth {
     pub stall: Option<String>,
     /// Whether the fault stops the node from following the log, so that its state is out of date.
     pub is_blocked: bool,
+    /// Whether the node lacks processor time. That alone is not a stall.
+    pub is_starved: bool,
     /// The number of peers with which the node has working calls in both directions. It is 0 while
     /// the node's own link flaps.
     pub links: u32,
@@ -64,6 +68,14 @@ impl NodeHealth {
     fn is_flapping(&self) -> bool {
         self.stall.as_deref() == Some(FLAPPING)
     }
+}
+
+/// The symptom of a starved node whose lease runs out.
+const LOSES_LEASE: &str = "loses its connections and its lease";
+
+/// Returns the fault of a starved node. `symptom` is a clause that follows the node's name.
+fn starvation_fault(symptom: &str) -> String {
+    format!("lacks processor time (its own timers are late), which is probably why it {symptom}")
 }
 
 /// The latest status that a node has sent.

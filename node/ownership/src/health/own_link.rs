@@ -4,7 +4,7 @@
 //! retransmission delays then grow to seconds. Only the affected node sees all of its peers
 //! interrupted at once. Each of the other nodes sees just one peer interrupted.
 
-use super::LINGER;
+use super::{LINGER, PeerMap};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -41,6 +41,17 @@ impl OwnLink {
             }
         }
         self.is_down = is_down && (self.is_down || lost_packets);
+    }
+
+    /// Forgets the recent interruptions if this node, or all of its peers, lack processor time.
+    /// That explains the late responses, and TCP also retransmits when an acknowledgement is late.
+    pub fn excuse_starvation(&mut self, is_starved: bool, peers: &PeerMap) {
+        let are_peers_starved =
+            !peers.is_empty() && peers.values().all(|peer| peer.health.is_starved);
+
+        if is_starved || are_peers_starved {
+            self.ages.clear();
+        }
     }
 
     /// Makes one check, and returns whether the link flaps.

@@ -1,7 +1,8 @@
 //! A node's diagnosis of itself, from its progress and the status of its peers.
 
-use super::{FLAPPING, LINGER, NodeHealth, PeerMap, checks};
-use labkeeper_model::Progress;
+use super::lateness::STARVED_FROM;
+use super::{FLAPPING, LINGER, LOSES_LEASE, NodeHealth, PeerMap, checks, starvation_fault};
+use labkeeper_model::{Progress, SessionId};
 use std::time::Duration;
 
 /// How long a large entry or a snapshot may take to apply. A snapshot of 100 MB takes several
@@ -12,6 +13,11 @@ const LARGE_APPLY_MAX: Duration = Duration::from_secs(60);
 const APPLY_GRACE: Duration = Duration::from_millis(500);
 /// After this many lease durations without progress the node is hung, and only a restart can help.
 const HUNG_AFTER_LEASES: u32 = 3;
+/// The lost time that can explain the loss of a lease. The default lease survives less.
+const LEASE_AT_RISK_FROM: Duration = Duration::from_secs(1);
+/// For how many checks a lost lease can be attributed to starvation. The pause that has caused it
+/// may be measured a moment later.
+const LEASE_LOSS_RECENT: u32 = checks(Duration::from_secs(1));
 
 /// The state of local resources, as measured by the caller.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +28,44 @@ pub struct Resources {
     pub is_link_flapping: bool,
     /// Segments whose tasks have failed too often to be restarted.
     pub failed_segments: Vec<String>,
+    /// The result of [`super::Lateness::lost_time`].
+    pub lost_time: Duration,
+    /// The node's session, while its lease is valid.
+    pub valid_session: Option<SessionId>,
+}
+
+impl Resources {
+    fn is_starved(&self) -> bool {
+        self.lost_time >= STARVED_FROM
+    }
+}
+
+/// Detects that starvation has cost the node its lease. Only the node itself can tell: if all nodes
+/// share the starved host, the leader sees an outage of the whole site.
+#[derive(Clone, Copy, Debug, Default)]
+struct StarvedLease {
+    session: Option<SessionId>,
+    /// For how many more checks the last loss is recent.
+    recent_loss: u32,
+    is_found: bool,
+}
+
+impl StarvedLease {
+    /// The finding lasts as long as the starvation, so that one overload raises one alarm.
+    fn check(&mut self, resources: &Resources) -> bool {
+        self.recent_loss = self.recent_loss.saturating_sub(1);
+        if self.session.is_some() && self.session != resources.valid_session {
+            self.recent_loss = LEASE_LOSS_RECENT;
+        }
+        self.session = resources.valid_session;
+
+        if !resources.is_starved() {
+            self.is_found = false;
+        } else if self.recent_loss > 0 && resources.lost_time >= LEASE_AT_RISK_FROM {
+            self.is_found = true;
+        }
+        self.is_found
+    }
 }
 
 /// Counts the checks for which a position has not advanced although there was work to do.
@@ -50,6 +94,7 @@ pub struct SelfCheck {
     sync: Standstill,
     apply: Standstill,
     receive: Standstill,
+    starved_lease: StarvedLease,
     /// The latest intermittent fault, and for how many more checks it counts.
     intermittent: Option<(String, u32)>,
     is_hung: bool,
@@ -65,6 +110,7 @@ impl SelfCheck {
             sync: fresh,
             apply: fresh,
             receive: fresh,
+            starved_lease: StarvedLease::default(),
             intermittent: None,
             is_hung: false,
         }
@@ -77,7 +123,20 @@ impl SelfCheck {
         peers: &PeerMap,
         resources: Resources,
     ) -> NodeHealth {
-        let blocked = self.blocking_fault(progress, peers);
+        let is_starved = resources.is_starved();
+        let blocked = self.blocking_fault(progress, peers).map(|fault| {
+            // A starved node is slow, but does not stand still for this long while its checks run.
+            if is_starved && !self.is_hung {
+                starvation_fault(fault)
+            } else {
+                fault.to_owned()
+            }
+        });
+        let starved_lease = self
+            .starved_lease
+            .check(&resources)
+            .then(|| starvation_fault(LOSES_LEASE));
+        let flapping = resources.is_link_flapping.then(|| FLAPPING.to_owned());
         let intermittent = self.intermittent_fault(progress, &resources);
         // A link to a flapping peer is not counted, or healthy nodes would outrank each other in
         // turn.
@@ -89,10 +148,8 @@ impl SelfCheck {
             .count();
         NodeHealth {
             is_blocked: blocked.is_some(),
-            stall: blocked
-                .or(resources.is_link_flapping.then_some(FLAPPING))
-                .map(str::to_owned)
-                .or(intermittent),
+            stall: blocked.or(flapping).or(intermittent).or(starved_lease),
+            is_starved,
             links: u32::try_from(links).unwrap_or(u32::MAX),
             failed_segments: resources.failed_segments,
         }
@@ -139,7 +196,10 @@ impl SelfCheck {
     fn intermittent_fault(&mut self, progress: Progress, resources: &Resources) -> Option<String> {
         // An entry waits for up to two syncs, and a renewal waits for the entry of the previous
         // renewal. If each sync takes a quarter of the lease, little of the lease is left.
-        let current_fault = if progress.recent_sync >= self.lease / 4 {
+        let are_syncs_slow = progress.recent_sync >= self.lease / 4;
+        let current_fault = if are_syncs_slow && resources.is_starved() {
+            Some(starvation_fault("is slow to write to its disk"))
+        } else if are_syncs_slow {
             Some(format!(
                 "has a disk that is too slow for its lease: writes take {:?} or more",
                 self.lease / 4

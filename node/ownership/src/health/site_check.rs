@@ -3,7 +3,7 @@
 //! A stalled node may have no session and no way to propose, so the leader reports for it. Every
 //! node runs the check, so a new leader continues with the same timers.
 
-use super::{CHECK_EVERY, FLAPPING, LINGER, PeerMap, checks};
+use super::{CHECK_EVERY, FLAPPING, LINGER, LOSES_LEASE, PeerMap, checks, starvation_fault};
 use labkeeper_machine::alarms::COMMIT_GAP_MAX;
 use labkeeper_machine::{FeatureLevel, Machine, Session};
 use labkeeper_model::{AlarmId, Name, NodeId, SessionId, SystemAlarm};
@@ -23,6 +23,10 @@ const REPORT_WITHIN: u32 = checks(Duration::from_secs(1));
 /// lease, and then opens a new session.
 const SETTLE: u32 = checks(Duration::from_millis(1_500));
 
+/// The fault of a node that has had two outages in a short time.
+const UNSTABLE: &str =
+    "keeps losing its lease: its connection is unstable, or its process stalls or restarts";
+
 /// The recent history of one node.
 #[derive(Clone, Debug, Default)]
 struct NodeHistory {
@@ -38,6 +42,9 @@ struct NodeHistory {
     /// For how many more checks the node counts as flapping if no newer status arrives. A flapping
     /// node's status often does not.
     flapping: u32,
+    /// For how many more checks the node counts as starved. Its symptoms outlast the starvation,
+    /// and its status may not arrive.
+    starved: u32,
     /// The node's fault at the last check, as a sentence, and for how many checks it has had a
     /// fault.
     fault: Option<(String, u32)>,
@@ -89,6 +96,31 @@ impl NodeHistory {
         self.unstable > 0 || (self.outage > 0 && is_in_new_outage)
     }
 
+    /// Returns the fault of a node that reports none itself.
+    fn observed_fault(
+        &self,
+        link_fault: Option<String>,
+        is_observer_starved: bool,
+    ) -> Option<String> {
+        let is_starved = self.starved > 0;
+        let symptom = match link_fault {
+            Some(fault) => fault,
+            None if self.is_unstable() && is_starved => LOSES_LEASE.to_owned(),
+            None if self.is_unstable() => UNSTABLE.to_owned(),
+            None => return (self.flapping > 0).then(|| FLAPPING.to_owned()),
+        };
+
+        if is_starved {
+            Some(starvation_fault(&symptom))
+        } else if is_observer_starved {
+            Some(format!(
+                "{symptom}; the probable cause is that the leader lacks processor time"
+            ))
+        } else {
+            Some(symptom)
+        }
+    }
+
     fn is_renewing(&self) -> bool {
         self.session.is_some_and(|session| {
             session.alive && self.since_renewal <= checks(session.terms.renew)
@@ -131,6 +163,7 @@ impl SiteCheck {
         } else {
             SETTLE
         };
+        let is_observer_starved = peers.get(&me).is_some_and(|own| own.health.is_starved);
         self.nodes.retain(|id, _| machine.nodes().contains_key(id));
         for id in machine.nodes().keys() {
             let node = self.nodes.entry(*id).or_default();
@@ -140,15 +173,20 @@ impl SiteCheck {
                 // fault.
                 node.outage = 0;
             }
-            let unstable =
-                node.is_unstable().then_some("keeps losing its lease: its connection is unstable, or its process stalls or restarts");
+            node.starved = match peers.get(id) {
+                Some(peer) if peer.health.is_starved => LINGER,
+                _ => node.starved.saturating_sub(1),
+            };
             node.flapping = match peers.get(id).map(|peer| &peer.health) {
                 Some(health) if health.is_flapping() => LINGER,
                 Some(health) if !health.is_blocked => 0,
                 _ => node.flapping.saturating_sub(1),
             };
-            let earlier = unstable.or((node.flapping > 0).then_some(FLAPPING));
-            let fault = fault_of(machine, me, *id, peers, callers).or(earlier.map(str::to_owned));
+
+            let own_stall = peers.get(id).and_then(|peer| peer.health.stall.clone());
+            let link_fault = link_fault(machine, me, *id, peers, callers);
+            let fault = own_stall.or_else(|| node.observed_fault(link_fault, is_observer_starved));
+
             // A pause in the calls of a node that keeps its session does not end its alarm. Its
             // segments would return during each pause.
             let is_silent =
@@ -319,9 +357,9 @@ impl SiteCheck {
     }
 }
 
-/// Returns a node's fault as seen from node `me`. A node that neither responds nor makes calls
+/// Returns the fault of a node's link to node `me`. A node that neither responds nor makes calls
 /// counts as lost, and a separate alarm covers that case.
-fn fault_of(
+fn link_fault(
     machine: &Machine,
     me: NodeId,
     id: NodeId,
@@ -337,13 +375,12 @@ fn fault_of(
     // If several peers respond and none of them can call this node, the fault is on this node.
     let others = || peers.iter().filter(|(other, _)| **other != me);
     let is_unreachable = others().count() > 1 && others().all(|(_, other)| !other.reaches_us);
-    let link_fault = if id == me {
+    if id == me {
         is_unreachable.then(|| "accepts no connection from the other nodes".to_owned())
     } else {
         (!is_unreachable && !peer.reaches_us)
             .then(|| format!("cannot open a connection to {observer}"))
-    };
-    peer.health.stall.clone().or(link_fault)
+    }
 }
 
 /// Returns for how many checks a segment's owner has reached no device, if that began recently.

@@ -15,6 +15,9 @@ use serde::Serialize;
 
 /// The remedy for a stalled node.
 pub(crate) const STALL_REMEDY: &str = "check its firewall, its disk and its log; `labkeeper cluster drain` keeps segments off the node meanwhile";
+/// The remedy for a node that lacks processor time.
+pub(crate) const STARVATION_REMEDY: &str =
+    "move other load off its host, or use the manual's timing preset for shared and virtual hosts";
 
 /// Check whether a node is ready to accept commands
 ///
@@ -90,7 +93,12 @@ fn not_ready_reason(
         }
         Ok(status) if !own_stall(&status).is_empty() => {
             let mut failure = not_ready(ErrorCode::NoLeader, own_stall(&status));
-            failure.error.remedy = STALL_REMEDY.to_owned();
+            let remedy = if is_starved(&status) {
+                STARVATION_REMEDY
+            } else {
+                STALL_REMEDY
+            };
+            failure.error.remedy = remedy.to_owned();
             failure
         }
         Ok(status) if status.leader.is_empty() => {
@@ -107,6 +115,14 @@ pub(crate) fn own_stall(status: &v1::GetClusterStatusResponse) -> &str {
         .iter()
         .find(|node| node.name == status.answered_by)
         .map_or("", |node| &node.stall)
+}
+
+/// Returns whether the responding node lacks processor time.
+pub(crate) fn is_starved(status: &v1::GetClusterStatusResponse) -> bool {
+    status
+        .nodes
+        .iter()
+        .any(|node| node.name == status.answered_by && node.starved)
 }
 
 #[cfg(test)]

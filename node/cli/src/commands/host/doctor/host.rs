@@ -25,7 +25,8 @@ const TIME_SERVICES: [&str; 5] = [
 const DISK_TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Checks the address, the clock and the disk. The disk speed of a stalled node is not measured,
-/// because a process that writes to a hung disk cannot even exit.
+/// because a process that writes to a hung disk cannot even exit. A starved node counts as stalled,
+/// because the result would blame its disk.
 pub(super) fn findings(config: &NodeConfig, is_stalled: bool) -> Vec<Finding> {
     // Before the first start, the data directory does not exist. Use its nearest existing ancestor.
     let dir = config

@@ -10,7 +10,7 @@ use crate::client::local_node;
 use crate::commands::cluster::access::authentication::{
     NO_USERS, NO_USERS_REMEDY, is_closed_without_users,
 };
-use crate::commands::cluster::status;
+use crate::commands::cluster::{health, status};
 use crate::commands::tags::alarms;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, row};
@@ -109,9 +109,9 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), CliError> {
     let status = status::fetch(&client).await;
     findings.extend(host::findings(
         &config,
-        status
-            .as_ref()
-            .is_ok_and(|status| !crate::commands::cluster::health::own_stall(status).is_empty()),
+        status.as_ref().is_ok_and(|status| {
+            !health::own_stall(status).is_empty() || health::is_starved(status)
+        }),
     ));
     match status {
         Ok(status) if status.answered_by == config.name.as_str() => {

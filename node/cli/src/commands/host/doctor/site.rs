@@ -2,6 +2,7 @@
 //! This module does no I/O.
 
 use super::Finding;
+use crate::commands::cluster::health::{STALL_REMEDY, STARVATION_REMEDY};
 use labkeeper_host::VERSION;
 use labkeeper_model::{ErrorCode, LeaseTerms, SystemAlarm};
 use labkeeper_proto::v1::{self, GetClusterStatusResponse as Status, NodeStatus};
@@ -182,12 +183,25 @@ fn members(status: &Status) -> Vec<Finding> {
 }
 
 fn stall(node: &NodeStatus) -> Option<Finding> {
+    if node.starved && node.stall.is_empty() {
+        let text = format!(
+            "{} lacks processor time: its own timers are late",
+            node.name
+        );
+        return Some(Finding::warning("progress", text, STARVATION_REMEDY));
+    }
+
+    let remedy = if node.starved {
+        STARVATION_REMEDY
+    } else {
+        STALL_REMEDY
+    };
     (!node.stall.is_empty()).then(|| {
         Finding::fault(
             "progress",
             ErrorCode::NodeUnreachable,
             node.stall.clone(),
-            crate::commands::cluster::health::STALL_REMEDY,
+            remedy,
         )
     })
 }
@@ -467,6 +481,10 @@ mod tests {
             (
                 problems_after(|status| status.nodes[1].stall = "b cannot apply".into()),
                 "fault: b cannot apply; check its firewall",
+            ),
+            (
+                problems_after(|status| status.nodes[1].starved = true),
+                "warning: b lacks processor time: its own timers are late; move other load",
             ),
             (
                 problems_after(|status| status.leader.clear()),
