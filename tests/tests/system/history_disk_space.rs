@@ -76,13 +76,13 @@ async fn history_that_cannot_be_opened_at_the_start_raises_an_alarm() -> anyhow:
     cluster.nodes[0].stop().await?;
     let obstacle = cluster.nodes[0].config().with_extension("disk");
     std::fs::write(&obstacle, "not a directory")?;
-    let dir_key = format!("dir = \"{}/history\"", obstacle.display());
-    cluster.nodes[0].add_to_table("history", &dir_key)?;
+    let config = cluster.nodes[0].config().display().to_string();
+    let table = format!("\n[history]\ndir = \"{}/history\"", obstacle.display());
+    std::fs::write(&config, std::fs::read_to_string(&config)? + &table)?;
 
     cluster.nodes[0].start().await?;
     wait_for_alarm(&cluster, 0, "not-recorded").await?;
 
-    let config = cluster.nodes[0].config().display().to_string();
     let doctor = cli::run("", &["doctor", "--config", &config]).await?;
     ensure!(doctor.out.contains("is not being recorded"), "{doctor:?}");
 

@@ -20,7 +20,9 @@ pub(crate) fn check(dir: &Path, record: &Path) -> io::Result<()> {
     }
 
     let expected = Path::new(expected);
-    if mount_point(expected).is_ok_and(|found| found == expected) {
+    let is_mounted = mount_point(expected).is_ok_and(|found| found == expected);
+    // A disk that also held the record cannot be missing. Its files were moved.
+    if is_mounted || record.starts_with(expected) {
         return Ok(());
     }
 

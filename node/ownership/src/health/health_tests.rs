@@ -831,3 +831,63 @@ fn leader_names_the_starvation_of_a_node_whose_status_stops_arriving() {
     let alarms = site.run(9);
     assert!(alarms[0].starts_with("system/node-stalled/b: b lacks processor time"));
 }
+
+const FIVE_MINUTES: usize = checks(Duration::from_secs(300)) as usize;
+
+fn site_after_planned_stop(level: FeatureLevel) -> Site {
+    let mut site = Site::new(level);
+    let session = site.machine.sessions()[&NodeId(2)].id;
+    site.apply(LogCommand::EndSession {
+        node: NodeId(2),
+        session,
+    });
+    site.peers.remove(&NodeId(2));
+    site.callers.clear();
+    site
+}
+
+#[test]
+fn node_that_stays_off_has_an_alarm_until_it_returns() {
+    let mut site = site_after_planned_stop(FeatureLevel::Five);
+    let alarm = ["system/node-off/b: b has been out of service for over 5 minutes"];
+    assert_eq!(
+        site.run_with_renewals(FIVE_MINUTES - 1, &[NodeId(1)]),
+        [""; 0]
+    );
+    assert_eq!(site.run_with_renewals(1, &[NodeId(1)]), alarm);
+
+    // The leader restarts.
+    site.check = SiteCheck::default();
+    assert_eq!(site.run_with_renewals(1, &[NodeId(1)]), alarm);
+
+    site.open(NodeId(2));
+    assert_eq!(site.run(1), [""; 0]);
+}
+
+#[test]
+fn time_without_a_quorum_does_not_count_as_a_nodes_absence() {
+    let mut site = site_after_planned_stop(FeatureLevel::Five);
+    for _ in 0..FIVE_MINUTES {
+        site.check
+            .check(&site.machine, NodeId(1), None, &site.peers, &site.callers);
+    }
+
+    assert_eq!(site.run_with_renewals(1, &[NodeId(1)]), [""; 0]);
+}
+
+#[test]
+fn absence_is_not_reported_below_level_5_or_for_a_lost_node() {
+    let mut site = site_after_planned_stop(FeatureLevel::Four);
+    assert_eq!(site.run_with_renewals(FIVE_MINUTES, &[NodeId(1)]), [""; 0]);
+
+    let mut site = Site::new(FeatureLevel::Five);
+    let session = site.machine.sessions()[&NodeId(2)].id;
+    site.apply(LogCommand::ExpireSession {
+        node: NodeId(2),
+        session,
+        seq: 0,
+    });
+
+    let alarms = site.run_with_renewals(FIVE_MINUTES, &[NodeId(1)]);
+    assert_eq!(alarms, ["system/node-lost/b: b is not responding"]);
+}

@@ -13,6 +13,7 @@
 //! Time is counted in checks, one every [`CHECK_EVERY`]. A frozen process makes no checks, so it
 //! does not mistake the freeze for a fault of its disk or its peers.
 
+mod absence;
 mod handover;
 mod lateness;
 mod own_link;

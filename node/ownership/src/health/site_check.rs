@@ -3,6 +3,7 @@
 //! A stalled node may have no session and no way to propose, so the leader reports for it. Every
 //! node runs the check, so a new leader continues with the same timers.
 
+use super::absence::Absences;
 use super::{CHECK_EVERY, FLAPPING, LINGER, LOSES_LEASE, PeerMap, checks, starvation_fault};
 use labkeeper_machine::alarms::COMMIT_GAP_MAX;
 use labkeeper_machine::{FeatureLevel, Machine, Session};
@@ -132,6 +133,7 @@ impl NodeHistory {
 #[derive(Clone, Debug, Default)]
 pub struct SiteCheck {
     nodes: BTreeMap<NodeId, NodeHistory>,
+    absences: Absences,
     /// For how many checks each segment has been uncontrolled.
     uncontrolled: BTreeMap<Name, u32>,
     /// This node's session at the last check, and whether it has ever had one.
@@ -211,6 +213,7 @@ impl SiteCheck {
                 )
             });
         }
+        self.absences.check(machine, session.is_some());
         self.update_segment_timers(machine, peers);
     }
 
@@ -236,7 +239,9 @@ impl SiteCheck {
                 let text = format!("{segment} is not controlled: {cause}");
                 (SystemAlarm::NotControlled.id(segment), text)
             });
-        machine.health_alarm_changes(stalled.chain(uncontrolled).collect())
+        let absent = self.absences.alarms(machine);
+
+        machine.health_alarm_changes(stalled.chain(uncontrolled).chain(absent).collect())
     }
 
     /// Returns how long a segment has been uncontrolled, if its alarm is overdue. The quorum is

@@ -189,7 +189,7 @@ system_alarms! {
         remedy: "Take a backup from each node. Then rejoin the nodes whose state is wrong.",
     }
 
-    /// The node records no history, because the disk is [nearly
+    /// The node records no history, because the disk is missing, [nearly
     /// full](../guides/troubleshoot.md#the-disk-is-full), fails or hangs.
     NotRecorded {
         name: "not-recorded",
@@ -198,7 +198,7 @@ system_alarms! {
         priority: High,
         level: 2,
         title: "The node records no history",
-        remedy: "Free some space on the history disk, or repair it.",
+        remedy: "Check that the history disk is mounted, is writable and has free space.",
     }
 
     /// The history is near its disk limit, and does not yet cover its [retention
@@ -391,6 +391,18 @@ system_alarms! {
         title: "The clocks have jumped",
         remedy: "Run `labkeeper cluster time`. Then fix the time service, or correct the site's \
             time.",
+    }
+
+    /// The node was shut down, and has stayed off for five minutes.
+    NodeOff {
+        name: "node-off",
+        subject: Node,
+        raised_by: Leader,
+        priority: High,
+        level: 5,
+        title: "The node is still switched off",
+        remedy: "Start the node, because the site may not survive another failure. If it will \
+            not return, remove it with `labkeeper cluster leave`.",
     }
 
     /// The node runs but [cannot work](../concepts/failover.md#stalled-nodes), for example because

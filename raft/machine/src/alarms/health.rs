@@ -40,7 +40,11 @@ impl Machine {
         active: BTreeMap<AlarmId, String>,
     ) -> Vec<(AlarmId, bool, String)> {
         self.alarm_changes(
-            &[SystemAlarm::NodeStalled, SystemAlarm::NotControlled],
+            &[
+                SystemAlarm::NodeStalled,
+                SystemAlarm::NodeOff,
+                SystemAlarm::NotControlled,
+            ],
             active,
         )
     }

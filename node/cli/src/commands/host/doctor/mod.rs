@@ -124,6 +124,7 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), CliError> {
                 &status,
                 labkeeper_host::clock::host_time().as_millis(),
             ));
+            findings.extend(listed.alarms.iter().filter_map(site::lost_service));
             if status.initialised && is_closed_without_users(&client).await {
                 findings.push(Finding::warning("users", NO_USERS, NO_USERS_REMEDY));
             }

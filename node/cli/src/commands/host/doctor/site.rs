@@ -145,6 +145,29 @@ pub(super) fn other_sites(status: &Status, alarms: &[v1::AlarmStatus]) -> Vec<Fi
         .collect()
 }
 
+/// Reports the active alarm of a node that stays off or records no history.
+pub(super) fn lost_service(alarm: &v1::AlarmStatus) -> Option<Finding> {
+    if !alarm.active {
+        return None;
+    }
+
+    let (kind, node) = SystemAlarm::parse(&alarm.alarm)?;
+    let remedy = kind.declaration().remedy;
+    match kind {
+        SystemAlarm::NodeOff => Some(Finding::warning("members", &alarm.text, remedy)),
+        SystemAlarm::NotRecorded => {
+            let text = format!("{node}: {}", alarm.text);
+            Some(Finding::fault(
+                "history",
+                ErrorCode::DataDirUnusable,
+                text,
+                remedy,
+            ))
+        }
+        _ => None,
+    }
+}
+
 fn is_reachable(node: &NodeStatus) -> bool {
     node.role() != v1::NodeRole::Unreachable
 }
@@ -584,6 +607,23 @@ mod tests {
         );
         assert_eq!(timing_with([(1500, true), (500, true)]), Some(mixed));
         assert_eq!(timing_with([(500, false), (500, false)]), None);
+    }
+
+    #[test]
+    fn node_that_stays_off_or_records_nothing_is_reported() {
+        let verdict = |id: &str, active| {
+            let alarm = v1::AlarmStatus {
+                alarm: id.into(),
+                active,
+                ..Default::default()
+            };
+            lost_service(&alarm).map(|finding| finding.verdict)
+        };
+
+        assert_eq!(verdict("system/node-off/b", true), Some("warning"));
+        assert_eq!(verdict("system/not-recorded/b", true), Some("fault"));
+        assert_eq!(verdict("system/not-recorded/b", false), None);
+        assert_eq!(verdict("system/clock/b", true), None);
     }
 
     #[test]
