@@ -22,7 +22,7 @@ use crate::history::series_filter::SeriesFilter;
 use crate::tags::Tags;
 use futures::{StreamExt as _, stream};
 use labkeeper_field::telemetry::history_sync::positions_from_wire;
-use labkeeper_history::gap::{Gap, GapReason};
+use labkeeper_history::gap::{Gap, GapDetail, GapReason};
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::series::{Series, has_setpoint};
 use labkeeper_history::trend::{self, HOUR_MS};
@@ -555,10 +555,8 @@ fn mark_as_elsewhere(gap: &mut Gap) {
         gap.reason,
         GapReason::Expired | GapReason::NoOwner | GapReason::Lost
     ) {
-        (gap.reason, gap.detail) = (
-            GapReason::NotHere,
-            "no node with a complete copy of this segment has responded".to_owned(),
-        );
+        gap.reason = GapReason::NotHere;
+        gap.detail = GapDetail::text("no node with a complete copy of this segment has responded");
     }
 }
 
@@ -566,10 +564,8 @@ fn mark_as_elsewhere(gap: &mut Gap) {
 /// period.
 fn mark_as_unread(gap: &mut Gap) {
     if gap.reason == GapReason::Expired {
-        (gap.reason, gap.detail) = (
-            GapReason::Disk,
-            "this node has not been able to read its history yet".to_owned(),
-        );
+        gap.reason = GapReason::Disk;
+        gap.detail = GapDetail::text("this node has not been able to read its history yet");
     }
 }
 
@@ -597,7 +593,7 @@ mod tests {
             from_ms: 0,
             to_ms: 1,
             reason: GapReason::Expired,
-            detail: String::new(),
+            detail: GapDetail::None,
         };
         mark_as_unread(&mut gap);
         assert_eq!(gap.reason, GapReason::Disk);

@@ -182,7 +182,7 @@ fn append_piece(total: &mut QueryResult, piece: QueryResult, (from_ms, until_ms)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_history::gap::{Gap, GapReason};
+    use labkeeper_history::gap::{Gap, GapDetail, GapReason};
     use labkeeper_history::import::ImportBatch;
     use labkeeper_history::query::SampleRun;
     use labkeeper_history::record::{TagHeader, TagSample};
@@ -211,7 +211,7 @@ mod tests {
             from_ms: i64::from(minutes.end) * 60_000,
             to_ms,
             reason: GapReason::NoOwner,
-            detail: String::new(),
+            detail: GapDetail::None,
         };
         QueryResult {
             runs: vec![SampleRun {

@@ -61,7 +61,7 @@ pub(super) fn fill(window: &mut SlidingWindow, history: &QueryResult, unit: &str
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_history::gap::{Gap, GapReason};
+    use labkeeper_history::gap::{Gap, GapDetail, GapReason};
     use labkeeper_history::query::SampleRun;
     use labkeeper_history::rows::Rows;
     use labkeeper_history::stored_value::StoredValue;
@@ -82,7 +82,7 @@ mod tests {
             from_ms: gap_from * 1_000,
             to_ms: 200_000,
             reason: GapReason::NoOwner,
-            detail: String::new(),
+            detail: GapDetail::None,
         };
         let history = QueryResult {
             runs: vec![SampleRun {

@@ -4,9 +4,6 @@
 use labkeeper_proto::v1;
 use std::fmt;
 
-/// The end of the detail of a gap in which one tag has lost samples.
-pub(crate) const OF_ONE_TAG: &str = "samples of this tag";
-
 /// Why a period has no samples.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GapReason {
@@ -120,6 +117,30 @@ impl From<v1::HistoryGapReason> for GapReason {
     }
 }
 
+/// What is known about a gap besides its reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GapDetail {
+    None,
+    /// Only the queried tag has lost samples. Holds their number, or 0 if that is not known.
+    TagSamples(u64),
+    /// This node has the missing data.
+    AtNode(String),
+    /// An explanation for users.
+    Text(String),
+}
+
+impl GapDetail {
+    /// Returns the detail for an explanation that may be empty.
+    #[must_use]
+    pub fn text(text: &str) -> Self {
+        if text.is_empty() {
+            Self::None
+        } else {
+            Self::Text(text.to_owned())
+        }
+    }
+}
+
 /// A period without samples.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
@@ -128,8 +149,7 @@ pub struct Gap {
     /// End, exclusive: UTC, milliseconds.
     pub to_ms: i64,
     pub reason: GapReason,
-    /// Additional human-readable information. May be empty.
-    pub detail: String,
+    pub detail: GapDetail,
 }
 
 impl Gap {
@@ -137,17 +157,20 @@ impl Gap {
     /// that were kept.
     #[must_use]
     pub fn is_loss_of_one_tag(&self) -> bool {
-        self.detail.ends_with(OF_ONE_TAG)
+        matches!(self.detail, GapDetail::TagSamples(_))
     }
 }
 
 impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.reason.describe())?;
-        if self.detail.is_empty() {
-            Ok(())
-        } else {
-            write!(f, ": {}", self.detail)
+
+        match &self.detail {
+            GapDetail::TagSamples(0) => f.write_str(": an unknown number of samples of this tag"),
+            GapDetail::TagSamples(count) => write!(f, ": {count} samples of this tag"),
+            GapDetail::AtNode(node) => write!(f, ": from {node}"),
+            GapDetail::Text(text) => write!(f, ": {text}"),
+            GapDetail::None => Ok(()),
         }
     }
 }
@@ -200,7 +223,7 @@ mod tests {
             from_ms,
             to_ms,
             reason,
-            detail: String::new(),
+            detail: GapDetail::None,
         };
         let gaps = vec![
             gap(50, 60, GapReason::Disk),
@@ -212,5 +235,21 @@ mod tests {
             normalize_gaps(gaps, 5, 80),
             [gap(5, 20, GapReason::NoOwner), gap(50, 60, GapReason::Disk)]
         );
+    }
+
+    #[test]
+    fn scope_of_a_gap_does_not_depend_on_its_text() {
+        let gap = |detail| Gap {
+            from_ms: 0,
+            to_ms: 1,
+            reason: GapReason::Overload,
+            detail,
+        };
+        let of_tag = gap(GapDetail::TagSamples(7));
+        let of_segment = gap(GapDetail::text("7 samples of this tag"));
+
+        assert_eq!(of_tag.to_string(), of_segment.to_string());
+        assert!(of_tag.is_loss_of_one_tag());
+        assert!(!of_segment.is_loss_of_one_tag());
     }
 }

@@ -64,7 +64,7 @@ pub fn is_vacant(measured: &QueryResult, all: &QueryResult, period_ms: Range<i64
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gap::Gap;
+    use crate::gap::{Gap, GapDetail};
     use crate::query::SampleRun;
     use crate::rows::Rollup;
     use crate::stored_value::StoredValue;
@@ -91,7 +91,7 @@ mod tests {
             from_ms,
             to_ms: from_ms + 10,
             reason,
-            detail: String::new(),
+            detail: GapDetail::None,
         };
         QueryResult {
             runs: vec![SampleRun {

@@ -6,7 +6,7 @@
 //!   imported         x x x x x x
 //! ```
 
-use crate::gap::{Gap, GapReason};
+use crate::gap::{Gap, GapDetail, GapReason};
 use crate::query::{SampleRun, TagPart, TagPiece};
 use crate::rows::{Rollup, Rows};
 use crate::span::ChunkSpan;
@@ -71,7 +71,7 @@ fn fill_gaps(gaps: Vec<Gap>, span: &ChunkSpan) -> Vec<Gap> {
                     matches!(gap.reason, GapReason::Expired | GapReason::Lost)
                         && loss.reason != GapReason::Expired;
                 let (reason, detail) = if use_imported_reason {
-                    (loss.reason, String::new())
+                    (loss.reason, GapDetail::None)
                 } else {
                     (gap.reason, gap.detail.clone())
                 };

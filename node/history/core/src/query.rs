@@ -9,7 +9,7 @@
 //! record on. A partitioned owner keeps recording for a while, and its samples must not mix with
 //! those of its successor. Imported samples are overlaid on top of all recorded ones.
 
-use crate::gap::{Gap, GapReason, OF_ONE_TAG, normalize_gaps};
+use crate::gap::{Gap, GapDetail, GapReason, normalize_gaps};
 use crate::head::Chunk;
 use crate::overlay;
 use crate::record::{ChunkHeader, Loss, READ_ONLY_CAUSE};
@@ -220,7 +220,7 @@ fn assemble(
                 from_ms: chunk.span.from_ms,
                 to_ms: end_ms(chunk.span),
                 reason: GapReason::NotRecorded,
-                detail: String::new(),
+                detail: GapDetail::None,
             });
         }
     }
@@ -305,13 +305,12 @@ fn end_of_blocks(chunks: &[ChunkInfo<'_>], end_ms: i64) -> i64 {
 /// Converts a loss that a chunk recorded into a gap.
 fn gap_from_loss(loss: &Loss, cause: &str) -> Gap {
     let detail = match loss.reason {
-        GapReason::NoOwner if cause == READ_ONLY_CAUSE => cause.to_owned(),
-        _ if loss.tag.is_some() && loss.samples == 0 => {
-            format!("an unknown number of {OF_ONE_TAG}")
+        GapReason::NoOwner if cause == READ_ONLY_CAUSE => GapDetail::text(cause),
+        _ if loss.tag.is_some() => GapDetail::TagSamples(loss.samples),
+        _ if loss.samples > 0 => {
+            GapDetail::Text(format!("{} samples of the segment", loss.samples))
         }
-        _ if loss.tag.is_some() => format!("{} {OF_ONE_TAG}", loss.samples),
-        _ if loss.samples > 0 => format!("{} samples of the segment", loss.samples),
-        _ => String::new(),
+        _ => GapDetail::None,
     };
     Gap {
         from_ms: loss.from_ms,
@@ -337,14 +336,14 @@ fn gap_before(
         })
     };
     let Some((previous, end_ms)) = previous else {
-        return gap(i64::MIN, (GapReason::Expired, String::new()));
+        return gap(i64::MIN, (GapReason::Expired, GapDetail::None));
     };
     // The missing records are attributed to the node that recorded the next chunk.
     let missing = || {
         if context.peers_may_have_more {
-            (GapReason::NotHere, format!("from {}", chunk.node))
+            (GapReason::NotHere, GapDetail::AtNode(chunk.node.to_owned()))
         } else {
-            (GapReason::Lost, String::new())
+            (GapReason::Lost, GapDetail::None)
         }
     };
     // An owner that could not write skips record numbers and records the loss itself.
@@ -370,7 +369,10 @@ fn gap_before(
         .range(previous.epoch..chunk.span.epoch)
         .next()
     {
-        Some((_, node)) => gap(end_ms, (GapReason::NotHere, format!("from {node}"))),
+        Some((_, node)) => gap(
+            end_ms,
+            (GapReason::NotHere, GapDetail::AtNode(node.clone())),
+        ),
         // A stream starts at record 0, so earlier records existed. The exception is an owner whose
         // disk was full from the start.
         None if chunk.span.first > 0
@@ -379,7 +381,7 @@ fn gap_before(
         {
             gap(end_ms, missing())
         }
-        None => gap(end_ms, (GapReason::NoOwner, chunk.cause.to_owned())),
+        None => gap(end_ms, (GapReason::NoOwner, GapDetail::text(chunk.cause))),
     }
 }
 
@@ -391,7 +393,7 @@ fn trailing_gap(last: Option<(&ChunkSpan, i64)>, context: &QueryContext) -> Opti
             from_ms: i64::MIN,
             to_ms: context.now_ms,
             reason: GapReason::Expired,
-            detail: String::new(),
+            detail: GapDetail::None,
         });
     };
     let gap = |reason, detail| {
@@ -404,18 +406,15 @@ fn trailing_gap(last: Option<(&ChunkSpan, i64)>, context: &QueryContext) -> Opti
     };
     let peer_ahead = context.peers_ahead.range(last.epoch..).next();
     match peer_ahead {
-        None if context.owner.is_empty() => gap(GapReason::NoOwner, String::new()),
+        None if context.owner.is_empty() => gap(GapReason::NoOwner, GapDetail::None),
         None if context.epoch != last.epoch => gap(
             GapReason::NoOwner,
-            format!("{} is taking it over", context.owner),
+            GapDetail::Text(format!("{} is taking it over", context.owner)),
         ),
         _ if context.now_ms - end_ms <= SILENCE_MS_MAX => None,
         peer_ahead => gap(
             GapReason::NotHere,
-            format!(
-                "from {}",
-                peer_ahead.map_or(&context.owner, |(_, node)| node)
-            ),
+            GapDetail::AtNode(peer_ahead.map_or(&context.owner, |(_, node)| node).clone()),
         ),
     }
 }

@@ -102,7 +102,7 @@ fn convert(run: &mut SampleRun, factor: f64, unit: &str, kind: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gap::GapReason;
+    use crate::gap::{GapDetail, GapReason};
     use crate::rows::Rows;
     use crate::stored_value::StoredValue;
     use labkeeper_model::{Quality, Value};
@@ -119,7 +119,7 @@ mod tests {
             from_ms: gap.0,
             to_ms: gap.1,
             reason: gap.2,
-            detail: String::new(),
+            detail: GapDetail::None,
         }];
         QueryResult {
             runs: vec![SampleRun {

@@ -5,7 +5,7 @@
 //! all of its tags. The contents are therefore split by day, and tags are grouped by their gaps.
 
 use crate::files::{DAY_MS, day_of};
-use crate::gap::{Gap, GapReason, normalize_gaps};
+use crate::gap::{Gap, GapDetail, GapReason, normalize_gaps};
 use crate::overlay::subtract_range;
 use crate::query::{QueryResult, SampleRun};
 use crate::record::Loss;
@@ -217,7 +217,7 @@ fn gaps_of_tag(result: &QueryResult, is_setpoint: bool) -> Vec<Gap> {
         gaps.extend(filled.fold(
             vec![Gap {
                 reason,
-                detail: String::new(),
+                detail: GapDetail::None,
                 ..*gap
             }],
             subtract_range,

@@ -17,7 +17,7 @@ fn gap(from: i64, to: i64, reason: GapReason) -> Gap {
         from_ms: at(from),
         to_ms: at(to),
         reason,
-        detail: String::new(),
+        detail: GapDetail::None,
     }
 }
 

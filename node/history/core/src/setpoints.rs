@@ -137,7 +137,7 @@ pub(crate) fn remove_repetitions(rows: &mut Rows, gaps: &[Gap]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gap::GapReason;
+    use crate::gap::{GapDetail, GapReason};
     use labkeeper_model::{Quality, Value};
 
     fn stored_value(value: i64) -> StoredValue {
@@ -229,7 +229,7 @@ mod tests {
             from_ms: 5,
             to_ms: 8,
             reason: GapReason::Lost,
-            detail: String::new(),
+            detail: GapDetail::None,
         };
         remove_repetitions(&mut rows, &[gap]);
         assert_eq!(

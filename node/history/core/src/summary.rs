@@ -126,7 +126,7 @@ pub fn messages(tag: &str, summaries: Vec<Summary>) -> Vec<v1::TagHistory> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gap::GapReason;
+    use crate::gap::{GapDetail, GapReason};
     use crate::query::SampleRun;
     use crate::stored_value::StoredValue;
     use crate::trend::{HOUR_MS, roll_up};
@@ -182,7 +182,7 @@ mod tests {
             from_ms: 1_000,
             to_ms: 5_000,
             reason: GapReason::NoOwner,
-            detail: String::new(),
+            detail: GapDetail::None,
         }];
         assert_figures(
             &summarize(

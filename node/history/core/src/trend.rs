@@ -231,7 +231,7 @@ impl Trend {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gap::GapReason;
+    use crate::gap::{GapDetail, GapReason};
     use crate::stored_value::StoredValue;
     use labkeeper_model::{BadReason, Quality, Value};
 
@@ -279,7 +279,7 @@ mod tests {
             from_ms: 1_500,
             to_ms: 4_500,
             reason: GapReason::NoOwner,
-            detail: String::new(),
+            detail: GapDetail::None,
         };
         let trend = trend(&rows(&[(0, 1.0), (4_600, 3.0)]), &[gap], 0, 6_000, 1_000);
         assert_eq!(trend.time_ms, [0, 1_000, 4_000, 5_000]);
@@ -331,7 +331,7 @@ mod tests {
             from_ms: 90_000_000,
             to_ms: 97_000_000,
             reason: GapReason::NoOwner,
-            detail: String::new(),
+            detail: GapDetail::None,
         };
         let gaps = [gap];
         let expected = trend(&rows, &gaps, 0, to_ms, DAY_MS);

@@ -252,7 +252,7 @@ pub fn rows(message: &v1::TagHistory) -> Option<Vec<Row<'_>>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gap::GapReason;
+    use crate::gap::{GapDetail, GapReason};
     use crate::stored_value::StoredValue;
     use crate::trend::{HOUR_MS, roll_up};
     use labkeeper_model::{BadReason, Value};
@@ -279,7 +279,7 @@ mod tests {
             from_ms: 1,
             to_ms: 2,
             reason: GapReason::Disk,
-            detail: String::new(),
+            detail: GapDetail::None,
         }];
         let result = QueryResult {
             runs: vec![sample_run(ROWS_MAX + 5, |row| Value::F64(row as f64))],

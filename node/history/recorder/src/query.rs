@@ -2,7 +2,7 @@
 
 use crate::recorder::Recorder;
 use labkeeper_history::files::{FileName, Tier, day_of};
-use labkeeper_history::gap::{Gap, GapReason};
+use labkeeper_history::gap::GapDetail;
 use labkeeper_history::head::Chunk;
 use labkeeper_history::import::import_segment;
 use labkeeper_history::query::{
@@ -261,15 +261,14 @@ impl Recorder {
             }(parts, from_ms, to_ms, context);
             // Data that this node recorded and then lost will come from some other node, so the gap
             // must not name this node as the source.
-            let names_this_node = |gap: &&mut Gap| {
-                gap.reason == GapReason::NotHere
-                    && gap.detail.strip_prefix("from ") == self.node_name.get().map(String::as_str)
-            };
-            result
-                .gaps
-                .iter_mut()
-                .filter(names_this_node)
-                .for_each(|gap| gap.detail.clear());
+            for gap in &mut result.gaps {
+                if let GapDetail::AtNode(node) = &gap.detail
+                    && self.node_name.get() == Some(node)
+                {
+                    gap.detail = GapDetail::None;
+                }
+            }
+
             if result.runs.iter().map(|run| run.rows.len()).sum::<usize>() > options.rows_max {
                 return Err(TooManyRows);
             }
