@@ -466,6 +466,8 @@ pub enum ActionReply {
     Returned(String, Vec<(Name, Value)>),
     /// The action has started and has ended without a result. Holds the reason.
     Interrupted(String),
+    /// The action has started, and a deadlock has ended it. Holds the cycle of calls.
+    Deadlocked(String),
 }
 
 /// How far a write is known to have been delivered.

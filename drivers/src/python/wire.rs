@@ -144,6 +144,9 @@ impl From<pb::from_driver::ActionReply> for ActionReply {
                     ),
                 }
             }
+            Some(State::Interrupted(_)) if !reply.deadlock.is_empty() => {
+                Self::Deadlocked(reply.deadlock)
+            }
             Some(State::Interrupted(reason)) => Self::Interrupted(reason),
             None => Self::Interrupted("the driver process sent an unexpected response".to_owned()),
         }

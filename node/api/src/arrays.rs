@@ -194,8 +194,8 @@ fn look_up(
     let own_id = tags.cluster.identity().map(|identity| identity.node_id);
     tags.with_readings(|machine, readings| {
         let Some((device, tag)) = machine.site().tag(path) else {
-            return Err(ApiError::new(
-                ErrorCode::UnknownTag,
+            return Err(ApiError::unknown_tag(
+                path.as_str(),
                 format!("{path} is not a tag of this site"),
             ));
         };

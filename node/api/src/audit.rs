@@ -6,6 +6,7 @@
 
 use crate::auth::{Caller, caller};
 use crate::error::ApiError;
+use crate::message_fields;
 use crate::watch::parts::PART_BYTES_MAX;
 use labkeeper_audit::file::{Header, target_filter};
 use labkeeper_audit::{Block, Part, View};
@@ -321,6 +322,7 @@ fn to_wire(entry: &AuditEntry) -> v1::AuditEntry {
             entry.detail.to_string()
         },
         detail,
+        owner_change: message_fields::owner_change(&entry.detail),
         reason: entry.reason.clone(),
         before: entry.before.clone(),
         after: entry.after.clone(),

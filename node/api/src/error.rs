@@ -1,11 +1,16 @@
 //! The error type of the client API, and the table that maps its codes to gRPC and HTTP statuses.
 
-use labkeeper_model::ErrorCode;
+use labkeeper_model::message::catalog;
+use labkeeper_model::{ErrorCode, legacy_text};
 use labkeeper_proto::v1;
 use std::collections::HashMap;
 use std::fmt;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
+
+/// The longest name that an error repeats in its gRPC headers. A tag's path has at most 194 bytes,
+/// so a much longer name is not a typing mistake.
+const UNKNOWN_TAG_BYTES_MAX: usize = 256;
 
 /// An error returned to a client. The code determines the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,6 +18,8 @@ pub struct ApiError {
     pub code: ErrorCode,
     /// Describes the failure and its place.
     pub message: String,
+    /// The requested name, if the site has no such tag. Clients suggest a similar one.
+    unknown_tag: Option<Box<str>>,
 }
 
 impl ApiError {
@@ -20,6 +27,15 @@ impl ApiError {
         Self {
             code,
             message: message.into(),
+            unknown_tag: None,
+        }
+    }
+
+    /// Creates the error for a name that is not a tag of the site.
+    pub fn unknown_tag(name: &str, message: impl Into<String>) -> Self {
+        Self {
+            unknown_tag: (name.len() <= UNKNOWN_TAG_BYTES_MAX).then(|| name.into()),
+            ..Self::new(ErrorCode::UnknownTag, message)
         }
     }
 
@@ -188,14 +204,16 @@ impl From<ApiError> for Status {
                 .unwrap_or(0);
             error.message.replace_range(end.., "...");
         }
-        let details = ErrorDetails::with_error_info(
-            error.code.to_string(),
-            "labkeeper",
-            HashMap::from([
-                ("remedy".to_owned(), error.code.remedy().to_owned()),
-                ("name".to_owned(), error.code.name().to_owned()),
-            ]),
-        );
+
+        let mut metadata = HashMap::from([
+            ("remedy".to_owned(), error.code.remedy().to_owned()),
+            ("name".to_owned(), error.code.name().to_owned()),
+        ]);
+        if let Some(tag) = error.unknown_tag {
+            metadata.insert("tag".to_owned(), tag.into());
+        }
+
+        let details = ErrorDetails::with_error_info(error.code.to_string(), "labkeeper", metadata);
         Self::with_error_details(statuses(error.code).0, error.message, details)
     }
 }
@@ -204,18 +222,29 @@ impl From<Status> for ApiError {
     /// Recovers the code and the message from another node's status.
     fn from(status: Status) -> Self {
         let info = status.get_details_error_info();
-        let number = info.and_then(|info| info.reason.strip_prefix("LAB")?.parse().ok());
-        Self::new(
-            number
-                .and_then(ErrorCode::from_number)
-                .unwrap_or(ErrorCode::NodeUnreachable),
-            status.message(),
-        )
+        let number = info
+            .as_ref()
+            .and_then(|info| info.reason.strip_prefix("LAB")?.parse().ok());
+        let code = number
+            .and_then(ErrorCode::from_number)
+            .unwrap_or(ErrorCode::NodeUnreachable);
+        let tag = info.and_then(|mut info| info.metadata.remove("tag"));
+
+        Self {
+            unknown_tag: tag.map(Into::into),
+            ..Self::new(code, status.message())
+        }
     }
 }
 
 impl From<labkeeper_machine::reply::Rejection> for ApiError {
     fn from(rejection: labkeeper_machine::reply::Rejection) -> Self {
+        if rejection.code == ErrorCode::UnknownTag
+            && let Some([tag]) = legacy_text::arguments(&rejection.message, &catalog::unknown_tag)
+        {
+            return Self::unknown_tag(&tag, rejection.message);
+        }
+
         Self::new(rejection.code, rejection.message)
     }
 }
@@ -244,6 +273,20 @@ mod tests {
         assert_eq!(
             ApiError::from(Status::unavailable("tcp")),
             ApiError::new(ErrorCode::NodeUnreachable, "tcp")
+        );
+    }
+
+    #[test]
+    fn grpc_status_names_an_unknown_tag() {
+        let error = ApiError::unknown_tag("a/b/c", "any wording");
+        let status = Status::from(error.clone());
+
+        let info = status.get_details_error_info().expect("error info");
+        assert_eq!(info.metadata["tag"], "a/b/c");
+        assert_eq!(ApiError::from(status), error);
+        assert_eq!(
+            ApiError::unknown_tag(&"x".repeat(20_000), "").unknown_tag,
+            None
         );
     }
 }

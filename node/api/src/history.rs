@@ -268,8 +268,8 @@ impl History {
                 } else {
                     "is not a tag of this site"
                 };
-                return Err(ApiError::new(
-                    ErrorCode::UnknownTag,
+                return Err(ApiError::unknown_tag(
+                    literal.tag.as_str(),
                     format!("{} {problem}, and nothing was recorded", literal.tag),
                 ));
             }

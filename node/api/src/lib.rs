@@ -38,6 +38,7 @@ pub mod keys;
 pub mod logbook;
 pub mod measure;
 mod measure_access;
+mod message_fields;
 pub mod metrics;
 pub mod notifications;
 pub mod oidc;

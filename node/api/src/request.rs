@@ -52,7 +52,7 @@ pub fn id(text: &str) -> Result<CommandId, ApiError> {
 /// Fails if the path is malformed.
 pub fn tag(text: &str) -> Result<TagPath, ApiError> {
     TagPath::parse(text)
-        .map_err(|error| ApiError::new(ErrorCode::UnknownTag, format!("tag: {text:?}: {error}")))
+        .map_err(|error| ApiError::unknown_tag(text, format!("tag: {text:?}: {error}")))
 }
 
 fn deadline(unix_ms: i64, now: Timestamp) -> Timestamp {

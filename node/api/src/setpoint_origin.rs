@@ -5,8 +5,9 @@ use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_machine::Machine;
 use labkeeper_machine::commands::explain::{Explanation, Impact};
 use labkeeper_machine::state::{Setpoint, TagCommand};
+use labkeeper_model::message::catalog;
 use labkeeper_model::site::TagSpec;
-use labkeeper_model::{ErrorCode, TagPath, Timestamp, Value};
+use labkeeper_model::{ErrorCode, TagPath, Timestamp, Value, legacy_text};
 use labkeeper_proto::v1;
 
 /// Returns when a setpoint was set. Below feature level 3 the time is known only while its command
@@ -86,16 +87,12 @@ pub(crate) fn explanation(machine: &Machine, tag: &TagPath) -> Option<Explanatio
 pub(crate) fn command_error(machine: &Machine, command: &TagCommand) -> Option<v1::Error> {
     let stored = command.error.as_ref()?;
     let mut error = v1::Error::from(stored);
-    let is_current = |setpoint: &Setpoint| {
-        stored
-            .1
-            .worded(labkeeper_model::message::Wording::Pinned)
-            .contains(&format!(" revision {},", setpoint.revision))
-    };
-    if stored.0 == ErrorCode::RevisionConflict
-        && machine
-            .setpoint(&command.tag)
-            .is_some_and(|setpoint| is_current(setpoint))
+    let (code, message) = stored;
+
+    if *code == ErrorCode::RevisionConflict
+        && let Some([_, revision, _]) = legacy_text::arguments(message, &catalog::revision_conflict)
+        && let Some(setpoint) = machine.setpoint(&command.tag)
+        && revision.parse::<u64>() == Ok(setpoint.revision.0)
         && let Some(origin) = describe(machine, &command.tag)
     {
         error.message = format!("{}: {origin}", error.message);

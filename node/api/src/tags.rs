@@ -80,8 +80,8 @@ pub(crate) fn check_named_tags_exist(
             .binary_search_by(|reading| reading.tag.cmp(text))
             .is_err()
         {
-            return Err(ApiError::new(
-                ErrorCode::UnknownTag,
+            return Err(ApiError::unknown_tag(
+                text,
                 format!("{text} is not a tag of this site"),
             ));
         }

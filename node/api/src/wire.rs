@@ -2,7 +2,7 @@
 //! `labkeeper_proto::convert`.
 
 use crate::error::ApiError;
-use crate::setpoint_origin;
+use crate::{message_fields, setpoint_origin};
 use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_field::telemetry::setpoint_loss::VerifiedSetpoint;
 use labkeeper_keys::KeyError;
@@ -221,6 +221,7 @@ pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
         revision: record.revision.0,
         state: v1::CommandState::from(state).into(),
         error: setpoint_origin::command_error(machine, record),
+        failure: record.error.as_ref().map(message_fields::command_failure),
         log_index: record.log_index,
         actor: record.actor.clone(),
         reason: record.reason.clone(),

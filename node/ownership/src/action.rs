@@ -42,7 +42,7 @@ use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::site::Verify;
 use labkeeper_model::{
-    CommandId, CommandState, Epoch, ErrorCode, Quality, Sample, Timestamp, Value,
+    CommandId, CommandState, Epoch, ErrorCode, Message, Quality, Sample, Timestamp, Value, msg,
 };
 use std::time::Duration;
 
@@ -85,6 +85,8 @@ pub enum CallEnd {
     Stopped(String),
     /// It ended early for this reason. A counter cannot show how much of it was executed.
     Interrupted(String),
+    /// It ended early, because it was part of this cycle of calls.
+    Deadlocked(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -278,6 +280,11 @@ impl ActionJob {
                     format!("stopped by {user} after it had started"),
                 )),
             ),
+            CallEnd::Deadlocked(cycle) => {
+                let error = (ErrorCode::OutcomeUnknown, msg!(action_deadlocked, cycle));
+                self.report(CommandState::Unknown, now, Some(error));
+                Next::End
+            }
             CallEnd::Interrupted(reason) => self.end(
                 CommandState::Unknown,
                 now,
@@ -458,12 +465,13 @@ impl ActionJob {
         if is_still_waiting(until, now, verify_timeout(&self.settings)) {
             return Next::Verify(self.verify_pause());
         }
-        let message = format!("wanted {}, got {actual}", self.wanted);
-        self.end(
+        let message = msg!(readback_differs, "", self.wanted, actual);
+        self.report(
             CommandState::VerifyFailed,
             now,
             Some((ErrorCode::VerifyFailed, message)),
-        )
+        );
+        Next::End
     }
 
     fn verify_pause(&self) -> Duration {
@@ -509,11 +517,17 @@ impl ActionJob {
         time: Timestamp,
         error: Option<(ErrorCode, String)>,
     ) -> Next {
+        let error = error.map(|(code, text)| (code, text.into()));
         self.report(state, time, error);
         Next::End
     }
 
-    fn report(&mut self, state: CommandState, time: Timestamp, error: Option<(ErrorCode, String)>) {
+    fn report(
+        &mut self,
+        state: CommandState,
+        time: Timestamp,
+        error: Option<(ErrorCode, Message)>,
+    ) {
         self.reports.push(CommandReport {
             id: self.id,
             epoch: self.epoch,

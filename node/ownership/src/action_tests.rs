@@ -102,6 +102,11 @@ fn end_of_a_method_is_reported_without_reading_the_counter() {
             CommandState::Written,
             "[1]",
         ),
+        (
+            CallEnd::Deadlocked("a -> hall/a/take".into()),
+            CommandState::Unknown,
+            "",
+        ),
         (CallEnd::Stopped("ann".into()), CommandState::Cancelled, ""),
         (
             CallEnd::Interrupted("too slow".into()),

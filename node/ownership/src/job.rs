@@ -32,7 +32,8 @@ use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::site::{TagSpec, Verify};
 use labkeeper_model::{
-    CommandId, CommandState, Epoch, ErrorCode, Quality, Sample, Timestamp, UncertainReason, Value,
+    CommandId, CommandState, Epoch, ErrorCode, Message, Quality, Sample, Timestamp,
+    UncertainReason, Value, msg,
 };
 use std::time::Duration;
 
@@ -424,17 +425,17 @@ impl SetpointJob {
     }
 
     fn verify_failed(&mut self, actual: &str, now: Timestamp) -> Next {
-        // Clients take the reading from the end of the message.
         let cause = self
             .objection()
             .map(|objection| format!("{objection}: "))
             .unwrap_or_default();
-        let message = format!("{cause}wanted {}, got {actual}", self.wanted);
-        self.end(
+        let message = msg!(readback_differs, cause, self.wanted, actual);
+        self.report(
             CommandState::VerifyFailed,
             now,
             Some((ErrorCode::VerifyFailed, message)),
-        )
+        );
+        Next::End
     }
 
     fn write_or_give_up(&mut self, now: Timestamp, pause: Duration) -> Next {
@@ -485,11 +486,17 @@ impl SetpointJob {
         time: Timestamp,
         error: Option<(ErrorCode, String)>,
     ) -> Next {
+        let error = error.map(|(code, text)| (code, text.into()));
         self.report(state, time, error);
         Next::End
     }
 
-    fn report(&mut self, state: CommandState, time: Timestamp, error: Option<(ErrorCode, String)>) {
+    fn report(
+        &mut self,
+        state: CommandState,
+        time: Timestamp,
+        error: Option<(ErrorCode, Message)>,
+    ) {
         self.reports.push(CommandReport {
             id: self.id,
             epoch: self.epoch,

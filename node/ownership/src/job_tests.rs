@@ -420,8 +420,12 @@ fn failed_verification_reports_expected_and_actual_value() {
         .expect("a reason");
     assert_eq!(
         error,
-        (ErrorCode::VerifyFailed, "wanted 20, got 15".to_owned())
+        (
+            ErrorCode::VerifyFailed,
+            msg!(readback_differs, "", "20", "15")
+        )
     );
+    assert_eq!(error.1, "wanted 20, got 15");
 }
 
 #[test]
@@ -471,7 +475,10 @@ fn stale_or_bad_reading_does_not_verify_a_write() {
         assert_eq!(job.handle(earlier, ms(2_000)), Next::End);
         assert_eq!(
             job.take_reports()[0].error,
-            Some((ErrorCode::VerifyFailed, format!("wanted 20, got {quality}")))
+            Some((
+                ErrorCode::VerifyFailed,
+                msg!(readback_differs, "", "20", quality.to_string())
+            ))
         );
     }
 }

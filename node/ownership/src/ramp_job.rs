@@ -377,7 +377,7 @@ impl RampJob {
             epoch,
             state,
             time,
-            error,
+            error: error.map(|(code, text)| (code, text.into())),
             probe_before: None,
             output: String::new(),
             assignments: vec![],

@@ -14,6 +14,7 @@ pub mod command;
 pub mod csv_escape;
 mod id;
 pub mod lease;
+pub mod legacy_text;
 pub mod message;
 mod moment;
 pub mod name;

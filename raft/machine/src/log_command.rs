@@ -9,9 +9,10 @@ use crate::interlocks::InterlockCommand;
 use crate::notifications::NotificationCommand;
 use crate::request::ClientRequest;
 use crate::state::ReconcileOutcome;
+use labkeeper_model::message::Wording;
 use labkeeper_model::{
-    CommandId, CommandState, Epoch, ErrorCode, LeaseTerms, LogIndex, Name, NodeId, Revision,
-    SessionId, TagPath, Timestamp, Value,
+    CommandId, CommandState, Epoch, ErrorCode, LeaseTerms, LogIndex, Message, Name, NodeId,
+    Revision, SessionId, TagPath, Timestamp, Value,
 };
 
 /// The log position, time and term of a committed entry. The time comes from the leader that
@@ -76,7 +77,7 @@ pub struct CommandReport {
     /// When the state was reached, by the owner's clock.
     pub time: Timestamp,
     /// The cause, if the command did not succeed.
-    pub error: Option<(ErrorCode, String)>,
+    pub error: Option<(ErrorCode, Message)>,
     /// For an action in `dispatched`: the value of the device's own counter before the action is
     /// sent.
     pub probe_before: Option<Value>,
@@ -85,6 +86,17 @@ pub struct CommandReport {
     pub output: String,
     /// For a `written` action of an actor: the state that it has assigned.
     pub assignments: Vec<crate::Assignment>,
+}
+
+impl CommandReport {
+    /// Replaces the error's id with its sentence if the site's feature level has no ids in reports.
+    pub fn adapt_to(&mut self, level: FeatureLevel) {
+        if level < FeatureLevel::Five
+            && let Some((_, message)) = &mut self.error
+        {
+            *message = message.worded(Wording::Level3).into();
+        }
+    }
 }
 
 /// A command in the Raft log: one change of the replicated state.

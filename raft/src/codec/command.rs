@@ -12,7 +12,9 @@ use labkeeper_machine::{
     ClientRequest, CommandReport, FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin,
     SetpointRequest, TakeoverReport,
 };
-use labkeeper_model::{Epoch, ErrorCode, Name, NodeId, Revision, SessionId, Timestamp, Value};
+use labkeeper_model::{
+    Epoch, ErrorCode, Message, Name, NodeId, Revision, SessionId, Timestamp, Value,
+};
 use labkeeper_proto::convert::{
     ConvertError, command_id, command_state, name, required, tag_path, uuid, value_opt,
 };
@@ -511,12 +513,16 @@ fn setpoint_from_wire(submit: v1::SubmitSetpoint) -> Result<LogCommand, ConvertE
 }
 
 fn report_to_wire(report: &CommandReport) -> v1::CommandReport {
+    let error = report.error.as_ref();
+
     v1::CommandReport {
         id: report.id.0.to_vec(),
         epoch: report.epoch.0,
         state: v1::CommandState::from(report.state).into(),
         time_unix_ns: report.time.0,
-        error: report.error.as_ref().map(Into::into),
+        error: error
+            .map(|(code, message)| labkeeper_proto::convert::error(*code, message.as_stored())),
+        error_message_has_id: error.is_some_and(|(_, message)| message.has_id()),
         mark: report.probe_before.as_ref().map(Into::into),
         output: report.output.clone(),
         assignments: report
@@ -528,16 +534,19 @@ fn report_to_wire(report: &CommandReport) -> v1::CommandReport {
 }
 
 fn report_from_wire(report: v1::CommandReport) -> Result<CommandReport, ConvertError> {
+    let has_id = report.error_message_has_id;
+    let error = report
+        .error
+        .map(<(ErrorCode, String)>::try_from)
+        .transpose()
+        .map_err(|e| e.within("reports.error"))?;
+
     Ok(CommandReport {
         id: command_id("reports.id", &report.id)?,
         epoch: Epoch(report.epoch),
         state: command_state("reports.state", report.state)?,
         time: Timestamp(report.time_unix_ns),
-        error: report
-            .error
-            .map(<(ErrorCode, String)>::try_from)
-            .transpose()
-            .map_err(|e| e.within("reports.error"))?,
+        error: error.map(|(code, stored)| (code, Message::from_stored(stored, has_id))),
         probe_before: value_opt(report.mark)?,
         output: report.output,
         assignments: report

@@ -192,7 +192,7 @@ fn command_requires_the_level_of_its_newest_field() {
         epoch: Epoch(1),
         state: CommandState::Failed,
         time: Timestamp(0),
-        error: Some((code, "why".to_owned())),
+        error: Some((code, "why".into())),
         probe_before: None,
         output: String::new(),
         assignments: vec![],
@@ -442,4 +442,41 @@ fn level_1_state_contains_no_fields_of_later_levels() {
             field: ("", "")
         })
     );
+}
+
+#[test]
+fn reported_error_keeps_its_id_only_from_level_5() {
+    let message = labkeeper_model::msg!(readback_differs, "", "20", "15");
+
+    for (level, field) in [
+        (FeatureLevel::Four, ("", "")),
+        (
+            FeatureLevel::Five,
+            ("CommandReport", "error_message_has_id"),
+        ),
+    ] {
+        let mut report = CommandReport {
+            id: CommandId([1; 16]),
+            epoch: Epoch(1),
+            state: CommandState::VerifyFailed,
+            time: Timestamp(0),
+            error: Some((ErrorCode::VerifyFailed, message.clone())),
+            probe_before: None,
+            output: String::new(),
+            assignments: vec![],
+        };
+        report.adapt_to(level);
+        let command = LogCommand::ReportCommands {
+            node: NodeId(1),
+            reports: vec![report],
+        };
+
+        let bytes = encode(&command);
+
+        assert_eq!(
+            required_level(&bytes).map(|requirement| requirement.field),
+            Ok(field)
+        );
+        assert_eq!(crate::codec::command::decode(&bytes).ok(), Some(command));
+    }
 }

@@ -82,8 +82,8 @@ impl History {
         if request.segment.is_empty()
             && let Some(text) = self.first_unmatched_glob(&query_request.selectors, &query.series)
         {
-            return Err(ApiError::new(
-                ErrorCode::UnknownTag,
+            return Err(ApiError::unknown_tag(
+                text,
                 format!("no tag matches {text}"),
             ));
         }

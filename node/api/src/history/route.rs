@@ -244,8 +244,8 @@ impl History {
                     .transpose()?
                     .is_none()
             {
-                return Err(ApiError::new(
-                    ErrorCode::UnknownTag,
+                return Err(ApiError::unknown_tag(
+                    text,
                     format!("no tag matches {text}"),
                 ));
             }

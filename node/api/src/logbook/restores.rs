@@ -1,13 +1,15 @@
 //! Finds the restore to which a command in the logbook belongs, so that a client can show its
 //! commands as one entry.
 //!
-//! The audit log has no such link. But the reason of each command names the preset, and the restore
-//! starts with an entry about that preset.
+//! The audit entry that starts a restore has its id, from which the ids of its commands follow.
 
 use crate::audit::FILES_PER_REQUEST_MAX;
 use labkeeper_audit::View;
 use labkeeper_machine::AuditEntry;
-use std::collections::BTreeMap;
+use labkeeper_machine::restores::{RESTORE_ROWS_MAX, row_command_id};
+use labkeeper_model::message::catalog;
+use labkeeper_model::{CommandId, legacy_text};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -16,16 +18,19 @@ const PRESET: &str = "preset";
 /// and others work at the same time.
 const DISTANCE_MAX: u64 = 10_000;
 
-/// Returns the audit target of the preset that a setpoint's reason names, such as "preset standby".
-fn preset_of(entry: &AuditEntry) -> Option<&str> {
-    let reason = entry
-        .reason
-        .strip_prefix("undo of ")
-        .unwrap_or(&entry.reason);
-    reason
-        .split(": ")
-        .next()
-        .filter(|target| entry.action == "setpoint" && target.starts_with("preset "))
+/// Returns the id and the number of rows of the restore that an entry starts.
+fn started_restore(entry: &AuditEntry) -> Option<(CommandId, usize)> {
+    let [id, count, _undo] = legacy_text::arguments(&entry.detail, &catalog::restore_started)?;
+    let count: usize = count.parse().ok()?;
+
+    Some((CommandId::parse(&id)?, count.min(RESTORE_ROWS_MAX)))
+}
+
+/// Returns the id of the restore that an entry ends.
+fn ended_restore(entry: &AuditEntry) -> Option<CommandId> {
+    let [id, ..] = legacy_text::arguments(&entry.detail, &catalog::restore_ended)?;
+
+    CommandId::parse(&id)
 }
 
 /// Maps the number of each entry that is a row of a restore to the number of the entry that started
@@ -36,10 +41,12 @@ pub(super) fn find_starts(
 ) -> io::Result<BTreeMap<u64, u64>> {
     let mut open: Vec<_> = entries
         .iter()
-        .filter(|entry| preset_of(entry).is_some())
+        .filter(|entry| entry.action == "setpoint")
         .collect();
     let mut starts = BTreeMap::new();
+    let mut ends = BTreeMap::new();
     let mut files = 0;
+
     for part in view.parts.iter().rev() {
         let is_near = open
             .iter()
@@ -55,22 +62,34 @@ pub(super) fn find_starts(
         if files > FILES_PER_REQUEST_MAX {
             break;
         }
-        for start in part
+        for entry in part
             .load()?
             .entries
             .iter()
             .rev()
             .filter(|entry| entry.action == PRESET)
         {
+            if let Some(restore) = ended_restore(entry) {
+                ends.insert(restore, entry.number);
+            }
+            let Some((restore, count)) = started_restore(entry) else {
+                continue;
+            };
+
+            // Each id costs a hash, so a restore is skipped if its user set nothing while it ran.
+            let end = ends.remove(&restore).unwrap_or(u64::MAX);
+            let is_candidate = |row: &AuditEntry| {
+                row.actor == entry.actor && (entry.number..end).contains(&row.number)
+            };
+            if !open.iter().any(|row| is_candidate(row)) {
+                continue;
+            }
+
+            let ids: BTreeSet<_> = (0..count).map(|row| row_command_id(restore, row)).collect();
             let rows = open.extract_if(.., |row| {
-                start.number < row.number && preset_of(row) == Some(start.target.as_str())
+                is_candidate(row) && row.command_id.is_some_and(|id| ids.contains(&id))
             });
-            // A user can type such a reason, too. The latest entry about the preset is then the end
-            // of a restore, which is not the user's.
-            starts.extend(
-                rows.filter(|row| row.actor == start.actor)
-                    .map(|row| (row.number, start.number)),
-            );
+            starts.extend(rows.map(|row| (row.number, entry.number)));
         }
     }
     Ok(starts)
@@ -80,36 +99,61 @@ pub(super) fn find_starts(
 mod tests {
     use super::*;
     use labkeeper_audit::Block;
+    use labkeeper_model::{Message, msg};
     use labkeeper_proto::v1;
 
+    fn entry(actor: &str, action: &str) -> AuditEntry {
+        let record = v1::AuditRecord {
+            actor: actor.into(),
+            action: action.into(),
+            ..Default::default()
+        };
+        labkeeper_audit::record::from_wire(record).expect("an entry")
+    }
+
+    fn preset(actor: &str, detail: Message) -> AuditEntry {
+        AuditEntry {
+            detail,
+            target: "preset cold".into(),
+            ..entry(actor, PRESET)
+        }
+    }
+
+    fn setpoint(actor: &str, id: CommandId) -> AuditEntry {
+        AuditEntry {
+            command_id: Some(id),
+            reason: "preset cold".into(),
+            ..entry(actor, "setpoint")
+        }
+    }
+
     #[test]
-    fn rows_belong_to_the_latest_restore_of_their_preset() {
+    fn rows_belong_to_their_restore_whatever_their_reasons_say() {
+        let [cold, warm, undo, manual] = [1, 2, 3, 4].map(|byte| CommandId([byte; 16]));
         let log = [
-            ("ann", PRESET, "preset cold", ""),
-            ("ann", "setpoint", "a/b/c", "preset cold"),
-            ("bob", PRESET, "preset warm", "bake"),
-            ("bob", "setpoint", "d/e/f", "preset warm: bake"),
-            ("ann", "setpoint", "a/b/d", "preset cold"),
-            ("labkeeper", PRESET, "preset cold", ""),
-            ("ann", "setpoint", "a/b/c", "preset cold"),
-            ("ann", PRESET, "preset cold", ""),
-            ("ann", "setpoint", "a/b/c", "undo of preset cold"),
+            preset("ann", msg!(restore_started, cold, "2", "")),
+            setpoint("ann", row_command_id(cold, 0)),
+            // Feature level 3 stores the sentence.
+            preset(
+                "bob",
+                format!("restore {warm} started with 1 row(s)").into(),
+            ),
+            setpoint("bob", row_command_id(warm, 0)),
+            setpoint("ann", row_command_id(cold, 1)),
+            preset("labkeeper", msg!(restore_ended, cold, "done", "2", "2", "")),
+            setpoint("ann", manual),
+            preset(
+                "ann",
+                msg!(restore_started, undo, "1", msg!(to_undo_restore, cold)),
+            ),
+            setpoint("ann", row_command_id(undo, 0)),
+            setpoint("ann", manual),
         ];
         let mut block = Block::default();
-        for (number, (actor, action, target, reason)) in (1..).zip(log) {
-            let record = v1::AuditRecord {
-                number,
-                actor: actor.into(),
-                action: action.into(),
-                target: target.into(),
-                ..Default::default()
-            };
-            let entry = labkeeper_audit::record::from_wire(record).expect("an entry");
-            block.entries.push(Arc::new(AuditEntry {
-                reason: reason.into(),
-                ..entry
-            }));
+        for (number, entry) in (1..).zip(log) {
+            block.entries.push(Arc::new(AuditEntry { number, ..entry }));
         }
+
         let starts =
             find_starts(&View::of_state(block.clone()), &block.entries).expect("no file is read");
         assert_eq!(starts, BTreeMap::from([(2, 1), (4, 3), (5, 1), (9, 8)]));

@@ -180,8 +180,8 @@ fn selected_tags(
         .zip(&globs)
         .find(|(_, glob)| !writable.iter().any(|tag| glob.matches(tag)))
     {
-        return Err(ApiError::new(
-            ErrorCode::UnknownTag,
+        return Err(ApiError::unknown_tag(
+            text,
             format!("{text} selects no writable tag"),
         ));
     }

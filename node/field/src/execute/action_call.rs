@@ -105,6 +105,7 @@ impl Runner {
                     );
                 }
                 ActionReply::Interrupted(reason) => return CallEnd::Interrupted(reason),
+                ActionReply::Deadlocked(cycle) => return CallEnd::Deadlocked(cycle),
             };
             if progress != reported && Instant::now() >= next_report_at {
                 self.report_progress(progress.clone()).await;
@@ -129,6 +130,7 @@ impl Runner {
         let cleanup_error = match self.send_step_with_retry(value, ActionStep::Stop).await {
             Ok(ActionReply::Returned(..) | ActionReply::Yielded(_)) => return end,
             Ok(ActionReply::Interrupted(reason)) => reason,
+            Ok(ActionReply::Deadlocked(cycle)) => format!("deadlock: {cycle}"),
             Err(error) => error.to_string(),
         };
         let cause = if let CallEnd::Interrupted(reason) = end {

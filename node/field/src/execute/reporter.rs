@@ -4,6 +4,7 @@
 //! A duplicate report is harmless, because the state machine only moves a command forward. If a
 //! report is lost with the node, the outcome is recovered later by reading the device.
 
+use labkeeper_machine::Machine;
 use labkeeper_machine::log_command::{CommandReport, LogCommand};
 use labkeeper_model::NodeId;
 use labkeeper_raft::{Cluster, ProposeError};
@@ -52,7 +53,11 @@ pub async fn run(
     let deliver_all = async {
         let mut batch = Vec::new();
         while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
-            let reports = batch.drain(..).flatten().collect();
+            let mut reports: Vec<CommandReport> = batch.drain(..).flatten().collect();
+            for report in reports.iter_mut().filter(|report| report.error.is_some()) {
+                report.adapt_to(cluster.read(Machine::feature_level));
+            }
+
             deliver(&cluster, LogCommand::ReportCommands { node: me, reports }).await;
         }
     };

@@ -252,7 +252,7 @@ impl Source for Policy {
                 Report::NotForced(error) if self.first_result.is_some() => Some(error),
                 Report::Progress(RampReport::Command(report)) => {
                     self.has_failed = report.error.is_some();
-                    report.error.map(|(_, error)| error)
+                    report.error.map(|(_, error)| error.to_string())
                 }
                 _ => None,
             };

@@ -125,3 +125,14 @@ fn long_arguments_and_lists_are_cut_to_the_limit() {
         assert_eq!(cut.clone().with_arguments_cut_to(500), cut);
     }
 }
+
+#[test]
+fn only_a_message_with_the_id_has_its_arguments() {
+    let message = msg!(owner_assigned, msg!(no_owner), "a -> \"b", 7_u32);
+    let expected: [Message; 3] = [msg!(no_owner), "a -> \"b".into(), "7".into()];
+    let sentence = Message::from(message.as_str());
+
+    assert_eq!(message.arguments(&catalog::owner_assigned), Some(expected));
+    assert_eq!(message.arguments(&catalog::revision_conflict), None);
+    assert_eq!(sentence.arguments(&catalog::owner_assigned), None);
+}

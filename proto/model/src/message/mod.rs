@@ -51,6 +51,13 @@ macro_rules! text_arguments {
 /// An entry of the [`catalog`] that takes `N` arguments.
 pub struct Id<const N: usize>(Entry<'static>);
 
+impl<const N: usize> Id<N> {
+    /// Returns the template in one of its wordings.
+    pub(crate) fn entry(&self, wording: Wording) -> Option<Entry<'static>> {
+        wording.entry(self.0.id)
+    }
+}
+
 /// A text for users. It dereferences to its current wording, which must never enter the replicated
 /// state: combine messages with [`msg!`](crate::msg) or [`joined!`](crate::joined), and not with
 /// `format!`.
@@ -147,6 +154,20 @@ impl Message {
             .as_deref()
             .and_then(Term::parse)
             .map_or_else(|| self.text.clone(), |term| wording.render(&term))
+    }
+
+    /// Returns the arguments if the message has this id. A plain text has none.
+    #[must_use]
+    pub fn arguments<const N: usize>(&self, id: &Id<N>) -> Option<[Self; N]> {
+        let Term::Id(found, arguments) = Term::parse(self.term.as_deref()?)? else {
+            return None;
+        };
+        if found != id.0.id {
+            return None;
+        }
+
+        let arguments: Vec<Self> = arguments.iter().map(Term::to_message).collect();
+        arguments.try_into().ok()
     }
 
     /// Shortens the last arguments until the stored form has at most `len_max` bytes. A plain text

@@ -96,6 +96,17 @@ impl<'a> Term<'a> {
         Some(Self::Id(id, arguments))
     }
 
+    /// Converts the term back to a message.
+    pub(super) fn to_message(&self) -> Message {
+        match self {
+            Self::Text(text) => text.to_string().into(),
+            Self::Id(id, arguments) => {
+                let arguments: Vec<Message> = arguments.iter().map(Self::to_message).collect();
+                Message::from_stored(write(id, &arguments), true)
+            }
+        }
+    }
+
     /// Writes the term in at most `len_max` bytes, if its ids alone fit. The end of a text or a
     /// concatenation is replaced by an ellipsis.
     pub(super) fn write_within(&self, len_max: usize) -> String {

@@ -98,7 +98,7 @@ impl Machine {
                 .update_call(&report.id, |call| call.result.clone_from(&report.output));
         }
         let time = report.time.min(self.time.saturating_add(CLOCK_AHEAD_MAX));
-        let reported = report.error.clone().map(|(code, text)| (code, text.into()));
+        let reported = report.error.clone();
         let error = default_error(report.state).map(|default| reported.unwrap_or(default));
         if let (
             CommandState::Failed | CommandState::VerifyFailed | CommandState::Expired,

@@ -71,15 +71,21 @@ pub struct RestoreRequest {
     pub equal_rows: Vec<RestoreRow>,
 }
 
+/// Returns the id of the command for one row of a restore.
+#[must_use]
+pub fn row_command_id(restore: CommandId, row: usize) -> CommandId {
+    let hash = Sha256::new()
+        .chain_update(restore.0)
+        .chain_update((row as u64).to_be_bytes())
+        .finalize();
+    CommandId(std::array::from_fn(|index| hash[index]))
+}
+
 impl RestoreRequest {
     /// Returns the id of a row's command.
     #[must_use]
     pub fn command_id(&self, row: usize) -> CommandId {
-        let hash = Sha256::new()
-            .chain_update(self.id.0)
-            .chain_update((row as u64).to_be_bytes())
-            .finalize();
-        CommandId(std::array::from_fn(|index| hash[index]))
+        row_command_id(self.id, row)
     }
 
     /// Returns the target of audit entries. It is the same as for a change of the preset.

@@ -348,7 +348,7 @@ fn long_error_message_in_a_report_is_truncated() {
         time: Timestamp::from_millis(1_000_001),
         error: Some((
             ErrorCode::DeviceRefused,
-            "\u{1f9ca}".repeat(MESSAGE_LEN_MAX),
+            "\u{1f9ca}".repeat(MESSAGE_LEN_MAX).into(),
         )),
         probe_before: None,
         output: String::new(),

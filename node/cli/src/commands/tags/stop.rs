@@ -6,7 +6,7 @@ use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output};
-use labkeeper_model::ErrorCode;
+use labkeeper_model::{ErrorCode, legacy_text};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use tokio::time::Instant;
@@ -83,7 +83,7 @@ pub(super) async fn steer(
         let response = match send(client, request).await {
             Err(failure)
                 if failure.code() == Some(ErrorCode::BadRequest)
-                    && failure.error.message.contains("how: ") =>
+                    && legacy_text::is_stop_unsupported(&failure.error.message) =>
             {
                 return Err(stop_at_old_node(client, request).await);
             }

@@ -206,6 +206,8 @@ messages! {
     no_named_arguments_with_select(tag) "{tag} has `select` or `safe`, so it takes no named arguments";
     deadline_too_far(tag, hours) "{tag}: the deadline is more than {hours} hours ahead";
     action_expired(tag) "{tag}: the deadline had passed when the action was committed";
+    action_deadlocked(chain) "it started, and will not be repeated; deadlock: {chain}";
+    readback_differs(cause, wanted, actual) "{cause}wanted {wanted}, got {actual}";
     deadlock(chain) "deadlock: {chain}";
     message_lost(id, actor, tag, cause) "The message {id} from {actor} to {tag} is lost: {cause}";
     assignment_refused(cause) "the action has run, but its result and its state are not stored: {cause}";

@@ -485,7 +485,12 @@ fn report() -> BoxedStrategy<CommandReport> {
     ];
     let time =
         prop_oneof![8 => (0..20_000_000i64).prop_map(Timestamp::from_millis), 1 => extreme_time()];
-    let error = option::of(text().prop_map(|message| (ErrorCode::DeviceTimeout, message)));
+    let error = option::of(text().prop_map(|message| {
+        (
+            ErrorCode::DeviceTimeout,
+            labkeeper_model::Message::from(message),
+        )
+    }));
     let epoch = prop_oneof![6 => Just(1u64), 3 => 1..4u64, 1 => any::<u64>()];
     (id(), epoch, states, time, error)
         .prop_map(|(id, epoch, state, time, error)| CommandReport {

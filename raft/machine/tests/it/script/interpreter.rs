@@ -208,7 +208,7 @@ impl Interpreter {
                 .ok_or(format!("{state} is not a command state"))?;
             let error = args
                 .key("why")
-                .map(|message| (ErrorCode::DeviceRefused, message.to_owned()));
+                .map(|message| (ErrorCode::DeviceRefused, message.into()));
             Ok(CommandReport {
                 id: id(key)?,
                 epoch: Epoch(epoch),

@@ -1,0 +1,115 @@
+//! Reads facts from sentences, where the formats of versions 0.1 to 0.4 have no field for them.
+//!
+//! This is the only Rust module that may decide by the wording of one of Labkeeper's messages. Its
+//! wordings are those of released versions, and never change. A new fact gets a typed field.
+
+use crate::Message;
+use crate::message::{Entry, Id, Wording};
+
+/// The start of the audit budget's warning. Below feature level 4, only this text tells it from the
+/// other causes of the disk alarm.
+pub const AUDIT_BUDGET: &str = "the audit archive uses";
+
+/// The stall of a node whose own link flaps. Released nodes send and recognize only this text.
+pub const FLAPPING: &str = "has an unstable connection: its network link keeps losing packets";
+
+/// Returns whether the text of a disk alarm includes the audit budget's warning.
+#[must_use]
+pub fn warns_of_audit_budget(text: &str) -> bool {
+    text.contains(AUDIT_BUDGET)
+}
+
+/// Returns whether the stall that a released node reports is a flapping link.
+#[must_use]
+pub fn is_flapping(stall: &str) -> bool {
+    stall == FLAPPING
+}
+
+/// Returns whether a `bad_request` error says that a node before version 0.4 cannot stop a device.
+#[must_use]
+pub fn is_stop_unsupported(message: &str) -> bool {
+    message.contains("how: ")
+}
+
+/// Returns the cycle of calls in the plain error of an action that a deadlock has ended.
+#[must_use]
+pub fn deadlock_cycle(message: &Message) -> Option<&str> {
+    if message.has_id() {
+        return None;
+    }
+
+    let (_, cycle) = message.split_once("deadlock: ")?;
+    Some(cycle)
+}
+
+/// Like [`Message::arguments`], but also accepts the sentence that stands for the id at a lower
+/// feature level, and in a reply between nodes.
+#[must_use]
+pub fn arguments<const N: usize>(message: &Message, id: &Id<N>) -> Option<[Message; N]> {
+    if message.has_id() {
+        return message.arguments(id);
+    }
+
+    match_template(message, &id.entry(Wording::Level3)?)
+}
+
+/// Matches from the end, because a sentence can start with a device's own text.
+fn match_template<const N: usize>(sentence: &str, entry: &Entry<'_>) -> Option<[Message; N]> {
+    let (mut template, ending) = entry.template.rsplit_once('}')?;
+    let mut rest = sentence.strip_suffix(ending)?;
+    let mut arguments: [Message; N] = std::array::from_fn(|_| Message::default());
+
+    loop {
+        let (before, name) = template.rsplit_once('{')?;
+        let index = entry.parameters.iter().position(|each| *each == name)?;
+        let argument = arguments.get_mut(index)?;
+
+        let Some((earlier_template, separator)) = before.rsplit_once('}') else {
+            *argument = rest.strip_prefix(before)?.into();
+            return Some(arguments);
+        };
+
+        let (earlier_text, value) = rest.rsplit_once(separator)?;
+        *argument = value.into();
+        template = earlier_template;
+        rest = earlier_text;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::message::catalog;
+
+    #[test]
+    fn arguments_are_found_in_a_released_sentence() {
+        let find = |sentence: &str| arguments(&sentence.into(), &catalog::readback_differs);
+
+        assert_eq!(
+            find("wanted 20, got 15"),
+            Some(["", "20", "15"].map(Message::from))
+        );
+        assert_eq!(
+            find("wanted a, got b: wanted 20, got 15"),
+            Some(["wanted a, got b: ", "20", "15"].map(Message::from))
+        );
+        assert_eq!(find("wanted 20"), None);
+        assert_eq!(find(""), None);
+    }
+
+    /// Released clients parse these sentences, and replies between nodes carry them without ids.
+    #[test]
+    fn parsed_sentences_keep_their_wording() {
+        for id in [
+            "action_deadlocked",
+            "deadlock",
+            "readback_differs",
+            "revision_conflict",
+            "unknown_tag",
+        ] {
+            let current = Wording::Current.entry(id).expect("an id of the catalog");
+
+            assert_eq!(Some(current), Wording::Level3.entry(id));
+        }
+    }
+}
