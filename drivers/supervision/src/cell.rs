@@ -53,6 +53,11 @@ struct Lifecycle {
     window: Option<Box<RestartWindow>>,
     /// Newest first.
     exits: Vec<Arc<Exit>>,
+    /// Whether the running incarnation has given up on its children.
+    is_giving_up: bool,
+    /// Whether the incarnation of the newest exit had done so.
+    gave_up: bool,
+    is_quarantine_automatic: bool,
     mailbox: Option<MailboxGauge>,
 }
 
@@ -121,6 +126,9 @@ impl StatusCell {
             since: now,
             window: None,
             exits: Vec::new(),
+            is_giving_up: false,
+            gave_up: false,
+            is_quarantine_automatic: false,
             mailbox: None,
         });
         let (generation, ready, progress, poll_started, wakes) = Default::default();
@@ -176,12 +184,23 @@ impl StatusCell {
         self.generation.store(generation, Relaxed);
     }
 
+    /// Records the origin of a quarantine. Call it before the state is set.
+    pub(crate) fn set_quarantine_automatic(&self, is_automatic: bool) {
+        self.lifecycle.lock().is_quarantine_automatic = is_automatic;
+    }
+
+    /// Records that this supervisor is about to exit because its children failed too often.
+    pub(crate) fn record_giving_up(&self) {
+        self.lifecycle.lock().is_giving_up = true;
+    }
+
     /// Records the exit of an incarnation.
     pub(crate) fn record_exit(&self, exit: Exit) {
         let mut lifecycle = self.lifecycle.lock();
         let gauge = lifecycle.mailbox.take();
         lifecycle.exits.truncate(EXITS_MAX - 1);
         lifecycle.exits.insert(0, Arc::new(exit));
+        lifecycle.gave_up = std::mem::take(&mut lifecycle.is_giving_up);
         drop(lifecycle);
         // Dropping the gauge may release the last handle to a value and run the child's code, so
         // the lock is released first.
@@ -244,7 +263,11 @@ impl StatusCell {
             lifecycle.exits.first().cloned(),
             lifecycle.mailbox.clone(),
         );
+        let gave_up = lifecycle.gave_up;
+        let is_quarantine_automatic =
+            lifecycle.is_quarantine_automatic && matches!(state, State::Quarantined { .. });
         drop(lifecycle);
+
         ChildStatus {
             path,
             kind: if self.supervisor.is_some() {
@@ -259,6 +282,8 @@ impl StatusCell {
             restarts_in_window,
             intensity,
             last_exit,
+            gave_up,
+            is_quarantine_automatic,
             // The gauge is the child's code, so it is called outside the lock.
             mailbox: gauge.map(|gauge| gauge()),
             busy_since: self.poll_started.load(Relaxed).checked_sub(1).map(instant),

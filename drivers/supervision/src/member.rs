@@ -114,6 +114,8 @@ pub(crate) struct Member {
     pub(crate) due: Option<Instant>,
     /// The child's own restart window. Used only with `OnGiveUp::Quarantine`.
     pub(crate) window: RestartWindow,
+    /// Whether the child's latest quarantine was caused by its failures.
+    pub(crate) is_quarantine_automatic: bool,
     started: Instant,
     /// The number of consecutive failures, for the backoff.
     failures: u32,
@@ -129,6 +131,7 @@ impl Member {
             after_stop: None,
             due: None,
             window,
+            is_quarantine_automatic: false,
             started: now,
             failures: 0,
         }

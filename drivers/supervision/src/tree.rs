@@ -239,6 +239,7 @@ impl Supervisor {
                     period: self.spec.period,
                 };
                 tracing::error!(actor = gave_up.path, "{gave_up}");
+                self.cell.record_giving_up();
                 Err(gave_up)
             }
         }
@@ -354,6 +355,10 @@ impl Supervisor {
         };
         if let State::Quarantined { reason } = &state {
             tracing::error!(actor = child.cell.path(), %reason, "quarantined");
+            let member = self.group.member(key);
+            child.cell.set_quarantine_automatic(
+                member.is_some_and(|member| member.is_quarantine_automatic),
+            );
         }
         child.cell.set_state(state, now());
     }
@@ -382,7 +387,14 @@ impl Supervisor {
         child.task = None;
         if reason.is_abnormal() {
             let location = reason.location();
-            tracing::warn!(actor = child.cell.path(), generation, location, "{reason}");
+            let returned_error = matches!(reason, Reason::Failed(_));
+            tracing::warn!(
+                actor = child.cell.path(),
+                generation,
+                location,
+                returned_error,
+                "{reason}"
+            );
         } else {
             tracing::debug!(actor = child.cell.path(), generation, "{reason}");
         }

@@ -318,6 +318,7 @@ impl UptimeClock {
             restarts_in_window: u32::try_from(child.restarts_in_window).unwrap_or(u32::MAX),
             restarts_max: child.intensity,
             last_exit: child.last_exit.as_deref().map(|exit| self.exit(exit)),
+            gave_up: Some(child.gave_up),
             mailbox: child.mailbox.map(mailbox),
             busy_since_ms: child
                 .busy_since

@@ -24,6 +24,8 @@ fn status(started: Instant) -> ChildStatus {
         }),
         busy_since: Some(at(8_950)),
         progress_at: None,
+        gave_up: false,
+        is_quarantine_automatic: false,
     }
 }
 
@@ -59,6 +61,7 @@ fn task_times_are_milliseconds_since_node_start() {
             dropped: 1,
         }),
         busy_since_ms: None,
+        gave_up: Some(false),
     };
     assert_eq!(
         converted, expected,

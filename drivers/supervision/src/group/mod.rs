@@ -273,6 +273,10 @@ impl Group {
 
     /// Stops a child and its dependents until a user restarts the child.
     pub(crate) fn quarantine(&mut self, key: Key, reason: Arc<str>, now: Instant) {
+        if let Some(member) = self.members.get_mut(&key) {
+            member.is_quarantine_automatic = false;
+        }
+
         self.stop_then(
             key,
             AfterStop::Quarantine(reason),

@@ -49,6 +49,7 @@ impl Group {
                 self.stop_group(key, scope);
             }
             Verdict::Quarantine(scope) => {
+                member.is_quarantine_automatic = true;
                 let message = format!(
                     "{restarts} failures within {:?}; the last: {reason}",
                     self.period

@@ -18,22 +18,36 @@ const RETRY_AFTER: Duration = Duration::from_secs(180);
 /// raise it again.
 const STABLE_AFTER: Duration = Duration::from_secs(15);
 
+/// The state of a bus in the supervision tree.
+pub struct BusState<'a> {
+    path: &'a str,
+    state: &'a State,
+    /// The time in that state.
+    elapsed: Duration,
+    /// Whether the supervisor made the quarantine, and not a user.
+    is_quarantine_automatic: bool,
+}
+
 /// The quarantined buses that are being retried, by path, each with the reason of its quarantine.
 #[derive(Default)]
 pub struct Retries(BTreeMap<String, String>);
 
 impl Retries {
-    /// Returns the paths of the buses to release now. `buses` yields the path and the state of each
-    /// bus, and the time in that state.
-    pub fn update<'a>(
-        &mut self,
-        buses: impl Iterator<Item = (&'a str, &'a State, Duration)>,
-    ) -> Vec<String> {
+    /// Returns the paths of the buses to release now.
+    pub fn update<'a>(&mut self, buses: impl Iterator<Item = BusState<'a>>) -> Vec<String> {
         let mut earlier = std::mem::take(&mut self.0);
         let mut due = Vec::new();
-        for (path, state, elapsed) in buses {
+        for BusState {
+            path,
+            state,
+            elapsed,
+            is_quarantine_automatic,
+        } in buses
+        {
             let reason = match state {
-                State::Quarantined { reason } if is_automatic(reason) && elapsed >= RETRY_AFTER => {
+                State::Quarantined { reason }
+                    if is_quarantine_automatic && elapsed >= RETRY_AFTER =>
+                {
                     due.push(path.to_owned());
                     Some(first_line(reason))
                 }
@@ -48,12 +62,6 @@ impl Retries {
     }
 }
 
-/// Returns whether the supervisor made the quarantine. Its reason starts with the number of
-/// failures, and a user's starts with "by".
-fn is_automatic(reason: &str) -> bool {
-    reason.starts_with(|first: char| first.is_ascii_digit())
-}
-
 /// The reason appears in an alarm and in table rows, so only its first line is used. A traceback
 /// remains in the tree.
 fn first_line(reason: &str) -> String {
@@ -66,17 +74,16 @@ pub fn bus_states<'a>(
     segments_path: &str,
     tree: &'a [ChildStatus],
     now: Instant,
-) -> Vec<(&'a str, &'a State, Duration)> {
+) -> Vec<BusState<'a>> {
     let buses = segment
         .buses()
         .filter_map(|(address, _)| find_bus(segment, address, segments_path, tree));
     buses
-        .map(|bus| {
-            (
-                bus.path.as_str(),
-                &bus.state,
-                now.saturating_duration_since(bus.since),
-            )
+        .map(|bus| BusState {
+            path: &bus.path,
+            state: &bus.state,
+            elapsed: now.saturating_duration_since(bus.since),
+            is_quarantine_automatic: bus.is_quarantine_automatic,
         })
         .collect()
 }
@@ -165,7 +172,13 @@ mod tests {
 
     /// Returns whether the bus is released, and whether its quarantine is still reported.
     fn update(retries: &mut Retries, state: &State, elapsed: Duration) -> (bool, bool) {
-        let due = retries.update([("bus", state, elapsed)].into_iter());
+        let bus = BusState {
+            path: "bus",
+            state,
+            elapsed,
+            is_quarantine_automatic: true,
+        };
+        let due = retries.update([bus].into_iter());
         (due == ["bus"], retries.0.contains_key("bus"))
     }
 
@@ -203,11 +216,17 @@ mod tests {
     #[test]
     fn bus_that_a_user_quarantined_is_never_retried() {
         let by_user = State::Quarantined {
-            reason: "by ann: 13 failures within 120s".into(),
+            reason: "13 failures within 120s".into(),
         };
-        assert_eq!(
-            update(&mut Retries::default(), &by_user, RETRY_AFTER * 100),
-            (false, false)
-        );
+        let bus = BusState {
+            path: "bus",
+            state: &by_user,
+            elapsed: RETRY_AFTER * 100,
+            is_quarantine_automatic: false,
+        };
+        let mut retries = Retries::default();
+
+        assert!(retries.update([bus].into_iter()).is_empty());
+        assert!(retries.0.is_empty());
     }
 }
