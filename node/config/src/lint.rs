@@ -146,22 +146,17 @@ fn incomplete_guidance(alarm: &AlarmSpec) -> Option<RuleViolation> {
         alarm.guidance.consequence.is_empty(),
         alarm.guidance.response_time.is_none(),
     ) {
-        (true, true) => "a consequence nor a response time",
-        (true, false) => "consequence",
-        (false, true) => "response time",
+        (true, true) => "neither a consequence nor a response time",
+        (true, false) => "no consequence",
+        (false, true) => "no response time",
         (false, false) => return None,
     };
     let is_urgent = matches!(alarm.priority, Priority::Critical | Priority::High);
     (is_urgent && !alarm.guidance.action.is_empty()).then(|| {
-        let negation = if missing.contains(" nor ") {
-            "neither"
-        } else {
-            "no"
-        };
         (
             "thin-guidance",
             format!(
-                "its priority is {}, but its guidance gives {negation} {missing}",
+                "its priority is {}, but its guidance gives {missing}",
                 alarm.priority.as_str()
             ),
             "add consequence and response_time",

@@ -14,8 +14,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Literal, cast
 
-from . import _control, _tags, errors
-from ._core import Plan
+from . import _control, _legacy_text, _tags, errors
+from ._core import UNKNOWN_TAG, Plan
 from ._json import encode
 from ._session import Sender, Session, make_id
 from ._time import Duration, from_ns, seconds
@@ -336,7 +336,7 @@ def stop(
     try:
         return bool((yield from _steer(session, tag, "HALT", reason, timeout)).at_rest)
     except Rejected as error:
-        if error.code != _BAD_REQUEST or "how: " not in error.message:
+        if error.code != _BAD_REQUEST or not _legacy_text.is_stop_unsupported(error.message):
             raise
     # A node before version 0.4 can stop only a ramp.
     try:
@@ -419,11 +419,10 @@ def _submit(
     try:
         if sender and str(tag).startswith(f"{sender.device}/"):
             if sender.is_blocked and wait != "committed":
-                raise errors.Deadlock(
-                    f"deadlock: {sender.device.partition('/')[2]} -> {tag}",
-                    _DEADLOCK,
-                    _DEADLOCK_REMEDY,
-                )
+                cycle = f"{sender.device.partition('/')[2]} -> {tag}"
+                deadlock = errors.Deadlock(f"deadlock: {cycle}", _DEADLOCK, _DEADLOCK_REMEDY)
+                deadlock._deadlock = cycle
+                raise deadlock
             lifetime += mailbox_s if method == "SetSetpoint" else 0
         if hasattr(value, "m_as"):
             unit = fields.get("unit") or (yield from _tags.read(session, tag)).unit
@@ -646,8 +645,7 @@ def _outcome(session: Session, status: Message, error: LabError | None = None) -
             status.error.code,
             status.error.remedy,
         )
-    if isinstance(error, VerifyFailed):
-        error.want, error.got = value, _parse_readback(error.message, value)
+        _add_facts(error, status)
     steps = {
         enum_name("CommandState", step.state): from_ns(step.time_unix_ns) for step in status.steps
     }
@@ -673,13 +671,26 @@ def _outcome(session: Session, status: Message, error: LabError | None = None) -
     return outcome
 
 
-def _parse_readback(message: str, want: Value | None) -> Value | None:
-    """Extracts the reading from a message like "wanted 20, got 15". The log stores that reading
-    only in this text.
-    """
-    _, found, got = message.rpartition(", got ")
-    if not found or isinstance(want, str):
-        return got if found else None
+def _add_facts(error: LabError, status: Message) -> None:
+    """Copies the facts of a command's failure to its exception."""
+    failure = status.failure
+    if not status.HasField("failure"):
+        failure = _legacy_text.command_failure(status.error.message)
+
+    if error.code == UNKNOWN_TAG:
+        error._unknown_tag = status.tag
+    if failure.deadlock:
+        error._deadlock = failure.deadlock
+    if isinstance(error, VerifyFailed):
+        error.want = from_value(status.value)
+        if failure.HasField("readback"):
+            error.got = _parse_readback(failure.readback, error.want)
+
+
+def _parse_readback(got: str, want: Value | None) -> Value:
+    """Converts a readback to the type of the wanted value. A quality stays a string."""
+    if isinstance(want, str):
+        return got
     try:
         return int(got) if isinstance(want, int) and got.isdigit() else float(got)
     except ValueError:

@@ -13,7 +13,7 @@ import warnings
 from collections.abc import Callable, Generator, Iterable
 from typing import Any, NamedTuple, TypeVar
 
-from . import _wire
+from . import _legacy_text, _wire
 from ._web import Refusal, TransportError
 from ._wire import Message
 from .errors import ClockWarning, InDoubt, Rejected, Unreachable
@@ -41,6 +41,7 @@ SKEW_MIN_S = 2.0
 # exceeded, resource exhausted, aborted, internal and unavailable.
 _TRANSIENT = {1, 2, 4, 8, 10, 13, 14}
 _NOT_INITIALISED, _TOO_LARGE, _CREDENTIAL_NEEDED = "LAB4002", "LAB5005", "LAB8001"
+UNKNOWN_TAG = "LAB3001"
 # Permission denied, and unauthenticated. A node returns these before it checks whether an earlier
 # attempt took effect.
 _AUTH_FAILURES = {7, 16}
@@ -225,9 +226,7 @@ class Nodes:
                 if in_doubt and refusal.status in _AUTH_FAILURES:
                     break
                 if not _is_transient(refusal):
-                    raise Rejected(
-                        refusal.message, refusal.code or "LAB5001", refusal.remedy
-                    ) from None
+                    raise _rejection(refusal) from None
                 # Even after "no leader" the write is in doubt, because the node may have made
                 # earlier attempts of its own.
                 in_doubt |= may_take_effect
@@ -314,6 +313,13 @@ class Nodes:
         if date is not None:
             self.clock.check(date, self.clock.monotonic() - began)
         return _decode_one(method, messages)
+
+
+def _rejection(refusal: Refusal) -> Rejected:
+    error = Rejected(refusal.message, refusal.code or "LAB5001", refusal.remedy)
+    if refusal.code == UNKNOWN_TAG:
+        error._unknown_tag = refusal.tag or _legacy_text.unknown_tag(refusal.message)
+    return error
 
 
 def _is_transient(refusal: Refusal) -> bool:

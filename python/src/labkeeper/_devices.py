@@ -8,8 +8,8 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar, cast
 
 from . import _commands, _history, _html, _until
-from ._core import Plan
-from ._hints import UNKNOWN_TAG, did_you_mean
+from ._core import UNKNOWN_TAG, Plan
+from ._hints import did_you_mean, unknown_tag_error
 from ._session import Session
 from ._shell import with_signature_of
 from ._tags import is_glob
@@ -289,11 +289,7 @@ def find(session: Session, path: str, *, is_async: bool) -> Plan[Any]:
     if not tag_name:
         return (AsyncDevice if is_async else Device)(f"{segment}/{name}", tags)
     if tag_name[0] not in tags:
-        raise Rejected(
-            f"{path} is not a tag of this site",
-            UNKNOWN_TAG,
-            f"lab['{segment}/{name}'] shows the device's tags.",
-        )
+        raise unknown_tag_error(path, f"lab['{segment}/{name}'] shows the device's tags.")
     return tags[tag_name[0]]
 
 

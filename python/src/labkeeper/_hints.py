@@ -4,7 +4,6 @@ glob that matches nothing.
 
 from __future__ import annotations
 
-import re
 import sys
 import warnings
 from collections.abc import Collection, Iterable, Sequence
@@ -13,15 +12,12 @@ from fnmatch import fnmatchcase
 from types import FrameType
 from typing import TypeVar
 
-from ._core import Plan
+from ._core import UNKNOWN_TAG, Plan
 from ._session import Session
 from .errors import LabError, NoMatchWarning, PresetWarning, Rejected
 from .types import Outcome
 
 T = TypeVar("T")
-
-UNKNOWN_TAG = "LAB3001"
-_SUGGESTION = "Did you mean "
 
 
 def did_you_mean(name: str, known: Iterable[str]) -> str:
@@ -45,7 +41,14 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
         (candidate for candidate in known if candidate != name), key=similarity, default=None
     )
     # This is the default cutoff of `difflib.get_close_matches`.
-    return f"{_SUGGESTION}{best!r}? " if best is not None and similarity(best) >= 0.6 else ""
+    return f"Did you mean {best!r}? " if best is not None and similarity(best) >= 0.6 else ""
+
+
+def unknown_tag_error(name: str, remedy: str) -> Rejected:
+    """Returns the error for a name that is not a tag. `with_suggestion` completes its remedy."""
+    error = Rejected(f"{name} is not a tag of this site", UNKNOWN_TAG, remedy)
+    error._unknown_tag = name
+    return error
 
 
 def with_suggestion(session: Session, plan: Plan[T]) -> Plan[T]:
@@ -63,18 +66,13 @@ def with_suggestion(session: Session, plan: Plan[T]) -> Plan[T]:
 
 
 def _suggest(session: Session, error: LabError) -> Plan[None]:
-    if error.code != UNKNOWN_TAG or error.remedy.startswith(_SUGGESTION):
+    name = error._unknown_tag
+    if not name:
         return
-    # Nodes report the name only in the message. A name without a slash is in quotes, or is the
-    # first word.
-    found = re.search(
-        r'[\w.-]+(?:/[\w.-]+)+|(?<=")[\w.-]+(?=")|^[\w.-]+(?= is not a tag)',
-        error.message,
-        re.ASCII,
-    )
-    if not found:
-        return
-    *device, tag = found[0].split("/")
+    # An error can pass through several calls, and gets only one suggestion.
+    del error._unknown_tag
+
+    *device, tag = name.split("/")
     # These globs cover a mistake in any one part of the name, without fetching all tags of a large
     # site.
     globs = [f"*/*/{tag}", *(["/".join(["*", *device][-2:]) + "/*"] if device else [])]
@@ -82,9 +80,7 @@ def _suggest(session: Session, error: LabError) -> Plan[None]:
         response = yield from session.nodes.call(
             "TagService/GetTags", {"selectors": globs}, session.until(0)
         )
-        error.remedy = (
-            did_you_mean(found[0], [reading.tag for reading in response.tags]) + error.remedy
-        )
+        error.remedy = did_you_mean(name, [reading.tag for reading in response.tags]) + error.remedy
 
 
 def warn_of_unmatched_globs(selectors: Sequence[str], found: Collection[str]) -> None:

@@ -15,7 +15,7 @@ from ._core import Call
 from ._journal import Step, retry
 from ._results import decode_outcome, encode_outcome, encode_result
 from ._run_direct_writes import DirectWrites
-from ._run_journaling import DIVERGED, _label
+from ._run_journaling import _label
 from ._run_state import _describe
 from ._session import make_id
 from ._shell import TIMEOUT_DEFAULT_S
@@ -141,7 +141,7 @@ class RunCommands(DirectWrites):
         since. That happens in a loop.
         """
         if (
-            DIVERGED not in self._failure
+            not self._has_diverged
             or not step.is_finished
             or not self._tasks.current().is_stop_raised
         ):

@@ -8,7 +8,7 @@ import sys
 from types import CodeType
 from typing import TYPE_CHECKING
 
-from . import _call_stack
+from . import _call_stack, _legacy_text
 from ._journal import MESSAGE_BYTES_MAX, NAME_BYTES_MAX, Journal, ProgramLab, Step, truncate
 from ._open_commands import OpenCommand, OpenCommands
 from ._results import encode_result
@@ -87,6 +87,11 @@ class RunState:
             ),
             "",
         )
+        self._has_diverged = any(
+            step.replay.get("diverged", _legacy_text.is_divergence(step.result))
+            for step in self.journal.steps
+            if step.kind == "failure"
+        )
         self.forced_output = ""
         """The forced output for which the run is paused."""
         self._outputs_checked_at = -math.inf
@@ -142,7 +147,13 @@ class RunState:
             )
             self._begin_stop()
             self.journal.write(
-                Step("failure", "stopping the run", "failed", encode_result(self._failure))
+                Step(
+                    "failure",
+                    "stopping the run",
+                    "failed",
+                    encode_result(self._failure),
+                    replay={"diverged": self._has_diverged},
+                )
             )
 
     def _wait_after_outage(self) -> bool:

@@ -12,7 +12,7 @@ from typing import Any
 
 from . import _wire
 from ._core import BACKOFF_S, Emit, OpenStream, Plan, Sleep, read_stream
-from ._hints import warn_of_unmatched_globs
+from ._hints import unknown_tag_error, warn_of_unmatched_globs
 from ._session import Session
 from ._web import Refusal, TransportError
 from ._wire import Message, enum_name, from_value
@@ -300,11 +300,7 @@ def _check_named_tags_exist(globs: list[str], found: Readings) -> None:
 
 
 def _unknown_tag_error(tag: str) -> Rejected:
-    return Rejected(
-        f"{tag} is not a tag of this site",
-        "LAB3001",
-        "Use segment/device/tag; lab.get('**') lists all tags.",
-    )
+    return unknown_tag_error(tag, "Use segment/device/tag; lab.get('**') lists all tags.")
 
 
 def _decode_array(code: str, little_endian: bytes) -> array[Any]:

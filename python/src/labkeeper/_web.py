@@ -34,9 +34,12 @@ class TransportError(Exception):
 class Refusal(Exception):
     """The node responded with a status other than OK."""
 
-    def __init__(self, status: int, message: str, code: str = "", remedy: str = "") -> None:
+    def __init__(
+        self, status: int, message: str, code: str = "", remedy: str = "", tag: str = ""
+    ) -> None:
         super().__init__(message)
         self.status, self.message, self.code, self.remedy = status, message, code, remedy
+        self.tag = tag
 
 
 class GrpcWebCodec:
@@ -106,7 +109,7 @@ class GrpcWebCodec:
         if self._body or not status.isdigit():
             return TransportError("the response is truncated")
         try:
-            code, remedy = _wire.code_and_remedy(
+            code, metadata = _wire.code_and_metadata(
                 binascii.a2b_base64(self._status.get(b"grpc-status-details-bin", b"") + b"==")
             )
         except (binascii.Error, _wire.DecodeError):
@@ -117,7 +120,11 @@ class GrpcWebCodec:
             else b"gRPC status " + status
         )
         return Refusal(
-            int(status), unquote(self._status.get(b"grpc-message", default)), code, remedy
+            int(status),
+            unquote(self._status.get(b"grpc-message", default)),
+            code,
+            metadata.get("remedy", ""),
+            metadata.get("tag", ""),
         )
 
     def _begin(self, response: h11.Response) -> None:

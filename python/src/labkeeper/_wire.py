@@ -75,15 +75,15 @@ def quality(number: int) -> str:
     )
 
 
-def code_and_remedy(details: bytes) -> tuple[str, str]:
-    """Extracts the error code and remedy from gRPC status details. Both are empty if the status is
-    not a Labkeeper error.
+def code_and_metadata(details: bytes) -> tuple[str, dict[str, str]]:
+    """Extracts the error code and its metadata, such as the remedy, from gRPC status details. Both
+    are empty if the status is not a Labkeeper error.
     """
     for detail in pb.StatusDetails.FromString(details).details:
         if detail.type_url.endswith("/google.rpc.ErrorInfo"):
             info = pb.StatusErrorInfo.FromString(detail.value)
-            return info.reason, info.metadata.get("remedy", "")
-    return "", ""
+            return info.reason, dict(info.metadata)
+    return "", {}
 
 
 def to_value(value: Any) -> Message:

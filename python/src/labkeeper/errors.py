@@ -15,6 +15,11 @@ class LabError(Exception):
     affected `command` if there is one.
     """
 
+    # The name that the site does not have, until a similar one has been searched for.
+    _unknown_tag: str = ""
+    # The cycle of calls, if a deadlock has caused the error.
+    _deadlock: str = ""
+
     def __init__(self, message: str, code: str = "", remedy: str = "") -> None:
         super().__init__(message, code, remedy)
         self.message, self.code, self.remedy = message, code, remedy

@@ -1,7 +1,5 @@
 // Reconstructs commands and takeovers from the audit log, which goes back further than the lists of
 // recent ones. This module does no I/O.
-//
-// An entry's `detail` is hashed and never reworded, so it is safe to parse.
 
 import { create } from '@bufbuild/protobuf';
 import type { AuditEntry, ListAuditResponse } from '../gen/labkeeper/v1/audit_pb.js';
@@ -14,12 +12,11 @@ import {
 } from '../gen/labkeeper/v1/command_pb.js';
 import type { Value } from '../gen/labkeeper/v1/value_pb.js';
 import { timeOf } from './journal';
+import { parseOwnerChange } from './legacy-text';
 
 /** Audit actions. */
 export const COMMAND_ACTIONS = ['setpoint', 'action'];
 export const TAKEOVER_ACTIONS = ['ownership', 'takeover'];
-/** The name of a missing owner, below feature level 4 and from then on. */
-const NO_OWNER = ['nobody', '(none)'];
 /** Maximum number of entries in one response. */
 export const ENTRIES_MAX = 1_000;
 
@@ -74,30 +71,28 @@ export function takeoversIn(
 ): TakeoverStatus[] {
   const all = new Map<string, TakeoverStatus>();
   for (const entry of entries) {
-    const [, from = '', to, epoch] = /^(\S+) -> (\S+) \(epoch (\d+)\):/.exec(entry.detail) ?? [];
-    if (!to || !epoch || NO_OWNER.includes(to)) continue;
+    const change = entry.ownerChange ?? parseOwnerChange(entry.detail);
+    if (!change?.to) continue;
+
     // A takeover has one entry for the grant and one for its completion. The second has the times
     // of both, relative to the start.
-    const [, enabled, assigned = 0] =
-      /again after (\d+) ms: assigned \+(\d+)/.exec(entry.detail) ?? [];
+    const { from, to, epoch, assignedMs, enabledMs } = change;
     const id = `${entry.target} ${epoch}`;
     const grant = all.get(id);
     const beganUnixMs = grant
-      ? grant.beganUnixMs - BigInt(assigned)
-      : BigInt(timeOf(entry)) - BigInt(enabled ?? 0);
-    const times = {
-      beganUnixMs,
-      assignedMs: BigInt(assigned),
-      ...(enabled && { enabledMs: BigInt(enabled) }),
-    };
+      ? grant.beganUnixMs - assignedMs
+      : BigInt(timeOf(entry)) - (enabledMs ?? 0n);
+
     all.set(
       id,
       create(TakeoverStatusSchema, {
         segment: entry.target,
-        from: NO_OWNER.includes(from) ? '' : from,
+        from,
         to,
-        epoch: BigInt(epoch),
-        ...times,
+        epoch,
+        beganUnixMs,
+        assignedMs,
+        ...(enabledMs !== undefined && { enabledMs }),
       }),
     );
   }

@@ -153,6 +153,13 @@ describe('a segment’s owner at the replay time', () => {
     expect(owners([-1, 100, 500, 1_000])).toEqual(['lab-a', '', '', 'lab-b']);
   });
 
+  it('does not depend on the wording of an audit entry', () => {
+    const ownerChange = { from: 'lab-c', to: 'lab-a', epoch: 8n, enabledMs: 3_000n };
+    const entries = [{ target: 'cryo', timeUnixNs: ns(AT - 6_000), detail: 'any', ownerChange }];
+
+    expect(owners([-9_001, -9_000, -6_000], { entries })).toEqual(['lab-c', '', 'lab-a']);
+  });
+
   it('comes from the audit log before the recent takeovers, as far back as it is retained', () => {
     const entry = (ms: number, detail: string) => ({
       target: 'cryo',

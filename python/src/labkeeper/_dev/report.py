@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from datetime import datetime
 from pathlib import Path
 
+from .. import _legacy_text
 from ..types import Reading
 
 # Tags pass through these qualities at each reload.
@@ -42,14 +43,12 @@ class Log:
         except (ValueError, TypeError):
             return
         message, task = str(entry.get("message")), str(entry.get("actor"))
-        if message == "driver output":
+        has_failed = entry.get("returned_error", _legacy_text.is_task_error(message))
+
+        if "pid" in entry and "line" in entry:
             say(self._with_source_paths(f"| {entry.get('line')}"))
         # A driver that crashes is restarted, and usually crashes in the same way again.
-        elif (
-            message.startswith("failed: ")
-            and "/segments/" in task
-            and self._last_failures.get(task) != message
-        ):
+        elif has_failed and "/segments/" in task and self._last_failures.get(task) != message:
             self._last_failures[task] = message
             say(self._with_source_paths(f"a driver has {message}"))
 

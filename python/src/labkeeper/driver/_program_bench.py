@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 from .._core import Call, OpenStream, Plan, ReadStream, Sleep
 from .._hold_timer import Grant, HoldTimer
 from .._journal import ProgramLab
-from .._run_journaling import DIVERGED
 from .._time import Duration, seconds
 from .._wire import _types, from_value, pb
 from ._class import Kept, Tag, Value, members
@@ -208,6 +207,12 @@ class _Trial:
             "optional" in json.loads(step.replay or "{}") for step in self.site.run.steps
         )
 
+    def has_diverged(self) -> bool:
+        """Whether a replay has differed from the journal."""
+        return bool(self.site.run) and any(
+            json.loads(step.replay or "{}").get("diverged") for step in self.site.run.steps
+        )
+
     def passes(self, kill_point: str) -> bool:
         self.kill_points.append(kill_point)
         return not self._is_killed(self.kill_points)
@@ -346,8 +351,6 @@ def _difference(
     """Describes the first difference between two runs. `tolerance` is the allowed change of the
     time before a write, in seconds.
     """
-    if DIVERGED in found.message:
-        return found.message
     for number, (want, got) in enumerate(itertools.zip_longest(expected.writes, found.writes)):
         if want is None or got is None or (want.tag, want.value) != (got.tag, got.value):
             want_text, got_text = (
@@ -433,8 +436,12 @@ def run_program(
     scenario = replace(scenario, writes_before_stop=undisturbed.writes_before_stop or 0)
     for number, kill_point in enumerate(kills, 1):
         try:
-            resumed = _Trial(scenario, partial(_has_length, number)).run()
-            difference = _difference(report, resumed, undisturbed.tolerance)
+            trial = _Trial(scenario, partial(_has_length, number))
+            resumed = trial.run()
+            if trial.has_diverged():
+                difference = resumed.message
+            else:
+                difference = _difference(report, resumed, undisturbed.tolerance)
             if (
                 not difference
                 and len(resumed.rows) != len(report.rows)

@@ -22,9 +22,6 @@ from ._port import printable
 # How long after its timeout an action still waits for a call. It is half of the time after which
 # the node kills the process.
 OVERTIME_S = 0.5
-# The start of a deadlock's description, in the message of each error that it causes along the
-# cycle.
-_DEADLOCK = "deadlock: "
 
 
 class Transactions:
@@ -57,11 +54,11 @@ class Transactions:
         try:
             reply = step(request)
         except LabError as error:
-            _, found, cycle = error.message.partition(_DEADLOCK)
-            if not found:
+            if not error._deadlock:
                 raise
             # A failure would tell the caller that the action has done nothing.
-            return {"interrupted": printable(found + cycle)}
+            cycle = printable(error._deadlock)
+            return {"interrupted": f"deadlock: {cycle}", "deadlock": cycle}
         finally:
             self._step_thread = None
         if "returned" not in reply or request.step == request.STOP or not self._assigned:

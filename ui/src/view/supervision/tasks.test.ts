@@ -57,6 +57,18 @@ const taskAt = (all: ReturnType<typeof tasks>, id: string) => all.find((task) =>
 const ids = (all: ReturnType<typeof tasks>) => all.map(({ id }) => id);
 
 describe('a task', () => {
+  it('has escalated if its node says so, and by its reason only at an older node', () => {
+    const stateOf = (reason: string, gaveUp?: boolean) => {
+      const lastExit = { ...failed, reason };
+      const all = tasks({ 'node/api': { ...DOWN, state: ChildState.RUNNING, lastExit, gaveUp } });
+      return taskAt(all, 'lab-a/api').state.text;
+    };
+
+    expect(stateOf('any wording', true)).toBe('escalated, running');
+    expect(stateOf('by ann: I gave up: too slow', false)).toBe('running');
+    expect(stateOf('failed: node/api gave up: restart 6')).toBe('escalated, running');
+  });
+
   it('that fails shows its restarts and last error, and is counted in its ancestors', () => {
     const all = tasks({ [BUS]: DOWN });
     const bus = taskAt(all, 'lab-a/segments/cryo/10.0.4.11:502');

@@ -8,6 +8,7 @@
 // A task's id is its node followed by its path without the root, as on the command line:
 // "lab-a/ownership/segments/cryo".
 
+import { saysGaveUp } from '../../data/legacy-text';
 import { formatAge, formatSpan } from '../../format/time';
 import {
   ChildKind,
@@ -175,7 +176,7 @@ function stateOf(child: TreeChild, tree: Tree): State {
       if (
         child.kind === ChildKind.SUPERVISOR &&
         hasFailedRecently(child) &&
-        child.lastExit?.reason.includes(' gave up: ')
+        (child.gaveUp ?? saysGaveUp(child.lastExit?.reason ?? ''))
       )
         return { text: 'escalated, running', kind: 'wrong' };
       return child.busySinceMs === undefined
