@@ -10,7 +10,7 @@ use crate::segment::context::OwnerContext;
 use labkeeper_host::task::spawn;
 use labkeeper_machine::LogCommand;
 use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX};
-use labkeeper_model::NodeId;
+use labkeeper_model::{NodeId, legacy_text};
 use labkeeper_ownership::health::{
     CHECK_EVERY, Handover, LATENESS_TIMER, Lateness, NodeHealth, Peer, PeerMap, Resources,
     SelfCheck, SiteCheck, less_healthy,
@@ -48,6 +48,7 @@ impl Health {
         let NodeHealth {
             stall,
             is_blocked,
+            is_flapping,
             is_starved,
             links,
             failed_segments,
@@ -55,6 +56,7 @@ impl Health {
         v1::NodeHealth {
             stall: stall.unwrap_or_default(),
             blocked: is_blocked,
+            flapping: Some(is_flapping),
             starved: is_starved,
             links,
             failed_segments,
@@ -285,14 +287,18 @@ fn peer_from_wire(state: &v1::GetNodeStateResponse, me: NodeId) -> Peer {
     let v1::NodeHealth {
         stall,
         blocked,
+        flapping,
         starved,
         links,
         failed_segments,
     } = state.health.clone().unwrap_or_else(derived_health);
+    let is_flapping = flapping.unwrap_or_else(|| legacy_text::is_flapping(&stall));
+
     Peer {
         health: NodeHealth {
             stall: (!stall.is_empty()).then_some(stall),
             is_blocked: blocked,
+            is_flapping,
             is_starved: starved,
             links,
             failed_segments,

@@ -3,11 +3,10 @@
 
 use labkeeper_audit::Numbers;
 use labkeeper_machine::{FeatureLevel, Machine};
+use labkeeper_model::legacy_text::{self, AUDIT_BUDGET};
 use labkeeper_model::{AlarmId, Name, SystemAlarm};
 use std::time::Duration;
 
-/// The start of the budget alarm's text.
-const BUDGET_TEXT: &str = "the audit archive uses";
 /// The budget alarm is raised at this use, as the history's is. A fifth of the default budget holds
 /// four million entries.
 const RAISE_PERCENT: u64 = 80;
@@ -64,9 +63,13 @@ fn alarm_id(kind: SystemAlarm, level: FeatureLevel, node: &Name) -> AlarmId {
 /// Checks whether the site has committed the node's budget alarm.
 pub(super) fn is_budget_announced(machine: &Machine, node: &Name) -> bool {
     let id = alarm_id(SystemAlarm::AuditBudget, machine.feature_level(), node);
-    machine
-        .alarm(&id)
-        .is_some_and(|alarm| alarm.reported().active.is_some() && alarm.text.contains(BUDGET_TEXT))
+    let Some(alarm) = machine.alarm(&id) else {
+        return false;
+    };
+
+    let has_own_id = machine.feature_level() >= FeatureLevel::Four;
+    let is_about_budget = has_own_id || legacy_text::warns_of_audit_budget(&alarm.text);
+    alarm.reported().active.is_some() && is_about_budget
 }
 
 pub(super) fn check_budget(bytes: u64, bytes_max: u64, previous: &Finding) -> Finding {
@@ -77,7 +80,7 @@ pub(super) fn check_budget(bytes: u64, bytes_max: u64, previous: &Finding) -> Fi
         RAISE_PERCENT
     };
     let text = format!(
-        "{BUDGET_TEXT} {percent} % of its budget; above 100 %, its oldest entries are deleted: raise `disk` under [audit] in node.toml"
+        "{AUDIT_BUDGET} {percent} % of its budget; above 100 %, its oldest entries are deleted: raise `disk` under [audit] in node.toml"
     );
     Some((percent >= threshold, text))
 }

@@ -4,6 +4,7 @@ use labkeeper_machine::{
     EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RequestOrigin,
     TakeoverCause,
 };
+use labkeeper_model::legacy_text::FLAPPING;
 use labkeeper_model::site::{SegmentSpec, SiteSpec};
 use labkeeper_model::{LeaseTerms, Name, Progress, SessionId, Timestamp};
 
@@ -201,7 +202,8 @@ fn leader_hands_over_to_a_healthier_voter_and_never_to_an_equal() {
     };
     let flapping = Peer {
         health: NodeHealth {
-            stall: Some(FLAPPING.into()),
+            stall: Some("any wording".into()),
+            is_flapping: true,
             ..peer(0).health
         },
         ..cannot_call_us.clone()
@@ -608,6 +610,7 @@ fn stalled_owner_does_not_regain_its_segment_with_a_new_session() {
     ] {
         let mut site = Site::new(level);
         site.owner().health.stall = Some(FLAPPING.into());
+        site.owner().health.is_flapping = true;
         site.run(1);
 
         site.open(NodeId(2));
@@ -623,6 +626,7 @@ fn stalled_owner_regains_a_segment_that_no_healthy_node_can_take() {
     let mut site = Site::new(FeatureLevel::Five);
     for peer in site.peers.values_mut() {
         peer.health.stall = Some(FLAPPING.into());
+        peer.health.is_flapping = true;
     }
     assert_eq!(site.run(1).len(), 2);
 

@@ -53,6 +53,8 @@ pub struct NodeHealth {
     pub stall: Option<String>,
     /// Whether the fault stops the node from following the log, so that its state is out of date.
     pub is_blocked: bool,
+    /// Whether the fault is that the node's own link flaps.
+    pub is_flapping: bool,
     /// Whether the node lacks processor time. That alone is not a stall.
     pub is_starved: bool,
     /// The number of peers with which the node has working calls in both directions. It is 0 while
@@ -60,15 +62,6 @@ pub struct NodeHealth {
     pub links: u32,
     /// The node's segments whose tasks have failed too often to be restarted.
     pub failed_segments: Vec<String>,
-}
-
-/// The stall of a node whose own link flaps. Its peers recognize this text.
-const FLAPPING: &str = "has an unstable connection: its network link keeps losing packets";
-
-impl NodeHealth {
-    fn is_flapping(&self) -> bool {
-        self.stall.as_deref() == Some(FLAPPING)
-    }
 }
 
 /// The symptom of a starved node whose lease runs out.

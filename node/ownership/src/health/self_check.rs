@@ -1,7 +1,8 @@
 //! A node's diagnosis of itself, from its progress and the status of its peers.
 
 use super::lateness::STARVED_FROM;
-use super::{FLAPPING, LINGER, LOSES_LEASE, NodeHealth, PeerMap, checks, starvation_fault};
+use super::{LINGER, LOSES_LEASE, NodeHealth, PeerMap, checks, starvation_fault};
+use labkeeper_model::legacy_text::FLAPPING;
 use labkeeper_model::{Progress, SessionId};
 use std::time::Duration;
 
@@ -143,11 +144,12 @@ impl SelfCheck {
         let links = peers
             .values()
             .filter(|peer| {
-                peer.reaches_us && !peer.health.is_flapping() && !resources.is_link_flapping
+                peer.reaches_us && !peer.health.is_flapping && !resources.is_link_flapping
             })
             .count();
         NodeHealth {
             is_blocked: blocked.is_some(),
+            is_flapping: blocked.is_none() && flapping.is_some() && !is_starved,
             stall: blocked.or(flapping).or(intermittent).or(starved_lease),
             is_starved,
             links: u32::try_from(links).unwrap_or(u32::MAX),

@@ -4,9 +4,10 @@
 //! node runs the check, so a new leader continues with the same timers.
 
 use super::absence::Absences;
-use super::{CHECK_EVERY, FLAPPING, LINGER, LOSES_LEASE, PeerMap, checks, starvation_fault};
+use super::{CHECK_EVERY, LINGER, LOSES_LEASE, PeerMap, checks, starvation_fault};
 use labkeeper_machine::alarms::COMMIT_GAP_MAX;
 use labkeeper_machine::{FeatureLevel, Machine, Session};
+use labkeeper_model::legacy_text::FLAPPING;
 use labkeeper_model::{AlarmId, Name, NodeId, SessionId, SystemAlarm};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -180,7 +181,7 @@ impl SiteCheck {
                 _ => node.starved.saturating_sub(1),
             };
             node.flapping = match peers.get(id).map(|peer| &peer.health) {
-                Some(health) if health.is_flapping() => LINGER,
+                Some(health) if health.is_flapping => LINGER,
                 Some(health) if !health.is_blocked => 0,
                 _ => node.flapping.saturating_sub(1),
             };

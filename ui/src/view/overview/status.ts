@@ -171,7 +171,7 @@ function alarmStatus(alarm: AlarmStatus, input: StatusInput): Status {
   const tag = tagOfAlarm(alarm.alarm);
   const subject = tag
     ? displayName
-    : displayName === 'Not responding'
+    : alarm.alarm.endsWith('/comm-fault')
       ? `${source} is not responding`
       : `${displayName}: ${source}`;
   const duration = ageOf(alarm.raisedUnixNs, input.nowMs);
