@@ -149,7 +149,7 @@ impl SelfCheck {
             .count();
         NodeHealth {
             is_blocked: blocked.is_some(),
-            is_flapping: blocked.is_none() && flapping.is_some() && !is_starved,
+            is_flapping: blocked.is_none() && flapping.is_some(),
             stall: blocked.or(flapping).or(intermittent).or(starved_lease),
             is_starved,
             links: u32::try_from(links).unwrap_or(u32::MAX),
