@@ -11,7 +11,7 @@
 //!   ├── upkeep       backups, reserve, predecessors    guards against mistakes, full disks and a previous cluster's return
 //!   ├── names        looks up the host names of nodes and devices, and saves their addresses
 //!   ├── audit        writes, checks and repairs the audit archive
-//!   ├── notify       sends alarm notifications while the node is the leader
+//!   ├── notify       sends alarm notifications, as the leader or after another node's failure
 //!   ├── self-check   detects that this node is stalled, and then gives up leadership
 //!   ├── watchdog     sends keep-alive messages to systemd
 //!   └── ownership    each child depends on the earlier ones: a failure also restarts all later children

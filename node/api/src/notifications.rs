@@ -1,5 +1,5 @@
-//! API for alarm notifications. The leader sends them. This module lists their replicated state and
-//! queues test notifications.
+//! API for alarm notifications. This module lists their replicated state and queues test
+//! notifications.
 
 use super::commit::{Proposals, commit_and_wait};
 use crate::error::ApiError;

@@ -6,7 +6,7 @@ use super::{ConvertError, name, tag_path};
 use crate::v1;
 use labkeeper_model::Name;
 use labkeeper_model::site::{
-    ConditionSpec, HeaderSource, InterlockSpec, InterlockStage, MailSpec, RouteSpec, Webhook,
+    ConditionSpec, HeaderSource, Hours, InterlockSpec, InterlockStage, MailSpec, RouteSpec, Webhook,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -101,12 +101,20 @@ impl From<&RouteSpec> for v1::Route {
             min_priority,
             segments,
             hours,
+            repeat,
             resolved,
             together,
             template,
             headers,
             success,
         } = route;
+
+        // One daily range keeps the field that all feature levels have.
+        let daily_hours = hours.as_ref().and_then(Hours::as_daily);
+        let weekly_hours = match hours {
+            Some(hours) if daily_hours.is_none() => hours.to_string(),
+            _ => String::new(),
+        };
         let hours_to_wire = |(from, until): (u16, u16)| v1::Hours {
             from_min: from.into(),
             until_min: until.into(),
@@ -132,7 +140,9 @@ impl From<&RouteSpec> for v1::Route {
             email: email.clone(),
             min_priority: min_priority.as_str().to_owned(),
             segments: segments.iter().map(ToString::to_string).collect(),
-            hours: hours.map(hours_to_wire),
+            hours: daily_hours.map(hours_to_wire),
+            weekly_hours,
+            repeat_ms: repeat.map(millis),
             resolved: *resolved,
             together: *together,
             template: template.clone().unwrap_or_default(),
@@ -146,14 +156,7 @@ impl From<&RouteSpec> for v1::Route {
 impl TryFrom<v1::Route> for RouteSpec {
     type Error = ConvertError;
     fn try_from(route: v1::Route) -> Result<Self, ConvertError> {
-        let minute = |minute: u32| {
-            u16::try_from(minute).map_err(|_| {
-                ConvertError::new(
-                    "hours",
-                    format!("{minute} is not a valid minute of the day"),
-                )
-            })
-        };
+        let hours = route_hours(&route)?;
         let webhook = match name_opt("webhook_secret", &route.webhook_secret)? {
             secret if route.webhook.is_empty() => secret.map(Webhook::Secret),
             None => Some(Webhook::Url(route.webhook)),
@@ -188,12 +191,8 @@ impl TryFrom<v1::Route> for RouteSpec {
             email: route.email,
             min_priority: priority("min_priority", &route.min_priority)?,
             segments: names("segments", &route.segments)?,
-            hours: route
-                .hours
-                .map(|hours| {
-                    Ok::<_, ConvertError>((minute(hours.from_min)?, minute(hours.until_min)?))
-                })
-                .transpose()?,
+            hours,
+            repeat: route.repeat_ms.map(Duration::from_millis),
             resolved: route.resolved,
             together: route.together,
             template: (!route.template.is_empty()).then_some(route.template),
@@ -201,6 +200,36 @@ impl TryFrom<v1::Route> for RouteSpec {
             success: (!route.success.is_empty()).then_some(route.success),
         })
     }
+}
+
+fn route_hours(route: &v1::Route) -> Result<Option<Hours>, ConvertError> {
+    if !route.weekly_hours.is_empty() {
+        if route.hours.is_some() {
+            return Err(ConvertError::new(
+                "weekly_hours",
+                "cannot be set together with hours",
+            ));
+        }
+        return Hours::parse(&route.weekly_hours).map(Some).ok_or_else(|| {
+            ConvertError::new("weekly_hours", "is not a list of weekdays and times")
+        });
+    }
+
+    let Some(daily) = &route.hours else {
+        return Ok(None);
+    };
+    let minute = |minute: u32| {
+        u16::try_from(minute).map_err(|_| {
+            ConvertError::new(
+                "hours",
+                format!("{minute} is not a valid minute of the day"),
+            )
+        })
+    };
+    Ok(Some(Hours::daily(
+        minute(daily.from_min)?,
+        minute(daily.until_min)?,
+    )))
 }
 
 impl From<&MailSpec> for v1::Mail {

@@ -2,9 +2,9 @@
 
 use labkeeper_model::site::{
     Access, ActionSpec, AlarmClass, AlarmKind, AlarmSpec, ConditionSpec, DeviceSpec, Fencing,
-    FormerName, Guidance, HeaderSource, InterlockSpec, InterlockStage, Levels, Limits, MailSpec,
-    OnLeaseLoss, Priority, Recording, Register, RegisterSource, RouteSpec, SafeRamp, SegmentSpec,
-    SinkSpec, SiteSpec, TagSpec, Takeover, ValueType, Verify, WordOrder,
+    FormerName, Guidance, HeaderSource, Hours, InterlockSpec, InterlockStage, Levels, Limits,
+    MailSpec, OnLeaseLoss, Priority, Recording, Register, RegisterSource, RouteSpec, SafeRamp,
+    SegmentSpec, SinkSpec, SiteSpec, TagSpec, Takeover, ValueType, Verify, WordOrder,
 };
 use labkeeper_model::{Name, TagPath, Value};
 use labkeeper_proto::convert::ConvertError;
@@ -236,7 +236,8 @@ fn route() -> RouteSpec {
         email: vec!["ann@example.org".into()],
         min_priority: Priority::High,
         segments: vec![name_of("cryo")],
-        hours: Some((1_080, 480)),
+        hours: Some(Hours::daily(1_080, 480)),
+        repeat: Some(Duration::from_secs(900)),
         resolved: true,
         together: true,
         template: Some(r#"{"text": "{text}"}"#.into()),
@@ -247,6 +248,20 @@ fn route() -> RouteSpec {
         .into(),
         success: Some("ok".into()),
     }
+}
+
+#[test]
+fn weekly_hours_survive_a_round_trip_and_exclude_daily_hours() {
+    let weekly = RouteSpec {
+        hours: Hours::parse("Mon-Fri 18:00-08:00; Sat,Sun"),
+        ..route()
+    };
+    let mut wire = v1::Route::from(&weekly);
+    assert_eq!(wire.weekly_hours, "Mon-Fri 18:00-08:00; Sat-Sun");
+    assert_eq!(RouteSpec::try_from(wire.clone()).ok(), Some(weekly));
+
+    wire.hours = v1::Route::from(&route()).hours;
+    assert!(RouteSpec::try_from(wire).is_err());
 }
 
 fn round_trip(site: &SiteSpec) -> Result<SiteSpec, ConvertError> {

@@ -21,6 +21,7 @@ impl Machine {
             self.control_locks.next_timer(),
             self.interlocks.next_timer(),
             self.access.next_timer(),
+            self.notifications.repeats.next_timer(),
         ];
         parts
             .into_iter()
@@ -34,8 +35,10 @@ impl Machine {
         self.fire_interlocks_timers(effects);
         self.fire_access_timers(effects);
         self.fire_run_timers();
-        // Alarm timers fire last, because the other timers can raise alarms.
+        // Alarm timers fire after those above, which can raise alarms.
         self.fire_alarms_timers(effects);
+        // An alarm that was just announced needs no repeat.
+        self.fire_repeat_timers();
         Reply::Done
     }
 }

@@ -1,13 +1,14 @@
 use super::*;
 use crate::codec::command::{encode, tests::every_command};
 use crate::codec::snapshot;
+use labkeeper_machine::notifications::NodeFailure;
 use labkeeper_machine::{
     CommandReport, Dump, EntryStamp, LogCommand, Machine, NotificationCommand, Operation,
     RequestOrigin,
 };
 use labkeeper_model::site::{
-    DeviceSpec, DriverKind, HeaderSource, LineOptions, LineSource, RouteSpec, SiteSpec, TagSpec,
-    ValueType,
+    DeviceSpec, DriverKind, HeaderSource, Hours, LineOptions, LineSource, RouteSpec, SiteSpec,
+    TagSpec, ValueType,
 };
 use labkeeper_model::{CommandId, CommandState, Epoch, ErrorCode, Name, NodeId, Timestamp};
 use prost::Message as _;
@@ -234,6 +235,16 @@ fn webhook_headers_success_and_test_response_require_level_3() {
         required_level(&encode(command)).map(|requirement| requirement.level)
     };
     assert_eq!(level(&apply(RouteSpec::default())), Ok(FeatureLevel::One));
+    for (hours, needed) in [
+        ("18:00-08:00", FeatureLevel::One),
+        ("Sat", FeatureLevel::Five),
+    ] {
+        let route = RouteSpec {
+            hours: Hours::parse(hours),
+            ..RouteSpec::default()
+        };
+        assert_eq!(level(&apply(route)), Ok(needed));
+    }
     for command in [
         apply(with_header(HeaderSource::Text("b".into()))),
         apply(with_header(HeaderSource::Secret(name()))),
@@ -248,6 +259,31 @@ fn webhook_headers_success_and_test_response_require_level_3() {
     ] {
         assert_eq!(level(&command), Ok(FeatureLevel::Three), "{command:?}");
     }
+}
+
+#[test]
+fn failure_of_one_sender_requires_level_5() {
+    let failure = NotificationCommand::NodeFailed(NodeFailure {
+        number: 4,
+        attempt: 1,
+        node: NodeId(2),
+        error: "401".into(),
+        is_permanent: true,
+        ends_attempt: false,
+        posted: false,
+        mailed: true,
+    });
+    let record = crate::codec::notifications::command_to_wire(&failure);
+    let command = LogCommand::Notification(failure);
+
+    assert_eq!(
+        required_level(&encode(&command)).map(|requirement| requirement.level),
+        Ok(FeatureLevel::Five)
+    );
+    assert_eq!(
+        crate::codec::notifications::command_from_wire(record).ok(),
+        Some(command)
+    );
 }
 
 #[test]

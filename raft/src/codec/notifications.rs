@@ -2,10 +2,10 @@
 
 use super::alarms::{alarm_id, priority_from_wire, priority_to_wire};
 use labkeeper_machine::notifications::{
-    NotificationCommand, Outbox, PendingNotification, RouteStats,
+    NodeFailure, NotificationCommand, OpenAttempt, Outbox, PendingNotification, Repeat, RouteStats,
 };
 use labkeeper_machine::{LogCommand, Operation, RequestOrigin};
-use labkeeper_model::{Message, Name, Timestamp};
+use labkeeper_model::{Message, Name, NodeId, Timestamp};
 use labkeeper_proto::convert::{ConvertError, required};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::notice_command_record::Kind;
@@ -32,6 +32,16 @@ pub(super) fn command_to_wire(command: &NotificationCommand) -> v1::NoticeComman
             number: *number,
             attempt: *attempt,
             why: error.clone(),
+        }),
+        NotificationCommand::NodeFailed(failure) => Kind::NodeFailed(v1::NoticeNodeFailed {
+            number: failure.number,
+            attempt: failure.attempt,
+            node: failure.node.0,
+            error: failure.error.clone(),
+            permanent: failure.is_permanent,
+            ends_attempt: failure.ends_attempt,
+            posted: failure.posted,
+            mailed: failure.mailed,
         }),
         NotificationCommand::Posted { number } => {
             Kind::Posted(v1::NoticePosted { number: *number })
@@ -73,6 +83,18 @@ pub(super) fn command_from_wire(
             attempt,
             error: why,
         }),
+        Kind::NodeFailed(failure) => {
+            LogCommand::Notification(NotificationCommand::NodeFailed(NodeFailure {
+                number: failure.number,
+                attempt: failure.attempt,
+                node: NodeId(failure.node),
+                error: failure.error,
+                is_permanent: failure.permanent,
+                ends_attempt: failure.ends_attempt,
+                posted: failure.posted,
+                mailed: failure.mailed,
+            }))
+        }
         Kind::Posted(posted) => LogCommand::Notification(NotificationCommand::Posted {
             number: posted.number,
         }),
@@ -109,6 +131,7 @@ pub(super) fn state_to_wire(state: &Outbox) -> v1::NoticeStateRecord {
             .map(|pending| pending_to_wire(pending))
             .collect(),
         routes: state.routes().iter().map(route_to_wire).collect(),
+        repeats: state.repeats.due().iter().map(repeat_to_wire).collect(),
     }
 }
 
@@ -127,12 +150,45 @@ pub(super) fn state_from_wire(
         .into_iter()
         .map(route_from_wire)
         .collect::<Result<_, _>>()?;
-    Ok(Outbox::restore(
+    let mut outbox = Outbox::restore(
         decode_all(record.pending)?,
         record.last_number,
         decode_all(record.given_up)?,
         routes,
-    ))
+    );
+
+    for timer in record.repeats {
+        let repeat = Repeat {
+            route: name("notices.repeats.route", &timer.route)?,
+            alarm: alarm_id("notices.repeats.alarm", &timer.alarm)?,
+        };
+        outbox.repeats.set(repeat, Timestamp(timer.due_unix_ns));
+    }
+    Ok(outbox)
+}
+
+fn repeat_to_wire((repeat, due): (&Repeat, &Timestamp)) -> v1::NoticeRepeatRecord {
+    v1::NoticeRepeatRecord {
+        route: repeat.route.to_string(),
+        alarm: repeat.alarm.to_string(),
+        due_unix_ns: due.0,
+    }
+}
+
+fn attempt_to_wire(attempt: &OpenAttempt) -> v1::NoticeAttemptRecord {
+    v1::NoticeAttemptRecord {
+        tried: attempt.tried.iter().map(|node| node.0).collect(),
+        error: attempt.error.clone(),
+        permanent: attempt.is_permanent,
+    }
+}
+
+fn attempt_from_wire(record: v1::NoticeAttemptRecord) -> OpenAttempt {
+    OpenAttempt {
+        tried: record.tried.into_iter().map(NodeId).collect(),
+        error: record.error,
+        is_permanent: record.permanent,
+    }
 }
 
 fn pending_to_wire(pending: &PendingNotification) -> v1::NoticeRecord {
@@ -157,6 +213,8 @@ fn pending_to_wire(pending: &PendingNotification) -> v1::NoticeRecord {
         why: pending.error.as_stored().to_owned(),
         why_has_id: pending.error.has_id(),
         posted: pending.posted,
+        mailed: pending.mailed,
+        open_attempt: pending.open_attempt.as_ref().map(attempt_to_wire),
     }
 }
 
@@ -179,6 +237,8 @@ fn pending_from_wire(record: v1::NoticeRecord) -> Result<PendingNotification, Co
         next: Timestamp(record.next_unix_ns),
         error: Message::from_stored(record.why, record.why_has_id),
         posted: record.posted,
+        mailed: record.mailed,
+        open_attempt: record.open_attempt.map(attempt_from_wire),
     })
 }
 

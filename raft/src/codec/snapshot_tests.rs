@@ -132,7 +132,9 @@ fn result_of_a_takeover_round_trips() {
 #[test]
 fn ids_of_messages_round_trip_and_texts_that_resemble_them_stay_texts() {
     use labkeeper_machine::alarms::Alarms;
-    use labkeeper_machine::notifications::{Outbox, PendingNotification, RouteStats};
+    use labkeeper_machine::notifications::{
+        OpenAttempt, Outbox, PendingNotification, Repeat, RouteStats,
+    };
     use labkeeper_model::{ErrorCode, msg};
 
     let with_id = msg!(unknown_tag, "a/b/c");
@@ -178,8 +180,19 @@ fn ids_of_messages_round_trip_and_texts_that_resemble_them_stay_texts() {
         let pending = PendingNotification {
             text: message.clone(),
             error: message.clone(),
+            mailed: true,
+            open_attempt: Some(OpenAttempt {
+                tried: [labkeeper_model::NodeId(2)].into(),
+                error: "403".into(),
+                is_permanent: true,
+            }),
             ..PendingNotification::clone(first)
         };
+        let repeat = Repeat {
+            route: pending.route.clone(),
+            alarm: pending.alarm.clone(),
+        };
+        let due = pending.next;
         let routes = [(
             pending.route.clone(),
             RouteStats {
@@ -189,6 +202,7 @@ fn ids_of_messages_round_trip_and_texts_that_resemble_them_stay_texts() {
         )]
         .into();
         dump.notifications = Outbox::restore(vec![pending], 0, vec![], routes);
+        dump.notifications.repeats.set(repeat, due);
 
         let decoded = decode(&encode(&dump)).expect("the encoded bytes decode");
         assert_eq!(

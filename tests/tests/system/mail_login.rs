@@ -315,3 +315,41 @@ async fn mail_is_encrypted_without_a_login_too() -> anyhow::Result<()> {
     ensure!(fixture.pager.mails(TEST_SUBJECT).len() == 1 && fixture.pager.logins().is_empty());
     fixture.cluster.finish()
 }
+
+/// Only one follower trusts the mail server. It sends the mail, and does not repeat the leader's
+/// webhook request.
+#[tokio::test]
+async fn follower_sends_the_mail_that_the_leader_cannot_send() -> anyhow::Result<()> {
+    let certificate = Certificate::new()?;
+    let folder = tempfile::tempdir()?;
+    let trusted = folder.path().join("trusted.pem");
+    std::fs::write(&trusted, &certificate.pem)?;
+
+    let security = SmtpSecurity::none().with_tls(&certificate);
+    let pager = MockReceivers::start_with_security(security).await?;
+    let lab = Lab::standard()?.text(&pager.site_toml());
+    let mut cluster = Setup::new(3, lab).with_long_lease().start().await?;
+
+    let leader = cluster.leader().await?;
+    let follower = &mut cluster.nodes[(leader + 1) % 3];
+    follower.stop().await?;
+    follower.set_environment("SSL_CERT_FILE", &trusted.display().to_string());
+    follower.start().await?;
+
+    // The follower gets no turn before it has a session.
+    let endpoints = cluster.endpoints();
+    let result = wait::until("a successful test", 2 * wait::SOON, || async {
+        let output = cli::run(&endpoints, &["notify", "test", "ops", "--json"]).await?;
+        output.with_code(0)?.json()
+    })
+    .await?;
+
+    let posts = pager.posts("system/notify-test/ops");
+    let copies = posts
+        .iter()
+        .filter(|post| result["key"] == post.key.as_str())
+        .count();
+    ensure!(copies == 1, "{posts:?}");
+    ensure!(!pager.mails(TEST_SUBJECT).is_empty());
+    cluster.finish()
+}

@@ -220,6 +220,36 @@ async fn new_leader_sends_the_pending_notifications_of_a_killed_leader() -> anyh
     cluster.finish()
 }
 
+/// The timer of a repeat is replicated, and each repeat is a new message for the receiver.
+#[tokio::test]
+async fn unacknowledged_alarm_is_repeated_after_the_leader_dies() -> anyhow::Result<()> {
+    let pager = MockReceivers::start().await?;
+    let route = format!(
+        "\n[notify.phone]\nwebhook = \"{}\"\nhours = \"Mon-Fri; Sat,Sun\"\nrepeat = \"2s\"\n",
+        pager.webhook()
+    );
+    let mut cluster = setup(&pager, &route)?.start().await?;
+    set_input(&cluster.clients(), 120).await?;
+    wait_for_state(&cluster.nodes[0].client, "unacknowledged").await?;
+
+    let leader = cluster.leader().await?;
+    cluster.nodes[leader].kill9()?;
+    let earlier = pager.posts(ALARM).len();
+
+    wait::until("two more repeats", 2 * wait::SOON, || async {
+        let posts = pager.posts(ALARM);
+        let keys: BTreeSet<_> = posts[earlier..]
+            .iter()
+            .filter(|post| post.body["transition"] == "REPEATED")
+            .map(|post| &post.key)
+            .collect();
+        ensure!(keys.len() >= 2, "{posts:?}");
+        Ok(())
+    })
+    .await?;
+    cluster.finish()
+}
+
 /// A rejected notification is reported and retried with the same key until the server accepts it.
 #[tokio::test]
 async fn rejected_notification_is_retried() -> anyhow::Result<()> {
@@ -278,13 +308,15 @@ async fn rejected_notification_is_retried() -> anyhow::Result<()> {
         },
     )
     .await?;
+    // Each of the three nodes has its turn in the failed attempt.
     let posts = pager.posts("system/notify-test/ops");
     ensure!(
-        posts.iter().map(|post| post.accepted).collect::<Vec<_>>() == [true, false, true],
+        posts.iter().map(|post| post.accepted).collect::<Vec<_>>()
+            == [true, false, false, false, true],
         "{posts:?}"
     );
     ensure!(
-        posts[1].key == posts[2].key && posts[0].key != posts[1].key,
+        posts[2..].iter().all(|post| post.key == posts[1].key) && posts[0].key != posts[1].key,
         "{posts:?}"
     );
     let audit = cli::run(&endpoints, &["audit", "export"])

@@ -276,7 +276,12 @@ fn format(format: &Format, case: &Case, required: Required) -> Value {
         Format::FenceKeyword => keywords(&["lease_only", "single_connection", "device_lock"]),
         Format::FormerName(keys) => either(of(&Format::TagPath), object(keys, case, required)),
         Format::Headers => map(json!({}), either(of(&Format::Text), of(&Format::Secret))),
-        Format::Hours => string(" *[0-9]+:[0-9]+ *- *[0-9]+:[0-9]+ *"),
+        Format::Hours => {
+            let days = "[A-Za-z]{3}( *(,|-) *[A-Za-z]{3})*";
+            let range = "[0-9]+:[0-9]+ *- *[0-9]+:[0-9]+";
+            let period = format!(" *({days}|({days} *)?{range}) *");
+            string(&format!("{period}(;{period})*"))
+        }
         Format::Ipv4Address => string("[0-9]+(\\.[0-9]+){3}"),
         Format::Labels => map(string("[+-]?[0-9]+|0x[0-9a-fA-F]+"), of(&Format::Text)),
         Format::BoolLabels => map(keywords(&["false", "true", "0", "1"]), of(&Format::Text)),

@@ -2,6 +2,7 @@
 
 mod deploy;
 mod devices;
+mod hours;
 mod liveness;
 mod safe_outputs;
 mod site_files;

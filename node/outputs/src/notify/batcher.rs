@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The batcher is independent of the channel and the recipients. All callers are tasks of the same
-//! leader, so if the one that opened a batch is cancelled, the others are too.
+//! worker, so if the one that opened a batch is cancelled, the others are too.
 
 use super::message::Message;
 use std::collections::BTreeMap;

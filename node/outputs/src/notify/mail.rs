@@ -35,6 +35,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The port for implicit TLS (RFC 8314).
 const IMPLICIT_TLS_PORT: u16 = 465;
+/// The reply code for invalid credentials (RFC 4954, 6).
+const WRONG_LOGIN_CODE: u16 = 535;
 
 /// Sends a message to the addresses in `to` that have not received it yet, and records the outcome
 /// in `recipients`. Returns the permanently rejected addresses, with the reasons.
@@ -89,6 +91,11 @@ pub(super) async fn send(
                 ));
             }
             Ok(Err(MailError::Config(reason))) => return Err(reason),
+            Ok(Err(MailError::Smtp(error)))
+                if mail.password.is_some() && is_wrong_login(&error) =>
+            {
+                recipients.reject_shared_password(redacted(&error))
+            }
             Ok(Err(MailError::Smtp(error))) if error.is_permanent() => {
                 recipients.reject_all(redacted(&error))
             }
@@ -108,6 +115,10 @@ pub(super) async fn send(
         }
     }
     recipients.outcome(to)
+}
+
+fn is_wrong_login(error: &Error) -> bool {
+    error.status().map(u16::from) == Some(WRONG_LOGIN_CODE)
 }
 
 /// Hashes the settings that may cause a rejection, in order to detect when they change.

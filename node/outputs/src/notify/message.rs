@@ -334,6 +334,8 @@ pub(super) mod tests {
             next: Timestamp(0),
             error: "no answer".into(),
             posted: false,
+            mailed: false,
+            open_attempt: None,
         };
         let guidance = Guidance {
             action: "Open the bypass.".into(),

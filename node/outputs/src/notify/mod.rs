@@ -1,4 +1,5 @@
-//! Delivers the notifications in the replicated outbox. Only the leader sends them.
+//! Delivers the notifications in the replicated outbox. The leader sends them, and the other nodes
+//! take turns if it fails.
 //!
 //! ```text
 //!   outbox (replicated) --due--> message --> webhook, mail --> propose Sent or Failed --> removed from the outbox, or retried
@@ -7,9 +8,10 @@
 //! Delivery is at least once. If a leader dies between sending a notification and recording the
 //! result, its successor sends it again with the same key. A deposed leader that has not noticed
 //! yet may also send a duplicate with the same key. The state machine decides what is sent, when,
-//! and how often it is retried. This module only sends.
+//! by which node, and how often it is retried. This module only sends.
 
 mod batcher;
+mod due;
 mod login;
 mod mail;
 mod message;
@@ -18,11 +20,12 @@ mod response;
 mod webhook;
 
 use batcher::MessageBatcher;
+use due::LocalNode;
 use labkeeper_host::clock;
-use labkeeper_machine::notifications::{ATTEMPTS_MAX, PendingNotification};
+use labkeeper_machine::notifications::{ATTEMPTS_MAX, NodeFailure, PendingNotification};
 use labkeeper_machine::{FeatureLevel, LogCommand, Machine, NotificationCommand};
 use labkeeper_model::site::{HeaderSource, MailSpec, RouteSpec, Webhook};
-use labkeeper_model::{Name, Timestamp};
+use labkeeper_model::{Name, NodeId};
 use labkeeper_raft::{Cluster, Role};
 use labkeeper_supervision::{ChildError, Context};
 use message::Message;
@@ -57,15 +60,14 @@ pub struct NotifyContext {
     pub mail_password_file: Option<PathBuf>,
 }
 
-/// The parts of a notification that this leader has already delivered. A retry sends only the rest.
+/// The parts of a notification that this node has already delivered. A retry sends only the rest.
 #[derive(Clone, Default)]
 struct DeliveryProgress {
     posted: bool,
     recipients: RecipientTracker,
 }
 
-/// The webhook and mail senders. They are replaced when this node loses leadership with deliveries
-/// pending.
+/// The webhook and mail senders. They are replaced when this node loses leadership.
 struct Senders {
     context: NotifyContext,
     webhooks: Arc<Webhooks>,
@@ -181,6 +183,10 @@ impl Senders {
 struct Delivery {
     number: u64,
     progress: DeliveryProgress,
+    /// The node that sends.
+    node: NodeId,
+    /// Whether an earlier report says that the mail was delivered.
+    is_mailed: bool,
     /// The attempt number, starting at 1.
     attempt: u32,
     route: Name,
@@ -202,36 +208,50 @@ pub async fn run(context: NotifyContext, ctx: Context) -> Result<(), ChildError>
     let mut in_flight: BTreeSet<u64> = BTreeSet::new();
     // Holds only notifications that are still in the outbox, which bounds its size.
     let mut partial: BTreeMap<u64, DeliveryProgress> = BTreeMap::new();
+    let mut was_leader = false;
     ctx.ready();
     loop {
         ctx.progress();
         // Use the local role, and do not confirm leadership with a quorum. A partitioned leader
         // cannot record what it has sent, which causes a duplicate. Waiting for confirmation would
         // delay urgent notifications.
-        if context.cluster.status().role == Role::Leader {
-            for mut delivery in context
-                .cluster
-                .read(|machine| due_deliveries(machine, clock::now(), &in_flight))
-            {
-                if let Some(progress) = partial.remove(&delivery.number) {
-                    delivery.progress = DeliveryProgress {
-                        posted: progress.posted || delivery.progress.posted,
-                        ..progress
-                    };
-                } else if delivery.is_about_own_route {
-                    delivery.progress.recipients = senders
-                        .rejections()
-                        .remove(&delivery.route)
-                        .unwrap_or_default();
-                }
-                in_flight.insert(delivery.number);
-                tasks.spawn(deliver(Arc::clone(&senders), delivery));
-            }
-        } else if !in_flight.is_empty() || !partial.is_empty() {
+        let status = context.cluster.status();
+        let node = LocalNode {
+            id: status.node_id,
+            is_leader: status.role == Role::Leader,
+        };
+
+        if was_leader && !node.is_leader {
             // The new leader sends these notifications.
-            (tasks, in_flight, partial) = (JoinSet::new(), BTreeSet::new(), BTreeMap::new());
+            tasks = JoinSet::new();
+            in_flight.clear();
+            partial.clear();
             senders = Senders::new(&context, &webhooks);
         }
+        was_leader = node.is_leader;
+
+        let deliveries: Vec<Delivery> = context.cluster.read(|machine| {
+            due::notifications(machine, node, clock::now(), &in_flight)
+                .into_iter()
+                .filter_map(|pending| prepare_delivery(machine, pending, node.id?))
+                .collect()
+        });
+        for mut delivery in deliveries {
+            if let Some(progress) = partial.remove(&delivery.number) {
+                delivery.progress = DeliveryProgress {
+                    posted: progress.posted || delivery.progress.posted,
+                    ..progress
+                };
+            } else if delivery.is_about_own_route {
+                delivery.progress.recipients = senders
+                    .rejections()
+                    .remove(&delivery.route)
+                    .unwrap_or_default();
+            }
+            in_flight.insert(delivery.number);
+            tasks.spawn(deliver(Arc::clone(&senders), delivery));
+        }
+
         tokio::select! {
             biased;
             () = ctx.cancelled() => return Ok(()),
@@ -254,36 +274,11 @@ pub async fn run(context: NotifyContext, ctx: Context) -> Result<(), ChildError>
     }
 }
 
-/// Returns the deliveries that are due and not in flight, oldest first. A route with `resolved` has
-/// one webhook request at a time for each alarm, so that a return to normal cannot overtake the
-/// alarm. Batched notifications share a request.
-fn due_deliveries(machine: &Machine, now: Timestamp, in_flight: &BTreeSet<u64>) -> Vec<Delivery> {
-    let is_ordered = |pending: &PendingNotification| {
-        !pending.posted
-            && machine
-                .site()
-                .routes
-                .get(&pending.route)
-                .is_some_and(|spec| spec.resolved && spec.webhook.is_some() && !spec.together)
-    };
-    let posting = machine
-        .pending_notifications()
-        .filter(|pending| in_flight.contains(&pending.number) && is_ordered(pending));
-    let mut busy: BTreeSet<_> = posting
-        .map(|pending| (pending.route.clone(), pending.alarm.clone()))
-        .collect();
-    let waiting = machine
-        .pending_notifications()
-        .filter(|pending| pending.next <= now && !in_flight.contains(&pending.number));
-    let ready = waiting.filter(|pending| {
-        !is_ordered(pending) || busy.insert((pending.route.clone(), pending.alarm.clone()))
-    });
-    ready
-        .filter_map(|pending| prepare_delivery(machine, pending))
-        .collect()
-}
-
-fn prepare_delivery(machine: &Machine, pending: &PendingNotification) -> Option<Delivery> {
+fn prepare_delivery(
+    machine: &Machine,
+    pending: &PendingNotification,
+    node: NodeId,
+) -> Option<Delivery> {
     let site = machine.site();
     let guidance = machine.alarm_guidance(&pending.alarm);
     Some(Delivery {
@@ -292,6 +287,8 @@ fn prepare_delivery(machine: &Machine, pending: &PendingNotification) -> Option<
             posted: pending.posted,
             recipients: RecipientTracker::default(),
         },
+        node,
+        is_mailed: pending.mailed,
         attempt: pending.attempts.saturating_add(1),
         route: pending.route.clone(),
         spec: site.routes.get(&pending.route)?.clone(),
@@ -311,6 +308,8 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
             posted,
             mut recipients,
         },
+        node,
+        is_mailed,
         attempt,
         route,
         spec,
@@ -345,8 +344,9 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         }
         sent
     };
+    let needs_mail = !spec.email.is_empty() && !is_mailed;
     let mailing = async {
-        let Some(server) = mail.as_ref().filter(|_| !spec.email.is_empty()) else {
+        let Some(server) = mail.as_ref().filter(|_| needs_mail) else {
             return Ok(vec![]);
         };
         let before = recipients.clone();
@@ -373,6 +373,8 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         },
     );
     let is_permanent = is_mail_rejected || posted.as_ref().is_err_and(|error| error.is_permanent);
+    let may_post_elsewhere = posted.as_ref().is_err_and(|error| !error.is_rate_limited);
+    let may_mail_elsewhere = mailed.is_err() && recipients.allows_other_node();
     let posted = posted.map_err(|error| format!("webhook: {}", error.reason));
     let progress = DeliveryProgress {
         posted: posted.is_ok(),
@@ -387,42 +389,55 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         )),
         mailed => mailed,
     };
-    let command = match (posted, mailed) {
-        (Ok(()), Ok(rejected)) => {
-            if !spec.email.is_empty() {
-                record_rejected_recipients(&senders.context.cluster, &route, rejected.join("; "))
-                    .await;
-            }
-            NotificationCommand::Sent {
-                numbers: vec![number],
-            }
+
+    let cluster = &senders.context.cluster;
+    if needs_mail && let Ok(rejected) = &mailed {
+        record_rejected_recipients(cluster, &route, rejected.join("; ")).await;
+    }
+
+    let is_mail_delivered = needs_mail && mailed.is_ok();
+    let errors: Vec<String> = posted.err().into_iter().chain(mailed.err()).collect();
+    let command = if errors.is_empty() {
+        NotificationCommand::Sent {
+            numbers: vec![number],
         }
-        (posted, mailed) => {
-            let reason = [posted.err(), mailed.err()]
-                .into_iter()
-                .flatten()
-                .collect::<Vec<_>>()
-                .join("; ");
-            tracing::warn!(%route, key = message.key, attempt, why = reason, "notification delivery failed");
-            if is_permanent
-                && senders.context.cluster.read(Machine::feature_level) >= FeatureLevel::Four
-            {
-                NotificationCommand::FailedPermanently {
-                    number,
-                    attempt,
-                    error: reason,
-                }
-            } else {
-                NotificationCommand::Failed {
-                    number,
-                    attempt,
-                    error: reason,
-                }
-            }
-        }
+    } else {
+        let error = errors.join("; ");
+        tracing::warn!(%route, key = message.key, attempt, why = error, "notification delivery failed");
+
+        let failure = NodeFailure {
+            number,
+            attempt,
+            node,
+            error,
+            is_permanent,
+            ends_attempt: !may_post_elsewhere && !may_mail_elsewhere,
+            posted: progress.posted && spec.webhook.is_some(),
+            mailed: is_mail_delivered,
+        };
+        failure_report(failure, cluster.read(Machine::feature_level))
     };
-    propose_result(&senders.context.cluster, LogCommand::Notification(command)).await;
+    propose_result(cluster, LogCommand::Notification(command)).await;
     (number, progress)
+}
+
+/// Returns the command that reports a failure at this feature level.
+fn failure_report(failure: NodeFailure, level: FeatureLevel) -> NotificationCommand {
+    if level >= FeatureLevel::Five {
+        NotificationCommand::NodeFailed(failure)
+    } else if level >= FeatureLevel::Four && failure.is_permanent {
+        NotificationCommand::FailedPermanently {
+            number: failure.number,
+            attempt: failure.attempt,
+            error: failure.error,
+        }
+    } else {
+        NotificationCommand::Failed {
+            number: failure.number,
+            attempt: failure.attempt,
+            error: failure.error,
+        }
+    }
 }
 
 /// Records that the webhook has been called. The mail waits for seconds in its batch, and a new

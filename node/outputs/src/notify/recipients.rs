@@ -2,7 +2,7 @@
 //! retry for one recipient then sends no duplicate to the others. A permanent rejection (5xx, RFC
 //! 5321, 4.2.1) is rarely retried with the same settings.
 //!
-//! This state is local to the leader, so a new leader starts over. The module does no I/O.
+//! This state is local to a node, so another node starts over. The module does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +24,8 @@ pub(super) struct RecipientTracker {
     statuses: BTreeMap<String, RecipientStatus>,
     /// The reason why the server permanently rejected the whole mail, if it did.
     rejection: Option<String>,
+    /// Whether that rejection is of a password that all nodes use.
+    is_shared_password_wrong: bool,
     /// A hash of the server, sender and login to which the rejections apply.
     settings_hash: u64,
 }
@@ -42,6 +44,7 @@ impl RecipientTracker {
         self.statuses
             .retain(|_, status| *status == RecipientStatus::Accepted);
         self.rejection = None;
+        self.is_shared_password_wrong = false;
     }
 
     /// Returns whether the server has permanently rejected the whole mail, or each address in
@@ -80,6 +83,22 @@ impl RecipientTracker {
     /// Records that the server permanently rejected the whole mail.
     pub(super) fn reject_all(&mut self, reason: String) {
         self.rejection = Some(reason);
+    }
+
+    /// Records that the server rejected a password that all nodes use.
+    pub(super) fn reject_shared_password(&mut self, reason: String) {
+        self.reject_all(reason);
+        self.is_shared_password_wrong = true;
+    }
+
+    /// Returns whether another node may try the mail. It must not send duplicates to the recipients
+    /// that have it, or lock the account with the same wrong password.
+    pub(super) fn allows_other_node(&self) -> bool {
+        let is_partly_sent = self
+            .statuses
+            .values()
+            .any(|status| *status == RecipientStatus::Accepted);
+        !is_partly_sent && !self.is_shared_password_wrong
     }
 
     /// Returns the outcome of the mail: the addresses in `all` that were permanently rejected, with
@@ -144,6 +163,22 @@ mod tests {
 
     fn reason(text: &str) -> String {
         text.to_owned()
+    }
+
+    #[test]
+    fn other_node_tries_unless_it_would_repeat_a_mail_or_a_wrong_password() {
+        let mut recipients = RecipientTracker::default();
+        recipients.reject_all(reason("554 relay access denied"));
+        assert!(recipients.allows_other_node());
+
+        recipients.reject_shared_password(reason("535 wrong password"));
+        assert!(!recipients.allows_other_node());
+
+        recipients.begin_attempt(1);
+        assert!(recipients.allows_other_node());
+
+        recipients.record([("ann".to_owned(), RecipientStatus::Accepted)]);
+        assert!(!recipients.allows_other_node());
     }
 
     #[test]

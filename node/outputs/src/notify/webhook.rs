@@ -30,6 +30,17 @@ pub(super) struct PostError {
     pub(super) reason: String,
     /// Whether a user must correct the route or the server.
     pub(super) is_permanent: bool,
+    /// Whether the server has asked for a pause, which other nodes must not evade.
+    pub(super) is_rate_limited: bool,
+}
+
+impl PostError {
+    fn rate_limited(reason: String) -> Self {
+        Self {
+            is_rate_limited: true,
+            ..reason.into()
+        }
+    }
 }
 
 impl From<String> for PostError {
@@ -37,6 +48,7 @@ impl From<String> for PostError {
         Self {
             reason,
             is_permanent: false,
+            is_rate_limited: false,
         }
     }
 }
@@ -121,7 +133,7 @@ impl Webhooks {
         body: Vec<u8>,
     ) -> Result<String, PostError> {
         if let Some(reason) = self.pause_reason(&endpoint.url) {
-            return Err(reason.into());
+            return Err(PostError::rate_limited(reason));
         }
         let headers = endpoint.request_headers(key)?;
         let response = self
@@ -150,6 +162,7 @@ impl Webhooks {
             return Err(PostError {
                 reason,
                 is_permanent: is_permanent(response.status()),
+                is_rate_limited: false,
             });
         };
         let reason = format!("{reason} and asked to retry after {} s", pause.as_secs());
@@ -160,7 +173,7 @@ impl Webhooks {
                 endpoint.url.clone(),
                 (Instant::now() + pause, reason.clone()),
             );
-        Err(reason.into())
+        Err(PostError::rate_limited(reason))
     }
 
     /// Returns the server's last error if its `Retry-After` pause is still running.
@@ -346,7 +359,7 @@ mod tests {
         for _ in 0..3 {
             assert_eq!(
                 webhooks.post(&endpoint(&url), "key", vec![]).await,
-                Err(PostError::from(
+                Err(PostError::rate_limited(
                     "the server answered 429 and asked to retry after 1 s".to_owned()
                 ))
             );

@@ -1,9 +1,15 @@
 //! The configuration of alarm notifications: routes, webhooks and the mail server.
 
-use super::Priority;
 use super::keys::kinds::*;
+use super::{Hours, Priority};
 use crate::Name;
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The shortest interval between repeats. It lets a user try a route without waiting.
+pub(super) const REPEAT_MIN: Duration = Duration::from_secs(1);
+/// The longest interval between repeats, which is that of a daily reminder.
+pub(super) const REPEAT_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// The mail server for the site's notifications.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,10 +64,12 @@ keys! {
         /// The segments whose alarms are sent. If this is set, system alarms are not sent. Default:
         /// all
         pub segments: Vec<Name> => "segments": list(name()),
-        // The start and the end, in minutes since midnight.
-        /// The hours in which the route is active, in UTC, such as `"18:00-08:00"`. The range may
-        /// span midnight. Default: always
-        pub hours: Option<(u16, u16)> => "hours": hours(),
+        /// The [hours](../../guides/notifications.md#set-hours-and-weekdays) in which the route is
+        /// active, in UTC, such as `"Mon-Fri 18:00-08:00; Sat-Sun"`. Default: always
+        pub hours: Option<Hours> => "hours": hours(),
+        /// The interval at which an unacknowledged alarm is [sent
+        /// again](../../guides/notifications.md#repeat-unacknowledged-alarms). Default: never
+        pub repeat: Option<Duration> => "repeat": duration().between(REPEAT_MIN, REPEAT_MAX),
         /// Whether the end of an alarm is sent too.
         pub resolved: bool => "resolved": flag(),
         /// Whether the webhook receives [batches](../../guides/notifications.md#batching), as email
@@ -96,27 +104,10 @@ keys! {
     "password" => self.password: secret(),
 }
 
-impl RouteSpec {
-    /// Parses a range such as `18:00-08:00` into minutes since midnight.
-    #[must_use]
-    pub fn parse_hours(text: &str) -> Option<(u16, u16)> {
-        let minute = |text: &str| {
-            let (hour, minute) = text.trim().split_once(':')?;
-            let (hour, minute) = (hour.parse::<u16>().ok()?, minute.parse::<u16>().ok()?);
-            (hour < 24 && minute < 60).then(|| hour * 60 + minute)
-        };
-        text.split_once('-')
-            .and_then(|(from, until)| Some((minute(from)?, minute(until)?)))
-    }
-}
-
-fn hours() -> Kind<(u16, u16)> {
-    let clock = |minute: u16| format!("{:02}:{:02}", minute / 60, minute % 60);
-    let get = move |(from, until): &(u16, u16)| {
-        Setting::Word(format!("{}-{}", clock(*from), clock(*until)))
-    };
+fn hours() -> Kind<Hours> {
+    let get = |hours: &Hours| Setting::Word(hours.to_string());
     kind(Format::Hours, get, |setting| {
-        RouteSpec::parse_hours(&setting.into_string()?)
+        Hours::parse(&setting.into_string()?)
     })
 }
 

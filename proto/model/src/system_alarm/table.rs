@@ -634,7 +634,7 @@ system_alarms! {
     }
 
     /// A [notification](../guides/notifications.md#the-alarm-of-a-failing-route) was refused
-    /// permanently, has failed ten times, or was abandoned.
+    /// permanently, has failed five times, or was abandoned.
     NotifyFailed {
         name: "notify-failed",
         subject: Route,

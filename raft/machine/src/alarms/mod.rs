@@ -42,7 +42,7 @@ pub use store::Alarms;
 pub use system::{SYSTEM_REPORTS_MAX, UNKNOWN_OUTCOME_ALARMS_MAX};
 
 use crate::Machine;
-use crate::notifications::Notification;
+use crate::notifications::{Notification, REPEAT_TRANSITION};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::MESSAGE_LEN_MAX;
 use labkeeper_alarm::{Alarm, Event, JournalRow, Refusal, Transition};
@@ -183,6 +183,7 @@ impl Machine {
         let was_active = stored.is_some_and(|stored| stored.condition.is_active());
         let (is_active, raised) = (alarm.condition.is_active(), alarm.raised);
         for row in outcome.rows {
+            self.update_repeats(id, &alarm, row.announced);
             self.write_journal_row(id, &alarm, row);
         }
         if alarm.is_idle() && !self.is_permanent_alarm(id) {
@@ -257,6 +258,31 @@ impl Machine {
             text: self.stored(text, MESSAGE_LEN_MAX),
         };
         self.alarms.journal.push(entry);
+    }
+
+    /// Returns the notification that repeats an unacknowledged alarm.
+    pub(crate) fn repeat_notification(&self, id: &AlarmId, alarm: &Alarm) -> Notification {
+        let is_active = alarm.condition.is_active();
+        let mut text = if is_active {
+            msg!(repeat_of_active_alarm)
+        } else {
+            msg!(repeat_of_ended_alarm)
+        };
+        if !alarm.text.as_stored().is_empty() {
+            text = Message::join([text, alarm.text.clone()], ": ");
+        }
+
+        Notification {
+            alarm: id.clone(),
+            occurrence: alarm.occurrence,
+            transition: REPEAT_TRANSITION,
+            state: alarm.state().to_string(),
+            priority: alarm.priority,
+            segment: Name::new(id.area())
+                .ok()
+                .filter(|area| self.has_segment(area.as_str())),
+            text: self.notification_text(id, alarm, text, is_active),
+        }
     }
 
     /// Returns the text of a notification: the alarm id, the reading, `text`, and the configured

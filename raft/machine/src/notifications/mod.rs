@@ -1,13 +1,14 @@
 //! Notifications about alarms, which stay in the state until they are delivered.
 //!
 //! ```text
-//!   alarm --announced change--> one notification for each matching route --the leader sends--> sent: removed
+//!   alarm --announced change--> one notification for each matching route ----a node sends----> sent: removed
 //!                                           ^   \__ failed: retry at `next`, with backoff --ATTEMPTS_MAX--> given up:
 //!                                           +________________________________________|          system/notify-failed/ROUTE
 //! ```
 //!
 //! From feature level 4 on, a notification is not given up while its alarm is active. The route's
-//! alarm is still raised after `ATTEMPTS_MAX` attempts, or at once after a permanent refusal.
+//! alarm is raised after `ATTEMPTS_BEFORE_ALARM` attempts (`ATTEMPTS_MAX` below level 5), or at once
+//! after a permanent refusal.
 //!
 //! A notification enters the state in the same entry as the change of its alarm, so none is lost
 //! with a leader. If a leader fails after sending and before the entry that records the delivery,
@@ -21,10 +22,14 @@
 //!
 //! This module does not deal with HTTP or mail.
 
+mod attempt;
 mod outbox;
+mod repeat;
 mod route;
 
+pub use attempt::{NodeFailure, OpenAttempt};
 pub use outbox::{ATTEMPTS_MAX, GIVEN_UP_MAX, OUTBOX_MAX, Outbox, PendingNotification, RouteStats};
+pub use repeat::{Repeat, RepeatTimers};
 
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
@@ -34,7 +39,7 @@ use labkeeper_model::site::Priority;
 use labkeeper_model::{AlarmId, ErrorCode, Message, Name, SystemAlarm, Timestamp, msg};
 use std::sync::Arc;
 
-/// The leader's reports on the delivery of notifications. A report about a notification that has
+/// The nodes' reports on the delivery of notifications. A report about a notification that has
 /// left the outbox is ignored, so a retry is harmless.
 #[derive(Clone, Debug, PartialEq)]
 pub enum NotificationCommand {
@@ -55,6 +60,8 @@ pub enum NotificationCommand {
         attempt: u32,
         error: String,
     },
+    /// One node has failed. It replaces the two reports above from feature level 5 on.
+    NodeFailed(NodeFailure),
     /// The webhook has received a notification whose mail is still pending. This keeps the next
     /// leader from posting it again.
     Posted {
@@ -94,6 +101,11 @@ pub struct Notification {
 pub const CLEARED_PREFIX: &str = "CLEARED";
 /// The transition that marks a test notification.
 pub const TEST_TRANSITION: &str = "TEST";
+/// The transition that marks the repeat of an unacknowledged alarm.
+pub const REPEAT_TRANSITION: &str = "REPEATED";
+/// Number of failed attempts after which a route's alarm is raised. Their backoff adds up to 75 s.
+/// A server restarts in that time, and another person can still act on the undelivered alarm.
+const ATTEMPTS_BEFORE_ALARM: u32 = 5;
 
 impl Machine {
     /// Returns the pending notifications, oldest first.
@@ -147,6 +159,7 @@ impl Machine {
                 attempt,
                 error,
             } => self.record_failed_attempt(number, attempt, error, true),
+            NotificationCommand::NodeFailed(failure) => self.record_node_failure(failure),
             NotificationCommand::Posted { number } => {
                 for earlier in self.overtaken_by(number) {
                     self.notifications.mark_posted(earlier.number);
@@ -243,10 +256,16 @@ impl Machine {
         else {
             return;
         };
+
+        let keeps_failing = if self.feature_level >= FeatureLevel::Five {
+            attempt >= ATTEMPTS_BEFORE_ALARM
+        } else {
+            attempt >= ATTEMPTS_MAX
+        };
         if attempt >= ATTEMPTS_MAX && !self.announces_active_alarm(&pending) {
             self.notifications
                 .give_up(&pending, msg!(failed_after_attempts, error, attempt));
-        } else if (is_permanent || attempt >= ATTEMPTS_MAX) && !pending.is_about_own_route() {
+        } else if (is_permanent || keeps_failing) && !pending.is_about_own_route() {
             self.notifications.set_failing(&pending.route, error.into());
         }
     }
@@ -309,15 +328,41 @@ impl Machine {
         Ok(Reply::Done)
     }
 
-    /// Queues a notification once for each route whose filters match it.
+    /// Returns the routes that send a notification at this time.
+    fn routes_for(&self, notification: &Notification, at: Timestamp) -> Vec<Name> {
+        let ignores_filters = self.is_unheard_route_failure(notification, at);
+
+        let mut routes = Vec::new();
+        for (name, spec) in &self.site.routes {
+            let is_fallback = ignores_filters
+                && route::is_in_hours(spec, at)
+                && notification.alarm != AlarmId::notify_failed(name);
+            if is_fallback || route::accepts(spec, notification, at) {
+                routes.push(name.clone());
+            }
+        }
+        routes
+    }
+
+    /// Returns whether a notification is about a failing route, and matches no other working route.
+    /// On a site whose routes all have filters, nobody would learn of the failure.
+    fn is_unheard_route_failure(&self, notification: &Notification, at: Timestamp) -> bool {
+        let is_subject = |name: &Name| notification.alarm == AlarmId::notify_failed(name);
+        if self.feature_level < FeatureLevel::Five || !self.site.routes.keys().any(is_subject) {
+            return false;
+        }
+
+        !self.site.routes.iter().any(|(name, spec)| {
+            let stats = self.notifications.routes().get(name);
+            let is_working = stats.is_none_or(|stats| stats.failing.is_none());
+            is_working && !is_subject(name) && route::accepts(spec, notification, at)
+        })
+    }
+
+    /// Queues a notification once for each route that sends it.
     pub(crate) fn notify(&mut self, notification: &Notification) {
-        let (site, now) = (Arc::clone(&self.site), self.time);
-        for (route, _) in site
-            .routes
-            .iter()
-            .filter(|(_, spec)| route::accepts(spec, notification, now))
-        {
-            self.queue_notification(route, notification);
+        for route in self.routes_for(notification, self.time) {
+            self.queue_notification(&route, notification);
         }
     }
 
@@ -328,13 +373,15 @@ impl Machine {
         notification: &Notification,
         raised_at: Timestamp,
     ) {
-        let site = Arc::clone(&self.site);
-        for (route, _) in site
-            .routes
-            .iter()
-            .filter(|(_, spec)| spec.resolved && route::accepts(spec, notification, raised_at))
-        {
-            self.queue_notification(route, notification);
+        for route in self.routes_for(notification, raised_at) {
+            if self
+                .site
+                .routes
+                .get(&route)
+                .is_some_and(|spec| spec.resolved)
+            {
+                self.queue_notification(&route, notification);
+            }
         }
     }
 
@@ -346,6 +393,7 @@ impl Machine {
             let site = Arc::clone(&self.site);
             self.notifications
                 .retain_routes(|route| site.routes.contains_key(route));
+            self.reconfigure_repeats();
         }
         while let Some(route) = self.notifications.pop_dirty_route() {
             self.update_route_alarm(&route, effects);

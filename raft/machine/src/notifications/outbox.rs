@@ -1,7 +1,7 @@
 //! The outbox: pending notifications with their retry times, notifications that were given up, and
 //! statistics for each route.
 
-use super::Notification;
+use super::{Notification, OpenAttempt, RepeatTimers};
 use crate::FeatureLevel;
 use crate::text::{DETAIL_LEN_MAX, stored};
 use labkeeper_model::site::Priority;
@@ -11,12 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Maximum number of pending notifications. It covers a flood of 300 alarms on three routes. Each
-/// takes at most 1.5 KB (259 bytes for the alarm id, and two texts of 500 bytes), so a full outbox
-/// takes 1.5 MB.
+/// takes at most 2 KB (259 bytes for the alarm id, and three texts of 500 bytes), so a full outbox
+/// takes 2 MB.
 pub const OUTBOX_MAX: usize = 1_000;
-/// Number of failed attempts after which a route's alarm is raised. With the backoff below, they
-/// take half an hour. That is longer than a mail server takes to restart, and short enough for
-/// operators to learn of the failure in time.
+/// Number of failed attempts after which a notification can be given up. With the backoff below,
+/// they take half an hour, which is longer than the maintenance of a mail server.
 pub const ATTEMPTS_MAX: u32 = 10;
 /// Maximum number of stored notifications whose delivery was abandoned. It is as many as an
 /// operator would read after an overnight outage. They take at most 150 KB.
@@ -49,13 +48,17 @@ pub struct PendingNotification {
     pub at: Timestamp,
     /// The number of failed attempts.
     pub attempts: u32,
-    /// When the next attempt is due.
+    /// When the next attempt is due. In an open attempt, when the current node got its turn.
     pub next: Timestamp,
     /// Why the last attempt failed, or why the delivery was given up; empty before the first
     /// failure.
     pub error: Message,
     /// Whether the webhook has received the notification, so that only the mail is pending.
     pub posted: bool,
+    /// Whether the mail server has accepted the notification, so that only the webhook is pending.
+    pub mailed: bool,
+    /// The current attempt, if a node has failed in it and another one has its turn.
+    pub open_attempt: Option<OpenAttempt>,
 }
 
 impl PendingNotification {
@@ -132,6 +135,8 @@ pub struct Outbox {
     routes: BTreeMap<Name, RouteStats>,
     /// The routes whose alarm needs an update. Empty between entries.
     dirty_routes: BTreeSet<Name>,
+    /// When the unacknowledged alarms are sent again.
+    pub repeats: RepeatTimers,
 }
 
 impl Outbox {
@@ -141,6 +146,7 @@ impl Outbox {
             step.adjust_date(&mut pending.at);
             step.adjust_timer(&mut pending.next);
         }
+        self.repeats.correct_times(step);
     }
 
     /// Drops all pending notifications.
@@ -173,6 +179,7 @@ impl Outbox {
             given_up,
             routes,
             dirty_routes: BTreeSet::new(),
+            repeats: RepeatTimers::default(),
         }
     }
 
@@ -237,8 +244,15 @@ impl Outbox {
             next: now,
             error: Message::default(),
             posted: false,
+            mailed: false,
+            open_attempt: None,
         };
         self.pending.insert(self.last, Arc::new(pending));
+    }
+
+    /// Stores a changed copy of a pending notification.
+    pub(super) fn replace(&mut self, pending: PendingNotification) {
+        self.pending.insert(pending.number, Arc::new(pending));
     }
 
     /// Makes the predecessor of the newest notification due, so that the two can arrive in order.
@@ -336,6 +350,7 @@ impl Outbox {
             .min(BACKOFF_MAX);
         let rescheduled = PendingNotification {
             attempts: attempt,
+            open_attempt: None,
             next: now.saturating_add(backoff),
             error: error.into(),
             ..PendingNotification::clone(pending)

@@ -1,4 +1,4 @@
-//! Matches notifications to routes by priority, segment and time of day.
+//! Matches notifications to routes by priority, segment and hours.
 
 use super::Notification;
 use labkeeper_model::Timestamp;
@@ -13,29 +13,17 @@ pub(super) fn accepts(route: &RouteSpec, notification: &Notification, now: Times
             .segment
             .as_ref()
             .is_some_and(|segment| route.segments.contains(segment));
-    let in_hours = route.hours.is_none_or(|(from, until)| {
-        let minute = minute_of_day(now);
-        // If `from` is after `until`, the hours span midnight.
-        if from <= until {
-            (from..until).contains(&minute)
-        } else {
-            minute >= from || minute < until
-        }
-    });
-    priority_matches && segment_matches && in_hours
+    priority_matches && segment_matches && is_in_hours(route, now)
 }
 
-/// Minutes since midnight, UTC.
-fn minute_of_day(now: Timestamp) -> u16 {
-    let minutes = now.0.div_euclid(60_000_000_000).rem_euclid(24 * 60);
-    // The value is less than 1,440, so the conversion cannot fail.
-    u16::try_from(minutes).unwrap_or(0)
+pub(super) fn is_in_hours(route: &RouteSpec, now: Timestamp) -> bool {
+    route.hours.as_ref().is_none_or(|hours| hours.contains(now))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::site::Priority;
+    use labkeeper_model::site::{Hours, Priority};
     use labkeeper_model::{AlarmId, Name};
 
     fn name(text: &str) -> Name {
@@ -90,9 +78,9 @@ mod tests {
 
     #[test]
     fn route_hours_are_exact_to_the_minute_and_may_span_midnight() {
-        let accepted = |hours, now| {
+        let accepted = |(from, until), now| {
             let route = RouteSpec {
-                hours: Some(hours),
+                hours: Some(Hours::daily(from, until)),
                 min_priority: Priority::Low,
                 ..RouteSpec::default()
             };

@@ -1,7 +1,7 @@
 use crate::site::diff::{diff, redact_secrets};
 use labkeeper_model::site::{
-    AlarmClass, ConditionSpec, HeaderSource, InterlockSpec, InterlockStage, MailSpec, Priority,
-    RouteSpec, SinkSpec, SiteSpec,
+    AlarmClass, ConditionSpec, HeaderSource, Hours, InterlockSpec, InterlockStage, MailSpec,
+    Priority, RouteSpec, SinkSpec, SiteSpec,
 };
 use labkeeper_model::{Name, TagPath};
 use std::time::Duration;
@@ -139,7 +139,13 @@ fn diff_covers_all_fields_of_classes_routes_mail_and_sinks() {
             route(s).segments = vec![name("cryo")]
         }),
         ("~ notify.oncall.hours: none -> 18:00-08:05", |s| {
-            route(s).hours = Some((18 * 60, 8 * 60 + 5))
+            route(s).hours = Some(Hours::daily(18 * 60, 8 * 60 + 5))
+        }),
+        ("~ notify.oncall.hours: none -> Sat-Sun", |s| {
+            route(s).hours = Hours::parse("sat, sun")
+        }),
+        ("~ notify.oncall.repeat: none -> 30s", |s| {
+            route(s).repeat = Some(Duration::from_secs(30))
         }),
         ("~ notify.oncall.resolved: false -> true", |s| {
             route(s).resolved = true

@@ -1,5 +1,8 @@
 //! Tests how long notifications are retried, and the alarms about failing routes and publishers.
 
+mod repeats;
+mod senders;
+
 use labkeeper_machine::alarms::AlarmCommand;
 use labkeeper_machine::notifications::ATTEMPTS_MAX;
 use labkeeper_machine::{
@@ -8,6 +11,7 @@ use labkeeper_machine::{
 };
 use labkeeper_model::site::{PublishSpec, RouteSpec, SiteSpec};
 use labkeeper_model::{AlarmId, LeaseTerms, Name, NodeId, SessionId, Timestamp};
+use std::time::Duration;
 
 const DISK: &str = "system/disk/a";
 const ROUTE_FAILED: &str = "system/notify-failed/ops";
@@ -101,6 +105,33 @@ impl Lab {
             session,
             reports,
         }))
+    }
+
+    /// Lets time pass, and fires the timers.
+    fn wait(&mut self, seconds: u64) {
+        self.0.advance(EntryStamp {
+            index: self.0.applied() + 1,
+            time: self.0.time().saturating_add(Duration::from_secs(seconds)),
+            term: 1,
+        });
+        assert!(self.apply(LogCommand::FireTimers));
+    }
+
+    fn operate(&mut self, operation: Operation) {
+        assert!(self.apply(operation.into_command(RequestOrigin::new("ann", "a reason"))));
+    }
+
+    /// Changes a route, and adds it if necessary.
+    fn edit_route(&mut self, route: &str, edit: impl FnOnce(&mut RouteSpec)) {
+        let mut site = SiteSpec::clone(self.0.site());
+        let spec = site.routes.entry(name(route)).or_default();
+        spec.webhook = Some("http://pager.invalid/".into());
+        edit(spec);
+
+        self.operate(Operation::ApplySite {
+            site,
+            expected_version: None,
+        });
     }
 
     fn record(&mut self, result: NotificationCommand) {

@@ -43,6 +43,7 @@
       usual={[
         'min_priority',
         'hours',
+        'repeat',
         'webhook',
         'resolved',
         'email',

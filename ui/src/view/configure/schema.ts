@@ -40,6 +40,7 @@ const LABELS: Record<string, string> = {
   lo: 'Low',
   lolo: 'Very low',
   min_priority: 'Lowest priority',
+  repeat: 'Repeat every',
   unit_id: 'Unit id',
   poll: 'Polling interval',
   ask: 'Query',

@@ -14,8 +14,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tonic::Response;
 
-/// How long to wait for a test notification. The first delivery attempt takes at most 30 s.
-const TEST_TIMEOUT: Duration = Duration::from_secs(35);
+/// How long to wait for a test notification. In the first attempt, each node takes at most 30 s,
+/// and at most 10 s if it cannot connect.
+const TEST_TIMEOUT: Duration = Duration::from_secs(100);
 /// How often to poll the outbox during that wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -247,7 +248,8 @@ async fn list(args: &LsArgs) -> Result<(), CliError> {
     )
 }
 
-async fn fetch(client: &Client) -> Result<v1::ListNoticesResponse, CliError> {
+/// Returns the delivery status of all routes.
+pub(crate) async fn fetch(client: &Client) -> Result<v1::ListNoticesResponse, CliError> {
     let call = async |channel, _| {
         service(channel)
             .list_notices(v1::ListNoticesRequest {})

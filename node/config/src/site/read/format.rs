@@ -4,8 +4,7 @@ use super::{display, source};
 use crate::values::{self, InvalidValue};
 use labkeeper_model::site::keys::{Case, Format, Keys, Setting};
 use labkeeper_model::site::{
-    ArraySpec, DriverKind, Fencing, Network, PythonLink, RegisterSource, RouteSpec, SafeRamp,
-    ValueType,
+    ArraySpec, DriverKind, Fencing, Hours, Network, PythonLink, RegisterSource, SafeRamp, ValueType,
 };
 use labkeeper_model::{TagPath, Value};
 use std::collections::BTreeSet;
@@ -71,9 +70,9 @@ pub(super) fn parse(format: &Format, value: &DeValue<'_>, case: &Case) -> Parsed
         Format::PythonSettings => entries(value, |_, value| parse(&Format::Value, value, case)),
         Format::Hours => word(
             value,
-            RouteSpec::parse_hours,
+            Hours::parse,
             "a time range",
-            "write it in UTC like \"18:00-08:00\"",
+            "write it in UTC like \"18:00-08:00\" or \"Mon-Fri 18:00-08:00; Sat-Sun\"",
         ),
         Format::Ipv4Address => crate::listen::ipv4_address(value).map(Setting::word),
         Format::Labels => labels(value),

@@ -387,6 +387,7 @@ messages! {
     add_mail_table() "add a table [mail] with server and from";
     name_segments_of_site() "name segments of the site";
     invalid_hours(from, until) "minute {from} to minute {until} is not a valid period of a day";
+    invalid_repeat(interval) "{interval} is not between 1s and 24h";
     example_hours() "write them in UTC like \"18:00-08:00\", or leave them out to notify at all times";
     example_template() "write the JSON that the service takes, like '{\"text\": \"{text}\"}'";
     write_success_body() "write the body of a successful response, or leave the key out";

@@ -348,6 +348,8 @@ messages! {
     // notifications
     notification_overtaken() "a newer notification about this alarm was delivered";
     failed_after_attempts(error, attempt) "{error} (after {attempt} attempts)";
+    repeat_of_active_alarm() "still unacknowledged";
+    repeat_of_ended_alarm() "ended, but still unacknowledged";
     unknown_route(route) "the site has no route {route}";
     route_test(actor, route, reason) "{actor} tests route {route}: {reason}";
     route_failing(route, error) "route {route} cannot deliver notifications: {error}";

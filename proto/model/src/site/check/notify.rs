@@ -2,8 +2,9 @@
 
 use super::{Findings, is_host_port};
 use crate::msg;
+use crate::site::notify::{REPEAT_MAX, REPEAT_MIN};
 use crate::site::secret::REDACTION_MARK;
-use crate::site::{HeaderSource, MailSpec, RouteSpec, SiteSpec, Template, Webhook};
+use crate::site::{HeaderSource, Hours, MailSpec, RouteSpec, SiteSpec, Template, Webhook};
 use std::collections::BTreeSet;
 
 const MINUTES_PER_DAY: u16 = 24 * 60;
@@ -128,11 +129,23 @@ fn check_route(findings: &mut Findings, site: &SiteSpec, route: &RouteSpec) {
             msg!(name_segments_of_site),
         );
     }
-    if let Some((from, until)) = route.hours.filter(|(from, until)| {
-        from == until || *from >= MINUTES_PER_DAY || *until >= MINUTES_PER_DAY
-    }) {
-        let message = msg!(invalid_hours, from, until);
-        findings.error(&["hours"], message, msg!(example_hours));
+    check_times(findings, route);
+}
+
+/// Validates the keys that say when a route sends.
+fn check_times(findings: &mut Findings, route: &RouteSpec) {
+    for (from, until) in route.hours.iter().flat_map(Hours::ranges) {
+        if from == until || from >= MINUTES_PER_DAY || until >= MINUTES_PER_DAY {
+            let message = msg!(invalid_hours, from, until);
+            findings.error(&["hours"], message, msg!(example_hours));
+        }
+    }
+
+    if let Some(interval) = route.repeat
+        && !(REPEAT_MIN..=REPEAT_MAX).contains(&interval)
+    {
+        let message = msg!(invalid_repeat, interval);
+        findings.error(&["repeat"], message, msg!(choose_time_in_range));
     }
 }
 

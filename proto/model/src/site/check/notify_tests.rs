@@ -1,5 +1,6 @@
 use crate::site::check::tests::{errors, name, site_with};
-use crate::site::{HeaderSource, MailSpec, RouteSpec};
+use crate::site::{HeaderSource, Hours, MailSpec, RouteSpec};
+use std::time::Duration;
 
 const NO_ERRORS: [&str; 0] = [];
 
@@ -126,11 +127,29 @@ fn mail_login_needs_a_valid_user_and_tls() {
 }
 
 #[test]
+fn route_repeats_between_once_a_second_and_once_a_day() {
+    let repeat_errors = |ms| {
+        let route = RouteSpec {
+            repeat: Some(Duration::from_millis(ms)),
+            ..webhook_route("http://a/")
+        };
+        route_errors(route, None)
+    };
+
+    for good in [1_000, 86_400_000] {
+        assert_eq!(repeat_errors(good), NO_ERRORS);
+    }
+    for bad in [0, 999, 86_400_001] {
+        assert_eq!(repeat_errors(bad), ["repeat"]);
+    }
+}
+
+#[test]
 fn route_hours_must_be_part_of_a_day() {
-    let hours_errors = |hours| {
+    let hours_errors = |range: Option<(u16, u16)>| {
         route_errors(
             RouteSpec {
-                hours,
+                hours: range.map(|(from, until)| Hours::daily(from, until)),
                 ..webhook_route("http://a/")
             },
             None,

@@ -4,6 +4,7 @@
 use super::actor;
 use super::ownership::CURRENT;
 use labkeeper_alarm::AlarmReport;
+use labkeeper_machine::notifications::NodeFailure;
 use labkeeper_machine::{
     AlarmCommand, AlarmOp, ConditionReport, LogCommand, Machine, NotificationCommand, Operation,
     RequestOrigin,
@@ -93,10 +94,32 @@ pub(crate) fn notification() -> BoxedStrategy<LogCommand> {
     let attempt = prop_oneof![9 => 1..12u32, 1 => any::<u32>()];
     let route = prop::sample::select(vec!["ops", "ops", "ghost"])
         .prop_map(|route| Name::new(route).expect("a name"));
+    let node_failure = (
+        number(),
+        1..3u32,
+        0..5u64,
+        super::text(),
+        any::<[bool; 4]>(),
+    )
+        .prop_map(
+            |(number, attempt, node, error, [is_permanent, ends_attempt, posted, mailed])| {
+                NodeFailure {
+                    number,
+                    attempt,
+                    node: NodeId(node),
+                    error,
+                    is_permanent,
+                    ends_attempt,
+                    posted,
+                    mailed,
+                }
+            },
+        );
     let command = prop_oneof![
         3 => vec(number(), 0..4).prop_map(|numbers| LogCommand::Notification(NotificationCommand::Sent { numbers })),
         6 => (number(), attempt, super::text()).prop_map(|(number, attempt, error)| LogCommand::Notification(NotificationCommand::Failed { number, attempt, error })),
         1 => (number(), 1..3u32, super::text()).prop_map(|(number, attempt, error)| LogCommand::Notification(NotificationCommand::FailedPermanently { number, attempt, error })),
+        3 => node_failure.prop_map(NotificationCommand::NodeFailed).prop_map(LogCommand::Notification),
         1 => number().prop_map(|number| LogCommand::Notification(NotificationCommand::Posted { number })),
         1 => (route.clone(), super::text()).prop_map(|(route, error)| LogCommand::Notification(NotificationCommand::RecipientsRefused { route, error })),
         1 => (route.clone(), super::text()).prop_map(|(route, text)| LogCommand::Notification(NotificationCommand::TestResponse { route, text })),

@@ -69,6 +69,8 @@ fn orphaned_notification(number: u64) -> PendingNotification {
         next: Timestamp(i64::MIN),
         error: "".into(),
         posted: false,
+        mailed: false,
+        open_attempt: None,
     }
 }
 

@@ -11,7 +11,7 @@ use super::{alarms, site_config};
 use labkeeper_machine::notifications::{PendingNotification, RouteStats};
 use labkeeper_machine::{LogCommand, Machine, NotificationCommand, Operation, RequestOrigin};
 use labkeeper_model::Name;
-use labkeeper_model::site::{RouteSpec, Webhook};
+use labkeeper_model::site::{Hours, RouteSpec, Webhook};
 
 /// Parses a notification command. Returns `None` if `args` is another kind of command.
 pub(crate) fn command(args: &ScriptArgs) -> Result<Option<LogCommand>, String> {
@@ -66,7 +66,7 @@ pub(crate) fn route(args: &ScriptArgs) -> Result<RouteSpec, String> {
             text.split(',').map(site_config::name).collect()
         })?,
         hours: hours
-            .map(|(from, until)| Ok::<_, String>((minute(from)?, minute(until)?)))
+            .map(|(from, until)| Ok::<_, String>(Hours::daily(minute(from)?, minute(until)?)))
             .transpose()?,
         resolved: args.key("resolved").is_some(),
         ..RouteSpec::default()

@@ -3,6 +3,7 @@
 //! owner.
 
 mod host;
+mod routes;
 mod site;
 
 use super::node::LocalNodeArgs;
@@ -11,6 +12,7 @@ use crate::commands::cluster::access::authentication::{
     NO_USERS, NO_USERS_REMEDY, is_closed_without_users,
 };
 use crate::commands::cluster::{health, status};
+use crate::commands::site::notify;
 use crate::commands::tags::alarms;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, row};
@@ -125,6 +127,8 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), CliError> {
                 labkeeper_host::clock::host_time().as_millis(),
             ));
             findings.extend(listed.alarms.iter().filter_map(site::lost_service));
+            let deliveries = notify::fetch(&client).await.unwrap_or_default();
+            findings.extend(routes::findings(&deliveries));
             if status.initialised && is_closed_without_users(&client).await {
                 findings.push(Finding::warning("users", NO_USERS, NO_USERS_REMEDY));
             }

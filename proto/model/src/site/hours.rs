@@ -1,0 +1,199 @@
+//! The hours of the week in which a notification route is active.
+//!
+//! ```text
+//!   Mon-Fri 18:00-08:00; Sat,Sun        periods, each with weekdays, a range of times, or both
+//! ```
+//!
+//! A weekday is a calendar day in UTC, also for a range that spans midnight. The hours above are
+//! thus exactly those that `Mon-Fri 08:00-18:00` leaves. If a night belonged to the day on which it
+//! begins, Monday morning would have no receiver.
+
+use crate::Timestamp;
+use std::fmt;
+
+const DAY_NAMES: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
+const EVERY_DAY: Weekdays = [true; 7];
+/// The first day of 1970 was a Thursday.
+const EPOCH_WEEKDAY: i64 = 3;
+const MINUTE_NS: i64 = 60_000_000_000;
+const DAY_MINUTES: i64 = 24 * 60;
+/// Maximum number of periods. It allows three different ones on each day.
+const PERIODS_MAX: usize = 21;
+
+/// Whether each day is included, from Monday on.
+type Weekdays = [bool; 7];
+
+/// One or more periods that recur every week.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hours {
+    periods: Vec<Period>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Period {
+    days: Weekdays,
+    /// The start and the exclusive end, in minutes since midnight; `None` for the whole day.
+    range: Option<(u16, u16)>,
+}
+
+impl Hours {
+    /// Creates the same range on every day, from minutes since midnight.
+    #[must_use]
+    pub fn daily(from: u16, until: u16) -> Self {
+        let period = Period {
+            days: EVERY_DAY,
+            range: Some((from, until)),
+        };
+        Self {
+            periods: vec![period],
+        }
+    }
+
+    /// Returns the range, if the hours are one range on every day.
+    #[must_use]
+    pub fn as_daily(&self) -> Option<(u16, u16)> {
+        match self.periods.as_slice() {
+            [only] if only.days == EVERY_DAY => only.range,
+            _ => None,
+        }
+    }
+
+    /// Parses a text such as `Mon-Fri 18:00-08:00; Sat,Sun`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        if text.split(';').count() > PERIODS_MAX {
+            return None;
+        }
+
+        let periods = text.split(';').map(Period::parse).collect::<Option<_>>()?;
+        Some(Self { periods })
+    }
+
+    /// Returns the start and the end of each range, in minutes since midnight.
+    pub(super) fn ranges(&self) -> impl Iterator<Item = (u16, u16)> {
+        self.periods.iter().filter_map(|period| period.range)
+    }
+
+    /// Returns whether one of the periods includes this time.
+    #[must_use]
+    pub fn contains(&self, time: Timestamp) -> bool {
+        let minutes = time.0.div_euclid(MINUTE_NS);
+        let days = minutes.div_euclid(DAY_MINUTES);
+
+        // Both remainders are small and not negative, so the conversions cannot fail.
+        let weekday = usize::try_from((days + EPOCH_WEEKDAY).rem_euclid(7)).unwrap_or(0);
+        let minute = u16::try_from(minutes.rem_euclid(DAY_MINUTES)).unwrap_or(0);
+
+        self.periods
+            .iter()
+            .any(|period| period.days[weekday] && period.contains_minute(minute))
+    }
+}
+
+impl Period {
+    fn parse(text: &str) -> Option<Self> {
+        let text = text.trim();
+        if !text.starts_with(|c: char| c.is_ascii_alphabetic()) {
+            return Some(Self {
+                days: EVERY_DAY,
+                range: Some(parse_range(text)?),
+            });
+        }
+
+        let Some(range_start) = text.find(|c: char| c.is_ascii_digit()) else {
+            return Some(Self {
+                days: parse_days(text)?,
+                range: None,
+            });
+        };
+
+        let (days, range) = text.split_at(range_start);
+        Some(Self {
+            days: parse_days(days)?,
+            range: Some(parse_range(range)?),
+        })
+    }
+
+    fn contains_minute(&self, minute: u16) -> bool {
+        match self.range {
+            None => true,
+            Some((from, until)) if from <= until => (from..until).contains(&minute),
+            Some((from, until)) => minute >= from || minute < until,
+        }
+    }
+}
+
+/// Parses a list such as `Wed,Fri-Mon`.
+fn parse_days(text: &str) -> Option<Weekdays> {
+    let mut days = [false; 7];
+    for item in text.split(',') {
+        let (first, last) = item.split_once('-').unwrap_or((item, item));
+        let mut day = parse_day(first)?;
+        let last = parse_day(last)?;
+
+        days[day] = true;
+        while day != last {
+            day = (day + 1) % days.len();
+            days[day] = true;
+        }
+    }
+    Some(days)
+}
+
+fn parse_day(text: &str) -> Option<usize> {
+    DAY_NAMES
+        .iter()
+        .position(|name| name.eq_ignore_ascii_case(text.trim()))
+}
+
+fn parse_range(text: &str) -> Option<(u16, u16)> {
+    let (from, until) = text.split_once('-')?;
+    Some((parse_time(from)?, parse_time(until)?))
+}
+
+fn parse_time(text: &str) -> Option<u16> {
+    let (hour, minute) = text.trim().split_once(':')?;
+    let hour: u16 = hour.parse().ok()?;
+    let minute: u16 = minute.parse().ok()?;
+    (hour < 24 && minute < 60).then(|| hour * 60 + minute)
+}
+
+/// Lists the days, with consecutive ones as a range.
+fn format_days(days: Weekdays) -> String {
+    let included: Vec<usize> = (0..days.len()).filter(|day| days[*day]).collect();
+
+    let mut items = Vec::new();
+    for consecutive in included.chunk_by(|day, next| day + 1 == *next) {
+        match *consecutive {
+            [] => {}
+            [day] => items.push(DAY_NAMES[day].to_owned()),
+            [first, .., last] => items.push(format!("{}-{}", DAY_NAMES[first], DAY_NAMES[last])),
+        }
+    }
+    items.join(",")
+}
+
+fn format_time(minute: u16) -> String {
+    format!("{:02}:{:02}", minute / 60, minute % 60)
+}
+
+impl fmt::Display for Period {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some((from, until)) = self.range else {
+            return f.write_str(&format_days(self.days));
+        };
+
+        if self.days != EVERY_DAY {
+            write!(f, "{} ", format_days(self.days))?;
+        }
+        write!(f, "{}-{}", format_time(from), format_time(until))
+    }
+}
+
+/// This text is stored, so it must not change.
+impl fmt::Display for Hours {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let periods: Vec<String> = self.periods.iter().map(Period::to_string).collect();
+        f.write_str(&periods.join("; "))
+    }
+}

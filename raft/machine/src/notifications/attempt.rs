@@ -1,0 +1,127 @@
+//! One delivery attempt, in which the nodes take turns. From feature level 5 on.
+//!
+//! ```text
+//!   the leader --fails--> the next node with a session --fails--> ... --none is left--> the attempt has failed
+//! ```
+//!
+//! Most failures can be those of one node: its uplink, its proxy, its password file, or a server
+//! that does not accept its address. The order of the nodes is the same in each attempt, so the node
+//! that knows of a server's rate limit is asked before those that do not.
+
+use super::PendingNotification;
+use crate::text::{MESSAGE_LEN_MAX, truncate};
+use crate::{FeatureLevel, Machine};
+use labkeeper_model::{NodeId, Timestamp};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The time after which a node that has reported nothing loses its turn. A mail waits for up to 30 s
+/// in its batch, takes up to 30 s, and its result is recorded within 10 s.
+const TURN_MAX: Duration = Duration::from_secs(75);
+
+/// A node's report that it could not deliver a notification.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeFailure {
+    /// The number of the notification.
+    pub number: u64,
+    /// The number of the attempt, from 1. A report about another attempt is ignored.
+    pub attempt: u32,
+    pub node: NodeId,
+    pub error: String,
+    /// Whether a user must correct the cause.
+    pub is_permanent: bool,
+    /// Whether the server's answer applies to all nodes, so that no other node must try.
+    pub ends_attempt: bool,
+    /// Whether the webhook has received the notification.
+    pub posted: bool,
+    /// Whether the mail server has accepted the notification.
+    pub mailed: bool,
+}
+
+/// The failures in an attempt that has not ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OpenAttempt {
+    /// The nodes that have had their turn.
+    pub tried: BTreeSet<NodeId>,
+    /// Their different errors.
+    pub error: String,
+    /// Whether one of the errors is permanent.
+    pub is_permanent: bool,
+}
+
+impl OpenAttempt {
+    /// Keeps each different error. Otherwise a node without an uplink would hide the answer that
+    /// another node got from the server.
+    fn add_error(&mut self, node_name: &str, error: String) {
+        if self.error.is_empty() {
+            self.error = truncate(error, MESSAGE_LEN_MAX);
+        } else if !self.error.contains(&error) {
+            let all = format!("{}; {node_name}: {error}", self.error);
+            self.error = truncate(all, MESSAGE_LEN_MAX);
+        }
+    }
+}
+
+impl Machine {
+    /// Returns the node that sends a notification after another node's failure; `None` if it is the
+    /// leader's turn.
+    #[must_use]
+    pub fn fallback_sender(&self, pending: &PendingNotification, now: Timestamp) -> Option<NodeId> {
+        let attempt = pending.open_attempt.as_ref()?;
+        if is_turn_over(pending, now) {
+            return None;
+        }
+        self.untried_node(attempt)
+    }
+
+    fn untried_node(&self, attempt: &OpenAttempt) -> Option<NodeId> {
+        self.sessions
+            .iter()
+            .find(|(node, session)| session.alive && !attempt.tried.contains(*node))
+            .map(|(node, _)| *node)
+    }
+
+    /// Gives the next node its turn, or ends the attempt.
+    pub(super) fn record_node_failure(&mut self, failure: NodeFailure) {
+        if self.feature_level < FeatureLevel::Five || !self.nodes.contains_key(&failure.node) {
+            return;
+        }
+        let Some(pending) = self.notifications.pending().get(&failure.number) else {
+            return;
+        };
+        if pending.attempts.saturating_add(1) != failure.attempt {
+            return;
+        }
+
+        let mut pending = PendingNotification::clone(pending);
+        pending.posted |= failure.posted;
+        pending.mailed |= failure.mailed;
+
+        let mut attempt = pending.open_attempt.take().unwrap_or_default();
+        if !attempt.tried.is_empty() && is_turn_over(&pending, self.time) {
+            let silent_node = self.untried_node(&attempt);
+            attempt.tried.extend(silent_node);
+        }
+        attempt.tried.insert(failure.node);
+        attempt.is_permanent |= failure.is_permanent;
+        attempt.add_error(&self.node_name(failure.node), failure.error);
+
+        if failure.ends_attempt || self.untried_node(&attempt).is_none() {
+            self.notifications.replace(pending);
+            self.record_failed_attempt(
+                failure.number,
+                failure.attempt,
+                attempt.error,
+                attempt.is_permanent,
+            );
+        } else {
+            pending.open_attempt = Some(attempt);
+            pending.next = self.time;
+            self.notifications.replace(pending);
+        }
+    }
+}
+
+fn is_turn_over(pending: &PendingNotification, now: Timestamp) -> bool {
+    now.saturating_since(pending.next) >= TURN_MAX
+}
