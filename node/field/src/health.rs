@@ -29,6 +29,8 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep, timeou
 /// How long a report or a leadership transfer may take. A later check repeats it if it is still
 /// needed.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A single pause of this length can cost the default lease, so the log names it as the cause.
+const LOGGED_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Linux's `ENFILE` and `EMFILE`: the system or the process has no file descriptor left.
 const OUT_OF_FILES: [i32; 2] = [23, 24];
 
@@ -90,8 +92,15 @@ impl Health {
             sleep(LATENESS_TIMER).await;
 
             let now = Instant::now();
-            self.lateness.lock().record(now - started);
+            let took = now - started;
             started = now;
+
+            self.lateness.lock().record(took);
+            if took >= LOGGED_PAUSE_MIN {
+                tracing::warn!(
+                    "this node did not run for {took:.1?}: it was paused, or its host is overloaded"
+                );
+            }
         }
     }
 

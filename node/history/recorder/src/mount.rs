@@ -8,14 +8,13 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// Fails if `dir` has no history, and nothing is mounted where `record` says that its disk was. A
-/// replaced disk and a moved history both pass.
+/// Fails if nothing is mounted where `record` says that the disk of `dir` was.
 pub(crate) fn check(dir: &Path, record: &Path) -> io::Result<()> {
     let recorded = std::fs::read_to_string(record).unwrap_or_default();
     let Some((recorded_dir, expected)) = recorded.split_once('\n') else {
         return Ok(());
     };
-    if Path::new(recorded_dir) != dir || dir.join("FORMAT").exists() {
+    if Path::new(recorded_dir) != dir {
         return Ok(());
     }
 
@@ -58,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_missing_history_on_an_empty_mount_point_is_refused() {
+    fn only_a_mount_point_without_its_disk_is_refused() {
         let root = tempfile::tempdir().unwrap();
         let record = root.path().join("record");
         let disk = root.path().join("disk");
@@ -74,6 +73,9 @@ mod tests {
         assert!(check(&disk, &record).is_ok(), "another directory is set");
 
         std::fs::write(dir.join("FORMAT"), "1 lab\n").unwrap();
-        assert!(check(&dir, &record).is_ok(), "the history was moved");
+        assert!(
+            check(&dir, &record).is_err(),
+            "the disk had hidden this history"
+        );
     }
 }

@@ -14,7 +14,7 @@ use labkeeper_proto::v1;
 use serde::Serialize;
 
 /// The remedy for a stalled node.
-pub(crate) const STALL_REMEDY: &str = "check its firewall, its disk and its log; `labkeeper cluster drain` keeps segments off the node meanwhile";
+const STALL_REMEDY: &str = "check its firewall, its disk and its log; `labkeeper cluster drain` keeps segments off the node meanwhile";
 /// The remedy for a node that lacks processor time.
 pub(crate) const STARVATION_REMEDY: &str =
     "move other load off its host, or use the manual's timing preset for shared and virtual hosts";
@@ -93,12 +93,7 @@ fn not_ready_reason(
         }
         Ok(status) if !own_stall(&status).is_empty() => {
             let mut failure = not_ready(ErrorCode::NoLeader, own_stall(&status));
-            let remedy = if is_starved(&status) {
-                STARVATION_REMEDY
-            } else {
-                STALL_REMEDY
-            };
-            failure.error.remedy = remedy.to_owned();
+            failure.error.remedy = stall_remedy(is_starved(&status));
             failure
         }
         Ok(status) if status.leader.is_empty() => {
@@ -115,6 +110,15 @@ pub(crate) fn own_stall(status: &v1::GetClusterStatusResponse) -> &str {
         .iter()
         .find(|node| node.name == status.answered_by)
         .map_or("", |node| &node.stall)
+}
+
+/// Returns the remedy for a stalled node. A starved node can have a second fault.
+pub(crate) fn stall_remedy(is_starved: bool) -> String {
+    if is_starved {
+        format!("{STARVATION_REMEDY}. If the stall remains, {STALL_REMEDY}")
+    } else {
+        STALL_REMEDY.to_owned()
+    }
 }
 
 /// Returns whether the responding node lacks processor time.

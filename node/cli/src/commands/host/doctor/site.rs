@@ -2,7 +2,7 @@
 //! This module does no I/O.
 
 use super::Finding;
-use crate::commands::cluster::health::{STALL_REMEDY, STARVATION_REMEDY};
+use crate::commands::cluster::health::{STARVATION_REMEDY, stall_remedy};
 use labkeeper_host::VERSION;
 use labkeeper_model::{ErrorCode, LeaseTerms, SystemAlarm};
 use labkeeper_proto::v1::{self, GetClusterStatusResponse as Status, NodeStatus};
@@ -214,11 +214,7 @@ fn stall(node: &NodeStatus) -> Option<Finding> {
         return Some(Finding::warning("progress", text, STARVATION_REMEDY));
     }
 
-    let remedy = if node.starved {
-        STARVATION_REMEDY
-    } else {
-        STALL_REMEDY
-    };
+    let remedy = stall_remedy(node.starved);
     (!node.stall.is_empty()).then(|| {
         Finding::fault(
             "progress",
