@@ -280,6 +280,21 @@ pub(crate) fn reading(tag: &TagSpec, raw: &Value, time: Option<Timestamp>) -> Re
             ),
         )
     };
+    let timed = |value| match time {
+        Some(time) => Reading::Timestamped(value, time),
+        None => Reading::Value(value),
+    };
+    if let Some(number) = raw.as_f64()
+        && let Some(side) = tag.side_of_code(tag.value_type, number)
+    {
+        return match tag.bound_value(side) {
+            Some(value) => timed(value),
+            None => Reading::Bad(
+                side.reason(),
+                format!("{} is {raw}, which means {side}", tag.source),
+            ),
+        };
+    }
     if raw
         .as_f64()
         .is_some_and(|number| !number.is_finite() || tag.invalid.contains(tag.value_type, number))
@@ -293,10 +308,7 @@ pub(crate) fn reading(tag: &TagSpec, raw: &Value, time: Option<Timestamp>) -> Re
     match fitted.map(|raw| Scale::of(tag).apply(raw)) {
         None => misfit(tag, &format!("{:.80}", raw.to_string())),
         Some(None) => no_value(),
-        Some(Some(value)) => match time {
-            Some(time) => Reading::Timestamped(value, time),
-            None => Reading::Value(value),
-        },
+        Some(Some(value)) => timed(value),
     }
 }
 

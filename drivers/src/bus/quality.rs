@@ -214,7 +214,10 @@ impl DeviceValues {
         };
         let is_fault = match &problem {
             _ if is_awaited => age > self.tags[tag].max_age.unwrap_or(self.max_age),
-            Some((Quality::Bad(reason), _)) => *reason != BadReason::NoValue,
+            Some((Quality::Bad(reason), _)) => !matches!(
+                reason,
+                BadReason::NoValue | BadReason::OverRange | BadReason::UnderRange
+            ),
             Some((quality, _)) => *quality == STALE,
             None => false,
         };

@@ -3,7 +3,7 @@
 use super::quoted;
 use crate::driver::Reading;
 use crate::scale::Scale;
-use labkeeper_model::site::{TagSpec, ValueType};
+use labkeeper_model::site::{RangeSide, TagSpec, ValueType};
 use labkeeper_model::{BadReason, Value};
 use regex::Regex;
 
@@ -31,15 +31,7 @@ pub(super) fn decode(
     status: Option<&StatusField>,
     line: &str,
 ) -> Reading {
-    let text = status
-        .map_or(Ok(()), |status| check_status(status, line))
-        .and_then(|()| extract_field(tag, parse, line));
-    match text.and_then(|text| {
-        parse_value(
-            tag,
-            text.trim_matches(|c: char| c.is_whitespace() || c == '\0'),
-        )
-    }) {
+    match read_value(tag, parse, status, line) {
         Ok(value) => Reading::Value(value),
         Err((reason, explanation)) => Reading::Bad(
             reason,
@@ -52,18 +44,36 @@ pub(super) fn decode(
     }
 }
 
-fn check_status(status: &StatusField, line: &str) -> Result<(), LineValueError> {
-    let text = nth_field(line, status.field)?.trim();
-    if status.ok.is_match(text) {
-        return Ok(());
+fn read_value(
+    tag: &TagSpec,
+    parse: Option<&Regex>,
+    status: Option<&StatusField>,
+    line: &str,
+) -> Result<Value, LineValueError> {
+    if let Some(status) = status {
+        let text = nth_field(line, status.field)?.trim();
+        if let Some(side) = tag.side_of_status(text) {
+            return beyond_range(tag, side);
+        }
+        if !status.ok.is_match(text) {
+            let explanation = format!(
+                "whose status {} means that there is no measurement; check the sensor",
+                quoted(text)
+            );
+            return Err((BadReason::NoValue, explanation));
+        }
     }
-    Err((
-        BadReason::NoValue,
-        format!(
-            "whose status {} means that there is no measurement; check the sensor",
-            quoted(text)
-        ),
-    ))
+
+    let text = extract_field(tag, parse, line)?;
+    parse_value(
+        tag,
+        text.trim_matches(|c: char| c.is_whitespace() || c == '\0'),
+    )
+}
+
+fn beyond_range(tag: &TagSpec, side: RangeSide) -> Result<Value, LineValueError> {
+    tag.bound_value(side)
+        .ok_or_else(|| (side.reason(), format!("which means {side}")))
 }
 
 fn extract_field<'a>(
@@ -138,6 +148,9 @@ fn parse_value(tag: &TagSpec, text: &str) -> Result<Value, LineValueError> {
                 .map(|number| number as f64)
                 .or_else(|| text.parse().ok())
                 .ok_or_else(wrong_type)?;
+            if let Some(side) = tag.side_of_code(kind, real) {
+                return beyond_range(tag, side);
+            }
             if !real.is_finite()
                 || SCPI_NON_FINITE.contains(&real.abs())
                 || tag.invalid.contains(kind, real)

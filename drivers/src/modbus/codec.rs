@@ -27,6 +27,8 @@ pub(super) struct TagCodec {
     /// The layout of the stored number, of which the tag may use only some bits.
     layout: Layout,
     invalid: NoValueCodes,
+    /// The tag, if it has `over_range` or `under_range`.
+    bounded: Option<Box<TagSpec>>,
 }
 
 /// The change that a write makes.
@@ -52,6 +54,7 @@ impl TagCodec {
             value_type: tag.value_type,
             layout,
             invalid: tag.invalid.clone(),
+            bounded: tag.range_bounds().next().map(|_| Box::new(tag.clone())),
         })
     }
 
@@ -69,6 +72,17 @@ impl TagCodec {
 
     /// Decodes the value from a response that starts at address `from`.
     pub(super) fn decode(&self, data: &RawData, from: u16) -> Result<Value, RegisterValueError> {
+        let decoded = self.decode_in_range(data, from);
+        if let Err(RegisterValueError::BeyondRange(side)) = &decoded
+            && let Some(tag) = &self.bounded
+            && let Some(value) = tag.bound_value(*side)
+        {
+            return Ok(value);
+        }
+        decoded
+    }
+
+    fn decode_in_range(&self, data: &RawData, from: u16) -> Result<Value, RegisterValueError> {
         let offset = |register: Register| usize::from(register.address.wrapping_sub(from));
         if let RawData::Bits(_) = data {
             return self.layout.decode(data, offset(self.source.first));
@@ -216,8 +230,14 @@ impl TagCodec {
         }
     }
 
-    /// Returns the raw value, or an error if it is one of the device's "no value" codes.
+    /// Returns the raw value, or an error if it is a code for "no value" or for a bound.
     fn check_invalid_code(&self, kind: ValueType, raw: Value) -> Result<Value, RegisterValueError> {
+        if let Some(tag) = &self.bounded
+            && let Some(number) = raw.as_f64()
+            && let Some(side) = tag.side_of_code(kind, number)
+        {
+            return Err(RegisterValueError::BeyondRange(side));
+        }
         if matches!(self.invalid, NoValueCodes::Never) {
             return Ok(raw);
         }

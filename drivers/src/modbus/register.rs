@@ -14,7 +14,7 @@
 use super::RawData;
 use super::widen::widen;
 use crate::scale::Scale;
-use labkeeper_model::site::{TagValueError, ValueType, WordOrder};
+use labkeeper_model::site::{RangeSide, TagValueError, ValueType, WordOrder};
 use labkeeper_model::{BadReason, Value};
 
 /// How a value is stored in registers.
@@ -42,6 +42,9 @@ pub enum RegisterValueError {
     /// One of the tag's `invalid` codes.
     #[error("the device reports {0}, which means no value; check the sensor")]
     Invalid(f64),
+    /// A code of the tag's `over_range` or `under_range`.
+    #[error("the device reports {0}")]
+    BeyondRange(RangeSide),
     /// The decimal exponent is out of range.
     #[error("the device reports the exponent {0}, which means no value")]
     Exponent(i16),
@@ -62,6 +65,7 @@ impl RegisterValueError {
                 BadReason::Protocol
             }
             Self::Invalid(_) | Self::Exponent(_) => BadReason::NoValue,
+            Self::BeyondRange(side) => side.reason(),
             Self::NotFinite => BadReason::DeviceError,
         }
     }

@@ -174,6 +174,12 @@ impl<'m> Message<'m> {
             .ok()
             .and_then(|raw| type_only.coerce(&raw).ok())
             .ok_or_else(wrong_type)?;
+        if let Some(number) = raw.as_f64()
+            && let Some(side) = tag.side_of_code(tag.value_type, number)
+        {
+            let beyond = || self.bad_reading(side.reason(), text, &format!("which means {side}"));
+            return tag.bound_value(side).ok_or_else(beyond);
+        }
         if raw
             .as_f64()
             .is_some_and(|raw| tag.invalid.contains(tag.value_type, raw))

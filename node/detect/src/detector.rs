@@ -10,7 +10,7 @@ use crate::replay::ReplayedInputs;
 use crate::report_queue::ReportQueue;
 use crate::suppression::Suppression;
 use labkeeper_expression::{Expression, Scope};
-use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec};
+use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec, RangeSide};
 use labkeeper_model::{Name, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
 use std::collections::VecDeque;
 
@@ -147,6 +147,15 @@ impl Detector {
         }
         if matches!(self.freshness.state(now.moment), Freshness::Bad(_)) {
             self.evaluator.reset_after_gap();
+        }
+        if let Some(side) = RangeSide::of_quality(sample.quality)
+            && let AlarmEvaluator::Levels(levels) = &mut self.evaluator
+            && let Some(level) = levels.feed_bound(side)
+        {
+            // The sample still has the last value within the range, which would look harmless.
+            let shown = Value::Text(side.to_string());
+            self.apply_finding(Finding::Level(level), Some(&shown), at);
+            return self.queue_reports(at);
         }
         let is_live = !matches!(
             sample.quality,

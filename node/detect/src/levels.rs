@@ -3,7 +3,7 @@
 
 use crate::condition::{ConditionLevel, SEVERITY_INNER, SEVERITY_OUTER};
 use crate::trigger::Trigger;
-use labkeeper_model::site;
+use labkeeper_model::site::{self, RangeSide};
 
 /// The limits of one alarm.
 #[derive(Clone, Debug)]
@@ -45,6 +45,17 @@ impl Levels {
         }
     }
 
+    /// Exceeds every limit on one side. Returns `None`, and keeps the state of the deadbands, if
+    /// that side has no limit.
+    pub(crate) fn feed_bound(&mut self, side: RangeSide) -> Option<ConditionLevel> {
+        let value = match side {
+            RangeSide::Over => f64::INFINITY,
+            RangeSide::Under => f64::NEG_INFINITY,
+        };
+        let has_limit = self.limits.iter().any(|limit| value * limit.sign > 0.0);
+        has_limit.then(|| self.feed(value))
+    }
+
     /// Updates the limits with a value, and returns the level of the most severe limit that it
     /// exceeds.
     pub(crate) fn feed(&mut self, value: f64) -> ConditionLevel {
@@ -78,6 +89,23 @@ mod tests {
 
     fn feed_all(mut levels: Levels, values: &[f64]) -> Vec<ConditionLevel> {
         values.iter().map(|value| levels.feed(*value)).collect()
+    }
+
+    #[test]
+    fn bound_exceeds_only_the_limits_on_its_side() {
+        assert_eq!(
+            Levels::new(ALL, 1.0, CLEAR).feed_bound(RangeSide::Under),
+            Some(OUTER)
+        );
+
+        let hi = site::Levels {
+            hi: Some(30.0),
+            ..site::Levels::default()
+        };
+        let mut levels = Levels::new(hi, 1.0, CLEAR);
+        assert_eq!(levels.feed_bound(RangeSide::Over), Some(INNER));
+        assert_eq!(levels.feed_bound(RangeSide::Under), None);
+        assert_eq!(feed_all(levels, &[29.5, 20.0]), [INNER, CLEAR]);
     }
 
     #[test]

@@ -120,6 +120,10 @@ pub enum BadReason {
     /// The device responds but reports that it has no value, because its sensor is missing or
     /// broken.
     NoValue,
+    /// The instrument reports that the quantity is above its measuring range.
+    OverRange,
+    /// The instrument reports that the quantity is below its measuring range.
+    UnderRange,
 }
 
 impl Quality {
@@ -142,6 +146,8 @@ impl Quality {
             Self::Bad(BadReason::OwnerUnreachable) => "bad:owner_unreachable",
             Self::Bad(BadReason::Quarantined) => "bad:quarantined",
             Self::Bad(BadReason::NoValue) => "bad:no_value",
+            Self::Bad(BadReason::OverRange) => "bad:over_range",
+            Self::Bad(BadReason::UnderRange) => "bad:under_range",
         }
     }
 }

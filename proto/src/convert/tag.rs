@@ -7,7 +7,8 @@ use crate::{map_enum, v1};
 use labkeeper_model::TagPath;
 use labkeeper_model::site::{
     Access, ActionSpec, AlarmSpec, ArraySpec, Done, ElementType, FormerName, Labels, Limits,
-    NoValueCodes, Recording, SafeRamp, TagDisplay, TagSpec, Takeover, Verify, WordOrder,
+    NoValueCodes, RangeBound, Recording, SafeRamp, TagDisplay, TagSpec, Takeover, Verify,
+    WordOrder,
 };
 use std::time::Duration;
 
@@ -48,6 +49,8 @@ impl From<&TagSpec> for v1::Tag {
             display,
             valid,
             invalid,
+            over_range,
+            under_range,
         } = tag;
         Self {
             description: description.clone(),
@@ -108,6 +111,8 @@ impl From<&TagSpec> for v1::Tag {
             labels: labels.0.clone(),
             display: (**display != TagDisplay::default()).then(|| (&**display).into()),
             valid: valid.map(Into::into),
+            over_range: over_range.as_deref().map(bound_to_wire),
+            under_range: under_range.as_deref().map(bound_to_wire),
             invalid: match invalid {
                 NoValueCodes::Never => None,
                 NoValueCodes::TypeDefault => Some(v1::InvalidCodes::default()),
@@ -196,6 +201,8 @@ impl TryFrom<v1::Tag> for TagSpec {
             labels: Labels(tag.labels),
             display: tag.display.map(TagDisplay::from).unwrap_or_default().into(),
             valid: tag.valid.map(Into::into),
+            over_range: tag.over_range.map(bound_from_wire).map(Box::new),
+            under_range: tag.under_range.map(bound_from_wire).map(Box::new),
             invalid: match tag.invalid {
                 None => NoValueCodes::Never,
                 Some(invalid) if invalid.codes.is_empty() => NoValueCodes::TypeDefault,
@@ -403,5 +410,21 @@ impl TryFrom<v1::Verify> for Verify {
             relative: verify.relative,
             timeout: Duration::from_millis(verify.timeout_ms),
         })
+    }
+}
+
+fn bound_to_wire(bound: &RangeBound) -> v1::RangeBound {
+    v1::RangeBound {
+        codes: bound.codes.clone(),
+        status: bound.status.clone(),
+        value: bound.value,
+    }
+}
+
+fn bound_from_wire(bound: v1::RangeBound) -> RangeBound {
+    RangeBound {
+        codes: bound.codes,
+        status: bound.status,
+        value: bound.value,
     }
 }

@@ -60,6 +60,8 @@ map_enum! {
         Bad(BadReason::OwnerUnreachable) => BadOwnerUnreachable,
         Bad(BadReason::Quarantined) => BadQuarantined,
         Bad(BadReason::NoValue) => BadNoValue,
+        Bad(BadReason::OverRange) => BadOverRange,
+        Bad(BadReason::UnderRange) => BadUnderRange,
     }
     Unspecified => Err(ConvertError::new("quality", "is missing"))
 }

@@ -3,8 +3,8 @@
 use labkeeper_model::site::{
     Access, ActionSpec, AlarmClass, AlarmKind, AlarmSpec, ConditionSpec, DeviceSpec, Fencing,
     FormerName, Guidance, HeaderSource, Hours, InterlockSpec, InterlockStage, Levels, Limits,
-    MailSpec, OnLeaseLoss, Priority, Recording, Register, RegisterSource, RouteSpec, SafeRamp,
-    SegmentSpec, SinkSpec, SiteSpec, TagSpec, Takeover, ValueType, Verify, WordOrder,
+    MailSpec, OnLeaseLoss, Priority, RangeBound, Recording, Register, RegisterSource, RouteSpec,
+    SafeRamp, SegmentSpec, SinkSpec, SiteSpec, TagSpec, Takeover, ValueType, Verify, WordOrder,
 };
 use labkeeper_model::{Name, TagPath, Value};
 use labkeeper_proto::convert::ConvertError;
@@ -355,6 +355,12 @@ fn takeover_settings_round_trip() {
         select: Some(Duration::from_secs(9)),
         ramp_per_s: Some(0.25),
         ramp_interval: Some(Duration::from_secs(60)),
+        over_range: Some(Box::new(RangeBound {
+            codes: vec![9999.0],
+            status: Some("2".into()),
+            value: Some(1e3),
+        })),
+        under_range: Some(Box::default()),
         was: vec![FormerName {
             tag: TagPath::parse("a/b/c").expect("a tag"),
             factor: Some(0.5),

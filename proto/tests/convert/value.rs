@@ -5,7 +5,7 @@ use labkeeper_proto::convert::ConvertError;
 use labkeeper_proto::v1;
 use prost::Message as _;
 
-const QUALITIES: [Quality; 14] = [
+const QUALITIES: [Quality; 16] = [
     Quality::Good,
     Quality::Uncertain(UncertainReason::Stale),
     Quality::Uncertain(UncertainReason::OutOfRange),
@@ -20,6 +20,8 @@ const QUALITIES: [Quality; 14] = [
     Quality::Bad(BadReason::Quarantined),
     Quality::Bad(BadReason::NoValue),
     Quality::Uncertain(UncertainReason::Source),
+    Quality::Bad(BadReason::OverRange),
+    Quality::Bad(BadReason::UnderRange),
 ];
 
 fn round_trip(value: &Value) -> Value {
@@ -63,9 +65,9 @@ fn qualities_round_trip_with_distinct_numbers() {
         numbers.push(wire.into());
         assert_eq!(Quality::try_from(wire), Ok(quality));
     }
-    assert_eq!(numbers, (1..=14).collect::<Vec<i32>>());
+    assert_eq!(numbers, (1..=16).collect::<Vec<i32>>());
     assert!(
-        v1::Quality::try_from(15).is_err(),
+        v1::Quality::try_from(17).is_err(),
         "a quality was added to the proto: add it here"
     );
 }

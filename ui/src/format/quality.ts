@@ -22,6 +22,8 @@ const QUALITIES: Record<Quality, { text: string; trust: Trust }> = {
   [Quality.BAD_OWNER_UNREACHABLE]: { text: 'Owner silent', trust: 'bad' },
   [Quality.BAD_QUARANTINED]: { text: 'Quarantined', trust: 'bad' },
   [Quality.BAD_NO_VALUE]: { text: 'No value', trust: 'bad' },
+  [Quality.BAD_OVER_RANGE]: { text: 'Over range', trust: 'bad' },
+  [Quality.BAD_UNDER_RANGE]: { text: 'Under range', trust: 'bad' },
 };
 
 /** A good value has no glyph, so that normal operation looks calm. */

@@ -135,7 +135,7 @@ impl<'t> Series<'t> {
     }
 }
 
-/// Returns the sample for a reading that is one of the tag's `invalid` codes, or is outside its
+/// Returns the sample for a reading that is one of the tag's codes, or is outside its
 /// `valid` range.
 fn flag_invalid_reading(spec: &TagSpec, reading: f64) -> Option<StoredValue> {
     let raw = (reading - spec.offset) / spec.scale;
@@ -144,6 +144,12 @@ fn flag_invalid_reading(spec: &TagSpec, reading: f64) -> Option<StoredValue> {
     } else {
         raw
     };
+    if let Some(side) = spec.side_of_code(spec.value_type, raw) {
+        return Some(match spec.bound_value(side) {
+            Some(value) => StoredValue::new(Some(&value), Quality::Good),
+            None => StoredValue::new(None, Quality::Bad(side.reason())),
+        });
+    }
     if spec.invalid.contains(spec.value_type, raw) {
         return Some(StoredValue::new(None, Quality::Bad(BadReason::NoValue)));
     }

@@ -373,6 +373,13 @@ impl Evaluator {
         {
             evaluation = integrate(path, total, evaluation, reset, round);
         }
+        // A formula such as `1 / x` reverses the sides, so a bound says nothing about its result.
+        if matches!(
+            evaluation.quality,
+            Quality::Bad(BadReason::OverRange | BadReason::UnderRange)
+        ) {
+            evaluation.quality = Quality::Bad(BadReason::NoValue);
+        }
         keeps_last_good &=
             evaluation.value.is_none() && evaluation.quality != Quality::Bad(BadReason::NoValue);
         Outcome {

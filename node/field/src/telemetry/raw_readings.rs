@@ -43,6 +43,7 @@ pub(super) const fn denies_value(quality: Quality) -> bool {
     matches!(
         quality,
         Quality::Bad(BadReason::NoValue | BadReason::DeviceError | BadReason::Protocol)
+            | Quality::Bad(BadReason::OverRange | BadReason::UnderRange)
             | Quality::Uncertain(UncertainReason::Source)
     )
 }

@@ -20,6 +20,7 @@ mod mqtt;
 mod notify;
 mod python;
 mod ramp;
+mod range_bound;
 pub(super) mod safeguards;
 mod sink;
 pub(super) mod tag;

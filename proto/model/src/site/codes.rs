@@ -56,10 +56,6 @@ pub enum NoValueCodes {
 impl NoValueCodes {
     /// Returns whether a raw number of this type, before scale and offset, means "no value".
     #[must_use]
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "a device that sends single precision rounds its code in the same way"
-    )]
     pub fn contains(&self, value_type: ValueType, raw: f64) -> bool {
         let range = || value_type.raw_range().filter(|_| value_type.is_integer());
         match self {
@@ -67,13 +63,23 @@ impl NoValueCodes {
             Self::TypeDefault => range().map_or(raw.is_nan(), |(min, max)| {
                 raw == if min < 0.0 { min } else { max }
             }),
-            Self::Codes(codes) => codes.iter().any(|&code| match range() {
-                Some((min, _)) if raw < 0.0 => code == raw || code == raw - 2.0 * min,
-                _ if value_type == ValueType::F32 => code as f32 == raw as f32,
-                _ => code == raw,
-            }),
+            Self::Codes(codes) => is_listed(codes, value_type, raw),
         }
     }
+}
+
+/// Returns whether a raw number of this type is one of the codes.
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "a device that sends single precision rounds its code in the same way"
+)]
+pub(super) fn is_listed(codes: &[f64], value_type: ValueType, raw: f64) -> bool {
+    let range = value_type.raw_range().filter(|_| value_type.is_integer());
+    codes.iter().any(|&code| match range {
+        Some((min, _)) if raw < 0.0 => code == raw || code == raw - 2.0 * min,
+        _ if value_type == ValueType::F32 => code as f32 == raw as f32,
+        _ => code == raw,
+    })
 }
 
 pub(super) fn labels() -> Kind<Labels> {

@@ -23,6 +23,7 @@ mod mqtt;
 mod notify;
 mod python;
 mod ramp;
+mod range_bound;
 mod register;
 mod renames;
 mod secret;
@@ -60,6 +61,7 @@ pub use mqtt::{
 pub use notify::{HeaderSource, MailSpec, RouteSpec, Webhook};
 pub use python::{PythonLink, PythonOptions};
 pub use ramp::SafeRamp;
+pub use range_bound::{RangeBound, RangeSide};
 pub use register::{Register, Table, ValueType, WordOrder};
 pub use renames::{Rename, Renames};
 pub use sink::SinkSpec;

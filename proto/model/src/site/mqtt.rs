@@ -106,6 +106,7 @@ pub fn has_same_reading(
             == new.max_age.or(new_device.max_age).is_some()
         && (&old.source, old.value_type, &old.labels, &old.invalid)
             == (&new.source, new.value_type, &new.labels, &new.invalid)
+        && old.range_bounds().eq(new.range_bounds())
         && (old.scale, old.offset) == (new.scale, new.offset)
 }
 

@@ -2,8 +2,9 @@
 
 use super::keys::kinds::*;
 use super::{
-    AlarmSpec, ArraySpec, Done, Labels, NoValueCodes, Register, SafeRamp, Source, Sparse,
-    TagDisplay, ValueType, alarm, array, check, codes, display, motion, ramp, source,
+    AlarmSpec, ArraySpec, Done, Labels, NoValueCodes, RangeBound, Register, SafeRamp, Source,
+    Sparse, TagDisplay, ValueType, alarm, array, check, codes, display, motion, ramp, range_bound,
+    source,
 };
 use crate::{Name, TagPath, Value};
 use std::time::Duration;
@@ -257,6 +258,11 @@ keys! {
         /// Raw numbers that mean `bad:no_value`, such as `[0x7FFF]`. `true` stands for the minimum
         /// of a signed type, the maximum of an unsigned type, or NaN.
         pub invalid: NoValueCodes = NoValueCodes::Never => "invalid": codes::no_value_codes(),
+        /// How the instrument reports a quantity [above its
+        /// range](tags.md#over-range-and-under-range).
+        pub over_range: Option<Box<RangeBound>> => "over_range": range_bound::bound(),
+        /// How the instrument reports a quantity below its range.
+        pub under_range: Option<Box<RangeBound>> => "under_range": range_bound::bound(),
         /// Whether the tag is never polled, and is read only when a client measures it.
         pub on_request: bool,
     }

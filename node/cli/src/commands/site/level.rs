@@ -33,6 +33,8 @@ pub(super) fn check_level_5_keys(site: &SiteSpec, level: u32) -> Result<(), CliE
             "ramp_interval"
         } else if tag.safe_action_value().is_some() {
             "action.safe"
+        } else if let Some((side, _)) = tag.range_bounds().next() {
+            side.key()
         } else {
             continue;
         };

@@ -37,6 +37,8 @@ fn quality_label(quality: i32) -> (&'static str, bool) {
         Ok(Quality::BadOwnerUnreachable) => ("Owner silent", false),
         Ok(Quality::BadQuarantined) => ("Quarantined", false),
         Ok(Quality::BadNoValue) => ("No value", false),
+        Ok(Quality::BadOverRange) => ("Over range", false),
+        Ok(Quality::BadUnderRange) => ("Under range", false),
         Err(_) => ("Not known", false),
     }
 }
@@ -191,7 +193,7 @@ mod tests {
             ),
             ("17.50", "°C", "")
         );
-        for number in 0..=14 {
+        for number in 0..=16 {
             let Ok(quality) = Quality::try_from(number) else {
                 panic!("quality {number} is not known")
             };
@@ -204,7 +206,7 @@ mod tests {
             );
         }
         assert!(
-            Quality::try_from(15).is_err(),
+            Quality::try_from(17).is_err(),
             "a new quality needs a label here"
         );
     }

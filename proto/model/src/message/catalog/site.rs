@@ -123,6 +123,15 @@ messages! {
     use_code_instead() "use the code instead";
     type_has_no_invalid_code(value_type) "a {value_type} has no code for \"no value\"";
     remove_invalid() "remove invalid";
+    bound_needs_quantity() "only a number without labels or bits has a measuring range";
+    use_invalid_for_codes() "list the codes in invalid instead";
+    bound_has_no_report() "it does not say how the instrument reports this side";
+    example_bound() "write it like codes = [0x7FFF], or status = \"2\"";
+    bound_on_both_sides() "over_range has the same report";
+    bound_needs_status_field() "the tag has no status field";
+    add_status_or_codes() "add the tag's key status, or use codes";
+    bound_hides_alarm(alarm) "this value does not reach the limit of the alarm {alarm}";
+    give_worst_value() "give the most extreme value that the quantity can have, or remove value";
     wrong_number_of_codes(count, max) "the list has {count} codes, but must have 1 to {max}";
     example_invalid_codes() "write it like [0x7FFF], or true";
     code_does_not_fit_type(value_type, code) "a {value_type} cannot hold {code}";

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 /// Maximum number of labels and of "no value" codes. One byte's range is enough for a motor drive's
 /// fault list. The labels are sent with each full reading.
-const CODES_MAX: usize = 256;
+pub(super) const CODES_MAX: usize = 256;
 /// Maximum length of a label in bytes. A label is displayed in place of a number.
 const LABEL_LEN_MAX: usize = 64;
 
@@ -55,9 +55,12 @@ pub(super) fn check(findings: &mut Findings, tag: &TagSpec) {
             msg!(give_code_of_bits),
         );
     }
+    super::range_bound::check(findings, tag);
     for (key, is_given) in [
         ("valid", tag.valid.is_some()),
         ("invalid", tag.invalid != NoValueCodes::Never),
+        ("over_range", tag.over_range.is_some()),
+        ("under_range", tag.under_range.is_some()),
         ("poll", tag.poll.is_some()),
     ] {
         if is_given && !tag.access.is_readable() {
@@ -135,14 +138,24 @@ fn check_labels(findings: &mut Findings, tag: &TagSpec) {
     }
 }
 
+pub(super) fn is_possible_code(stored: ValueType, code: f64) -> bool {
+    match stored.raw_range() {
+        // A signed code may be given as its bit pattern, which can be as large as max - min.
+        Some((min, max)) if stored.is_integer() => {
+            code.fract() == 0.0 && (min..=max - min).contains(&code)
+        }
+        _ => code.is_finite(),
+    }
+}
+
 fn check_invalid(findings: &mut Findings, invalid: &NoValueCodes, stored: ValueType) {
-    let Some((min, max)) = stored.raw_range() else {
+    if stored.raw_range().is_none() {
         return findings.error(
             &["invalid"],
             msg!(type_has_no_invalid_code, stored),
             msg!(remove_invalid),
         );
-    };
+    }
     let NoValueCodes::Codes(codes) = invalid else {
         return;
     };
@@ -153,15 +166,7 @@ fn check_invalid(findings: &mut Findings, invalid: &NoValueCodes, stored: ValueT
             msg!(example_invalid_codes),
         );
     }
-    // A signed code may be given as its bit pattern, which can be as large as max - min.
-    let is_possible = |code: f64| {
-        if stored.is_integer() {
-            code.fract() == 0.0 && (min..=max - min).contains(&code)
-        } else {
-            code.is_finite()
-        }
-    };
-    if let Some(code) = codes.iter().find(|code| !is_possible(**code)) {
+    if let Some(code) = codes.iter().find(|code| !is_possible_code(stored, **code)) {
         findings.error(
             &["invalid"],
             msg!(code_does_not_fit_type, stored, code),

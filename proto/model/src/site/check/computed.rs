@@ -41,6 +41,8 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec) {
         ("scale", tag.scale != 1.0),
         ("offset", tag.offset != 0.0),
         ("invalid", tag.invalid != NoValueCodes::Never),
+        ("over_range", tag.over_range.is_some()),
+        ("under_range", tag.under_range.is_some()),
     ] {
         if is_given {
             findings.error(
