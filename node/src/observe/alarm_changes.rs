@@ -3,7 +3,9 @@
 //! Below feature level 4, several causes share the disk alarm. The text of an active alarm cannot
 //! change, so a new cause raises it again.
 
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::text::MESSAGE_LEN_MAX;
+use labkeeper_machine::{FeatureLevel, Machine};
 use labkeeper_model::{AlarmId, SystemAlarm};
 use std::collections::BTreeMap;
 
@@ -15,11 +17,50 @@ const CAUSE_CHARS: usize = 20;
 /// An alarm, whether it is active, and its text.
 type Report = (AlarmId, bool, String);
 
-/// Returns the reports to commit. `committed` returns the text of an alarm if it is active.
-pub(super) fn changes(
-    findings: Vec<Report>,
-    committed: impl Fn(&AlarmId) -> Option<String>,
-) -> Vec<Report> {
+/// Returns the reports to commit. An alarm can have several findings, one for each cause.
+pub(super) fn due_reports(machine: &Machine, findings: Vec<SystemReport>) -> Vec<SystemReport> {
+    if machine.feature_level() >= FeatureLevel::Five {
+        let mut reports = merge(findings);
+        reports.retain(|report| machine.changes_alarm_state(report));
+        return reports;
+    }
+
+    let findings = findings
+        .into_iter()
+        .map(|finding| (finding.alarm, finding.active, finding.text))
+        .collect();
+    changes(findings, |id| Some(machine.recorded_report(id)?.text))
+        .into_iter()
+        .map(|(alarm, active, text)| SystemReport::new(alarm, active, text))
+        .collect()
+}
+
+/// Combines the findings of each alarm into one report.
+fn merge(findings: Vec<SystemReport>) -> Vec<SystemReport> {
+    let mut active: BTreeMap<AlarmId, Vec<SystemReport>> = BTreeMap::new();
+    for finding in findings {
+        let of_alarm = active.entry(finding.alarm.clone()).or_default();
+        if finding.active {
+            of_alarm.push(finding);
+        }
+    }
+
+    let mut reports = vec![];
+    for (alarm, findings) in active {
+        let texts: Vec<String> = findings
+            .iter()
+            .map(|finding| finding.text.clone())
+            .collect();
+        let text = (!texts.is_empty()).then(|| join(&texts));
+        let causes = findings.into_iter().flat_map(|finding| finding.causes);
+        reports.push(SystemReport::of_text(alarm, text).with_causes(causes));
+    }
+    reports
+}
+
+/// Returns the reports to commit below feature level 5, which stores no causes. `committed` returns
+/// the text of an alarm if it is active.
+fn changes(findings: Vec<Report>, committed: impl Fn(&AlarmId) -> Option<String>) -> Vec<Report> {
     let mut causes: BTreeMap<AlarmId, Vec<String>> = BTreeMap::new();
     for (alarm, is_active, text) in findings {
         causes
@@ -80,6 +121,23 @@ mod tests {
             .into_iter()
             .map(|(_, is_active, text)| (is_active, text))
             .collect()
+    }
+
+    #[test]
+    fn report_has_the_causes_of_its_active_findings() {
+        let finding = |peer: &str, active| {
+            let alarm = AlarmId::parse("system/link/a").unwrap();
+            SystemReport::new(alarm, active, peer.to_owned()).with_causes([peer.to_owned()])
+        };
+
+        let reports = merge(vec![
+            finding("b", true),
+            finding("c", false),
+            finding("d", true),
+        ]);
+        assert_eq!(reports[0].text, "b; d");
+        assert_eq!(Vec::from_iter(&reports[0].causes), ["b", "d"]);
+        assert!(!merge(vec![finding("b", false)])[0].active);
     }
 
     #[test]

@@ -22,7 +22,7 @@ use labkeeper_host::clock;
 use labkeeper_host::hang::{BACKUP_DISK, HISTORY_DISK};
 use labkeeper_keys::ConnectionLimit;
 use labkeeper_machine::access::AccessCommand;
-use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX};
+use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX, SystemReport};
 use labkeeper_machine::{FeatureLevel, LogCommand};
 use labkeeper_model::{AlarmId, NodeId, SessionId, SystemAlarm};
 use labkeeper_proto::v1;
@@ -93,7 +93,7 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
     let [clock_active, disk_active, quota_active] =
         [&clock_id, &disk_id, &quota_id].map(|alarm| is_reported_active(&context.cluster, alarm));
     let mut clock = ClockMonitor::new(clock_active);
-    let mut disk = DiskMonitor::new(disk_active);
+    let mut disk_monitors = [DiskMonitor::new(disk_active), DiskMonitor::new(disk_active)];
     let mut quota = HistoryMonitor::new(quota_active);
     // The actual offset is not needed, because an active alarm is not reported again.
     let mut offset_ms = clock_active.then_some(0.0);
@@ -117,7 +117,8 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
     let check_loop = async {
         loop {
             sleep(CHECK_INTERVAL).await;
-            let fullest = fullest_disk([data_disk.read().await, history_disk.read().await]);
+            let disks = [data_disk.read().await, history_disk.read().await];
+            let fullest = fullest_disk(disks);
             *context.status.disk.lock() = fullest.map(|(space, _)| space);
             let is_slow = syncs.handle(&take_sync_times(&context));
             let hung_backup = hung_disk(&BACKUP_DISK, &context.config.backup.dir);
@@ -139,9 +140,6 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                 jumps
                     .own_clock(&context.cluster, own_clock)
                     .map(|(is_active, text)| (clock_id.clone(), is_active, text)),
-                fullest
-                    .map(|(space, dir)| check_disk(space, dir, &mut disk))
-                    .map(|(is_active, text)| (disk_id.clone(), is_active, text)),
                 check_divergence(&context.cluster)
                     .map(|(is_active, text)| (divergence_id.clone(), is_active, text)),
                 check_history_quota(&context, &mut quota)
@@ -152,7 +150,6 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                 check_other_site(&context),
                 check_certificate(&context),
                 check_snapshot(&context),
-                check_links(&context),
                 history_alarm(
                     &context,
                     SystemAlarm::HistoryLag,
@@ -187,7 +184,13 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                     .read(labkeeper_machine::Machine::feature_level),
                 &context.config.name,
             );
-            report_changes(&context, session, reports).await;
+
+            let mut findings = check_disks(&disk_id, disks, &mut disk_monitors);
+            findings.extend(check_links(&context));
+            for (alarm, is_active, text) in reports {
+                findings.push(SystemReport::new(alarm, is_active, text));
+            }
+            report_changes(&context, session, findings).await;
             report_listen_scope(&context).await;
         }
     };
@@ -309,8 +312,8 @@ fn check_certificate(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, Stri
 }
 
 /// Checks whether this node gets the samples of another node only through a third one. Returns
-/// `None` below feature level 4.
-fn check_links(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
+/// nothing below feature level 4.
+fn check_links(context: &NodeAlarmsContext) -> Vec<SystemReport> {
     let me = &context.config.name;
     let alarm = SystemAlarm::Link.id(me);
     context.cluster.read(|machine| {
@@ -326,11 +329,14 @@ fn check_links(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
                 machine.node_name(forwarding.via)
             ))
         };
-        let text = machine.nodes().keys().find_map(describe);
-        machine
-            .feature_level()
-            .has_alarm(SystemAlarm::Link)
-            .then(|| (alarm, text.is_some(), text.unwrap_or_default()))
+        if !machine.feature_level().has_alarm(SystemAlarm::Link) {
+            return vec![];
+        }
+
+        let check = |id: &NodeId| {
+            SystemReport::of_text(alarm.clone(), describe(id)).with_causes([machine.node_name(*id)])
+        };
+        machine.nodes().keys().map(check).collect()
     })
 }
 
@@ -430,16 +436,33 @@ fn take_sync_times(context: &NodeAlarmsContext) -> Vec<Duration> {
         .collect()
 }
 
-/// Checks whether a disk is too full.
-fn check_disk(space: v1::DiskSpace, dir: &Path, monitor: &mut DiskMonitor) -> (bool, String) {
-    (
-        monitor.handle(used_fraction(space)),
-        format!(
-            "{:.0} % of the disk under {} is in use",
-            used_fraction(space) * 100.0,
-            dir.display()
-        ),
-    )
+/// Checks whether the data disk and the history disk are too full.
+fn check_disks(
+    alarm: &AlarmId,
+    mut disks: [Option<(v1::DiskSpace, &Path)>; 2],
+    monitors: &mut [DiskMonitor; 2],
+) -> Vec<SystemReport> {
+    // By default, the history is a folder on the data disk.
+    if let [Some((data, data_dir)), Some((history, history_dir))] = disks
+        && history_dir.starts_with(data_dir)
+        && history.total_bytes == data.total_bytes
+    {
+        disks[1] = None;
+    }
+
+    let mut findings = vec![];
+    for (disk, monitor) in disks.into_iter().zip(monitors) {
+        let Some((space, dir)) = disk else {
+            continue;
+        };
+        let used = used_fraction(space);
+        let dir = dir.display().to_string();
+
+        let text = format!("{:.0} % of the disk under {dir} is in use", used * 100.0);
+        findings
+            .push(SystemReport::new(alarm.clone(), monitor.handle(used), text).with_causes([dir]));
+    }
+    findings
 }
 
 fn fullest_disk(disks: [Option<(v1::DiskSpace, &Path)>; 2]) -> Option<(v1::DiskSpace, &Path)> {
@@ -461,23 +484,24 @@ fn used_fraction(space: v1::DiskSpace) -> f64 {
 async fn report_changes(
     context: &NodeAlarmsContext,
     session: SessionId,
-    findings: Vec<(AlarmId, bool, String)>,
+    findings: Vec<SystemReport>,
 ) {
-    let mut changes = alarm_changes::changes(findings, |id| {
-        let alarm = context.cluster.read(|machine| machine.alarm(id))?;
-        alarm
-            .reported()
-            .active
-            .is_some()
-            .then(|| alarm.text.to_string())
-    });
+    let mut changes = context
+        .cluster
+        .read(|machine| alarm_changes::due_reports(machine, findings));
     // The next check reports the rest.
     changes.truncate(SYSTEM_REPORTS_MAX);
     if changes.is_empty() {
         return;
     }
-    for (alarm, is_active, text) in &changes {
-        tracing::warn!(%alarm, found = *is_active, text = text.as_str(), "node alarm changed");
+    for SystemReport {
+        alarm,
+        active,
+        text,
+        ..
+    } in &changes
+    {
+        tracing::warn!(%alarm, found = *active, text = text.as_str(), "node alarm changed");
     }
     report(
         context,

@@ -1,6 +1,6 @@
 //! The stored facts about one alarm.
 
-use crate::{Chatter, Overrides, Rules, State};
+use crate::{Causes, Chatter, Overrides, Rules, State};
 use labkeeper_model::site::Priority;
 use labkeeper_model::{Message, Timestamp, Value};
 
@@ -34,6 +34,8 @@ pub struct Alarm {
     /// The text of an alarm that the state machine raises itself. It is empty for an alarm that a
     /// segment's owner reports.
     pub text: Message,
+    /// The causes of a system alarm, from feature level 5 on.
+    pub causes: Causes,
     /// The latest comments, oldest first.
     pub comments: Vec<Comment>,
     /// Tracks how often the alarm is raised and cleared.

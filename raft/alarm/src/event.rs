@@ -25,6 +25,8 @@ pub enum Event {
         at: Timestamp,
         report: AlarmReport,
     },
+    /// A system alarm has a cause that has not been announced.
+    NewCause,
     /// Time has passed, and timers may be due.
     Due,
     /// A takeover of the alarm's segment has begun.

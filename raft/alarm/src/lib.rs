@@ -27,6 +27,7 @@
 //! passes in the time.
 
 mod alarm;
+mod causes;
 mod chatter;
 mod event;
 mod overrides;
@@ -35,6 +36,7 @@ mod state;
 mod step;
 
 pub use alarm::{Ack, Alarm, COMMENTS_MAX, Comment, Condition, Quality, ReportedState};
+pub use causes::{CAUSES_MAX, Causes};
 pub use chatter::{CHATTER_CYCLES, CHATTER_PERIOD, CHATTER_QUIET_TIME, Chatter, Episode};
 pub use event::{Attribution, Event, JournalRow, Refusal, StepOutcome, Transition};
 pub use labkeeper_model::AlarmReport;

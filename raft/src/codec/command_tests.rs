@@ -1,5 +1,6 @@
 use super::*;
 use labkeeper_alarm::AlarmReport;
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::notifications::ATTEMPTS_MAX;
 use labkeeper_machine::{
@@ -344,7 +345,7 @@ fn every_alarm_command() -> Vec<LogCommand> {
         LogCommand::Alarm(AlarmCommand::ReportSystem {
             node: NodeId(1),
             session: SessionId(1),
-            reports: vec![(clock, true, "ahead".into())],
+            reports: vec![SystemReport::new(clock, true, "ahead".into())],
         }),
         Operation::Alarm(alarm(), AlarmOp::Acknowledge { occurrence: 1 })
             .into_command(RequestOrigin::new(actor(), reason())),

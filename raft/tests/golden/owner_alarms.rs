@@ -1,6 +1,7 @@
 //! Golden-file tests for an owner's alarm reports.
 
 use crate::file;
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::{AlarmCommand, LogCommand};
 use labkeeper_model::{AlarmId, Epoch, NodeId, TagPath, Timestamp};
 use labkeeper_raft::codec::command;
@@ -10,7 +11,7 @@ fn reports_match_golden_bytes() {
     let (node, tags) = (NodeId(1), |path| {
         vec![TagPath::parse(path).expect("a path")]
     });
-    let reports = vec![(
+    let reports = vec![SystemReport::new(
         AlarmId::parse("system/not-safe/oven").expect("an alarm"),
         true,
         "on".to_owned(),

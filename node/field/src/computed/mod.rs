@@ -28,6 +28,7 @@ use labkeeper_history::query::QueryContext;
 use labkeeper_history::series::Series;
 use labkeeper_host::clock;
 use labkeeper_host::task::{spawn, spawn_blocking};
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::state::TakeoverCause;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Name, Quality, SystemAlarm, TagPath, Timestamp};
@@ -246,22 +247,31 @@ impl SegmentCalculator {
             })
             .collect();
         let text = (!omissions.is_empty()).then(|| omissions.join("; "));
+        let incomplete = totals()
+            .filter(|(_, total)| total.lock().omission.is_some())
+            .map(|((tag, _), _)| tag.to_string());
+        let report = SystemReport::of_text(kind.id(device), text).with_causes(incomplete);
         let (is_acknowledged, is_shown) = self.cluster.read(|machine| {
             (
                 machine.is_owner_alarm_acknowledged(kind, device),
-                machine
-                    .owner_alarm_change(segment, kind, device, text.as_deref())
-                    .is_none(),
+                machine.owner_alarm_change(segment, &report).is_none(),
             )
         });
         if is_acknowledged && is_shown {
             totals().for_each(|(_, total)| total.lock().omission = None);
         }
-        if is_acknowledged
-            || text.is_some()
-            || totals().all(|(_, total)| total.lock().value().is_some())
-        {
-            alarms.set(kind, device, text.filter(|_| !is_acknowledged));
+
+        // A new owner restores the totals one by one, and must not announce them again.
+        let is_restored = totals().all(|(_, total)| total.lock().value().is_some());
+        let is_recorded = || {
+            self.cluster
+                .read(|machine| machine.recorded_report(&report.alarm))
+                .is_some_and(|recorded| recorded.causes.is_superset(&report.causes))
+        };
+        if is_acknowledged {
+            alarms.set(kind, device, None);
+        } else if is_restored || (report.active && !is_recorded()) {
+            alarms.set_report(report);
         }
     }
 

@@ -1,6 +1,7 @@
 //! The alarm `not-safe`, which has one instance for each device.
 
 use crate::segment::Segment;
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_model::{SystemAlarm, TagPath};
 use labkeeper_ownership::safe_check::Safety;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,27 +9,47 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Raises `not-safe` for each device with an output that is not confirmed safe. Clears it for the
 /// devices that have no pending output.
 pub(crate) fn update_alarms(segment: &Segment, outputs: &[(TagPath, Safety)]) {
-    let mut causes: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-    for (tag, safety) in outputs
-        .iter()
-        .filter(|(_, safety)| *safety != Safety::Confirmed)
-    {
-        let of_device = causes.entry(tag.device()).or_default();
-        if let Safety::NotConfirmed(cause) = safety {
-            of_device.insert(format!("{tag} is not confirmed safe: {cause}"));
+    let mut unconfirmed: BTreeMap<&str, Vec<&(TagPath, Safety)>> = BTreeMap::new();
+    for output in outputs {
+        let (tag, safety) = output;
+        if *safety != Safety::Confirmed {
+            unconfirmed.entry(tag.device()).or_default().push(output);
         }
     }
+
     for (device, _) in segment
         .site
         .devices
         .iter()
         .filter(|(_, device)| device.segment.as_str() == segment.name)
     {
-        let text = causes
-            .remove(device.as_str())
-            .map(|causes| Vec::from_iter(causes).join("; "));
-        if text.as_deref() != Some("") {
-            segment.owner_alarms.set(SystemAlarm::NotSafe, device, text);
+        let Some(outputs) = unconfirmed.get(device.as_str()) else {
+            segment.owner_alarms.set(SystemAlarm::NotSafe, device, None);
+            continue;
+        };
+
+        let alarm = SystemAlarm::NotSafe.id(device);
+        let recorded = segment
+            .context
+            .cluster
+            .read(|machine| machine.recorded_report(&alarm));
+        let announced = recorded.map(|report| report.causes).unwrap_or_default();
+
+        let mut texts = BTreeSet::new();
+        let mut causes = vec![];
+        for (tag, safety) in outputs.iter().copied() {
+            if let Safety::NotConfirmed(cause) = safety {
+                texts.insert(format!("{tag} is not confirmed safe: {cause}"));
+                causes.push(tag.to_string());
+            } else if announced.contains(tag.as_str()) {
+                // A new owner judges the outputs one by one, and must not announce them again.
+                causes.push(tag.to_string());
+            }
+        }
+
+        if !texts.is_empty() {
+            let report = SystemReport::new(alarm, true, Vec::from_iter(texts).join("; "));
+            segment.owner_alarms.set_report(report.with_causes(causes));
         }
     }
 }

@@ -5,7 +5,7 @@
 //! replicated state, so a takeover neither clears it nor raises it again.
 
 use labkeeper_machine::Machine;
-use labkeeper_machine::alarms::OWNER_REPORTS_MAX;
+use labkeeper_machine::alarms::{CAUSES_MAX, OWNER_REPORTS_MAX, SystemReport};
 use labkeeper_model::{AlarmId, Name, SystemAlarm};
 use labkeeper_ownership::Moment;
 use parking_lot::Mutex;
@@ -13,8 +13,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How often all alarms are compared with the replicated state. A new text of an active alarm waits
-/// for that, which limits a cause that keeps changing to twelve log entries a minute.
+/// for that, which limits a text that keeps changing to twelve log entries a minute.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
+/// The most causes in one command. They typically add 40 kB to it.
+const CAUSES_PER_COMMAND_MAX: usize = 4 * CAUSES_MAX;
 
 /// The wanted state of a segment's [`SystemAlarm`]s.
 #[derive(Default)]
@@ -22,7 +24,7 @@ pub struct OwnerAlarms(Mutex<Wanted>);
 
 #[derive(Default)]
 struct Wanted {
-    texts: BTreeMap<(SystemAlarm, Name), Option<String>>,
+    reports: BTreeMap<AlarmId, SystemReport>,
     compare_at: Moment,
 }
 
@@ -30,16 +32,28 @@ impl OwnerAlarms {
     /// Raises an alarm with a text, or clears it with `None`. Do not call it while the condition is
     /// unknown.
     pub fn set(&self, kind: SystemAlarm, subject: &Name, text: Option<String>) {
-        let key = (kind, subject.clone());
+        self.set_report(SystemReport::of_text(kind.id(subject), text));
+    }
+
+    /// Like [`Self::set`], for an alarm with several causes or its own priority.
+    pub fn set_report(&self, report: SystemReport) {
         let mut wanted = self.0.lock();
-        if wanted.texts.get(&key).map(Option::is_some) != Some(text.is_some()) {
+        let is_known = wanted.reports.get(&report.alarm).is_some_and(|known| {
+            known.active == report.active
+                && known.causes == report.causes
+                && known.priority == report.priority
+        });
+
+        if !is_known {
             wanted.compare_at = Moment::default();
             // Below feature level 4, this line is the only record.
-            if let Some(text) = &text {
-                tracing::warn!(kind = kind.as_str(), %subject, %text, "an alarm condition is active");
+            if report.active
+                && let Some((kind, subject)) = SystemAlarm::parse(report.alarm.as_str())
+            {
+                tracing::warn!(kind = kind.name(), %subject, text = %report.text, "an alarm condition is active");
             }
         }
-        wanted.texts.insert(key, text);
+        wanted.reports.insert(report.alarm.clone(), report);
     }
 
     /// Returns the reports to propose now.
@@ -48,34 +62,34 @@ impl OwnerAlarms {
         machine: &Machine,
         segment: &str,
         now: Moment,
-    ) -> Vec<(AlarmId, bool, String)> {
+    ) -> Vec<SystemReport> {
         let mut wanted = self.0.lock();
         if now < wanted.compare_at {
             return vec![];
         }
-        wanted.texts.retain(|(_, device), _| {
-            machine
-                .site()
-                .devices
-                .get(device)
-                .is_some_and(|spec| spec.segment.as_str() == segment)
+        wanted.reports.retain(|alarm, _| {
+            let device = SystemAlarm::parse(alarm.as_str())
+                .and_then(|(_, device)| machine.site().devices.get(device));
+            device.is_some_and(|spec| spec.segment.as_str() == segment)
         });
-        let mut changes = vec![];
-        let mut has_transition = false;
-        for ((kind, subject), text) in &wanted.texts {
-            if let Some(change) =
-                machine.owner_alarm_change(segment, *kind, subject, text.as_deref())
-            {
-                let is_transition =
-                    machine.owner_alarm_text(*kind, subject).is_some() != text.is_some();
-                has_transition |= is_transition;
-                changes.insert(if is_transition { 0 } else { changes.len() }, change);
-            }
-        }
-        if !has_transition {
+
+        let (mut changes, new_texts): (Vec<_>, Vec<_>) = wanted
+            .reports
+            .values()
+            .filter_map(|report| machine.owner_alarm_change(segment, report))
+            .partition(|report| machine.changes_alarm_state(report));
+        if changes.is_empty() {
             wanted.compare_at = now.saturating_add(REVIEW_INTERVAL);
         }
+        changes.extend(new_texts);
+
+        // The next call returns the rest.
         changes.truncate(OWNER_REPORTS_MAX);
+        let mut cause_count = 0;
+        changes.retain(|report| {
+            cause_count += report.causes.len();
+            cause_count <= CAUSES_PER_COMMAND_MAX
+        });
         changes
     }
 }

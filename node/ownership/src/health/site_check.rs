@@ -5,10 +5,10 @@
 
 use super::absence::Absences;
 use super::{CHECK_EVERY, LINGER, LOSES_LEASE, PeerMap, checks, starvation_fault};
-use labkeeper_machine::alarms::COMMIT_GAP_MAX;
+use labkeeper_machine::alarms::{COMMIT_GAP_MAX, SystemReport};
 use labkeeper_machine::{FeatureLevel, Machine, Session};
 use labkeeper_model::legacy_text::FLAPPING;
-use labkeeper_model::{AlarmId, Name, NodeId, SessionId, SystemAlarm};
+use labkeeper_model::{Name, NodeId, SessionId, SystemAlarm};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -221,7 +221,7 @@ impl SiteCheck {
     /// Returns the alarms whose state or text in the replicated state differs from the findings.
     /// Each has its id, whether it is active, and its text.
     #[must_use]
-    pub fn changes(&self, machine: &Machine, peers: &PeerMap) -> Vec<(AlarmId, bool, String)> {
+    pub fn changes(&self, machine: &Machine, peers: &PeerMap) -> Vec<SystemReport> {
         let stalled = self.nodes.iter().filter_map(|(id, node)| {
             let (fault, _) = node.fault.as_ref().filter(|(_, elapsed_checks)| {
                 *elapsed_checks >= STALLED_AFTER || node.is_unstable() || node.flapping > 0

@@ -2,6 +2,7 @@
 //! operators' actions, `overrides` handles suppression and the end of overrides, and `time` handles
 //! timers.
 
+mod cause;
 mod condition;
 mod operator;
 mod overrides;
@@ -83,6 +84,7 @@ impl Step<'_> {
     fn apply_event(&mut self, event: Event) -> Result<(), Refusal> {
         match event {
             Event::Report { report, .. } => self.apply_report(report),
+            Event::NewCause => self.announce_new_cause(),
             Event::Due => {}
             Event::TakeoverBegan { until } => self.begin_takeover(until),
             Event::TakeoverEnded => self.end_takeover(),

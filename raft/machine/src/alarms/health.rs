@@ -4,6 +4,7 @@
 //! Their text names the cause, and is updated while the alarm is active. Placement avoids a node
 //! whose alarm is active.
 
+use super::SystemReport;
 use super::system::{self, parts};
 use crate::reply::Effect;
 use crate::text::{MESSAGE_LEN_MAX, truncate};
@@ -35,10 +36,7 @@ impl Machine {
     /// Returns the reports that are needed so that exactly the node and segment alarms in `active`
     /// are active, with the given texts. The result is empty below feature level 3.
     #[must_use]
-    pub fn health_alarm_changes(
-        &self,
-        active: BTreeMap<AlarmId, String>,
-    ) -> Vec<(AlarmId, bool, String)> {
+    pub fn health_alarm_changes(&self, active: BTreeMap<AlarmId, String>) -> Vec<SystemReport> {
         self.alarm_changes(
             &[
                 SystemAlarm::NodeStalled,
@@ -56,7 +54,7 @@ impl Machine {
     pub fn sink_alarm_changes(
         &self,
         mut problems: BTreeMap<Name, Option<String>>,
-    ) -> Vec<(AlarmId, bool, String)> {
+    ) -> Vec<SystemReport> {
         let active = self.site.sinks.keys().filter_map(|sink| {
             let id = SystemAlarm::Sink.id(sink);
             let text = problems
@@ -71,31 +69,27 @@ impl Machine {
         &self,
         kinds: &[SystemAlarm],
         active: BTreeMap<AlarmId, String>,
-    ) -> Vec<(AlarmId, bool, String)> {
+    ) -> Vec<SystemReport> {
         if self.feature_level < FeatureLevel::Three {
             return vec![];
         }
         let recorded = kinds.iter().flat_map(|kind| self.alarms.ids_of_kind(*kind));
         let ended =
             recorded.filter(|id| !active.contains_key(id) && self.active_text(id).is_some());
-        let mut changes: Vec<_> = ended.map(|id| (id, false, String::new())).collect();
+        let mut changes: Vec<_> = ended.map(|id| SystemReport::of_text(id, None)).collect();
         let active = active
             .into_iter()
-            .map(|(id, text)| (id, true, truncate(text, MESSAGE_LEN_MAX)));
-        changes.extend(active.filter(|(id, _, text)| self.active_text(id) != Some(text)));
+            .map(|(id, text)| SystemReport::new(id, true, truncate(text, MESSAGE_LEN_MAX)));
+        changes.extend(
+            active.filter(|report| self.active_text(&report.alarm) != Some(report.text.as_str())),
+        );
         changes
     }
 
     /// Applies one report. An alarm about an unknown node, segment or sink can only be cleared,
     /// which bounds the number of health alarms.
-    pub(super) fn report_health(
-        &mut self,
-        id: &AlarmId,
-        active: bool,
-        text: String,
-        effects: &mut Vec<Effect>,
-    ) {
-        let Some((kind, subject)) = parts(id) else {
+    pub(super) fn report_health(&mut self, mut report: SystemReport, effects: &mut Vec<Effect>) {
+        let Some((kind, subject)) = parts(&report.alarm) else {
             return;
         };
         let exists = match kind.subject() {
@@ -103,7 +97,8 @@ impl Machine {
             Subject::Sink => self.site.sinks.contains_key(subject),
             _ => self.has_segment(subject),
         };
-        self.set_system_alarm(id, active && exists, text, effects);
+        report.active &= exists;
+        self.apply_system_report(report, effects);
         if kind == SystemAlarm::NodeStalled {
             self.review_placement(effects);
         }

@@ -79,7 +79,7 @@ impl Machine {
                 detail: text,
                 reason: "",
             });
-            self.set_system_alarm(&id, true, alarm_text, effects);
+            self.raise_reported_event(&id, &self.node_name(node), alarm_text, effects);
 
             for tag in written.iter().chain(unconfirmed) {
                 if tag.device() == device {

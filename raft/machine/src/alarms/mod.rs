@@ -16,6 +16,7 @@
 //! **Bounded.** Each configured or system alarm that has ever left the normal state has at most one
 //! record. The journal and the list of floods have their own limits.
 
+mod causes;
 mod flood;
 mod health;
 mod journal;
@@ -28,11 +29,14 @@ mod report;
 mod rules;
 mod store;
 mod system;
+mod system_report;
+mod urgency;
 mod view;
 mod voter_replaced;
 
 pub use flood::{FLOODS_MAX, Flood, FloodArea, Floods};
 pub use journal::{JOURNAL_MAX, JournalEntry};
+pub use labkeeper_alarm::CAUSES_MAX;
 pub use operation::AlarmOp;
 pub use owner::OWNER_REPORTS_MAX;
 pub use quorum_loss::COMMIT_GAP_MAX;
@@ -40,6 +44,7 @@ pub use report::{CONDITION_REPORTS_MAX, ConditionReport, TAKEOVER_GRACE};
 pub use rules::ConfiguredAlarm;
 pub use store::Alarms;
 pub use system::{SYSTEM_REPORTS_MAX, UNKNOWN_OUTCOME_ALARMS_MAX};
+pub use system_report::SystemReport;
 
 use crate::Machine;
 use crate::notifications::{Notification, REPEAT_TRANSITION};
@@ -68,8 +73,7 @@ pub enum AlarmCommand {
     ReportSystem {
         node: NodeId,
         session: SessionId,
-        /// For each alarm: its id, whether it is active, and its text.
-        reports: Vec<(AlarmId, bool, String)>,
+        reports: Vec<SystemReport>,
     },
     /// An owner reports the system alarms of its segment. From feature level 4 on.
     ReportOwner {
@@ -77,8 +81,7 @@ pub enum AlarmCommand {
         segment: String,
         /// The epoch under which the node owns the segment.
         epoch: Epoch,
-        /// For each alarm: its id, whether it is active, and its text.
-        reports: Vec<(AlarmId, bool, String)>,
+        reports: Vec<SystemReport>,
     },
     /// A node reports that it wrote safe values because its lease was about to end. From feature
     /// level 4 on.

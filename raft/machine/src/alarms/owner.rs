@@ -5,10 +5,10 @@
 //! changes nothing. An alarm keeps its state across a takeover, until the new owner reports
 //! otherwise. It is cleared when its subject leaves the site.
 
+use super::SystemReport;
 use super::system::parts;
 use crate::Machine;
 use crate::reply::{Effect, Rejection, Reply};
-use crate::text::{MESSAGE_LEN_MAX, truncate};
 use labkeeper_alarm::Ack;
 use labkeeper_model::system_alarm::RaisedBy;
 use labkeeper_model::{AlarmId, Epoch, ErrorCode, Name, NodeId, SystemAlarm, msg};
@@ -32,21 +32,15 @@ impl Machine {
         })
     }
 
-    /// Returns the report that makes an alarm active with `text`, or clears it if there is no text.
-    /// Returns `None` if the report would change nothing or would be refused.
+    /// Returns the report to propose, or `None` if it would change nothing or would be refused.
     #[must_use]
-    pub fn owner_alarm_change(
-        &self,
-        segment: &str,
-        kind: SystemAlarm,
-        subject: &Name,
-        text: Option<&str>,
-    ) -> Option<(AlarmId, bool, String)> {
-        let id = kind.id(subject);
-        let text = text.map(|text| truncate(text.to_owned(), MESSAGE_LEN_MAX));
-        let is_due =
-            self.active_text(&id) != text.as_deref() && self.is_owner_alarm_of(segment, &id);
-        is_due.then(|| (id, text.is_some(), text.unwrap_or_default()))
+    pub fn owner_alarm_change(&self, segment: &str, wanted: &SystemReport) -> Option<SystemReport> {
+        let report = wanted.clone().for_level(self.feature_level);
+        let has_new_text =
+            report.active && self.active_text(&report.alarm) != Some(report.text.as_str());
+
+        let is_due = has_new_text || self.changes_alarm_state(&report);
+        (is_due && self.is_owner_alarm_of(segment, &report.alarm)).then_some(report)
     }
 
     pub(super) fn report_owner_alarms(
@@ -54,7 +48,7 @@ impl Machine {
         node: NodeId,
         segment: &str,
         epoch: Epoch,
-        reports: Vec<(AlarmId, bool, String)>,
+        reports: Vec<SystemReport>,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.require_owner(node, segment, epoch)?;
@@ -65,9 +59,9 @@ impl Machine {
             ));
         }
         let mut refused: u32 = 0;
-        for (id, active, text) in reports {
-            if self.is_owner_alarm_of(segment, &id) {
-                self.set_system_alarm(&id, active, text, effects);
+        for report in reports {
+            if self.is_owner_alarm_of(segment, &report.alarm) {
+                self.apply_system_report(report, effects);
             } else {
                 refused = refused.saturating_add(1);
             }

@@ -5,6 +5,7 @@
 //! actors, restores, runs, outages and the logbook are raised by their own modules. So are those
 //! that a segment's owner reports (`owner` and `lease_loss`).
 
+use super::SystemReport;
 use super::health::is_health_alarm;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{MESSAGE_LEN_MAX, check_len};
@@ -15,6 +16,7 @@ use labkeeper_model::system_alarm::{Options, RaisedBy};
 use labkeeper_model::{
     AlarmId, CommandId, CommandState, ErrorCode, Message, Name, NodeId, SessionId, SystemAlarm, msg,
 };
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,6 +65,15 @@ impl Machine {
         if is_active == active {
             return;
         }
+
+        // The routes that were told of a system alarm must also be told of its end.
+        let keeps_priority =
+            !active && self.feature_level >= FeatureLevel::Five && alarm.system_kind().is_some();
+        let priority = match stored {
+            Some(stored) if keeps_priority => stored.priority,
+            _ => priority,
+        };
+
         // Store the record first, so that it has its priority and its text even before the first
         // occurrence.
         let rules = self.internal_rules(alarm, Some(priority));
@@ -72,6 +83,7 @@ impl Machine {
         } else {
             record.text
         };
+        record.causes.set(BTreeSet::new(), self.time);
         record.apply_rules(&rules);
         self.alarms.insert(alarm.clone(), Arc::new(record));
         let report = if active {
@@ -231,10 +243,15 @@ impl Machine {
             .collect();
         for (segment, unowned) in segments {
             let alarm = SystemAlarm::NoOwner.id(&segment);
+            let priority = if unowned {
+                self.priority_for(&alarm)
+            } else {
+                priority(&alarm)
+            };
             self.set_internal_alarm(
                 &alarm,
                 unowned,
-                priority(&alarm),
+                priority,
                 msg!(segment_has_no_owner, segment),
                 effects,
             );
@@ -356,7 +373,7 @@ impl Machine {
         &mut self,
         node: NodeId,
         session: SessionId,
-        reports: Vec<(AlarmId, bool, String)>,
+        reports: Vec<SystemReport>,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.live_session(node, session)?;
@@ -367,7 +384,7 @@ impl Machine {
                 msg!(too_many_system_reports, reports.len(), SYSTEM_REPORTS_MAX),
             ));
         }
-        for (alarm, _, text) in &reports {
+        for SystemReport { alarm, text, .. } in &reports {
             check_len("the text", text, MESSAGE_LEN_MAX)?;
             if !self.may_report(&name, alarm) {
                 return Err(Rejection::new(
@@ -376,13 +393,24 @@ impl Machine {
                 ));
             }
         }
-        for (alarm, active, text) in reports {
-            if is_health_alarm(&alarm) {
-                self.report_health(&alarm, active, text, effects);
-            } else if active && let Some(voter) = self.replaced_voter(&alarm) {
-                self.record_voter_replacement(&alarm, voter, text, effects);
+        for report in reports {
+            let alarm = &report.alarm;
+            if is_health_alarm(alarm) {
+                self.report_health(report, effects);
+            } else if report.active
+                && let Some(voter) = self.replaced_voter(alarm)
+            {
+                self.record_voter_replacement(alarm, voter, report.text, effects);
+            } else if self.feature_level >= FeatureLevel::Five {
+                self.apply_system_report(report, effects);
             } else {
-                self.set_internal_alarm(&alarm, active, priority(&alarm), text, effects);
+                self.set_internal_alarm(
+                    alarm,
+                    report.active,
+                    priority(alarm),
+                    report.text,
+                    effects,
+                );
             }
         }
         Ok(Reply::Done)

@@ -53,7 +53,7 @@ impl Machine {
                 detail: text.as_str().into(),
                 reason: "",
             });
-            self.set_system_alarm(id, true, text, effects);
+            self.raise_reported_event(id, voter, text, effects);
         }
     }
 }

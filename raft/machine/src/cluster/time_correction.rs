@@ -107,6 +107,7 @@ impl TimeStep {
                 .map(|record| &mut record.since),
         );
         self.adjust_timers(&mut alarm.chatter.recent);
+        self.adjust_timers(alarm.causes.ended.values_mut());
         self.adjust_timers(
             alarm
                 .chatter

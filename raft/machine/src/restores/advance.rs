@@ -306,9 +306,9 @@ impl Machine {
         );
         let stored = self.alarms.ids_of_kind(kind);
         if stored.len() < FAILURE_ALARMS_MAX || stored.contains(&alarm) {
-            // Each failure is a new occurrence with its own text.
-            self.set_internal_alarm(&alarm, false, kind.priority(), "", effects);
-            self.set_internal_alarm(&alarm, true, kind.priority(), text, effects);
+            // Each restore is a cause of its own, and fails in one entry.
+            let cause = self.applied.to_string();
+            self.raise_event(&alarm, &cause, kind.priority(), text, effects);
         }
     }
 }

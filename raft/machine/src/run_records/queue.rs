@@ -624,10 +624,11 @@ impl Machine {
         let alarm = SystemAlarm::RunQueue.id(program);
         let stored = self.alarms.ids_of_kind(SystemAlarm::RunQueue);
         if stored.len() < QUEUE_ALARMS_MAX || stored.contains(&alarm) {
-            self.set_internal_alarm(&alarm, false, SystemAlarm::RunQueue.priority(), "", effects);
-            self.set_internal_alarm(
+            // A failed start and the pause that follows it in the same entry are one cause.
+            let cause = self.applied.to_string();
+            self.raise_event(
                 &alarm,
-                true,
+                &cause,
                 SystemAlarm::RunQueue.priority(),
                 text,
                 effects,

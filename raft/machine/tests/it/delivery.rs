@@ -4,6 +4,7 @@ mod repeats;
 mod senders;
 
 use labkeeper_machine::alarms::AlarmCommand;
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::notifications::ATTEMPTS_MAX;
 use labkeeper_machine::{
     EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, NotificationCommand, Operation,
@@ -94,7 +95,7 @@ impl Lab {
     }
 
     fn report(&mut self, alarm: &str, is_active: bool) -> bool {
-        let reports = vec![(
+        let reports = vec![SystemReport::new(
             AlarmId::parse(alarm).expect("an id"),
             is_active,
             "a cause".to_owned(),

@@ -1,6 +1,7 @@
 //! Tests the behaviour that depends on the site's feature level: which nodes may join, which epochs
 //! are granted, and the 32-byte running hash of a replica's results.
 
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::alarms::{AlarmCommand, AlarmOp};
 use labkeeper_machine::{
     Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Rejection, Reply,
@@ -223,7 +224,7 @@ fn running_hash_depends_on_entries_outcomes_and_order() {
 #[test]
 fn history_and_publishing_alarms_need_level_two() {
     let report = |lab: &mut Lab, kind: &str| {
-        let reports = vec![(
+        let reports = vec![SystemReport::new(
             AlarmId::system(&name(kind), &name("a")),
             true,
             "no room".to_owned(),
@@ -274,7 +275,7 @@ fn sink_alarm_needs_level_three_and_ends_with_its_sink() {
         )
         .expect("a valid site");
     };
-    let report = |lab: &mut Lab, reports: Vec<(AlarmId, bool, String)>| {
+    let report = |lab: &mut Lab, reports: Vec<SystemReport>| {
         let session = lab.0.session(NodeId(1)).expect("a session").id;
         lab.apply(LogCommand::Alarm(AlarmCommand::ReportSystem {
             node: NodeId(1),
@@ -288,8 +289,8 @@ fn sink_alarm_needs_level_three_and_ends_with_its_sink() {
             .sink_alarm_changes([(name("archive"), problem.map(str::to_owned))].into())
     };
     let id = AlarmId::system(&name("sink"), &name("archive"));
-    let raise = vec![(id.clone(), true, "refused".to_owned())];
-    let clear = vec![(id.clone(), false, String::new())];
+    let raise = vec![SystemReport::new(id.clone(), true, "refused".to_owned())];
+    let clear = vec![SystemReport::new(id.clone(), false, String::new())];
 
     let mut lab = Lab::at_level(FeatureLevel::Two);
     configure(&mut lab, &["archive"]);

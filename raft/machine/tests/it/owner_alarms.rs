@@ -1,6 +1,7 @@
 //! The alarms that an owner reports about its devices, the record of a lease loss, and the warning
 //! about a lease that is too short.
 
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::{
     AlarmCommand, AlarmOp, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation,
     RequestOrigin,
@@ -118,7 +119,7 @@ fn start(level: FeatureLevel) -> Machine {
 /// Reports `not-safe` for the oven, and returns the alarm's text afterwards. An empty text stands
 /// for a cleared alarm.
 fn report(machine: &mut Machine, segment: &str, epoch: Option<Epoch>, text: &str) -> String {
-    let reports = vec![(
+    let reports = vec![SystemReport::new(
         AlarmId::system(&name("not-safe"), &name("oven")),
         !text.is_empty(),
         text.to_owned(),
@@ -173,7 +174,10 @@ fn level_three_has_the_timing_warning_but_no_owner_alarms() {
     let mut machine = start(FeatureLevel::Three);
     assert_eq!(report(&mut machine, "hall", None, "on"), "");
     assert_eq!(
-        machine.owner_alarm_change("hall", SystemAlarm::NotSafe, &name("oven"), Some("on")),
+        machine.owner_alarm_change(
+            "hall",
+            &SystemReport::new(SystemAlarm::NotSafe.id(&name("oven")), true, "on".into())
+        ),
         None
     );
     assert_eq!(

@@ -5,6 +5,7 @@ use labkeeper_machine::access::{
     AccessCommand, AccessOp, AuthenticatedCaller, Authentication, digest,
 };
 use labkeeper_machine::alarms::AlarmCommand;
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::cluster::keys::KeyCommand;
 use labkeeper_machine::{
     AlarmOp, ControlOp, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation,
@@ -214,7 +215,7 @@ fn deadlines_keep_their_remaining_time_and_owners_get_a_new_epoch() {
     site.apply(LogCommand::Alarm(AlarmCommand::ReportSystem {
         node: NodeId(1),
         session: SessionId(1),
-        reports: vec![(alarm.clone(), true, "full".into())],
+        reports: vec![SystemReport::new(alarm.clone(), true, "full".into())],
     }))
     .expect("raised");
     site.as_root(Operation::Alarm(

@@ -5,7 +5,7 @@ mod state;
 pub(super) use state::{priority_from_wire, priority_to_wire, state_from_wire, state_to_wire};
 
 use labkeeper_alarm::AlarmReport;
-use labkeeper_machine::alarms::{AlarmCommand, ConditionReport};
+use labkeeper_machine::alarms::{AlarmCommand, ConditionReport, SystemReport};
 use labkeeper_machine::{AlarmOp, LogCommand, Operation, RequestOrigin};
 use labkeeper_model::{AlarmId, Epoch, NodeId, SessionId, Timestamp};
 use labkeeper_proto::convert::{ConvertError, required, tag_path, value_opt};
@@ -61,13 +61,15 @@ pub(super) fn command_to_wire(command: &AlarmCommand) -> v1::AlarmCommandRecord 
     v1::AlarmCommandRecord { kind: Some(kind) }
 }
 
-fn system_reports_to_wire(reports: &[(AlarmId, bool, String)]) -> Vec<v1::SystemWord> {
+fn system_reports_to_wire(reports: &[SystemReport]) -> Vec<v1::SystemWord> {
     reports
         .iter()
-        .map(|(alarm, active, text)| v1::SystemWord {
-            alarm: alarm.to_string(),
-            active: *active,
-            text: text.clone(),
+        .map(|report| v1::SystemWord {
+            alarm: report.alarm.to_string(),
+            active: report.active,
+            text: report.text.clone(),
+            causes: report.causes.iter().cloned().collect(),
+            priority: report.priority.map(priority_to_wire),
         })
         .collect()
 }
@@ -75,10 +77,18 @@ fn system_reports_to_wire(reports: &[(AlarmId, bool, String)]) -> Vec<v1::System
 fn system_reports_from_wire(
     field: &str,
     reports: Vec<v1::SystemWord>,
-) -> Result<Vec<(AlarmId, bool, String)>, ConvertError> {
+) -> Result<Vec<SystemReport>, ConvertError> {
     reports
         .into_iter()
-        .map(|report| Ok((alarm_id(field, &report.alarm)?, report.active, report.text)))
+        .map(|report| {
+            Ok(SystemReport {
+                alarm: alarm_id(field, &report.alarm)?,
+                active: report.active,
+                text: report.text,
+                causes: report.causes.into_iter().collect(),
+                priority: report.priority.map(priority_from_wire).transpose()?,
+            })
+        })
         .collect()
 }
 

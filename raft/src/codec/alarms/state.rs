@@ -2,8 +2,8 @@
 
 use super::{alarm_id, to_u8};
 use labkeeper_alarm::{
-    Ack, Alarm, Chatter, Comment, Condition, Episode, OutOfService, Overrides, Quality, Shelf,
-    State, Transition,
+    Ack, Alarm, Causes, Chatter, Comment, Condition, Episode, OutOfService, Overrides, Quality,
+    Shelf, State, Transition,
 };
 use labkeeper_machine::alarms::{Alarms, Flood, FloodArea, Floods, JournalEntry};
 use labkeeper_model::site::Priority;
@@ -132,6 +132,16 @@ fn alarm_to_wire(id: &AlarmId, alarm: &Alarm) -> v1::AlarmRecord {
         value: alarm.value.as_ref().map(Into::into),
         text: alarm.text.as_stored().to_owned(),
         text_has_id: alarm.text.has_id(),
+        causes: alarm.causes.present.iter().cloned().collect(),
+        ended_causes: alarm
+            .causes
+            .ended
+            .iter()
+            .map(|(cause, at)| v1::EndedCauseRecord {
+                cause: cause.clone(),
+                ended_unix_ns: at.0,
+            })
+            .collect(),
         comments: alarm.comments.iter().map(comment_to_wire).collect(),
         cycles_unix_ns: alarm.chatter.recent.iter().map(|ended| ended.0).collect(),
         episode: alarm.chatter.episode.as_ref().map(episode_to_wire),
@@ -174,6 +184,14 @@ fn alarm_from_wire(record: v1::AlarmRecord) -> Result<(AlarmId, Alarm), ConvertE
         priority: priority_from_wire(record.priority)?,
         value: value_opt(record.value)?,
         text: Message::from_stored(record.text, record.text_has_id),
+        causes: Causes {
+            present: record.causes.into_iter().collect(),
+            ended: record
+                .ended_causes
+                .into_iter()
+                .map(|ended| (ended.cause, Timestamp(ended.ended_unix_ns)))
+                .collect(),
+        },
         comments: record.comments.into_iter().map(comment_from_wire).collect(),
         chatter: Chatter {
             recent: record.cycles_unix_ns.into_iter().map(Timestamp).collect(),

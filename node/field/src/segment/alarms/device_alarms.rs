@@ -3,15 +3,15 @@
 //!
 //! Each covers all tags of its device, so one fault raises one alarm.
 
+use super::not_evaluated::{BlindCheck, unexplained};
 use super::setpoint_lost::SetpointCheck;
 use super::summary;
-use super::view::recorded;
 use crate::segment::Segment;
 use crate::telemetry::readers::evaluated_inputs;
 use crate::telemetry::readings::Readings;
-use labkeeper_detect::{Debounce, Now, SegmentDetectors};
-use labkeeper_machine::Machine;
-use labkeeper_model::site::{DeviceSpec, SiteSpec};
+use labkeeper_detect::{Now, SegmentDetectors};
+use labkeeper_machine::alarms::SystemReport;
+use labkeeper_model::site::{Priority, SiteSpec};
 use labkeeper_model::{AlarmId, Moment, Name, SystemAlarm};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +31,7 @@ const CHECK_GAP_MAX: Duration = Duration::from_secs(2);
 
 /// The default alarms of one segment's devices.
 pub(super) struct DeviceAlarms {
-    devices: BTreeMap<Name, (Debounce, SetpointCheck)>,
+    devices: BTreeMap<Name, (BlindCheck, SetpointCheck)>,
     /// When readings were last lost, and the text that announces it.
     loss: Option<(Moment, String)>,
     checked_at: Moment,
@@ -121,7 +121,7 @@ impl DeviceAlarms {
             .iter()
             .filter(|(_, device)| device.segment.as_str() == segment.name)
         {
-            let (debounce, setpoints) = self.devices.entry(name.clone()).or_default();
+            let (blind, setpoints) = self.devices.entry(name.clone()).or_default();
             let (alarms, lost) = segment.context.cluster.read(|machine| {
                 let readings = Readings {
                     machine,
@@ -131,15 +131,13 @@ impl DeviceAlarms {
                 };
                 let alarms = unevaluated
                     .get(name.as_str())
-                    .map(|alarms| describe_unexplained(machine, name, device, alarms));
+                    .map(|alarms| unexplained(machine, name, device, alarms));
                 (
                     alarms.unwrap_or_default(),
                     setpoints.update(&readings, &segment.outputs, name, device, running_time),
                 )
             });
-            segment
-                .owner_alarms
-                .set(SystemAlarm::SetpointLost, name, lost);
+            segment.owner_alarms.set_report(lost);
             segment.owner_alarms.set(
                 SystemAlarm::SamplesLost,
                 name,
@@ -150,17 +148,16 @@ impl DeviceAlarms {
                 .update_total_alarm(&segment.name, name, &segment.owner_alarms);
             let delay = NOT_EVALUATED_AFTER
                 .saturating_add(device.timeout.saturating_mul(COMM_FAULT_TIMEOUTS));
-            let text = match debounce.update(Some(!alarms.is_empty()), delay, running_time) {
-                _ if announcer == Some(name) => self.loss.as_ref().map(|(_, text)| text.clone()),
-                Some(true) if !alarms.is_empty() => {
-                    Some(format!("cannot evaluate {}", summary(&alarms)))
-                }
-                Some(false) => None,
-                Some(true) | None => continue,
+            let Some(mut report) = blind.update(name, alarms, delay, running_time) else {
+                continue;
             };
-            segment
-                .owner_alarms
-                .set(SystemAlarm::NotEvaluated, name, text);
+            if announcer == Some(name)
+                && let Some((_, text)) = &self.loss
+            {
+                report =
+                    with_segment_fault(report, "missed-readings", text, highest_priority(segment));
+            }
+            segment.owner_alarms.set_report(report);
         }
     }
 }
@@ -177,25 +174,32 @@ fn describe_lost_samples(segment: &Segment, device: &Name, now: Moment) -> Optio
     (now.saturating_since(at) < LOSS_SHOWN_FOR).then(text)
 }
 
-/// Describes the unevaluated alarms of a device, except those that are silenced or that another
-/// alarm of the device explains.
-fn describe_unexplained(
-    machine: &Machine,
-    name: &Name,
-    device: &DeviceSpec,
-    alarms: &[(&AlarmId, &str)],
-) -> Vec<String> {
-    if machine.quarantine(name.as_str()).is_some()
-        || recorded(machine, &AlarmId::comm_fault(&device.segment, name))
-            .level
-            .is_active()
-    {
-        return vec![];
-    }
-    let shown = alarms
-        .iter()
-        .filter(|(id, _)| machine.alarm(id).is_some_and(|alarm| alarm.is_shown()));
-    shown.map(|(id, cause)| format!("{id} ({cause})")).collect()
+/// Adds a fault that affects every alarm of the segment to a report of `not-evaluated`.
+fn with_segment_fault(
+    mut report: SystemReport,
+    cause: &str,
+    text: &str,
+    priority: Priority,
+) -> SystemReport {
+    report.text = if report.active {
+        format!("{text}; {}", report.text)
+    } else {
+        text.to_owned()
+    };
+    report.active = true;
+
+    let others = std::mem::take(&mut report.causes);
+    report
+        .with_causes(std::iter::once(cause.to_owned()).chain(others))
+        .with_priority(priority)
+}
+
+fn highest_priority(segment: &Segment) -> Priority {
+    let highest = segment
+        .context
+        .cluster
+        .read(|machine| machine.highest_alarm_priority(&segment.name));
+    highest.unwrap_or(SystemAlarm::NotEvaluated.priority())
 }
 
 /// Announces that the alarm task has crashed. A restarted task clears the alarm, but a quarantined
@@ -206,9 +210,10 @@ pub(super) fn announce_crash(segment: &Segment, site: &SiteSpec) {
             "no alarm of {} is evaluated, because its alarm task has crashed",
             segment.name
         );
-        segment
-            .owner_alarms
-            .set(SystemAlarm::NotEvaluated, device, Some(text));
+        let report = SystemReport::new(SystemAlarm::NotEvaluated.id(device), true, text)
+            .with_causes(["crash".to_owned()])
+            .with_priority(highest_priority(segment));
+        segment.owner_alarms.set_report(report);
     }
 }
 
@@ -226,6 +231,7 @@ fn first_device_with_alarms<'s>(site: &'s SiteSpec, segment: &str) -> Option<&'s
 #[cfg(test)]
 mod tests {
     use super::*;
+    use labkeeper_detect::Debounce;
 
     #[test]
     fn stall_of_the_node_does_not_use_up_the_delay_of_an_alarm() {

@@ -12,6 +12,7 @@
 //! of alarms needs few log entries.
 
 mod device_alarms;
+mod not_evaluated;
 mod setpoint_lost;
 mod view;
 

@@ -1,15 +1,17 @@
 //! Decides when a device has the alarm `system/setpoint-lost/DEVICE`. The state, the samples and
 //! the time are passed in.
 
-use super::summary;
+use super::{NAMED_MAX, summary};
 use crate::output::Controllers;
 use crate::telemetry::readings::Readings;
 use crate::telemetry::setpoint_loss::VerifiedSetpoint;
 use labkeeper_detect::Debounce;
 use labkeeper_drivers::capabilities;
+use labkeeper_machine::alarms::{CAUSES_MAX, SystemReport};
 use labkeeper_model::site::{AlarmKind, DeviceSpec, TagSpec};
 use labkeeper_model::{Moment, Name, Quality, Revision, SystemAlarm, TagPath, UncertainReason};
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long a device must differ. It is twice the duration of a takeover, whose policy may write
@@ -34,11 +36,12 @@ struct TagCheck {
     is_inherited: bool,
     debounce: Debounce,
     is_lost: Option<bool>,
+    lost_since: Option<Moment>,
     cause: Option<String>,
 }
 
 impl SetpointCheck {
-    /// Returns the text of the alarm if it must be active. Call it about once a second.
+    /// Returns the state of the alarm, whose causes are tag paths. Call it about once a second.
     pub(super) fn update(
         &mut self,
         readings: &Readings<'_>,
@@ -46,13 +49,13 @@ impl SetpointCheck {
         name: &Name,
         device: &DeviceSpec,
         now: Moment,
-    ) -> Option<String> {
-        let recorded = readings
-            .machine
-            .owner_alarm_text(SystemAlarm::SetpointLost, name);
+    ) -> SystemReport {
+        let alarm = SystemAlarm::SetpointLost.id(name);
+        let recorded = readings.machine.recorded_report(&alarm);
+        let recorded_tags = recorded.as_ref().map(RecordedTags::of).unwrap_or_default();
         let is_inherited = !std::mem::replace(&mut self.has_run, true);
         let mut previous = std::mem::take(&mut self.tags);
-        let (mut lost, mut keeps_recorded) = (vec![], false);
+        let mut undecided = vec![];
         for (tag, spec) in device
             .tags
             .iter()
@@ -63,10 +66,7 @@ impl SetpointCheck {
                 let check = previous
                     .remove(&path)
                     .filter(|check| check.is_lost == Some(true));
-                let is_named = recorded.is_some_and(|text| {
-                    text.split([' ', ',', ';'])
-                        .any(|word| word == path.as_str())
-                });
+                let is_named = recorded_tags.paths.contains(path.as_str());
                 if (check.is_some() || is_named)
                     && lacks_new_setpoint(readings, &path, device, (tag, spec))
                 {
@@ -74,7 +74,6 @@ impl SetpointCheck {
                         is_lost: Some(true),
                         ..TagCheck::default()
                     });
-                    lost.push(check.describe(&path));
                     self.tags.insert(path, check);
                 }
                 continue;
@@ -99,25 +98,75 @@ impl SetpointCheck {
                 ..TagCheck::default()
             });
             let is_ramping = outputs.ramp_position(&path).is_some();
-            match check.update(readings, &verified, device, is_ramping, now) {
-                Some(true) => lost.push(check.describe(&path)),
-                Some(false) => {}
-                None => {
-                    keeps_recorded |= check.is_inherited
-                        && recorded.is_some_and(|text| {
-                            text.contains(path.as_str()) || text.contains(" more;")
-                        })
-                }
+            let is_lost = check.update(readings, &verified, device, is_ramping, now);
+            if is_lost.is_none() && check.is_inherited && recorded_tags.may_contain(&path) {
+                undecided.push(path.to_string());
             }
+            check.lost_since = (is_lost == Some(true)).then_some(check.lost_since.unwrap_or(now));
             self.tags.insert(path, check);
         }
+
+        let inherited = recorded.filter(|_| !undecided.is_empty());
+        let mut lost: Vec<_> = self
+            .tags
+            .iter()
+            .filter(|(_, check)| check.is_lost == Some(true))
+            .collect();
         if lost.is_empty() {
-            return recorded.filter(|_| keeps_recorded).map(str::to_owned);
+            return inherited.unwrap_or_else(|| SystemReport::of_text(alarm, None));
         }
-        Some(format!(
+
+        // The text names only a few, and must name the one that is being announced.
+        lost.sort_by_key(|(_, check)| Reverse(check.lost_since));
+        let descriptions: Vec<String> = lost
+            .iter()
+            .map(|(path, check)| check.describe(path))
+            .collect();
+        let text = format!(
             "{name} has lost the verified value of {}; check the device, then set the value that it should have",
-            summary(&lost)
-        ))
+            summary(&descriptions)
+        );
+
+        // A new owner judges the tags one by one, and must not announce them again.
+        let causes = lost
+            .iter()
+            .map(|(path, _)| path.to_string())
+            .chain(undecided);
+        SystemReport::new(alarm, true, text).with_causes(causes)
+    }
+}
+
+/// The tags that the replicated alarm counts as lost.
+#[derive(Default)]
+struct RecordedTags {
+    paths: BTreeSet<String>,
+    /// Whether the list has reached its limit, so that other tags may be lost too.
+    is_full: bool,
+}
+
+impl RecordedTags {
+    fn of(recorded: &SystemReport) -> Self {
+        if !recorded.causes.is_empty() {
+            return Self {
+                paths: recorded.causes.clone(),
+                is_full: recorded.causes.len() >= CAUSES_MAX,
+            };
+        }
+
+        // Feature level 4 stores only the text.
+        let words = recorded.text.split([' ', ',', ';']);
+        let paths: BTreeSet<String> = words
+            .filter(|word| TagPath::parse(word).is_ok())
+            .map(str::to_owned)
+            .collect();
+        Self {
+            is_full: paths.len() >= NAMED_MAX,
+            paths,
+        }
+    }
+
+    fn may_contain(&self, path: &TagPath) -> bool {
+        self.is_full || self.paths.contains(path.as_str())
     }
 }
 

@@ -243,17 +243,10 @@ impl Machine {
         let Some(alarm) = SystemAlarm::MessageLost.try_id(record.tag.device()) else {
             return;
         };
-        // Each loss is a new occurrence with its own text.
-        self.set_internal_alarm(
+        let tag = record.tag.clone();
+        self.raise_event(
             &alarm,
-            false,
-            SystemAlarm::MessageLost.priority(),
-            "",
-            effects,
-        );
-        self.set_internal_alarm(
-            &alarm,
-            true,
+            tag.as_str(),
             SystemAlarm::MessageLost.priority(),
             text,
             effects,

@@ -196,7 +196,7 @@ impl Machine {
             .then_some(&self.operate.ramps)
             .into_iter()
             .flatten();
-        let mut stalled: BTreeMap<AlarmId, Vec<Message>> = BTreeMap::new();
+        let mut stalled: BTreeMap<AlarmId, BTreeMap<String, Message>> = BTreeMap::new();
         for (tag, ramp) in
             ramps.filter(|(tag, ramp)| ramp.state == RampState::Ramping && self.is_ramp_held(tag))
         {
@@ -207,11 +207,14 @@ impl Machine {
                 .site
                 .tag(tag)
                 .map_or("", |(_, spec)| spec.unit.as_str());
-            stalled.entry(alarm).or_default().push(msg!(
-                ramp_to,
-                tag,
-                text::with_unit(&text::value(&ramp.target), unit)
-            ));
+            stalled.entry(alarm).or_default().insert(
+                tag.to_string(),
+                msg!(
+                    ramp_to,
+                    tag,
+                    text::with_unit(&text::value(&ramp.target), unit)
+                ),
+            );
         }
         for alarm in self
             .alarms
@@ -228,10 +231,11 @@ impl Machine {
             );
         }
         for (alarm, ramps) in stalled {
-            let text = msg!(ramp_held, Message::join(ramps, msg!(and)));
-            self.set_internal_alarm(
+            let tags = ramps.keys().cloned().collect();
+            let text = msg!(ramp_held, Message::join(ramps.into_values(), msg!(and)));
+            self.set_alarm_causes(
                 &alarm,
-                true,
+                tags,
                 SystemAlarm::RampStalled.priority(),
                 text,
                 effects,
@@ -289,17 +293,10 @@ impl Machine {
         let Some(alarm) = SystemAlarm::RampFailed.try_id(record.tag.device()) else {
             return;
         };
-        // Each failure is a new occurrence with its own text.
-        self.set_internal_alarm(
+        let tag = record.tag.clone();
+        self.raise_event(
             &alarm,
-            false,
-            SystemAlarm::RampFailed.priority(),
-            "",
-            effects,
-        );
-        self.set_internal_alarm(
-            &alarm,
-            true,
+            tag.as_str(),
             SystemAlarm::RampFailed.priority(),
             text,
             effects,

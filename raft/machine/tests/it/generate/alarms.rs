@@ -4,6 +4,7 @@
 use super::actor;
 use super::ownership::CURRENT;
 use labkeeper_alarm::AlarmReport;
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::notifications::NodeFailure;
 use labkeeper_machine::{
     AlarmCommand, AlarmOp, ConditionReport, LogCommand, Machine, NotificationCommand, Operation,
@@ -31,6 +32,10 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
         vec((node_alarm_id(), any::<bool>(), reason()), 0..3),
     )
         .prop_map(|(session, reports)| {
+            let reports = reports
+                .into_iter()
+                .map(|(alarm, active, text)| SystemReport::new(alarm, active, text))
+                .collect();
             LogCommand::Alarm(AlarmCommand::ReportSystem {
                 node: NodeId(1),
                 session: SessionId(session),
@@ -45,7 +50,7 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
         "sink/ghost",
     ]);
     let health = (health, prop::bool::weighted(0.7), reason()).prop_map(|(alarm, active, text)| {
-        let reports = vec![(
+        let reports = vec![SystemReport::new(
             AlarmId::parse(&format!("system/{alarm}")).expect("an alarm"),
             active,
             text,
@@ -58,11 +63,15 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
     });
     let of_owner =
         (epoch(), 0..3u8, any::<bool>(), reason()).prop_map(|(epoch, device, active, text)| {
-            let reports = vec![(
-                AlarmId::parse(&format!("system/not-safe/d{device}")).expect("an alarm"),
-                active,
-                text,
-            )];
+            let cause = (text.len() % 3).to_string();
+            let reports = vec![
+                SystemReport::new(
+                    AlarmId::parse(&format!("system/not-safe/d{device}")).expect("an alarm"),
+                    active,
+                    text,
+                )
+                .with_causes([cause]),
+            ];
             LogCommand::Alarm(AlarmCommand::ReportOwner {
                 node: NodeId(1),
                 segment: "cryo".into(),

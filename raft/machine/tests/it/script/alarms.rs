@@ -13,6 +13,7 @@ use super::arguments::ScriptArgs;
 use super::print::seconds;
 use super::{interpreter, site_config};
 use labkeeper_alarm::{Alarm, AlarmReport};
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::{
     AlarmCommand, AlarmOp, ConditionReport, Flood, JournalEntry, LogCommand, Machine, Operation,
     RequestOrigin,
@@ -152,10 +153,14 @@ fn parse_report(text: &str) -> Result<AlarmReport, String> {
     })
 }
 
-fn system_reports(args: &ScriptArgs) -> Result<Vec<(AlarmId, bool, String)>, String> {
+fn system_reports(args: &ScriptArgs) -> Result<Vec<SystemReport>, String> {
     let parse_pair = |(alarm, text): (&String, &String)| {
         let (kind, detail) = text.split_once(':').unwrap_or((text, ""));
-        Ok((id(alarm)?, kind == "active", detail.to_owned()))
+        Ok(SystemReport::new(
+            id(alarm)?,
+            kind == "active",
+            detail.to_owned(),
+        ))
     };
     alarm_pairs(args).map(parse_pair).collect()
 }

@@ -1,0 +1,210 @@
+//! Decides when a device has the alarm `system/not-evaluated/DEVICE`, which is as urgent as the
+//! alarms that are blind. The state and the time are passed in.
+
+use super::summary;
+use labkeeper_detect::Debounce;
+use labkeeper_machine::alarms::SystemReport;
+use labkeeper_machine::{FeatureLevel, Machine};
+use labkeeper_model::site::{DeviceSpec, Priority};
+use labkeeper_model::{AlarmId, Moment, Name, SystemAlarm};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// An alarm that cannot be evaluated.
+#[derive(Clone)]
+pub(super) struct BlindAlarm {
+    id: AlarmId,
+    priority: Priority,
+    description: String,
+}
+
+/// Returns the unevaluated alarms of a device, except those that are silenced, or for which another
+/// alarm of the device is urgent enough.
+pub(super) fn unexplained(
+    machine: &Machine,
+    name: &Name,
+    device: &DeviceSpec,
+    unevaluated: &[(&AlarmId, &str)],
+) -> Vec<BlindAlarm> {
+    if unevaluated.is_empty() {
+        return vec![];
+    }
+
+    let faults = [
+        AlarmId::comm_fault(&device.segment, name),
+        SystemAlarm::Quarantined.id(name),
+    ];
+    let faults: Vec<_> = faults
+        .iter()
+        .filter_map(|id| machine.alarm(id))
+        .filter(|fault| fault.reported().active.is_some())
+        .collect();
+    let inherits_priority = machine.feature_level() >= FeatureLevel::Five;
+
+    let mut blind = vec![];
+    for &(id, cause) in unevaluated {
+        let Some(alarm) = machine.alarm(id).filter(|alarm| alarm.is_shown()) else {
+            continue;
+        };
+
+        // An operator who has silenced the fault knows that the device is off.
+        let is_explained = faults.iter().any(|fault| {
+            let is_silenced =
+                fault.overrides.shelf.is_some() || fault.overrides.out_of_service.is_some();
+            !inherits_priority || is_silenced || fault.priority <= alarm.priority
+        });
+        if !is_explained {
+            blind.push(BlindAlarm {
+                id: id.clone(),
+                priority: alarm.priority,
+                description: format!("{id} ({cause})"),
+            });
+        }
+    }
+    blind
+}
+
+/// The blind alarms of one device. Each has its own delay, so a short gap of one does not count
+/// just because another is blind.
+#[derive(Default)]
+pub(super) struct BlindCheck {
+    alarms: BTreeMap<AlarmId, Tracked>,
+    /// When the first update ran.
+    started: Option<Moment>,
+}
+
+struct Tracked {
+    alarm: BlindAlarm,
+    since: Moment,
+    debounce: Debounce,
+    has_lasted: bool,
+}
+
+impl BlindCheck {
+    /// Returns the state of the device's alarm, or `None` while it must keep the state that an
+    /// earlier owner has left. Call it about once a second.
+    pub(super) fn update(
+        &mut self,
+        device: &Name,
+        blind: Vec<BlindAlarm>,
+        delay: Duration,
+        now: Moment,
+    ) -> Option<SystemReport> {
+        self.track(blind, delay, now);
+
+        // A new owner knows the inherited blind alarms from its first update on.
+        let started = *self.started.get_or_insert(now);
+        if self
+            .alarms
+            .values()
+            .any(|tracked| tracked.since == started && !tracked.has_lasted)
+        {
+            return None;
+        }
+
+        let id = SystemAlarm::NotEvaluated.id(device);
+        let mut lasting: Vec<&Tracked> = self
+            .alarms
+            .values()
+            .filter(|tracked| tracked.has_lasted)
+            .collect();
+        let Some(priority) = lasting.iter().map(|tracked| tracked.alarm.priority).min() else {
+            return Some(SystemReport::of_text(id, None));
+        };
+
+        // The text names only a few, and must name the one that is being announced.
+        lasting.sort_by_key(|tracked| (Reverse(tracked.since), tracked.alarm.priority));
+        let descriptions: Vec<String> = lasting
+            .iter()
+            .map(|tracked| tracked.alarm.description.clone())
+            .collect();
+        let causes = lasting.iter().map(|tracked| tracked.alarm.id.to_string());
+
+        let text = format!("cannot evaluate {}", summary(&descriptions));
+        Some(
+            SystemReport::new(id, true, text)
+                .with_causes(causes)
+                .with_priority(priority),
+        )
+    }
+
+    fn track(&mut self, blind: Vec<BlindAlarm>, delay: Duration, now: Moment) {
+        let mut recovered = std::mem::take(&mut self.alarms);
+        for alarm in blind {
+            let mut tracked = match recovered.remove(&alarm.id) {
+                Some(known) => Tracked { alarm, ..known },
+                None => Tracked {
+                    alarm,
+                    since: now,
+                    debounce: Debounce::default(),
+                    has_lasted: false,
+                },
+            };
+            tracked.has_lasted = tracked.debounce.update(Some(true), delay, now) == Some(true);
+            self.alarms.insert(tracked.alarm.id.clone(), tracked);
+        }
+
+        for (id, mut tracked) in recovered {
+            if tracked.debounce.update(Some(false), delay, now) == Some(true) {
+                self.alarms.insert(id, tracked);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Priority::{Critical, Low};
+
+    /// Updates the check with one blind alarm of each of these priorities.
+    fn update(
+        check: &mut BlindCheck,
+        second: u64,
+        priorities: &[Priority],
+    ) -> Option<SystemReport> {
+        let blind = priorities.iter().map(|&priority| {
+            let description = format!("{priority:?}").to_lowercase();
+            let id = AlarmId::parse(&format!("hall/oven/heat/{description}")).unwrap();
+            BlindAlarm {
+                id,
+                priority,
+                description,
+            }
+        });
+        check.update(
+            &Name::new("oven").unwrap(),
+            blind.collect(),
+            Duration::from_secs(5),
+            Moment(second * 1_000_000_000),
+        )
+    }
+
+    #[test]
+    fn each_blind_alarm_counts_after_its_own_delay_and_with_its_priority() {
+        let check = &mut BlindCheck::default();
+        assert!(!update(check, 0, &[]).unwrap().active);
+        assert!(!update(check, 1, &[Low]).unwrap().active);
+        assert_eq!(
+            update(check, 6, &[Low, Critical]).unwrap().priority,
+            Some(Low)
+        );
+
+        let both = update(check, 11, &[Low, Critical]).unwrap();
+        assert_eq!(both.priority, Some(Critical));
+        assert_eq!(both.causes.len(), 2);
+        assert_eq!(both.text, "cannot evaluate critical, low");
+
+        assert_eq!(update(check, 12, &[Low]), Some(both));
+        assert_eq!(update(check, 14, &[Low]).unwrap().priority, Some(Low));
+    }
+
+    #[test]
+    fn new_owner_reports_nothing_until_it_has_judged_the_inherited_alarms() {
+        let check = &mut BlindCheck::default();
+        assert_eq!(update(check, 0, &[Low, Critical]), None);
+        assert_eq!(update(check, 4, &[Low, Critical]), None);
+        assert_eq!(update(check, 5, &[Low, Critical]).unwrap().causes.len(), 2);
+    }
+}

@@ -1,0 +1,175 @@
+//! Announces each new cause of a system alarm, from feature level 5 on.
+//!
+//! A new cause begins a new occurrence, also while the alarm is active or acknowledged. So does
+//! another priority. A new text alone announces nothing. The causes are replicated, so a takeover
+//! repeats none of them.
+
+use super::SystemReport;
+use crate::reply::Effect;
+use crate::text::{MESSAGE_LEN_MAX, truncate};
+use crate::{FeatureLevel, Machine};
+use labkeeper_alarm::{Alarm, CAUSES_MAX, Event};
+use labkeeper_model::site::Priority;
+use labkeeper_model::{AlarmId, Message};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Machine {
+    /// Keeps an alarm active for as long as it has causes. It is level-triggered.
+    pub(crate) fn set_alarm_causes(
+        &mut self,
+        id: &AlarmId,
+        causes: BTreeSet<String>,
+        priority: Priority,
+        text: impl Into<Message>,
+        effects: &mut Vec<Effect>,
+    ) {
+        if causes.is_empty() || self.feature_level < FeatureLevel::Five {
+            self.set_internal_alarm(id, !causes.is_empty(), priority, text, effects);
+        } else {
+            self.raise_with_causes(id, causes, priority, text.into(), effects);
+        }
+    }
+
+    /// Announces a one-time event. If the same cause recurs within a minute, and the alarm is still
+    /// unacknowledged, only the text changes.
+    pub(crate) fn raise_event(
+        &mut self,
+        id: &AlarmId,
+        cause: &str,
+        priority: Priority,
+        text: impl Into<Message>,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self.feature_level < FeatureLevel::Five {
+            self.set_internal_alarm(id, false, priority, "", effects);
+            self.set_internal_alarm(id, true, priority, text, effects);
+            return;
+        }
+
+        let mut record = self.record_or_new(id, priority);
+        let is_active = record.reported().active.is_some();
+        let is_new =
+            !is_active || priority < record.priority || record.is_new_cause(cause, self.time);
+
+        // The cause of an event ends at once, but an earlier event stays as urgent as it was.
+        record.causes.set([cause.to_owned()].into(), self.time);
+        record.causes.set(BTreeSet::new(), self.time);
+        record.priority = if is_active {
+            priority.min(record.priority)
+        } else {
+            priority
+        };
+        record.text = self.stored(text, MESSAGE_LEN_MAX);
+        self.store_causes(id, record, is_new, effects);
+    }
+
+    /// Like [`Self::raise_event`], for an event that a node reports. Below feature level 5, it only
+    /// replaces the text of an active alarm.
+    pub(super) fn raise_reported_event(
+        &mut self,
+        id: &AlarmId,
+        cause: &str,
+        text: impl Into<Message>,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self.feature_level < FeatureLevel::Five {
+            self.set_system_alarm(id, true, text, effects);
+        } else {
+            self.raise_event(id, cause, self.priority_for(id), text, effects);
+        }
+    }
+
+    /// Applies a report that the caller has authorized.
+    pub(super) fn apply_system_report(&mut self, report: SystemReport, effects: &mut Vec<Effect>) {
+        let id = &report.alarm;
+        if !report.active || self.feature_level < FeatureLevel::Five {
+            return self.set_system_alarm(id, report.active, report.text, effects);
+        }
+
+        let priority = report.priority.unwrap_or_else(|| self.priority_for(id));
+        self.raise_with_causes(id, report.causes, priority, report.text.into(), effects);
+    }
+
+    fn raise_with_causes(
+        &mut self,
+        id: &AlarmId,
+        causes: BTreeSet<String>,
+        priority: Priority,
+        text: Message,
+        effects: &mut Vec<Effect>,
+    ) {
+        let causes: BTreeSet<String> = causes
+            .into_iter()
+            .take(CAUSES_MAX)
+            .map(|cause| truncate(cause, MESSAGE_LEN_MAX))
+            .collect();
+        let before = self.record_or_new(id, priority);
+        let is_new = self.needs_announcement(&before, &causes, priority);
+
+        // A route that tracks states filters by priority, so the occurrence at the old one must end.
+        let is_escalation = is_new && priority < before.priority;
+        if priority != before.priority && !is_escalation {
+            self.set_internal_alarm(id, false, before.priority, "", effects);
+        }
+        if !is_new {
+            self.set_internal_alarm(id, true, priority, text.clone(), effects);
+        }
+
+        let mut record = self.record_or_new(id, priority);
+        if record.causes.present != causes {
+            record.causes.set(causes, self.time);
+        }
+        record.priority = priority;
+        record.text = self.stored(text, MESSAGE_LEN_MAX);
+        self.store_causes(id, record, is_new, effects);
+    }
+
+    fn needs_announcement(
+        &self,
+        alarm: &Alarm,
+        causes: &BTreeSet<String>,
+        priority: Priority,
+    ) -> bool {
+        let is_active = alarm.reported().active.is_some();
+        let is_more_urgent = priority < alarm.priority;
+
+        // An alarm from a lower feature level has announced its causes without storing them.
+        if is_active && alarm.causes.present.is_empty() {
+            return is_more_urgent;
+        }
+        if causes
+            .iter()
+            .any(|cause| alarm.is_new_cause(cause, self.time))
+        {
+            return true;
+        }
+
+        // A cause that chatters brings its priority back with it each time.
+        let has_returned_cause = is_active && !causes.is_subset(&alarm.causes.present);
+        is_more_urgent && !has_returned_cause
+    }
+
+    fn record_or_new(&self, id: &AlarmId, priority: Priority) -> Alarm {
+        self.alarms
+            .get(id)
+            .map_or_else(|| Alarm::new(priority), |stored| Alarm::clone(stored))
+    }
+
+    fn store_causes(
+        &mut self,
+        id: &AlarmId,
+        record: Alarm,
+        is_new: bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        if is_new {
+            self.alarms.insert(id.clone(), Arc::new(record));
+            // Only an operator's action can be refused.
+            let _ = self.apply_alarm_event(id, Event::NewCause, effects);
+        } else if self.alarms.get(id).is_some_and(|stored| **stored != record) {
+            self.alarms.insert(id.clone(), Arc::new(record));
+            effects.push(Effect::AlarmChanged { alarm: id.clone() });
+        }
+    }
+}
