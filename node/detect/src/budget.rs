@@ -2,9 +2,7 @@
 //! long run.
 //!
 //! It is a token bucket that holds [`REPORT_BURST`] reports and gains one every
-//! [`REPORT_INTERVAL`]. So any hour has at most 7 + 3600 / 68 = 59 reports about an alarm, however
-//! its tag behaves. A replicated alarm journal with one row per report gets no more than sixty
-//! rows.
+//! [`REPORT_INTERVAL`]. So it allows at most 7 + 3600 / 68 = 59 reports in any hour.
 
 use labkeeper_model::Moment;
 use std::time::Duration;
@@ -30,9 +28,11 @@ impl Budget {
         used.saturating_add(REPORT_INTERVAL * (count + reserve)) <= REPORT_INTERVAL * REPORT_BURST
     }
 
-    /// Charges one report to the budget.
+    /// Charges one report to the budget. A report that cannot wait leaves no debt.
     pub(crate) fn spend(&mut self, now: Moment) {
-        self.full_at = self.full_at.max(now).saturating_add(REPORT_INTERVAL);
+        let charged = self.full_at.max(now).saturating_add(REPORT_INTERVAL);
+        let empty = now.saturating_add(REPORT_INTERVAL * REPORT_BURST);
+        self.full_at = charged.min(empty);
     }
 }
 

@@ -18,6 +18,15 @@ pub enum ConditionLevel {
 }
 
 impl ConditionLevel {
+    /// The inverse of [`Self::severity`].
+    #[must_use]
+    pub const fn from_severity(severity: u8) -> Self {
+        match severity {
+            0 => Self::Clear,
+            _ => Self::Active(severity),
+        }
+    }
+
     #[must_use]
     pub const fn is_active(self) -> bool {
         matches!(self, Self::Active(_))
@@ -38,6 +47,10 @@ impl ConditionLevel {
 pub struct RecordedCondition {
     /// The last reported level.
     pub level: ConditionLevel,
+    /// The level that is still in effect, while `level` waits for its delay.
+    pub before_delay: Option<ConditionLevel>,
+    /// The highest level that only repeats an unacknowledged occurrence.
+    pub merges_up_to: ConditionLevel,
     /// Whether the condition was last reported as impossible to evaluate.
     pub is_bad: bool,
     /// Whether the alarm is suppressed by design.

@@ -3,6 +3,7 @@
 
 use crate::AlarmReport;
 use crate::condition::{ConditionLevel, RecordedCondition};
+use crate::delays::Delays;
 use crate::evaluator::{AlarmEvaluator, Finding};
 use crate::freshness::{Freshness, FreshnessTracker, stale_timeout};
 use crate::inputs::{Inputs, Now};
@@ -68,7 +69,7 @@ impl Detector {
                 stale_timeout(device.poll),
                 now.moment,
             ),
-            reports: ReportQueue::new(recorded),
+            reports: ReportQueue::with_delays(recorded, Delays::new(spec.on_delay, spec.off_delay)),
         }
     }
 

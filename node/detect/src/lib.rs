@@ -8,8 +8,11 @@
 //! ```
 //!
 //! A *report* states that a condition holds, has ended, or cannot be evaluated. It is not an alarm
-//! transition, because the replicated state machine handles delays, acknowledgement, shelving and
-//! latching. Reporting is level-triggered, which means that a detector compares its result with the
+//! transition, because the replicated state machine handles acknowledgement, shelving and latching.
+//! The owner decides the delays before it limits its reports. The state machine times them too, so
+//! that they outlast the owner.
+//!
+//! Reporting is level-triggered, which means that a detector compares its result with the
 //! replicated state. So a lost report is sent again, and a new owner continues where the previous
 //! one stopped, with the same hysteresis state.
 //!
@@ -21,7 +24,9 @@ mod clocks;
 mod comm_fault;
 mod condition;
 mod debounce;
+mod delays;
 mod detector;
+mod episode;
 mod evaluator;
 mod freshness;
 mod inputs;

@@ -33,6 +33,7 @@ fn apply_reports(reports: &VecDeque<(Timestamp, AlarmReport)>) -> (RecordedCondi
             }
             AlarmReport::Clear { .. } => recorded.level = ConditionLevel::Clear,
             AlarmReport::Bad { .. } => recorded.is_bad = true,
+            AlarmReport::DelayPassed => {}
             AlarmReport::Good => recorded.is_bad = false,
             AlarmReport::Suppressed(is_suppressed) => recorded.is_suppressed = *is_suppressed,
             AlarmReport::Chattering {
@@ -115,6 +116,7 @@ fn nothing_is_reported_before_the_first_evaluation() {
         is_bad: true,
         is_suppressed: true,
         reported_at: Timestamp(7),
+        ..RecordedCondition::default()
     };
     let mut queue = ReportQueue::new(recorded);
     queue.queue_changes(at(HOUR_MS));

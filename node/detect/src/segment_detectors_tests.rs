@@ -115,7 +115,9 @@ impl FakeMachine {
                 AlarmReport::Clear { .. } => recorded.level = ConditionLevel::Clear,
                 AlarmReport::Bad { .. } => (recorded.is_bad, self.bad) = (true, self.bad + 1),
                 AlarmReport::Good => recorded.is_bad = false,
-                AlarmReport::Suppressed(_) | AlarmReport::Chattering { .. } => {
+                AlarmReport::DelayPassed
+                | AlarmReport::Suppressed(_)
+                | AlarmReport::Chattering { .. } => {
                     unreachable!("{report:?}")
                 }
             }

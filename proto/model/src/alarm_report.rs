@@ -19,6 +19,9 @@ pub enum AlarmReport {
         /// The reading that triggered the report, if any.
         value: Option<Value>,
     },
+    /// The last reported change has lasted for its on-delay or off-delay, by the owner's monotonic
+    /// clock. From feature level 5 on.
+    DelayPassed,
     /// The condition cannot be evaluated. The alarm keeps its previous state.
     Bad { cause: Message },
     /// The condition can be evaluated again.

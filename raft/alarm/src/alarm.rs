@@ -19,6 +19,8 @@ pub struct Alarm {
     pub latched: bool,
     /// The reasons why the alarm is not announced.
     pub overrides: Overrides,
+    /// Whether an override has withheld the latest announcement. From feature level 5 on.
+    pub withheld: bool,
     /// Number of the newest occurrence; 0 before the first.
     pub occurrence: u64,
     /// When the newest occurrence began.
@@ -80,6 +82,16 @@ impl Condition {
     #[must_use]
     pub const fn is_active(self) -> bool {
         matches!(self, Self::Active { .. } | Self::OffDelay { .. })
+    }
+
+    /// Returns the severity that stays in effect while a delay runs. It is 0 during an on-delay.
+    #[must_use]
+    pub const fn severity_before_delay(self) -> Option<u8> {
+        match self {
+            Self::OnDelay { .. } => Some(0),
+            Self::OffDelay { severity, .. } => Some(severity),
+            Self::Normal | Self::Active { .. } => None,
+        }
     }
 }
 
@@ -186,6 +198,23 @@ impl Alarm {
             bad: self.quality != Quality::Good,
             suppressed: self.overrides.rule,
         }
+    }
+
+    /// Returns the highest severity whose recurrence an owner may leave to a summary, or 0 if it
+    /// must report each one.
+    #[must_use]
+    pub fn merged_severity(&self) -> u8 {
+        let awaits_operator = self.condition.is_active() && !self.is_seen();
+        if awaits_operator || self.chatter.episode.is_some() {
+            self.max_severity
+        } else {
+            0
+        }
+    }
+
+    /// Returns whether the occurrence has been acknowledged. A diagnostic alarm only appears so.
+    pub(crate) fn is_seen(&self) -> bool {
+        self.ack != Ack::Unacked && self.priority != Priority::Diagnostic
     }
 
     /// Updates the priority and the next deadline from rules that may have changed.

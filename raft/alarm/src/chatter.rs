@@ -10,6 +10,8 @@
 //! start of the episode and including the rows of the first cycles. So an hour of chattering takes
 //! 60 rows, however fast the alarm cycles.
 //!
+//! `step/merging.rs` has the events that end an episode early.
+//!
 //! In one cycle, the condition becomes active and ends again, each time after the configured delay.
 //! (The threshold of three cycles in a minute is Inductive Automation's definition.)
 

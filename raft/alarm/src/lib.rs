@@ -41,5 +41,5 @@ pub use chatter::{CHATTER_CYCLES, CHATTER_PERIOD, CHATTER_QUIET_TIME, Chatter, E
 pub use event::{Attribution, Event, JournalRow, Refusal, StepOutcome, Transition};
 pub use labkeeper_model::AlarmReport;
 pub use overrides::{OutOfService, Overrides, SECOND_PERSON_WITHIN, Shelf};
-pub use rules::Rules;
+pub use rules::{Merging, Rules};
 pub use state::State;

@@ -3,6 +3,18 @@
 use labkeeper_model::site::{AlarmClass, AlarmSpec, Priority};
 use std::time::Duration;
 
+/// Which recurrences of an alarm are merged with an earlier announcement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Merging {
+    /// All quick cycles, even after an acknowledgement or an override. This is the rule below
+    /// feature level 5.
+    AllCycles,
+    /// Quick cycles that are no worse than an announced, unacknowledged occurrence.
+    Repeats,
+    /// None. This is for an alarm that recurs only after a user's action.
+    Never,
+}
+
 /// The rules that an alarm follows.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rules {
@@ -26,6 +38,7 @@ pub struct Rules {
     /// Whether the condition lasts until it is acknowledged. This is for one-time events that an
     /// operator must see.
     pub clears_on_ack: bool,
+    pub merging: Merging,
 }
 
 impl Rules {
@@ -43,6 +56,7 @@ impl Rules {
             max_shelve: class.max_shelve.min(AlarmClass::MAX_SHELVE_CAP),
             two_person: class.highly_managed,
             clears_on_ack: false,
+            merging: Merging::AllCycles,
         }
     }
 

@@ -611,6 +611,25 @@ fn every_command_round_trips() {
 }
 
 #[test]
+fn end_of_a_delay_round_trips_and_needs_level_5() {
+    let command = LogCommand::Alarm(AlarmCommand::Report {
+        node: NodeId(1),
+        segment: "cryo".into(),
+        epoch: Epoch(1),
+        reports: vec![ConditionReport {
+            alarm: AlarmId::parse("cryo/chiller/temperature/high").unwrap(),
+            at: Timestamp(1),
+            report: AlarmReport::DelayPassed,
+        }],
+    });
+    let bytes = encode(&command);
+
+    let requirement = crate::codec::levels::required_level(&bytes).unwrap();
+    assert_eq!(requirement.level, FeatureLevel::Five);
+    assert_eq!(decode(&bytes).unwrap(), command);
+}
+
+#[test]
 fn commands_of_actors_round_trip_and_need_level_4() {
     use labkeeper_machine::{ActionSender, Assignment};
     let (id, tag) = (

@@ -21,6 +21,7 @@ impl Step<'_> {
                 self.set_quality_good(value);
                 self.condition_ended();
             }
+            AlarmReport::DelayPassed => self.complete_delay(),
             AlarmReport::Bad { cause } => self.set_quality_bad(cause),
             AlarmReport::Good => self.set_quality_good(None),
             AlarmReport::Suppressed(suppressed) => self.suppress(suppressed),
@@ -66,9 +67,12 @@ impl Step<'_> {
     }
 
     fn condition_began(&mut self, severity: u8) {
+        self.end_episode_for_delay(true, self.rules.on_delay);
+
+        let known = self.known_severity();
         if let Some(episode) = &mut self.alarm.chatter.episode {
             (episode.active, episode.severity) = (true, severity);
-            return self.escalate(severity);
+            return self.escalate(known, severity);
         }
         match self.alarm.condition {
             Condition::Normal if self.may_raise_at_once() => self.raise(severity),
@@ -83,7 +87,7 @@ impl Step<'_> {
             }
             Condition::Active { since, .. } => {
                 self.alarm.condition = Condition::Active { since, severity };
-                self.escalate(severity);
+                self.escalate(known, severity);
             }
             Condition::OffDelay { .. } => {
                 self.alarm.condition = Condition::Active {
@@ -91,7 +95,7 @@ impl Step<'_> {
                     severity,
                 };
                 self.alarm.chatter.total = self.alarm.chatter.total.saturating_add(1);
-                self.escalate(severity);
+                self.escalate(known, severity);
             }
         }
     }
@@ -101,6 +105,8 @@ impl Step<'_> {
     }
 
     fn condition_ended(&mut self) {
+        self.end_episode_for_delay(false, self.rules.off_delay);
+
         let now = self.now;
         if let Some(episode) = self.alarm.chatter.episode.as_mut() {
             if std::mem::replace(&mut episode.active, false) {
@@ -125,11 +131,9 @@ impl Step<'_> {
         }
     }
 
-    /// Begins an occurrence. It is not announced if the previous one ended within the last minute
-    /// and is still unacknowledged.
+    /// Begins an occurrence. It is announced unless it is a repeat.
     pub(super) fn raise(&mut self, severity: u8) {
-        let already_announced =
-            self.alarm.ack == Ack::Unacked && self.alarm.chatter.has_recent_cycle(self.now);
+        let already_announced = self.is_repeat(severity);
         // The counter saturates after 2^64 occurrences, which takes half a million years at one per
         // microsecond.
         self.alarm.occurrence = self.alarm.occurrence.saturating_add(1);
@@ -152,10 +156,10 @@ impl Step<'_> {
     }
 
     /// Announces the alarm again, and requires a new acknowledgement, if the severity exceeds the
-    /// highest of this occurrence.
-    fn escalate(&mut self, severity: u8) {
-        if self.alarm.max_severity < severity && self.alarm.condition.is_active() {
-            self.alarm.max_severity = severity;
+    /// `known` one.
+    fn escalate(&mut self, known: u8, severity: u8) {
+        if known < severity && self.alarm.condition.is_active() {
+            self.alarm.max_severity = self.alarm.max_severity.max(severity);
             if self.rules.priority != Priority::Diagnostic {
                 self.alarm.ack = Ack::Unacked;
             }
@@ -170,7 +174,7 @@ impl Step<'_> {
         else {
             return;
         };
-        if self.alarm.chatter.record_cycle(self.now) {
+        if self.alarm.chatter.record_cycle(self.now) && self.may_chatter() {
             self.alarm.condition = Condition::Active {
                 since: self.alarm.raised,
                 severity,
@@ -213,6 +217,7 @@ impl Step<'_> {
     /// the cycling condition has not lasted long enough to raise the alarm. Without an on-delay,
     /// the alarm is raised.
     fn apply_chatter_report(&mut self, cycles: u32, active: bool, severity: u8) {
+        let known = self.known_severity();
         let now = self.now;
         self.alarm.chatter.total = self.alarm.chatter.total.saturating_add(cycles.into());
         if let Some(episode) = self.alarm.chatter.episode.as_mut() {
@@ -221,7 +226,7 @@ impl Step<'_> {
             if active {
                 episode.severity = severity;
             }
-            return self.escalate(severity);
+            return self.escalate(known, severity);
         }
         match self.alarm.condition {
             Condition::Normal | Condition::OnDelay { .. } if !self.may_raise_at_once() => {
@@ -231,7 +236,7 @@ impl Step<'_> {
                 return;
             }
             Condition::Normal | Condition::OnDelay { .. } => self.raise(severity),
-            Condition::Active { .. } | Condition::OffDelay { .. } => self.escalate(severity),
+            Condition::Active { .. } | Condition::OffDelay { .. } => self.escalate(known, severity),
         }
         self.alarm.condition = Condition::Active {
             since: self.alarm.raised,

@@ -4,6 +4,7 @@
 
 mod cause;
 mod condition;
+mod merging;
 mod operator;
 mod overrides;
 mod time;
@@ -59,7 +60,12 @@ impl Alarm {
             now
         };
         step.fire_due_timers(event_time);
+
+        // An acknowledged episode can remain from a lower feature level.
+        step.end_episode_unless_allowed();
         step.apply_event(event)?;
+        step.end_episode_unless_allowed();
+
         let Step {
             mut alarm, rows, ..
         } = step;
@@ -107,6 +113,7 @@ impl Step<'_> {
     /// Adds a journal row that is announced to operators, if the alarm is shown.
     fn announce(&mut self, transition: Transition, by: Attribution) {
         let announced = self.alarm.is_shown();
+        self.alarm.withheld = self.alarm.overrides.any() && !self.merges_all_cycles();
         self.push(transition, announced, by);
     }
 

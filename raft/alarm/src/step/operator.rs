@@ -65,11 +65,23 @@ impl Step<'_> {
     }
 
     /// Ends a shelving. This also acknowledges the alarm, because the operator who unshelves it has
-    /// seen it.
+    /// seen it. An alarm that was raised or escalated while shelved is announced instead.
     pub(super) fn unshelve(&mut self, by: Attribution) {
         if self.alarm.overrides.shelf.take().is_none() {
             return;
         }
+
+        self.end_merging_after_override();
+        if let Condition::Active { severity, .. } = self.alarm.condition
+            && self.alarm.withheld
+            && self.alarm.ack == Ack::Unacked
+            && self.alarm.is_shown()
+        {
+            self.write(Transition::Unshelved, by);
+            self.raise(severity);
+            return;
+        }
+
         // An unacknowledged latch is the exception: it needs an explicit acknowledgement.
         let still_latched = self.alarm.latched && !self.alarm.condition.is_active();
         if self.alarm.ack == Ack::Unacked && !still_latched {

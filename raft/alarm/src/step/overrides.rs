@@ -50,6 +50,8 @@ impl Step<'_> {
         if self.alarm.overrides.any() {
             return;
         }
+
+        self.end_merging_after_override();
         match self.alarm.condition {
             Condition::OnDelay { severity, .. } | Condition::Active { severity, .. }
                 if self.rules.on_delay.is_zero() =>
@@ -74,6 +76,8 @@ impl Step<'_> {
         if self.alarm.overrides.shelf.take().is_none() {
             return;
         }
+
+        self.end_merging_after_override();
         if self.alarm.condition.is_active() && !self.alarm.overrides.any() {
             self.alarm.ack = Ack::Unacked;
             self.announce(Transition::UnshelvedAuto, automatic(""));

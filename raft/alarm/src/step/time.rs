@@ -78,6 +78,18 @@ impl Step<'_> {
         }
     }
 
+    /// Ends the running delay, which began at the owner before its report was committed.
+    pub(super) fn complete_delay(&mut self) {
+        let delay = self
+            .alarm
+            .timers(self.rules)
+            .find(|(_, timer)| matches!(timer, Timer::OnDelay | Timer::OffDelay));
+
+        if let Some((_, timer)) = delay {
+            self.fire(timer);
+        }
+    }
+
     fn fire(&mut self, timer: Timer) {
         match timer {
             Timer::Takeover => self.end_takeover(),
@@ -97,7 +109,7 @@ impl Step<'_> {
         }
     }
 
-    fn write_chatter_row(&mut self) {
+    pub(super) fn write_chatter_row(&mut self) {
         let Some(episode) = self.alarm.chatter.episode.as_mut() else {
             return;
         };
@@ -107,7 +119,7 @@ impl Step<'_> {
     }
 
     /// Ends the episode, and sets the condition to the state that the owner last reported.
-    fn end_chatter_episode(&mut self) {
+    pub(super) fn end_chatter_episode(&mut self) {
         let Some(episode) = self.alarm.chatter.episode.take() else {
             return;
         };
@@ -119,6 +131,11 @@ impl Step<'_> {
         }
         if !episode.active {
             self.return_to_normal();
+        } else if !self.merges_all_cycles() {
+            self.alarm.condition = Condition::Active {
+                since: self.alarm.raised,
+                severity: episode.severity,
+            };
         }
     }
 }

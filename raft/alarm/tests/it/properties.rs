@@ -2,7 +2,8 @@
 //! prints the sequence and a seed that reproduces it.
 
 use labkeeper_alarm::{
-    Ack, Alarm, AlarmReport, Attribution, Condition, Event, ReportedState, Rules, Transition,
+    Ack, Alarm, AlarmReport, Attribution, Condition, Event, Merging, ReportedState, Rules,
+    Transition,
 };
 use labkeeper_model::Timestamp;
 use labkeeper_model::site::Priority;
@@ -15,8 +16,10 @@ fn rules() -> impl Strategy<Value = Rules> {
     let flags = (any::<bool>(), any::<bool>(), any::<bool>(), any::<bool>());
     let priority =
         prop::sample::select(vec![Priority::High, Priority::Medium, Priority::Diagnostic]);
-    (delay(), delay(), delay(), flags, priority).prop_map(
-        |(on_delay, off_delay, re_alarm, flags, priority)| Rules {
+    let merging = prop::sample::select(vec![Merging::AllCycles, Merging::Repeats, Merging::Never]);
+    (delay(), delay(), delay(), flags, priority, merging).prop_map(
+        |(on_delay, off_delay, re_alarm, flags, priority, merging)| Rules {
+            merging,
             on_delay,
             off_delay,
             re_alarm: Some(re_alarm).filter(|after| !after.is_zero()),
@@ -35,6 +38,7 @@ fn report() -> impl Strategy<Value = AlarmReport> {
         6 => Just(AlarmReport::Clear { value: None }),
         1 => Just(AlarmReport::Bad { cause: "timeout".into() }),
         1 => Just(AlarmReport::Good),
+        1 => Just(AlarmReport::DelayPassed),
         1 => any::<bool>().prop_map(AlarmReport::Suppressed),
         1 => (any::<u32>(), any::<bool>(), any::<u8>()).prop_map(|(cycles, active, severity)| AlarmReport::Chattering { cycles, active, severity, value: None }),
     ]

@@ -31,6 +31,7 @@ rows! {
     row_15_reset: "row 15", row_16_shelved: "row 16", row_17_unshelved: "row 17", row_18_shelf_expires: "row 18",
     row_19_one_shot: "row 19", row_20_suppressed: "row 20", row_21_unsuppressed: "row 21", row_22_out_of_service: "row 22",
     row_23_returned_to_service: "row 23", row_24_bad_quality: "row 24", row_25_stale_acknowledgement: "row 25",
+    merging: "merging",
     chatter: "chatter", takeover: "takeover", overrides: "overrides", diagnostic: "diagnostic", seen: "seen",
 }
 

@@ -194,6 +194,6 @@ fn sanitize(report: AlarmReport) -> AlarmReport {
             severity: severity.max(1),
             value: value(reading),
         },
-        AlarmReport::Good | AlarmReport::Suppressed(_) => report,
+        AlarmReport::DelayPassed | AlarmReport::Good | AlarmReport::Suppressed(_) => report,
     }
 }

@@ -1,10 +1,10 @@
 //! Determines which alarms exist, and which rules each follows.
 
 use super::system;
-use crate::Machine;
-use labkeeper_alarm::Rules;
+use crate::{FeatureLevel, Machine};
+use labkeeper_alarm::{Merging, Rules};
 use labkeeper_model::AlarmId;
-use labkeeper_model::site::{AlarmClass, AlarmSpec, DeviceSpec, Priority, TagSpec};
+use labkeeper_model::site::{AlarmClass, AlarmSpec, DeviceSpec, InterlockStage, Priority, TagSpec};
 
 /// The configuration of a tag's alarm.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +60,37 @@ impl Machine {
 
     /// Returns the rules of an alarm; `None` if there is no such alarm.
     pub(crate) fn alarm_rules(&self, id: &AlarmId) -> Option<Rules> {
+        let mut rules = self.declared_rules(id)?;
+        rules.merging = self.merging(id);
+        Some(rules)
+    }
+
+    fn merging(&self, id: &AlarmId) -> Merging {
+        if self.feature_level < FeatureLevel::Five {
+            Merging::AllCycles
+        } else if self.recurs_only_after_user_action(id) {
+            Merging::Never
+        } else {
+            Merging::Repeats
+        }
+    }
+
+    /// Returns whether the alarm is a bypass, or a trip that needs a reset. A user who has reset an
+    /// interlock must learn of its next trip, even if the alarm was never acknowledged.
+    fn recurs_only_after_user_action(&self, id: &AlarmId) -> bool {
+        let rest = id.as_str().strip_prefix("interlock/");
+        match rest.and_then(|rest| rest.split_once('/')) {
+            Some((_, "defeated")) => true,
+            Some((name, "tripped")) => self
+                .site
+                .interlocks
+                .get(name)
+                .is_some_and(|spec| spec.stage == InterlockStage::Protect),
+            _ => false,
+        }
+    }
+
+    fn declared_rules(&self, id: &AlarmId) -> Option<Rules> {
         if let Some(configured) = self.configured_alarm(id) {
             let class = configured
                 .spec

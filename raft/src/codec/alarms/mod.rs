@@ -228,6 +228,7 @@ fn condition_report_to_wire(report: &ConditionReport) -> v1::ConditionWordRecord
             value: value.as_ref().map(Into::into),
         }),
         AlarmReport::Bad { cause } => Wire::Bad(cause.to_string()),
+        AlarmReport::DelayPassed => Wire::DelayPassed(true),
         AlarmReport::Good => Wire::Good(true),
         AlarmReport::Suppressed(suppressed) => Wire::Suppressed(*suppressed),
         AlarmReport::Chattering {
@@ -263,6 +264,7 @@ fn condition_report_from_wire(
         Wire::Bad(cause) => AlarmReport::Bad {
             cause: cause.into(),
         },
+        Wire::DelayPassed(_) => AlarmReport::DelayPassed,
         Wire::Good(_) => AlarmReport::Good,
         Wire::Suppressed(suppressed) => AlarmReport::Suppressed(suppressed),
         Wire::Chattering(condition) => AlarmReport::Chattering {

@@ -109,6 +109,7 @@ fn alarm_to_wire(id: &AlarmId, alarm: &Alarm) -> v1::AlarmRecord {
         acked_unix_ns: acked_at,
         acked_by: acked_by.to_owned(),
         latched: alarm.latched,
+        withheld: alarm.withheld,
         out_of_service: alarm
             .overrides
             .out_of_service
@@ -167,6 +168,7 @@ fn alarm_from_wire(record: v1::AlarmRecord) -> Result<(AlarmId, Alarm), ConvertE
             by: record.acked_by,
         }),
         latched: record.latched,
+        withheld: record.withheld,
         overrides: Overrides {
             out_of_service: record.out_of_service.map(out_of_service_from_wire),
             rule: record.suppressed,

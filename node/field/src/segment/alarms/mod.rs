@@ -11,6 +11,8 @@
 //! for the alarm. While one batch is in flight, further reports accumulate for the next, so a burst
 //! of alarms needs few log entries.
 
+#[cfg(test)]
+mod announcement_tests;
 mod device_alarms;
 mod not_evaluated;
 mod setpoint_lost;
@@ -32,13 +34,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
-use view::{DetectorInputs, now, recorded, to_condition_report};
+use view::{DetectorInputs, now, recorded, to_condition_reports};
 
 /// How often the time-based checks run. Missing readings and expressions are reported within
 /// 250 ms. Checking 10,000 alarms takes milliseconds.
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the reported state is compared with the replicated state. A lost report is therefore
-/// repeated within a second.
+/// repeated within a second, and the acknowledgement of a chattering alarm is noticed as soon.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of readings handled at once. The time-based checks can run between two
 /// batches.
@@ -164,7 +166,7 @@ impl AlarmTask {
                 "readings were dropped because alarm evaluation could not keep up"
             );
         }
-        if self.reconciled_at.elapsed() >= RECONCILE_INTERVAL && self.reports.is_empty() {
+        if self.reconciled_at.elapsed() >= RECONCILE_INTERVAL {
             self.reconcile();
         }
         let now = now();
@@ -212,10 +214,10 @@ impl AlarmTask {
     /// Reconciles the detectors with the replicated state, unless this node has not applied its
     /// latest report yet.
     fn reconcile(&mut self) {
-        self.reconciled_at = Instant::now();
         let cluster = self.segment.context.cluster.clone();
         cluster.read(|machine| {
             if machine.applied() >= self.last_report_index {
+                self.reconciled_at = Instant::now();
                 self.detectors.reconcile(&|alarm| recorded(machine, alarm));
             }
         });
@@ -263,7 +265,8 @@ impl AlarmTask {
         {
             tracing::debug!(%alarm, at = at.0, ?word, "reporting an alarm condition");
         }
-        let reports = pending.iter().cloned().map(to_condition_report).collect();
+        let level = context.cluster.read(|machine| machine.feature_level());
+        let reports = to_condition_reports(&pending, level);
         let report = AlarmCommand::Report {
             node: context.me,
             segment: name.clone(),

@@ -10,9 +10,9 @@ use labkeeper_detect::{
 use labkeeper_expression::Input;
 use labkeeper_host::clock;
 use labkeeper_machine::alarms::ConditionReport;
-use labkeeper_machine::{Machine, RampState};
+use labkeeper_machine::{FeatureLevel, Machine, RampState};
 use labkeeper_model::site::Takeover;
-use labkeeper_model::{AlarmId, CommandState, Moment, TagPath, Timestamp, Value};
+use labkeeper_model::{AlarmId, AlarmReport, CommandState, Moment, TagPath, Timestamp, Value};
 use labkeeper_raft::Cluster;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,20 +41,33 @@ pub(super) fn recorded(machine: &Machine, alarm: &AlarmId) -> RecordedCondition 
         level: reported.active.map_or(ConditionLevel::Clear, |severity| {
             ConditionLevel::Active(severity.max(SEVERITY_INNER))
         }),
+        before_delay: alarm
+            .condition
+            .severity_before_delay()
+            .map(ConditionLevel::from_severity),
+        merges_up_to: ConditionLevel::from_severity(alarm.merged_severity()),
         is_bad: reported.bad,
         is_suppressed: reported.suppressed,
         reported_at: alarm.last_report_at,
     }
 }
 
-/// Converts a detector's report for the state machine.
+/// Converts the detectors' reports for the state machine. Below feature level 5, only the state
+/// machine's own timer ends a delay.
 #[must_use]
-pub(super) fn to_condition_report(pending: PendingReport) -> ConditionReport {
-    ConditionReport {
-        alarm: pending.alarm,
-        at: pending.at,
-        report: pending.report,
-    }
+pub(super) fn to_condition_reports(
+    pending: &[PendingReport],
+    level: FeatureLevel,
+) -> Vec<ConditionReport> {
+    pending
+        .iter()
+        .filter(|pending| level >= FeatureLevel::Five || pending.report != AlarmReport::DelayPassed)
+        .map(|pending| ConditionReport {
+            alarm: pending.alarm.clone(),
+            at: pending.at,
+            report: pending.report.clone(),
+        })
+        .collect()
 }
 
 /// The tag values and setpoints that detectors can read.

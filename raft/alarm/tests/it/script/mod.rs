@@ -1,6 +1,6 @@
 //! Parses and runs the lines of a test script for one alarm.
 
-use labkeeper_alarm::{Alarm, AlarmReport, Attribution, Event, Rules};
+use labkeeper_alarm::{Alarm, AlarmReport, Attribution, Event, Merging, Rules};
 use labkeeper_model::Timestamp;
 use labkeeper_model::site::Priority;
 use std::time::Duration;
@@ -24,6 +24,8 @@ pub(crate) fn apply_rule(rules: &mut Rules, word: &str) {
         ("off", time) => rules.off_delay = seconds(time),
         ("re_alarm", time) => rules.re_alarm = Some(seconds(time)),
         ("max_shelve", time) => rules.max_shelve = seconds(time),
+        ("merges", "repeats") => rules.merging = Merging::Repeats,
+        ("merges", "never") => rules.merging = Merging::Never,
         ("latching", _) => rules.latching = true,
         ("needs_comment", _) => rules.needs_comment = true,
         ("not_shelvable", _) => rules.shelvable = false,
@@ -92,6 +94,7 @@ fn parse_event(words: &[&str], now: Timestamp) -> Event {
         "bad" => report_event(AlarmReport::Bad {
             cause: words[2].into(),
         }),
+        "delay-passed" => report_event(AlarmReport::DelayPassed),
         "good" => report_event(AlarmReport::Good),
         "suppressed" => report_event(AlarmReport::Suppressed(true)),
         "unsuppressed" => report_event(AlarmReport::Suppressed(false)),

@@ -178,6 +178,7 @@ fn condition_report() -> BoxedStrategy<ConditionReport> {
         6 => value().prop_map(|value| AlarmReport::Clear { value }),
         1 => super::text().prop_map(|cause| AlarmReport::Bad { cause: cause.into() }),
         1 => Just(AlarmReport::Good),
+        1 => Just(AlarmReport::DelayPassed),
         1 => any::<bool>().prop_map(AlarmReport::Suppressed),
         1 => (any::<u32>(), any::<bool>(), any::<u8>(), value()).prop_map(|(cycles, active, severity, value)| AlarmReport::Chattering { cycles, active, severity, value }),
     ];
