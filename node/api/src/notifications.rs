@@ -82,6 +82,7 @@ fn route_to_wire(machine: &Machine, name: &Name, record: RouteStats) -> Option<v
         failing: record.failing.unwrap_or_default().into(),
         refused: record.refused.unwrap_or_default(),
         test_response: record.test_response.unwrap_or_default(),
+        failed_senders: record.failed_senders.unwrap_or_default(),
     })
 }
 

@@ -255,6 +255,7 @@ fn route_to_wire((route, record): (&Name, &RouteStats)) -> v1::NoticeRouteRecord
         failing_has_id: record.failing.as_ref().is_some_and(Message::has_id),
         refused: record.refused.clone(),
         test_response: record.test_response.clone(),
+        failed_senders: record.failed_senders.clone(),
     }
 }
 
@@ -271,6 +272,7 @@ fn route_from_wire(record: v1::NoticeRouteRecord) -> Result<(Name, RouteStats), 
                 .map(|failing| Message::from_stored(failing, record.failing_has_id)),
             refused: record.refused,
             test_response: record.test_response,
+            failed_senders: record.failed_senders,
         },
     ))
 }

@@ -197,6 +197,7 @@ fn ids_of_messages_round_trip_and_texts_that_resemble_them_stay_texts() {
             pending.route.clone(),
             RouteStats {
                 failing: Some(message),
+                failed_senders: Some("a: 403".into()),
                 ..RouteStats::default()
             },
         )]

@@ -74,6 +74,15 @@ impl Hours {
         self.periods.iter().filter_map(|period| period.range)
     }
 
+    /// Returns the first included time from `start` to `end`, in steps of a minute.
+    #[must_use]
+    pub fn first_between(&self, start: Timestamp, end: Timestamp) -> Option<Timestamp> {
+        (0..7 * DAY_MINUTES)
+            .map(|minute| Timestamp(start.0.saturating_add(minute * MINUTE_NS)))
+            .take_while(|time| *time <= end)
+            .find(|time| self.contains(*time))
+    }
+
     /// Returns whether one of the periods includes this time.
     #[must_use]
     pub fn contains(&self, time: Timestamp) -> bool {

@@ -45,7 +45,7 @@ pub struct OpenAttempt {
     pub tried: BTreeSet<NodeId>,
     /// Their different errors.
     pub error: String,
-    /// Whether one of the errors is permanent.
+    /// Whether all errors are permanent. One node's proxy may refuse while the server only restarts.
     pub is_permanent: bool,
 }
 
@@ -74,11 +74,33 @@ impl Machine {
         self.untried_node(attempt)
     }
 
+    /// Returns the next node. A stalled one comes last, because it may not notice its turn.
     fn untried_node(&self, attempt: &OpenAttempt) -> Option<NodeId> {
         self.sessions
             .iter()
-            .find(|(node, session)| session.alive && !attempt.tried.contains(*node))
+            .filter(|(node, session)| session.alive && !attempt.tried.contains(*node))
             .map(|(node, _)| *node)
+            .min_by_key(|node| self.stall_cause(*node).is_some())
+    }
+
+    /// Records which nodes had failed when a notification was delivered. A broken uplink would
+    /// otherwise stay hidden until the last working node fails.
+    pub(super) fn record_failed_senders(&mut self, number: u64) {
+        let Some(pending) = self.notifications.pending().get(&number).cloned() else {
+            return;
+        };
+
+        let failures = pending.open_attempt.as_ref().map(|attempt| {
+            let names: Vec<String> = attempt
+                .tried
+                .iter()
+                .map(|node| self.node_name(*node))
+                .collect();
+            let text = format!("{}: {}", names.join(", "), attempt.error);
+            truncate(text, MESSAGE_LEN_MAX)
+        });
+        self.notifications
+            .set_failed_senders(&pending.route, failures);
     }
 
     /// Gives the next node its turn, or ends the attempt.
@@ -102,8 +124,10 @@ impl Machine {
             let silent_node = self.untried_node(&attempt);
             attempt.tried.extend(silent_node);
         }
+
+        let is_decisive = attempt.tried.is_empty() || failure.ends_attempt;
+        attempt.is_permanent = failure.is_permanent && (is_decisive || attempt.is_permanent);
         attempt.tried.insert(failure.node);
-        attempt.is_permanent |= failure.is_permanent;
         attempt.add_error(&self.node_name(failure.node), failure.error);
 
         if failure.ends_attempt || self.untried_node(&attempt).is_none() {

@@ -226,6 +226,7 @@ impl Machine {
     }
 
     fn record_delivery(&mut self, number: u64) {
+        self.record_failed_senders(number);
         for earlier in self.overtaken_by(number) {
             self.notifications
                 .abandon(&earlier, msg!(notification_overtaken));
@@ -367,20 +368,25 @@ impl Machine {
     }
 
     /// Queues a notification for each route with `resolved` whose filters matched at `raised_at`,
-    /// when the alarm was raised.
+    /// when the alarm was raised. A route with `repeat` may also have sent the alarm later.
     pub(crate) fn notify_resolved_routes(
         &mut self,
         notification: &Notification,
         raised_at: Timestamp,
     ) {
-        for route in self.routes_for(notification, raised_at) {
-            if self
-                .site
-                .routes
-                .get(&route)
-                .is_some_and(|spec| spec.resolved)
+        let site = Arc::clone(&self.site);
+        for (route, spec) in site.routes.iter().filter(|(_, spec)| spec.resolved) {
+            let mut sent_at = raised_at;
+            if spec.repeat.is_some()
+                && let Some(hours) = &spec.hours
             {
-                self.queue_notification(&route, notification);
+                sent_at = hours
+                    .first_between(raised_at, self.time)
+                    .unwrap_or(self.time);
+            }
+
+            if self.routes_for(notification, sent_at).contains(route) {
+                self.queue_notification(route, notification);
             }
         }
     }

@@ -120,6 +120,8 @@ pub struct RouteStats {
     pub refused: Option<String>,
     /// The start of the webhook's response to the last test that it accepted.
     pub test_response: Option<String>,
+    /// The nodes that failed before another one made the last delivery, and their errors.
+    pub failed_senders: Option<String>,
 }
 
 /// The notification part of the state.
@@ -385,6 +387,10 @@ impl Outbox {
     pub(super) fn set_test_response(&mut self, route: &Name, text: String) {
         self.routes.entry(route.clone()).or_default().test_response =
             Some(text).filter(|text| !text.is_empty());
+    }
+
+    pub(super) fn set_failed_senders(&mut self, route: &Name, failures: Option<String>) {
+        self.routes.entry(route.clone()).or_default().failed_senders = failures;
     }
 
     pub(super) fn give_up(&mut self, pending: &PendingNotification, error: Message) {

@@ -95,4 +95,10 @@ fn repeat_waits_for_the_hours_of_its_route() {
     lab.edit_route("ops", |route| route.hours = Hours::parse("Sat"));
     assert_eq!(delivered_after(&mut lab, 86_400), "");
     assert_eq!(delivered_after(&mut lab, 86_400), "REPEATED");
+
+    // The route is told of the end, although the alarm began and ends outside its hours.
+    lab.edit_route("ops", |route| route.resolved = true);
+    lab.wait(86_400);
+    assert!(lab.report(DISK, false));
+    assert_eq!(delivered_after(&mut lab, 0), "CLEARED");
 }

@@ -92,7 +92,29 @@ fn attempt_fails_only_after_each_node_has_failed() {
     assert_eq!(lab.oldest().attempts, 1);
     assert_eq!(lab.oldest().error.to_string(), "no answer; a: 403");
     assert!(lab.oldest().mailed);
+    assert!(!lab.is_active(ROUTE_FAILED), "only one node was refused");
+}
+
+#[test]
+fn permanent_refusal_of_all_nodes_raises_the_alarm_at_once() {
+    let mut lab = three_nodes();
+    for node in 1..=3 {
+        lab.node_fails(NodeFailure {
+            is_permanent: true,
+            ..failure_of(node)
+        });
+    }
     assert!(lab.is_active(ROUTE_FAILED));
+}
+
+#[test]
+fn delivery_by_another_node_names_the_one_that_failed() {
+    let mut lab = three_nodes();
+    lab.node_fails(failure_of(1));
+    lab.record(NotificationCommand::Sent { numbers: vec![1] });
+
+    let (_, stats) = lab.0.route_stats().next().expect("a route");
+    assert_eq!(stats.failed_senders.as_deref(), Some("a: no answer"));
 }
 
 #[test]

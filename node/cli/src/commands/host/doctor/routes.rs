@@ -43,6 +43,12 @@ fn problem(route: &v1::NoticeRoute, waiting: &[v1::Notice]) -> Option<Finding> {
         let text = format!("route {name} does not reach {}", route.refused);
         return Some(Finding::warning(CHECK, text, remedy));
     }
+
+    if !route.failed_senders.is_empty() {
+        let text = format!("route {name} works, but failed on {}", route.failed_senders);
+        let remedy = format!("check the uplink there, and run `labkeeper notify test {name}`");
+        return Some(Finding::warning(CHECK, text, remedy));
+    }
     None
 }
 
@@ -70,6 +76,10 @@ mod tests {
         assert_eq!(verdicts(&status), ["warning"]);
 
         status.waiting.clear();
+        status.routes[0].failed_senders = "a: no answer".into();
+        assert_eq!(verdicts(&status), ["warning"]);
+
+        status.routes[0].failed_senders.clear();
         status.routes[0].refused = "ann@example.org: 550".into();
         assert_eq!(verdicts(&status), ["warning"]);
 
