@@ -9,6 +9,7 @@
 pub mod access;
 mod alarm_id;
 mod alarm_report;
+mod alarm_title;
 pub mod code;
 pub mod command;
 pub mod csv_escape;
@@ -28,6 +29,7 @@ pub mod value;
 
 pub use alarm_id::AlarmId;
 pub use alarm_report::AlarmReport;
+pub use alarm_title::alarm_title;
 pub use code::ErrorCode;
 pub use command::{CommandId, CommandState, WaitLevel};
 pub use id::{Epoch, NodeId, Revision, SessionId};

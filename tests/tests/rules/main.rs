@@ -5,4 +5,5 @@ mod compilation;
 mod driver_boundary;
 mod messages;
 mod reference;
+mod system_alarms;
 mod tidy;

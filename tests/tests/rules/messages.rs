@@ -120,7 +120,8 @@ fn stored_texts_do_not_change() -> anyhow::Result<()> {
     let never_stored = [
         "src/code",
         "src/message/",
-        // A test beside it pins the properties that are stored.
+        "/alarm_title.rs",
+        // `released.txt` beside it pins the properties that are stored.
         "system_alarm/table.rs",
         "/invariant.rs",
         "/violations.rs",

@@ -11,12 +11,12 @@ use labkeeper_model::ErrorCode;
 use labkeeper_tests::repo::{self, text};
 use std::collections::{BTreeMap, BTreeSet};
 
-fn read(path: &str) -> anyhow::Result<String> {
+pub(crate) fn read(path: &str) -> anyhow::Result<String> {
     std::fs::read_to_string(repo::root().join(path)).with_context(|| format!("reading {path}"))
 }
 
 /// Fails if a page is missing or differs from `expected`. With `UPDATE=1`, writes the page instead.
-fn check_page(path: &str, expected: &str) -> anyhow::Result<()> {
+pub(crate) fn check_page(path: &str, expected: &str) -> anyhow::Result<()> {
     if read(path).is_ok_and(|current| current == expected) {
         return Ok(());
     }

@@ -65,8 +65,20 @@ describe('an alarm', () => {
       'Cold head too warm at cryostat-1',
     );
     expect(description('cryo/chiller-1/comm-fault')).toBe('Not responding at chiller-1');
-    expect(description('system/node-lost/lab-a')).toBe('Node lost at lab-a');
+    expect(description('system/node-lost/lab-a')).toBe('The node does not respond at lab-a');
     expect(description('interlock/furnace-door/tripped')).toBe('Interlock tripped at furnace-door');
+  });
+  it.each([
+    ['a/chiller/low_flow/low_flow', 'Low flow'],
+    ['a/chiller/flow/low_flow', 'Low flow'],
+    ['a/chiller/flow/low', 'Flow low'],
+    ['a/chiller/flow/range', 'Flow out of range'],
+    ['a/supply/high_voltage/high', 'High voltage high'],
+    ['a/anneal/journal_full/run', "The run's journal is full"],
+    ['system/outage/holds', 'Setpoints are held after an outage'],
+    ['system/newer-kind/a', 'Newer kind'],
+  ])('%s has the title %s', (path, title) => {
+    expect(describeAlarm(path).displayName).toBe(title);
   });
   it('may belong to a tag', () => {
     expect(tagOfAlarm('cryo/cryostat-1/cold_head/too_warm')).toBe('cryo/cryostat-1/cold_head');

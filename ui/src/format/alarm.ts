@@ -1,6 +1,7 @@
 // Formats alarm priorities, and describes an alarm's problem and location from its path.
 
 import type { Site } from '../gen/labkeeper/v1/site_pb.js';
+import { systemAlarmOf } from './system-alarm';
 
 /** 1 critical, 2 high, 3 medium, 4 low. Diagnostic alarms appear only in the journal. */
 export type Priority = 1 | 2 | 3 | 4;
@@ -28,7 +29,8 @@ export function titleOf(path: string, site?: Pick<Site, 'devices'>): string {
 
 /**
  * "cryo/cryostat-1/cold_head/too_warm" is "Cold head too warm" at "cryostat-1";
- * "system/node-lost/lab-a" is "Node lost" at "lab-a".
+ * "system/node-lost/lab-a" is "The node does not respond" at "lab-a". The nodes have the same rules
+ * in `proto/model/src/alarm_title.rs`.
  */
 export function describeAlarm(
   path: string,
@@ -38,15 +40,39 @@ export function describeAlarm(
   const [first = '', second = '', third = '', fourth] = parts;
   if (fourth !== undefined)
     return {
-      displayName: `${nameOfTag(second, third, site)} ${humanize(fourth).toLowerCase()}`,
+      displayName: titleOfTagAlarm(third, nameOfTag(second, third, site), fourth),
       source: second,
     };
-  if (first === 'system') return { displayName: humanize(second), source: third };
+  if (first === 'system')
+    return { displayName: systemAlarmOf(path)?.title ?? humanize(second), source: third };
   if (first === 'interlock') return { displayName: humanize(`interlock ${third}`), source: second };
   return {
     displayName: third === 'comm-fault' ? 'Not responding' : humanize(third),
     source: second,
   };
+}
+
+/** Joins the names of a tag and its alarm, unless one repeats the other. */
+function titleOfTagAlarm(tag: string, tagTitle: string, alarm: string): string {
+  // Every program has these two alarms.
+  if (tag === 'failed' && alarm === 'run') return 'The run has failed';
+  if (tag === 'journal_full' && alarm === 'run') return "The run's journal is full";
+
+  const problem = alarm === 'range' ? 'out of range' : humanize(alarm).toLowerCase();
+
+  // The spaces restrict the comparisons to whole words.
+  const tagWords = ` ${tagTitle.toLowerCase()} `;
+  const problemWords = ` ${problem} `;
+  if (tagWords.endsWith(problemWords)) return tagTitle;
+  if (problemWords.includes(tagWords)) return humanize(problem);
+
+  return `${tagTitle} ${problem}`;
+}
+
+/** Returns an alarm's configured action or built-in remedy, with its commands in quotation marks. */
+export function guidanceOf({ alarm, action }: { alarm: string; action: string }): string {
+  const text = action || (systemAlarmOf(alarm)?.remedy ?? '');
+  return text.replace(/`([^`]*)`/g, '“$1”');
 }
 
 /** "cryo/cryostat-1/cold_head" is "Cold head" at "cryostat-1". */

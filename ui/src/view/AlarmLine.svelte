@@ -37,7 +37,7 @@
     <span class="description">
       {isReplay ? 'Now:' : ''} <b>{description.displayName}</b>
       <span class="quiet">{description.source}</span>
-      {#if tag}<Value {page} {tag} />{` ${formatUnit(alarm.unit)}`.trimEnd()},{/if}
+      {#if tag && alarm.active}<Value {page} {tag} />{` ${formatUnit(alarm.unit)}`.trimEnd()},{/if}
       {alarm.active ? `for ${age}` : `${age} ago, now normal`}
     </span>
     {#if !isReplay && page.isOperable}<Acknowledge {page} {alarm} />{/if}

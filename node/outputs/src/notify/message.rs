@@ -4,8 +4,8 @@
 
 use jiff::Timestamp as Time;
 use labkeeper_machine::notifications::{CLEARED_PREFIX, PendingNotification, TEST_TRANSITION};
-use labkeeper_model::Name;
 use labkeeper_model::site::{Guidance, Priority, Template};
+use labkeeper_model::{Name, alarm_title};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
@@ -24,6 +24,7 @@ pub(super) struct Message {
     site: String,
     route: String,
     alarm: String,
+    title: String,
     occurrence: u64,
     transition: String,
     state: String,
@@ -42,7 +43,7 @@ pub(super) struct Message {
     urgency: Priority,
 }
 
-/// The alarm's configured guidance for operators.
+/// The alarm's guidance for operators.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct GuidanceJson {
     action: String,
@@ -55,6 +56,7 @@ impl Message {
     pub(super) fn new(
         site: &str,
         pending: &PendingNotification,
+        tag_title: &str,
         guidance: Option<&Guidance>,
     ) -> Self {
         let to_json = |guidance: &Guidance| GuidanceJson {
@@ -63,12 +65,19 @@ impl Message {
             response_time_s: guidance.response_time.map(|time| time.as_secs()),
             link: guidance.link.clone(),
         };
+        let remedy = pending.alarm.system_kind().map(|kind| Guidance {
+            action: kind.remedy().to_owned(),
+            ..Guidance::default()
+        });
+        let guidance = guidance.or(remedy.as_ref());
+
         let is_cleared = pending.transition.starts_with(CLEARED_PREFIX);
         Self {
             key: pending.key(),
             site: site.to_owned(),
             route: pending.route.to_string(),
             alarm: pending.alarm.to_string(),
+            title: alarm_title(pending.alarm.as_str(), tag_title),
             occurrence: pending.occurrence,
             transition: pending.transition.clone(),
             state: pending.state.clone(),
@@ -229,6 +238,7 @@ impl Message {
     fn single_alarm_lines(&self) -> Vec<String> {
         let mut lines = vec![self.text.clone(), String::new()];
         if self.transition != TEST_TRANSITION {
+            lines.push(format!("Alarm: {}", self.title));
             lines.push(format!(
                 "{}, occurrence {}: {}, {}",
                 self.alarm, self.occurrence, self.transition, self.state
@@ -343,7 +353,7 @@ pub(super) mod tests {
             response_time: Some(Duration::from_secs(600)),
             link: String::new(),
         };
-        Message::new("Lab", &pending, Some(&guidance))
+        Message::new("Lab", &pending, "", Some(&guidance))
     }
 
     #[test]
@@ -352,6 +362,7 @@ pub(super) mod tests {
             "key": "cryo/chiller..1/temperature/high#3#RAISED#ops#99", "site": "Lab", "route": "ops",
             "alarm": "cryo/chiller..1/temperature/high", "occurrence": 3, "transition": "RAISED", "state": "unacknowledged",
             "priority": "high", "segment": "cryo", "text": "cryo/chiller..1/temperature/high: 30.5 degC", "at": "2026-03-01T12:00:00.123Z",
+            "title": "Temperature high",
             "guidance": { "action": "Open the bypass.", "consequence": "", "response_time_s": 600, "link": "" }
         });
         assert_eq!(

@@ -281,6 +281,9 @@ fn prepare_delivery(
 ) -> Option<Delivery> {
     let site = machine.site();
     let guidance = machine.alarm_guidance(&pending.alarm);
+    let configured = machine.configured_alarm(&pending.alarm);
+    let tag_title = configured.map_or("", |configured| configured.tag.display.title.as_str());
+
     Some(Delivery {
         number: pending.number,
         progress: DeliveryProgress {
@@ -293,7 +296,7 @@ fn prepare_delivery(
         route: pending.route.clone(),
         spec: site.routes.get(&pending.route)?.clone(),
         mail: site.mail.clone(),
-        message: Message::new(&site.name, pending, guidance.as_ref()),
+        message: Message::new(&site.name, pending, tag_title, guidance.as_ref()),
         is_about_own_route: pending.is_about_own_route(),
     })
 }

@@ -135,6 +135,11 @@ impl SystemAlarm {
     }
 
     #[must_use]
+    pub fn remedy(self) -> &'static str {
+        self.declaration().remedy
+    }
+
+    #[must_use]
     pub fn priority(self) -> Priority {
         self.declaration().priority
     }

@@ -3,7 +3,7 @@
 //! The comment of a kind is its condition on the reference page, which `make fix` writes. Its links
 //! start in `docs/reference`. Comments, titles and remedies are never stored, so they may be
 //! reworded. The other properties decide results of the state machine: after a release, a change
-//! needs a feature level.
+//! needs a feature level, and `released.txt` pins them.
 
 use super::{Declaration, Options, RaisedBy, Subject};
 use crate::site::Priority;

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { isAnnunciated } from '../../data/alarms';
   import { describeAlarm, priorityOf } from '../../format/alarm';
+  import { isAboutNode } from '../../format/system-alarm';
   import { NodeRole, type NodeStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import GuardedButton from '../parts/GuardedButton.svelte';
@@ -49,9 +50,6 @@
   }
   const alarmsOf = ({ name }: NodeStatus) =>
     page.alarms.all.filter((alarm) => isAnnunciated(alarm) && isAboutNode(alarm.alarm, name));
-  const isAboutNode = (alarm: string, name: string) =>
-    (alarm.startsWith('system/') && alarm.endsWith(`/${name}`)) ||
-    alarm.startsWith(`system/not-published/${name}.`);
   const ownedCount = ({ name }: NodeStatus) =>
     (cluster?.segments ?? []).filter(({ owner }) => owner === name).length;
 </script>

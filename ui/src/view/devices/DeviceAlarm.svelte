@@ -1,6 +1,6 @@
 <!-- One alarm of a device: its description, duration, guidance and acknowledgement. -->
 <script lang="ts">
-  import { describeAlarm, priorityOf } from '../../format/alarm';
+  import { describeAlarm, priorityOf, guidanceOf } from '../../format/alarm';
   import { formatAge } from '../../format/time';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -22,7 +22,7 @@
   <span class="description">
     <b>{describeAlarm(alarm.alarm, page.config.site).displayName}</b>
     <span class="quiet">{alarm.active ? `for ${age}` : `normal for ${age}`}</span><br />
-    {alarm.action}
+    {guidanceOf(alarm)}
   </span>
   <Acknowledge {page} {alarm} />
 </div>

@@ -109,7 +109,7 @@ describe('a held tag', () => {
       raisedUnixNs: ago(4),
     };
     expect(status({ alarms: listOf(alarm) })).toMatchObject({
-      title: 'Ramp stalled: magnet-1, for 4 min.',
+      title: 'A ramp has stopped after a takeover: magnet-1, for 4 min.',
       target: { path: 'magnet/magnet-1' },
     });
   });
@@ -221,7 +221,7 @@ describe('an alarm', () => {
     expect(
       status({ alarms: listOf({ ...WARM, alarm: 'system/node-lost/lab-a', action: '' }) }),
     ).toMatchObject({
-      title: 'Node lost: lab-a, for 4 min.',
+      title: 'The node does not respond: lab-a, for 4 min.',
       target: 'cluster',
     });
   });

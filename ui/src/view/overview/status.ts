@@ -9,7 +9,13 @@ import { formatMeasured } from '../../command/entry';
 import { quietTitleOf, unevaluatedOf, worstFirst } from '../../data/alarms';
 import { isControlled } from '../../data/controlled';
 import { numberOf } from '../../data/store';
-import { describeAlarm, priorityOf, type Priority, tagOfAlarm } from '../../format/alarm';
+import {
+  describeAlarm,
+  priorityOf,
+  type Priority,
+  tagOfAlarm,
+  guidanceOf,
+} from '../../format/alarm';
 import { describeLimit } from '../../format/limit';
 import { formatList } from '../../format/list';
 import { formatUnit } from '../../format/number';
@@ -158,12 +164,17 @@ function floodStatus(
   return {
     kind: 'alarm',
     title: `Flood: ${count} alarms in ${ageOf(first?.beganUnixNs, input.nowMs)}, ${floodLocation}.`,
-    advice: `Begin with the first: ${displayName}, ${source}. ${alarm?.action ?? ''}`.trim(),
+    advice:
+      `Begin with the first: ${displayName}, ${source}. ${alarm ? guidanceOf(alarm) : ''}`.trim(),
     context: alarm ? describeOwners(alarm, input.site, input.cluster, input.control) : '',
     alarm,
     priority: priorityOf(worstFirst(alarms)[0]?.priority ?? ''),
     target: alarm && alarmTargetOf(alarm, input.site),
   };
+}
+
+function causeAndAction(alarm: AlarmStatus): string {
+  return [alarm.text, guidanceOf(alarm)].filter(Boolean).join('. ');
 }
 
 function alarmStatus(alarm: AlarmStatus, input: StatusInput): Status {
@@ -184,7 +195,7 @@ function alarmStatus(alarm: AlarmStatus, input: StatusInput): Status {
   return {
     kind: 'alarm',
     title: `${subject}${tag ? ':' : ','} ${parts.join(', ')}.`,
-    advice: [alarm.action || alarm.text, alarm.active && timeLeft(alarm, input.nowMs)]
+    advice: [causeAndAction(alarm), alarm.active && timeLeft(alarm, input.nowMs)]
       .filter(Boolean)
       .join(' '),
     context: [

@@ -1,6 +1,6 @@
 <!-- Asks for a comment, and acknowledges the alarm as it was when the dialog opened. -->
 <script lang="ts">
-  import { describeAlarm } from '../../format/alarm';
+  import { describeAlarm, guidanceOf } from '../../format/alarm';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import ReasonFields from '../setpoint/ReasonFields.svelte';
@@ -40,7 +40,7 @@
 >
   <form {onsubmit} autocomplete="off">
     <h2 id="{id}-title">{displayName} <span class="quiet">{source}</span></h2>
-    {#if alarm.action}<p>{alarm.action}</p>{/if}
+    {#if guidanceOf(alarm)}<p>{guidanceOf(alarm)}</p>{/if}
     <label for="{id}-comment">Action taken{isRequired ? ' (required)' : ''}</label>
     <input id="{id}-comment" maxlength="500" bind:value={comment} />
     <ReasonFields {page} reason={undefined} onreason={() => {}} bind:this={fields} />

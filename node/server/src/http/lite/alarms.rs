@@ -1,9 +1,9 @@
 //! Renders the alarms that need attention, most urgent first, each with its recommended action.
 
 use super::page::{LiteParams, PageData};
-use super::text::{HtmlEscaped, format_time, humanize, site_zone};
+use super::text::{HtmlEscaped, format_time, site_zone};
 use super::value;
-use labkeeper_model::Timestamp;
+use labkeeper_model::{SystemAlarm, Timestamp, alarm_title};
 use labkeeper_proto::v1;
 
 /// Maximum alarms shown unless all are requested. At about 300 bytes each they take 15 kB, roughly
@@ -42,16 +42,14 @@ pub(super) fn tag_of(alarm: &v1::AlarmStatus) -> Option<&str> {
 
 /// Derives a title and a location from an alarm id: `cryo/cryostat-1/cold_head/too_warm` is "Cold
 /// head too warm" at "cryostat-1".
-fn title_and_location(path: &str) -> (String, &str) {
+fn title_and_location<'a>(path: &'a str, tag_title: &str) -> (String, &'a str) {
     let parts: Vec<&str> = path.split('/').collect();
-    match parts[..] {
-        [_, device, tag, alarm] => (humanize(&format!("{tag} {alarm}")), device),
-        ["system", kind, node] => (humanize(kind), node),
-        ["interlock", tag, name] => (humanize(&format!("interlock {name}")), tag),
-        [_, device, "comm-fault"] => ("Not responding".to_owned(), device),
-        [_, device, kind] => (humanize(kind), device),
-        _ => (path.to_owned(), ""),
-    }
+    let location = match parts[..] {
+        ["system", _, subject] | [_, subject, ..] => subject,
+        _ => "",
+    };
+
+    (alarm_title(path, tag_title), location)
 }
 
 /// Returns a priority's number, as used throughout the product, and its name.
@@ -92,16 +90,13 @@ pub(super) fn section(data: &PageData, params: &LiteParams) -> String {
 
 fn item(alarm: &v1::AlarmStatus, data: &PageData) -> String {
     let (number, priority_name) = priority(&alarm.priority);
-    let (title, location) = title_and_location(&alarm.alarm);
     let reading = tag_of(alarm).and_then(|tag| {
         data.alarm_readings
             .iter()
             .find(|reading| reading.tag == tag)
     });
-    let name = alarm.alarm.rsplit('/').next().unwrap_or_default();
-    let title = reading.and_then(value::title).map_or(title, |tag| {
-        format!("{tag} {}", humanize(name).to_lowercase())
-    });
+    let tag_title = reading.and_then(value::title).unwrap_or_default();
+    let (title, location) = title_and_location(&alarm.alarm, tag_title);
     let value = reading.map(|reading| {
         let value::FormattedReading {
             value,
@@ -114,16 +109,20 @@ fn item(alarm: &v1::AlarmStatus, data: &PageData) -> String {
             format!(" <i>{value} {unit} ({quality_note}).</i>")
         }
     });
-    let instruction = if alarm.action.is_empty() {
-        &alarm.text
-    } else {
-        &alarm.action
+
+    let action = match SystemAlarm::parse(&alarm.alarm) {
+        Some((kind, _)) if alarm.action.is_empty() => kind.remedy(),
+        _ => alarm.action.as_str(),
     };
-    let instruction = if instruction.is_empty() {
-        String::new()
-    } else {
-        format!("<br><b>{}</b>", HtmlEscaped(instruction))
-    };
+    let mut instruction = String::new();
+    for line in [alarm.text.as_str(), action] {
+        if !line.is_empty() {
+            // Backticks mark commands for a terminal.
+            let line = line.replace('`', "\"");
+            instruction.push_str(&format!("<br><b>{}</b>", HtmlEscaped(&line)));
+        }
+    }
+
     format!(
         "<p class=\"alarm p{number}\"><b class=\"mark\">{number}</b> {}: <b>{}</b> {}<br>{}.{}{instruction}</p>\n",
         HtmlEscaped(priority_name),
@@ -167,11 +166,15 @@ mod tests {
                 "Cold head too warm",
                 "cryostat-1",
             ),
-            ("system/node-lost/lab-a", "Node lost", "lab-a"),
+            (
+                "system/node-lost/lab-a",
+                "The node does not respond",
+                "lab-a",
+            ),
             ("cryo/chiller-1/comm-fault", "Not responding", "chiller-1"),
             ("odd", "odd", ""),
         ] {
-            assert_eq!(title_and_location(path), (title.to_owned(), location));
+            assert_eq!(title_and_location(path, ""), (title.to_owned(), location));
         }
     }
 

@@ -76,16 +76,6 @@ pub(super) fn format_age(age: Duration) -> String {
     }
 }
 
-/// Turns "cold_head too-warm" into "Cold head too warm".
-pub(super) fn humanize(name: &str) -> String {
-    let words = name.replace(['_', '-'], " ");
-    let mut chars = words.trim().chars();
-    chars
-        .next()
-        .map(|first| first.to_uppercase().chain(chars).collect())
-        .unwrap_or_default()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,7 +5,7 @@ use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
 use crate::output::value::time_for_display;
 use crate::output::{JsonLayout, Output, row};
-use labkeeper_model::ErrorCode;
+use labkeeper_model::{ErrorCode, SystemAlarm};
 use labkeeper_proto::v1;
 
 /// Arguments of `show`.
@@ -174,7 +174,10 @@ fn lines(alarm: &AlarmJson) -> Vec<String> {
         alarm.acknowledged_by.as_deref().unwrap_or_default(),
     );
     add("remark", &remark(alarm));
-    add("action", &alarm.action);
+    match SystemAlarm::parse(&alarm.alarm) {
+        Some((kind, _)) if alarm.action.is_empty() => add("action", kind.remedy()),
+        _ => add("action", &alarm.action),
+    }
     add("consequence", &alarm.consequence);
     add(
         "respond within",

@@ -1,0 +1,86 @@
+//! The title of an alarm, which says what is wrong. Titles are never stored.
+//!
+//! The web UI has the same rules in `ui/src/format/alarm.ts`, because it also shows alarms of which
+//! it knows only the id.
+
+use crate::SystemAlarm;
+
+/// Returns the title of the alarm `id`. `tag_title` is the configured title of its tag, or empty.
+#[must_use]
+pub fn alarm_title(id: &str, tag_title: &str) -> String {
+    if let Some((kind, _)) = SystemAlarm::parse(id) {
+        return kind.declaration().title.to_owned();
+    }
+
+    let parts: Vec<&str> = id.split('/').collect();
+    match parts[..] {
+        // Every program has these two alarms.
+        [_, _, "failed", "run"] => "The run has failed".to_owned(),
+        [_, _, "journal_full", "run"] => "The run's journal is full".to_owned(),
+        [_, _, tag, alarm] => title_of_tag_alarm(tag, tag_title, alarm),
+        ["system", "notify-test", _] => "This is a test".to_owned(),
+        ["system", kind, _] => humanize(kind),
+        ["interlock", _, event] => format!("Interlock {event}"),
+        [_, _, "comm-fault"] => "Not responding".to_owned(),
+        _ => id.to_owned(),
+    }
+}
+
+/// Joins the names of a tag and its alarm, unless one repeats the other.
+fn title_of_tag_alarm(tag: &str, tag_title: &str, alarm: &str) -> String {
+    let subject = if tag_title.is_empty() {
+        humanize(tag)
+    } else {
+        tag_title.to_owned()
+    };
+    let problem = match alarm {
+        "range" => "out of range".to_owned(),
+        _ => humanize(alarm).to_lowercase(),
+    };
+
+    // The spaces restrict the comparisons to whole words.
+    let subject_words = format!(" {} ", subject.to_lowercase());
+    let problem_words = format!(" {problem} ");
+    if subject_words.ends_with(&problem_words) {
+        return subject;
+    }
+    if problem_words.contains(&subject_words) {
+        return humanize(&problem);
+    }
+
+    format!("{subject} {problem}")
+}
+
+/// Turns `cold_head` into "Cold head".
+fn humanize(name: &str) -> String {
+    let words = name.replace(['_', '-'], " ");
+    let mut chars = words.trim().chars();
+
+    match chars.next() {
+        Some(first) => first.to_uppercase().chain(chars).collect(),
+        None => String::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn title_names_the_problem_once() {
+        for (id, title) in [
+            ("a/chiller/low_flow/low_flow", "Low flow"),
+            ("a/chiller/flow/low_flow", "Low flow"),
+            ("a/chiller/flow/low", "Flow low"),
+            ("a/chiller/flow/range", "Flow out of range"),
+            ("a/supply/high_voltage/high", "High voltage high"),
+            ("a/anneal/journal_full/run", "The run's journal is full"),
+            ("system/outage/holds", "Setpoints are held after an outage"),
+            ("system/newer-kind/a", "Newer kind"),
+        ] {
+            assert_eq!(alarm_title(id, ""), title);
+        }
+
+        assert_eq!(alarm_title("a/tank/ph/low", "pH"), "pH low");
+    }
+}
