@@ -2,7 +2,8 @@
 
 use crate::{Causes, Chatter, Overrides, Rules, State};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{Message, Timestamp, Value};
+use labkeeper_model::{Message, Name, Timestamp, Value};
+use std::collections::BTreeSet;
 
 /// Maximum number of comments that are stored with an alarm. This is enough for one shift. Older
 /// comments remain in the journal.
@@ -38,6 +39,9 @@ pub struct Alarm {
     pub text: Message,
     /// The causes of a system alarm, from feature level 5 on.
     pub causes: Causes,
+    /// The segments that the subject has had since the alarm last became active. It is empty if
+    /// the id names the segment. From feature level 5 on.
+    pub segments: BTreeSet<Name>,
     /// The latest comments, oldest first.
     pub comments: Vec<Comment>,
     /// Tracks how often the alarm is raised and cleared.

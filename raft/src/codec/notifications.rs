@@ -277,6 +277,6 @@ fn route_from_wire(record: v1::NoticeRouteRecord) -> Result<(Name, RouteStats), 
     ))
 }
 
-fn name(field: &str, text: &str) -> Result<Name, ConvertError> {
+pub(super) fn name(field: &str, text: &str) -> Result<Name, ConvertError> {
     Name::new(text).map_err(|error| ConvertError::new(field, error.to_string()))
 }

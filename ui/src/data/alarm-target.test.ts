@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import { expect, it } from 'vitest';
 import { AlarmStatusSchema } from '../gen/labkeeper/v1/alarm_pb.js';
 import { Access, SiteSchema } from '../gen/labkeeper/v1/site_pb.js';
-import { alarmTargetOf, tagToOperate } from './alarm-target';
+import { alarmTargetOf, responsePathsOf, tagToOperate } from './alarm-target';
 
 const writable = { access: Access.READ_WRITE, type: 'f32' };
 const SITE = create(SiteSchema, {
@@ -42,4 +42,13 @@ it('finds the device that the guidance names, and an operable tag on it', () => 
   );
   expect(tagToOperate(alarm(WARM), SITE), 'no writable tag').toBe('cryo/cryostat-1/cold_head');
   expect(tagToOperate(alarm('system/node-lost/lab-a'), SITE)).toBe('');
+});
+
+it('checks the permission to acknowledge a system alarm on its device or its segments', () => {
+  const pathsOf = (path: string, segments: string[]) =>
+    responsePathsOf({ ...alarm(path), segments });
+
+  expect(pathsOf('system/not-safe/oven', ['a'])).toEqual(['a/oven']);
+  expect(pathsOf('system/outage/site', ['a', 'b'])).toEqual(['a/', 'b/']);
+  expect(pathsOf('system/disk/lab-a', [])).toEqual(['system/disk/lab-a']);
 });

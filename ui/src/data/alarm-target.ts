@@ -5,6 +5,7 @@ import { controlOf } from '../command/control';
 import { hasSetpoint } from '../command/entry';
 import { tagOfAlarm } from '../format/alarm';
 import { formatList } from '../format/list';
+import { deviceOfSystemAlarm, systemAlarmOf } from '../format/system-alarm';
 import type { AlarmStatus } from '../gen/labkeeper/v1/alarm_pb.js';
 import type { GetClusterStatusResponse } from '../gen/labkeeper/v1/cluster_pb.js';
 import type { Control } from '../gen/labkeeper/v1/control_pb.js';
@@ -21,14 +22,23 @@ export function alarmTargetOf(alarm: AlarmStatus, site: Site | undefined): Alarm
   return alarm.alarm.startsWith('system/') ? 'cluster' : undefined;
 }
 
+/** Returns the paths on which acknowledging an alarm or commenting on it needs the permission. */
+export function responsePathsOf({ alarm, segments }: AlarmStatus): string[] {
+  if (!alarm.startsWith('system/') || segments.length === 0) return [alarm];
+
+  const device = deviceOfSystemAlarm(alarm) ?? '';
+  return segments.map((segment) => `${segment}/${device}`);
+}
+
 /** Returns whether this is the alarm about work that is paused after an outage. */
 export function isOutageAlarm({ alarm }: AlarmStatus): boolean {
-  return alarm === 'system/outage/site';
+  return systemAlarmOf(alarm)?.kind === 'Outage';
 }
 
 /** Returns the preset that an alarm about a failed restore names; undefined for any other alarm. */
 export function presetOfAlarm({ alarm }: AlarmStatus): string | undefined {
-  return /^system\/restore-failed\/(.+)/.exec(alarm)?.[1];
+  const system = systemAlarmOf(alarm);
+  return system?.subjectType === 'PRESET' ? system.subject : undefined;
 }
 
 /**
@@ -89,12 +99,13 @@ export function describeOwners(
 
 /** Returns the alarm's device, followed by the devices that its guidance names. */
 function devicesOf({ alarm, action }: AlarmStatus, site: Site | undefined): string[] {
-  const [, ownDevice = ''] = alarm
-    .replace(
-      /^system\/(ramp-\w+|(setpoint|samples)-lost|total-incomplete|not-(evaluated|safe|writable|subscribed)|lease-loss)/,
-      '',
-    )
-    .split('/');
+  // The words of a built-in remedy are not names of devices.
+  if (alarm.startsWith('system/')) {
+    const device = deviceOfSystemAlarm(alarm) ?? '';
+    return site?.devices[device] ? [device] : [];
+  }
+
+  const [, ownDevice = ''] = alarm.split('/');
   const words = action.split(/[^\w.-]+/).map((word) => word.replace(/\.+$/, ''));
   return [...new Set([ownDevice, ...words])].filter(
     (word) => site && Object.hasOwn(site.devices, word),

@@ -29,6 +29,11 @@ pub(super) fn status_of(machine: &Machine, id: &AlarmId, alarm: &Alarm) -> v1::A
     let state = alarm.state();
     v1::AlarmStatus {
         alarm: id.to_string(),
+        segments: machine
+            .alarm_segments(id, alarm)
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         state: state.as_str().to_owned(),
         letter: state.letter().to_owned(),
         priority: alarm.priority.as_str().to_owned(),

@@ -61,8 +61,8 @@ keys! {
         pub email: Vec<String> => "email": list(text()),
         /// The lowest priority that is sent.
         pub min_priority: Priority => "min_priority": keyword(&Priority::ALL),
-        /// The segments whose alarms are sent. If this is set, system alarms are not sent. Default:
-        /// all
+        /// The [segments](../../concepts/alarms.md#segments-of-an-alarm) whose alarms are sent. If
+        /// this is set, alarms about nodes and the whole site are not sent. Default: all
         pub segments: Vec<Name> => "segments": list(name()),
         /// The [hours](../../guides/notifications.md#set-hours-and-weekdays) in which the route is
         /// active, in UTC, such as `"Mon-Fri 18:00-08:00; Sat-Sun"`. Default: always

@@ -10,7 +10,10 @@ use crate::{
     RampOp,
 };
 use labkeeper_model::access::{AccessTarget, Permission, Role};
-use labkeeper_model::{AlarmId, ErrorCode, Name, Scope, TagPath, Timestamp, Value, msg};
+use labkeeper_model::system_alarm::Subject;
+use labkeeper_model::{
+    AlarmId, ErrorCode, Name, Scope, SystemAlarm, TagPath, Timestamp, Value, msg,
+};
 use std::time::Duration;
 
 /// The longest shelving time for which the `acknowledge` permission is enough: one shift.
@@ -218,6 +221,32 @@ impl Machine {
         tags.try_for_each(|tag| caller.require(permission, &device_target(tag.device())))
     }
 
+    /// Returns where an operation on a system alarm needs its permission. The team that gets an
+    /// alarm may acknowledge it. Hiding it needs the whole site, because its next occurrence can
+    /// concern another team.
+    fn system_alarm_targets(&self, id: &AlarmId, op: AlarmOp) -> Vec<AccessTarget> {
+        let is_response = matches!(op, AlarmOp::Acknowledge { .. } | AlarmOp::Comment);
+        let segments = self
+            .alarm(id)
+            .map(|alarm| self.alarm_segments(id, &alarm))
+            .unwrap_or_default();
+        if !is_response || segments.is_empty() {
+            return vec![AccessTarget::Site];
+        }
+
+        if let Some((kind, subject)) = SystemAlarm::parse(id.as_str())
+            && matches!(kind.subject(), Subject::Device | Subject::Program)
+            && self.site.devices.contains_key(subject)
+        {
+            return vec![device_target(subject)];
+        }
+
+        segments
+            .into_iter()
+            .map(|segment| AccessTarget::Scope(Scope::Segment(segment)))
+            .collect()
+    }
+
     fn authorize_alarm_op(
         &self,
         caller: &Identity<'_>,
@@ -249,7 +278,11 @@ impl Machine {
             Some(name) if self.interlock_alarm_priority(alarm).is_some() => {
                 self.require_on_interlock(caller, permission, name)?
             }
-            _ => caller.require(permission, &AccessTarget::Site)?,
+            _ => {
+                for target in self.system_alarm_targets(alarm, op) {
+                    caller.require(permission, &target)?;
+                }
+            }
         }
         let needs_two_people =
             op == AlarmOp::OutOfService && rules.is_some_and(|rules| rules.two_person);

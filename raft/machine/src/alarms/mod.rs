@@ -27,6 +27,7 @@ mod publish;
 mod quorum_loss;
 mod report;
 mod rules;
+mod segments;
 mod store;
 mod system;
 mod system_report;
@@ -52,7 +53,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::text::MESSAGE_LEN_MAX;
 use labkeeper_alarm::{Alarm, Event, JournalRow, Refusal, Transition};
 use labkeeper_model::message::Argument;
-use labkeeper_model::{AlarmId, Epoch, Message, Name, NodeId, SessionId, TagPath, Timestamp, msg};
+use labkeeper_model::{AlarmId, Epoch, Message, NodeId, SessionId, TagPath, Timestamp, msg};
 use std::sync::Arc;
 
 /// The alarm reports that nodes send.
@@ -185,6 +186,7 @@ impl Machine {
         }
         let was_active = stored.is_some_and(|stored| stored.condition.is_active());
         let (is_active, raised) = (alarm.condition.is_active(), alarm.raised);
+        self.record_segments(id, &mut alarm, was_active);
         for row in outcome.rows {
             self.update_repeats(id, &alarm, row.announced);
             self.write_journal_row(id, &alarm, row);
@@ -227,9 +229,7 @@ impl Machine {
                 transition: row.transition.as_str(),
                 state: row.state.to_string(),
                 priority: alarm.priority,
-                segment: Name::new(id.area())
-                    .ok()
-                    .filter(|area| self.has_segment(area.as_str())),
+                segments: self.alarm_segments(id, alarm),
                 text: if is_cleared {
                     self.notification_text(id, alarm, msg!(alarm_cleared), false)
                 } else {
@@ -281,9 +281,7 @@ impl Machine {
             transition: REPEAT_TRANSITION,
             state: alarm.state().to_string(),
             priority: alarm.priority,
-            segment: Name::new(id.area())
-                .ok()
-                .filter(|area| self.has_segment(area.as_str())),
+            segments: self.alarm_segments(id, alarm),
             text: self.notification_text(id, alarm, text, is_active),
         }
     }

@@ -4,7 +4,9 @@ use super::system;
 use crate::{FeatureLevel, Machine};
 use labkeeper_alarm::{Merging, Rules};
 use labkeeper_model::AlarmId;
-use labkeeper_model::site::{AlarmClass, AlarmSpec, DeviceSpec, InterlockStage, Priority, TagSpec};
+use labkeeper_model::site::{
+    AlarmClass, AlarmSpec, DeviceSpec, InterlockSpec, InterlockStage, Priority, TagSpec,
+};
 
 /// The configuration of a tag's alarm.
 #[derive(Clone, Copy, Debug)]
@@ -52,10 +54,14 @@ impl Machine {
     /// Returns the interlock's priority, if the id is that of an alarm about a configured
     /// interlock.
     pub(crate) fn interlock_alarm_priority(&self, id: &AlarmId) -> Option<Priority> {
+        self.interlock_of_alarm(id).map(|spec| spec.priority)
+    }
+
+    pub(super) fn interlock_of_alarm(&self, id: &AlarmId) -> Option<&InterlockSpec> {
         let rest = id.as_str().strip_prefix("interlock/")?;
         let (name, alarm_kind) = rest.split_once('/')?;
         matches!(alarm_kind, "tripped" | "defeated").then_some(())?;
-        self.site.interlocks.get(name).map(|spec| spec.priority)
+        self.site.interlocks.get(name)
     }
 
     /// Returns the rules of an alarm; `None` if there is no such alarm.

@@ -37,6 +37,7 @@ use crate::text::{ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, check_len, tru
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::Priority;
 use labkeeper_model::{AlarmId, ErrorCode, Message, Name, SystemAlarm, Timestamp, msg};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The nodes' reports on the delivery of notifications. A report about a notification that has
@@ -92,8 +93,8 @@ pub struct Notification {
     /// The alarm's state after the transition.
     pub state: String,
     pub priority: Priority,
-    /// The alarm's segment, if it has one.
-    pub segment: Option<Name>,
+    /// The segments that the alarm belongs to.
+    pub segments: BTreeSet<Name>,
     pub text: Message,
 }
 
@@ -213,9 +214,19 @@ impl Machine {
     }
 
     fn queue_notification(&mut self, route: &Name, notification: &Notification) {
+        // A message names one segment, which must be one that its route has asked for.
+        let mut notification = notification.clone();
+        if let Some(spec) = self.site.routes.get(route)
+            && !spec.segments.is_empty()
+        {
+            notification
+                .segments
+                .retain(|segment| spec.segments.contains(segment));
+        }
+
         self.notifications.push(
             route,
-            notification,
+            &notification,
             self.applied,
             self.time,
             self.feature_level,
@@ -309,7 +320,7 @@ impl Machine {
             transition: TEST_TRANSITION,
             state: String::new(),
             priority: Priority::Diagnostic,
-            segment: None,
+            segments: BTreeSet::new(),
             text,
         };
         self.notifications.push(

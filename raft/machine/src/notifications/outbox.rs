@@ -39,7 +39,7 @@ pub struct PendingNotification {
     /// The alarm's state after the transition.
     pub state: String,
     pub priority: Priority,
-    /// The alarm's segment, if it has one.
+    /// The first of the alarm's segments that the route accepts.
     pub segment: Option<Name>,
     pub text: Message,
     /// The log entry in which the alarm changed.
@@ -238,7 +238,7 @@ impl Outbox {
             transition: notification.transition.to_owned(),
             state: notification.state.clone(),
             priority: notification.priority,
-            segment: notification.segment.clone(),
+            segment: notification.segments.first().cloned(),
             text: notification.text.clone(),
             log_index,
             at: now,

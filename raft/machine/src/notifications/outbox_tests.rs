@@ -13,7 +13,7 @@ fn outbox(count: usize) -> Outbox {
             transition: "RAISED",
             state: String::new(),
             priority: Priority::High,
-            segment: None,
+            segments: BTreeSet::new(),
             text: Message::default(),
         };
         outbox.push(

@@ -10,9 +10,9 @@ pub(super) fn accepts(route: &RouteSpec, notification: &Notification, now: Times
     let priority_matches = notification.priority <= route.min_priority;
     let segment_matches = route.segments.is_empty()
         || notification
-            .segment
-            .as_ref()
-            .is_some_and(|segment| route.segments.contains(segment));
+            .segments
+            .iter()
+            .any(|segment| route.segments.contains(segment));
     priority_matches && segment_matches && is_in_hours(route, now)
 }
 
@@ -38,7 +38,7 @@ mod tests {
             transition: "RAISED",
             priority,
             state: String::new(),
-            segment: segment.map(name),
+            segments: segment.into_iter().map(name).collect(),
             text: "".into(),
         }
     }

@@ -85,15 +85,23 @@ impl Machine {
         outcome
     }
 
+    /// Returns the tags that are still held after their owner has checked them.
+    pub(crate) fn tags_held_after_outage(&self) -> impl Iterator<Item = &TagPath> {
+        self.holds
+            .iter()
+            .filter(|(tag, hold)| {
+                hold.reason == HoldReason::Outage && self.drifts.contains_key(*tag)
+            })
+            .map(|(tag, _)| tag)
+    }
+
     /// Keeps an alarm active while a tag that its owner has checked is still held.
     pub(super) fn update_outage_hold_alarm(&mut self, effects: &mut Vec<Effect>) {
         if effects
             .iter()
             .any(|effect| matches!(effect, Effect::TagChanged { .. } | Effect::SiteChanged))
         {
-            let is_active = self.holds.iter().any(|(tag, hold)| {
-                hold.reason == HoldReason::Outage && self.drifts.contains_key(tag)
-            });
+            let is_active = self.tags_held_after_outage().next().is_some();
             self.set_internal_alarm(
                 &SystemAlarm::OutageHolds.site_id(),
                 is_active,

@@ -215,7 +215,7 @@ impl Machine {
             .collect()
     }
 
-    pub(super) fn tags_used_by(&self, work: &Work) -> Vec<TagPath> {
+    pub(crate) fn tags_used_by(&self, work: &Work) -> Vec<TagPath> {
         self.tags_to_start(work)
             .into_iter()
             .chain(self.tags_to_check(work))

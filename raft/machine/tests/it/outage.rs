@@ -2,6 +2,7 @@
 //! ends the others.
 
 mod forced;
+mod team_routes;
 
 use labkeeper_alarm::AlarmReport;
 use labkeeper_machine::outage::{OutageCheck, Work};

@@ -1,13 +1,14 @@
 //! Encodes and decodes the snapshot records of alarms.
 
 use super::{alarm_id, to_u8};
+use crate::codec::notifications::name;
 use labkeeper_alarm::{
     Ack, Alarm, Causes, Chatter, Comment, Condition, Episode, OutOfService, Overrides, Quality,
     Shelf, State, Transition,
 };
 use labkeeper_machine::alarms::{Alarms, Flood, FloodArea, Floods, JournalEntry};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, Message, Timestamp};
+use labkeeper_model::{AlarmId, Message, Name, Timestamp};
 use labkeeper_proto::convert::{ConvertError, value_opt};
 use labkeeper_proto::v1;
 use std::sync::Arc;
@@ -148,6 +149,7 @@ fn alarm_to_wire(id: &AlarmId, alarm: &Alarm) -> v1::AlarmRecord {
         episode: alarm.chatter.episode.as_ref().map(episode_to_wire),
         cycles_total: alarm.chatter.total,
         fleeting_total: alarm.chatter.fleeting,
+        segments: alarm.segments.iter().map(Name::to_string).collect(),
         since_unix_ns: alarm.since.0,
         due_unix_ns: alarm.due.map(|due| due.0),
         heard_unix_ns: alarm.last_report_at.0,
@@ -201,6 +203,11 @@ fn alarm_from_wire(record: v1::AlarmRecord) -> Result<(AlarmId, Alarm), ConvertE
             total: record.cycles_total,
             fleeting: record.fleeting_total,
         },
+        segments: record
+            .segments
+            .iter()
+            .map(|segment| name("alarms.segments", segment))
+            .collect::<Result<_, _>>()?,
         since: Timestamp(record.since_unix_ns),
         due: record.due_unix_ns.map(Timestamp),
         last_report_at: Timestamp(record.heard_unix_ns),

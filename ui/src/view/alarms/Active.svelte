@@ -4,6 +4,7 @@
 -->
 <script lang="ts">
   import { tick } from 'svelte';
+  import { responsePathsOf } from '../../data/alarm-target';
   import { isAnnunciated, quietTitleOf } from '../../data/alarms';
   import type { AlarmJournalEntry, AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -60,7 +61,8 @@
    */
   const bulk = $derived.by(() => {
     const unacknowledged = shown.filter(
-      ({ alarm, acknowledged }) => !acknowledged && !page.access.denial('AcknowledgeAlarm', alarm),
+      (alarm) =>
+        !alarm.acknowledged && !page.access.denial('AcknowledgeAlarm', responsePathsOf(alarm)),
     );
     const tickedAlarms = unacknowledged.flatMap(({ alarm }) => ticked.get(alarm) ?? []);
     return tickedAlarms.length > 0

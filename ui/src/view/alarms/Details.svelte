@@ -3,11 +3,16 @@
   operations.
 -->
 <script lang="ts">
-  import { alarmTargetOf, isOutageAlarm, presetOfAlarm } from '../../data/alarm-target';
+  import {
+    alarmTargetOf,
+    isOutageAlarm,
+    presetOfAlarm,
+    responsePathsOf,
+  } from '../../data/alarm-target';
   import { numberOf } from '../../data/store';
   import { exceededLimit } from '../../format/limit';
   import { formatClock } from '../../format/time';
-  import { tagOfAlarm } from '../../format/alarm';
+  import { tagOfAlarm, guidanceOf } from '../../format/alarm';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { Alarm } from '../../gen/labkeeper/v1/site_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -39,7 +44,7 @@
   const tag = $derived(tagOfAlarm(alarm.alarm));
   const op = $derived(page.alarms.operations.get(alarm.alarm));
   const isBusy = $derived(op?.error === '');
-  const denial = $derived(page.access.denial('AcknowledgeAlarm', alarm.alarm));
+  const denial = $derived(page.access.denial('AcknowledgeAlarm', responsePathsOf(alarm)));
   const needsComment = $derived(page.config.needsComment(alarm.alarm));
   const target = $derived(alarmTargetOf(alarm, page.config.site));
   const owner = $derived(controllingNode(alarm.alarm, page.site.cluster));
@@ -63,8 +68,8 @@
 
 <div class="facts">
   <dl>
-    {#if alarm.action}<dt>Action</dt>
-      <dd><b>{alarm.action}</b></dd>{/if}
+    {#if guidanceOf(alarm)}<dt>Action</dt>
+      <dd><b>{guidanceOf(alarm)}</b></dd>{/if}
     {#if timeLeftText}<dt>Respond within</dt>
       <dd>{timeLeftText}</dd>{/if}
     {#if alarm.consequence}<dt>Consequence</dt>
@@ -132,7 +137,7 @@
       <GuardedButton
         {page}
         call="AcknowledgeAlarm"
-        on={alarm.alarm}
+        on={responsePathsOf(alarm)}
         primary
         disabled={isBusy || (needsComment && !comment.trim())}
         onclick={() => void acknowledge()}>Acknowledge</GuardedButton
@@ -146,7 +151,7 @@
     <GuardedButton
       {page}
       call="CommentAlarm"
-      on={alarm.alarm}
+      on={responsePathsOf(alarm)}
       disabled={isBusy || !comment.trim()}
       onclick={() => void addComment()}>Add comment</GuardedButton
     >

@@ -1,8 +1,8 @@
 // Counts alarms by area and priority, and filters them by the selected cell. This module does no
 // I/O.
 //
-// An area is a segment, "system" or "interlock". The selection is stored in the URL as words: "cryo
-// high".
+// An area is a segment. An alarm without one is in the area "system" or "interlock". The selection
+// is stored in the URL as words: "cryo high".
 
 import { PRIORITIES, type Priority, priorityOf, priorityName } from '../../format/alarm';
 import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
@@ -28,15 +28,19 @@ export function areaOf({ alarm }: Pick<AlarmStatus, 'alarm'>): string {
   return alarm.slice(0, alarm.indexOf('/'));
 }
 
+export function areasOf(alarm: AlarmStatus): string[] {
+  return alarm.segments.length > 0 ? alarm.segments : [areaOf(alarm)];
+}
+
 /**
  * Returns the matrix rows. Every segment has one, so that the layout is stable. Other areas have
  * one only while they have alarms.
  */
 export function matrixOf(alarms: readonly AlarmStatus[], segments: readonly string[]): MatrixRow[] {
-  const areas = new Set([...segments, ...alarms.map(areaOf).sort()]);
+  const areas = new Set([...segments, ...alarms.flatMap(areasOf).sort()]);
   return [...areas].map((area) => ({
     area,
-    cells: cellsOf(alarms.filter((alarm) => areaOf(alarm) === area)),
+    cells: cellsOf(alarms.filter((alarm) => areasOf(alarm).includes(area))),
   }));
 }
 
@@ -65,7 +69,7 @@ export function formatMatrixFilter({ area, priority }: MatrixFilter): string {
 
 export function isWithin(alarm: AlarmStatus, { area, priority }: MatrixFilter): boolean {
   return (
-    (area === '' || areaOf(alarm) === area) &&
+    (area === '' || areasOf(alarm).includes(area)) &&
     (priority === undefined || priorityOf(alarm.priority) === priority)
   );
 }

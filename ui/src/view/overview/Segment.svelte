@@ -7,6 +7,7 @@
   import { describeAlarm, priorityOf, tagOfAlarm } from '../../format/alarm';
   import type { SegmentStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
   import type { AppState } from '../../state/page.svelte';
+  import { areasOf } from '../alarms/matrix';
   import Link from '../parts/Link.svelte';
   import PriorityMark from '../parts/PriorityMark.svelte';
   import Trend from '../parts/Trend.svelte';
@@ -32,10 +33,10 @@
   /** An alarm of this segment that is not shown on a key tag, such as a communication fault. */
   const otherAlarm = $derived(
     page.alarms.all.find(
-      ({ alarm, ...rest }) =>
-        isAnnunciated({ alarm, ...rest }) &&
-        alarm.startsWith(`${segment.name}/`) &&
-        !tags.some(({ tag }) => tag === tagOfAlarm(alarm)),
+      (alarm) =>
+        isAnnunciated(alarm) &&
+        areasOf(alarm).includes(segment.name) &&
+        !tags.some(({ tag }) => tag === tagOfAlarm(alarm.alarm)),
     ),
   );
   const priority = $derived(otherAlarm && priorityOf(otherAlarm.priority));

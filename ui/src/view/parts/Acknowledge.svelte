@@ -3,6 +3,7 @@
   Afterwards, the user's name is shown.
 -->
 <script lang="ts">
+  import { responsePathsOf } from '../../data/alarm-target';
   import { formatClock } from '../../format/time';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -56,11 +57,11 @@
     <GuardedButton
       {page}
       call="AcknowledgeAlarm"
-      on={alarm.alarm}
+      on={responsePathsOf(alarm)}
       disabled={isPending}
       onclick={acknowledge}>Acknowledge</GuardedButton
     >
-    {#if comment === undefined && !page.access.denial('AcknowledgeAlarm', alarm.alarm)}
+    {#if comment === undefined && !page.access.denial('AcknowledgeAlarm', responsePathsOf(alarm))}
       <button title="With a comment" disabled={isPending} onclick={() => (commented = alarm)}
         ><Icon name="note" /><span class="sr-only">With a comment</span></button
       >
