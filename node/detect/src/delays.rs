@@ -23,6 +23,7 @@ pub(crate) struct Delays {
     output: ConditionLevel,
     /// When the running delay began.
     since: Option<Moment>,
+    updated_at: Moment,
 }
 
 impl Delays {
@@ -59,10 +60,23 @@ impl Delays {
     /// Sets the input, and passes it to the output if it has lasted long enough.
     pub(crate) fn update(&mut self, input: ConditionLevel, now: Moment) {
         self.input = Some(input);
+        self.updated_at = now;
 
         let since = *self.since.get_or_insert(now);
         if now.saturating_since(since) >= self.between(self.output, input) {
             self.restart_from(input);
+        }
+    }
+
+    /// Skips the time since the last update, in which the input was unknown. An off-delay begins
+    /// again. An on-delay only pauses, or else a sensor with a loose contact would never raise its
+    /// alarm.
+    pub(crate) fn skip_gap(&mut self, now: Moment) {
+        if self.output.is_active() {
+            self.since = None;
+        } else {
+            let gap = now.saturating_since(self.updated_at);
+            self.since = self.since.map(|since| since.saturating_add(gap));
         }
     }
 

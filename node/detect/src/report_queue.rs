@@ -262,7 +262,7 @@ impl ReportQueue {
     fn apply_delays(&mut self, input: ConditionLevel, now: Now) {
         let from = self.delays.output();
         if self.is_bad() {
-            self.delays.restart_from(from);
+            self.delays.skip_gap(now.moment);
         }
         self.delays.update(input, now.moment);
 

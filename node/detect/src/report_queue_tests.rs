@@ -354,3 +354,27 @@ fn summary_reports_the_peak_severity_including_an_ongoing_one() {
         .collect();
     assert_eq!(severities, [2, 2], "{:?}", queue.pending());
 }
+
+#[test]
+fn gaps_in_the_readings_pause_an_on_delay() {
+    let delays = Delays::new(Duration::from_secs(20), Duration::ZERO);
+    let mut queue = ReportQueue::with_delays(RecordedCondition::default(), delays);
+    queue.set_level(ACTIVE, None, at(0));
+
+    let mut passed_at = Vec::new();
+    for second in 0..60 {
+        let now = at(second * 1_000);
+        let is_good = second % 10 < 5;
+        queue.set_quality(if is_good { Ok(()) } else { Err("timeout") }, now);
+        queue.queue_changes(now);
+
+        for (_, report) in queue.pending() {
+            if *report == AlarmReport::DelayPassed {
+                passed_at.push(second);
+            }
+        }
+        queue.mark_delivered(Timestamp(i64::MAX));
+    }
+
+    assert_eq!(passed_at, [40]);
+}
