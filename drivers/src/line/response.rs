@@ -202,7 +202,7 @@ mod tests {
     use super::*;
     use crate::line::template::Template;
     use ValueType::{Bool, F64, I16, I64, Text, U16, U64};
-    use labkeeper_model::site::{Labels, LineSource, NoValueCodes};
+    use labkeeper_model::site::{Labels, LineSource, NoValueCodes, RangeBound};
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
 
@@ -222,6 +222,34 @@ mod tests {
         extract_field(tag, None, line)
             .and_then(|text| parse_value(tag, text.trim()))
             .map_err(|(reason, _)| reason)
+    }
+
+    #[test]
+    fn status_or_code_reports_a_bound() {
+        let gauge = TagSpec {
+            over_range: Some(Box::new(RangeBound {
+                codes: vec![9.9e37],
+                status: Some("2".into()),
+                ..RangeBound::default()
+            })),
+            under_range: Some(Box::new(RangeBound {
+                status: Some("1".into()),
+                value: Some(5e-10),
+                ..RangeBound::default()
+            })),
+            ..tag(F64, Some(2))
+        };
+        let status = StatusField {
+            field: 1,
+            ok: Regex::new("^0$").unwrap(),
+        };
+        let read =
+            |line| read_value(&gauge, None, Some(&status), line).map_err(|(reason, _)| reason);
+
+        assert_eq!(read("2,1.0E-02"), Err(BadReason::OverRange));
+        assert_eq!(read("0,+9.90000E+37"), Err(BadReason::OverRange));
+        assert_eq!(read("1,0"), Ok(Value::F64(5e-10)));
+        assert_eq!(read("3,0"), Err(BadReason::NoValue));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::*;
 use ValueType::{Bcd16, Bcd32, Bool, F32, I16, Text, U16, U32};
 use WordOrder::{Big, Little};
 use labkeeper_model::BadReason;
+use labkeeper_model::site::RangeBound;
 use labkeeper_model::site::Table;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -292,4 +293,23 @@ proptest! {
         prop_assert_eq!((mask.count_ones(), bits & !mask), (bit_field.count.into(), 0));
         prop_assert_eq!(read(&tag, &[before & !mask | bits]), Ok(value));
     }
+}
+
+#[test]
+fn bounds_take_precedence_over_invalid_codes() {
+    let gauge = TagSpec {
+        invalid: NoValueCodes::TypeDefault,
+        over_range: Some(Box::new(RangeBound {
+            codes: vec![32767.0],
+            ..RangeBound::default()
+        })),
+        under_range: Some(Box::new(RangeBound {
+            codes: vec![32768.0],
+            value: Some(-200.0),
+            ..RangeBound::default()
+        })),
+        ..tag(I16, HOLDING_10)
+    };
+    assert_eq!(read(&gauge, &[0x7FFF]), Err(BadReason::OverRange));
+    assert_eq!(read(&gauge, &[0x8000]), Ok(Value::I64(-200)));
 }

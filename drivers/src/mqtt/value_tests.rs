@@ -1,7 +1,7 @@
 //! Tests the decoding of MQTT payloads, including malformed ones and non-finite numbers.
 
 use super::*;
-use labkeeper_model::site::{Labels, NoValueCodes};
+use labkeeper_model::site::{Labels, NoValueCodes, RangeBound};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
@@ -296,4 +296,25 @@ fn non_finite_numbers_become_null_and_all_other_json_is_unchanged() {
             "seed {seed}: {payload}"
         );
     }
+}
+
+#[test]
+fn bound_is_no_reading_unless_it_has_a_value() {
+    let gauge = TagSpec {
+        over_range: Some(Box::new(RangeBound {
+            codes: vec![9999.0],
+            ..RangeBound::default()
+        })),
+        under_range: Some(Box::new(RangeBound {
+            codes: vec![-1.0],
+            value: Some(1e-9),
+            ..RangeBound::default()
+        })),
+        ..tag_of_type(ValueType::F64)
+    };
+    assert!(matches!(
+        read(&gauge, None, "9999"),
+        Reading::Bad(BadReason::OverRange, _)
+    ));
+    assert_eq!(read(&gauge, None, "-1"), Reading::Value(Value::F64(1e-9)));
 }

@@ -163,6 +163,34 @@ fn clear(value: f64) -> Vec<AlarmReport> {
 }
 
 #[test]
+fn over_range_raises_a_high_alarm_and_under_range_only_blinds_it() {
+    let mut fixture = Fixture::new(AlarmKind::Levels(Levels {
+        hi: Some(30.0),
+        ..Levels::default()
+    }));
+    let beyond = |ms, reason| Sample {
+        quality: Quality::Bad(reason),
+        ..bad(ms)
+    };
+
+    let raised = AlarmReport::Active {
+        severity: 1,
+        value: Some(Value::Text("over range".into())),
+    };
+    assert_eq!(
+        fixture.feed(&beyond(100, BadReason::OverRange), 100),
+        [raised]
+    );
+
+    assert_eq!(fixture.feed(&beyond(200, BadReason::UnderRange), 200), []);
+    fixture.wait(20_000);
+    assert_eq!(
+        fixture.detector.unevaluated_cause(),
+        Some("bad:under_range")
+    );
+}
+
+#[test]
 fn level_alarm_follows_its_limits() {
     let levels = Levels {
         hi: Some(30.0),

@@ -6,13 +6,11 @@
 use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::text::MESSAGE_LEN_MAX;
 use labkeeper_machine::{FeatureLevel, Machine};
+use labkeeper_model::legacy_text::names_disk_cause;
 use labkeeper_model::{AlarmId, SystemAlarm};
 use std::collections::BTreeMap;
 
 const SEPARATOR: &str = "; ";
-/// The length of the start of a text that identifies its cause. It ends before any path or error
-/// message.
-const CAUSE_CHARS: usize = 20;
 
 /// An alarm, whether it is active, and its text.
 type Report = (AlarmId, bool, String);
@@ -72,7 +70,7 @@ fn changes(findings: Vec<Report>, committed: impl Fn(&AlarmId) -> Option<String>
     for (alarm, texts) in causes {
         if let Some(shown) = committed(&alarm) {
             let has_new_cause = alarm.system_kind() == Some(SystemAlarm::Disk)
-                && !texts.iter().all(|text| names_cause(&shown, text));
+                && !texts.iter().all(|text| names_disk_cause(&shown, text));
             if !texts.is_empty() && !has_new_cause {
                 continue;
             }
@@ -83,15 +81,6 @@ fn changes(findings: Vec<Report>, committed: impl Fn(&AlarmId) -> Option<String>
         }
     }
     reports
-}
-
-fn names_cause(shown: &str, text: &str) -> bool {
-    let cause: String = text
-        .chars()
-        .skip_while(char::is_ascii_digit)
-        .take(CAUSE_CHARS)
-        .collect();
-    shown.contains(&cause)
 }
 
 /// Gives each text an equal share of the limit. A longer text would make the state machine reject

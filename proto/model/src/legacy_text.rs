@@ -3,8 +3,8 @@
 //! This is the only Rust module that may decide by the wording of one of Labkeeper's messages. Its
 //! wordings are those of released versions, and never change. A new fact gets a typed field.
 
-use crate::Message;
 use crate::message::{Entry, Id, Wording};
+use crate::{Message, TagPath};
 
 /// The start of the audit budget's warning. Below feature level 4, only this text tells it from the
 /// other causes of the disk alarm.
@@ -17,6 +17,27 @@ pub const FLAPPING: &str = "has an unstable connection: its network link keeps l
 #[must_use]
 pub fn warns_of_audit_budget(text: &str) -> bool {
     text.contains(AUDIT_BUDGET)
+}
+
+/// Returns whether the text of a disk alarm already includes the cause of a finding. Below feature
+/// level 5, an alarm stores no causes.
+#[must_use]
+pub fn names_disk_cause(shown: &str, finding: &str) -> bool {
+    /// The start of a finding identifies its cause. It ends before any path or error message.
+    const CAUSE_CHARS: usize = 20;
+
+    let cause: String = finding
+        .chars()
+        .skip_while(char::is_ascii_digit)
+        .take(CAUSE_CHARS)
+        .collect();
+    shown.contains(&cause)
+}
+
+/// Returns the tags in the text of a `setpoint-lost` alarm from feature level 4.
+pub fn lost_setpoints(text: &str) -> impl Iterator<Item = &str> {
+    text.split([' ', ',', ';'])
+        .filter(|word| TagPath::parse(word).is_ok())
 }
 
 /// Returns whether the stall that a released node reports is a flapping link.

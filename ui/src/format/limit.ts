@@ -27,7 +27,7 @@ export function exceededLimit(
     at === undefined ? [] : [{ side: i < 2 ? ('above' as const) : ('below' as const), at }],
   );
   const exceeded = levels.find(({ side, at }) => isExceeded[side](at));
-  if (exceeded || !isActive) return exceeded;
+  if (exceeded || !isActive || Number.isNaN(value)) return exceeded;
   return levels.sort((a, b) => Math.abs(a.at - value) - Math.abs(b.at - value))[0];
 }
 

@@ -4,5 +4,6 @@ mod deploy;
 mod devices;
 mod hours;
 mod liveness;
+mod range_bounds;
 mod safe_outputs;
 mod site_files;

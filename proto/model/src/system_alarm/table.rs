@@ -89,7 +89,7 @@ system_alarms! {
     }
 
     /// Alarms of the device [cannot be evaluated](../concepts/alarms.md#bad-quality). The text
-    /// names them, with the cause.
+    /// names them, with the cause. It takes the highest of their priorities.
     NotEvaluated {
         name: "not-evaluated",
         subject: Device,
@@ -419,6 +419,7 @@ system_alarms! {
     }
 
     /// No node has controlled the segment for five seconds. The text names the cause.
+    /// It is critical if a tag of the segment has a critical alarm.
     NotControlled {
         name: "not-controlled",
         subject: Segment,
@@ -470,6 +471,7 @@ system_alarms! {
     }
 
     /// For five seconds, no node has been able to own the segment. "Keeper" means owner.
+    /// It is critical if a tag of the segment has a critical alarm.
     NoOwner {
         name: "no-keeper",
         subject: Segment,

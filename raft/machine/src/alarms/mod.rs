@@ -53,7 +53,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::text::MESSAGE_LEN_MAX;
 use labkeeper_alarm::{Alarm, Event, JournalRow, Refusal, Transition};
 use labkeeper_model::message::Argument;
-use labkeeper_model::{AlarmId, Epoch, Message, NodeId, SessionId, TagPath, Timestamp, msg};
+use labkeeper_model::{AlarmId, Epoch, Message, NodeId, SessionId, TagPath, Timestamp, Value, msg};
 use std::sync::Arc;
 
 /// The alarm reports that nodes send.
@@ -298,10 +298,12 @@ impl Machine {
         let configured = self.configured_alarm(id);
         let tag = configured.as_ref().map(|configured| configured.tag);
         let unit = tag.map_or("", |tag| tag.unit.as_str());
-        let value = alarm
-            .value
-            .as_ref()
-            .map(|value| crate::text::with_unit(&crate::text::tag_value(tag, value), unit));
+        let has_bounds = tag.is_some_and(|tag| tag.range_bounds().next().is_some());
+        let value = alarm.value.as_ref().map(|value| match value {
+            // A number that is beyond its instrument's range is given in words, without a unit.
+            Value::Text(side) if has_bounds => side.clone(),
+            _ => crate::text::with_unit(&crate::text::tag_value(tag, value), unit),
+        });
         let action = configured
             .map(|configured| configured.spec.guidance.action.clone())
             .filter(|action| with_guidance && !action.is_empty());

@@ -12,6 +12,8 @@ use labkeeper_model::{
 };
 use std::time::Duration;
 
+mod causes;
+
 const NODE: NodeId = NodeId(1);
 
 fn name(text: &str) -> Name {

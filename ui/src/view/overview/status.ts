@@ -275,6 +275,11 @@ function valueAndLimit(alarm: AlarmStatus, { site, goodValueOf }: StatusInput): 
   if (!tag) return [];
   const value = goodValueOf(tag) ?? alarm.value;
   const [, device = '', name = '', alarmName = ''] = alarm.alarm.split('/');
+  const tagConfig = site?.devices[device]?.tags[name];
+  // A number that is beyond its instrument's range is given in words.
+  if (value?.kind.case === 'text' && (tagConfig?.overRange || tagConfig?.underRange))
+    return [value.kind.value];
+
   const shown = value
     ? `${formatMeasured(value, site?.devices[device]?.tags[name])} ${formatUnit(alarm.unit)}`.trim()
     : '';

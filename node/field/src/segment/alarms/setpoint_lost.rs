@@ -9,7 +9,9 @@ use labkeeper_detect::Debounce;
 use labkeeper_drivers::capabilities;
 use labkeeper_machine::alarms::{CAUSES_MAX, SystemReport};
 use labkeeper_model::site::{AlarmKind, DeviceSpec, TagSpec};
-use labkeeper_model::{Moment, Name, Quality, Revision, SystemAlarm, TagPath, UncertainReason};
+use labkeeper_model::{
+    Moment, Name, Quality, Revision, SystemAlarm, TagPath, UncertainReason, legacy_text,
+};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -154,9 +156,7 @@ impl RecordedTags {
         }
 
         // Feature level 4 stores only the text.
-        let words = recorded.text.split([' ', ',', ';']);
-        let paths: BTreeSet<String> = words
-            .filter(|word| TagPath::parse(word).is_ok())
+        let paths: BTreeSet<String> = legacy_text::lost_setpoints(&recorded.text)
             .map(str::to_owned)
             .collect();
         Self {
