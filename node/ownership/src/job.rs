@@ -51,6 +51,9 @@ const VERIFY_EVERY: (Duration, Duration) = (Duration::from_millis(20), Duration:
 /// The first pause between the verification reads of a confirmed write. A PLC shows a written value
 /// after one scan, which takes about this long. The shorter pauses cost at most six more reads.
 const VERIFY_PAUSE_MIN: Duration = Duration::from_millis(5);
+/// How much of a device's objection an error quotes. A stored error is cut after 500 bytes, and the
+/// readback at its end must fit.
+const OBJECTION_CHARS_MAX: usize = 300;
 
 /// The next step for the caller, which performs the I/O.
 #[derive(Clone, Debug, PartialEq)]
@@ -427,7 +430,7 @@ impl SetpointJob {
     fn verify_failed(&mut self, actual: &str, now: Timestamp) -> Next {
         let cause = self
             .objection()
-            .map(|objection| format!("{objection}: "))
+            .map(|objection| format!("{objection:.OBJECTION_CHARS_MAX$}: "))
             .unwrap_or_default();
         let message = msg!(readback_differs, cause, self.wanted, actual);
         self.report(

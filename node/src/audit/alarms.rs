@@ -67,7 +67,7 @@ pub(super) fn is_budget_announced(machine: &Machine, node: &Name) -> bool {
         return false;
     };
 
-    let has_own_id = machine.feature_level() >= FeatureLevel::Four;
+    let has_own_id = id.system_kind() == Some(SystemAlarm::AuditBudget);
     let is_about_budget = has_own_id || legacy_text::warns_of_audit_budget(&alarm.text);
     alarm.reported().active.is_some() && is_about_budget
 }

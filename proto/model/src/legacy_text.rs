@@ -10,6 +10,10 @@ use crate::{Message, TagPath};
 /// other causes of the disk alarm.
 pub const AUDIT_BUDGET: &str = "the audit archive uses";
 
+/// The cause in the header of a history chunk from read-only polling. The released formats of
+/// journals and files mark such a chunk only with this text.
+pub const READ_ONLY_CAUSE: &str = "from then on it was only read, as the site had no majority";
+
 /// The stall of a node whose own link flaps. Released nodes send and recognize only this text.
 pub const FLAPPING: &str = "has an unstable connection: its network link keeps losing packets";
 

@@ -26,6 +26,7 @@ _FIRST_READING_S = 10.0
 # How long a new step waits for the other threads to replay their steps. A full journal is replayed
 # in a few seconds.
 _CATCH_UP_S = 60.0
+DIVERGED = "the replay differs from the journal"
 # The attribute of an exception that names the step in which it was raised. The cleanup executes
 # further steps before the run ends.
 _STEP_ATTRIBUTE = "_labkeeper_step"
@@ -54,7 +55,7 @@ class JournaledRun(RunState):
             )
             self._has_diverged = True
             self._fail(
-                f"the replay differs from the journal: {found} instead of "
+                f"{DIVERGED}: {found} instead of "
                 f"{expected if isinstance(expected, str) else _label(expected)}{after}; {remedy}"
             )
         self._check_stop()

@@ -47,9 +47,7 @@ pub enum RecordBody {
     Loss(Loss),
 }
 
-/// The cause in the header of a chunk that was recorded during read-only polling. The text is
-/// stored in journals and files and compared when they are read, so it must not change.
-pub const READ_ONLY_CAUSE: &str = "from then on it was only read, as the site had no majority";
+pub use labkeeper_model::legacy_text::READ_ONLY_CAUSE;
 
 /// The metadata that is needed to interpret the samples of a chunk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
