@@ -4,8 +4,7 @@ use super::*;
 use ValueType::{Bcd16, Bcd32, Bool, F32, I16, Text, U16, U32};
 use WordOrder::{Big, Little};
 use labkeeper_model::BadReason;
-use labkeeper_model::site::RangeBound;
-use labkeeper_model::site::Table;
+use labkeeper_model::site::{RangeBound, Table};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 

@@ -133,6 +133,11 @@ impl ReportQueue {
     /// Returns why the condition cannot be evaluated. Until the first result, the recorded state
     /// applies.
     pub(crate) fn unevaluated_cause(&self) -> Option<&str> {
+        // The report of a suppression can wait for its budget.
+        if self.is_suppressed == Some(true) {
+            return None;
+        }
+
         match &self.quality {
             Some(quality) => quality.as_ref().err().map(String::as_str),
             None => self.reported.is_bad.then_some("it has no usable input yet"),

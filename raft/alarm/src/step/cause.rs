@@ -6,15 +6,14 @@ use labkeeper_model::Timestamp;
 
 impl Alarm {
     /// Returns whether operators must be told of this cause. One that returns at once is still
-    /// covered by its unacknowledged announcement, or by a chatter episode.
+    /// covered by its unacknowledged announcement.
     #[must_use]
     pub fn is_new_cause(&self, cause: &str, now: Timestamp) -> bool {
         if self.causes.present.contains(cause) {
             return false;
         }
 
-        let merges_repeats = self.ack == Ack::Unacked || self.chatter.episode.is_some();
-        !(merges_repeats && self.causes.has_just_ended(cause, now))
+        self.ack != Ack::Unacked || !self.causes.has_just_ended(cause, now)
     }
 }
 

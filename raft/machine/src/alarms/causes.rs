@@ -1,16 +1,17 @@
 //! Announces each new cause of a system alarm, from feature level 5 on.
 //!
 //! A new cause begins a new occurrence, also while the alarm is active or acknowledged. So does
-//! another priority. A new text alone announces nothing. The causes are replicated, so a takeover
+//! a higher priority. A new text alone announces nothing. The causes are replicated, so a takeover
 //! repeats none of them.
 
 use super::SystemReport;
+use crate::notifications::Notification;
 use crate::reply::Effect;
 use crate::text::{MESSAGE_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine};
-use labkeeper_alarm::{Alarm, CAUSES_MAX, Event};
+use labkeeper_alarm::{Alarm, CAUSES_MAX, Event, State, Transition};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, Message};
+use labkeeper_model::{AlarmId, Message, msg};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -107,9 +108,10 @@ impl Machine {
         let before = self.record_or_new(id, priority);
         let is_new = self.needs_announcement(&before, &causes, priority);
 
-        // A route that tracks states filters by priority, so the occurrence at the old one must end.
-        let is_escalation = is_new && priority < before.priority;
-        if priority != before.priority && !is_escalation {
+        if priority > before.priority && before.condition.is_active() {
+            self.resolve_above(id, &before, priority);
+        } else if priority < before.priority && !is_new {
+            // An unannounced cycle reopens the alarm for the routes that were told of its end.
             self.set_internal_alarm(id, false, before.priority, "", effects);
         }
         if !is_new {
@@ -123,6 +125,27 @@ impl Machine {
         record.priority = priority;
         record.text = self.stored(text, MESSAGE_LEN_MAX);
         self.store_causes(id, record, is_new, effects);
+    }
+
+    /// Ends an alarm for the routes that track states, and would miss its end at a lower priority.
+    fn resolve_above(&mut self, id: &AlarmId, alarm: &Alarm, lower: Priority) {
+        let notification = Notification {
+            alarm: id.clone(),
+            occurrence: alarm.occurrence,
+            transition: Transition::Cleared.as_str(),
+            state: State::Normal.to_string(),
+            priority: alarm.priority,
+            segments: self.alarm_segments(id, alarm),
+            text: self.notification_text(id, alarm, msg!(alarm_cleared), false),
+        };
+
+        let site = Arc::clone(&self.site);
+        let told = self.routes_for(&notification, alarm.raised);
+        for (route, spec) in &site.routes {
+            if spec.resolved && spec.min_priority < lower && told.contains(route) {
+                self.queue_notification(route, &notification);
+            }
+        }
     }
 
     fn needs_announcement(

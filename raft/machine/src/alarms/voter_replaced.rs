@@ -1,7 +1,7 @@
 //! Records that the leader replaces a dead voter, from feature level 4 on. The alarm stays active
 //! until it is acknowledged.
 
-use super::{AlarmCommand, system};
+use super::{AlarmCommand, SystemReport, system};
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::Effect;
 use crate::{LogCommand, Machine};
@@ -20,7 +20,11 @@ impl Machine {
         let session = self.session(leader).filter(|session| session.alive)?.id;
         let (old, new) = (self.node_name(old), self.node_name(new));
         let text = format!("{old} stayed unreachable or far behind, so its vote goes to {new}");
-        let reports = vec![(SystemAlarm::VoterReplaced.try_id(&old)?, true, text)];
+        let reports = vec![SystemReport::new(
+            SystemAlarm::VoterReplaced.try_id(&old)?,
+            true,
+            text,
+        )];
         Some(LogCommand::Alarm(AlarmCommand::ReportSystem {
             node: leader,
             session,

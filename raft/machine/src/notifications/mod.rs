@@ -213,7 +213,7 @@ impl Machine {
             .collect()
     }
 
-    fn queue_notification(&mut self, route: &Name, notification: &Notification) {
+    pub(crate) fn queue_notification(&mut self, route: &Name, notification: &Notification) {
         // A message names one segment, which must be one that its route has asked for.
         let mut notification = notification.clone();
         if let Some(spec) = self.site.routes.get(route)
@@ -341,7 +341,7 @@ impl Machine {
     }
 
     /// Returns the routes that send a notification at this time.
-    fn routes_for(&self, notification: &Notification, at: Timestamp) -> Vec<Name> {
+    pub(crate) fn routes_for(&self, notification: &Notification, at: Timestamp) -> Vec<Name> {
         let ignores_filters = self.is_unheard_route_failure(notification, at);
 
         let mut routes = Vec::new();

@@ -3,7 +3,7 @@
 use super::*;
 use Priority::{Critical, Low};
 use labkeeper_alarm::Transition;
-use labkeeper_model::site::{AlarmKind, AlarmSpec, Priority};
+use labkeeper_model::site::{AlarmKind, AlarmSpec, Priority, RouteSpec};
 
 fn id() -> AlarmId {
     SystemAlarm::NotEvaluated.id(&name("oven"))
@@ -69,17 +69,35 @@ fn chatter_of_one_cause_is_merged_and_does_not_hide_another() {
 }
 
 #[test]
-fn occurrence_ends_at_the_priority_at_which_it_was_announced() {
+fn end_of_the_urgent_cause_resolves_it_and_pages_nobody() {
     for remaining in ["", "a"] {
         let machine = &mut start(FeatureLevel::Five);
+        let pager = RouteSpec {
+            webhook: Some("http://pager.invalid/".into()),
+            resolved: true,
+            ..RouteSpec::default()
+        };
+        let site = SiteSpec {
+            routes: [(name("pager"), pager)].into(),
+            ..site(None)
+        };
+        operate(
+            machine,
+            Operation::ApplySite {
+                site,
+                expected_version: None,
+            },
+        );
+
         blind(machine, "ab", Critical);
+        acknowledge(machine);
         assert_eq!(blind(machine, remaining, Low), []);
 
-        let cleared = machine
-            .alarm_journal()
-            .rfind(|row| row.transition == Transition::Cleared)
-            .expect("an end");
-        assert_eq!(cleared.priority, Critical);
+        let sent: Vec<_> = machine
+            .pending_notifications()
+            .filter_map(|sent| Transition::parse(&sent.transition))
+            .collect();
+        assert_eq!(sent, [Transition::Raised, Transition::Cleared]);
     }
 }
 
