@@ -60,6 +60,7 @@ pub(crate) struct ReportQueue {
     value: Option<Value>,
     /// Whether the condition can be evaluated, and the reason if it cannot.
     quality: Option<Result<(), String>>,
+    quality_since: Moment,
     is_suppressed: Option<bool>,
     /// The state that the state machine will have once it has applied the queue. Its timestamp is
     /// that of the newest report.
@@ -125,6 +126,7 @@ impl ReportQueue {
             return;
         }
         self.quality = Some(quality.map_err(str::to_owned));
+        self.quality_since = now.moment;
         if let Some(episode) = &mut self.episode {
             episode.edge_at = now.moment;
         }
@@ -267,7 +269,7 @@ impl ReportQueue {
     fn apply_delays(&mut self, input: ConditionLevel, now: Now) {
         let from = self.delays.output();
         if self.is_bad() {
-            self.delays.skip_gap(now.moment);
+            self.delays.skip_gap(self.quality_since, now.moment);
         }
         self.delays.update(input, now.moment);
 

@@ -378,3 +378,19 @@ fn gaps_in_the_readings_pause_an_on_delay() {
 
     assert_eq!(passed_at, [40]);
 }
+
+#[test]
+fn long_gap_restarts_an_on_delay() {
+    let delays = Delays::new(Duration::from_secs(20), Duration::ZERO);
+    let mut queue = ReportQueue::with_delays(RecordedCondition::default(), delays);
+    queue.set_level(ACTIVE, None, at(0));
+
+    for second in 0..115 {
+        let now = at(second * 1_000);
+        let is_off = (15..100).contains(&second);
+        queue.set_quality(if is_off { Err("timeout") } else { Ok(()) }, now);
+        queue.queue_changes(now);
+    }
+
+    assert_eq!(queue.delays.output(), ConditionLevel::Clear);
+}
