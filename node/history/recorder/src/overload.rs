@@ -10,6 +10,7 @@ use labkeeper_model::Moment;
 use labkeeper_model::site::{DriverKind, SiteSpec, Source, TagSpec};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The most tags that get their own gap in one round, which takes about 10 kB. More tags share one
 /// gap of the whole segment.
@@ -17,6 +18,11 @@ const TAG_GAPS_MAX: usize = 100;
 /// How long an owner needs to announce a loss: a round of the writer, a check of the alarms, and a
 /// commit.
 const ALARM_DELAY_MS: i64 = 3_000;
+/// The last part of a recording in which a tag must have kept changing, so that a quick restart has
+/// probably lost a change. A restart within the lease takes a few seconds.
+const BEFORE_CRASH_MS: i64 = 10_000;
+/// The number of changes that show this. A single one is an event, such as a new setpoint.
+const CHANGES_MIN: usize = 2;
 
 /// The latest loss of each device that this node has recorded.
 #[derive(Debug, Default)]
@@ -66,13 +72,15 @@ impl LatestLosses {
 }
 
 impl Recorder {
-    /// Announces the pushed changes that a crash of this node may have lost. A restart within the
-    /// lease raises no other alarm. Does nothing if this process has recorded the segment before,
-    /// because only its session is new then.
+    /// Announces the loss of the pushed tags that kept changing until a crash of this node. A
+    /// restart within the lease raises no other alarm. Does nothing if this process has recorded
+    /// the segment before, because only its session is new then.
     pub fn report_restart(&self, segment: &str, site: &SiteSpec, now: Moment) {
         if self.recorded.lock().contains(segment) {
             return;
         }
+        let (since_ms, chunks) = self.end_of_recording(segment);
+
         for (name, device) in site
             .devices
             .iter()
@@ -84,15 +92,56 @@ impl Recorder {
                 }
                 source => matches!(source, Source::Mqtt(_) | Source::Method { is_pushed: true }),
             };
-            if let Some((tag, _)) = device
+            let changing = device
                 .tags
                 .iter()
-                .find(|(_, tag)| tag.record.is_some() && tag.access.is_readable() && is_pushed(tag))
-            {
-                self.losses.record_tag(&format!("{name}/{tag}"), now);
+                .filter(|(_, tag)| {
+                    tag.record.is_some() && tag.access.is_readable() && is_pushed(tag)
+                })
+                .map(|(tag, _)| format!("{name}/{tag}"))
+                .find(|tag| count_changes(&chunks, tag, since_ms) >= CHANGES_MIN);
+            if let Some(tag) = changing {
+                self.losses.record_tag(&tag, now);
             }
         }
     }
+
+    /// Returns the start of a segment's last [`BEFORE_CRASH_MS`], and the chunks of that period.
+    fn end_of_recording(&self, segment: &str) -> (i64, Vec<Arc<Chunk>>) {
+        let head = self.head.read();
+        let Some(chunks) = head.chunks(segment) else {
+            return (0, Vec::new());
+        };
+
+        let end_ms = chunks
+            .values()
+            .next_back()
+            .map_or(0, |last| last.span.to_ms);
+        let since_ms = end_ms.saturating_sub(BEFORE_CRASH_MS);
+        let recent = chunks.values().filter(|chunk| chunk.span.to_ms >= since_ms);
+        (since_ms, recent.cloned().collect())
+    }
+}
+
+/// Counts how often a tag's recorded value has changed from a time on.
+fn count_changes(chunks: &[Arc<Chunk>], tag: &str, since_ms: i64) -> usize {
+    let mut count = 0;
+    let mut previous = None;
+
+    for (_, mut rows) in chunks.iter().filter_map(|chunk| chunk.tag(tag)) {
+        for row in 0..rows.len() {
+            if rows.quality_byte[row].is_bad() {
+                continue;
+            }
+
+            let value = Some((rows.value[row].to_bits(), rows.text.remove(&row)));
+            if rows.time_ms[row] >= since_ms && previous.is_some() && previous != value {
+                count += 1;
+            }
+            previous = value;
+        }
+    }
+    count
 }
 
 /// Returns the records for the losses of one round, which are keyed by tag number.
@@ -293,10 +342,23 @@ mod tests {
     }
 
     #[test]
-    fn restart_is_announced_only_for_pushed_tags_and_a_new_process() {
-        for (is_pushed, is_new) in [(true, true), (false, true), (true, false)] {
-            let node = TestNode::start(&SimulatedDisk::default(), 0).unwrap();
-            let _recording = (!is_new).then(|| node.record(7, 0));
+    fn restart_is_announced_only_for_changing_pushed_tags_and_a_new_process() {
+        for (is_pushed, is_new, changing_s, expected) in [
+            (true, true, 20, true),
+            (false, true, 20, false),
+            (true, false, 20, false),
+            (true, true, 5, false),
+            (true, true, 0, false),
+        ] {
+            let disk = SimulatedDisk::default();
+            let mut crashed = TestNode::start(&disk, 0).unwrap();
+            let recording = crashed.record(7, 0);
+            record_seconds(&mut crashed, &recording, 0..changing_s);
+            offer(&recording, 20, -1.0);
+            crashed.round(21);
+
+            let node = TestNode::start(&disk, 22).unwrap();
+            let _recording = (!is_new).then(|| node.record(8, 22));
             let mut site = std::sync::Arc::unwrap_or_clone(crate::fixture::site());
             for tag in site
                 .devices
@@ -305,11 +367,8 @@ mod tests {
             {
                 tag.source = super::Source::Method { is_pushed };
             }
-            node.recorder.report_restart("cryo", &site, at(1).0);
-            assert_eq!(
-                node.recorder.losses.of_device("bank").is_some(),
-                is_pushed && is_new
-            );
+            node.recorder.report_restart("cryo", &site, at(22).0);
+            assert_eq!(node.recorder.losses.of_device("bank").is_some(), expected);
         }
     }
 }

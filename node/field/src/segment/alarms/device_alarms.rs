@@ -167,7 +167,7 @@ fn describe_lost_samples(segment: &Segment, device: &Name, now: Moment) -> Optio
     let (at, tag) = segment.context.recorder.losses.of_device(device.as_str())?;
     let text = || {
         format!(
-            "the history lacks changes of {}/{tag}; check the device's rate and its connection",
+            "the history lacks changes of {}/{tag}; they came too fast, or the connection or the owner was interrupted",
             segment.name
         )
     };
