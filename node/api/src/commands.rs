@@ -5,7 +5,7 @@ use crate::commit::{ProposalSlot, Proposals};
 use crate::error::ApiError;
 use crate::services::Services;
 use crate::timeouts::COMMIT_TIMEOUT;
-use crate::{arguments, ramp_writes, request, wire};
+use crate::{arguments, failures, ramp_writes, request, wire};
 use labkeeper_expression::Unit;
 use labkeeper_host::clock;
 use labkeeper_machine::log_command::LogCommand;
@@ -147,7 +147,8 @@ impl Commands {
         let (setpoint, origin) = request::setpoint(request, clock::now())?;
         let record =
             Self::commit(&slot, Operation::Setpoint(setpoint).into_command(origin)).await?;
-        Ok(self.to_wire(&*self.wait_for(record, wait, wait_until).await))
+        let record = self.wait_for(record, wait, wait_until).await;
+        Ok(self.respond_with(&record))
     }
 
     /// Rejects a value whose unit differs from its tag's unit. A retried command keeps its original
@@ -213,7 +214,8 @@ impl Commands {
             wait.min(WaitLevel::Written)
         };
         let record = Self::commit(&slot, Operation::Action(action).into_command(origin)).await?;
-        Ok(self.to_wire(&*self.wait_for(record, wait, wait_until).await))
+        let record = self.wait_for(record, wait, wait_until).await;
+        Ok(self.respond_with(&record))
     }
 
     /// Cancels a command that has not started, or asks a long action to stop.
@@ -278,7 +280,8 @@ impl Commands {
                 format!("no command {id} is known"),
             )
         })?;
-        Ok(self.to_wire(&*self.wait_for(record, wait, wait_until).await))
+        let record = self.wait_for(record, wait, wait_until).await;
+        Ok(self.respond_with(&record))
     }
 
     /// Waits until the command reaches the wait level or `until` passes. Returns the command's
@@ -305,6 +308,12 @@ impl Commands {
         };
         self.cluster.wait_for_command(id, until, is_done).await;
         latest
+    }
+
+    /// Converts a command for its caller, who thereby sees its failure.
+    pub(crate) fn respond_with(&self, record: &TagCommand) -> v1::Command {
+        failures::report_seen(&self.cluster, record);
+        self.to_wire(record)
     }
 
     pub(crate) fn to_wire(&self, record: &TagCommand) -> v1::Command {

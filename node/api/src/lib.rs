@@ -29,6 +29,7 @@ pub mod drain;
 pub mod driver_hosts;
 pub mod error;
 pub mod explore;
+pub mod failures;
 mod formula_preview;
 pub mod history;
 pub mod http_client;

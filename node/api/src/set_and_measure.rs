@@ -173,7 +173,7 @@ async fn execute(
         .wait_for(record, WaitLevel::Verified, until)
         .await;
     Ok((
-        services.commands.to_wire(&record),
+        services.commands.respond_with(&record),
         record.state() == CommandState::Verified,
     ))
 }

@@ -11,7 +11,7 @@
 use crate::commit::{commit_and_wait, with_request_id};
 use crate::error::ApiError;
 use crate::services::Services;
-use crate::{request, wire};
+use crate::{failures, request, wire};
 use futures::future::join_all;
 use labkeeper_field::{capabilities, may_start_late};
 use labkeeper_host::clock;
@@ -293,6 +293,7 @@ impl Stop {
                 .as_ref()
                 .filter(|_| !has_done || record.state() != CommandState::Unknown)
             {
+                failures::report_seen(&self.services.cluster, &record);
                 return Err(Failed(format!(
                     "{} ended as {}: {error}",
                     record.tag,

@@ -102,6 +102,19 @@ pub(crate) fn tag_value(tag: Option<&TagSpec>, raw: &Value) -> String {
         .map_or_else(|| value(raw), str::to_owned)
 }
 
+/// Lists the first names, and counts the others.
+pub(crate) fn short_list(names: &[&str]) -> Message {
+    /// Five typical paths leave half of an alarm's text for its advice.
+    const NAMED_MAX: usize = 5;
+
+    match names.split_at_checked(NAMED_MAX) {
+        Some((named, others)) if !others.is_empty() => {
+            msg!(names_and_more, named.join(", "), others.len())
+        }
+        _ => names.join(", ").into(),
+    }
+}
+
 /// Appends the unit to a formatted value, unless the unit is empty.
 pub(crate) fn with_unit(text: &str, unit: &str) -> String {
     if unit.is_empty() {

@@ -21,6 +21,7 @@ impl Machine {
             self.control_locks.next_timer(),
             self.interlocks.next_timer(),
             self.access.next_timer(),
+            self.operate.next_timer(),
             self.notifications.repeats.next_timer(),
         ];
         parts
@@ -33,6 +34,7 @@ impl Machine {
     pub(crate) fn fire_timers(&mut self, effects: &mut Vec<Effect>) -> Reply {
         self.fire_control_lock_timers(effects);
         self.fire_interlocks_timers(effects);
+        self.fire_failure_timers(effects);
         self.fire_access_timers(effects);
         self.fire_run_timers();
         // Alarm timers fire after those above, which can raise alarms.

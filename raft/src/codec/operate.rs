@@ -2,7 +2,7 @@
 //! snapshots.
 
 use super::command::value_required;
-use labkeeper_machine::commands::operate::{OperateCommand, OperateState};
+use labkeeper_machine::commands::operate::{OperateCommand, OperateState, UnseenFailure};
 use labkeeper_machine::{
     ActionRequest, ActionSender, Assignment, LogCommand, Operation, Ramp, RampOp, RampProgress,
     RampState, RequestOrigin, Selection, SelectionRequest,
@@ -170,6 +170,7 @@ pub(super) fn state_to_wire(state: &OperateState) -> v1::OperateStateRecord {
             .iter()
             .map(|(tag, selection)| selection_to_wire(tag, selection))
             .collect(),
+        unseen: state.unseen.iter().map(failure_to_wire).collect(),
     }
 }
 
@@ -187,6 +188,11 @@ pub(super) fn state_from_wire(
             .selections
             .into_iter()
             .map(selection_from_wire)
+            .collect::<Result<_, _>>()?,
+        unseen: record
+            .unseen
+            .iter()
+            .map(failure_from_wire)
             .collect::<Result<_, _>>()?,
     })
 }
@@ -300,4 +306,36 @@ fn selection_from_wire(record: v1::SelectionRecord) -> Result<(TagPath, Selectio
         countersigned_by: record.countersigned_by,
     };
     Ok((tag_path("selections.tag", &record.tag)?, selection))
+}
+
+fn failure_to_wire(failure: &UnseenFailure) -> v1::UnseenFailureRecord {
+    v1::UnseenFailureRecord {
+        command_id: failure.command.0.to_vec(),
+        due_unix_ns: failure.due.0,
+    }
+}
+
+fn failure_from_wire(record: &v1::UnseenFailureRecord) -> Result<UnseenFailure, ConvertError> {
+    Ok(UnseenFailure {
+        command: command_id("unseen.command_id", &record.command_id)?,
+        due: Timestamp(record.due_unix_ns),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labkeeper_model::CommandId;
+
+    #[test]
+    fn unseen_failures_round_trip() {
+        let mut state = OperateState::default();
+        state.unseen.push_back(UnseenFailure {
+            command: CommandId([7; 16]),
+            due: Timestamp(9),
+        });
+
+        let decoded = state_from_wire(Some(state_to_wire(&state))).expect("a state");
+        assert_eq!(decoded, state);
+    }
 }

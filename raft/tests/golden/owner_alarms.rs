@@ -3,7 +3,7 @@
 use crate::file;
 use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::{AlarmCommand, LogCommand};
-use labkeeper_model::{AlarmId, Epoch, NodeId, TagPath, Timestamp};
+use labkeeper_model::{AlarmId, CommandId, Epoch, NodeId, TagPath, Timestamp};
 use labkeeper_raft::codec::command;
 
 #[test]
@@ -28,9 +28,18 @@ fn reports_match_golden_bytes() {
         written: tags("a/oven/x"),
         unconfirmed: tags("a/oven/y"),
     };
+    let seen = AlarmCommand::ReportFailureSeen {
+        command: CommandId([7; 16]),
+    };
+    let failed_stop = AlarmCommand::ReportFailedStop {
+        tag: TagPath::parse("a/oven/x").expect("a path"),
+        cause: "moving".into(),
+    };
     for (name, report) in [
         ("command-owner-alarms.v7", of_owner),
         ("command-lease-loss.v7", lease_loss),
+        ("command-failure-seen.v8", seen),
+        ("command-failed-stop.v8", failed_stop),
     ] {
         let decode = |bytes: Vec<u8>| command::decode(&bytes).expect("a command");
         file::check(

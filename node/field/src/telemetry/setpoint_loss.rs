@@ -181,6 +181,10 @@ impl<'a> VerifiedSetpoint<'a> {
             "an interlock is moving it to the safe value"
         } else if capabilities(self.device).is_program {
             "the program changed it"
+        } else if matches!(outcome, Some(ReconcileOutcome::Adopted { .. }))
+            && self.spec.takeover == Takeover::Reassert
+        {
+            "a takeover could not write the setpoint again"
         } else if was_raised(&AlarmId::comm_fault(&self.device.segment, &device)) {
             "the device has had a communication fault since, so it may have restarted"
         } else if outcome

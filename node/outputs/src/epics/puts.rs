@@ -14,6 +14,7 @@ use super::hub::{Hub, STEP_INTERVAL};
 use super::view::{Outcome, describe};
 use labkeeper_api::auth::DelegatedCaller;
 use labkeeper_api::error::ApiError;
+use labkeeper_api::failures::report_unseen_stop;
 use labkeeper_api::request;
 use labkeeper_api::stop::Stop;
 use labkeeper_epics::name::{PvName, Role};
@@ -317,15 +318,18 @@ impl QueuedPut {
     }
 
     /// Completes a stop when the device is at rest. It also waits if the client has disconnected,
-    /// so that `:RESULT` shows a failure.
+    /// so that `:RESULT` and an alarm show a failure.
     async fn finish_stop(self, hub: Arc<Hub>, stop: Stop) {
-        match stop.confirm(Instant::now() + STOP_TIMEOUT).await {
-            Ok(response) if response.unconfirmed.is_empty() => self.complete(Ok(())),
-            Ok(response) => self.fail(
-                &hub,
-                &ApiError::new(ErrorCode::NotStopped, response.unconfirmed),
-            ),
-            Err(error) => self.fail(&hub, &error),
+        let error = match stop.confirm(Instant::now() + STOP_TIMEOUT).await {
+            Ok(response) if response.unconfirmed.is_empty() => return self.complete(Ok(())),
+            Ok(response) => ApiError::new(ErrorCode::NotStopped, response.unconfirmed),
+            Err(error) => error,
+        };
+
+        let is_seen = self.put.waits && !self.completions.is_closed();
+        self.fail(&hub, &error);
+        if !is_seen {
+            report_unseen_stop(&hub.services.cluster, self.name.tag.clone(), error.message).await;
         }
     }
 
@@ -375,6 +379,13 @@ impl QueuedPut {
                 .wait_for(|applied| *applied >= command.log_index),
         )
         .await;
+
+        // A query would count as seeing a failure, which such a put never returns.
+        if !self.put.waits
+            && let Some(outcome) = self.publish_state(hub, &id, level)
+        {
+            return outcome;
+        }
         loop {
             let request = v1::GetCommandRequest {
                 id: command.id.clone(),

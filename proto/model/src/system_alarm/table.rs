@@ -102,7 +102,7 @@ system_alarms! {
     }
 
     /// The device [has lost a verified setpoint](../concepts/commands.md#lost-setpoints). The text
-    /// names the tags.
+    /// names the tags. The priority is medium for a tag with a safe value or a ramp.
     SetpointLost {
         name: "setpoint-lost",
         subject: Device,
@@ -545,6 +545,32 @@ system_alarms! {
         level: 4,
         title: "Safe values were written after a lost lease",
         remedy: "Check the device and the node's network and disk. Then set the tags again.",
+        clears_on_ack: true,
+    }
+
+    /// A setpoint, an action or a stop has failed, and [its caller has not seen
+    /// that](../concepts/commands.md#unseen-failures).
+    CommandFailed {
+        name: "command-failed",
+        subject: Device,
+        raised_by: Machine,
+        priority: Medium,
+        level: 5,
+        title: "A command has failed",
+        remedy: "Check the state of the device, and send the command again if it is still needed.",
+        clears_on_ack: true,
+    }
+
+    /// A takeover has [set outputs to their safe
+    /// values](../concepts/commands.md#outputs-that-labkeeper-switches-off). The text names them.
+    SwitchedOff {
+        name: "switched-off",
+        subject: Device,
+        raised_by: Machine,
+        priority: Medium,
+        level: 5,
+        title: "Labkeeper has switched outputs off",
+        remedy: "Check the experiment, and set the outputs again.",
         clears_on_ack: true,
     }
 

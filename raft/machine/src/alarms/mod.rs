@@ -53,7 +53,9 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::text::MESSAGE_LEN_MAX;
 use labkeeper_alarm::{Alarm, Event, JournalRow, Refusal, Transition};
 use labkeeper_model::message::Argument;
-use labkeeper_model::{AlarmId, Epoch, Message, NodeId, SessionId, TagPath, Timestamp, Value, msg};
+use labkeeper_model::{
+    AlarmId, CommandId, Epoch, Message, NodeId, SessionId, TagPath, Timestamp, Value, msg,
+};
 use std::sync::Arc;
 
 /// The alarm reports that nodes send.
@@ -95,6 +97,10 @@ pub enum AlarmCommand {
         /// The tags whose writes were not acknowledged.
         unconfirmed: Vec<TagPath>,
     },
+    /// A node has returned the failure of a command to its caller. From feature level 5 on.
+    ReportFailureSeen { command: CommandId },
+    /// A node could not confirm a stop for which no client waited. From feature level 5 on.
+    ReportFailedStop { tag: TagPath, cause: String },
 }
 
 impl Machine {
@@ -141,6 +147,10 @@ impl Machine {
                 written,
                 unconfirmed,
             } => self.report_lease_loss(node, at, &written, &unconfirmed, effects),
+            AlarmCommand::ReportFailureSeen { command } => Ok(self.report_failure_seen(&command)),
+            AlarmCommand::ReportFailedStop { tag, cause } => {
+                Ok(self.report_failed_stop(&tag, &cause, effects))
+            }
         }
     }
 

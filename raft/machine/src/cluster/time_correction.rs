@@ -387,6 +387,9 @@ impl Machine {
                 step.adjust_timer(&mut defeat.until);
             }
         }
+        for failure in &mut self.operate.unseen {
+            step.adjust_timer(&mut failure.due);
+        }
         for ramp in self.operate.ramps.values_mut() {
             step.adjust_timers(ramp.start.iter_mut().map(|(_, time)| time));
             step.adjust_date(&mut ramp.since);

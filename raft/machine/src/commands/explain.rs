@@ -3,8 +3,8 @@
 //!
 //! This module only reads the state. It uses the same checks as a command.
 
-use crate::Machine;
-use crate::text;
+use crate::outage::{OutageState, Work};
+use crate::{Machine, RampState, text};
 use labkeeper_model::site::{DeviceSpec, TagSpec};
 use labkeeper_model::{ErrorCode, TagPath};
 
@@ -107,6 +107,7 @@ impl Machine {
         explanations.extend(self.explain_interlocks(tag));
         explanations.extend(self.explain_selection(tag, spec, actor));
         explanations.extend(self.explain_owner(tag));
+        explanations.extend(self.explain_paused_ramp(tag));
         explanations.extend(explain_limits(tag, spec));
         explanations.sort_by_key(|explanation| explanation.impact);
         explanations
@@ -120,6 +121,34 @@ impl Machine {
             message.push_str("; only its safe value can be set");
         }
         Some(Explanation::refuses("hold", ErrorCode::Held, message))
+    }
+
+    /// A paused ramp is no obstacle, because a new setpoint replaces it.
+    fn explain_paused_ramp(&self, tag: &TagPath) -> Option<Explanation> {
+        let (_, ramp) = self.active_ramp(tag)?;
+        let (_, spec) = self.site.tag(tag)?;
+        let target = text::with_unit(&text::value(&ramp.target), &spec.unit);
+
+        let own = Work::Ramp(tag.clone());
+        let work = self.suspended_parent(&own).unwrap_or(&own);
+        let state = match self.suspension(work).map(|outage| &outage.state) {
+            Some(OutageState::Paused(cause)) => {
+                format!("is paused: {cause}; `labkeeper outage resume {work}` continues it")
+            }
+            Some(_) => "waits for a check of the devices after an outage".to_owned(),
+            None if ramp.state == RampState::Paused => {
+                format!(
+                    "was paused by {}; `labkeeper ramp resume {tag}` continues it",
+                    ramp.by
+                )
+            }
+            None => return None,
+        };
+
+        Some(Explanation::informs(
+            "tag",
+            format!("the ramp to {target} {state}"),
+        ))
     }
 
     fn explain_control(

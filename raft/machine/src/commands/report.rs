@@ -106,6 +106,7 @@ impl Machine {
         ) = (report.state, &error)
         {
             self.raise_ramp_failed(&report.id, cause, effects);
+            self.await_caller(&report.id, effects);
         }
         let probe_before = report.probe_before.clone().filter(is_storable);
         let intent = (report.state == CommandState::Dispatched).then_some(DispatchIntent {
@@ -166,6 +167,7 @@ impl Machine {
             )
         };
         let message = msg!(deadline_passed, record.tag, circumstance);
+        self.await_caller(id, effects);
         self.end_command(id, state, (code, message), effects);
     }
 }

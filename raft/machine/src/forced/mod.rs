@@ -8,6 +8,7 @@
 //!
 //! The owner moves the output. The commands of a trip are ended in `interlocks`.
 
+mod announce;
 mod runs;
 
 use crate::reply::Effect;
@@ -63,6 +64,7 @@ impl Machine {
 
         if !is_outdated && !was_set_since {
             self.force_output(tag, &msg!(by_lease_loss), at, effects);
+            self.forget_failed_setpoint(tag);
         }
     }
 
@@ -92,6 +94,7 @@ impl Machine {
         if state != CommandState::VerifyFailed {
             self.announce_ramp_failure(&record, &message, effects);
         }
+        self.await_caller(&record.id, effects);
         self.end_command(&record.id, state, (code, message), effects);
     }
 

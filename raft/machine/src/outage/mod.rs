@@ -15,6 +15,7 @@
 //! reads the devices and reports the result.
 
 mod actor;
+mod alarm;
 mod fault;
 mod reassert;
 mod resolve;
@@ -463,15 +464,14 @@ impl Machine {
             detail,
             reason: "",
         });
-        // An earlier acknowledgement does not cover this work, so the alarm gets a new occurrence
-        // at the end of the entry.
-        if self
-            .alarms
-            .records()
-            .get(&SystemAlarm::Outage.site_id())
-            .is_some_and(|alarm| matches!(alarm.ack, Ack::Acked { .. }))
-        {
-            self.set_outage_alarm(false, effects);
+
+        // An earlier acknowledgement does not cover this work. Below feature level 5, an alarm has
+        // no causes, so it is cleared here and raised again at the end of the entry.
+        let id = SystemAlarm::Outage.site_id();
+        let alarm = self.alarms.records().get(&id);
+        let is_acknowledged = alarm.is_some_and(|alarm| matches!(alarm.ack, Ack::Acked { .. }));
+        if is_acknowledged && self.feature_level < FeatureLevel::Five {
+            self.set_internal_alarm(&id, false, SystemAlarm::Outage.priority(), "", effects);
         }
     }
 
@@ -501,12 +501,7 @@ impl Machine {
             }
             self.outages.work.remove(&work);
         }
-        let is_paused = self
-            .outages
-            .work
-            .values()
-            .any(|outage| matches!(outage.state, OutageState::Paused(_)));
-        self.set_outage_alarm(is_paused, effects);
+        self.update_paused_work_alarm(effects);
     }
 
     fn is_obsolete(&self, work: &Work, outage: &Outage) -> bool {
@@ -526,16 +521,5 @@ impl Machine {
                 .identify_work(work)
                 .is_none_or(|(id, _)| id != outage.id)
             || self.has_received_stop(work, outage.index)
-    }
-
-    fn set_outage_alarm(&mut self, is_active: bool, effects: &mut Vec<Effect>) {
-        let alarm = SystemAlarm::Outage.site_id();
-        self.set_internal_alarm(
-            &alarm,
-            is_active,
-            SystemAlarm::Outage.priority(),
-            msg!(work_paused),
-            effects,
-        );
     }
 }

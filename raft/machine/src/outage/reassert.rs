@@ -1,11 +1,10 @@
 //! Keeps `takeover = "reassert"` from switching outputs on after a long outage. Such a tag gets a
 //! write hold instead. The hold ends by itself if the device still has the setpoint.
 
-use crate::reply::Effect;
 use crate::runs::is_program;
 use crate::{FeatureLevel, Hold, HoldReason, Machine, ReconcileOutcome};
 use labkeeper_model::site::Takeover;
-use labkeeper_model::{CommandState, Epoch, Name, SystemAlarm, TagPath, Timestamp, msg};
+use labkeeper_model::{CommandState, Epoch, Name, TagPath, Timestamp};
 use std::time::Duration;
 
 /// An owner reads a device and reports the end of its fault in either order. Both happen within the
@@ -93,22 +92,5 @@ impl Machine {
                 hold.reason == HoldReason::Outage && self.drifts.contains_key(*tag)
             })
             .map(|(tag, _)| tag)
-    }
-
-    /// Keeps an alarm active while a tag that its owner has checked is still held.
-    pub(super) fn update_outage_hold_alarm(&mut self, effects: &mut Vec<Effect>) {
-        if effects
-            .iter()
-            .any(|effect| matches!(effect, Effect::TagChanged { .. } | Effect::SiteChanged))
-        {
-            let is_active = self.tags_held_after_outage().next().is_some();
-            self.set_internal_alarm(
-                &SystemAlarm::OutageHolds.site_id(),
-                is_active,
-                SystemAlarm::OutageHolds.priority(),
-                msg!(setpoints_held_after_outage),
-                effects,
-            );
-        }
     }
 }

@@ -252,17 +252,22 @@ impl Machine {
         self.dependent_sender(record)
     }
 
-    /// Returns the restore or program that has sent a command, except for safe values and cleanups.
-    pub(super) fn dependent_sender(&self, record: &TagCommand) -> Option<Work> {
+    /// Returns the restore or program that has sent a command.
+    pub(crate) fn sender_of(&self, record: &TagCommand) -> Option<Work> {
         let programs = self.outages.programs.keys().cloned().map(Work::Program);
         let restores = self
             .restores
             .iter()
             .filter(|restore| restore.is_active())
             .map(|restore| Work::Restore(restore.request.id));
-        let sender = programs
+        programs
             .chain(restores)
-            .find(|work| self.has_sent(work, record))?;
+            .find(|work| self.has_sent(work, record))
+    }
+
+    /// Returns the restore or program that has sent a command, except for safe values and cleanups.
+    pub(super) fn dependent_sender(&self, record: &TagCommand) -> Option<Work> {
+        let sender = self.sender_of(record)?;
         let is_exempt = self.sets_safe_value(record)
             || matches!(&sender, Work::Program(device) if self.is_cleanup(device, record));
         (!is_exempt).then_some(sender)

@@ -41,11 +41,18 @@ impl Machine {
             }
         }
         self.audit_reconciled(segment, &accepted);
+
+        let mut switched_off = Vec::new();
         for (tag, outcome) in accepted {
             self.detect_lease_loss(&tag, &outcome, epoch, effects);
+            if self.is_silent_switch_off(&tag, &outcome) {
+                switched_off.push(tag.clone());
+            }
             let outcome = self.review_outage_hold(&tag, outcome, epoch);
             self.store_outcome(tag, outcome, epoch, effects);
         }
+        self.announce_switch_off(&switched_off, effects);
+
         Ok(Reply::Reported { refused })
     }
 
@@ -90,15 +97,11 @@ impl Machine {
     /// report arrives. If that report replaced the drift, the next takeover might write the earlier
     /// setpoint.
     fn keeps_safe_drift(&self, tag: &TagPath, outcome: &ReconcileOutcome) -> bool {
-        let was_driven_safe = self
-            .drifts
-            .get(tag)
-            .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
         let has_safe_policy = self
             .site
             .tag(tag)
             .is_some_and(|(_, spec)| spec.takeover == Takeover::Safe);
-        was_driven_safe
+        self.was_driven_safe(tag)
             && !has_safe_policy
             && !matches!(outcome, ReconcileOutcome::DrivenSafe { .. })
     }

@@ -132,6 +132,7 @@ impl Machine {
         for record in self.outdated_commands(succession) {
             let cause = msg!(edit_changed_tag, record.tag);
             self.raise_ramp_failed(&record.id, &cause, effects);
+            self.await_caller(&record.id, effects);
 
             let may_have_run =
                 record.kind == CommandKind::Action && record.state() != CommandState::Committed;

@@ -3,6 +3,7 @@
 
 mod forced;
 mod team_routes;
+mod unseen;
 
 use labkeeper_alarm::AlarmReport;
 use labkeeper_machine::outage::{OutageCheck, Work};

@@ -8,7 +8,7 @@ use labkeeper_alarm::AlarmReport;
 use labkeeper_machine::alarms::{AlarmCommand, ConditionReport, SystemReport};
 use labkeeper_machine::{AlarmOp, LogCommand, Operation, RequestOrigin};
 use labkeeper_model::{AlarmId, Epoch, NodeId, SessionId, Timestamp};
-use labkeeper_proto::convert::{ConvertError, required, tag_path, value_opt};
+use labkeeper_proto::convert::{ConvertError, command_id, required, tag_path, value_opt};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::alarm_command_record::Kind;
 use labkeeper_proto::v1::condition_word_record::Word as Wire;
@@ -57,6 +57,13 @@ pub(super) fn command_to_wire(command: &AlarmCommand) -> v1::AlarmCommandRecord 
             written: written.iter().map(ToString::to_string).collect(),
             unconfirmed: unconfirmed.iter().map(ToString::to_string).collect(),
         }),
+        AlarmCommand::ReportFailureSeen { command } => Kind::FailureSeen(command.0.to_vec()),
+        AlarmCommand::ReportFailedStop { tag, cause } => {
+            Kind::ReportFailedStop(v1::ReportFailedStop {
+                tag: tag.to_string(),
+                cause: cause.clone(),
+            })
+        }
     };
     v1::AlarmCommandRecord { kind: Some(kind) }
 }
@@ -173,6 +180,13 @@ pub(super) fn command_from_wire(
             segment: report.segment,
             epoch: Epoch(report.epoch),
             reports: system_reports_from_wire("report_owner.reports.alarm", report.reports)?,
+        }),
+        Kind::FailureSeen(id) => LogCommand::Alarm(AlarmCommand::ReportFailureSeen {
+            command: command_id("failure_seen", &id)?,
+        }),
+        Kind::ReportFailedStop(report) => LogCommand::Alarm(AlarmCommand::ReportFailedStop {
+            tag: tag_path("report_failed_stop.tag", &report.tag)?,
+            cause: report.cause,
         }),
         Kind::ReportLeaseLoss(report) => LogCommand::Alarm(AlarmCommand::ReportLeaseLoss {
             node: NodeId(report.node_id),

@@ -8,7 +8,7 @@ use crate::telemetry::setpoint_loss::VerifiedSetpoint;
 use labkeeper_detect::Debounce;
 use labkeeper_drivers::capabilities;
 use labkeeper_machine::alarms::{CAUSES_MAX, SystemReport};
-use labkeeper_model::site::{AlarmKind, DeviceSpec, TagSpec};
+use labkeeper_model::site::{AlarmKind, DeviceSpec, Priority, TagSpec};
 use labkeeper_model::{
     Moment, Name, Quality, Revision, SystemAlarm, TagPath, UncertainReason, legacy_text,
 };
@@ -39,6 +39,8 @@ struct TagCheck {
     debounce: Debounce,
     is_lost: Option<bool>,
     lost_since: Option<Moment>,
+    /// The priority of the loss. An attempt to set the tag again does not change it.
+    priority: Option<Priority>,
     cause: Option<String>,
 }
 
@@ -74,6 +76,7 @@ impl SetpointCheck {
                 {
                     let check = check.unwrap_or_else(|| TagCheck {
                         is_lost: Some(true),
+                        priority: recorded.as_ref().and_then(|report| report.priority),
                         ..TagCheck::default()
                     });
                     self.tags.insert(path, check);
@@ -104,6 +107,9 @@ impl SetpointCheck {
             if is_lost.is_none() && check.is_inherited && recorded_tags.may_contain(&path) {
                 undecided.push(path.to_string());
             }
+            if is_lost == Some(true) {
+                check.priority = Some(readings.machine.lost_setpoint_priority(&path));
+            }
             check.lost_since = (is_lost == Some(true)).then_some(check.lost_since.unwrap_or(now));
             self.tags.insert(path, check);
         }
@@ -129,12 +135,21 @@ impl SetpointCheck {
             summary(&descriptions)
         );
 
+        let priority = lost
+            .iter()
+            .filter_map(|(_, check)| check.priority)
+            .chain(inherited.and_then(|report| report.priority))
+            .min()
+            .unwrap_or(Priority::Low);
+
         // A new owner judges the tags one by one, and must not announce them again.
         let causes = lost
             .iter()
             .map(|(path, _)| path.to_string())
             .chain(undecided);
-        SystemReport::new(alarm, true, text).with_causes(causes)
+        SystemReport::new(alarm, true, text)
+            .with_causes(causes)
+            .with_priority(priority)
     }
 }
 

@@ -220,6 +220,9 @@ messages! {
     command_cancelled(id) "cancelled {id}";
     ramp_to(tag, target) "{tag} to {target}";
     ramp_held(ramps) "The ramp of {ramps} is held after a takeover. Check the device, then continue the ramp or stay at the current value.";
+    setpoint_failed_unseen(tag, target, actor, cause) "{tag} has not reached {target}, which {actor} had set: {cause}";
+    command_failed_unseen(tag, actor, cause) "The command to {tag} from {actor} has failed: {cause}";
+    stop_failed_unseen(cause) "A stop is not confirmed: {cause}";
     ramp_failed(tag, target, cause) "The ramp of {tag} to {target} has failed: {cause}";
     ramp_is_stopping(tag, by) "the ramp of {tag} is being stopped by {by}";
     ramp_operation(operation, target) "{operation} the ramp to {target}";
@@ -303,6 +306,7 @@ messages! {
     interlock_latched() "its condition is true again; it needs a reset";
     safe_value_forced(value, interlock) "set to its safe value {value} by {interlock}";
     safe_action_sent(interlock) "run as the safe action by {interlock}";
+    outputs_switched_off(tags) "A takeover or a restart of the device has sent {tags} to the safe value";
     output_forced(tag, cause) "{tag} was forced to its safe state {cause}";
     by_interlock(interlock) "by the interlock {interlock}";
     by_takeover() "by its takeover policy";
@@ -361,6 +365,8 @@ messages! {
     // outage
     work_paused() "Work is paused after an outage, or because an output has lost its value. Resume or end it on the Overview page, or with `labkeeper outage`.";
     outage_too_long(time) "control did not return within {time}";
+    named_work_paused(work) "Paused after an outage, or because an output has lost its value: {work}. Resume or end this work on the Overview page, or with `labkeeper outage`.";
+    named_setpoints_held(tags) "Setpoints were not written again after an outage: {tags}. Find the held tags with `labkeeper cluster status`.";
     paused_because(cause) "paused: {cause}";
     setpoints_held_after_outage() "Setpoints were not written again after an outage. Find the held tags with `labkeeper cluster status`.";
     work_not_waiting(work) "{work} is not waiting after an outage; `labkeeper outage` lists the waiting work";
@@ -529,6 +535,7 @@ messages! {
     cause_stalled() "the owner is stalled";
 
     // text
+    names_and_more(names, more) "{names} and {more} more";
     text_too_long(label, count, max) "{label} has {count} bytes, more than {max}";
 
     // uploads

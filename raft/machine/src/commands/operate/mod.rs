@@ -12,20 +12,22 @@
 mod action;
 mod actor;
 mod cancel;
+mod failure;
 mod ramp;
 mod select;
 mod stop;
 
 pub use action::{ACTION_JSON_BYTES_MAX, ACTIONS_MAX, ActionRequest};
 pub use actor::{ActionSender, Assignment};
+pub use failure::UnseenFailure;
 pub use ramp::{Ramp, RampOp, RampProgress, RampState};
 pub use select::{Selection, SelectionRequest};
 
 use crate::Machine;
 use crate::reply::{Effect, Rejection, Reply};
 use labkeeper_model::site::{SiteSpec, TagSpec};
-use labkeeper_model::{CommandId, Epoch, NodeId, TagPath};
-use std::collections::BTreeMap;
+use labkeeper_model::{CommandId, Epoch, NodeId, TagPath, Timestamp};
+use std::collections::{BTreeMap, VecDeque};
 
 /// The ramp reports that owners send.
 #[derive(Clone, Debug, PartialEq)]
@@ -44,16 +46,23 @@ pub enum OperateCommand {
     },
 }
 
-/// The ramp and selection part of the state: at most one ramp and one selection for each tag.
+/// The ramps, selections and unseen failures of the state.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OperateState {
     /// The latest ramp of each tag.
     pub ramps: BTreeMap<TagPath, Ramp>,
     /// The latest selection of each tag, even if it has become invalid.
     pub selections: BTreeMap<TagPath, Selection>,
+    /// Oldest first.
+    pub unseen: VecDeque<UnseenFailure>,
 }
 
 impl OperateState {
+    /// Returns when [`crate::LogCommand::FireTimers`] is due for this part of the state.
+    pub(crate) fn next_timer(&self) -> Option<Timestamp> {
+        self.unseen.front().map(|failure| failure.due)
+    }
+
     /// Drops the ramps and selections of tags that were removed, or whose new configuration does
     /// not support them.
     pub(crate) fn drop_unconfigured(&mut self, site: &SiteSpec) {

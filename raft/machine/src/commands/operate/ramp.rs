@@ -278,9 +278,7 @@ impl Machine {
         else {
             return;
         };
-        let has_started = self.ramp_of(record).is_some()
-            || (record.state() == CommandState::Dispatched
-                && self.active_ramp(&record.tag).is_some());
+        let has_started = self.is_started_ramp(record);
         if self.feature_level() < FeatureLevel::Four || !has_started || self.has_sender(record) {
             return;
         }
@@ -301,6 +299,12 @@ impl Machine {
             text,
             effects,
         );
+    }
+
+    pub(super) fn is_started_ramp(&self, record: &TagCommand) -> bool {
+        self.ramp_of(record).is_some()
+            || (record.state() == CommandState::Dispatched
+                && self.active_ramp(&record.tag).is_some())
     }
 
     /// Returns the ramp of a command.

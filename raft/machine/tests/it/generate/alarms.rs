@@ -242,6 +242,8 @@ pub(crate) fn resolve(command: &mut AlarmCommand, machine: &Machine, now: Timest
         }
         AlarmCommand::ReportSystem { .. }
         | AlarmCommand::ReportOwner { .. }
+        | AlarmCommand::ReportFailureSeen { .. }
+        | AlarmCommand::ReportFailedStop { .. }
         | AlarmCommand::ReportLeaseLoss { .. } => {}
     }
 }

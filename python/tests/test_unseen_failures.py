@@ -1,0 +1,55 @@
+"""Failures and lost outputs that only an alarm can report."""
+
+from pathlib import Path
+
+from conftest import LONG_LEASE, settled
+from harness import Site, on_free_ports, until
+
+from labkeeper import Lab
+
+DEVICE = """
+[devices.NAME]
+segment = "hall"
+driver = "modbus-tcp"
+address = "127.0.0.1:1"
+poll = "100ms"
+timeout = "20s"
+simulate = "bank"
+tags.level = { register = "holding:0", type = "u16", access = "rw", safe = 0 }
+tags.heater = { register = "holding:1", type = "u16", access = "rw", safe = 0, takeover = "safe" }
+tags.stuck = { register = "holding:2", type = "u16", access = "w", verify = { readback = "zero" } }
+tags.zero = { register = "holding:3", type = "u16" }
+"""
+HEAD = '[site]\nname = "Unseen"\nfailback = "off"\n[segments.hall]\n'
+SITE = HEAD + DEVICE.replace("NAME", "watched") + DEVICE.replace("NAME", "left")
+
+
+def priorities(lab: Lab) -> dict[str, str]:
+    return {
+        alarm.name: alarm.priority
+        for alarm in lab.alarms()
+        if alarm.active and alarm.name.endswith(("/watched", "/left"))
+    }
+
+
+def test_each_event_that_no_caller_has_seen_has_one_urgent_alarm(tmp_path: Path) -> None:
+    with (
+        Site(tmp_path, on_free_ports(SITE), nodes=2, node_toml=LONG_LEASE) as site,
+        settled(site) as lab,
+    ):
+        site.wait_for_sessions()
+        lab.set("hall/left/level", 70, wait="verified")
+        lab.set("hall/watched/heater", 70, wait="verified")
+
+        seen = lab.set("hall/watched/stuck", 70, wait="verified", check=False)
+        assert seen.state == "verify_failed"
+        lab.set("hall/left/stuck", 70, wait="written")
+        site.write_register("left", 0, 5)
+
+        expected = {"system/command-failed/left": "medium", "system/setpoint-lost/left": "medium"}
+        until(lambda: priorities(lab) == expected, "only the unseen events have alarms")
+
+        site.cli("cluster", "drain", site.owner("hall").name, "--reason", "maintenance")
+        expected["system/switched-off/watched"] = "medium"
+        expected["system/setpoint-lost/watched"] = "low"
+        until(lambda: priorities(lab) == expected, "the heater has one urgent alarm")

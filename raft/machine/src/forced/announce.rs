@@ -1,0 +1,164 @@
+//! Decides which alarm tells a user that an output has left its setpoint.
+//!
+//! | Cause | Alarm |
+//! |---|---|
+//! | A trip | That of the interlock |
+//! | A lost lease | `lease-loss` |
+//! | `takeover = "safe"` | `switched-off`, or `ramp-failed` during a user's ramp |
+//! | A reassertion that is held | `outage/holds` |
+//! | Any other | `setpoint-lost` |
+//!
+//! `setpoint-lost` is active in all of these cases, but stays low after one of the other alarms.
+
+use crate::interlocks::Verdict;
+use crate::reply::Effect;
+use crate::runs::is_program;
+use crate::state::TakeoverCause;
+use crate::{FeatureLevel, HoldReason, Machine, ReconcileOutcome, text};
+use labkeeper_model::site::{OnLeaseLoss, Priority, Takeover};
+use labkeeper_model::{CommandState, Name, SystemAlarm, TagPath, Value, msg};
+
+impl Machine {
+    /// Returns the priority with which a tag raises `setpoint-lost`.
+    #[must_use]
+    pub fn lost_setpoint_priority(&self, tag: &TagPath) -> Priority {
+        let Some((_, spec)) = self.site.tag(tag) else {
+            return Priority::Low;
+        };
+
+        // A reassertion that succeeds leaves no drift.
+        let is_not_reasserted =
+            spec.takeover == Takeover::Reassert && self.drifts.contains_key(tag);
+        let needs_user = spec.safe.is_some() || spec.ramp_per_s.is_some() || is_not_reasserted;
+
+        let is_held = self
+            .holds
+            .get(tag)
+            .is_some_and(|hold| hold.reason == HoldReason::Outage);
+        let is_announced =
+            is_held || self.was_driven_safe(tag) || self.was_found_after_lease_loss(tag);
+
+        if needs_user && !is_announced {
+            Priority::Medium
+        } else {
+            Priority::Low
+        }
+    }
+
+    /// Returns whether an outcome switches an output off without another alarm. Call it before the
+    /// outcome is stored.
+    pub(crate) fn is_silent_switch_off(&self, tag: &TagPath, outcome: &ReconcileOutcome) -> bool {
+        let ReconcileOutcome::DrivenSafe { actual } = outcome else {
+            return false;
+        };
+
+        self.feature_level >= FeatureLevel::Five
+            && self.was_on(tag, actual) == Some(true)
+            && !self.is_switch_off_announced(tag)
+    }
+
+    /// Raises `system/switched-off/DEVICE` once for each device of these sorted tags.
+    pub(crate) fn announce_switch_off(&mut self, tags: &[TagPath], effects: &mut Vec<Effect>) {
+        for tag in tags {
+            self.forget_failed_setpoint(tag);
+        }
+
+        // Each repeat follows a new switching on, so none is merged.
+        let cause = self.applied.to_string();
+        let kind = SystemAlarm::SwitchedOff;
+        for of_device in tags.chunk_by(|one, other| one.device() == other.device()) {
+            let names: Vec<&str> = of_device.iter().map(TagPath::as_str).collect();
+            let text = msg!(outputs_switched_off, text::short_list(&names));
+
+            if let Some(alarm) = of_device.first().and_then(|tag| kind.try_id(tag.device())) {
+                self.raise_event(&alarm, &cause, kind.priority(), text, effects);
+            }
+        }
+    }
+
+    /// Returns whether a user expects another value than the safe one of an output that the owner
+    /// has found at `actual`.
+    fn was_on(&self, tag: &TagPath, actual: &Value) -> Option<bool> {
+        let (device, spec) = self.site.tag(tag)?;
+        let setpoint = self.setpoints.get(tag)?;
+        let safe = spec.safe_value()?;
+        let is_set_on = setpoint.value != safe && !self.was_driven_safe(tag);
+
+        let Some(verify) = spec.verification(&Name::new(tag.tag()).ok()?, &safe) else {
+            return Some(is_set_on);
+        };
+        if !actual.within(&safe, verify.tolerance) {
+            // A separate readback, such as a temperature, can follow hours later.
+            let shows_output = verify.readback.as_str() == tag.tag();
+            return Some(spec.takeover == Takeover::Safe && (is_set_on || shows_output));
+        }
+
+        // The device has lost the setpoint by itself, or could not be read.
+        let keeps_setpoints = device.setpoint_alarm
+            && spec.setpoint_alarm
+            && !is_program(&self.site, &Name::new(tag.device()).ok()?);
+        Some(is_set_on && keeps_setpoints && setpoint.state == CommandState::Verified)
+    }
+
+    fn is_switch_off_announced(&self, tag: &TagPath) -> bool {
+        let is_tripped = self.interlocks_of(tag).any(|(_, view)| {
+            let has_tripped =
+                view.state.latched || matches!(view.state.verdict, Some(Verdict::Tripped { .. }));
+            has_tripped && view.spec.stage.forces_safe() && view.defeat().is_none()
+        });
+        // An owner whose lease was renewed after all reports the outcome before the lease loss.
+        let is_by_lease_loss = self.site.tag(tag).is_some_and(|(device, spec)| {
+            device.on_lease_loss == OnLeaseLoss::Safe && spec.takeover != Takeover::Safe
+        });
+        let is_cancelled = self
+            .setpoints
+            .get(tag)
+            .is_some_and(|setpoint| setpoint.state == CommandState::Cancelled);
+
+        is_tripped
+            || is_by_lease_loss
+            || self.is_forcing_unfinished(tag)
+            || self.was_raised_since_setpoint(SystemAlarm::LeaseLoss, tag)
+            || (is_cancelled && self.was_raised_since_setpoint(SystemAlarm::RampFailed, tag))
+    }
+
+    fn was_raised_since_setpoint(&self, kind: SystemAlarm, tag: &TagPath) -> bool {
+        let alarm = kind
+            .try_id(tag.device())
+            .and_then(|id| self.alarms.records().get(&id));
+        let set_at = self.setpoints.get(tag).and_then(|setpoint| setpoint.time);
+
+        alarm.is_some_and(|alarm| Some(alarm.raised) > set_at)
+    }
+
+    pub(crate) fn was_driven_safe(&self, tag: &TagPath) -> bool {
+        self.drifts
+            .get(tag)
+            .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }))
+    }
+
+    /// Returns whether the tag's drift has raised `lease-loss`. That alarm's record cannot show it,
+    /// because an acknowledgement removes the record.
+    fn was_found_after_lease_loss(&self, tag: &TagPath) -> bool {
+        let Some(((device, _), drift)) = self.site.tag(tag).zip(self.drifts.get(tag)) else {
+            return false;
+        };
+        let is_safe = drift
+            .outcome
+            .actual()
+            .is_some_and(|actual| self.is_safe_value(tag, actual));
+        if device.on_lease_loss != OnLeaseLoss::Safe || !is_safe {
+            return false;
+        }
+
+        let takeover = self
+            .takeovers_of(tag.segment())
+            .find(|takeover| takeover.assigned <= drift.since);
+        takeover.is_some_and(|takeover| {
+            matches!(
+                takeover.cause,
+                TakeoverCause::SessionExpired | TakeoverCause::Restarted
+            )
+        })
+    }
+}
