@@ -29,9 +29,7 @@ impl Lateness {
     /// Records how long a timer of [`LATENESS_TIMER`] has really taken.
     pub fn record(&mut self, took: Duration) {
         self.delays.push_front(took.saturating_sub(LATENESS_TIMER));
-
-        let kept = self.delays_within(WINDOW).count();
-        self.delays.truncate(kept);
+        self.delays.truncate(timers_in(WINDOW));
     }
 
     /// Returns for how long the process has recently not run. The longest pause is left out,
@@ -44,21 +42,19 @@ impl Lateness {
         total.saturating_sub(self.longest_within(WINDOW))
     }
 
-    /// Returns the longest delay of the timers that have ended within the last `period`.
+    /// Returns the longest delay within the last `period` of running time.
     #[must_use]
     pub fn longest_within(&self, period: Duration) -> Duration {
-        self.delays_within(period).max().unwrap_or_default()
+        let recent = self.delays.iter().take(timers_in(period));
+        recent.copied().max().unwrap_or_default()
     }
+}
 
-    fn delays_within(&self, period: Duration) -> impl Iterator<Item = Duration> {
-        let mut age = Duration::ZERO;
-
-        self.delays.iter().copied().take_while(move |delay| {
-            let is_recent = age < period;
-            age += LATENESS_TIMER + *delay;
-            is_recent
-        })
-    }
+/// Returns the number of timers in a period of running time. Pauses do not count, or a long one
+/// would push its predecessor out of the window.
+fn timers_in(period: Duration) -> usize {
+    let count = period.as_millis() / LATENESS_TIMER.as_millis();
+    usize::try_from(count).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]
@@ -77,6 +73,14 @@ mod tests {
     fn busy_scheduler_and_single_freeze_are_not_starvation() {
         assert_eq!(after(&[99; 500]).lost_time(), Duration::ZERO);
         assert_eq!(after(&[0, 8_000, 0]).lost_time(), Duration::ZERO);
+    }
+
+    #[test]
+    fn pauses_that_are_longer_than_the_window_add_up() {
+        assert_eq!(
+            after(&[12_000, 0, 15_000]).lost_time(),
+            Duration::from_secs(12)
+        );
     }
 
     #[test]
