@@ -185,15 +185,18 @@ impl Machine {
     }
 
     /// An interlock that has not been evaluated fails a write with the same code, but has no alarm.
+    /// One with a low priority does not reach the same routes.
     fn has_failed_by_trip(&self, record: &TagCommand) -> bool {
         if !matches!(record.error, Some((ErrorCode::InterlockTripped, _))) {
             return false;
         }
 
+        let priority = SystemAlarm::CommandFailed.priority();
         let sent = record.steps.first().map(|(_, time)| *time);
         self.interlocks_of(&record.tag).any(|(name, _)| {
             let alarm = self.alarms.records().get(&AlarmId::interlock_tripped(name));
-            alarm.is_some_and(|alarm| alarm.condition.is_active() || Some(alarm.since) >= sent)
+            let urgent = alarm.filter(|alarm| alarm.priority <= priority);
+            urgent.is_some_and(|alarm| alarm.condition.is_active() || Some(alarm.since) >= sent)
         })
     }
 
