@@ -281,6 +281,12 @@ impl Commands {
             )
         })?;
         let record = self.wait_for(record, wait, wait_until).await;
+
+        // The runtime of a program polls its open commands without telling the program.
+        let is_from_program = |machine: &Machine| machine.sender_of(&record).is_some();
+        if wait == WaitLevel::Committed && self.cluster.read(is_from_program) {
+            return Ok(self.to_wire(&record));
+        }
         Ok(self.respond_with(&record))
     }
 

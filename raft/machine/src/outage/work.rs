@@ -253,7 +253,8 @@ impl Machine {
     }
 
     /// Returns the restore or program that has sent a command.
-    pub(crate) fn sender_of(&self, record: &TagCommand) -> Option<Work> {
+    #[must_use]
+    pub fn sender_of(&self, record: &TagCommand) -> Option<Work> {
         let programs = self.outages.programs.keys().cloned().map(Work::Program);
         let restores = self
             .restores

@@ -9,6 +9,7 @@
 //! Nodes report what they have returned, so clients of every version take part. A lost report
 //! causes an alarm too many, and never one too few.
 
+use crate::outage::Work;
 use crate::reply::{Effect, Reply};
 use crate::{ActionSender, CommandKind, FeatureLevel, Machine, TagCommand, text};
 use labkeeper_model::{
@@ -35,8 +36,7 @@ pub struct UnseenFailure {
 }
 
 impl Machine {
-    /// Starts the wait for the caller of a command that is about to fail. Ramps, restores and runs
-    /// have their own alarms.
+    /// Starts the wait for the caller of a command that is about to fail.
     pub(crate) fn await_caller(&mut self, id: &CommandId, effects: &mut Vec<Effect>) {
         if self.feature_level < FeatureLevel::Five {
             return;
@@ -44,10 +44,13 @@ impl Machine {
         let Some(record) = self.commands.get(id) else {
             return;
         };
-        if self.is_started_ramp(record)
-            || self.sender_of(record).is_some()
-            || self.starts_run(record)
-        {
+        let has_own_alarm = match self.sender_of(record) {
+            Some(Work::Restore(_)) => true,
+            // A program that does not wait may go on for hours before its run fails.
+            Some(_) => false,
+            None => self.is_started_ramp(record) || self.starts_run(record),
+        };
+        if has_own_alarm {
             return;
         }
 

@@ -115,8 +115,7 @@ fn repeated_failures_are_merged_and_a_corrected_one_is_quiet() {
 #[test]
 fn failure_with_its_own_alarm_gets_no_second_one() {
     let mut lab = plain_lab();
-    lab.set("pump", "program hall/anneal");
-    for tag in ["field", "heater", "pump"] {
+    for tag in ["field", "heater"] {
         lab.report(tag, CommandState::Failed);
     }
     lab.report("voltage", CommandState::Unknown);
@@ -124,6 +123,19 @@ fn failure_with_its_own_alarm_gets_no_second_one() {
     wait(&mut lab, 5);
     assert!(pages(&lab, FAILED).is_empty());
     assert_eq!(pages(&lab, "system/ramp-failed/psu").len(), 1);
+}
+
+#[test]
+fn failure_that_a_running_program_has_not_seen_is_announced() {
+    let mut lab = plain_lab();
+    for tag in ["pump", "field"] {
+        lab.set(tag, "program hall/anneal");
+        lab.report(tag, CommandState::Dispatched);
+        lab.report(tag, CommandState::Failed);
+    }
+
+    wait(&mut lab, 5);
+    assert_eq!(pages(&lab, FAILED).len(), 2);
 }
 
 #[test]
