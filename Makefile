@@ -22,7 +22,7 @@ BUILD = $(if $(ONLY),dev,optimized)
 # must not overlap the system tests: they add network links to the host, and Chromium then aborts
 # its requests. Three suites at a time would overload two slow cores.
 ALL_STAGES := setup build build-optimized +simulation lint rules docs unit raft system conformance \
-	+python interop-quick browser python-qcodes scenario-checks scenarios-quick
+	+python interop-quick browser python-qcodes scenario-checks scenarios-quick quiet-day
 
 ##@ Every day
 

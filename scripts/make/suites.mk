@@ -8,7 +8,8 @@ END_HANGS := -o faulthandler_timeout=930 -o faulthandler_exit_on_timeout=true
 PYTEST := $(IN_MEMORY) QT_API=pyside6 $(IN_PYTHON) -m pytest --numprocesses 2 --dist loadfile $(END_HANGS)
 INTEROP := $(IN_MEMORY) scripts/interop.sh -m pytest -c tests/interop/pytest.ini
 CONFORMANCE := $(IN_MEMORY) scripts/interop.sh -m pytest -c tests/conformance/pytest.ini tests/conformance
-SCENARIOS := $(IN_MEMORY) PYTHONPATH=tests/conformance:python/src:python/tests python/.venv/bin/python tests/scenarios/run.py
+SCENARIO_PYTHON := $(IN_MEMORY) PYTHONPATH=tests/scenarios:tests/conformance:python/src:python/tests python/.venv/bin/python
+SCENARIOS := $(SCENARIO_PYTHON) tests/scenarios/run.py
 
 ##@ Stages of `make test` and of CI
 
@@ -95,6 +96,9 @@ scenario-checks: build-node python-package ## test the checks and the generator 
 scenarios-quick: build-node python-package ## run the generated scenarios of two fixed seeds, side by side
 	@$(STEP) "scenarios, two seeds" $(WITH_NODE) $(SCENARIOS) --seeds 6..7 --sites 2 --devices 24
 
+quiet-day: build-node python-package ## test that a day of ordinary work in the demo's lab, with noisy sensors, sends no notification
+	@$(STEP) "quiet day" $(WITH_NODE) $(SCENARIO_PYTHON) -m quiet_day
+
 python: build-node python-package $(if $(ONLY),,lint-python) ## check the Python package: lints, tests with real nodes, the wheel, Qt, the manual's examples
 	@$(STEP) "Python: tests, with PySide6" $(WITH_NODE) $(PYTEST) --durations 20 -k '$(ONLY)'
 	@$(if $(ONLY),,$(MAKE) python-pyqt)
@@ -121,4 +125,4 @@ look-alike: ui browser-setup
 
 .PHONY: crates main-job test-slice slice-rust slice-conformance slice-interop slice-python
 .PHONY: slice-browser rules unit doc-tests raft simulation system conformance python python-pyqt
-.PHONY: scenario-checks scenarios-quick python-qcodes interop-quick browser look-alike
+.PHONY: scenario-checks scenarios-quick quiet-day python-qcodes interop-quick browser look-alike

@@ -34,8 +34,23 @@ ACTIONS = (START_ACTION, SAFE_ACTION)
 REGISTERS = VARIABLES | dict.fromkeys(ACTIONS, 0.0)
 # The reading by which an input says that it has no value.
 NO_VALUE = 9999.0
+# The readings by which an input says that it is beyond its range, by the key that declares each.
+BOUNDS = {"over_range": 8888.0, "under_range": -8888.0}
+WEEKDAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
+
 # The route that gets the start and the end of every alarm.
 FULL_ROUTE = "all"
+# This route has random filters.
+TEAM_ROUTE = "team"
+# This route has the default settings. Each of those below differs from it in one respect.
+PAGER_ROUTE = "pager"
+SEGMENT_ROUTE = "segment"
+REPEATING_ROUTE = "repeating"
+# One node cannot reach this route's receiver.
+REMOTE_ROUTE = "remote"
+BROKEN_ROUTE = "broken"
+# These two divide the days of the week between them.
+SHIFT_ROUTES = ("first-shift", "second-shift")
 
 
 class Kind(StrEnum):
@@ -50,6 +65,8 @@ class Kind(StrEnum):
     DEFEAT = auto()
     END_DEFEAT = auto()
     UNLATCH = auto()
+    ACKNOWLEDGE = auto()
+    SHELVE = auto()
     # Changes at the device.
     INPUT = auto()
     NOISE = auto()
@@ -71,25 +88,35 @@ class Kind(StrEnum):
     DRAIN = auto()
     ISOLATE = auto()
     RETURN = auto()
+    # Faults of a route.
+    CUT_UPLINK = auto()
+    BREAK_ROUTE = auto()
+    # Events after the end of the devices' scenarios.
+    STARVE = auto()
+    LOSE_DISK = auto()
+    SHUT_DOWN = auto()
+    DOCTOR = auto()
 
 
 FAULTS = (Kind.IGNORE, Kind.REFUSE, Kind.BUSY, Kind.JAM, Kind.BLIND, Kind.OFFLINE)
 DEVICE_CHANGES = (Kind.INPUT, Kind.NOISE, Kind.RESET, *FAULTS)
 EDITS = (Kind.RESCALE, Kind.RENAME_TAG, Kind.RENAME_INTERLOCK, Kind.CHANGE_TIMEOUT)
 TAKEOVERS = (Kind.KILL, Kind.FREEZE, Kind.DRAIN, Kind.ISOLATE)
+ROUTE_FAULTS = (Kind.CUT_UPLINK, Kind.BREAK_ROUTE)
+EPILOGUE = (Kind.STARVE, Kind.LOSE_DISK, Kind.SHUT_DOWN, Kind.DOCTOR)
 
 
 @dataclass(frozen=True)
 class Event:
     at_s: float
     kind: Kind
-    # A variable or a node. A guard also stands for its interlock.
+    # A variable, an alarm of the sensor, or a node. A guard also stands for its interlock.
     subject: str = ""
     value: float = 0
     lasts_s: float = 0
     # The rows of a preset, in order.
     rows: dict[str, float] = field(default_factory=dict)
-    # Empty for the event of a node, which is part of every scenario.
+    # Empty for the event of a node or a route, which is part of every scenario.
     device: str = ""
 
 

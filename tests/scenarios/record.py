@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum, auto
 from typing import NamedTuple
 
-from plan import Event, Keys
+from plan import Event, Keys, Kind
 
 
 class Logged(StrEnum):
@@ -44,7 +44,8 @@ class Act(NamedTuple):
     answered: float
     event: Event
     outcome: Outcome = Outcome.ACCEPTED
-    # The error of a request, or the plan of an edit.
+    # The error of a request, the plan of an edit, the alarms that were acknowledged, or the checks
+    # for which `doctor` has found a problem.
     answer: str = ""
 
 
@@ -55,6 +56,25 @@ class Page(NamedTuple):
     route: str
     alarm: str
     transition: str
+    priority: str = "medium"
+    text: str = ""
+
+
+@dataclass
+class SiteRecord:
+    """The evidence for the rules about nodes and routes. It includes the epilogue."""
+
+    acts: list[Act] = field(default_factory=list)
+    pages: list[Page] = field(default_factory=list)
+    end: float = 0
+    # In UTC. A run that passes midnight has two.
+    weekdays: set[str] = field(default_factory=set)
+
+    def acts_of(self, kind: Kind) -> list[Act]:
+        return [act for act in self.acts if act.event.kind == kind]
+
+    def pages_of(self, route: str) -> list[Page]:
+        return [page for page in self.pages if page.route == route]
 
 
 @dataclass
@@ -64,6 +84,8 @@ class Record:
     log: list[Entry] = field(default_factory=list)
     acts: list[Act] = field(default_factory=list)
     pages: list[Page] = field(default_factory=list)
+    # Empty in all scenarios but the first, so that a site is judged once.
+    whole: SiteRecord = field(default_factory=SiteRecord)
 
     def timeline(self) -> str:
         """Returns the evidence as text, without readings that repeat the one before."""
@@ -76,13 +98,14 @@ class Record:
                 lines.append((entry.time, text))
             readings[entry.name] = text
 
-        for act in self.acts:
+        for act in self.acts + self.whole.acts:
             event = act.event
             request = f"{event.kind} {event.subject} {event.rows or event.lasts_s or event.value}"
             result = f"{act.outcome} at {act.answered:.3f} {act.answer}"
             lines.append((act.time, f"test   {request}: {result}"))
 
-        for page in self.pages:
-            lines.append((page.time, f"page   {page.route} {page.alarm} {page.transition}"))
+        for page in self.pages + self.whole.pages:
+            message = f"{page.alarm} {page.transition} {page.priority} {page.text!r}"
+            lines.append((page.time, f"page   {page.route} {message}"))
 
-        return "".join(f"{time:8.3f} {text}\n" for time, text in sorted(lines))
+        return "".join(f"{time:8.3f} {text}\n" for time, text in sorted(set(lines)))

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from checks import judge
 from drawing import draw
-from drawing.keys import program_has_safe_keys
+from drawing.keys import program_features
 from harness import ROOT
 from plan import Plan
 from record import Record
@@ -55,9 +55,9 @@ def jobs(arguments: argparse.Namespace) -> Iterator[Job]:
         yield Job("replay", Plan.load(arguments.replay), arguments.output / "replay")
         return
 
-    has_safe_keys = program_has_safe_keys()
+    features = program_features()
     for seed in arguments.seeds or new_seeds(arguments.minutes):
-        plan = draw(seed, arguments.devices, has_safe_keys)
+        plan = draw(seed, arguments.devices, features)
         yield Job(f"seed {seed}", plan, arguments.output / str(seed))
 
 

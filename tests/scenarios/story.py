@@ -3,8 +3,8 @@
 import copy
 from typing import Any, Self
 
-from plan import FULL_ROUTE, OUTPUTS, VARIABLES, Event, Keys, Kind
-from record import Act, Entry, Logged, Outcome, Page, Record
+from plan import FULL_ROUTE, OUTPUTS, PAGER_ROUTE, VARIABLES, Event, Keys, Kind
+from record import Act, Entry, Logged, Outcome, Page, Record, SiteRecord
 
 # Longer than any check waits after the events of a story.
 LENGTH_S = 40
@@ -16,10 +16,12 @@ class Story:
     def __init__(self, **main: Any) -> None:
         tags: Keys = {name: {"safe": 0} for name in OUTPUTS} | {"sensor": {}}
         tags["main"] |= main
-        device = {"segment": "east", "poll": "1s", "tags": tags}
+        device = {"segment": "east", "poll": "1s", "timeout": "2s", "tags": tags}
+        routes: Keys = {FULL_ROUTE: {}, PAGER_ROUTE: {}}
         self._record = Record(
-            {"site": {}, "devices": {"d": device}, "interlocks": {}, "notify": {FULL_ROUTE: {}}},
+            {"site": {}, "devices": {"d": device}, "interlocks": {}, "notify": routes},
             [Entry(0, Logged.CONNECTION)],
+            whole=SiteRecord(end=LENGTH_S, weekdays={"Sat"}),
         )
         self._changes: list[tuple[float, str, float]] = []
         self._polls = list(range(LENGTH_S))
@@ -77,6 +79,20 @@ class Story:
     ) -> Self:
         story = copy.deepcopy(self)
         story._record.pages.append(Page(time, route, alarm, transition))
+        return story
+
+    def tells(self, time: float, alarm: str, route: str = PAGER_ROUTE, **details: str) -> Self:
+        """Adds a page to the evidence of both the device and the site."""
+        story = copy.deepcopy(self)
+        page = Page(time, route, alarm, "RAISED", **details)
+        story._record.pages.append(page)
+        story._record.whole.pages.append(page)
+        return story
+
+    def site_act(self, time: float, kind: Kind, answer: str = "", **details: Any) -> Self:
+        story = copy.deepcopy(self)
+        event = Event(time, kind, "lab-a", **details)
+        story._record.whole.acts.append(Act(time, time, event, answer=answer))
         return story
 
     def stalls(self, start: float, end: float) -> Self:

@@ -1,5 +1,6 @@
 """Each check passes a right log and fails a wrong one. A slow host or a race fails none."""
 
+import paging_stories
 import pytest
 from checks import CHECKS, judge
 from plan import Kind
@@ -137,6 +138,7 @@ PAIRS = [
         routed.configure("notify.team", segments=["east"]),
         routed.configure("notify.team", min_priority="critical"),
     ),
+    *paging_stories.PAIRS,
 ]
 
 planned = latched.act(15, Kind.RENAME_INTERLOCK, "door", "this releases the latch of d-door")
@@ -153,6 +155,7 @@ EXCUSED = {
     "a slow notification": ("alarm_is_sent", hot.pages(38, HOT)),
     "a planned release": ("edit_keeps_latch", planned.set(20, 9).takes(20.5, 9)),
     "a newer setpoint": ("takeover_ends_work", inherited.set(11, 30).takes(11.5, 10)),
+    **paging_stories.EXCUSED,
 }
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from checks.settings import Output
 from drawing import draw
-from drawing.keys import program_has_safe_keys
+from drawing.keys import program_features
 from harness import PROGRAM
 from plan import EDITS, Event, Kind, Plan
 from running.edits import edit
@@ -28,14 +28,14 @@ def test_a_scenario_depends_only_on_its_seed_and_its_device() -> None:
 
 
 def test_every_kind_of_event_is_drawn() -> None:
-    kinds = {event.kind for seed in range(20) for event in draw(seed, device_count=5).events}
+    kinds = {event.kind for seed in range(25) for event in draw(seed, device_count=5).events}
 
     assert kinds == set(Kind)
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_site_is_valid_before_and_after_its_edits(seed: int, tmp_path: Path) -> None:
-    plan = draw(seed, device_count=60, has_safe_keys=program_has_safe_keys())
+    plan = draw(seed, device_count=60, features=program_features())
     assert_valid(plan, tmp_path)
 
     for event in plan.events:
@@ -45,7 +45,7 @@ def test_a_site_is_valid_before_and_after_its_edits(seed: int, tmp_path: Path) -
 
 
 def test_a_saved_scenario_is_valid_and_loads_unchanged(tmp_path: Path) -> None:
-    scenario = draw(1, device_count=9, has_safe_keys=program_has_safe_keys()).only("d007")
+    scenario = draw(1, device_count=9, features=program_features()).only("d007")
     assert_valid(scenario, tmp_path)
 
     loaded = Plan.load(tmp_path)

@@ -4,7 +4,7 @@ import pytest
 from drawing import draw
 from drawing.keys import (
     excluded_keys,
-    program_has_safe_keys,
+    program_features,
     program_schema,
     schema_keys,
     unaccounted,
@@ -22,10 +22,10 @@ def schema() -> Keys:
 @pytest.fixture(scope="module")
 def drawn() -> set[str]:
     keys: set[str] = set()
-    has_safe_keys = program_has_safe_keys()
+    features = program_features()
     # The rarest key of a site is in a fifth of them, and that of a tag in a twentieth.
     for seed in range(40):
-        plan = draw(seed, device_count=3, has_safe_keys=has_safe_keys)
+        plan = draw(seed, device_count=3, features=features)
         for event in plan.events:
             if event.kind in EDITS:
                 edit(plan.site, event)

@@ -6,7 +6,20 @@ leaves the right result open.
 
 from record import Record
 
-from . import actions, admission, alarms, arrival, ended_work, forced_ramps, forcing, ramps
+from . import (
+    actions,
+    admission,
+    alarms,
+    arrival,
+    ended_work,
+    forced_ramps,
+    forcing,
+    hosts,
+    paging,
+    ramps,
+    routes,
+    unseen,
+)
 from .evidence import Evidence, Verdict
 
 RULES = {
@@ -70,11 +83,44 @@ RULES = {
         forced_ramps.forced_ramp_is_quiet,
         alarms.alarm_has_cause,
         alarms.suppression_is_quiet,
+        unseen.switching_off_has_cause,
+        unseen.exempt_tag_is_quiet,
     ],
     "An alarm reaches its routes": [
         alarms.alarm_is_sent,
         alarms.trip_is_sent,
         alarms.route_filters,
+    ],
+    "A condition is sent within two seconds of its delay": [
+        paging.alarm_is_in_time,
+        paging.recurrence_is_in_time,
+        paging.worse_state_is_in_time,
+    ],
+    "An alarm belongs to its segment": [routes.segment_gets_its_alarms],
+    "A blind alarm is as urgent as the alarm": [
+        paging.blind_alarm_is_urgent,
+        paging.bound_raises_its_side,
+    ],
+    "Each new cause is announced": [unseen.new_cause_is_sent],
+    "An unseen failure raises an alarm": [
+        unseen.failed_command_is_sent,
+        unseen.lost_setpoint_is_sent,
+        unseen.switching_off_is_sent,
+    ],
+    "One broken uplink does not silence the site": [
+        routes.another_node_sends,
+        routes.broken_route_is_sent,
+    ],
+    "Lost redundancy or recording is reported": [
+        hosts.absent_node_is_sent,
+        hosts.missing_disk_is_sent,
+        hosts.doctor_shows_losses,
+    ],
+    "The diagnosis is right": [hosts.starvation_is_named],
+    "A route can repeat, and can name weekdays": [
+        routes.alarm_is_repeated,
+        routes.repeats_end,
+        routes.weekday_selects_route,
     ],
 }
 CHECKS = {check.__name__: check for checks in RULES.values() for check in checks}

@@ -2,17 +2,13 @@
 
 import math
 from collections.abc import Iterator
-from itertools import groupby
 
-from plan import FULL_ROUTE, NO_VALUE, Keys, Kind
+from plan import FULL_ROUTE, NO_VALUE, TEAM_ROUTE, Keys, Kind
 
 from .evidence import PATIENCE_S, REACTION_S, Evidence, Span, Verdict, free_until
+from .sensor import RANKS, alarm_name, met_spans, sensor_alarms, shelvings
 from .settings import seconds
 from .trips import certain_trips, possible_blocks, possible_forcings, possible_trips
-
-RANKS = {"diagnostic": 0, "low": 1, "medium": 2, "high": 3, "critical": 4}
-# The types whose condition follows from one reading of the sensor.
-JUDGED_TYPES = ("hi", "hihi", "lo", "lolo", "levels", "equals", "deviation", "expression")
 
 
 def ramp_is_quiet(evidence: Evidence) -> Iterator[Verdict]:
@@ -29,16 +25,16 @@ def ramp_is_quiet(evidence: Evidence) -> Iterator[Verdict]:
 
         for alarm in output.keys.get("alarms", []):
             if alarm["type"] == "deviation":
-                name = _name(evidence, output.name, alarm)
+                name = alarm_name(evidence, output.name, alarm)
                 yield Verdict(steps[0].time, _first_page(evidence, name) > end, f"{name} is quiet")
 
 
 def alarm_has_cause(evidence: Evidence) -> Iterator[Verdict]:
     """No alarm is sent before its condition was read and its delay has passed."""
-    for name, alarm in _sensor_alarms(evidence):
+    for name, alarm in sensor_alarms(evidence):
         # The delay may count from the request for the reading.
         delay_s = max(0, seconds(alarm.get("on_delay", "0s")) - seconds(evidence.device["poll"]))
-        due = free_until(_conditions(evidence, alarm), 0) + delay_s
+        due = free_until(met_spans(evidence, alarm), 0) + delay_s
         sent = _first_page(evidence, name)
         if sent < math.inf:
             yield Verdict(sent, due <= sent, f"{name} has had its condition for its delay")
@@ -51,9 +47,9 @@ def alarm_has_cause(evidence: Evidence) -> Iterator[Verdict]:
 
 
 def alarm_is_sent(evidence: Evidence) -> Iterator[Verdict]:
-    """Only an alarm's first condition is judged, because a rate limit applies to later ones."""
-    for name, alarm in _sensor_alarms(evidence):
-        for start, end in _conditions(evidence, alarm)[:1]:
+    """An alarm's first condition reaches the routes that have filters."""
+    for name, alarm in sensor_alarms(evidence):
+        for start, end in met_spans(evidence, alarm)[:1]:
             deadline = evidence.after(start, seconds(alarm.get("on_delay", "0s")) + PATIENCE_S)
             if deadline > end or not evidence.is_controlled(start, deadline):
                 continue
@@ -61,10 +57,14 @@ def alarm_is_sent(evidence: Evidence) -> Iterator[Verdict]:
             mutes = evidence.reads("mute", evidence.before(start, REACTION_S), deadline)
             is_muted = "suppress_when" in alarm and any(mute.value for mute in mutes)
             values = [reading.value for reading in evidence.reads("sensor", start, deadline)]
-            if is_muted or NO_VALUE in values:
+            is_shelved = free_until(shelvings(evidence, alarm), start) < deadline
+            if is_muted or is_shelved or NO_VALUE in values:
                 continue
 
             for route, keys in evidence.site["notify"].items():
+                if route not in (FULL_ROUTE, TEAM_ROUTE):
+                    continue
+
                 # A batch can wait for longer than the run lasts.
                 if _wants(evidence, keys, alarm) and not keys.get("together"):
                     holds = evidence.is_announced(name, start, route)
@@ -79,8 +79,8 @@ def trip_is_sent(evidence: Evidence) -> Iterator[Verdict]:
 
 
 def suppression_is_quiet(evidence: Evidence) -> Iterator[Verdict]:
-    for name, alarm in _sensor_alarms(evidence):
-        conditions = _conditions(evidence, alarm)
+    for name, alarm in sensor_alarms(evidence):
+        conditions = met_spans(evidence, alarm)
         if "suppress_when" not in alarm or not conditions:
             continue
 
@@ -93,7 +93,7 @@ def suppression_is_quiet(evidence: Evidence) -> Iterator[Verdict]:
 
 def route_filters(evidence: Evidence) -> Iterator[Verdict]:
     alarms = evidence.device["tags"]["sensor"].get("alarms", [])
-    by_name = {_name(evidence, "sensor", alarm): alarm for alarm in alarms}
+    by_name = {alarm_name(evidence, "sensor", alarm): alarm for alarm in alarms}
 
     for page in evidence.record.pages:
         if page.route != FULL_ROUTE and page.alarm in by_name:
@@ -102,16 +102,6 @@ def route_filters(evidence: Evidence) -> Iterator[Verdict]:
             if page.transition.startswith("CLEARED"):
                 holds &= route.get("resolved", False)
             yield Verdict(page.time, holds, f"{page.route} wants {page.alarm} {page.transition}")
-
-
-def _name(evidence: Evidence, tag: str, alarm: Keys) -> str:
-    return f"{evidence.device['segment']}/{evidence.name}/{tag}/{alarm['name']}"
-
-
-def _sensor_alarms(evidence: Evidence) -> Iterator[tuple[str, Keys]]:
-    for alarm in evidence.device["tags"]["sensor"].get("alarms", []):
-        if alarm["type"] in JUDGED_TYPES:
-            yield _name(evidence, "sensor", alarm), alarm
 
 
 def _first_page(evidence: Evidence, name: str) -> float:
@@ -123,29 +113,3 @@ def _wants(evidence: Evidence, route: Keys, alarm: Keys) -> bool:
     segment = evidence.device["segment"]
     is_urgent = RANKS[alarm["priority"]] >= RANKS[route.get("min_priority", "medium")]
     return is_urgent and segment in route.get("segments", [segment])
-
-
-def _conditions(evidence: Evidence, alarm: Keys) -> list[Span]:
-    spans = []
-    for is_met, group in groupby(evidence.reads("sensor"), lambda read: _is_met(alarm, read.value)):
-        readings = list(group)
-        if is_met:
-            spans.append(Span(readings[0].time, readings[-1].time))
-    return spans
-
-
-def _is_met(alarm: Keys, value: float) -> bool:
-    match alarm["type"]:
-        case "hi" | "hihi":
-            return value >= alarm["limit"]
-        case "lo" | "lolo":
-            return value <= alarm["limit"]
-        case "levels":
-            return value <= alarm["lo"] or value >= alarm["hi"]
-        case "equals":
-            return value == alarm["value"]
-        case "deviation":
-            # It compares with `running`, which is always 1.
-            return abs(value - 1) > alarm["limit"]
-        case _:
-            return value >= float(alarm["expr"].partition(">=")[2])

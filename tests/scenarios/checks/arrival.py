@@ -28,14 +28,14 @@ def safe_setpoint_arrives(evidence: Evidence) -> Iterator[Verdict]:
 
 def takeover_passes_hold(evidence: Evidence) -> Iterator[Verdict]:
     """`takeover = "safe"` makes a dangerous output safe."""
-    for takeover, output in _safe_policies(evidence):
+    for takeover, output in safe_policies(evidence):
         if output.keys.get("dangerous"):
             yield from _follow_policy(evidence, takeover, output)
 
 
 def takeover_ends_work(evidence: Evidence) -> Iterator[Verdict]:
     """`takeover = "safe"` makes any other output safe, even if it has a ramp or an open command."""
-    for takeover, output in _safe_policies(evidence):
+    for takeover, output in safe_policies(evidence):
         if not output.keys.get("dangerous"):
             yield from _follow_policy(evidence, takeover, output)
 
@@ -50,7 +50,7 @@ def _follow_setpoint(evidence: Evidence, act: Act, excuses: list[Span]) -> Itera
         yield approaches(evidence, output, act.event.value, Span(act.time, end))
 
 
-def _safe_policies(evidence: Evidence) -> Iterator[tuple[Act, Output]]:
+def safe_policies(evidence: Evidence) -> Iterator[tuple[Act, Output]]:
     """A policy applies only to a tag that has a setpoint, which an edit may have ended."""
     for takeover in evidence.acts(TAKEOVERS):
         for output in evidence.outputs.values():

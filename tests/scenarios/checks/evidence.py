@@ -11,8 +11,8 @@ from functools import cached_property
 from itertools import pairwise
 from typing import NamedTuple
 
-from plan import EDITS, FAULTS, FULL_ROUTE, OUTPUTS, VARIABLES, Kind
-from record import Act, Entry, Logged, Outcome, Record
+from plan import EDITS, FAULTS, FULL_ROUTE, OUTPUTS, PAGER_ROUTE, VARIABLES, Kind
+from record import Act, Entry, Logged, Outcome, Page, Record
 
 from .settings import Interlock, Output, is_same, seconds
 
@@ -20,7 +20,7 @@ from .settings import Interlock, Output, is_same, seconds
 REACTION_S = 2
 # The polled time in which required work must show. It covers a commit, a reading and two steps.
 PATIENCE_S = 5
-# An alarm that has begun this often is chattering, and is not sent again.
+# An alarm that has begun this often is chattering, and its repeats may be merged.
 CHATTER_COUNT = 3
 # A poll that is this late shows that the host has stalled the owner or the device.
 STALL_S = 0.7
@@ -186,13 +186,16 @@ class Evidence:
     def is_controlled(self, start: float, end: float) -> bool:
         return end < free_until(self.interruptions, start)
 
+    def pages(self, prefix: str | tuple[str, ...], route: str = PAGER_ROUTE) -> list[Page]:
+        pages = [page for page in self.record.pages if page.route == route]
+        return [page for page in pages if page.alarm.startswith(prefix)]
+
+    def acknowledgements(self, alarm: str) -> list[Act]:
+        return [act for act in self.acts([Kind.ACKNOWLEDGE]) if alarm in act.answer.split()]
+
     def is_announced(self, prefix: str, since: float, route: str = FULL_ROUTE) -> bool:
         """Whether the route was told of such an alarm after this time, or already knew of it."""
-        pages = [
-            page
-            for page in self.record.pages
-            if page.route == route and page.alarm.startswith(prefix)
-        ]
+        pages = self.pages(prefix, route)
         starts = [page for page in pages if page.transition != "CLEARED"]
         if len(starts) >= CHATTER_COUNT or any(page.time >= since for page in starts):
             return True

@@ -4,18 +4,25 @@ from random import Random
 
 from plan import Plan
 
+from .alarms import add_bounds
 from .choices import chance
 from .configuration import add_scenario, draw_site
 from .events import draw_events, draw_schedule
+from .keys import ALL_FEATURES, Features
 from .safe_keys import add_safe_keys
+from .sensor import draw_sensor_events
+from .site_faults import add_routes, draw_site_faults
 
 
-def draw(seed: int, device_count: int, has_safe_keys: bool = True) -> Plan:
+def draw(seed: int, device_count: int, features: Features = ALL_FEATURES) -> Plan:
     """Each device has its own generator, so its scenario does not depend on `device_count`."""
     random = Random(seed)
     schedule = draw_schedule(random)
     site = draw_site(random, home=schedule.takeover.subject)
     events = [schedule.takeover, schedule.comeback]
+
+    add_routes(random, site, seed, features)
+    events += draw_site_faults(random, site, seed, home=schedule.takeover.subject)
 
     for number in range(device_count):
         device = f"d{number:03}"
@@ -25,8 +32,12 @@ def draw(seed: int, device_count: int, has_safe_keys: bool = True) -> Plan:
         is_sparse = chance(random, 0.35)
 
         add_scenario(random, site, device, is_sparse)
-        if has_safe_keys:
+        if features.has_safe_keys:
             add_safe_keys(random, site, device)
+        if features.has_alarm_keys:
+            add_bounds(random, site["devices"][device]["tags"])
+
         events += draw_events(random, site, device, schedule, is_sparse)
+        events += draw_sensor_events(random, site, device)
 
     return Plan(site, sorted(events, key=lambda event: event.at_s))

@@ -2,12 +2,9 @@
 
 from random import Random
 
-from plan import Keys
+from plan import BOUNDS, GUARDS, Keys
 
 from .choices import PRIORITIES, chance, optional
-
-# The sensor rests at 50. Noise crosses a limit at 30 and at 70.
-SENSOR_VALUES = (10, 10, 30, 50, 70, 90, 90)
 
 
 def sensor_alarms(random: Random, path: str) -> list[Keys]:
@@ -26,7 +23,12 @@ def sensor_alarms(random: Random, path: str) -> list[Keys]:
     }
 
     alarms = []
-    for kind in random.sample(list(conditions), random.randint(1, 2)):
+    kinds = random.sample(list(conditions), random.randint(1, 2))
+    # Only this type can become more severe.
+    if "levels" not in kinds and chance(random, 0.4):
+        kinds.append("levels")
+
+    for kind in kinds:
         alarm = _alarm(random, kind) | conditions[kind]
         alarm |= optional(random, 0.4, off_delay=["2s"], suppress_when=[f"{path}/mute == 1"])
         if kind != "changed":
@@ -43,6 +45,15 @@ def output_alarms(random: Random, scale: float) -> list[Keys]:
     if chance(random, 0.1):
         return [_alarm(random, "discrepancy") | {"tolerance": 20 * scale, "settle": "3s"}]
     return []
+
+
+def add_bounds(random: Random, tags: Keys) -> None:
+    for key, substitute in (("over_range", 90), ("under_range", 10)):
+        for name in (*GUARDS, "sensor"):
+            tags[name] |= optional(random, 0.5, **{key: [{"codes": [BOUNDS[key]]}]})
+
+        if key in tags["sensor"]:
+            tags["sensor"][key] |= optional(random, 0.3, value=[substitute])
 
 
 def _alarm(random: Random, kind: str) -> Keys:

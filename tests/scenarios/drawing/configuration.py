@@ -2,13 +2,14 @@
 
 from random import Random
 
-from plan import FULL_ROUTE, GUARDS, MOVER, NO_VALUE, OUTPUTS, VARIABLES, Keys, in_unit
+from plan import FULL_ROUTE, GUARDS, MOVER, NO_VALUE, OUTPUTS, TEAM_ROUTE, VARIABLES, Keys, in_unit
 from rig.servers import modbus
 
 from .alarms import output_alarms, sensor_alarms
 from .choices import PRIORITIES, chance, optional
 
 SEGMENTS = ("east", "west")
+WEBHOOK: Keys = {"webhook": "http://127.0.0.1:1/"}
 # Outputs span 0 to 100. A ramp then lasts long enough to meet other events, and can end in a run.
 RATES_PER_S = (2, 4, 8)
 
@@ -18,15 +19,17 @@ def draw_site(random: Random, home: str) -> Keys:
     settings = {"name": "Scenarios", "failback": random.choice(["2s", "2s", "off"])}
     settings |= optional(random, 0.2, resume_within=["1s", "1h"], resume_unattended=[True])
 
-    webhook = {"webhook": "http://127.0.0.1:1/"}
-    team = webhook | optional(random, 0.5, min_priority=PRIORITIES, segments=[[SEGMENTS[0]]])
+    team = WEBHOOK | optional(random, 0.5, min_priority=PRIORITIES, segments=[[SEGMENTS[0]]])
     team |= optional(random, 0.3, resolved=[True], together=[True])
 
     return {
         "site": settings,
         "segments": {name: {"home": home} for name in SEGMENTS},
         "classes": {"drawn": {"latching": chance(random, 0.5)}},
-        "notify": {FULL_ROUTE: webhook | {"min_priority": "low", "resolved": True}, "team": team},
+        "notify": {
+            FULL_ROUTE: WEBHOOK | {"min_priority": "low", "resolved": True},
+            TEAM_ROUTE: team,
+        },
         "conditions": {},
         "interlocks": {},
         "devices": {},
@@ -41,8 +44,9 @@ def add_scenario(random: Random, site: Keys, name: str, is_sparse: bool) -> None
         "driver": "modbus-tcp",
         "address": f"127.0.0.1:{len(site['devices']) + 1}",
         "poll": random.choice(["500ms", "1s", "1s", "1s"]),
-        # A busy host must not look like a silent device.
-        "timeout": "5s",
+        # A busy host must not look like a silent device. But a blind alarm waits for three
+        # timeouts, and only the shorter one lets that fit between two takeovers.
+        "timeout": random.choice(["2s", "5s"]),
         "tags": _tags(random, path),
     }
     device |= optional(random, 0.4, on_lease_loss=["safe", "safe", "hold", "stop_polling"])

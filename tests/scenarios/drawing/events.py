@@ -11,6 +11,7 @@ from typing import Any
 
 from plan import (
     ACTIONS,
+    BOUNDS,
     EDITS,
     FAULTS,
     GUARDS,
@@ -26,14 +27,14 @@ from plan import (
     as_stored,
 )
 
-from .alarms import SENSOR_VALUES
 from .choices import chance
 
 # Leaves room for bursts before the takeover, after it, and after the node's return.
 EVENTS_S = 64
 # Covers a lease, and then the checks' patience with the new owner.
 ABSENCE_S = 20
-BAD_READINGS = (math.nan, NO_VALUE)
+# From about one poll to much more than the checks' patience.
+DURATIONS_S = (1, 4, 12, 12, 20)
 
 
 @dataclass(frozen=True)
@@ -52,10 +53,19 @@ def draw_schedule(random: Random) -> Schedule:
     return Schedule(takeover, comeback, (random.randint(8, 16), comeback.at_s - 2))
 
 
+def bad_readings(tag: Keys) -> list[float]:
+    return [math.nan, NO_VALUE, *(code for key, code in BOUNDS.items() if key in tag)]
+
+
 def draw_events(
     random: Random, site: Keys, device: str, schedule: Schedule, is_sparse: bool
 ) -> list[Event]:
     script = _Script(random, site, device, is_sparse)
+    if chance(random, 0.2):
+        for start_s in (0, schedule.comeback.at_s - 8):
+            script.leave_work(start_s)
+        return [event for event in script.events if event.at_s <= EVENTS_S]
+
     # A new request would hide what the takeover has done by itself.
     is_unattended = chance(random, 0.6)
 
@@ -65,11 +75,6 @@ def draw_events(
         script.now += random.uniform(12, 20) if is_sparse else random.uniform(6, 15)
         if 0 < script.now - schedule.takeover.at_s < ABSENCE_S and is_unattended:
             script.now = schedule.comeback.at_s - random.uniform(0, 3)
-
-    script.now = random.uniform(0, 8)
-    while script.now < EVENTS_S:
-        script.sensor()
-        script.now += random.uniform(10, 25)
 
     # The takeover meets the work of an interlock, or that of the operator.
     if script.guards and chance(random, 0.35):
@@ -125,6 +130,20 @@ class _Script:
         for _ in range(self.random.randint(1, 3)):
             self.now += self.random.choice([0.05, 1, 2, 3, 4, 5]) * self.random.uniform(0.8, 1.2)
             self.random.choice(self.moves)()
+
+    def leave_work(self, start_s: float) -> None:
+        """The operator starts short moves and leaves. The outputs go wrong, one after another."""
+        for index, output in enumerate(self.random.sample(OUTPUTS, len(OUTPUTS))):
+            self.now = start_s
+            later_s = 3 * index
+            target = self.random.randint(15, 18)
+
+            if chance(self.random, 0.4):
+                self.now += later_s
+                self.add(self.random.choice([Kind.IGNORE, Kind.REFUSE]), output, lasts_s=15)
+            else:
+                self.add(Kind.RESET, output, after_s=7 + later_s, value=self.random.choice([0, 60]))
+            self.add(Kind.SET, output, value=target)
 
     def disturb(self) -> None:
         if chance(self.random, 0.8):
@@ -194,17 +213,6 @@ class _Script:
     def blind(self) -> None:
         self.add(Kind.BLIND, self.output, lasts_s=self.duration_s())
 
-    def sensor(self) -> None:
-        if chance(self.random, 0.4):
-            self.add(Kind.INPUT, "mute", value=1)
-            self.add(Kind.INPUT, "mute", after_s=self.duration_s(), value=0)
-        if chance(self.random, 0.4):
-            noisy = self.random.choice(["sensor", "position"])
-            self.add(Kind.NOISE, noisy, lasts_s=self.duration_s())
-
-        value = self.random.choice([*SENSOR_VALUES, *BAD_READINGS])
-        self.add(Kind.INPUT, "sensor", after_s=self.random.uniform(1, 6), value=value)
-
     def trip(self) -> None:
         """The device may misbehave in the trip, and the operator may react to it."""
         guard = self.random.choice(self.guards)
@@ -227,7 +235,8 @@ class _Script:
 
         lasts_s = self.duration_s()
         self.violations[guard].append((self.now, self.now + lasts_s))
-        self.add(Kind.INPUT, guard, value=self.random.choice([1, 1, 1, *BAD_READINGS]))
+        values = [1, 1, 1, *bad_readings(self.tags[guard])]
+        self.add(Kind.INPUT, guard, value=self.random.choice(values))
         self.add(Kind.INPUT, guard, after_s=lasts_s, value=0)
         if chance(self.random, 0.6):
             self.add(Kind.UNLATCH, guard, after_s=lasts_s + self.random.uniform(2, 5))
@@ -261,5 +270,4 @@ class _Script:
         self.set()
 
     def duration_s(self) -> float:
-        """From about one poll to much more than the checks' patience."""
-        return self.random.choice([1, 4, 12, 12, 20])
+        return self.random.choice(DURATIONS_S)

@@ -6,6 +6,7 @@ A key is named by its path, without the names that a user chooses, as in `device
 import json
 import subprocess
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from harness import PROGRAM
 from plan import Keys
@@ -44,6 +45,8 @@ EXCLUSIONS = {
         "example field parse reply status write json payload publish time topic index monitor "
         "pv method node pushed command parameter expr x",
         "devices.tags.scale": "exponent",
+        "devices.tags.over_range": "status",
+        "devices.tags.under_range": "status",
     },
     "It changes the quality of all readings, which the conformance suite tests for each driver": {
         "devices": "alive",
@@ -59,26 +62,39 @@ EXCLUSIONS = {
     "A renaming keeps the unit, so it needs only the short form of `was`": {
         "devices.tags.was": "tag factor",
     },
-    "It applies when an alarm is acknowledged or shelved, which no event does": {
+    "It only decides whether an operator's request about an alarm is accepted": {
         "classes": "shelvable max_shelve needs_comment highly_managed",
-        "devices.tags.alarms": "re_alarm",
     },
+    "Its shortest time outlasts every drawn condition": {"devices.tags.alarms": "re_alarm"},
     "It changes how a notification is delivered, and not which alarms are sent": {
         "": "mail",
         "notify": "email headers success template",
         "notify.webhook": "secret",
     },
-    "It would make the result of a seed depend on the time of day": {"notify": "hours"},
 }
+
+
+class Features(NamedTuple):
+    """The settings that a program knows. Version 0.4.0 has none of these."""
+
+    # Those of `safe_keys.py`.
+    has_safe_keys: bool
+    # The bounds of a range, and a route's repeats and weekdays.
+    has_alarm_keys: bool
+
+
+ALL_FEATURES = Features(has_safe_keys=True, has_alarm_keys=True)
 
 
 def program_schema() -> Keys:
     return json.loads(subprocess.check_output([PROGRAM, "site", "schema"]))
 
 
-def program_has_safe_keys() -> bool:
-    """Whether the program knows the keys of `safe_keys.py`. Version 0.4.0 has none of them."""
-    return "devices.tags.safe_ramp" in schema_keys(program_schema())
+def program_features() -> Features:
+    keys = schema_keys(program_schema())
+    return Features(
+        has_safe_keys="devices.tags.safe_ramp" in keys, has_alarm_keys="notify.repeat" in keys
+    )
 
 
 def excluded_keys() -> set[str]:

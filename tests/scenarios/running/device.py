@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable
 from random import Random
 
-from plan import MOVER, REGISTERS, Event, Kind
+from plan import BOUNDS, MOVER, NO_VALUE, REGISTERS, Event, Kind
 from record import Entry, Logged
 from rig.instrument import Fault, Refused
 
@@ -51,7 +51,8 @@ class Device:
             return math.nan
 
         value = self.values[name]
-        if self._is_active(Kind.NOISE, name):
+        is_code = value in (NO_VALUE, *BOUNDS.values())
+        if self._is_active(Kind.NOISE, name) and not is_code:
             value += self._random.uniform(-NOISE[name], NOISE[name])
 
         self._note(Logged.READ, name, value)

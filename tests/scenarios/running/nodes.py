@@ -1,9 +1,10 @@
-"""Causes a takeover, and the node's return. The cluster's status only paces these events."""
+"""Performs the events of nodes. The cluster's status only paces these events."""
 
 import json
+import subprocess
 import time
 
-from harness import DEADLINE_S, Site, http
+from harness import DEADLINE_S, Process, Site, http
 from plan import Event, Kind
 
 # The lease outlasts the stalls of a busy host. A longer one would use up the run's time.
@@ -21,6 +22,16 @@ guard = "1s"
 ISOLATION_S = LEASE_S + 2
 # More frequent requests for the status would cost more than the scenarios.
 STATUS_INTERVAL_S = 0.5
+# A starved node runs for only this long between its pauses.
+TIME_SLICE_S = 1
+# The longer pauses cost the lease.
+PAUSES_S = (2, ISOLATION_S, 2, ISOLATION_S, 2)
+
+
+def shut_down(node: Process) -> None:
+    assert node.process
+    node.process.terminate()
+    node.process.wait(DEADLINE_S)
 
 
 class Nodes:
@@ -53,6 +64,36 @@ class Nodes:
                 self.cli("cluster", "drain", self._home.name, "--reason", "scenario")
 
         self.wait_for_owners({node.name for node in self._others})
+
+    def harm(self, event: Event) -> None:
+        """Causes a fault of the epilogue."""
+        node = self._site.nodes[event.subject]
+        if event.kind == Kind.STARVE:
+            for pause_s in PAUSES_S:
+                node.freeze()
+                time.sleep(pause_s)
+                node.thaw()
+                time.sleep(TIME_SLICE_S)
+            return
+
+        shut_down(node)
+        if event.kind == Kind.LOSE_DISK:
+            history = node.data / "history"
+            history.rename(node.dir / "unmounted")
+            history.touch()
+            node.start()
+
+    def diagnose(self) -> str:
+        """Returns the checks for which `doctor` finds a problem."""
+        command = [self._site.program, "doctor", "--json", "--config", self.entry.dir / "node.toml"]
+        result = subprocess.run(command, env=self._site.env, stdout=subprocess.PIPE)
+        findings = json.loads(result.stdout)
+        return " ".join(finding["check"] for finding in findings if finding["verdict"] != "ok")
+
+    def leader_pid(self) -> int:
+        process = self._site.leader().process
+        assert process
+        return process.pid
 
     def wait_for_owners(self, names: set[str]) -> None:
         deadline = time.monotonic() + DEADLINE_S

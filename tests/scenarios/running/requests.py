@@ -34,6 +34,10 @@ def send(port: int, site: Keys, event: Event) -> tuple[Outcome, str]:
         _post(port, "presets/save", preset | {"id": str(uuid.uuid4())})
         return _post(port, "restores/start", request | {"name": event.device, "rows": rows})
 
+    if event.kind == Kind.ACKNOWLEDGE:
+        return _acknowledge_all(port, event.device)
+    if event.kind == Kind.SHELVE:
+        return _shelve(port, site, event, request)
     if event.kind in (Kind.DEFEAT, Kind.END_DEFEAT, Kind.UNLATCH):
         return _operate_interlock(port, site, event, request)
 
@@ -52,6 +56,41 @@ def send(port: int, site: Keys, event: Event) -> tuple[Outcome, str]:
     if tag.get("select") and setting["value"]["number"] != tag.get("safe"):
         _post(port, "commands/select", request | setting)
     return _post(port, "commands", request | setting | {"wait": "WAIT_LEVEL_COMMITTED"})
+
+
+def _acknowledge_all(port: int, device: str) -> tuple[Outcome, str]:
+    """Returns the device's alarms that are acknowledged for certain."""
+    try:
+        response, text = http(port, "GET", "/api/v1/alarms")
+    except (OSError, HTTPException):
+        return Outcome.REFUSED, ""
+
+    # A node without a quorum may fail, but a wrong request must not pass for an empty list.
+    assert not 400 <= response.status < 500, text
+
+    acknowledged = []
+    for status in json.loads(text).get("alarms", []):
+        if device not in status["alarm"] or status.get("acknowledged"):
+            continue
+
+        request = {"alarm": status["alarm"], "occurrence": status.get("occurrence"), "actor": ACTOR}
+        outcome, _ = _post(port, "alarms/acknowledge", request)
+        if outcome == Outcome.UNKNOWN:
+            return outcome, " ".join(acknowledged)
+        if outcome == Outcome.ACCEPTED:
+            acknowledged.append(status["alarm"])
+
+    return Outcome.ACCEPTED, " ".join(acknowledged)
+
+
+def _shelve(port: int, site: Keys, event: Event, request: Keys) -> tuple[Outcome, str]:
+    segment = site["devices"][event.device]["segment"]
+    shelving = {
+        "alarm": f"{segment}/{event.device}/sensor/{event.subject}",
+        "untilUnixNs": str(time.time_ns() + round(event.lasts_s * 1e9)),
+        "reason": "scenario",
+    }
+    return _post(port, "alarms/shelve", request | shelving)
 
 
 def _operate_interlock(port: int, site: Keys, event: Event, request: Keys) -> tuple[Outcome, str]:
@@ -83,7 +122,8 @@ def _post(port: int, route: str, request: Keys) -> tuple[Outcome, str]:
     body = json.loads(text)
     command = body.get("command", {})
     if response.status < 300 and command.get("state") != "COMMAND_STATE_REJECTED":
-        return Outcome.ACCEPTED, ""
+        # A command can fail so soon that its caller sees that.
+        return Outcome.ACCEPTED, (command.get("error") or {}).get("message", "")
 
     error = command.get("error") or body.get("error", body)
     answer = f"{error.get('code')} {error.get('message')}"

@@ -1,0 +1,202 @@
+"""A route with the default settings is told of what has gone wrong at an output.
+
+The operator waits only until a command is committed, and so sees none of this.
+"""
+
+import math
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from plan import FULL_ROUTE, Kind
+from record import Act, Logged, Page
+
+from .arrival import safe_policies
+from .evidence import PATIENCE_S, REACTION_S, Evidence, Verdict, free_until
+from .settings import Output, is_same, seconds
+from .trips import possible_blocks, possible_forcings
+
+FAILED = ("system/command-failed/", "system/ramp-failed/")
+LOST = ("system/setpoint-lost/",)
+SWITCHED_OFF = "system/switched-off/"
+# A move fails when `done` has shown rest for this long, at a wrong value.
+WRONG_REST_S = 10
+# Both alarms have a delay of 5 s, which may start a poll and a commit after their cause.
+DUE_S = 5 + 2 * REACTION_S
+
+
+class Mishap(NamedTuple):
+    output: Output
+    time: float
+    deadline: float
+    # Any of these alarms can report it.
+    alarms: tuple[str, ...]
+
+
+def failed_command_is_sent(evidence: Evidence) -> Iterator[Verdict]:
+    for mishap in _failures(evidence):
+        holds = bool(_reports(evidence, mishap))
+        yield Verdict(mishap.time, holds, f"the failed command of {mishap.output.name} is sent")
+
+
+def lost_setpoint_is_sent(evidence: Evidence) -> Iterator[Verdict]:
+    for mishap in _losses(evidence):
+        holds = bool(_reports(evidence, mishap))
+        yield Verdict(mishap.time, holds, f"the lost setpoint of {mishap.output.name} is sent")
+
+
+def new_cause_is_sent(evidence: Evidence) -> Iterator[Verdict]:
+    """A page about one output does not stand for another, and an acknowledged one for none."""
+    for mishap in (*_failures(evidence), *_losses(evidence)):
+        reports = _reports(evidence, mishap)
+        fresh = [
+            page
+            for page in reports
+            if _names(page, mishap.output) and not _is_acknowledged(evidence, page, mishap.time)
+        ]
+
+        if fresh != reports:
+            yield Verdict(mishap.time, bool(fresh), f"a new page names {mishap.output.name}")
+
+
+def switching_off_is_sent(evidence: Evidence) -> Iterator[Verdict]:
+    for takeover, output in safe_policies(evidence):
+        is_guarded = any(each.forces and output.name in each.tags for each in evidence.interlocks)
+        setpoints = evidence.acts([Kind.SET], output.name)
+        is_requested = any(output.is_safe(act.event.value) for act in setpoints)
+        was_on = output.is_on(evidence.value(output.name, takeover.time))
+        if is_guarded or is_requested or not was_on:
+            continue
+
+        end = free_until(evidence.faults(output.name), takeover.time)
+        for write in evidence.entries(output.name, [Logged.TAKEN], takeover.time):
+            if output.is_safe(write.value) and evidence.after(write.time, PATIENCE_S) < end:
+                holds = _is_switch_off_sent(evidence, output, takeover)
+                yield Verdict(write.time, holds, f"the pager learns that {output.name} is off")
+                break
+
+
+def switching_off_has_cause(evidence: Evidence) -> Iterator[Verdict]:
+    has_policy = any(each.keys.get("takeover") == "safe" for each in evidence.outputs.values())
+    for page in evidence.pages(SWITCHED_OFF):
+        holds = has_policy and not evidence.is_controlled(0, page.time)
+        yield Verdict(page.time, holds, f"a takeover policy has caused {page.alarm}")
+
+
+def exempt_tag_is_quiet(evidence: Evidence) -> Iterator[Verdict]:
+    for output in evidence.outputs.values():
+        resets = evidence.entries(output.name, [Logged.DISPLACED])
+        if resets and _is_exempt(evidence, output):
+            holds = not any(_names(page, output) for page in evidence.pages(LOST, FULL_ROUTE))
+            yield Verdict(resets[0].time, holds, f"no lost setpoint of {output.name} is sent")
+
+
+def _is_switch_off_sent(evidence: Evidence, output: Output, takeover: Act) -> bool:
+    setpoints = evidence.accepted(Kind.SET, output.name)
+    since = max(act.time for act in setpoints if act.time < takeover.time)
+    pages = [page for page in evidence.pages(SWITCHED_OFF) if page.time > since]
+
+    # The repeats of these two alarms may be merged.
+    for page in evidence.pages(("system/lease-loss/", "system/ramp-failed/")):
+        if not _is_acknowledged(evidence, page, since):
+            pages.append(page)
+
+    return any(_names(page, output) for page in pages)
+
+
+def _verification_s(evidence: Evidence, output: Output, written: float) -> float:
+    """Returns after how long an ignored write has failed for certain, or infinity."""
+    verify = output.keys.get("verify", {})
+    timeout_s = seconds(verify["timeout"]) if "timeout" in verify else math.inf
+
+    flags = evidence.reads("done", written, evidence.after(written, WRONG_REST_S + REACTION_S))
+    if "done" in output.keys and all(flag.value for flag in flags):
+        return min(timeout_s, WRONG_REST_S)
+    return timeout_s
+
+
+def _failures(evidence: Evidence) -> Iterator[Mishap]:
+    """Yields the setpoints that the device has refused, or has ignored until their timeout."""
+    for act in evidence.accepted(Kind.SET):
+        output = evidence.outputs[act.event.subject]
+        writes = evidence.writes(output.name, act.time)
+        if act.answer or not writes or output.is_safe(act.event.value):
+            continue
+
+        first = writes[0]
+        if first.kind == Logged.REFUSED and not evidence.acts([Kind.BUSY], output.name):
+            deadline = evidence.after(first.time, DUE_S)
+        elif first.kind == Logged.IGNORED and "ramp" not in output.keys:
+            deadline = evidence.after(
+                first.time, _verification_s(evidence, output, first.time) + DUE_S
+            )
+        else:
+            continue
+
+        is_taken = bool(evidence.entries(output.name, [Logged.TAKEN], act.time, deadline))
+        if not is_taken and _stays_wrong(evidence, act, first.time, deadline):
+            yield Mishap(output, first.time, deadline, FAILED)
+
+
+def _losses(evidence: Evidence) -> Iterator[Mishap]:
+    """Yields the resets of outputs that had come to rest at their setpoints."""
+    for act in evidence.accepted(Kind.SET):
+        output = evidence.outputs[act.event.subject]
+        resets = evidence.entries(output.name, [Logged.DISPLACED], act.time)
+        if not resets or not _is_watched(evidence, output):
+            continue
+
+        reset = resets[0].time
+        settled = evidence.before(reset, REACTION_S)
+        deadline = evidence.after(reset, DUE_S)
+        if settled < act.answered or free_until(evidence.faults(output.name), act.time) < reset:
+            continue
+
+        has_arrived = is_same(evidence.value(output.name, settled), act.event.value)
+        if "done" in output.keys:
+            has_arrived &= all(done.value for done in evidence.reads("done", settled, reset))
+
+        is_rewritten = bool(evidence.writes(output.name, settled, deadline))
+        if has_arrived and not is_rewritten and _stays_wrong(evidence, act, reset, deadline):
+            # A move that outlasts its timeout has failed, and has no setpoint to lose.
+            alarms = LOST + FAILED if "done" in output.keys else LOST
+            yield Mishap(output, reset, deadline, alarms)
+
+
+def _stays_wrong(evidence: Evidence, act: Act, start: float, end: float) -> bool:
+    """Whether the output is far from a setpoint that nothing can have replaced."""
+    output = evidence.outputs[act.event.subject]
+    excuses = [span for span in evidence.requests(output.name) if span.start != act.time]
+    excuses += possible_blocks(evidence, output) + possible_forcings(evidence, output)
+    if free_until(excuses + evidence.interruptions, act.time) <= end:
+        return False
+    if evidence.entries(output.name, [Logged.UNREADABLE], act.time, end):
+        return False
+
+    readings = evidence.reads(output.readback, start, end)
+    return all(abs(each.value - act.event.value) > 2 * output.tolerance for each in readings)
+
+
+def _is_exempt(evidence: Evidence, output: Output) -> bool:
+    return not all(keys.get("setpoint_alarm", True) for keys in (evidence.device, output.keys))
+
+
+def _is_watched(evidence: Evidence, output: Output) -> bool:
+    """A separate readback has a longer delay, and a `discrepancy` replaces the system alarm."""
+    has_own_alarm = any(alarm["type"] == "discrepancy" for alarm in output.keys.get("alarms", []))
+    if has_own_alarm or output.readback != output.name or _is_exempt(evidence, output):
+        return False
+    return "safe" in output.keys or "ramp" in output.keys
+
+
+def _reports(evidence: Evidence, mishap: Mishap) -> list[Page]:
+    return [page for page in evidence.pages(mishap.alarms) if page.time <= mishap.deadline]
+
+
+def _names(page: Page, output: Output) -> bool:
+    return bool(re.search(rf"\b{output.name}\b", page.text))
+
+
+def _is_acknowledged(evidence: Evidence, page: Page, by: float) -> bool:
+    acts = evidence.acknowledgements(page.alarm)
+    return any(page.time < act.time and act.answered < by for act in acts)
