@@ -263,9 +263,6 @@ impl StatusCell {
             lifecycle.exits.first().cloned(),
             lifecycle.mailbox.clone(),
         );
-        let gave_up = lifecycle.gave_up;
-        let is_quarantine_automatic =
-            lifecycle.is_quarantine_automatic && matches!(state, State::Quarantined { .. });
         drop(lifecycle);
 
         ChildStatus {
@@ -282,13 +279,20 @@ impl StatusCell {
             restarts_in_window,
             intensity,
             last_exit,
-            gave_up,
-            is_quarantine_automatic,
             // The gauge is the child's code, so it is called outside the lock.
             mailbox: gauge.map(|gauge| gauge()),
             busy_since: self.poll_started.load(Relaxed).checked_sub(1).map(instant),
             progress_at: self.progress().map(instant),
         }
+    }
+
+    pub(crate) fn gave_up(&self) -> bool {
+        self.lifecycle.lock().gave_up
+    }
+
+    pub(crate) fn is_quarantine_automatic(&self) -> bool {
+        let lifecycle = self.lifecycle.lock();
+        lifecycle.is_quarantine_automatic && matches!(lifecycle.state, State::Quarantined { .. })
     }
 
     pub(crate) fn history(&self) -> Past {

@@ -91,10 +91,6 @@ pub struct ChildStatus {
     pub intensity: u32,
     /// The most recent exit.
     pub last_exit: Option<Arc<Exit>>,
-    /// Whether the most recent exit was that of a supervisor that gave up on its children.
-    pub gave_up: bool,
-    /// Whether the child is quarantined because it failed too often, and not on request.
-    pub is_quarantine_automatic: bool,
     /// The fill level of the mailbox, if the child has registered a gauge.
     pub mailbox: Option<MailboxStats>,
     /// When the current poll started, if one is in progress. An old time means that the child

@@ -129,6 +129,21 @@ impl System {
         self.cell(path).map(|cell| cell.history())
     }
 
+    /// Returns whether the child at `path` is a supervisor that last exited because it gave up on
+    /// its children.
+    #[must_use]
+    pub fn gave_up(&self, path: &str) -> bool {
+        self.cell(path).is_some_and(|cell| cell.gave_up())
+    }
+
+    /// Returns whether the child at `path` is quarantined because it failed too often, and not on
+    /// request.
+    #[must_use]
+    pub fn is_quarantine_automatic(&self, path: &str) -> bool {
+        self.cell(path)
+            .is_some_and(|cell| cell.is_quarantine_automatic())
+    }
+
     /// Returns a receiver whose value changes whenever the tree changes, as a hint to read the tree
     /// again. A slow reader may skip values, but is always notified of the latest change.
     #[must_use]

@@ -111,13 +111,17 @@ pub(crate) async fn await_forwarded<T>(
 /// Returns this node's tree. It is empty until the tree has started.
 #[must_use]
 pub(crate) fn local_tree(source: &StatusSource) -> v1::Tree {
-    let children = source.tree.get().map(System::tree).unwrap_or_default();
+    let system = source.tree.get();
+    let children = system.map(System::tree).unwrap_or_default();
     let now = Instant::now();
     let clock = UptimeClock {
         started: source.started,
         now,
     };
-    let children = children.iter().map(|child| clock.child(child)).collect();
+    let children = children
+        .iter()
+        .map(|child| clock.child(child, system.is_some_and(|system| gave_up(system, child))))
+        .collect();
     v1::Tree {
         node: source.me.name.to_string(),
         now_ms: clock.ms(now),
@@ -227,11 +231,20 @@ pub(crate) async fn control(
         started: source.started,
         now,
     };
-    let child = system.find(&path).map(|child| clock.child(&child));
+    let child = system
+        .find(&path)
+        .map(|child| clock.child(&child, gave_up(system, &child)));
     Ok(v1::ControlChildResponse {
         child,
         now_ms: clock.ms(now),
     })
+}
+
+/// Looks up only supervisors that have exited, because each look-up searches the tree.
+fn gave_up(system: &System, child: &ChildStatus) -> bool {
+    matches!(child.kind, Kind::Supervisor)
+        && child.last_exit.is_some()
+        && system.gave_up(&child.path)
 }
 
 fn system(source: &StatusSource) -> Result<&System, ApiError> {
@@ -292,7 +305,7 @@ impl UptimeClock {
         u64::try_from(at.saturating_duration_since(self.started).as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn child(&self, child: &ChildStatus) -> v1::TreeChild {
+    fn child(&self, child: &ChildStatus, gave_up: bool) -> v1::TreeChild {
         let kind = match child.kind {
             Kind::Supervisor => v1::ChildKind::Supervisor,
             Kind::Worker => v1::ChildKind::Worker,
@@ -318,7 +331,7 @@ impl UptimeClock {
             restarts_in_window: u32::try_from(child.restarts_in_window).unwrap_or(u32::MAX),
             restarts_max: child.intensity,
             last_exit: child.last_exit.as_deref().map(|exit| self.exit(exit)),
-            gave_up: Some(child.gave_up),
+            gave_up: Some(gave_up),
             mailbox: child.mailbox.map(mailbox),
             busy_since_ms: child
                 .busy_since

@@ -24,8 +24,6 @@ fn status(started: Instant) -> ChildStatus {
         }),
         busy_since: Some(at(8_950)),
         progress_at: None,
-        gave_up: false,
-        is_quarantine_automatic: false,
     }
 }
 
@@ -36,7 +34,7 @@ fn task_times_are_milliseconds_since_node_start() {
         started,
         now: started + Duration::from_millis(9_000),
     };
-    let converted = clock.child(&status(started));
+    let converted = clock.child(&status(started), false);
     let expected = v1::TreeChild {
         path: "node/segments/cryo".into(),
         kind: v1::ChildKind::Worker.into(),
@@ -71,12 +69,18 @@ fn task_times_are_milliseconds_since_node_start() {
         started,
         now: started + Duration::from_millis(9_100),
     };
-    assert_eq!(later.child(&status(started)).busy_since_ms, Some(8_950));
     assert_eq!(
-        later.child(&ChildStatus {
-            busy_since: None,
-            ..status(started)
-        }),
+        later.child(&status(started), false).busy_since_ms,
+        Some(8_950)
+    );
+    assert_eq!(
+        later.child(
+            &ChildStatus {
+                busy_since: None,
+                ..status(started)
+            },
+            false
+        ),
         expected,
         "an unchanged task converts to the same message"
     );
@@ -95,7 +99,7 @@ fn quarantine_includes_its_reason() {
         started,
         now: started,
     }
-    .child(&quarantined);
+    .child(&quarantined, false);
     assert_eq!(
         (
             converted.state(),

@@ -105,7 +105,7 @@ async fn failure_escalates_one_level_at_a_time() {
     );
     let row = tree.row("lab/segment");
     assert_eq!((row.restarts, row.restarts_in_window), (1, 1));
-    assert!(row.gave_up);
+    assert!(tree.system.gave_up("lab/segment"));
     let reason = row.last_exit.unwrap().reason.to_string();
     assert_eq!(
         reason,
@@ -142,8 +142,8 @@ async fn child_over_the_limit_is_quarantined_without_its_siblings() {
     assert_eq!(workers.take_events(), "-a");
     let reason = "4 failures within 10s; the last: panicked: a panics on purpose".into();
     assert_eq!(tree.state("lab/a"), State::Quarantined { reason });
-    assert!(tree.row("lab/a").is_quarantine_automatic);
-    assert!(!tree.row("lab/a").gave_up);
+    assert!(tree.system.is_quarantine_automatic("lab/a"));
+    assert!(!tree.system.gave_up("lab/a"));
     assert_eq!(
         (tree.state("lab/b"), tree.state("lab/c")),
         (State::Running, State::Running),
@@ -309,13 +309,13 @@ async fn requested_quarantine_replaces_an_automatic_one() {
     for _ in 0..4 {
         workers.instruct("a", Instruction::Fail).await;
     }
-    assert!(tree.row("lab/a").is_quarantine_automatic);
+    assert!(tree.system.is_quarantine_automatic("lab/a"));
 
     tree.system
         .quarantine("lab/a", "2 loose wires")
         .await
         .unwrap();
 
-    assert!(!tree.row("lab/a").is_quarantine_automatic);
+    assert!(!tree.system.is_quarantine_automatic("lab/a"));
     tree.shut_down().await.unwrap();
 }

@@ -534,7 +534,7 @@ impl SegmentManager {
             let buses: Vec<_> = self
                 .segments()
                 .flat_map(|segment| {
-                    quarantine::bus_states(segment, self.children.path(), &tree, now)
+                    quarantine::bus_states(&self.system, segment, self.children.path(), &tree, now)
                 })
                 .collect();
             self.retries.update(buses.into_iter())

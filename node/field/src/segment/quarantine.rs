@@ -6,7 +6,7 @@ use super::Segment;
 use labkeeper_machine::{LogCommand, Machine};
 use labkeeper_model::site::DeviceSpec;
 use labkeeper_model::{Epoch, Name, NodeId};
-use labkeeper_supervision::{ChildStatus, State};
+use labkeeper_supervision::{ChildStatus, State, System};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -70,6 +70,7 @@ fn first_line(reason: &str) -> String {
 
 /// Returns the input of [`Retries::update`] for the buses of a segment.
 pub fn bus_states<'a>(
+    system: &System,
     segment: &Segment,
     segments_path: &str,
     tree: &'a [ChildStatus],
@@ -83,7 +84,8 @@ pub fn bus_states<'a>(
             path: &bus.path,
             state: &bus.state,
             elapsed: now.saturating_duration_since(bus.since),
-            is_quarantine_automatic: bus.is_quarantine_automatic,
+            is_quarantine_automatic: matches!(bus.state, State::Quarantined { .. })
+                && system.is_quarantine_automatic(&bus.path),
         })
         .collect()
 }
