@@ -66,12 +66,31 @@ map_enum! {
     Unspecified => Err(ConvertError::new("quality", "is missing"))
 }
 
+impl v1::Sample {
+    /// Returns `refined_quality` if it is set and known, and otherwise `quality`.
+    #[must_use]
+    pub fn exact_quality(&self) -> v1::Quality {
+        match self.refined_quality() {
+            v1::Quality::Unspecified => self.quality(),
+            refined => refined,
+        }
+    }
+}
+
 impl From<&Sample> for v1::Sample {
     fn from(sample: &Sample) -> Self {
+        let (quality, refined_quality) = match v1::Quality::from(sample.quality) {
+            bound @ (v1::Quality::BadOverRange | v1::Quality::BadUnderRange) => {
+                (v1::Quality::BadNoValue, bound)
+            }
+            other => (other, v1::Quality::Unspecified),
+        };
+
         Self {
             time_unix_ns: sample.time.0,
             value: sample.value.as_ref().map(Into::into),
-            quality: v1::Quality::from(sample.quality).into(),
+            quality: quality.into(),
+            refined_quality: refined_quality.into(),
         }
     }
 }
@@ -79,8 +98,11 @@ impl From<&Sample> for v1::Sample {
 impl TryFrom<v1::Sample> for Sample {
     type Error = ConvertError;
     fn try_from(sample: v1::Sample) -> Result<Self, ConvertError> {
-        let quality = v1::Quality::try_from(sample.quality)
-            .map_err(|_| unknown_number("quality", sample.quality))?;
+        if v1::Quality::try_from(sample.quality).is_err() {
+            return Err(unknown_number("quality", sample.quality));
+        }
+
+        let quality = sample.exact_quality();
         Ok(Self {
             time: Timestamp(sample.time_unix_ns),
             value: value_opt(sample.value)?,

@@ -94,6 +94,7 @@ fn missing_or_unknown_fields_are_named_in_the_error() {
         time_unix_ns: 0,
         value: None,
         quality: 99,
+        ..Default::default()
     };
     assert_eq!(
         Sample::try_from(unknown).map_err(|e| e.field),
@@ -103,6 +104,22 @@ fn missing_or_unknown_fields_are_named_in_the_error() {
         time_unix_ns: 0,
         value: None,
         quality: 0,
+        ..Default::default()
     };
     assert!(Sample::try_from(absent).is_err());
+}
+
+#[test]
+fn sample_has_only_qualities_that_version_0_4_knows() {
+    for quality in QUALITIES {
+        let sample = Sample {
+            time: Timestamp(1),
+            value: None,
+            quality,
+        };
+        let wire = v1::Sample::from(&sample);
+
+        assert!(wire.quality <= i32::from(v1::Quality::UncertainSource));
+        assert_eq!(Sample::try_from(wire), Ok(sample));
+    }
 }

@@ -312,6 +312,7 @@ def _decode_array(code: str, little_endian: bytes) -> array[Any]:
 
 def _raw_sample(reading: Message) -> RawSample:
     sample = reading.sample
+    quality = sample.refined_quality or sample.quality
     value, kind = from_value(sample.value), KINDS[sample.value.WhichOneof("kind")]
     number = math.nan if value is None or isinstance(value, str) else float(value)
     text = (
@@ -323,7 +324,7 @@ def _raw_sample(reading: Message) -> RawSample:
         sample.time_unix_ns,
         number,
         kind,
-        WRITE_ONLY if enum_name("Access", reading.access) == "write" else sample.quality,
+        WRITE_ONLY if enum_name("Access", reading.access) == "write" else quality,
         text,
     )
 

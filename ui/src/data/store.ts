@@ -200,7 +200,7 @@ export class TagStore {
   private put(id: number, sample: Sample | undefined): void {
     if (!sample) return;
     this.times[id] = Number(sample.timeUnixNs / 1_000_000n);
-    this.qualities[id] = sample.quality;
+    this.qualities[id] = sample.refinedQuality || sample.quality;
     this.values[id] = numberOf(sample.value);
     if (sample.value?.kind.case === 'text') this.texts.set(id, sample.value.kind.value);
   }

@@ -36,7 +36,7 @@ pub(super) fn frame<'s>(
             )
             .unwrap_or(i32::MIN),
         );
-        frame.qualities.push(sample.quality);
+        frame.qualities.push(sample.exact_quality().into());
     }
     frame
 }
@@ -51,6 +51,7 @@ mod tests {
             time_unix_ns: 900_000_000,
             value: kind,
             quality: v1::Quality::Good.into(),
+            ..Default::default()
         };
         let value = |kind| Some(v1::Value { kind: Some(kind) });
         let samples = [

@@ -31,7 +31,7 @@ pub(super) fn parts<'s>(
         current.time_ns.extend(sample.time_unix_ns.to_le_bytes());
         current.value.extend(number.to_le_bytes());
         current.kind.push(kind);
-        current.quality.push(sample.quality() as u8);
+        current.quality.push(sample.exact_quality() as u8);
         current.text.extend(text.map(|text| (index, text)));
     }
     parts.push(current);
@@ -76,6 +76,7 @@ mod tests {
             time_unix_ns: 7,
             value: Some(v1::Value { kind: Some(kind) }),
             quality: 2,
+            ..Default::default()
         });
         let whole = parts(0, (10..).zip(&samples)).remove(0);
         assert_eq!(

@@ -47,6 +47,7 @@ impl ShortSample {
             time_unix_ns: time @ 1..,
             value: Some(v1::Value { kind }),
             quality: quality @ 1..,
+            refined_quality: 0,
         } = sample
         else {
             return None;
@@ -126,6 +127,7 @@ mod tests {
                     time_unix_ns,
                     value: Some(v1::Value { kind: kind.clone() }),
                     quality,
+                    ..Default::default()
                 };
                 let message = v1::TagSample {
                     tag: "t".repeat(name_bytes),

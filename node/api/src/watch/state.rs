@@ -250,7 +250,7 @@ impl WatchState {
                     .published
                     .sample
                     .as_ref()
-                    .is_none_or(|published| published.quality() != current_quality)
+                    .is_none_or(|published| published.exact_quality() != current_quality)
                 {
                     self.samples_received +=
                         u64::from(row.publish_sample(contexts[row.device], self.step));
@@ -526,6 +526,7 @@ impl Row {
             let elapsed =
                 Duration::from_nanos(sample.time_unix_ns.abs_diff(published.time_unix_ns));
             published.quality != sample.quality
+                || published.refined_quality != sample.refined_quality
                 || published.value != sample.value
                 || elapsed >= REPORT_INTERVAL_MAX
         });

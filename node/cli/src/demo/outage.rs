@@ -182,6 +182,7 @@ mod tests {
                 time_unix_ns: 1,
                 value,
                 quality: v1::Quality::Good.into(),
+                ..Default::default()
             }),
             ..Default::default()
         }

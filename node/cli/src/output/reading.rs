@@ -369,6 +369,7 @@ pub(crate) mod tests {
                 time_unix_ns: 1_772_366_400_123_000_000,
                 value: Some((&Value::F64(12.5)).into()),
                 quality: v1::Quality::Good.into(),
+                ..Default::default()
             }),
             owner: "lab-a".into(),
             setpoint: Some(v1::Setpoint {

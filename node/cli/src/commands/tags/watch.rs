@@ -181,6 +181,7 @@ mod tests {
             time_unix_ns: 5,
             value: Some((&Value::F64(value)).into()),
             quality: v1::Quality::Good.into(),
+            ..Default::default()
         };
         let samples = vec![v1::TagSample {
             tag: full_reading().tag,

@@ -16,6 +16,7 @@ fn reading(tag: &str, quality: v1::Quality) -> v1::TagReading {
         time_unix_ns: NOON.0 - 14_000_000_000,
         value,
         quality: quality.into(),
+        ..Default::default()
     };
     v1::TagReading {
         tag: tag.into(),

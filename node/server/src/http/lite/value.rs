@@ -45,7 +45,7 @@ fn quality_label(quality: i32) -> (&'static str, bool) {
 
 pub(super) fn format_reading(reading: &v1::TagReading, now: Timestamp) -> FormattedReading {
     let sample = reading.sample.clone().unwrap_or_default();
-    let (label, shows_value) = quality_label(sample.quality);
+    let (label, shows_value) = quality_label(sample.exact_quality().into());
     let value = sample
         .value
         .and_then(|value| value.kind)
@@ -171,6 +171,7 @@ mod tests {
             time_unix_ns: NOW.0 - age_s * 1_000_000_000,
             value: kind.map(|kind| v1::Value { kind: Some(kind) }),
             quality: quality.into(),
+            ..Default::default()
         };
         format_reading(
             &v1::TagReading {
@@ -237,6 +238,7 @@ mod tests {
                 time_unix_ns: NOW.0,
                 value: Some(v1::Value { kind: Some(kind) }),
                 quality: Quality::Good.into(),
+                ..Default::default()
             };
             let display = Some(v1::TagDisplay {
                 digits: Some(4),
