@@ -17,8 +17,13 @@ timeout = "20s"
 simulate = "bank"
 tags.level = { register = "holding:0", type = "u16", access = "rw", safe = 0 }
 tags.heater = { register = "holding:1", type = "u16", access = "rw", safe = 0, takeover = "safe" }
-tags.stuck = { register = "holding:2", type = "u16", access = "w", verify = { readback = "zero" } }
 tags.zero = { register = "holding:3", type = "u16" }
+
+[devices.NAME.tags.stuck]
+register = "holding:2"
+type = "u16"
+access = "w"
+verify = { readback = "zero", tolerance = 1 }
 """
 HEAD = '[site]\nname = "Unseen"\nfailback = "off"\n[segments.hall]\n'
 SITE = HEAD + DEVICE.replace("NAME", "watched") + DEVICE.replace("NAME", "left")
