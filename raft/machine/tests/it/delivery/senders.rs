@@ -6,22 +6,27 @@ use labkeeper_machine::{FeatureLevel, LogCommand, NodeInfo, NotificationCommand}
 use labkeeper_model::site::Priority;
 use labkeeper_model::{LeaseTerms, NodeId, SessionId};
 
+// The id of a node is the index of the log entry that admits it.
+const A: NodeId = NodeId(1);
+const B: NodeId = NodeId(5);
+const C: NodeId = NodeId(7);
+
 fn three_nodes() -> Lab {
     let mut lab = Lab::at_level(FeatureLevel::Five);
-    for (id, host) in [(2_u8, "b"), (3, "c")] {
+    for (id, host) in [(B, "b"), (C, "c")] {
         let node = NodeInfo {
             name: name(host),
-            instance: [id; 16],
+            instance: u128::from(id.0).to_le_bytes(),
             grpc: format!("{host}:1"),
             http: format!("http://{host}:2"),
-            ..lab.0.nodes()[&NodeId(1)].clone()
+            ..lab.0.nodes()[&A].clone()
         };
         assert!(lab.apply(LogCommand::AdmitNode {
             node,
             level: FeatureLevel::Five
         }));
         assert!(lab.apply(LogCommand::OpenSession {
-            node: NodeId(id.into()),
+            node: id,
             after: SessionId(0),
             terms: LeaseTerms::default()
         }));
@@ -29,11 +34,11 @@ fn three_nodes() -> Lab {
     lab
 }
 
-fn failure_of(node: u64) -> NodeFailure {
+fn failure_of(node: NodeId) -> NodeFailure {
     NodeFailure {
         number: 1,
         attempt: 1,
-        node: NodeId(node),
+        node,
         error: "no answer".into(),
         is_permanent: false,
         ends_attempt: false,
@@ -73,21 +78,21 @@ fn attempt_fails_only_after_each_node_has_failed() {
     assert_eq!(lab.fallback_sender(), None);
 
     // A repeated report counts once.
-    lab.node_fails(failure_of(2));
-    lab.node_fails(failure_of(2));
-    assert_eq!(lab.fallback_sender(), Some(NodeId(1)));
+    lab.node_fails(failure_of(B));
+    lab.node_fails(failure_of(B));
+    assert_eq!(lab.fallback_sender(), Some(A));
 
     lab.node_fails(NodeFailure {
         error: "403".into(),
         is_permanent: true,
         mailed: true,
-        ..failure_of(1)
+        ..failure_of(A)
     });
-    assert_eq!(lab.fallback_sender(), Some(NodeId(3)));
+    assert_eq!(lab.fallback_sender(), Some(C));
     assert!(!lab.is_active(ROUTE_FAILED));
 
-    lab.node_fails(failure_of(3));
-    lab.node_fails(failure_of(3));
+    lab.node_fails(failure_of(C));
+    lab.node_fails(failure_of(C));
     assert_eq!(lab.fallback_sender(), None);
     assert_eq!(lab.oldest().attempts, 1);
     assert_eq!(lab.oldest().error.to_string(), "no answer; a: 403");
@@ -98,7 +103,7 @@ fn attempt_fails_only_after_each_node_has_failed() {
 #[test]
 fn permanent_refusal_of_all_nodes_raises_the_alarm_at_once() {
     let mut lab = three_nodes();
-    for node in 1..=3 {
+    for node in [A, B, C] {
         lab.node_fails(NodeFailure {
             is_permanent: true,
             ..failure_of(node)
@@ -110,7 +115,7 @@ fn permanent_refusal_of_all_nodes_raises_the_alarm_at_once() {
 #[test]
 fn delivery_by_another_node_names_the_one_that_failed() {
     let mut lab = three_nodes();
-    lab.node_fails(failure_of(1));
+    lab.node_fails(failure_of(A));
     lab.record(NotificationCommand::Sent { numbers: vec![1] });
 
     let (_, stats) = lab.0.route_stats().next().expect("a route");
@@ -120,23 +125,23 @@ fn delivery_by_another_node_names_the_one_that_failed() {
 #[test]
 fn node_without_a_session_loses_its_turn() {
     let mut lab = three_nodes();
-    lab.node_fails(failure_of(1));
+    lab.node_fails(failure_of(A));
 
-    let node = NodeId(2);
+    let node = B;
     let session = lab.0.session(node).expect("a session").id;
     assert!(lab.apply(LogCommand::EndSession { node, session }));
-    assert_eq!(lab.fallback_sender(), Some(NodeId(3)));
+    assert_eq!(lab.fallback_sender(), Some(C));
 }
 
 #[test]
 fn silent_node_loses_its_turn() {
     let mut lab = three_nodes();
-    lab.node_fails(failure_of(1));
+    lab.node_fails(failure_of(A));
     lab.wait(75);
     assert_eq!(lab.fallback_sender(), None);
 
-    lab.node_fails(failure_of(1));
-    assert_eq!(lab.fallback_sender(), Some(NodeId(3)));
+    lab.node_fails(failure_of(A));
+    assert_eq!(lab.fallback_sender(), Some(C));
 }
 
 #[test]
@@ -144,7 +149,7 @@ fn answer_for_all_nodes_ends_the_attempt() {
     let mut lab = three_nodes();
     lab.node_fails(NodeFailure {
         ends_attempt: true,
-        ..failure_of(1)
+        ..failure_of(A)
     });
     assert_eq!(lab.fallback_sender(), None);
     assert_eq!(lab.oldest().attempts, 1);
