@@ -149,6 +149,7 @@ EXCUSED = {
     "a stalled forced ramp": ("forced_ramp_is_quiet", falling.stalls(15, 20).pages(20, NOT_SAFE)),
     "a stalled ramp": ("ramp_is_quiet", watched.stalls(5, 9).pages(9, "east/d/main/off")),
     "a ramp that progresses": ("not_safe_alarm", discharged),
+    "a late first reading": ("alarm_has_cause", tripped.stalls(-1, 6).pages(5, TRIPPED)),
     "a defeat": ("trip_writes_safe", tripped.act(5, Kind.DEFEAT, "door", lasts_s=60)),
     "a step on its way": ("follows_reading", reset_in_ramp.takes(5.01, 10)),
     "two bunched steps": ("mean_rate", ramp.takes(6.4, 10).takes(6.41, 12)),

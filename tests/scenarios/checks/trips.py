@@ -93,7 +93,8 @@ def possible_forcings(evidence: Evidence, output: Output) -> list[Span]:
 def possible_trips(evidence: Evidence, interlock: Interlock) -> list[Span]:
     max_age_s = seconds(interlock.keys.get("max_age", "5s"))
     causes = list(evidence.interruptions)
-    previous = math.inf
+    # The wait for the first reading counts too.
+    previous = evidence.record.log[0].time
     for reading in evidence.reads(interlock.guard):
         if reading.value != 0:
             causes.append(Span(reading.time, reading.time))

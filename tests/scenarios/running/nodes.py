@@ -86,7 +86,7 @@ class Nodes:
     def diagnose(self) -> str:
         """Returns the checks for which `doctor` finds a problem."""
         command = [self._site.program, "doctor", "--json", "--config", self.entry.dir / "node.toml"]
-        result = subprocess.run(command, env=self._site.env, stdout=subprocess.PIPE)
+        result = subprocess.run(command, env=self._site.env, capture_output=True)
         findings = json.loads(result.stdout)
         return " ".join(finding["check"] for finding in findings if finding["verdict"] != "ok")
 
