@@ -619,7 +619,7 @@ impl BusHandle {
     /// Returns why some changes of each device do not reach interlocks and alarms, in the order of
     /// the devices' names.
     #[must_use]
-    pub fn missed_changes(&self) -> Vec<Option<String>> {
+    pub fn missed_changes(&self) -> Vec<Option<super::MissedChanges>> {
         self.shared.last_values.lock().missed_changes()
     }
 

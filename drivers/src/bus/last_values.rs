@@ -30,6 +30,9 @@ use std::time::{Duration, Instant};
 /// alarm.
 const DROPPED_REPORTED_FOR: Duration = Duration::from_secs(60);
 
+/// Why changes of a device are missed: the description of each cause, by its stable key.
+pub type MissedChanges = BTreeMap<&'static str, String>;
+
 /// The last values of one bus, and the sink that they are reported to.
 pub(super) struct LastValues {
     sink: Box<CurrentSink>,
@@ -186,20 +189,22 @@ impl LastValues {
     }
 
     /// Returns for each device why some of its changes are not evaluated.
-    pub(super) fn missed_changes(&self) -> Vec<Option<String>> {
+    pub(super) fn missed_changes(&self) -> Vec<Option<MissedChanges>> {
         let is_recent =
             |at: &Instant| timer::now().saturating_duration_since(*at) < DROPPED_REPORTED_FOR;
-        let dropped = |_| {
-            "changes were lost, because they came too fast or their subscription was interrupted"
-                .to_owned()
-        };
+        let dropped =
+            "changes were lost, because they came too fast or their subscription was interrupted";
         self.devices
             .iter()
             .map(|device| {
-                device
-                    .unmonitored
-                    .clone()
-                    .or_else(|| device.dropped_at.filter(is_recent).map(dropped))
+                let mut causes = MissedChanges::new();
+                if let Some(reason) = &device.unmonitored {
+                    causes.insert("refused", reason.clone());
+                }
+                if device.dropped_at.as_ref().is_some_and(is_recent) {
+                    causes.insert("updates-lost", dropped.to_owned());
+                }
+                (!causes.is_empty()).then_some(causes)
             })
             .collect()
     }

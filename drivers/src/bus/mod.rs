@@ -55,6 +55,7 @@ pub use ending::{KeptBus, UnchangedDevices};
 pub use factory::{BusFactory, BusTask};
 pub use guard::{NoRules, Restriction, WriteRules};
 pub use handle::BusHandle;
+pub use last_values::MissedChanges;
 pub use measure::Measured;
 pub use milestones::Milestones;
 pub use options::{BusOptions, LeaseCheck, ProgressCallback};

@@ -4,9 +4,9 @@
 use crate::computed::history_needed_by;
 use crate::peers::Peers;
 use crate::telemetry::history_sync::positions_from_wire;
-use labkeeper_history::lag::{LAG_MAX, LagMonitor};
+use labkeeper_history::lag::{LAG_MAX, SegmentLags};
 use labkeeper_history::placement::{
-    Candidate, HistoryScope, KeptHistory, Placement, Segments, assign,
+    Candidate, CopyAlarm, HistoryScope, KeptHistory, Placement, Segments, assign,
 };
 use labkeeper_history::sources::Positions;
 use labkeeper_host::clock;
@@ -39,7 +39,7 @@ pub async fn run(
     scope: HistoryScope,
     copies: u32,
 ) {
-    let (members, needs, lag) = (Members::default(), Needs::default(), LagMonitor::default());
+    let (members, needs, lag) = (Members::default(), Needs::default(), SegmentLags::default());
     let mut planner = Planner {
         cluster,
         me,
@@ -48,7 +48,7 @@ pub async fn run(
         members,
         needs,
         lag,
-        short_since: None,
+        shortages: Shortages::default(),
     };
     loop {
         // Nodes of earlier versions expect every node to have all segments.
@@ -151,8 +151,8 @@ struct Planner<'a> {
     peers: &'a Peers,
     members: Members,
     needs: Needs,
-    lag: LagMonitor,
-    short_since: Option<Moment>,
+    lag: SegmentLags,
+    shortages: Shortages,
 }
 
 impl Planner<'_> {
@@ -270,23 +270,24 @@ impl Planner<'_> {
                 .get(stream)
                 .is_none_or(|local| next.saturating_sub(*local) > RECORDS_BEHIND_MAX);
             if is_behind
-                && (lagging.is_some() || !previous.local.complete.contains(&stream.segment))
+                && (!lagging.is_empty() || !previous.local.complete.contains(&stream.segment))
             {
                 complete.remove(&stream.segment);
             }
         }
         placement.local.complete = complete;
-        placement.lag_alarm = lagging.map(|segment| {
-            format!("its copy of the history of {segment} is over {LAG_MAX:?} behind: check its network link and its history disk")
-        });
+
+        let segments = lagging.join(", ");
+        let text = format!(
+            "its copy of the history of {segments} is over {LAG_MAX:?} behind: check its network link and its history disk"
+        );
+        placement.lag_alarm = CopyAlarm {
+            text: (!lagging.is_empty()).then_some(text),
+            causes: lagging,
+        };
     }
 
-    fn check_copies(
-        &mut self,
-        placement: &Placement,
-        site: &SiteSpec,
-        now: Moment,
-    ) -> Option<String> {
+    fn check_copies(&mut self, placement: &Placement, site: &SiteSpec, now: Moment) -> CopyAlarm {
         let required = self.members.copies() as usize;
         let owner = |segment: &str| {
             self.cluster
@@ -300,14 +301,43 @@ impl Planner<'_> {
                 owner(segment.as_str()),
             )
         });
-        let counts = segments.map(|segment| (placement.sources(segment.as_str()).len(), segment));
-        let fewest = counts.min().filter(|(count, _)| *count < required);
-        self.short_since = fewest.map(|_| self.short_since.unwrap_or(now));
-        let (count, segment) = fewest?;
-        let is_due = now.saturating_since(self.short_since?) >= SHORTAGE_MAX;
-        is_due.then(|| {
-            format!("the history of {segment} has {count} of {required} copies: start, reconnect or add a node, or lower `copies`")
-        })
+        let counts: BTreeMap<&str, usize> = segments
+            .map(|segment| (segment.as_str(), placement.sources(segment.as_str()).len()))
+            .collect();
+        self.shortages.check(&counts, required, now)
+    }
+}
+
+/// Since when each copy of a segment has been missing. Each is a cause of the alarm.
+#[derive(Default)]
+struct Shortages(BTreeMap<String, Moment>);
+
+impl Shortages {
+    fn check(&mut self, counts: &BTreeMap<&str, usize>, required: usize, now: Moment) -> CopyAlarm {
+        let before = std::mem::take(&mut self.0);
+        let mut alarm = CopyAlarm::default();
+        let mut newest: Option<Moment> = None;
+
+        for (segment, &count) in counts {
+            for copy in count..required {
+                let cause = format!("{segment}/{copy}");
+                let since = before.get(&cause).copied().unwrap_or(now);
+                self.0.insert(cause.clone(), since);
+                if now.saturating_since(since) < SHORTAGE_MAX {
+                    continue;
+                }
+
+                // The text must name the cause that is being announced.
+                alarm.causes.push(cause);
+                if newest.is_none_or(|newest| since > newest) {
+                    newest = Some(since);
+                    alarm.text = Some(format!(
+                        "the history of {segment} has {count} of {required} copies: start, reconnect or add a node, or lower `copies`"
+                    ));
+                }
+            }
+        }
+        alarm
     }
 }
 
@@ -373,6 +403,17 @@ mod tests {
             let mut kept = Segments::new();
             needs.add_to(&mut kept, &[reach.to_owned()]);
             assert_eq!(kept.len(), expected, "{reach}: {kept:?}");
+        }
+    }
+
+    #[test]
+    fn each_missing_copy_becomes_a_cause_after_its_own_delay() {
+        let mut shortages = Shortages::default();
+        for (minute, count, expected) in [(0, 2, 0), (1, 1, 1), (2, 1, 2), (3, 3, 0)] {
+            let counts = BTreeMap::from([("cryo", count)]);
+            let alarm = shortages.check(&counts, 3, Moment(minute * 60_000_000_000));
+            assert_eq!(alarm.causes.len(), expected);
+            assert_eq!(alarm.text.is_some(), expected > 0);
         }
     }
 }

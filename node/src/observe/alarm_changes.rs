@@ -33,6 +33,22 @@ pub(super) fn due_reports(machine: &Machine, findings: Vec<SystemReport>) -> Vec
         .collect()
 }
 
+/// Returns the report about work that fails, or whose disk hangs. A hang also counts as a failure,
+/// so that the failure that follows from it is not announced again.
+pub(super) fn disk_report(
+    alarm: AlarmId,
+    hang: Option<(bool, String)>,
+    failure: Option<(bool, String)>,
+) -> Option<SystemReport> {
+    let mut causes = vec!["failing".to_owned()];
+    if hang.is_some() {
+        causes.push("hung".to_owned());
+    }
+
+    let (is_active, text) = hang.or(failure)?;
+    Some(SystemReport::new(alarm, is_active, text).with_causes(causes))
+}
+
 /// Combines the findings of each alarm into one report.
 fn merge(findings: Vec<SystemReport>) -> Vec<SystemReport> {
     let mut active: BTreeMap<AlarmId, Vec<SystemReport>> = BTreeMap::new();
@@ -162,5 +178,16 @@ mod tests {
             "{shown}"
         );
         assert!(reported("disk", &[full(100).as_str(), BUDGET], Some(shown)).is_empty());
+    }
+
+    #[test]
+    fn hang_of_a_failing_disk_is_a_new_cause() {
+        let alarm = AlarmId::parse("system/backup/a").unwrap();
+        let active = || Some((true, String::new()));
+
+        let failing = disk_report(alarm.clone(), None, active()).unwrap();
+        let hung = disk_report(alarm, active(), None).unwrap();
+        assert_eq!(Vec::from_iter(&failing.causes), ["failing"]);
+        assert_eq!(Vec::from_iter(&hung.causes), ["failing", "hung"]);
     }
 }

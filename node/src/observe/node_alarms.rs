@@ -84,9 +84,7 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
     let disk_id = SystemAlarm::Disk.id(node);
     let divergence_id = SystemAlarm::States.id(node);
     let quota_id = SystemAlarm::HistoryRoom.id(node);
-    let not_recorded_id = SystemAlarm::NotRecorded.id(node);
     let publish_id = SystemAlarm::NotPublished.id(node);
-    let backup_id = SystemAlarm::Backup.id(node);
     let slow_disk_id = SystemAlarm::SlowDisk.id(node);
     let connections_id = SystemAlarm::Connections.id(node);
 
@@ -121,10 +119,6 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
             let fullest = fullest_disk(disks);
             *context.status.disk.lock() = fullest.map(|(space, _)| space);
             let is_slow = syncs.handle(&take_sync_times(&context));
-            let hung_backup = hung_disk(&BACKUP_DISK, &context.config.backup.dir);
-            let backup_alarm = hung_backup
-                .or_else(|| context.backup_alarm.borrow().clone())
-                .filter(|_| has_alarm(&context.cluster, SystemAlarm::Backup));
             let (is_short, shortage) = shortages.check(&context.connections);
             let Some(session) = *context.lease_handle.session().borrow() else {
                 continue;
@@ -144,26 +138,13 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                     .map(|(is_active, text)| (divergence_id.clone(), is_active, text)),
                 check_history_quota(&context, &mut quota)
                     .map(|(is_active, text)| (quota_id.clone(), is_active, text)),
-                backup_alarm.map(|(is_active, text)| (backup_id.clone(), is_active, text)),
                 has_alarm(&context.cluster, SystemAlarm::SlowDisk)
                     .then(|| (slow_disk_id.clone(), is_slow, slow_text.clone())),
                 check_other_site(&context),
                 check_certificate(&context),
                 check_snapshot(&context),
-                history_alarm(
-                    &context,
-                    SystemAlarm::HistoryLag,
-                    context.recorder.placement().lag_alarm.clone(),
-                ),
-                history_alarm(
-                    &context,
-                    SystemAlarm::HistoryCopies,
-                    context.recorder.placement().copies_alarm.clone(),
-                ),
                 has_alarm(&context.cluster, SystemAlarm::Connections)
                     .then(|| (connections_id.clone(), is_short, shortage)),
-                check_recording(&context)
-                    .map(|(is_active, text)| (not_recorded_id.clone(), is_active, text)),
                 // The shared alarm clears unless a publisher reports under it.
                 Some((publish_id.clone(), false, String::new())),
             ];
@@ -187,6 +168,9 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
 
             let mut findings = check_disks(&disk_id, disks, &mut disk_monitors);
             findings.extend(check_links(&context));
+            findings.extend(check_recording(&context));
+            findings.extend(check_history_copies(&context));
+            findings.extend(check_backup(&context));
             for (alarm, is_active, text) in reports {
                 findings.push(SystemReport::new(alarm, is_active, text));
             }
@@ -257,7 +241,7 @@ fn check_publishers(context: &NodeAlarmsContext) -> Vec<(AlarmId, bool, String)>
 }
 
 /// Checks whether history recording has stopped. Returns `None` at feature level 1.
-fn check_recording(context: &NodeAlarmsContext) -> Option<(bool, String)> {
+fn check_recording(context: &NodeAlarmsContext) -> Option<SystemReport> {
     let dir = context.config.history.dir.display();
     let text = format!(
         "history is not being recorded: less than 2 GiB are free on the disk under {dir}, or it cannot be written to"
@@ -266,10 +250,21 @@ fn check_recording(context: &NodeAlarmsContext) -> Option<(bool, String)> {
         let text = format!("history is not being recorded: cannot open {dir}: {error}");
         (true, text)
     });
-    let condition = hung_disk(&HISTORY_DISK, &context.config.history.dir)
-        .or(open_failure)
-        .unwrap_or((context.recorder.is_write_failing(), text));
-    has_alarm(&context.cluster, SystemAlarm::NotRecorded).then_some(condition)
+    let failure = open_failure.unwrap_or((context.recorder.is_write_failing(), text));
+    let hang = hung_disk(&HISTORY_DISK, &context.config.history.dir);
+
+    let alarm = SystemAlarm::NotRecorded.id(&context.config.name);
+    alarm_changes::disk_report(alarm, hang, Some(failure))
+        .filter(|_| has_alarm(&context.cluster, SystemAlarm::NotRecorded))
+}
+
+fn check_backup(context: &NodeAlarmsContext) -> Option<SystemReport> {
+    let failure = context.backup_alarm.borrow().clone();
+    let hang = hung_disk(&BACKUP_DISK, &context.config.backup.dir);
+
+    let alarm = SystemAlarm::Backup.id(&context.config.name);
+    alarm_changes::disk_report(alarm, hang, failure)
+        .filter(|_| has_alarm(&context.cluster, SystemAlarm::Backup))
 }
 
 /// Checks whether this node has contacted a restored copy of its site, or the site that was
@@ -340,15 +335,22 @@ fn check_links(context: &NodeAlarmsContext) -> Vec<SystemReport> {
     })
 }
 
-/// Reports a finding about the history's copies. Returns `None` below feature level 4.
-fn history_alarm(
-    context: &NodeAlarmsContext,
-    kind: SystemAlarm,
-    text: Option<String>,
-) -> Option<(AlarmId, bool, String)> {
-    let alarm = kind.id(&context.config.name);
-    let has_feature_level = has_alarm(&context.cluster, kind);
-    has_feature_level.then(|| (alarm, text.is_some(), text.unwrap_or_default()))
+/// Checks for lagging and missing copies of the history. Returns nothing below feature level 4.
+fn check_history_copies(context: &NodeAlarmsContext) -> Vec<SystemReport> {
+    let placement = context.recorder.placement();
+    let findings = [
+        (SystemAlarm::HistoryLag, &placement.lag_alarm),
+        (SystemAlarm::HistoryCopies, &placement.copies_alarm),
+    ];
+
+    let mut reports = vec![];
+    for (kind, finding) in findings {
+        if has_alarm(&context.cluster, kind) {
+            let report = SystemReport::of_text(kind.id(&context.config.name), finding.text.clone());
+            reports.push(report.with_causes(finding.causes.clone()));
+        }
+    }
+    reports
 }
 
 /// Returns whether the site's feature level has a kind of alarm.

@@ -3,6 +3,7 @@
 
 use crate::sources::Positions;
 use labkeeper_model::Moment;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A copy that is this far behind is lagging. A takeover or a failed request delays it by less.
@@ -45,6 +46,31 @@ impl LagMonitor {
     }
 }
 
+/// Watches each segment separately, so that one that is stuck does not hide another.
+#[derive(Debug, Default)]
+pub struct SegmentLags(BTreeMap<String, LagMonitor>);
+
+impl SegmentLags {
+    /// Returns all segments that lag. The arguments are those of [`LagMonitor::check`].
+    pub fn check(&mut self, local: &Positions, newest: Positions, now: Moment) -> Vec<String> {
+        let mut by_segment: BTreeMap<String, Positions> = BTreeMap::new();
+        for (stream, next) in newest {
+            by_segment
+                .entry(stream.segment.clone())
+                .or_default()
+                .insert(stream, next);
+        }
+        self.0.retain(|segment, _| by_segment.contains_key(segment));
+
+        let mut lagging = vec![];
+        for (segment, newest) in by_segment {
+            let monitor = self.0.entry(segment).or_default();
+            lagging.extend(monitor.check(local, newest, now).map(str::to_owned));
+        }
+        lagging
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -76,5 +102,27 @@ mod tests {
         assert!((200..212).any(|second| lags(second, 30)));
         assert!((212..300).all(|second| lags(second, 30)));
         assert!(!(300..303).all(|second| lags(second, 1)));
+    }
+
+    #[test]
+    fn stuck_segment_does_not_hide_another() {
+        let stream = |segment: &str| StreamId {
+            segment: segment.into(),
+            epoch: Epoch(1),
+        };
+        let at = |cryo: u64, hall: u64| {
+            Positions::from([(stream("cryo"), cryo), (stream("hall"), hall)])
+        };
+        let mut lags = SegmentLags::default();
+
+        assert!(lags.check(&at(1, 1), at(2, 1), Moment(0)).is_empty());
+        assert_eq!(
+            lags.check(&at(1, 1), at(2, 2), Moment(60_000_000_000)),
+            ["cryo"]
+        );
+        assert_eq!(
+            lags.check(&at(1, 1), at(2, 2), Moment(120_000_000_000)),
+            ["cryo", "hall"]
+        );
     }
 }

@@ -118,6 +118,15 @@ pub enum Source {
     Peer(NodeId),
 }
 
+/// The state of an alarm about copies.
+#[derive(Clone, Debug, Default)]
+pub struct CopyAlarm {
+    /// `None` while the alarm is not active.
+    pub text: Option<String>,
+    /// The stable keys of its causes.
+    pub causes: Vec<String>,
+}
+
 /// One node's view of the copies.
 #[derive(Clone, Debug, Default)]
 pub struct Placement {
@@ -126,10 +135,10 @@ pub struct Placement {
     pub peers: BTreeMap<NodeId, KeptHistory>,
     /// All segments, including removed ones that have history. Empty before the first decision.
     pub segments: Segments,
-    /// The text of this node's alarm about a lagging copy.
-    pub lag_alarm: Option<String>,
-    /// The text of this node's alarm about too few copies.
-    pub copies_alarm: Option<String>,
+    /// This node's alarm about a lagging copy.
+    pub lag_alarm: CopyAlarm,
+    /// This node's alarm about too few copies.
+    pub copies_alarm: CopyAlarm,
 }
 
 impl Placement {

@@ -26,13 +26,34 @@ const CHANGES_MIN: usize = 2;
 
 /// The latest loss of each device that this node has recorded.
 #[derive(Debug, Default)]
-pub struct LatestLosses(Mutex<BTreeMap<String, (Moment, String)>>);
+pub struct LatestLosses(Mutex<BTreeMap<String, DeviceLosses>>);
+
+#[derive(Debug, Default)]
+struct DeviceLosses {
+    at: Moment,
+    tag: String,
+    causes: BTreeMap<&'static str, Moment>,
+}
 
 impl LatestLosses {
     /// Returns when a device has last lost samples, and one of the affected tags as "device/tag".
     #[must_use]
     pub fn of_device(&self, device: &str) -> Option<(Moment, String)> {
-        self.0.lock().get(device).cloned()
+        self.0
+            .lock()
+            .get(device)
+            .map(|losses| (losses.at, losses.tag.clone()))
+    }
+
+    /// Returns when each cause has last lost samples of a device. The tags are not causes, because
+    /// one overload hits different tags in each round.
+    #[must_use]
+    pub fn causes(&self, device: &str) -> BTreeMap<&'static str, Moment> {
+        self.0
+            .lock()
+            .get(device)
+            .map(|losses| losses.causes.clone())
+            .unwrap_or_default()
     }
 
     pub(crate) fn record(&self, header: &ChunkHeader, numbers: &BTreeSet<u32>, at: Moment) {
@@ -44,7 +65,7 @@ impl LatestLosses {
             .iter()
             .filter(|tag| numbers.contains(&tag.number))
         {
-            self.record_tag(tag, at);
+            self.record_tag(tag, "overload", at);
         }
     }
 
@@ -60,14 +81,17 @@ impl LatestLosses {
             .filter(|loss| loss.reason == GapReason::Overload && loss.to_ms >= since_ms);
         losses
             .filter_map(|loss| loss.tag.as_ref().or(first))
-            .for_each(|tag| self.record_tag(tag, at));
+            .for_each(|tag| self.record_tag(tag, "overload", at));
     }
 
-    fn record_tag(&self, tag: &str, at: Moment) {
+    fn record_tag(&self, tag: &str, cause: &'static str, at: Moment) {
         let device = tag.split('/').next().unwrap_or_default();
-        self.0
-            .lock()
-            .insert(device.to_owned(), (at, tag.to_owned()));
+        let mut devices = self.0.lock();
+        let losses = devices.entry(device.to_owned()).or_default();
+
+        losses.at = at;
+        tag.clone_into(&mut losses.tag);
+        losses.causes.insert(cause, at);
     }
 }
 
@@ -101,7 +125,7 @@ impl Recorder {
                 .map(|(tag, _)| format!("{name}/{tag}"))
                 .find(|tag| count_changes(&chunks, tag, since_ms) >= CHANGES_MIN);
             if let Some(tag) = changing {
-                self.losses.record_tag(&tag, now);
+                self.losses.record_tag(&tag, "restart", now);
             }
         }
     }
@@ -369,6 +393,10 @@ mod tests {
             }
             node.recorder.report_restart("cryo", &site, at(22).0);
             assert_eq!(node.recorder.losses.of_device("bank").is_some(), expected);
+            assert_eq!(
+                node.recorder.losses.causes("bank").contains_key("restart"),
+                expected
+            );
         }
     }
 }

@@ -28,9 +28,9 @@ use labkeeper_field::lease::handle::LeaseHandle;
 use labkeeper_host::clock;
 use labkeeper_host::task::spawn;
 use labkeeper_machine::LogCommand;
-use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX};
+use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX, SystemReport};
 use labkeeper_model::site::SinkSpec;
-use labkeeper_model::{Name, NodeId};
+use labkeeper_model::{Name, NodeId, SystemAlarm};
 use labkeeper_proto::v1;
 use labkeeper_raft::{Cluster, Role};
 use labkeeper_recorder::Recorder;
@@ -256,7 +256,15 @@ pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> 
             let problems = site
                 .sinks
                 .keys()
-                .map(|name| (name.clone(), Some(NO_SINK_NODE.to_owned())))
+                .map(|name| {
+                    let report = SystemReport::new(
+                        SystemAlarm::Sink.id(name),
+                        true,
+                        NO_SINK_NODE.to_owned(),
+                    )
+                    .with_causes(["behind", "no-node"].map(str::to_owned));
+                    (name.clone(), Some(report))
+                })
                 .collect();
             ctx.token()
                 .run_until_cancelled(report_alarms(&context, identity.node_id, problems))
@@ -282,24 +290,25 @@ fn find_sink_node(context: &SinksContext, is_leader: bool) -> Option<NodeId> {
     })
 }
 
-/// Returns the alarm text of each sink, or `None` if it is up to date. Omits the sinks whose alarm
+/// Returns the report of each sink, or `None` if it is up to date. Omits the sinks whose alarm
 /// stays as it is.
 fn find_problems(
     running: &mut BTreeMap<Name, RunningSink>,
     statuses: &Sinks,
-) -> BTreeMap<Name, Option<String>> {
+) -> BTreeMap<Name, Option<SystemReport>> {
     let statuses = statuses.lock().unwrap_or_else(PoisonError::into_inner);
     let mut problems = BTreeMap::new();
     for (name, sink) in running {
         let Some(status) = statuses.get(name.as_str()) else {
             continue;
         };
-        let problem = match sink
-            .monitor
-            .check(status, Instant::now(), clock::now().as_millis())
-        {
+        let now = Instant::now();
+        let problem = match sink.monitor.check(status, now, clock::now().as_millis()) {
             AlarmState::Clear => None,
-            AlarmState::Active(text) => Some(text),
+            AlarmState::Active(text) => {
+                let report = SystemReport::new(SystemAlarm::Sink.id(name), true, text);
+                Some(report.with_causes(sink.monitor.causes(now)))
+            }
             AlarmState::Unchanged => continue,
         };
         problems.insert(name.clone(), problem);
@@ -312,7 +321,7 @@ fn find_problems(
 async fn report_alarms(
     context: &SinksContext,
     node: NodeId,
-    problems: BTreeMap<Name, Option<String>>,
+    problems: BTreeMap<Name, Option<SystemReport>>,
 ) {
     let mut reports = context
         .cluster

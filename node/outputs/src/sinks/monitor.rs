@@ -34,6 +34,19 @@ pub(super) struct SinkMonitor {
 }
 
 impl SinkMonitor {
+    /// Returns the causes of an active alarm. A failing sink also counts as behind, so that its
+    /// catching up is not announced as a new fault.
+    pub(super) fn causes(&self, now: Instant) -> Vec<String> {
+        let mut causes = vec!["behind".to_owned()];
+        if self
+            .failing_since
+            .is_some_and(|since| now - since >= FAILING_MAX)
+        {
+            causes.push("failing".to_owned());
+        }
+        causes
+    }
+
     /// Takes the sink's current status. `now_ms` is the time that samples get, in UTC milliseconds.
     pub(super) fn check(
         &mut self,
@@ -117,5 +130,16 @@ mod tests {
             matches!(check(300, 61, ""), AlarmState::Active(text) if text.starts_with("the sink archive is behind"))
         );
         assert_eq!(check(301, 60, ""), AlarmState::Clear);
+    }
+
+    #[test]
+    fn lasting_failure_of_a_lagging_sink_is_a_new_cause() {
+        let start = Instant::now();
+        let monitor = SinkMonitor {
+            failing_since: Some(start),
+            lagging_since: Some(start),
+        };
+        assert_eq!(monitor.causes(start), ["behind"]);
+        assert_eq!(monitor.causes(start + FAILING_MAX), ["behind", "failing"]);
     }
 }

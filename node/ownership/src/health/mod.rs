@@ -19,6 +19,7 @@ mod lateness;
 mod own_link;
 mod self_check;
 mod site_check;
+mod stall_causes;
 
 pub use handover::{Handover, less_healthy};
 pub use lateness::{LATENESS_TIMER, Lateness};

@@ -4,6 +4,7 @@
 //! node runs the check, so a new leader continues with the same timers.
 
 use super::absence::Absences;
+use super::stall_causes::StallCauses;
 use super::{CHECK_EVERY, LINGER, LOSES_LEASE, PeerMap, checks, starvation_fault};
 use labkeeper_machine::alarms::{COMMIT_GAP_MAX, SystemReport};
 use labkeeper_machine::{FeatureLevel, Machine, Session};
@@ -50,6 +51,7 @@ struct NodeHistory {
     /// The node's fault at the last check, as a sentence, and for how many checks it has had a
     /// fault.
     fault: Option<(String, u32)>,
+    causes: StallCauses,
 }
 
 impl NodeHistory {
@@ -203,6 +205,13 @@ impl SiteCheck {
             {
                 continue;
             }
+
+            if fault.is_some() {
+                node.causes.check(peers.get(id).map(|peer| &peer.health));
+            } else {
+                node.causes = StallCauses::default();
+            }
+
             let elapsed_checks = node
                 .fault
                 .as_ref()
@@ -226,10 +235,9 @@ impl SiteCheck {
             let (fault, _) = node.fault.as_ref().filter(|(_, elapsed_checks)| {
                 *elapsed_checks >= STALLED_AFTER || node.is_unstable() || node.flapping > 0
             })?;
-            Some((
-                SystemAlarm::NodeStalled.id(&machine.nodes().get(id)?.name),
-                fault.clone(),
-            ))
+            let alarm = SystemAlarm::NodeStalled.id(&machine.nodes().get(id)?.name);
+            let cause = node.causes.key(machine.stall_cause(*id).is_some());
+            Some(SystemReport::new(alarm, true, fault.clone()).with_causes(cause))
         });
         let uncontrolled = self
             .uncontrolled
@@ -238,9 +246,13 @@ impl SiteCheck {
             .map(|(segment, _)| {
                 let cause = self.cause(machine, segment, peers);
                 let text = format!("{segment} is not controlled: {cause}");
-                (SystemAlarm::NotControlled.id(segment), text)
+                SystemReport::new(SystemAlarm::NotControlled.id(segment), true, text)
             });
-        let absent = self.absences.alarms(machine);
+        let absent = self
+            .absences
+            .alarms(machine)
+            .into_iter()
+            .map(|(alarm, text)| SystemReport::new(alarm, true, text));
 
         machine.health_alarm_changes(stalled.chain(uncontrolled).chain(absent).collect())
     }

@@ -7,7 +7,7 @@
 use super::SystemReport;
 use super::system::{self, parts};
 use crate::reply::Effect;
-use crate::text::{MESSAGE_LEN_MAX, truncate};
+use crate::text::MESSAGE_LEN_MAX;
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::system_alarm::{RaisedBy, Subject};
 use labkeeper_model::{AlarmId, Message, Name, NodeId, SystemAlarm};
@@ -36,7 +36,7 @@ impl Machine {
     /// Returns the reports that are needed so that exactly the node and segment alarms in `active`
     /// are active, with the given texts. The result is empty below feature level 3.
     #[must_use]
-    pub fn health_alarm_changes(&self, active: BTreeMap<AlarmId, String>) -> Vec<SystemReport> {
+    pub fn health_alarm_changes(&self, active: Vec<SystemReport>) -> Vec<SystemReport> {
         self.alarm_changes(
             &[
                 SystemAlarm::NodeStalled,
@@ -47,42 +47,49 @@ impl Machine {
         )
     }
 
-    /// Returns the reports that update the alarms of sinks. `problems` has a sink's alarm text, or
+    /// Returns the reports that update the alarms of sinks. `problems` has a sink's report, or
     /// `None` if the sink works. A configured sink that is not in `problems` keeps its alarm state.
     /// The result is empty below feature level 3.
     #[must_use]
     pub fn sink_alarm_changes(
         &self,
-        mut problems: BTreeMap<Name, Option<String>>,
+        mut problems: BTreeMap<Name, Option<SystemReport>>,
     ) -> Vec<SystemReport> {
         let active = self.site.sinks.keys().filter_map(|sink| {
             let id = SystemAlarm::Sink.id(sink);
-            let text = problems
+            problems
                 .remove(sink)
-                .unwrap_or_else(|| self.active_text(&id).map(str::to_owned))?;
-            Some((id, text))
+                .unwrap_or_else(|| self.recorded_report(&id))
         });
         self.alarm_changes(&[SystemAlarm::Sink], active.collect())
     }
 
-    fn alarm_changes(
-        &self,
-        kinds: &[SystemAlarm],
-        active: BTreeMap<AlarmId, String>,
-    ) -> Vec<SystemReport> {
+    fn alarm_changes(&self, kinds: &[SystemAlarm], active: Vec<SystemReport>) -> Vec<SystemReport> {
         if self.feature_level < FeatureLevel::Three {
             return vec![];
         }
+
+        let active: BTreeMap<AlarmId, SystemReport> = active
+            .into_iter()
+            .map(|report| (report.alarm.clone(), report))
+            .collect();
         let recorded = kinds.iter().flat_map(|kind| self.alarms.ids_of_kind(*kind));
         let ended =
             recorded.filter(|id| !active.contains_key(id) && self.active_text(id).is_some());
         let mut changes: Vec<_> = ended.map(|id| SystemReport::of_text(id, None)).collect();
-        let active = active
-            .into_iter()
-            .map(|(id, text)| SystemReport::new(id, true, truncate(text, MESSAGE_LEN_MAX)));
-        changes.extend(
-            active.filter(|report| self.active_text(&report.alarm) != Some(report.text.as_str())),
-        );
+
+        for mut report in active.into_values() {
+            // A check sees only the most serious fault, so the earlier ones may still be present.
+            if let Some(recorded) = self.recorded_report(&report.alarm) {
+                report.causes.extend(recorded.causes);
+            }
+
+            let report = report.for_level(self.feature_level);
+            let has_new_text = self.active_text(&report.alarm) != Some(report.text.as_str());
+            if has_new_text || self.changes_alarm_state(&report) {
+                changes.push(report);
+            }
+        }
         changes
     }
 

@@ -285,8 +285,12 @@ fn sink_alarm_needs_level_three_and_ends_with_its_sink() {
         .map_err(|rejection| rejection.code)
     };
     let changes = |lab: &Lab, problem: Option<&str>| {
+        let id = AlarmId::system(&name("sink"), &name("archive"));
+        let problem = problem.map(|text| {
+            SystemReport::new(id, true, text.to_owned()).with_causes([text.to_owned()])
+        });
         lab.0
-            .sink_alarm_changes([(name("archive"), problem.map(str::to_owned))].into())
+            .sink_alarm_changes([(name("archive"), problem)].into())
     };
     let id = AlarmId::system(&name("sink"), &name("archive"));
     let raise = vec![SystemReport::new(id.clone(), true, "refused".to_owned())];
@@ -318,6 +322,15 @@ fn sink_alarm_needs_level_three_and_ends_with_its_sink() {
     );
     configure(&mut lab, &[]);
     assert_eq!(lab.0.sink_alarm_changes([].into()), clear);
+
+    let mut lab = Lab::at_level(FeatureLevel::Five);
+    configure(&mut lab, &["archive"]);
+    for (cause, occurrence) in [("behind", 1), ("refused", 2), ("behind", 2)] {
+        let reports = changes(&lab, Some(cause));
+        assert_eq!(report(&mut lab, reports), Ok(Reply::Done));
+        assert_eq!(lab.0.alarm(&id).expect("an alarm").occurrence, occurrence);
+        assert!(changes(&lab, Some(cause)).is_empty());
+    }
 }
 
 /// Version 0.1 refuses this configuration, and at level 1 a node that runs 0.1 may be applying the

@@ -10,6 +10,7 @@ use crate::segment::Segment;
 use crate::telemetry::readers::evaluated_inputs;
 use crate::telemetry::readings::Readings;
 use labkeeper_detect::{Now, SegmentDetectors};
+use labkeeper_drivers::bus::MissedChanges;
 use labkeeper_machine::alarms::SystemReport;
 use labkeeper_model::site::{Priority, SiteSpec};
 use labkeeper_model::{AlarmId, Moment, Name, SystemAlarm};
@@ -138,11 +139,9 @@ impl DeviceAlarms {
                 )
             });
             segment.owner_alarms.set_report(lost);
-            segment.owner_alarms.set(
-                SystemAlarm::SamplesLost,
-                name,
-                describe_lost_samples(segment, name, now.moment),
-            );
+            segment
+                .owner_alarms
+                .set_report(samples_lost(segment, name, now.moment));
             segment
                 .calculator
                 .update_total_alarm(&segment.name, name, &segment.owner_alarms);
@@ -160,6 +159,26 @@ impl DeviceAlarms {
             segment.owner_alarms.set_report(report);
         }
     }
+}
+
+/// Returns the state of a device's alarm `not-subscribed`.
+pub(super) fn not_subscribed(device: &Name, missed: MissedChanges) -> SystemReport {
+    let reasons: Vec<&str> = missed.values().map(String::as_str).collect();
+    let text = (!reasons.is_empty()).then(|| format!("{device}: {}", reasons.join("; ")));
+
+    SystemReport::of_text(SystemAlarm::NotSubscribed.id(device), text)
+        .with_causes(missed.into_keys().map(str::to_owned))
+}
+
+fn samples_lost(segment: &Segment, device: &Name, now: Moment) -> SystemReport {
+    let losses = segment.context.recorder.losses.causes(device.as_str());
+    let causes = losses
+        .into_iter()
+        .filter(|(_, at)| now.saturating_since(*at) < LOSS_SHOWN_FOR)
+        .map(|(cause, _)| cause.to_owned());
+
+    let text = describe_lost_samples(segment, device, now);
+    SystemReport::of_text(SystemAlarm::SamplesLost.id(device), text).with_causes(causes)
 }
 
 /// Describes the samples of a device that the history has recently lost.
@@ -247,5 +266,19 @@ mod tests {
             [1, 60, 61, 62, 63].map(check),
             [None, None, None, None, Some(true)]
         );
+    }
+
+    #[test]
+    fn refused_monitor_does_not_hide_lost_updates() {
+        let device = Name::new("plc").unwrap();
+        assert!(!not_subscribed(&device, MissedChanges::new()).active);
+
+        let missed = [
+            ("refused", "a".to_owned()),
+            ("updates-lost", "b".to_owned()),
+        ];
+        let report = not_subscribed(&device, missed.into());
+        assert_eq!(report.text, "plc: a; b");
+        assert_eq!(report.causes.len(), 2);
     }
 }

@@ -27,7 +27,7 @@ use labkeeper_drivers::ValueStatus;
 use labkeeper_drivers::health::HealthState;
 use labkeeper_machine::alarms::AlarmCommand;
 use labkeeper_machine::{LogCommand, Reply};
-use labkeeper_model::{LogIndex, Name, SystemAlarm, TagPath};
+use labkeeper_model::{LogIndex, Name, TagPath};
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
 use std::sync::Arc;
@@ -179,11 +179,8 @@ impl AlarmTask {
                 .zip(bus.missed_changes())
             {
                 if responding_from_health(stats.health) == Responding::Yes {
-                    self.segment.owner_alarms.set(
-                        SystemAlarm::NotSubscribed,
-                        &device,
-                        missed.map(|reason| format!("{device}: {reason}")),
-                    );
+                    let report = device_alarms::not_subscribed(&device, missed.unwrap_or_default());
+                    self.segment.owner_alarms.set_report(report);
                 }
                 let is_quarantined = self
                     .segment
