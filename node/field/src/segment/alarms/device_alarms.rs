@@ -13,7 +13,7 @@ use labkeeper_detect::{Now, SegmentDetectors};
 use labkeeper_drivers::bus::MissedChanges;
 use labkeeper_machine::alarms::SystemReport;
 use labkeeper_model::site::{Priority, SiteSpec};
-use labkeeper_model::{AlarmId, Moment, Name, SystemAlarm};
+use labkeeper_model::{AlarmId, Moment, Name, SystemAlarm, TagPath};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -130,9 +130,13 @@ impl DeviceAlarms {
                     is_reachable: &|_| true,
                     now: now.time,
                 };
+                let quality_of = |tag: &TagPath| {
+                    let latest = segment.context.latest.get(tag);
+                    latest.map(|measured| measured.sample.quality)
+                };
                 let alarms = unevaluated
                     .get(name.as_str())
-                    .map(|alarms| unexplained(machine, name, device, alarms));
+                    .map(|alarms| unexplained(machine, name, device, alarms, quality_of));
                 (
                     alarms.unwrap_or_default(),
                     setpoints.update(&readings, &segment.outputs, name, device, running_time),

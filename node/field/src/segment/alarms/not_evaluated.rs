@@ -6,7 +6,7 @@ use labkeeper_detect::Debounce;
 use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::{FeatureLevel, Machine};
 use labkeeper_model::site::{DeviceSpec, Priority};
-use labkeeper_model::{AlarmId, Moment, Name, SystemAlarm};
+use labkeeper_model::{AlarmId, BadReason, Moment, Name, Quality, SystemAlarm, TagPath};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,6 +17,8 @@ pub(super) struct BlindAlarm {
     id: AlarmId,
     priority: Priority,
     description: String,
+    /// How long the site has known it to be blind, if the device confirms that it has no value.
+    confirmed_for: Duration,
 }
 
 /// Returns the unevaluated alarms of a device, except those that are silenced, or for which another
@@ -26,6 +28,7 @@ pub(super) fn unexplained(
     name: &Name,
     device: &DeviceSpec,
     unevaluated: &[(&AlarmId, &str)],
+    quality_of: impl Fn(&TagPath) -> Option<Quality>,
 ) -> Vec<BlindAlarm> {
     if unevaluated.is_empty() {
         return vec![];
@@ -55,14 +58,36 @@ pub(super) fn unexplained(
             !inherits_priority || is_silenced || fault.priority <= alarm.priority
         });
         if !is_explained {
+            let tag = id
+                .as_str()
+                .split('/')
+                .nth(2)
+                .and_then(|tag| Name::new(tag).ok());
+            let quality =
+                tag.and_then(|tag| quality_of(&TagPath::new(&device.segment, name, &tag)));
+            let confirmed_for = if alarm.reported().bad && quality.is_some_and(is_device_verdict) {
+                machine.time().saturating_since(alarm.last_report_at)
+            } else {
+                Duration::ZERO
+            };
+
             blind.push(BlindAlarm {
                 id: id.clone(),
                 priority: alarm.priority,
                 description: format!("{id} ({cause})"),
+                confirmed_for,
             });
         }
     }
     blind
+}
+
+/// Returns whether the device itself has said that it has no value, which no takeover explains.
+const fn is_device_verdict(quality: Quality) -> bool {
+    matches!(
+        quality,
+        Quality::Bad(BadReason::NoValue | BadReason::OverRange | BadReason::UnderRange)
+    )
 }
 
 /// The blind alarms of one device. Each has its own delay, so a short gap of one does not count
@@ -91,10 +116,10 @@ impl BlindCheck {
         delay: Duration,
         now: Moment,
     ) -> Option<SystemReport> {
+        let started = *self.started.get_or_insert(now);
         self.track(blind, delay, now);
 
         // A new owner knows the inherited blind alarms from its first update on.
-        let started = *self.started.get_or_insert(now);
         if self
             .alarms
             .values()
@@ -141,7 +166,12 @@ impl BlindCheck {
                     has_lasted: false,
                 },
             };
-            tracked.has_lasted = tracked.debounce.update(Some(true), delay, now) == Some(true);
+
+            // Owners that change faster than the delay must not restart it forever.
+            let is_inherited = self.started == Some(tracked.since);
+            let is_overdue = is_inherited && tracked.alarm.confirmed_for >= delay;
+            let wait = if is_overdue { Duration::ZERO } else { delay };
+            tracked.has_lasted = tracked.debounce.update(Some(true), wait, now) == Some(true);
             self.alarms.insert(tracked.alarm.id.clone(), tracked);
         }
 
@@ -171,6 +201,7 @@ mod tests {
                 id,
                 priority,
                 description,
+                confirmed_for: Duration::ZERO,
             }
         });
         check.update(
@@ -206,5 +237,26 @@ mod tests {
         assert_eq!(update(check, 0, &[Low, Critical]), None);
         assert_eq!(update(check, 4, &[Low, Critical]), None);
         assert_eq!(update(check, 5, &[Low, Critical]).unwrap().causes.len(), 2);
+    }
+
+    #[test]
+    fn takeover_does_not_restart_the_delay_of_a_broken_sensor() {
+        let first_report = |blind_s: u64| {
+            let blind = BlindAlarm {
+                id: AlarmId::parse("hall/oven/heat/hi").unwrap(),
+                priority: Critical,
+                description: String::new(),
+                confirmed_for: Duration::from_secs(blind_s),
+            };
+            BlindCheck::default().update(
+                &Name::new("oven").unwrap(),
+                vec![blind],
+                Duration::from_secs(5),
+                Moment(0),
+            )
+        };
+
+        assert_eq!(first_report(4), None);
+        assert!(first_report(5).unwrap().active);
     }
 }
