@@ -224,7 +224,13 @@ proptest! {
         prop_assert_eq!((machine.violations(), machine.audit_chain_violation()), (vec![], None));
         prop_assert_eq!((machine.first_site_id(), after.nodes.len(), after.sessions.len()), (before.site_id, 1, 0));
         prop_assert!(before.ownerships.iter().all(|(segment, old)| after.ownerships[segment].epoch.0 > old.epoch.0 + 5_000_000));
-        prop_assert_eq!((&before.interlocks, before.dedup_table.len()), (&after.interlocks, after.dedup_table.len()));
+
+        // An unfinished forcing would write on its own.
+        let mut interlocks = before.interlocks.clone();
+        if from_backup || minutes > 60 {
+            interlocks.unfinished.clear();
+        }
+        prop_assert_eq!((&interlocks, before.dedup_table.len()), (&after.interlocks, after.dedup_table.len()));
         if from_backup || minutes > 60 {
             for (tag, old) in &before.setpoints {
                 let is_writable = after.site.tag(tag).is_some_and(|(_, spec)| spec.access.is_writable());
@@ -277,6 +283,7 @@ proptest! {
         let mut latest: BTreeMap<TagPath, (Revision, CommandId)> = BTreeMap::new();
         let mut ids = Vec::new();
         for (stamp, command) in entries {
+            let old_site = std::sync::Arc::clone(machine.site());
             let applied = machine.apply(stamp, command);
             if let Ok(Reply::Command(record)) = applied.reply
                 && record.state() == CommandState::Committed
@@ -286,8 +293,16 @@ proptest! {
                 latest.insert(record.tag.clone(), (record.revision, record.id));
             }
             latest.retain(|tag, _| machine.site().tag(tag).is_some());
-            for (tag, acknowledged) in &latest {
+            for (tag, acknowledged) in &mut latest {
                 let setpoint = machine.setpoint(tag).map(|setpoint| (setpoint.revision, setpoint.command_id));
+
+                // An edit of the tag may convert or end its setpoint, which takes one revision.
+                let old_spec = old_site.tag(tag).map(|(_, spec)| spec);
+                let is_edited = old_spec != machine.site().tag(tag).map(|(_, spec)| spec);
+                let carried = (acknowledged.0.next(), acknowledged.1);
+                if is_edited && setpoint == Some(carried) {
+                    *acknowledged = carried;
+                }
                 prop_assert_eq!(setpoint, Some(*acknowledged), "{}", tag);
             }
             for id in &ids {
