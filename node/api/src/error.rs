@@ -70,6 +70,12 @@ impl fmt::Display for ApiError {
 
 impl std::error::Error for ApiError {}
 
+impl From<labkeeper_model::loss::Refusal> for ApiError {
+    fn from(refusal: labkeeper_model::loss::Refusal) -> Self {
+        Self::new(refusal.code, refusal.message)
+    }
+}
+
 /// Formats an error with its chain of causes, because a message such as "db error" is useless
 /// alone. Skips causes that the message already contains.
 pub fn describe_error(error: impl std::error::Error) -> String {
@@ -136,6 +142,8 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         | E::DocumentLimit
         | E::RevisionConflict
         | E::LastVoter
+        | E::WouldLose
+        | E::StillSaving
         | E::OtherSite
         | E::MembershipChanging
         | E::StaleEpoch

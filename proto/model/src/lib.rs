@@ -16,6 +16,7 @@ pub mod csv_escape;
 mod id;
 pub mod lease;
 pub mod legacy_text;
+pub mod loss;
 pub mod message;
 mod moment;
 pub mod name;

@@ -3,6 +3,7 @@
 //! This module does not depend on the data that it prints.
 
 pub(crate) mod consent;
+pub(crate) mod loss;
 pub(crate) mod prompt;
 pub(crate) mod reading;
 pub(crate) mod screen;

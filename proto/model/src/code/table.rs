@@ -337,6 +337,12 @@ error_codes! {
     NodeRemoved = 4018, "node_removed",
         "This node was removed from the site and can never rejoin under the same node id.",
         "Stop the node, run `labkeeper rejoin` on its host and start it again. It joins as a new member, and its old data is kept.";
+    WouldLose = 4019, "would_lose",
+        "The command was refused, because it would lose something that the site cannot get back.",
+        "Save what the message names, or repeat the command with --accept-loss.";
+    StillSaving = 4020, "still_saving",
+        "The command must wait until the site has copied data that it would otherwise lose.",
+        "Repeat the command. If there is no progress, check the other nodes' disks and retention, or use --accept-loss.";
 
     BadRequest = 5001, "bad_request",
         "The request is malformed.",
