@@ -239,15 +239,19 @@ impl Detector {
     }
 
     fn queue_reports(&mut self, now: Now) {
-        if !self.evaluator.is_stale_alarm() {
+        // These need no reading, so they must not inherit the bad quality of a time without an
+        // owner.
+        let awaits_request = self.is_on_request && !self.freshness.is_last_input_unusable();
+        if awaits_request || self.evaluator.is_stale_alarm() {
+            self.reports.set_quality(Ok(()), now);
+        } else {
             match self.freshness.state(now.moment) {
                 Freshness::Starting => {}
-                Freshness::Bad(_)
-                    if self.is_on_request && !self.freshness.is_last_input_unusable() => {}
                 Freshness::Fresh => self.reports.set_quality(Ok(()), now),
                 Freshness::Bad(cause) => self.reports.set_quality(Err(cause), now),
             }
         }
+
         self.reports.queue_changes(now);
     }
 }

@@ -538,3 +538,25 @@ fn unevaluable_suppression_ends_but_survives_a_takeover() {
         "the rule could not be evaluated for too long"
     );
 }
+
+#[test]
+fn stale_alarm_is_not_blind_after_a_time_without_an_owner() {
+    let spec = AlarmSpec {
+        kind: AlarmKind::Stale {
+            after: Duration::from_secs(60),
+        },
+        ..AlarmSpec::default()
+    };
+    let recorded = RecordedCondition {
+        is_bad: true,
+        ..RecordedCondition::default()
+    };
+    let Fixture {
+        mut detector,
+        inputs,
+    } = Fixture::taking_over(spec, recorded);
+
+    detector.handle_sample(&good(100, Value::F64(20.0)), now(100), &inputs);
+    assert_eq!(detector.unevaluated_cause(), None);
+    assert_eq!(detector.pending()[0].1, AlarmReport::Good);
+}
