@@ -77,7 +77,6 @@ impl Step<'_> {
             return;
         }
 
-        self.end_merging_after_override();
         if self.alarm.condition.is_active() && !self.alarm.overrides.any() {
             self.alarm.ack = Ack::Unacked;
             self.announce(Transition::UnshelvedAuto, automatic(""));
