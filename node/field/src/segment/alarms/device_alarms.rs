@@ -151,9 +151,15 @@ impl DeviceAlarms {
                 .update_total_alarm(&segment.name, name, &segment.owner_alarms);
             let delay = NOT_EVALUATED_AFTER
                 .saturating_add(device.timeout.saturating_mul(COMM_FAULT_TIMEOUTS));
-            let Some(mut report) = blind.update(name, alarms, delay, running_time) else {
-                continue;
-            };
+
+            let id = SystemAlarm::NotEvaluated.id(name);
+            let recorded = segment
+                .context
+                .cluster
+                .read(|machine| machine.recorded_report(&id));
+            let announced = recorded.as_ref().map(|report| &report.causes);
+
+            let mut report = blind.update(name, alarms, announced, delay, running_time);
             if announcer == Some(name)
                 && let Some((_, text)) = &self.loss
             {

@@ -8,7 +8,7 @@ use labkeeper_machine::{FeatureLevel, Machine};
 use labkeeper_model::site::{DeviceSpec, Priority};
 use labkeeper_model::{AlarmId, BadReason, Moment, Name, Quality, SystemAlarm, TagPath};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// An alarm that cannot be evaluated.
@@ -107,26 +107,17 @@ struct Tracked {
 }
 
 impl BlindCheck {
-    /// Returns the state of the device's alarm, or `None` while it must keep the state that an
-    /// earlier owner has left. Call it about once a second.
+    /// Returns the state of the device's alarm. `announced` has its replicated causes, if it is
+    /// active. Call it about once a second.
     pub(super) fn update(
         &mut self,
         device: &Name,
         blind: Vec<BlindAlarm>,
+        announced: Option<&BTreeSet<String>>,
         delay: Duration,
         now: Moment,
-    ) -> Option<SystemReport> {
-        let started = *self.started.get_or_insert(now);
-        self.track(blind, delay, now);
-
-        // A new owner knows the inherited blind alarms from its first update on.
-        if self
-            .alarms
-            .values()
-            .any(|tracked| tracked.since == started && !tracked.has_lasted)
-        {
-            return None;
-        }
+    ) -> SystemReport {
+        self.track(blind, announced, delay, now);
 
         let id = SystemAlarm::NotEvaluated.id(device);
         let mut lasting: Vec<&Tracked> = self
@@ -135,7 +126,7 @@ impl BlindCheck {
             .filter(|tracked| tracked.has_lasted)
             .collect();
         let Some(priority) = lasting.iter().map(|tracked| tracked.alarm.priority).min() else {
-            return Some(SystemReport::of_text(id, None));
+            return SystemReport::of_text(id, None);
         };
 
         // The text names only a few, and must name the one that is being announced.
@@ -147,14 +138,19 @@ impl BlindCheck {
         let causes = lasting.iter().map(|tracked| tracked.alarm.id.to_string());
 
         let text = format!("cannot evaluate {}", summary(&descriptions));
-        Some(
-            SystemReport::new(id, true, text)
-                .with_causes(causes)
-                .with_priority(priority),
-        )
+        SystemReport::new(id, true, text)
+            .with_causes(causes)
+            .with_priority(priority)
     }
 
-    fn track(&mut self, blind: Vec<BlindAlarm>, delay: Duration, now: Moment) {
+    fn track(
+        &mut self,
+        blind: Vec<BlindAlarm>,
+        announced: Option<&BTreeSet<String>>,
+        delay: Duration,
+        now: Moment,
+    ) {
+        let started = *self.started.get_or_insert(now);
         let mut recovered = std::mem::take(&mut self.alarms);
         for alarm in blind {
             let mut tracked = match recovered.remove(&alarm.id) {
@@ -167,9 +163,14 @@ impl BlindCheck {
                 },
             };
 
+            // Feature level 4 stores no causes.
+            let is_announced = announced.is_some_and(|causes| {
+                causes.is_empty() || causes.contains(tracked.alarm.id.as_str())
+            });
+
             // Owners that change faster than the delay must not restart it forever.
-            let is_inherited = self.started == Some(tracked.since);
-            let is_overdue = is_inherited && tracked.alarm.confirmed_for >= delay;
+            let is_inherited = tracked.since == started;
+            let is_overdue = is_inherited && (is_announced || tracked.alarm.confirmed_for >= delay);
             let wait = if is_overdue { Duration::ZERO } else { delay };
             tracked.has_lasted = tracked.debounce.update(Some(true), wait, now) == Some(true);
             self.alarms.insert(tracked.alarm.id.clone(), tracked);
@@ -189,11 +190,16 @@ mod tests {
     use Priority::{Critical, Low};
 
     /// Updates the check with one blind alarm of each of these priorities.
-    fn update(
+    fn update(check: &mut BlindCheck, second: u64, priorities: &[Priority]) -> SystemReport {
+        update_announced(check, second, priorities, None)
+    }
+
+    fn update_announced(
         check: &mut BlindCheck,
         second: u64,
         priorities: &[Priority],
-    ) -> Option<SystemReport> {
+        announced: Option<&BTreeSet<String>>,
+    ) -> SystemReport {
         let blind = priorities.iter().map(|&priority| {
             let description = format!("{priority:?}").to_lowercase();
             let id = AlarmId::parse(&format!("hall/oven/heat/{description}")).unwrap();
@@ -207,6 +213,7 @@ mod tests {
         check.update(
             &Name::new("oven").unwrap(),
             blind.collect(),
+            announced,
             Duration::from_secs(5),
             Moment(second * 1_000_000_000),
         )
@@ -215,28 +222,28 @@ mod tests {
     #[test]
     fn each_blind_alarm_counts_after_its_own_delay_and_with_its_priority() {
         let check = &mut BlindCheck::default();
-        assert!(!update(check, 0, &[]).unwrap().active);
-        assert!(!update(check, 1, &[Low]).unwrap().active);
-        assert_eq!(
-            update(check, 6, &[Low, Critical]).unwrap().priority,
-            Some(Low)
-        );
+        assert!(!update(check, 0, &[]).active);
+        assert!(!update(check, 1, &[Low]).active);
+        assert_eq!(update(check, 6, &[Low, Critical]).priority, Some(Low));
 
-        let both = update(check, 11, &[Low, Critical]).unwrap();
+        let both = update(check, 11, &[Low, Critical]);
         assert_eq!(both.priority, Some(Critical));
         assert_eq!(both.causes.len(), 2);
         assert_eq!(both.text, "cannot evaluate critical, low");
 
-        assert_eq!(update(check, 12, &[Low]), Some(both));
-        assert_eq!(update(check, 14, &[Low]).unwrap().priority, Some(Low));
+        assert_eq!(update(check, 12, &[Low]), both);
+        assert_eq!(update(check, 14, &[Low]).priority, Some(Low));
     }
 
     #[test]
-    fn new_owner_reports_nothing_until_it_has_judged_the_inherited_alarms() {
+    fn new_owner_keeps_the_announced_causes_while_it_judges_the_others() {
         let check = &mut BlindCheck::default();
-        assert_eq!(update(check, 0, &[Low, Critical]), None);
-        assert_eq!(update(check, 4, &[Low, Critical]), None);
-        assert_eq!(update(check, 5, &[Low, Critical]).unwrap().causes.len(), 2);
+        let announced = BTreeSet::from(["hall/oven/heat/low".to_owned()]);
+        for second in [0, 4] {
+            let report = update_announced(check, second, &[Low, Critical], Some(&announced));
+            assert_eq!(report.causes, announced);
+        }
+        assert_eq!(update(check, 5, &[Low, Critical]).causes.len(), 2);
     }
 
     #[test]
@@ -251,12 +258,13 @@ mod tests {
             BlindCheck::default().update(
                 &Name::new("oven").unwrap(),
                 vec![blind],
+                None,
                 Duration::from_secs(5),
                 Moment(0),
             )
         };
 
-        assert_eq!(first_report(4), None);
-        assert!(first_report(5).unwrap().active);
+        assert!(!first_report(4).active);
+        assert!(first_report(5).active);
     }
 }
