@@ -29,6 +29,10 @@ use std::time::Duration;
 /// frame, and must not block. The error is the caller's reason for refusing.
 pub type WriteGuard = Box<dyn Fn() -> Result<(), String> + Send>;
 
+/// Returns whether this node's lease still lasts. Unlike the check before a write, it has no safety
+/// margin, and does not read the replicated state.
+pub type HasLease = Arc<dyn Fn() -> bool + Send + Sync>;
+
 /// Marks a time that is not set yet. The boot clock never reaches this value.
 const NOT_SET: u64 = u64::MAX;
 
@@ -46,6 +50,7 @@ pub struct SendPermit {
     each_send: Mutex<Conditions>,
     start: Mutex<Conditions>,
     clock: Arc<dyn Clock>,
+    has_lease: Option<HasLease>,
     abandoned: AtomicBool,
     refusal: OnceLock<String>,
     checked_ns: AtomicU64,
@@ -61,11 +66,26 @@ impl SendPermit {
             each_send: Mutex::default(),
             start: Mutex::default(),
             clock,
+            has_lease: None,
             abandoned: AtomicBool::new(false),
             refusal: OnceLock::new(),
             checked_ns: AtomicU64::new(NOT_SET),
             sent_ns: AtomicU64::new(NOT_SET),
         }
+    }
+
+    /// Names the lease whose end makes a send late.
+    pub(crate) fn under_lease(self, has_lease: HasLease) -> Self {
+        Self {
+            has_lease: Some(has_lease),
+            ..self
+        }
+    }
+
+    pub(crate) fn has_lease_ended(&self) -> bool {
+        self.has_lease
+            .as_ref()
+            .is_some_and(|has_lease| !has_lease())
     }
 
     /// Adds conditions that every check applies.
@@ -155,9 +175,21 @@ impl SendPermit {
             .is_ok()
     }
 
-    /// Records that the socket accepted all or part of the frame.
+    /// Records that the socket accepted all or part of the frame. Logs a warning if the lease has
+    /// ended since the check.
     pub fn mark_sent(&self) {
-        self.sent_ns.store(self.clock.boot_ns(), Ordering::Release);
+        let sent_ns = self.clock.boot_ns();
+        self.sent_ns.store(sent_ns, Ordering::Release);
+
+        // A freeze just after the send looks the same as one just before it.
+        if self.has_lease_ended() {
+            let checked_ns = self.checked_ns().unwrap_or(sent_ns);
+            tracing::warn!(
+                since_check = ?Duration::from_nanos(sent_ns.saturating_sub(checked_ns)),
+                remedy = "compare the device with its setpoints, and give it a `fence`",
+                "a write may have left after the lease ended"
+            );
+        }
     }
 
     /// Records that the caller has stopped waiting. If the write has not been sent yet, it never

@@ -36,6 +36,7 @@ mod audit_transfer;
 pub mod backup;
 mod cluster;
 pub mod codec;
+mod command_log;
 mod command_signals;
 mod compare;
 pub mod error;

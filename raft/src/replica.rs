@@ -10,6 +10,7 @@
 //! replays the log from there.
 
 use crate::codec::{CodecError, command, snapshot, uploads};
+use crate::command_log;
 use crate::command_signals::CommandSignals;
 use crate::fault::Faults;
 use crate::rollback_check::DurableIndexes;
@@ -333,6 +334,7 @@ impl Replica {
         let replies = commands.into_iter().map(|command| {
             let entry_stamp = stamp(machine);
             let ApplyResult { reply, effects } = machine.apply(entry_stamp, command);
+            command_log::log_changes(machine, index, &effects);
             if effects.contains(&Effect::NodesChanged) {
                 self.cache_node_addresses(machine);
             }

@@ -9,6 +9,7 @@ use crate::cluster::Cluster;
 use crate::error::ProposeError;
 use crate::types::ProposalOutcome;
 use labkeeper_machine::LogCommand;
+use labkeeper_model::command::LOG_TARGET;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -39,6 +40,7 @@ impl Cluster {
                     if deadline.is_none_or(|deadline| Instant::now() + RETRY_DELAY < deadline)
                         && should_retry(&error) =>
                 {
+                    tracing::debug!(target: LOG_TARGET, %error, "retrying a proposal");
                     let _ = timeout(RETRY_DELAY, changes.changed()).await;
                 }
                 outcome => return outcome,

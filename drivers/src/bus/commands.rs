@@ -9,6 +9,7 @@
 //! The decisions are made elsewhere. The scheduler decides whether a device is available. The
 //! driver calls the guard and interprets a refused claim.
 
+use super::command_span;
 use super::erased_driver::ErasedRequest;
 use super::queues::{ProbeJob, ReadJob, WriteJob, WriteReceipt};
 use super::task::BusLoop;
@@ -19,35 +20,58 @@ use crate::driver::{
     WriteRequest,
 };
 use crate::send_permit::SendPermit;
+use labkeeper_model::command::LOG_TARGET;
 use labkeeper_model::{Name, Sample, Timestamp};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tracing::Instrument as _;
 
 impl BusLoop {
     pub(super) async fn write(&mut self, job: WriteJob) {
-        let WriteJob {
-            request,
-            tag,
-            permit,
-            reply,
-        } = job;
-        if request.step == Some(ActionStep::Resume) {
+        if job.request.step == Some(ActionStep::Resume) {
             self.poll_all_due().await;
         }
-        let ready = self.prepare_write(request.device).await;
+        let ready = self.prepare_write(job.request.device).await;
         // The caller gave up while the write was queued, or while the bus was connecting.
-        if reply.is_closed() {
+        if job.reply.is_closed() {
             return;
         }
+
+        let is_interruptible = job.request.step.is_some();
+        self.answer_write(job, ready, is_interruptible).await;
+    }
+
+    /// Sends a queued write in its command's span if the device is ready, and replies.
+    pub(super) async fn answer_write(
+        &mut self,
+        job: WriteJob,
+        ready: Result<(), NotSentReason>,
+        is_interruptible: bool,
+    ) {
+        let span = command_span::open(job.command);
         let outcome = match ready {
             Err(reason) => Err(WriteError::NotSent(reason)),
             Ok(()) => {
-                self.send(&request, tag, &permit, request.step.is_some())
+                self.send(&job.request, job.tag.clone(), &job.permit, is_interruptible)
+                    .instrument(span.clone())
                     .await
             }
         };
+
+        span.in_scope(|| {
+            tracing::debug!(
+                target: LOG_TARGET,
+                device = %self.devices[job.request.device].name,
+                tag = %job.tag,
+                value = %job.request.value,
+                fate = ?WriteStatus::of(&outcome),
+                error = outcome.as_ref().err().map(ToString::to_string),
+                "write ended"
+            );
+        });
+
         // Ignore the error: the caller may have given up while the frame was in flight.
-        let _ = reply.send(outcome);
+        let _ = job.reply.send(outcome);
     }
 
     /// Lets the driver handle one event, if it has asked for that and the device accepts writes.
@@ -109,7 +133,7 @@ impl BusLoop {
 
     /// Sends one write and records it in the write trace. An interruption by a priority write ends
     /// this run of the bus, because the driver is still busy.
-    pub(super) async fn send(
+    async fn send(
         &mut self,
         request: &WriteRequest,
         tag: Name,

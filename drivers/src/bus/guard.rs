@@ -16,6 +16,7 @@
 
 use super::handle::BusShared;
 use super::options::BusOptions;
+use crate::clock::Clock;
 use crate::driver::{ActionStep, WriteRequest};
 use crate::send_permit::{SendPermit, WriteGuard};
 use labkeeper_model::{LogIndex, Name, Timestamp, Value};
@@ -88,16 +89,20 @@ impl BusOptions {
         (self.lease_check)()?;
         ownership
     }
+
+    /// Returns a permit that checks the lease before each send, and logs a send that follows the
+    /// lease's end.
+    pub(crate) fn lease_permit(&self, clock: Arc<dyn Clock>) -> SendPermit {
+        let lease_check = Arc::clone(&self.lease_check);
+        SendPermit::new(Box::new(move || lease_check()), clock)
+            .under_lease(Arc::clone(&self.has_lease))
+    }
 }
 
 impl BusShared {
     /// Returns the permit for a frame that writes no tag, such as a handshake or a claim.
     pub(super) fn lease_only_permit(&self) -> Arc<SendPermit> {
-        let lease_check = Arc::clone(&self.options.lease_check);
-        Arc::new(SendPermit::new(
-            Box::new(move || lease_check()),
-            Arc::clone(&self.clock),
-        ))
+        Arc::new(self.options.lease_permit(Arc::clone(&self.clock)))
     }
 
     /// Returns the permit for a write of a tag. `condition` is the caller's own, such as that its
@@ -125,8 +130,7 @@ impl BusShared {
             rules.check_tag(&device, &tag, &value)?;
             condition()
         });
-        let lease_check = Arc::clone(&self.options.lease_check);
-        let permit = SendPermit::new(Box::new(move || lease_check()), Arc::clone(&self.clock));
+        let permit = self.options.lease_permit(Arc::clone(&self.clock));
         Arc::new(match request.step {
             Some(ActionStep::Start(_)) if own_timeout.is_some() => permit
                 .for_each_send(Some(rules), None)

@@ -5,6 +5,7 @@
 //! waiting is not executed. A handle outlives the bus task: commands are refused during a restart,
 //! and accepted again after it.
 
+use super::command_span::current_command;
 use super::ending::Ending;
 use super::erased_driver::ErasedDriver;
 use super::factory::{BusFactory, NewDriverFn};
@@ -419,6 +420,7 @@ impl BusHandle {
         let job = WriteJob {
             request,
             tag: tag.clone(),
+            command: current_command(),
             permit,
             reply,
         };

@@ -24,6 +24,7 @@
 //! rules for writes. `guard.rs` applies them immediately before the frame is sent. Only a priority
 //! write is sent before the device has been read once.
 
+mod command_span;
 mod commands;
 mod confirmation;
 mod current_sink;
@@ -51,6 +52,7 @@ mod task;
 mod timer;
 mod write_trace;
 
+pub use command_span::in_command_span;
 pub use ending::{KeptBus, UnchangedDevices};
 pub use factory::{BusFactory, BusTask};
 pub use guard::{NoRules, Restriction, WriteRules};

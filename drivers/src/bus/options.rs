@@ -3,6 +3,7 @@
 
 use super::guard::{NoRules, WriteRules};
 use crate::ProtocolSettings;
+use crate::send_permit::HasLease;
 use labkeeper_model::{Epoch, SessionId};
 use std::fmt;
 use std::net::IpAddr;
@@ -32,6 +33,8 @@ pub struct BusOptions {
     /// T_io: how long a write that was sent may still take effect.
     pub write_timeout: Duration,
     pub lease_check: LeaseCheck,
+    /// Used only to log late writes.
+    pub has_lease: HasLease,
     /// The epoch, holds and interlocks that every write must pass.
     pub rules: Arc<dyn WriteRules>,
     /// Read only by the driver, never by the bus.
@@ -54,6 +57,7 @@ impl Default for BusOptions {
             source: None,
             write_timeout: Self::WRITE_TIMEOUT_DEFAULT,
             lease_check: Arc::new(|| Ok(())),
+            has_lease: Arc::new(|| true),
             rules: Arc::new(NoRules),
             protocols: ProtocolSettings::default(),
         }

@@ -20,7 +20,6 @@ use super::priority_queue::{JobKind, PriorityJob, PriorityQueue, Ticket};
 use super::task::BusLoop;
 use super::timer::now;
 use super::{BusHandle, UnchangedDevices};
-use crate::driver::WriteError;
 use crate::scheduler::Scheduler;
 use labkeeper_model::Name;
 use parking_lot::Mutex;
@@ -260,14 +259,10 @@ impl BusLoop {
             }
             ready => ready,
         };
-        // The caller may have stopped waiting, so the replies may fail.
         match (job, ready) {
-            (PriorityJob::Write(job), Ok(())) => drop(
-                job.reply
-                    .send(self.send(&job.request, job.tag, &job.permit, false).await),
-            ),
-            (PriorityJob::Write(job), Err(error)) => {
-                drop(job.reply.send(Err(WriteError::NotSent(error.into()))))
+            (PriorityJob::Write(job), ready) => {
+                self.answer_write(job, ready.map_err(Into::into), false)
+                    .await;
             }
             (PriorityJob::Read(job), ready) => self.answer_read(job, ready).await,
         }

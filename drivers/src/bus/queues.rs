@@ -18,7 +18,7 @@ use super::UnchangedDevices;
 use super::measure::MeasureJob;
 use crate::driver::{Delivery, DriverError, Shortfall, WriteError, WriteRequest};
 use crate::send_permit::SendPermit;
-use labkeeper_model::{Name, Sample, Timestamp};
+use labkeeper_model::{CommandId, Name, Sample, Timestamp};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -46,6 +46,8 @@ pub struct WriteReceipt {
 pub(super) struct WriteJob {
     pub(super) request: WriteRequest,
     pub(super) tag: Name,
+    /// The command that the write belongs to, for the log.
+    pub(super) command: Option<CommandId>,
     pub(super) permit: Arc<SendPermit>,
     pub(super) reply: oneshot::Sender<Result<WriteReceipt, WriteError>>,
 }

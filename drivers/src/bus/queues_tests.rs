@@ -22,6 +22,7 @@ fn write(device: usize) -> (WriteJob, ReplyReceiver<WriteReceipt, WriteError>) {
         WriteJob {
             request,
             tag: Name::new("a").unwrap(),
+            command: None,
             permit,
             reply,
         },

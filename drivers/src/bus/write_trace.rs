@@ -137,6 +137,18 @@ impl Drop for PendingWrite {
         if entry.status == WriteStatus::Unknown && entry.sent_boot_ns.is_none() {
             entry.status = WriteStatus::NotSent;
         }
+
+        // A Python driver with its own link sends in another process, at a time that the node does
+        // not see.
+        if entry.sent_boot_ns.is_some() && self.permit.has_lease_ended() {
+            tracing::warn!(
+                device = %entry.device,
+                tag = entry.tag.as_ref().map(Name::as_str),
+                epoch = entry.epoch.0,
+                fate = ?entry.status,
+                "the lease ended during a write"
+            );
+        }
         self.trace.append(entry);
     }
 }
@@ -144,6 +156,7 @@ impl Drop for PendingWrite {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bus::BusOptions;
     use crate::clock::{Clock, SystemClock};
 
     fn begin_write(trace: &Arc<WriteTrace>, epoch: Epoch) -> (Arc<SendPermit>, PendingWrite) {
@@ -162,6 +175,47 @@ mod tests {
             Arc::clone(&permit),
             PendingWrite::begin(Arc::clone(trace), permit, entry),
         )
+    }
+
+    /// Returns the warnings of a write whose lease ends after so many of its two steps: the send
+    /// and the response.
+    fn warnings_of_write(steps_with_lease: u8) -> String {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt()
+            .with_writer(log.reopen().unwrap())
+            .finish();
+        let _logging = tracing::subscriber::set_default(subscriber);
+
+        let step = Arc::new(Mutex::new(0));
+        let current_step = Arc::clone(&step);
+        let options = BusOptions {
+            has_lease: Arc::new(move || *current_step.lock() <= steps_with_lease),
+            ..BusOptions::default()
+        };
+        let (_, mut pending) = begin_write(&Arc::default(), Epoch(1));
+        pending.permit = Arc::new(options.lease_permit(Arc::new(SystemClock)));
+
+        assert!(pending.permit.check());
+        *step.lock() = 1;
+        pending.permit.mark_sent();
+        *step.lock() = 2;
+        drop(pending);
+
+        std::fs::read_to_string(log.path()).unwrap()
+    }
+
+    #[test]
+    fn write_is_logged_only_if_it_outlasts_its_lease() {
+        const LATE: &str = "a write may have left after the lease ended";
+        const OPEN: &str = "the lease ended during a write";
+
+        let late = warnings_of_write(0);
+        assert!(late.contains(LATE) && late.contains(OPEN), "{late}");
+
+        let open = warnings_of_write(1);
+        assert!(!open.contains(LATE) && open.contains(OPEN), "{open}");
+
+        assert_eq!(warnings_of_write(2), "");
     }
 
     #[test]

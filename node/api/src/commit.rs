@@ -6,6 +6,7 @@
 
 use super::{request, wire};
 use crate::auth::{Authenticator, caller};
+use crate::command_span;
 use crate::error::ApiError;
 use crate::timeouts::COMMIT_TIMEOUT;
 use labkeeper_machine::reply::Reply;
@@ -17,6 +18,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
+use tracing::{Instrument as _, Span};
 
 /// Maximum pending client proposals per node. At 1 kB each they take 4 MB, and at 5,000 commits per
 /// second they clear in less than a second. Further requests are rejected immediately.
@@ -95,7 +97,10 @@ pub(super) fn refuse_if_blocked(cluster: &Cluster) -> Result<(), ApiError> {
 }
 
 /// A command that this node has authorized, with the caller's identity.
-pub(super) struct AuthorizedCommand(LogCommand);
+pub(super) struct AuthorizedCommand {
+    command: LogCommand,
+    span: Span,
+}
 
 /// A reserved slot for one pending proposal.
 pub(super) struct ProposalSlot<'a> {
@@ -125,10 +130,15 @@ impl ProposalSlot<'_> {
         &self,
         command: LogCommand,
     ) -> Result<AuthorizedCommand, ApiError> {
-        self.auth
-            .authorize_command(command)
-            .await
-            .map(AuthorizedCommand)
+        let span = command_span::open(&command);
+
+        match self.auth.authorize_command(command).await {
+            Ok(command) => Ok(AuthorizedCommand { command, span }),
+            Err(error) => {
+                command_span::log_failure(&span, &error);
+                Err(error)
+            }
+        }
     }
 
     /// The second step of [`Self::commit`]. A rejection by the state machine is part of the
@@ -137,12 +147,21 @@ impl ProposalSlot<'_> {
         &self,
         command: AuthorizedCommand,
     ) -> Result<ProposalOutcome, ApiError> {
+        let AuthorizedCommand { command, span } = command;
         let until = Instant::now() + COMMIT_TIMEOUT;
-        self.auth
+        let proposed = self
+            .auth
             .cluster()
-            .propose_with_retry(command.0, Some(until), ProposeError::in_doubt)
+            .propose_with_retry(command, Some(until), ProposeError::in_doubt)
+            .instrument(span.clone())
             .await
-            .map_err(wire::propose_error)
+            .map_err(wire::propose_error);
+
+        match &proposed {
+            Ok(outcome) => command_span::log_outcome(&span, outcome),
+            Err(error) => command_span::log_failure(&span, error),
+        }
+        proposed
     }
 }
 

@@ -19,6 +19,7 @@ pub mod arrays;
 pub mod audit;
 pub mod auth;
 pub mod cluster;
+mod command_span;
 pub mod commands;
 pub mod commit;
 mod computed;

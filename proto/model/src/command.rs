@@ -10,6 +10,10 @@
 
 use std::fmt;
 
+/// The log target of a command's spans and steps in every crate, so that one filter enables them.
+/// The steps have debug level, because a line for each would slow commits.
+pub const LOG_TARGET: &str = "labkeeper::command";
+
 /// A command's id, chosen by the client (a UUID, preferably version 7). It makes the command
 /// idempotent: a retry with the same id gets the same outcome and is not executed again, on any
 /// node and after any failover.

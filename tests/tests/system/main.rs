@@ -49,6 +49,7 @@ mod keys;
 mod lease_clock;
 mod linearizable;
 mod live_alarms;
+mod log_spans;
 mod mail_login;
 mod members;
 mod moved_device;

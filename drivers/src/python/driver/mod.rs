@@ -220,11 +220,7 @@ impl PythonDriver {
     /// link that a cleanup needs.
     fn step_permit(&self) -> Option<SendPermit> {
         self.options.check_control().ok()?;
-        let lease_check = Arc::clone(&self.options.lease_check);
-        Some(SendPermit::new(
-            Box::new(move || lease_check()),
-            Arc::new(SystemClock),
-        ))
+        Some(self.options.lease_permit(Arc::new(SystemClock)))
     }
 
     /// Runs one step of a long setter. The process asks the write guard about its tag and value
@@ -479,7 +475,6 @@ impl PythonDriver {
         message: ToDriverKind,
         timeout: Duration,
     ) -> Result<FromDriverKind, DriverError> {
-        let lease_check = Arc::clone(&self.options.lease_check);
         self.port
             .as_ref()
             .ok_or_else(not_running_error)?
@@ -487,7 +482,7 @@ impl PythonDriver {
         self.await_response(
             operation,
             timeout,
-            &SendPermit::new(Box::new(move || lease_check()), Arc::new(SystemClock)),
+            &self.options.lease_permit(Arc::new(SystemClock)),
         )
         .await
     }

@@ -351,11 +351,7 @@ impl Driver for PythonBus {
         old: &mut Self,
         unchanged: &UnchangedDevices,
     ) -> Result<(), DriverError> {
-        let lease_check = Arc::clone(&self.members[0].options.lease_check);
-        let permit = Arc::new(SendPermit::new(
-            Box::new(move || lease_check()),
-            Arc::new(SystemClock),
-        ));
+        let permit = Arc::new(self.members[0].options.lease_permit(Arc::new(SystemClock)));
         old.shut_down_members(&permit, |device| !unchanged.contains_key(&device))
             .await;
         let Some((&first_old, &first)) = unchanged.first_key_value() else {

@@ -12,6 +12,7 @@ use labkeeper_host::clock;
 use labkeeper_machine::Machine;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
+use labkeeper_model::command::LOG_TARGET;
 use labkeeper_model::{ErrorCode, Name, Sample, Timestamp, Value};
 use labkeeper_ownership::job::{Event, Timed, current_value};
 use labkeeper_ownership::output::Suspension;
@@ -101,8 +102,18 @@ impl Runner {
             .is_ok()
     }
 
+    /// An inherited command is rare and often explains a delay, so the default level shows it.
+    pub(crate) fn log_start(&self, is_inherited: bool) {
+        let tag = &self.record.tag;
+        if is_inherited {
+            tracing::info!(target: LOG_TARGET, %tag, "inherited execution started");
+        } else {
+            tracing::debug!(target: LOG_TARGET, %tag, "execution started");
+        }
+    }
+
     pub(super) fn log_report(&self, report: &CommandReport) {
-        tracing::debug!(command = %report.id, tag = %self.record.tag, state = %report.state, "command");
+        tracing::debug!(target: LOG_TARGET, state = %report.state, "state reached");
     }
 
     /// Reads a tag of the command's device.

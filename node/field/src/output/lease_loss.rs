@@ -15,6 +15,7 @@ use labkeeper_model::{Name, Revision, TagPath, Value};
 use labkeeper_ownership::output::{Cause, Demand, Facts, Forcing, Operation, Report};
 use std::sync::Arc;
 use tokio::time::{Instant, sleep, sleep_until};
+use tracing::Instrument as _;
 
 /// The outcome for one tag.
 struct SafeWrite {
@@ -45,7 +46,7 @@ pub(crate) fn write_safe_values(segment: &Arc<Segment>) {
     // A slow stop must not use up the time for the other outputs.
     outputs.sort_by_key(|output| output.link.spec.has_stop);
     if !outputs.is_empty() {
-        spawn(write_and_report(Arc::clone(segment), outputs));
+        spawn(write_and_report(Arc::clone(segment), outputs).in_current_span());
     }
 }
 

@@ -18,7 +18,7 @@ use crate::output::policy::Policy;
 use crate::start_clock::StartClock;
 use futures::StreamExt as _;
 use futures::stream::{BoxStream, SelectAll, unfold};
-use labkeeper_drivers::bus::BusHandle;
+use labkeeper_drivers::bus::{BusHandle, in_command_span};
 use labkeeper_drivers::capabilities;
 use labkeeper_host::clock;
 use labkeeper_machine::{LogCommand, ReconcileOutcome, TagCommand, TakeoverReport};
@@ -35,6 +35,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::{Id, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval};
+use tracing::Instrument as _;
 
 /// How often the takeover's timeout is checked. It is a tenth of the delay that a user would notice
 /// in a takeover.
@@ -253,7 +254,7 @@ impl Control {
             if milestones.first_reading_at.is_some() && !bus.is_liveness_unknown(device) {
                 let decisions = self.reconcile(device);
                 for policy in Policy::behind_commands(&segment, device, &decisions) {
-                    self.policies.spawn(policy.run());
+                    self.policies.spawn(policy.run().in_current_span());
                 }
                 self.takeover.handle_read(device, decisions, now);
             }
@@ -361,6 +362,8 @@ impl Control {
                         devices_reached,
                         devices,
                     } = report;
+                    tracing::info!(devices_reached, devices, "takeover completed");
+
                     let (node, segment_name, epoch) =
                         (segment.context.me, segment.name.clone(), segment.epoch);
                     let takeover_report = LogCommand::ReportTakeover {
@@ -383,7 +386,7 @@ impl Control {
     fn apply_policy(&mut self, device: Name, tag: TagPath, value: Value) {
         let (sender, first_result) = oneshot::channel();
         if let Some(policy) = Policy::new(&self.segment, &tag, value, Some(sender)) {
-            self.policies.spawn(policy.run());
+            self.policies.spawn(policy.run().in_current_span());
         }
 
         self.writes
@@ -456,7 +459,12 @@ impl Control {
             let Some(execution) = Execution::for_command(&runner, is_inherited) else {
                 continue;
             };
-            let running = self.jobs.spawn(async move { execution.run(&runner).await });
+
+            let job = Box::pin(async move {
+                runner.log_start(is_inherited);
+                execution.run(&runner).await;
+            });
+            let running = self.jobs.spawn(in_command_span(record.id, job));
             self.started.insert(record.id, Some(running.id()));
         }
     }

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
+use tracing::Instrument as _;
 
 /// How often interlocks are evaluated without a violating reading, which finds inputs that have
 /// become too old. That is five times per default poll interval. Evaluating 100 interlocks with ten
@@ -171,7 +172,7 @@ impl InterlockTask {
             .values()
             .filter_map(|(_, factory)| factory.priority_run())
         {
-            self.priority_runs.spawn(run);
+            self.priority_runs.spawn(run.in_current_span());
         }
     }
 

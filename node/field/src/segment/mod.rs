@@ -23,6 +23,7 @@ mod restarts;
 mod running;
 pub(crate) mod setpoint_history;
 pub mod subtree;
+mod takeover_span;
 mod write_rules;
 
 use crate::computed::SegmentCalculator;
@@ -121,6 +122,7 @@ pub(crate) fn open_buses(
             python,
             calculator: calculator.clone(),
         };
+        let lease_handle = context.lease_handle.clone();
         let options = BusOptions {
             node,
             protocols,
@@ -130,6 +132,7 @@ pub(crate) fn open_buses(
             write_timeout,
             rules,
             lease_check: lease_check(&spec),
+            has_lease: Arc::new(move || !lease_handle.remaining_of(session).is_zero()),
         };
         let sink = BusSink::new(
             &spec,

@@ -12,6 +12,7 @@
 use super::Segment;
 use super::reconfigure::SegmentEdit;
 use super::subtree::bus_child;
+use super::takeover_span::TakeoverId;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use labkeeper_drivers::bus::{BusHandle, KeptBus};
@@ -187,11 +188,10 @@ impl RunningSegment {
             {
                 continue;
             }
-            match self
-                .children
-                .start_child(bus_child(address, bus.clone(), self.kept.remove(address)))
-                .await
-            {
+
+            let takeover = Some(TakeoverId::of(&self.segment));
+            let child = bus_child(address, bus.clone(), self.kept.remove(address), takeover);
+            match self.children.start_child(child).await {
                 Ok(()) => {}
                 // The supervisor is starting or quarantined.
                 Err(CommandError::NoSuchSupervisor(_)) => return,

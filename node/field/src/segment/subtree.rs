@@ -17,6 +17,7 @@ use super::alarms;
 use super::control;
 use super::interlocks;
 use super::read_only::ReadOnlySegment;
+use super::takeover_span::TakeoverId;
 use super::{Buses, Segment};
 use labkeeper_drivers::bus::{BusFactory, BusHandle, KeptBus};
 use labkeeper_model::site::DeviceSpec;
@@ -26,6 +27,7 @@ use labkeeper_supervision::{
 };
 use std::sync::Arc;
 use std::time::Duration;
+use tracing::{Instrument as _, Span};
 
 /// The maximum number of restarts of one bus within [`PERIOD`] before it is quarantined. The
 /// backoff doubles from [`BACKOFF_MIN`] to [`BACKOFF_MAX`]. A bus that always fails immediately
@@ -98,9 +100,10 @@ where
     F: Future<Output = Result<(), ChildError>> + Send + 'static,
 {
     let newest = segment.newest.subscribe();
+    let takeover = TakeoverId::of(segment);
     ChildSpec::worker(id, move |ctx| {
         let running = newest.borrow().upgrade().map(|segment| run(segment, ctx));
-        async { running.ok_or("the segment manager has ended")?.await }
+        async { running.ok_or("the segment manager has ended")?.await }.instrument(takeover.span())
     })
 }
 
@@ -127,20 +130,23 @@ fn segment_supervisor(name: &str, children: Vec<ChildSpec>) -> ChildSpec {
 fn bus_children(buses: &Buses) -> Vec<ChildSpec> {
     buses
         .iter()
-        .map(|(address, bus)| bus_child(address, bus.clone(), None))
+        .map(|(address, bus)| bus_child(address, bus.clone(), None, None))
         .collect()
 }
 
-/// Returns the supervised child for a bus. A panic or hang restarts only this bus.
+/// Returns the supervised child for a bus. A panic or hang restarts only this bus. A bus that is
+/// polled read-only has no `takeover`.
 pub(super) fn bus_child(
     address: &str,
     (handle, factory): (BusHandle, BusFactory),
     kept: Option<KeptBus>,
+    takeover: Option<TakeoverId>,
 ) -> ChildSpec {
     let kept = parking_lot::Mutex::new(kept);
     let hang_after = factory.longest_step() * 2;
     let run = move |ctx: Context| {
         let (handle, factory, kept) = (handle.clone(), factory.clone(), kept.lock().take());
+        let span = takeover.as_ref().map_or_else(Span::none, TakeoverId::span);
         async move {
             ctx.mailbox(move || {
                 let (depth, capacity, dropped) = handle.mailbox();
@@ -155,6 +161,7 @@ pub(super) fn bus_child(
             let fault = factory
                 .task_after(kept, Arc::new(move || progress.progress()))
                 .run(token)
+                .instrument(span)
                 .await;
             fault.map_or(Ok(()), |fault| Err(ChildError::from(fault)))
         }
