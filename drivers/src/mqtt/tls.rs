@@ -3,6 +3,7 @@
 use crate::driver::DriverError;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_host::tls::{Verification, Verifier};
+use labkeeper_host::trust::host_certificates;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -65,7 +66,7 @@ fn needs_new_certificate(error: &io::Error) -> bool {
 fn load_verifier(file: Option<PathBuf>) -> Result<Verifier, String> {
     let loaded = match file {
         Some(file) => rustls_native_certs::load_certs_from_paths(Some(&file), None),
-        None => rustls_native_certs::load_native_certs(),
+        None => host_certificates(),
     };
     let verifier = Verifier::new(Verification::IssuerAndHost, loaded.certs, is_tolerated);
     if !verifier.has_roots() {

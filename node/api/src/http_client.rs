@@ -10,12 +10,13 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
-use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, MaybeHttpsStream};
+use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
 use labkeeper_host::task::spawn;
+use labkeeper_host::trust::host_config;
 use percent_encoding::percent_decode_str;
 use rustls::ClientConfig;
 use std::error::Error;
@@ -154,7 +155,10 @@ impl HttpClient {
                 .map(MaybeHttpsStream::Http)
                 .map_err(describe_error);
         }
-        let tls = self.tls.get_or_init(tls_config).clone()?;
+        let tls = self
+            .tls
+            .get_or_init(|| host_config().map(Arc::new))
+            .clone()?;
         let connecting = match proxy {
             Some(proxy) => {
                 let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp);
@@ -171,19 +175,6 @@ impl HttpClient {
 
 fn describe_boxed(error: Box<dyn Error + Send + Sync>) -> String {
     describe_error(&*error)
-}
-
-/// Returns a configuration that trusts the host's CA certificates.
-fn tls_config() -> Result<Arc<ClientConfig>, String> {
-    let builder =
-        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    let builder = builder
-        .with_safe_default_protocol_versions()
-        .map_err(describe_error)?;
-    let builder = builder
-        .with_native_roots()
-        .map_err(|error| format!("this node has no CA certificates: {error}"))?;
-    Ok(Arc::new(builder.with_no_client_auth()))
 }
 
 /// Returns the URL without its `user:password@`, and the `Authorization` header for that login.

@@ -12,6 +12,7 @@ mod start_error;
 pub mod tail;
 pub mod task;
 pub mod tls;
+pub mod trust;
 
 pub use blocking::ThreadLimit;
 pub use disk::slowest_sync;

@@ -11,13 +11,16 @@ use super::login::Login;
 use super::message::Message;
 use super::recipients::{RecipientStatus, RecipientTracker};
 use labkeeper_api::error::describe_error;
+use labkeeper_host::trust::host_certificates;
 use labkeeper_model::site::MailSpec;
 use lettre::Address;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, MIME_VERSION_1_0};
 use lettre::transport::smtp::Error;
 use lettre::transport::smtp::authentication::Mechanism;
-use lettre::transport::smtp::client::{AsyncSmtpConnection, TlsParameters};
+use lettre::transport::smtp::client::{
+    AsyncSmtpConnection, Certificate, CertificateStore, TlsParameters,
+};
 use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
 use lettre::transport::smtp::extension::ClientId;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -172,6 +175,16 @@ fn email(from: &str, to: &[String], message: &Message) -> Result<lettre::Message
         .map_err(|error| error.to_string())
 }
 
+fn tls_parameters(host: &str) -> Result<TlsParameters, Error> {
+    let mut builder =
+        TlsParameters::builder(host.to_owned()).certificate_store(CertificateStore::None);
+    for certificate in host_certificates().certs {
+        builder = builder.add_root_certificate(Certificate::from_der(certificate.to_vec())?);
+    }
+
+    builder.build_rustls()
+}
+
 /// Sends one mail over a new connection to the recipients that the server accepts. Returns each
 /// recipient with its rejection, if any.
 async fn smtp_session(
@@ -182,7 +195,7 @@ async fn smtp_session(
 ) -> Result<Vec<(String, Option<Error>)>, MailError> {
     let (host, port) = server(mail).map_err(MailError::Config)?;
     let hello = client_id(host, port).await;
-    let parameters = || TlsParameters::new_rustls(host.to_owned());
+    let parameters = || tls_parameters(host);
     let implicit_tls = (mail.tls && port == IMPLICIT_TLS_PORT)
         .then(parameters)
         .transpose()?;

@@ -32,6 +32,7 @@ use labkeeper_api::error::describe_error;
 use labkeeper_history::StreamId;
 use labkeeper_history::sources::Positions;
 use labkeeper_host::task::spawn_blocking;
+use labkeeper_host::trust::host_config;
 use labkeeper_model::Epoch;
 use labkeeper_recorder::FollowBatch;
 use serde::{Deserialize, Serialize};
@@ -146,6 +147,12 @@ async fn connect(
             None => options.token(password),
         };
     }
+
+    // A host without CAs can still reach a server without TLS.
+    if let Ok(tls) = spawn_blocking(host_config).await.map_err(describe_error)? {
+        options = options.tls_client_config(tls);
+    }
+
     options.connect(servers).await.map_err(|error| match error.kind() {
         ConnectErrorKind::AuthorizationViolation => {
             "the server rejected the login; check the sink's secret, or the file in node.nats_password_file on every node".to_owned()

@@ -5,6 +5,7 @@ use super::sslmode::TlsOptions;
 use labkeeper_api::error::describe_error;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_host::tls::{Verification, Verifier};
+use labkeeper_host::trust::host_certificates;
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, Error};
 use std::error::Error as _;
@@ -52,7 +53,7 @@ fn load_certificates(file: Option<&Path>) -> Result<Vec<CertificateDer<'static>>
         // Opening a pipe would block until it has a writer.
         Some(file) if !file.is_file() => vec![],
         Some(file) => rustls_native_certs::load_certs_from_paths(Some(file), None).certs,
-        None => rustls_native_certs::load_native_certs().certs,
+        None => host_certificates().certs,
     };
     match file {
         _ if !found.is_empty() => Ok(found),
