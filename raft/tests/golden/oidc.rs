@@ -29,6 +29,7 @@ fn provider() -> Arc<OidcProvider> {
         name_claim,
         groups_claim,
         token_lifetime_max,
+        moved_from: None,
     })
 }
 
@@ -42,6 +43,7 @@ fn account() -> OidcAccount {
     OidcAccount {
         subject: "7".into(),
         groups: vec![GROUP.into()],
+        group_source: None,
     }
 }
 

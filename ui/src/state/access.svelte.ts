@@ -122,6 +122,19 @@ export class Access implements StatePart {
     this.browser.tab.go(started.url);
   }
 
+  /**
+   * Leaves for the provider's logout page. While the previous user of a shared computer has a
+   * session there, some providers offer only that account.
+   */
+  async logOutOfProvider(base: string): Promise<void> {
+    this.oidcError = '';
+    const started = await this.deps.auth().startOidcLogin(base).catch(this.showOidcError);
+    if (!started) return;
+
+    if (started.logoutUrl) this.browser.tab.go(started.logoutUrl);
+    else this.oidcError = 'The provider names no logout page. Log out on its own website.';
+  }
+
   /** Authenticates with a token. Throws if the site rejects it. */
   async useToken(token: string): Promise<void> {
     const me = await this.deps.auth().whoAmI(token);

@@ -10,6 +10,7 @@ async function setup(address = `${LEADER}/`) {
   const site = {
     now: 0,
     requests: [] as string[],
+    visited: [] as string[],
     stored: new Map<string, string>(),
     respond: (_url: string): [number, object] | undefined => [200, ANN],
   };
@@ -27,7 +28,7 @@ async function setup(address = `${LEADER}/`) {
     takeTicket: () => undefined,
     keepLogin() {},
     takeLogin: () => undefined,
-    go() {},
+    go: (url: string) => void site.visited.push(url),
   };
   const access: Access = new Access(
     {
@@ -98,4 +99,15 @@ it('a kiosk stores only read-only tokens, and logout does not revoke them', asyn
   site.requests = [];
   await access.logOut();
   expect([access.isLocked, access.user, site.requests]).toEqual([true, undefined, []]);
+});
+
+it('the logout of the provider opens its page, or says that it has none', async () => {
+  const { site, access } = await setup();
+  site.respond = () => [200, { url: 'https://id.test/login' }];
+  await access.logOutOfProvider(LEADER);
+  expect(access.oidcError).toContain('no logout page');
+
+  site.respond = () => [200, { logoutUrl: 'https://id.test/end' }];
+  await access.logOutOfProvider(LEADER);
+  expect(site.visited).toEqual(['https://id.test/end']);
 });

@@ -19,13 +19,30 @@ pub(super) fn subject(claims: &Claims) -> &str {
         .unwrap_or_default()
 }
 
-/// Finds a claim. Dots select a nested claim, unless a claim has the whole name, as those named by
-/// a URL do.
+/// Finds a claim. Dots select a nested claim. A key may contain dots too, as URLs and client ids
+/// do. A null counts as a missing claim.
 pub(super) fn find<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
-    claims.get(name).or_else(|| {
-        let (outer, inner) = name.split_once('.')?;
-        find(claims.get(outer)?.as_object()?, inner)
+    if let Some(value) = claims.get(name).filter(|value| !value.is_null()) {
+        return Some(value);
+    }
+
+    name.match_indices('.').find_map(|(dot, _)| {
+        let outer = claims.get(&name[..dot])?.as_object()?;
+        find(outer, &name[dot + 1..])
     })
+}
+
+/// Checks whether the provider says that it has left a claim out, or that the claim continues
+/// elsewhere.
+pub(super) fn is_withheld(claims: &Claims, name: &str) -> bool {
+    let is_or_contains_claim = |key: &String| key == name || name.starts_with(&format!("{key}."));
+    let elsewhere = claims.get("_claim_names").and_then(Value::as_object);
+    if elsewhere.is_some_and(|names| names.keys().any(is_or_contains_claim)) {
+        return true;
+    }
+
+    let has_groups = claims.get("hasgroups");
+    name == "groups" && has_groups.is_some_and(|value| value.as_bool() != Some(false))
 }
 
 /// Adds the claims of the userinfo endpoint that the ID token lacks.
@@ -35,10 +52,20 @@ pub(super) fn merge(claims: &mut Claims, userinfo: Claims) -> Result<(), ApiErro
             "the provider's userinfo endpoint describes another account than its ID token",
         ));
     }
-    for (name, value) in userinfo {
-        claims.entry(name).or_insert(value);
-    }
+
+    add_missing(claims, userinfo);
     Ok(())
+}
+
+fn add_missing(claims: &mut Claims, more: Claims) {
+    for (name, value) in more {
+        let present = claims.entry(name).or_insert(Value::Null);
+        if present.is_null() {
+            *present = value;
+        } else if let (Value::Object(inner), Value::Object(more)) = (present, value) {
+            add_missing(inner, more);
+        }
+    }
 }
 
 /// Returns the groups, sorted. Some providers send a single group as a text instead of a list.
@@ -149,6 +176,15 @@ mod tests {
         assert_eq!(groups(&claims, "realm.roles"), ["a", "b"]);
         assert_eq!(groups(&claims, "https://id.test/group"), ["/lab/cryo"]);
         assert!(groups(&claims, "realm").is_empty() && groups(&claims, "groups").is_empty());
+    }
+
+    #[test]
+    fn nested_key_may_have_dots_and_come_from_userinfo() {
+        let mut token = claims(json!({ "access": { "lab": {} } }));
+        let userinfo = claims(json!({ "access": { "lab.example.org": { "roles": ["a"] } } }));
+        merge(&mut token, userinfo).expect("the same account");
+
+        assert_eq!(groups(&token, "access.lab.example.org.roles"), ["a"]);
     }
 
     #[test]

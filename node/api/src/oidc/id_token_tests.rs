@@ -26,7 +26,7 @@ impl Key {
 
     /// Signs valid claims, after `changes` has replaced some of them. A null removes a claim.
     fn sign(&self, algorithm: &str, changes: &Value) -> String {
-        let valid = json!({ "iss": "https://id.test", "aud": "lab", "sub": "7", "nonce": "n", "exp": now_s() + 600, "auth_time": now_s() });
+        let valid = json!({ "iss": "https://id.test", "aud": "lab", "sub": "7", "nonce": "n", "exp": now_s() + 600, "iat": now_s(), "auth_time": now_s() });
         let mut claims = valid.as_object().expect("an object").clone();
         claims.extend(changes.as_object().expect("an object").clone());
         claims.retain(|_, value| !value.is_null());
@@ -48,23 +48,25 @@ fn now_s() -> i64 {
     clock::now().as_millis() / 1_000
 }
 
-/// Returns why a token is refused, or an empty text.
-fn refusal(token: &str, keys: &[Jwk]) -> String {
-    let provider = v1::OidcProvider {
+fn provider() -> OidcProvider {
+    crate::oidc::provider_from_wire(v1::OidcProvider {
         issuer: "https://id.test".into(),
         client_id: "lab".into(),
         ..Default::default()
+    })
+}
+
+/// Returns why a token is refused in a login that began a minute ago, or an empty text.
+fn refusal(token: &str, keys: &[Jwk]) -> String {
+    let login = ExpectedLogin {
+        nonce: "n".into(),
+        started_s: Some(now_s() - 60),
     };
-    validate(
-        token,
-        keys,
-        &crate::oidc::provider_from_wire(provider),
-        "n",
-        clock::now(),
-    )
-    .err()
-    .map(|error| error.message)
-    .unwrap_or_default()
+
+    validate(token, keys, &provider(), &login, clock::now())
+        .err()
+        .map(|error| error.message)
+        .unwrap_or_default()
 }
 
 #[test]
@@ -93,6 +95,13 @@ fn each_wrong_or_missing_claim_is_refused() {
             json!({ "aud": ["other", "lab"], "azp": "other" }),
             "another client",
         ),
+        (json!({ "aud": ["other", "lab"] }), "second audience"),
+        (json!({ "iat": null }), "no claim iat"),
+        (json!({ "auth_time": now_s() - 240 }), "before this login"),
+        (
+            json!({ "iat": now_s() - 360, "auth_time": now_s() - 360 }),
+            "check the clocks",
+        ),
         (json!({ "sub": null }), "claim: sub"),
         (json!({ "nonce": "m" }), "wrong nonce"),
         (json!({ "nonce": null }), "wrong nonce"),
@@ -107,6 +116,32 @@ fn each_wrong_or_missing_claim_is_refused() {
         let message = refusal(&key.sign("ES256", &changes), &[key.jwk()]);
         assert!(message.contains(expected), "{changes}: {message}");
     }
+}
+
+#[test]
+fn harmless_variations_are_accepted() {
+    let key = Key::new();
+
+    for changes in [
+        json!({ "aud": ["lab"] }),
+        json!({ "iss": "id.test" }),
+        json!({ "auth_time": now_s() - 40 }),
+        json!({ "iat": now_s() - 200, "auth_time": now_s() - 200 }),
+    ] {
+        let token = key.sign("ES256", &changes);
+        assert_eq!(refusal(&token, &[key.jwk()]), "", "{changes}");
+    }
+}
+
+#[test]
+fn signed_userinfo_needs_the_key_and_the_audience_but_no_expiry() {
+    let key = Key::new();
+    let reply = key.sign("ES256", &json!({ "exp": null }));
+    assert!(validate_userinfo(&reply, &[key.jwk()], &provider()).is_ok());
+    assert!(validate_userinfo(&reply, &[Key::new().jwk()], &provider()).is_err());
+
+    let for_other = key.sign("ES256", &json!({ "aud": "other" }));
+    assert!(validate_userinfo(&for_other, &[key.jwk()], &provider()).is_err());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! that read and change the settings.
 //!
 //! ```text
-//!   login: the browser's flow ──► provider: HTTP requests ──► id_token: validation ──► claims: name and groups ──► log ──► session
+//!   login: the browser's flow ──► provider: HTTP requests ──► id_token: validation ──► claims, membership: name and groups ──► log ──► session
 //!   program: the CLI and Python get a session from a user who approves their code in the web UI
 //! ```
 //!
@@ -10,7 +10,9 @@
 
 mod claims;
 mod id_token;
+mod issuer_change;
 pub mod login;
+mod membership;
 pub mod program;
 mod provider;
 mod signature;
@@ -22,9 +24,10 @@ use crate::access::{AccessOpResult, RpcResult, bad_request, parse_grants, requir
 use crate::auth::host_names::{host_of, is_loopback, to_https};
 use crate::error::ApiError;
 use crate::services::Services;
+use labkeeper_host::clock;
 use labkeeper_machine::access::{AccessOp, OidcProvider, digest};
 use labkeeper_machine::{FeatureLevel, Machine};
-use labkeeper_model::ErrorCode;
+use labkeeper_model::{ErrorCode, loss};
 use labkeeper_proto::v1;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +60,7 @@ pub async fn get(services: &Services, _: v1::GetOidcRequest) -> RpcResult<v1::Ge
                 .values()
                 .map(|node| web_ui_url(&node.http) + REDIRECT_PAGE)
                 .collect(),
+            can_move_users: machine.feature_level() >= FeatureLevel::Five,
         }
     }))
 }
@@ -70,6 +74,8 @@ pub async fn set_provider(
         client_secret: given_secret,
         reason,
         id,
+        moved_from,
+        accept_loss,
     } = require_encryption(request)?;
     services.require_keys()?;
     require_level(services).await?;
@@ -86,16 +92,23 @@ pub async fn set_provider(
             .oidc
             .discover(&provider.issuer)
             .await?;
+
+        provider.moved_from = moved_from;
     }
-    services
-        .commit_access_op(
-            AccessOp::SetOidcProvider {
-                provider: provider.map(Arc::new),
-            },
-            &reason,
-            &id,
-        )
-        .await
+
+    let now = clock::now();
+    let losses = services.cluster.read(|machine| match &provider {
+        Some(new) => issuer_change::losses_of_change(machine.access(), new),
+        None => issuer_change::losses_of_removal(machine.access(), now),
+    });
+    let lost = loss::check(&losses, accept_loss).map_err(ApiError::from)?;
+
+    let op = AccessOp::SetOidcProvider {
+        provider: provider.map(Arc::new),
+    };
+    let mut response = services.commit_access_op(op, &reason, &id).await?;
+    response.lost = lost;
+    Ok(response)
 }
 
 pub async fn set_group(services: &Services, request: v1::SetOidcGroupRequest) -> AccessOpResult {
@@ -200,6 +213,7 @@ fn provider_from_wire(provider: v1::OidcProvider) -> OidcProvider {
         issuer,
         client_id,
         encrypted_secret: Vec::new(),
+        moved_from: None,
         scopes: or(scopes, "openid profile"),
         name_claim: or(name_claim, "preferred_username"),
         groups_claim: or(groups_claim, "groups"),
@@ -216,6 +230,7 @@ fn provider_to_wire(provider: &OidcProvider) -> v1::OidcProvider {
         issuer,
         client_id,
         encrypted_secret: _,
+        moved_from: _,
         label,
         scopes,
         name_claim,

@@ -1,10 +1,11 @@
-//! The requests to the provider. Each has a limit of time and size, and follows no redirect.
+//! The requests to the provider. Each has a limit of time and size. Only the request for the keys
+//! follows a redirect.
 //!
-//! Nothing is cached. Logins are rare, and a key that the provider has added or withdrawn takes
+//! No reply is cached. Logins are rare, and a key that the provider has added or withdrawn takes
 //! effect at once.
 
 use super::claims::Claims;
-use super::quoted;
+use super::{id_token, quoted};
 use crate::auth::host_names::is_loopback;
 use crate::auth::throttle::source_prefix;
 use crate::auth::{ConcurrencyLimiter, caller};
@@ -12,24 +13,28 @@ use crate::error::ApiError;
 use crate::http_client::HttpClient;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
-use http::{HeaderMap, HeaderValue, Method, Uri};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri};
 use jsonwebtoken::jwk::Jwk;
+use labkeeper_machine::access::OidcProvider;
 use labkeeper_model::ErrorCode;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The timeout of each request. It allows for two lost SYN packets. The four requests of a login
-/// end before the web UI gives up.
+/// The timeout of each request. It allows for two lost SYN packets. The four usual requests of a
+/// login end before the web UI gives up.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// The size limit of a reply. It fits an account with 3,000 groups.
-const REPLY_BYTES_MAX: usize = 256 << 10;
-/// Maximum concurrent requests. Any client can cause one, and together their replies take 8 MiB at
+/// The size limit of a reply. It fits an ID token with 7,000 groups of 100 characters.
+const REPLY_BYTES_MAX: usize = 1 << 20;
+/// Maximum redirects of the request for the keys: one to another host, and one to another path.
+const REDIRECTS_MAX: usize = 2;
+/// Maximum concurrent requests. Any client can cause one, and together their replies take 32 MiB at
 /// most.
 const REQUESTS_MAX: usize = 32;
 /// Maximum concurrent requests for one client address, so that one client leaves room for the
@@ -42,6 +47,8 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'_')
     .remove(b'~');
 
+type Reply = Response<Vec<u8>>;
+
 /// The part of a discovery document that a login needs.
 #[derive(Debug, Deserialize)]
 pub(super) struct Endpoints {
@@ -50,6 +57,7 @@ pub(super) struct Endpoints {
     token_endpoint: String,
     jwks_uri: String,
     pub(super) userinfo_endpoint: Option<String>,
+    end_session_endpoint: Option<String>,
     #[serde(default)]
     token_endpoint_auth_methods_supported: Vec<String>,
 }
@@ -70,6 +78,9 @@ pub(crate) struct ProviderClient {
     http: HttpClient,
     requests: ConcurrencyLimiter<()>,
     requests_per_address: ConcurrencyLimiter<Option<IpAddr>>,
+    /// Whether to try Basic authentication first, at a provider that also takes the secret in the
+    /// form. Discovery does not say for which of them a client is registered.
+    prefers_basic: AtomicBool,
 }
 
 impl Default for ProviderClient {
@@ -79,6 +90,7 @@ impl Default for ProviderClient {
             http: HttpClient::new(REPLY_BYTES_MAX),
             requests,
             requests_per_address,
+            prefers_basic: AtomicBool::new(false),
         }
     }
 }
@@ -86,6 +98,10 @@ impl Default for ProviderClient {
 impl ProviderClient {
     /// Reads and checks the provider's discovery document.
     pub(super) async fn discover(&self, issuer: &str) -> Result<Endpoints, ApiError> {
+        self.discover_with_query(issuer, "").await
+    }
+
+    async fn discover_with_query(&self, issuer: &str, query: &str) -> Result<Endpoints, ApiError> {
         if !is_secure_url(issuer) || issuer.contains('?') {
             let message = format!(
                 "issuer: expected an https:// URL without a query or a login, but got {}",
@@ -94,10 +110,11 @@ impl ProviderClient {
             return Err(ApiError::new(ErrorCode::BadRequest, message));
         }
         let url = format!(
-            "{}/.well-known/openid-configuration",
+            "{}/.well-known/openid-configuration{query}",
             issuer.trim_end_matches('/')
         );
-        let endpoints: Endpoints = self.request(&url, None, None).await?;
+        let reply = self.request(&url, None, None).await?;
+        let endpoints: Endpoints = parse(&url, &reply)?;
         endpoints
             .check(issuer)
             .map_err(|reason| failed(&url, &reason))?;
@@ -112,33 +129,103 @@ impl ProviderClient {
         secret: &str,
         grant: &[(&str, &str)],
     ) -> Result<Tokens, ApiError> {
+        let url = &endpoints.token_endpoint;
         let methods = &endpoints.token_endpoint_auth_methods_supported;
-        let accepts_basic =
-            methods.is_empty() || methods.iter().any(|method| method == "client_secret_basic");
+        let offers = |name: &str| methods.iter().any(|method| method == name);
+        let can_use_basic =
+            !secret.is_empty() && (methods.is_empty() || offers("client_secret_basic"));
+
+        let mut uses_basic = can_use_basic;
+        if can_use_basic && offers("client_secret_post") {
+            uses_basic = self.prefers_basic.load(Ordering::Relaxed);
+        }
+
+        let first = self
+            .request_tokens(url, id, secret, grant, uses_basic)
+            .await?;
+        if !can_use_basic || !is_client_refused(&first) {
+            return parse(url, &first);
+        }
+
+        let second = self
+            .request_tokens(url, id, secret, grant, !uses_basic)
+            .await?;
+        if !is_client_refused(&second) {
+            // If the first attempt has used up the code, the next login succeeds.
+            self.prefers_basic.store(!uses_basic, Ordering::Relaxed);
+        }
+
+        if second.status().is_success() {
+            parse(url, &second)
+        } else {
+            parse(url, &first)
+        }
+    }
+
+    async fn request_tokens(
+        &self,
+        url: &str,
+        id: &str,
+        secret: &str,
+        grant: &[(&str, &str)],
+        uses_basic: bool,
+    ) -> Result<Reply, ApiError> {
         let mut fields = grant.to_vec();
         let mut authorization = None;
-        if secret.is_empty() {
+        if uses_basic {
+            let login = format!("{}:{}", escape(id), escape(secret));
+            authorization = Some(format!("Basic {}", BASE64_STANDARD.encode(login)));
+        } else if secret.is_empty() {
             fields.push(("client_id", id));
-        } else if accepts_basic {
-            authorization = Some(format!(
-                "Basic {}",
-                BASE64_STANDARD.encode(format!("{}:{}", escape(id), escape(secret)))
-            ));
         } else {
             fields.extend([("client_id", id), ("client_secret", secret)]);
         }
-        self.request(
-            &endpoints.token_endpoint,
-            authorization,
-            Some(form(&fields)),
-        )
-        .await
+
+        self.request(url, authorization, Some(form(&fields))).await
     }
 
-    /// Returns the provider's keys. Skips those that the library cannot read, because another key
-    /// may have signed the token.
-    pub(super) async fn keys(&self, endpoints: &Endpoints) -> Result<Vec<Jwk>, ApiError> {
-        let set: KeySet = self.request(&endpoints.jwks_uri, None, None).await?;
+    /// Returns the keys with which to verify `token`.
+    pub(super) async fn keys(
+        &self,
+        endpoints: &Endpoints,
+        client_id: &str,
+        token: &str,
+    ) -> Result<Vec<Jwk>, ApiError> {
+        let keys = self.key_set(endpoints).await?;
+        if !id_token::names_unknown_key(token, &keys) {
+            return Ok(keys);
+        }
+
+        // Entra ID lists an application's own key only on request. Others may refuse the query.
+        let query = format!("?appid={}", escape(client_id));
+        match self.discover_with_query(&endpoints.issuer, &query).await {
+            Ok(of_application) => self.key_set(&of_application).await,
+            Err(_) => Ok(keys),
+        }
+    }
+
+    /// Skips the keys that the library cannot read, because another key may have signed the token.
+    async fn key_set(&self, endpoints: &Endpoints) -> Result<Vec<Jwk>, ApiError> {
+        let mut url = endpoints.jwks_uri.clone();
+        let mut reply = self.request(&url, None, None).await?;
+
+        for _ in 0..REDIRECTS_MAX {
+            let Some(target) = redirect_target(&url, &reply) else {
+                break;
+            };
+            if !endpoints.allows(&target) {
+                let reason = format!(
+                    "it redirects to {}, which is not an https:// URL of the provider",
+                    quoted(&target)
+                );
+                return Err(failed(&url, &reason));
+            }
+
+            url = target;
+            reply = self.request(&url, None, None).await?;
+        }
+
+        let set: KeySet = parse(&url, &reply)?;
         Ok(set
             .keys
             .into_iter()
@@ -146,17 +233,34 @@ impl ProviderClient {
             .collect())
     }
 
-    pub(super) async fn userinfo(&self, url: &str, access_token: &str) -> Result<Claims, ApiError> {
-        self.request(url, Some(format!("Bearer {access_token}")), None)
-            .await
+    /// Returns the claims of the userinfo endpoint, which may be signed with one of `keys`.
+    pub(super) async fn userinfo(
+        &self,
+        url: &str,
+        access_token: &str,
+        keys: &[Jwk],
+        provider: &OidcProvider,
+    ) -> Result<Claims, ApiError> {
+        let authorization = format!("Bearer {access_token}");
+        let reply = self.request(url, Some(authorization), None).await?;
+
+        let content_type = reply.headers().get(CONTENT_TYPE);
+        let is_signed =
+            content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/jwt"));
+        if is_signed && reply.status().is_success() {
+            let token = String::from_utf8_lossy(reply.body());
+            return id_token::validate_userinfo(token.trim(), keys, provider);
+        }
+
+        parse(url, &reply)
     }
 
-    async fn request<T: DeserializeOwned>(
+    async fn request(
         &self,
         url: &str,
         authorization: Option<String>,
         form: Option<String>,
-    ) -> Result<T, ApiError> {
+    ) -> Result<Reply, ApiError> {
         let address_slot = self.requests_per_address.try_acquire(
             caller().address.map(source_prefix),
             REQUESTS_PER_ADDRESS_MAX,
@@ -170,32 +274,19 @@ impl ProviderClient {
         let _slots = address_slot
             .zip(self.requests.try_acquire((), REQUESTS_MAX))
             .ok_or_else(busy)?;
-        let body = self
-            .send(url, authorization, form)
+
+        self.send(url, authorization, form)
             .await
-            .map_err(|reason| failed(url, &reason))?;
-        // The message of a data error may quote the reply, which may contain a token.
-        serde_json::from_slice(&body).map_err(|error| {
-            let text = error.to_string();
-            failed(
-                url,
-                if text.starts_with("missing field") {
-                    &text
-                } else {
-                    "the reply is incomplete, or is not the expected JSON"
-                },
-            )
-        })
+            .map_err(|reason| failed(url, &reason))
     }
 
-    /// Sends a GET request, or a POST request if there is a form. Returns the body of a successful
-    /// reply.
+    /// Sends a GET request, or a POST request if there is a form.
     async fn send(
         &self,
         url: &str,
         authorization: Option<String>,
         form: Option<String>,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Reply, String> {
         let mut headers = HeaderMap::new();
         headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
         headers.insert(USER_AGENT, HeaderValue::from_static("labkeeper"));
@@ -230,23 +321,88 @@ impl ProviderClient {
                 REPLY_BYTES_MAX >> 10
             ));
         }
-        if !reply.status().is_success() {
-            let error: Value = serde_json::from_slice(reply.body()).unwrap_or_default();
-            let details = ["error", "error_description"]
-                .into_iter()
-                .filter_map(|field| error[field].as_str())
-                .map(quoted);
-            return Err([format!("status {}", reply.status())]
-                .into_iter()
-                .chain(details)
-                .collect::<Vec<_>>()
-                .join(", "));
-        }
-        Ok(reply.into_body())
+        Ok(reply)
     }
 }
 
+/// Reads the JSON of a successful reply, or describes the provider's error.
+fn parse<T: DeserializeOwned>(url: &str, reply: &Reply) -> Result<T, ApiError> {
+    if !reply.status().is_success() {
+        return Err(failed(url, &describe_refusal(reply)));
+    }
+
+    // The message of a data error may quote the reply, which may contain a token.
+    serde_json::from_slice(reply.body()).map_err(|error| {
+        let text = error.to_string();
+        if text.starts_with("missing field") {
+            failed(url, &text)
+        } else {
+            failed(url, "the reply is incomplete, or is not the expected JSON")
+        }
+    })
+}
+
+fn describe_refusal(reply: &Reply) -> String {
+    let error: Value = serde_json::from_slice(reply.body()).unwrap_or_default();
+    let mut parts = vec![format!("status {}", reply.status())];
+    for field in ["error", "error_description"] {
+        parts.extend(error[field].as_str().map(quoted));
+    }
+
+    parts.join(", ")
+}
+
+/// Checks whether the token endpoint may have refused the client's authentication. Providers use
+/// several error codes for that, but only one for a bad authorization code.
+fn is_client_refused(reply: &Reply) -> bool {
+    let refusals = [
+        StatusCode::BAD_REQUEST,
+        StatusCode::UNAUTHORIZED,
+        StatusCode::FORBIDDEN,
+    ];
+    if !refusals.contains(&reply.status()) {
+        return false;
+    }
+
+    let error: Value = serde_json::from_slice(reply.body()).unwrap_or_default();
+    error["error"].as_str() != Some("invalid_grant")
+}
+
+fn redirect_target(url: &str, reply: &Reply) -> Option<String> {
+    if !reply.status().is_redirection() {
+        return None;
+    }
+
+    let location = reply.headers().get(LOCATION)?.to_str().ok()?;
+    if !location.starts_with('/') {
+        return Some(location.to_owned());
+    }
+
+    let base: Uri = url.parse().ok()?;
+    Some(format!(
+        "{}://{}{location}",
+        base.scheme_str()?,
+        base.authority()?
+    ))
+}
+
 impl Endpoints {
+    /// Returns the page that ends a browser's session at the provider. A login does not need it, so
+    /// an unusable address is ignored.
+    pub(super) fn logout_url(&self, client_id: &str) -> Option<String> {
+        let endpoint = self.end_session_endpoint.as_ref()?;
+        if !self.allows(endpoint) {
+            return None;
+        }
+
+        Some(with_query(endpoint, &[("client_id", client_id)]))
+    }
+
+    /// A provider on another host must not direct requests to the services of this one.
+    fn allows(&self, url: &str) -> bool {
+        is_secure_url(url) && (is_loopback(&self.issuer) || !is_loopback(url))
+    }
+
     fn check(&self, issuer: &str) -> Result<(), String> {
         if self.issuer != issuer {
             return Err(format!(
@@ -255,9 +411,7 @@ impl Endpoints {
                 quoted(issuer)
             ));
         }
-        // A provider on another host must not direct requests to the services of this one.
-        let is_allowed =
-            |url: &str| is_secure_url(url) && (is_loopback(issuer) || !is_loopback(url));
+
         let mut urls = [
             &self.authorization_endpoint,
             &self.token_endpoint,
@@ -265,7 +419,7 @@ impl Endpoints {
         ]
         .into_iter()
         .chain(&self.userinfo_endpoint);
-        urls.find(|url| !is_allowed(url)).map_or(Ok(()), |url| {
+        urls.find(|url| !self.allows(url)).map_or(Ok(()), |url| {
             Err(format!(
                 "its endpoint {} is not an https:// URL of the provider",
                 quoted(url)
@@ -285,8 +439,14 @@ pub(super) fn is_secure_url(url: &str) -> bool {
         && (url.starts_with("https://") || (url.starts_with("http://") && is_loopback(url)))
 }
 
+/// Adds fields to the query of a URL.
+pub(super) fn with_query(url: &str, fields: &[(&str, &str)]) -> String {
+    let separator = if url.contains('?') { '&' } else { '?' };
+    format!("{url}{separator}{}", form(fields))
+}
+
 /// Encodes a query or a form.
-pub(super) fn form(fields: &[(&str, &str)]) -> String {
+fn form(fields: &[(&str, &str)]) -> String {
     fields
         .iter()
         .map(|(name, value)| format!("{name}={}", escape(value)))

@@ -65,7 +65,10 @@ impl Verifier<Vec<u8>> for RingVerifier {
             Algorithm::RS384 => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
             Algorithm::RS512 => rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
             Algorithm::PS256 => rsa(&signature::RSA_PSS_2048_8192_SHA256),
+            Algorithm::PS384 => rsa(&signature::RSA_PSS_2048_8192_SHA384),
+            Algorithm::PS512 => rsa(&signature::RSA_PSS_2048_8192_SHA512),
             Algorithm::ES256 => curve(&signature::ECDSA_P256_SHA256_FIXED),
+            Algorithm::ES384 => curve(&signature::ECDSA_P384_SHA384_FIXED),
             _ => false,
         };
         if is_valid { Ok(()) } else { Err(Error::new()) }

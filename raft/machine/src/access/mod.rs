@@ -30,7 +30,9 @@ pub use credentials::{
     SESSIONS_MAX, TOKEN_LIFETIME_DEFAULT, TOKEN_LIFETIME_MAX, TOKENS_MAX, digest,
 };
 pub use identity::{AuthenticatedCaller, Authentication, Identity};
-pub use oidc::{OIDC_GROUPS_MAX, OIDC_USERS_MAX, OidcAccount, OidcLogin, OidcProvider};
+pub use oidc::{
+    GroupSource, OIDC_GROUPS_MAX, OIDC_USERS_MAX, OidcAccount, OidcLogin, OidcProvider,
+};
 pub use operation::AccessOp;
 pub use refusals::{RefusalWindow, RefusedRequest};
 pub use secrets::{ENCRYPTED_LEN_MAX, SECRETS_MAX, Secret};

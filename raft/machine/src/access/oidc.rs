@@ -46,6 +46,9 @@ pub struct OidcProvider {
     /// The provider does not report that a user has left. This limits how long the tokens of such a
     /// user keep working.
     pub token_lifetime_max: Duration,
+    /// An earlier issuer of the same accounts, whose users are carried over when these settings are
+    /// applied. Needs feature level 5.
+    pub moved_from: Option<String>,
 }
 
 /// The provider's account that a user stands for. Its issuer is [`User::source`].
@@ -54,6 +57,16 @@ pub struct OidcAccount {
     pub subject: String,
     /// The groups of the last login that had grants at that time.
     pub groups: Vec<String>,
+    /// Unknown until the user logs in at feature level 5.
+    pub group_source: Option<GroupSource>,
+}
+
+/// Where the provider has listed an account's groups. Providers omit an empty list, so a missing
+/// list means "no groups" only at this source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupSource {
+    IdToken,
+    Userinfo,
 }
 
 /// A login whose ID token a node has validated.
@@ -107,11 +120,18 @@ impl Machine {
         if provider == self.access.oidc_provider {
             return Ok(None);
         }
-        let detail = match &provider {
+        let mut detail = match &provider {
             Some(provider) => describe_provider(provider)?,
             None => msg!(oidc_provider_removed),
         };
-        if provider.is_none() {
+
+        if let Some(new) = &provider {
+            if let Some(former) = &new.moved_from {
+                self.move_oidc_users(former, &new.issuer)?;
+                detail = msg!(oidc_users_moved, detail, former);
+            }
+            self.forget_outdated_group_sources(new);
+        } else {
             self.access.oidc_groups.clear();
         }
         let is_of_other_issuer = |user: &User| {
@@ -133,6 +153,50 @@ impl Machine {
         self.access.oidc_provider = provider;
         self.update_oidc_grants();
         Ok(Some(detail))
+    }
+
+    /// Gives the users of one issuer to another. They keep their names and credentials, and a
+    /// disabled user stays disabled.
+    fn move_oidc_users(&mut self, former: &str, issuer: &str) -> Result<(), Rejection> {
+        check_text("moved_from", former)?;
+
+        for (name, user) in &self.access.users {
+            let Some(account) = &user.oidc else { continue };
+            if user.source != former {
+                continue;
+            }
+
+            let duplicate = self.oidc_user(issuer, &account.subject);
+            if let Some(duplicate) = duplicate.filter(|duplicate| *duplicate != name) {
+                let message = msg!(oidc_user_duplicated, name, duplicate);
+                return Err(Rejection::new(ErrorCode::PersonExists, message));
+            }
+        }
+
+        for user in self.access.users.values_mut() {
+            if user.oidc.is_some() && user.source == former {
+                Arc::make_mut(user).source = issuer.to_owned();
+            }
+        }
+        Ok(())
+    }
+
+    /// With another client, scope or claim, the provider may list the groups in another place.
+    fn forget_outdated_group_sources(&mut self, new: &OidcProvider) {
+        let is_same_request = self.access.oidc_provider.as_ref().is_some_and(|old| {
+            old.client_id == new.client_id
+                && old.scopes == new.scopes
+                && old.groups_claim == new.groups_claim
+        });
+        if is_same_request {
+            return;
+        }
+
+        for user in self.access.users.values_mut() {
+            if let Some(account) = &mut Arc::make_mut(user).oidc {
+                account.group_source = None;
+            }
+        }
     }
 
     pub(super) fn set_oidc_group(&mut self, group: String, grants: Vec<Grant>) -> ChangeResult {
@@ -384,6 +448,7 @@ fn describe_provider(provider: &OidcProvider) -> Result<Message, Rejection> {
         name_claim,
         groups_claim,
         token_lifetime_max,
+        moved_from: _,
     } = provider;
     let texts = [issuer, client_id, label, scopes, name_claim, groups_claim];
     for (field, text) in [

@@ -2,8 +2,8 @@
 //! the logins that they approve.
 
 use labkeeper_machine::access::{
-    AccessCommand, AccessOp, AuthenticatedCaller, Authentication, OIDC_GROUPS_MAX, OIDC_USERS_MAX,
-    OidcAccount, OidcLogin, OidcProvider, digest,
+    AccessCommand, AccessOp, AuthenticatedCaller, Authentication, GroupSource, OIDC_GROUPS_MAX,
+    OIDC_USERS_MAX, OidcAccount, OidcLogin, OidcProvider, digest,
 };
 use labkeeper_machine::cluster::keys::KeyCommand;
 use labkeeper_machine::{
@@ -22,10 +22,18 @@ fn name(text: &str) -> Name {
 }
 
 fn set_provider(issuer: &str) -> AccessOp {
+    set_provider_with(issuer, |_| {})
+}
+
+fn move_provider(former: &str, issuer: &str) -> AccessOp {
+    set_provider_with(issuer, |provider| provider.moved_from = Some(former.into()))
+}
+
+fn set_provider_with(issuer: &str, change: impl FnOnce(&mut OidcProvider)) -> AccessOp {
     let [issuer, client_id, label, scopes, name_claim, groups_claim] =
         [issuer, "lab", "id", "openid", "name", "groups"].map(str::to_owned);
     let (encrypted_secret, token_lifetime_max) = (vec![7; 40], 30 * DAY);
-    let provider = OidcProvider {
+    let mut provider = OidcProvider {
         issuer,
         client_id,
         encrypted_secret,
@@ -34,7 +42,10 @@ fn set_provider(issuer: &str) -> AccessOp {
         name_claim,
         groups_claim,
         token_lifetime_max,
+        moved_from: None,
     };
+    change(&mut provider);
+
     AccessOp::SetOidcProvider {
         provider: Some(Arc::new(provider)),
     }
@@ -144,6 +155,7 @@ impl Lab {
         let account = OidcAccount {
             subject: subject.into(),
             groups: groups.iter().map(|group| (*group).to_owned()).collect(),
+            group_source: Some(GroupSource::IdToken),
         };
         let login = OidcLogin {
             issuer: ISSUER.into(),
@@ -419,4 +431,57 @@ fn approval_works_once_and_only_soon_after_the_login() {
         Err(ErrorCode::OidcLoginRefused),
         "the program's session is as old as the browser's"
     );
+}
+
+#[test]
+fn users_move_to_a_new_issuer_with_their_credentials_and_stay_disabled() {
+    const NEW: &str = "https://new.test";
+    let mut lab = Lab::new();
+    lab.log_in("bea", "1", "bea", &["operators"])
+        .expect("a login");
+    lab.log_in("cy", "2", "cy", &["operators"])
+        .expect("a login");
+    let disable = AccessOp::SetDisabled {
+        name: name("bea"),
+        disabled: true,
+    };
+    lab.run("root", disable).expect("a disabled user");
+
+    lab.run("root", move_provider(ISSUER, NEW)).expect("a move");
+    assert_eq!(lab.who("cy"), "cy operator");
+    assert_eq!(lab.machine.oidc_user(NEW, "1"), Some(&name("bea")));
+    assert!(lab.machine.access().users["bea"].disabled);
+
+    lab.run("root", set_provider(ISSUER))
+        .expect("another provider");
+    lab.log_in("second", "2", "cy", &["viewers"])
+        .expect("a new user");
+    assert_eq!(
+        lab.run("root", move_provider(NEW, ISSUER)),
+        Err(ErrorCode::PersonExists)
+    );
+    assert_eq!(
+        lab.machine.oidc_user(ISSUER, "1"),
+        None,
+        "no user has moved"
+    );
+}
+
+#[test]
+fn source_of_the_groups_is_forgotten_when_their_claim_changes() {
+    let source = |lab: &Lab| {
+        let account = lab.machine.access().users["bea"].oidc.as_ref();
+        account.expect("an account").group_source
+    };
+    let mut lab = Lab::new();
+    lab.log_in("bea", "1", "bea", &["operators"])
+        .expect("a login");
+
+    let new_label = set_provider_with(ISSUER, |provider| provider.label = "Physics".into());
+    lab.run("root", new_label).expect("new settings");
+    assert_eq!(source(&lab), Some(GroupSource::IdToken));
+
+    let new_claim = set_provider_with(ISSUER, |provider| provider.groups_claim = "roles".into());
+    lab.run("root", new_claim).expect("new settings");
+    assert_eq!(source(&lab), None);
 }

@@ -1,7 +1,7 @@
 //! Encodes and decodes the records of the OpenID Connect provider, its groups and its logins.
 
 use super::{digest, grants_from_wire, grants_to_wire};
-use labkeeper_machine::access::{OidcAccount, OidcLogin, OidcProvider};
+use labkeeper_machine::access::{GroupSource, OidcAccount, OidcLogin, OidcProvider};
 use labkeeper_model::access::Grant;
 use labkeeper_proto::convert::{ConvertError, name, required};
 use labkeeper_proto::v1;
@@ -18,6 +18,7 @@ pub(super) fn provider_to_wire(provider: &OidcProvider) -> v1::OidcProviderRecor
         name_claim,
         groups_claim,
         token_lifetime_max,
+        moved_from,
     } = provider.clone();
     let token_lifetime_ns_max = u64::try_from(token_lifetime_max.as_nanos()).unwrap_or(u64::MAX);
     v1::OidcProviderRecord {
@@ -29,6 +30,7 @@ pub(super) fn provider_to_wire(provider: &OidcProvider) -> v1::OidcProviderRecor
         name_claim,
         groups_claim,
         token_lifetime_ns_max,
+        moved_from,
     }
 }
 
@@ -42,6 +44,7 @@ pub(super) fn provider_from_wire(record: v1::OidcProviderRecord) -> Arc<OidcProv
         name_claim,
         groups_claim,
         token_lifetime_ns_max,
+        moved_from,
     } = record;
     let token_lifetime_max = Duration::from_nanos(token_lifetime_ns_max);
     Arc::new(OidcProvider {
@@ -53,6 +56,7 @@ pub(super) fn provider_from_wire(record: v1::OidcProviderRecord) -> Arc<OidcProv
         name_claim,
         groups_claim,
         token_lifetime_max,
+        moved_from,
     })
 }
 
@@ -69,16 +73,38 @@ pub(super) fn group_from_wire(
     Ok((record.name, grants_from_wire(&record.grants)?))
 }
 
-pub(super) fn account_to_wire(
-    OidcAccount { subject, groups }: OidcAccount,
-) -> v1::OidcAccountRecord {
-    v1::OidcAccountRecord { subject, groups }
+pub(super) fn account_to_wire(account: OidcAccount) -> v1::OidcAccountRecord {
+    let OidcAccount {
+        subject,
+        groups,
+        group_source,
+    } = account;
+    let groups_in_id_token = group_source.map(|source| source == GroupSource::IdToken);
+
+    v1::OidcAccountRecord {
+        subject,
+        groups,
+        groups_in_id_token,
+    }
 }
 
-pub(super) fn account_from_wire(
-    v1::OidcAccountRecord { subject, groups }: v1::OidcAccountRecord,
-) -> OidcAccount {
-    OidcAccount { subject, groups }
+pub(super) fn account_from_wire(record: v1::OidcAccountRecord) -> OidcAccount {
+    let v1::OidcAccountRecord {
+        subject,
+        groups,
+        groups_in_id_token,
+    } = record;
+    let group_source = match groups_in_id_token {
+        Some(true) => Some(GroupSource::IdToken),
+        Some(false) => Some(GroupSource::Userinfo),
+        None => None,
+    };
+
+    OidcAccount {
+        subject,
+        groups,
+        group_source,
+    }
 }
 
 pub(super) fn login_to_wire(
@@ -133,6 +159,7 @@ mod tests {
             name_claim,
             groups_claim,
             token_lifetime_max,
+            moved_from: None,
         }))
     }
 
@@ -140,6 +167,7 @@ mod tests {
         OidcAccount {
             subject: "7".into(),
             groups: vec!["/lab".into()],
+            group_source: None,
         }
     }
 
@@ -184,6 +212,38 @@ mod tests {
                 required_level(&encode(&command)).map(|requirement| requirement.level),
                 Ok(FeatureLevel::Four)
             );
+            assert_eq!(decode(&encode(&command)), Ok(command));
+        }
+    }
+
+    #[test]
+    fn former_issuer_and_group_source_round_trip_and_need_level_5() {
+        let mut moved = provider().expect("a provider");
+        Arc::make_mut(&mut moved).moved_from = Some("z".into());
+        let op = AccessOp::SetOidcProvider {
+            provider: Some(moved),
+        };
+        let mut commands = vec![Operation::Access(op).into_command(RequestOrigin::new("ann", ""))];
+
+        for source in [GroupSource::IdToken, GroupSource::Userinfo] {
+            let login = OidcLogin {
+                issuer: "a".into(),
+                account: OidcAccount {
+                    group_source: Some(source),
+                    ..account()
+                },
+                name: ann(),
+                digest: [1; 32],
+                from: "::1".into(),
+            };
+            commands.push(LogCommand::Access(AccessCommand::OidcLogin(Box::new(
+                login,
+            ))));
+        }
+
+        for command in commands {
+            let level = required_level(&encode(&command)).map(|requirement| requirement.level);
+            assert_eq!(level, Ok(FeatureLevel::Five));
             assert_eq!(decode(&encode(&command)), Ok(command));
         }
     }

@@ -64,6 +64,7 @@
       <button class="primary" disabled={isLeaving} onclick={logInAtProvider}
         >Log in with {me.oidcLabel}</button
       >
+      <button onclick={() => access.logOutOfProvider(page.base)}>Log out of {me.oidcLabel}</button>
       <p class="quiet small">Or with an account of this site:</p>
     {/if}
     {#key hasToken}

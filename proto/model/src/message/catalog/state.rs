@@ -71,6 +71,8 @@ messages! {
     oidc_group_changed(group, before, after) "group {group}: {before} -> {after}";
     unknown_oidc_group(group) "the group {group} has no grants; `labkeeper oidc show` lists the groups";
     oidc_user_added(subject, issuer, grants) "added for the account {subject} at {issuer}: {grants}";
+    oidc_user_duplicated(name, duplicate) "the users {name} and {duplicate} stand for the same account; remove one with `labkeeper user rm`";
+    oidc_users_moved(settings, former) "{settings}; users carried over from {former}";
     oidc_user_evicted() "removed to make room for a new user; the next login adds the user again";
     user_is_of_provider(name) "{name} logs in through the OpenID Connect provider, so has no password here and gets grants only from groups";
     token_outlasts_account(name, max) "a token of {name} may last at most {max}, because the user logs in through the OpenID Connect provider";

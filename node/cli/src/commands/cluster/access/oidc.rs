@@ -6,7 +6,9 @@ use crate::client::identity::new_id;
 use crate::client::{Channel, Client, ClientArgs, Retry, positive_duration};
 use crate::commands::cluster::long_timeout_client;
 use crate::error::CliError;
+use crate::output::loss::{LossArgs, warn_about};
 use crate::output::{Output, columns, prompt, row};
+use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::oidc_service_client::OidcServiceClient;
 use serde_json::json;
@@ -41,6 +43,8 @@ enum OidcCommand {
     Revoke(GroupArgs),
     /// Remove the provider and its groups, and revoke the sessions and tokens of its users
     Rm {
+        #[command(flatten)]
+        loss: LossArgs,
         /// Reason, for the audit log
         #[arg(long, default_value = "")]
         reason: String,
@@ -75,6 +79,11 @@ struct ProviderArgs {
     /// Longest lifetime of a token that one of the provider's users owns [default: 30d]
     #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
     token_lifetime: Option<Duration>,
+    /// Keep the users of this former issuer URL; only for the same accounts with the same subjects
+    #[arg(long, value_name = "ISSUER")]
+    moved_from: Option<String>,
+    #[command(flatten)]
+    loss: LossArgs,
     /// Reason, for the audit log
     #[arg(long, default_value = "")]
     reason: String,
@@ -99,15 +108,19 @@ pub(crate) async fn run(args: OidcArgs) -> Result<(), CliError> {
         OidcCommand::Show => {}
         OidcCommand::Set(provider) => {
             prepare_confidential(&mut client).await?;
+            if provider.moved_from.is_some() {
+                require_moving_users(&client).await?;
+            }
             set_provider(&client, provider_request(provider)?).await?;
         }
-        OidcCommand::Rm { reason } => {
+        OidcCommand::Rm { loss, reason } => {
             prepare_confidential(&mut client).await?;
             set_provider(
                 &client,
                 v1::SetOidcProviderRequest {
                     reason,
                     id: new_id(),
+                    accept_loss: loss.accept_loss,
                     ..Default::default()
                 },
             )
@@ -116,10 +129,7 @@ pub(crate) async fn run(args: OidcArgs) -> Result<(), CliError> {
         OidcCommand::Grant { group, grants } => set_group(&client, group, grants).await?,
         OidcCommand::Revoke(group) => set_group(&client, group, vec![]).await?,
     }
-    let settings = call(&client, Retry::Idempotent, async |mut node| {
-        node.get_oidc(v1::GetOidcRequest {}).await
-    })
-    .await?;
+    let settings = get_settings(&client).await?;
     print_settings(
         Output {
             json: args.client.json,
@@ -140,6 +150,25 @@ async fn call<T>(
                 .map(Response::into_inner)
         })
         .await
+}
+
+async fn get_settings(client: &Client) -> Result<v1::GetOidcResponse, Failure> {
+    call(client, Retry::Idempotent, async |mut node| {
+        node.get_oidc(v1::GetOidcRequest {}).await
+    })
+    .await
+}
+
+/// A node of version 0.4 would ignore `--moved-from`, and revoke the tokens of all users.
+async fn require_moving_users(client: &Client) -> Result<(), CliError> {
+    if get_settings(client).await?.can_move_users {
+        return Ok(());
+    }
+
+    Err(CliError::failed(
+        ErrorCode::LevelNeeded,
+        "--moved-from needs feature level 5",
+    ))
 }
 
 fn provider_request(args: ProviderArgs) -> Result<v1::SetOidcProviderRequest, CliError> {
@@ -164,16 +193,20 @@ fn provider_request(args: ProviderArgs) -> Result<v1::SetOidcProviderRequest, Cl
         client_secret,
         reason: args.reason,
         id: new_id(),
+        moved_from: args.moved_from,
+        accept_loss: args.loss.accept_loss,
     })
 }
 
 async fn set_provider(client: &Client, request: v1::SetOidcProviderRequest) -> Result<(), Failure> {
     // Each node would compute another ciphertext.
-    call(client, Retry::AtMostOnce, async |mut node| {
+    let response = call(client, Retry::AtMostOnce, async |mut node| {
         node.set_oidc_provider(request.clone()).await
     })
-    .await
-    .map(drop)
+    .await?;
+
+    warn_about(&response.lost);
+    Ok(())
 }
 
 async fn set_group(
@@ -200,6 +233,7 @@ fn print_settings(output: Output, settings: &v1::GetOidcResponse) -> Result<(), 
         has_client_secret,
         groups,
         redirect_uris,
+        can_move_users: _,
     } = settings;
     let mut rows = vec![row([
         "issuer",
