@@ -192,6 +192,11 @@ impl SendPermit {
         }
     }
 
+    /// Records that the write took effect without a frame, so nothing can have left late.
+    pub(crate) fn mark_stored(&self) {
+        self.sent_ns.store(self.clock.boot_ns(), Ordering::Release);
+    }
+
     /// Records that the caller has stopped waiting. If the write has not been sent yet, it never
     /// will be.
     pub fn abandon(&self) {

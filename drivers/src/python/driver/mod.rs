@@ -795,7 +795,7 @@ impl Driver for PythonDriver {
             (Ok(_), None) => {
                 // A setter may store its value without sending anything.
                 if !permit.was_sent() {
-                    permit.mark_sent();
+                    permit.mark_stored();
                 }
                 Ok(delivery)
             }

@@ -5,6 +5,7 @@ mod action_call;
 pub mod action_runner;
 mod actor_state;
 mod pending_reports;
+mod report_log;
 pub mod reporter;
 mod restart_check;
 pub mod runner;

@@ -4,6 +4,7 @@
 //! A setpoint or a stop is sent through the [`Link`] to its controller. Other actions have no
 //! controller, because they move no output to a value.
 
+use super::report_log;
 use crate::output::Link;
 use crate::segment::Segment;
 use labkeeper_drivers::bus::{BusHandle, WriteReceipt};
@@ -113,7 +114,7 @@ impl Runner {
     }
 
     pub(super) fn log_report(&self, report: &CommandReport) {
-        tracing::debug!(target: LOG_TARGET, state = %report.state, "state reached");
+        report_log::log(&self.record.tag, report);
     }
 
     /// Reads a tag of the command's device.
