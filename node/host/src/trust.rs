@@ -24,6 +24,11 @@ pub fn host_certificates() -> CertificateResult {
     let has_file = env::var_os("SSL_CERT_FILE").is_some();
     let has_directory = env::var_os("SSL_CERT_DIR").is_some();
     if has_file && !has_directory {
+        // The host's CAs would hide a mistyped path.
+        for error in &loaded.errors {
+            tracing::warn!(%error, "cannot read the certificates in SSL_CERT_FILE");
+        }
+
         for directory in HOST_DIRECTORIES {
             let found = load_certs_from_paths(None, Some(Path::new(directory)));
             loaded.certs.extend(found.certs);

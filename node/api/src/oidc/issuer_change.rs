@@ -9,7 +9,7 @@ use labkeeper_model::loss::{self, Loss};
 
 /// Lists the users whom `new` would leave behind.
 pub(super) fn losses_of_change(access: &AccessState, new: &OidcProvider) -> Vec<Loss> {
-    let mut former_issuer = "";
+    let mut former_issuers = Vec::new();
     let mut disabled = Vec::new();
     let mut enabled = Vec::new();
 
@@ -24,7 +24,9 @@ pub(super) fn losses_of_change(access: &AccessState, new: &OidcProvider) -> Vec<
             continue;
         }
 
-        former_issuer = user.source.as_str();
+        if !former_issuers.contains(&user.source) {
+            former_issuers.push(user.source.clone());
+        }
         if user.disabled {
             disabled.push(name.as_str());
         } else {
@@ -32,6 +34,7 @@ pub(super) fn losses_of_change(access: &AccessState, new: &OidcProvider) -> Vec<
         }
     }
 
+    let former_issuer = loss::list(&former_issuers, " or ");
     let remedy = format!("if the accounts are the same, add --moved-from {former_issuer}");
     let mut losses = Vec::new();
     if !disabled.is_empty() {

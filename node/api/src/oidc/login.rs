@@ -181,8 +181,10 @@ async fn read_account(
     known: Option<&KnownUser>,
 ) -> Result<(OidcAccount, Claims), ApiError> {
     let token = &verified.claims;
+    let last_source = known.and_then(|user| user.group_source);
     let has_name = known.is_some() || claims::find(token, &provider.name_claim).is_some();
-    let is_complete = has_name && membership::is_in_token(token, &provider.groups_claim);
+    let is_complete =
+        has_name && membership::is_in_token(token, &provider.groups_claim, last_source);
 
     let mut claims = token.clone();
     let mut userinfo = Userinfo::NotAsked;
@@ -208,14 +210,9 @@ async fn read_account(
     let mut account = OidcAccount {
         subject: claims::subject(token).to_owned(),
         groups: Vec::new(),
-        group_source: known.and_then(|user| user.group_source),
+        group_source: last_source,
     };
-    match membership::decide(
-        token,
-        &userinfo,
-        &provider.groups_claim,
-        account.group_source,
-    ) {
+    match membership::decide(token, &userinfo, &provider.groups_claim, last_source) {
         Membership::Listed(source, groups) => {
             account.groups = groups;
             account.group_source = Some(source);

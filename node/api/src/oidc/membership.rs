@@ -24,12 +24,14 @@ pub(super) enum Userinfo {
     Received(Claims),
 }
 
-/// Checks whether the ID token has a complete list of the groups.
-pub(super) fn is_in_token(token: &Claims, claim: &str) -> bool {
-    matches!(
-        read(token, claim, GroupSource::IdToken),
-        Membership::Listed(..)
-    )
+/// Checks whether the ID token alone decides the groups. Its empty list does not end groups that
+/// came from the userinfo endpoint.
+pub(super) fn is_in_token(token: &Claims, claim: &str, last_source: Option<GroupSource>) -> bool {
+    let Membership::Listed(_, groups) = read(token, claim, GroupSource::IdToken) else {
+        return false;
+    };
+
+    !groups.is_empty() || last_source != Some(GroupSource::Userinfo)
 }
 
 /// `last_source` is the source that gave the user's present groups, if that is known.
@@ -40,7 +42,7 @@ pub(super) fn decide(
     last_source: Option<GroupSource>,
 ) -> Membership {
     let in_token = read(token, claim, GroupSource::IdToken);
-    if matches!(in_token, Membership::Listed(..)) {
+    if is_in_token(token, claim, last_source) {
         return in_token;
     }
 
@@ -115,6 +117,15 @@ mod tests {
             for_each_source(&silent, &received(&silent)),
             [Empty, Empty, Empty]
         );
+    }
+
+    #[test]
+    fn empty_list_in_the_token_keeps_the_groups_of_userinfo() {
+        let userinfo = received(&json!({ "groups": ["a"] }));
+        let found = for_each_source(&json!({ "groups": [] }), &userinfo);
+
+        assert_eq!(found[0], Listed(GroupSource::IdToken, vec![]));
+        assert_eq!(found[1], Listed(GroupSource::Userinfo, vec!["a".into()]));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::http_client::HttpClient;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION, USER_AGENT};
-use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri};
+use http::{HeaderMap, HeaderValue, Method, Response, Uri};
 use jsonwebtoken::jwk::Jwk;
 use labkeeper_machine::access::OidcProvider;
 use labkeeper_model::ErrorCode;
@@ -143,14 +143,16 @@ impl ProviderClient {
         let first = self
             .request_tokens(url, id, secret, grant, uses_basic)
             .await?;
-        if !can_use_basic || !is_client_refused(&first) {
+        // Providers use many error codes for a client that authenticates in the wrong way.
+        if !can_use_basic || !first.status().is_client_error() {
             return parse(url, &first);
         }
 
         let second = self
             .request_tokens(url, id, secret, grant, !uses_basic)
             .await?;
-        if !is_client_refused(&second) {
+        let is_code_used_up = is_code_refused(&second) && !is_code_refused(&first);
+        if second.status().is_success() || is_code_used_up {
             // If the first attempt has used up the code, the next login succeeds.
             self.prefers_basic.store(!uses_basic, Ordering::Relaxed);
         }
@@ -352,20 +354,9 @@ fn describe_refusal(reply: &Reply) -> String {
     parts.join(", ")
 }
 
-/// Checks whether the token endpoint may have refused the client's authentication. Providers use
-/// several error codes for that, but only one for a bad authorization code.
-fn is_client_refused(reply: &Reply) -> bool {
-    let refusals = [
-        StatusCode::BAD_REQUEST,
-        StatusCode::UNAUTHORIZED,
-        StatusCode::FORBIDDEN,
-    ];
-    if !refusals.contains(&reply.status()) {
-        return false;
-    }
-
+fn is_code_refused(reply: &Reply) -> bool {
     let error: Value = serde_json::from_slice(reply.body()).unwrap_or_default();
-    error["error"].as_str() != Some("invalid_grant")
+    error["error"].as_str() == Some("invalid_grant")
 }
 
 fn redirect_target(url: &str, reply: &Reply) -> Option<String> {
