@@ -381,3 +381,11 @@ def test_many_tags_are_covered_by_few_selectors():
     assert _tags.covering(["s/d/b", "s/d/a"]) == ["s/d/a", "s/d/b"]
     assert _tags.covering(f"s/d/t{n}" for n in range(65)) == ["s/d/*"]
     assert _tags.covering(f"s{n}/d/t" for n in range(65)) == ["*/*/*"]
+
+
+def test_removed_node_is_named_as_the_cause():
+    site = FakeSite(DOWN)
+    site.statuses["a"] = {"removed": True}
+
+    with pytest.raises(labkeeper.Unreachable, match="a: it was removed from the site"):
+        site.set()

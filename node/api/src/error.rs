@@ -121,7 +121,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         E::OidcProviderFailed => (Code::FailedPrecondition, 424),
         E::OidcLoginRefused | E::NoGrantedGroup => (Code::PermissionDenied, 403),
         E::Overloaded | E::LoginDelayed => (Code::ResourceExhausted, 429),
-        E::RunDataUnavailable => (Code::Unavailable, 503),
+        E::RunDataUnavailable | E::NodeRemoved => (Code::Unavailable, 503),
         E::RunDataRefused => (Code::FailedPrecondition, 409),
         E::RunDiskFull => (Code::ResourceExhausted, 507),
         E::TooLarge => (Code::ResourceExhausted, 413),

@@ -182,6 +182,8 @@ pub async fn check_node(
         }
         match local_health.stall {
             stall if stall == before.stall => {}
+            // No leader sends to a removed node, and `peers.rs` has logged that cause.
+            _ if cluster.is_removed() => {}
             Some(stall) => tracing::error!("this node {stall}"),
             None => tracing::info!("this node has recovered from its stall"),
         }

@@ -290,7 +290,9 @@ class Nodes:
         began = self.clock.monotonic()
         messages, date = yield Call(endpoint, _STATUS, b"", timeout)
         status = _decode_one(_STATUS, messages)
-        if not status.initialised or status.removed:
+        if status.removed:
+            raise TransportError("it was removed from the site")
+        if not status.initialised:
             raise TransportError("it belongs to no site")
         self._site = self._site or status.site_id
         if status.site_id != self._site:

@@ -140,6 +140,18 @@ async fn removed_node_reports_its_removal_and_rejoins_with_a_new_id() -> anyhow:
     })
     .await?;
 
+    // The node shows no old state as the present, and a client goes on to its next endpoint.
+    let endpoint = cluster.nodes[2].grpc.address().to_string();
+    for args in [&["get", "cryo/**"][..], &["alarms"][..]] {
+        cli::run(&endpoint, args)
+            .await?
+            .expect_error("was removed from the site")?;
+    }
+    let removed_first = format!("{endpoint},{}", cluster.nodes[0].grpc.address());
+    cli::run(&removed_first, &["get", "cryo/**"])
+        .await?
+        .with_code(0)?;
+
     let config = cluster.nodes[2].config().display().to_string();
     let running = cli::run("", &["rejoin", "--config", &config])
         .await?

@@ -41,5 +41,7 @@ export interface LinkView {
   isSlow: boolean;
   /** The name or URL of the node that served the UI, if it is not responding. Otherwise empty. */
   originDown: string;
+  /** The URL of a node that has reported its removal since the leader's last message. */
+  removedUrl?: string;
   switched: LeaderChange | undefined;
 }

@@ -181,3 +181,17 @@ it.each([true, false])(
     ).toEqual(paces ? [BigInt(bytes)] : []);
   },
 );
+
+it('shows the removal of a node until a leader is found', () => {
+  const { opened, sockets } = setup();
+  const [first] = opened as [FakeSocket];
+  first.onopen?.();
+  first.emit(welcome(false, 'n1'));
+  first.emit({ case: 'refused', value: { code: 'LAB4018' } });
+  expect(sockets.view().removedUrl).toBe(N1);
+
+  const second = opened[1] as FakeSocket;
+  second.onopen?.();
+  second.emit(welcome(true, 'n2'));
+  expect(sockets.view().removedUrl).toBe('');
+});

@@ -56,6 +56,9 @@ export interface SocketEnv {
   savePeers(urls: readonly string[]): void;
 }
 
+/** The error code of a node that the site has removed. */
+const NODE_REMOVED = 'LAB4018';
+
 export class Sockets {
   private readonly sockets = new Map<string, Socket>();
   /** The open sockets. Sending on any other is an error. */
@@ -65,6 +68,8 @@ export class Sockets {
   /** The first audit entry that a node should push. 0n means the next new one. */
   auditFrom = 0n;
   private cancelTimer: () => void = () => {};
+  /** See `LinkView.removedUrl`. */
+  private removedUrl = '';
 
   /**
    * `onData` receives the leader's messages with its URL. `onChange` is called after anything that
@@ -117,7 +122,7 @@ export class Sockets {
   }
 
   view(): LinkView {
-    return this.link.view(this.env.now());
+    return { ...this.link.view(this.env.now()), removedUrl: this.removedUrl };
   }
 
   private applyEffects(effects: readonly Effect[]): void {
@@ -189,11 +194,18 @@ export class Sockets {
   }
 
   private handle(url: string, message: LiveResponse): void {
-    if (message.kind.case === 'refused') this.access.onUnauthorized();
+    if (message.kind.case === 'refused') {
+      if (message.kind.value.code === NODE_REMOVED) this.removedUrl = url;
+      else this.access.onUnauthorized();
+    }
+
     const linkMessage = toLinkMessage(message);
     if (!linkMessage) return;
     const { accept, effects } = this.link.handleMessage(url, linkMessage, this.env.now());
-    if (accept) this.onData(url, message);
+    if (accept) {
+      this.removedUrl = '';
+      this.onData(url, message);
+    }
     this.applyEffects(effects);
   }
 

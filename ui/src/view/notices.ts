@@ -169,6 +169,14 @@ function linkNotice(view: LinkView, valuesAt: string): Notice | undefined {
   const values = valuesAt
     ? `Values as of ${valuesAt}, writing is disabled.`
     : 'Writing is disabled.';
+  if (view.removedUrl && sinceMs > ELECTION_MS_MAX) {
+    return {
+      kind: 'urgent',
+      id: 'no-node',
+      title: `The node at ${view.removedUrl} was removed from the site`,
+      detail: `${values} Open the address of another node.`,
+    };
+  }
   if (reachable === 0 && (phase === 'connecting' || sinceMs > ELECTION_MS_MAX)) {
     return {
       kind: 'urgent',

@@ -25,6 +25,7 @@ mod limiter;
 pub(crate) mod login;
 mod origin;
 mod policy;
+pub(crate) mod removed;
 pub(crate) mod secret;
 pub(crate) mod throttle;
 
@@ -251,6 +252,8 @@ impl Authenticator {
         credentials: &RequestCredentials,
         policy: &CallPolicy,
     ) -> Result<Caller, ApiError> {
+        removed::check(&self.cluster, policy)?;
+
         let caller = self.authenticate(credentials, policy)?;
         match &policy.requirement {
             AccessRequirement::Public => {}
@@ -529,7 +532,7 @@ impl AuthorizedCall {
     }
 
     /// Waits until the call would be denied: the token has expired or was revoked, the permission
-    /// was removed, or authentication was turned on.
+    /// was removed, authentication was turned on, or the site has removed this node.
     pub async fn wait_until_denied(&self) -> ApiError {
         loop {
             sleep(REAUTHORIZE_INTERVAL).await;

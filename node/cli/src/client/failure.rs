@@ -81,9 +81,12 @@ impl Failure {
             .and_then(|n| n.parse().ok())
             .and_then(ErrorCode::from_number);
         let kind = match code {
-            Some(ErrorCode::NoLeader | ErrorCode::NotInitialised | ErrorCode::Overloaded) => {
-                FailureKind::Retryable
-            }
+            Some(
+                ErrorCode::NoLeader
+                | ErrorCode::NotInitialised
+                | ErrorCode::NodeRemoved
+                | ErrorCode::Overloaded,
+            ) => FailureKind::Retryable,
             // A follower returns these if its connection to the leader broke during the request.
             Some(ErrorCode::CommitTimedOut | ErrorCode::NodeUnreachable) => FailureKind::InDoubt,
             _ => FailureKind::Final,
@@ -192,7 +195,11 @@ impl Failure {
     /// to no cluster.
     #[must_use]
     pub(crate) fn is_persistent(&self) -> bool {
-        self.kind == FailureKind::Unreachable || self.code() == Some(ErrorCode::NotInitialised)
+        self.kind == FailureKind::Unreachable
+            || matches!(
+                self.code(),
+                Some(ErrorCode::NotInitialised | ErrorCode::NodeRemoved)
+            )
     }
 }
 

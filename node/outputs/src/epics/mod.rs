@@ -86,9 +86,14 @@ pub async fn run(
     let mut server: Option<Server> = None;
     let mut served_at = Instant::now();
     loop {
-        let protocols = services
+        let mut protocols = services
             .cluster
             .read(|machine| Protocol::published_by(machine.site()));
+        // A removed node has old setpoints. Its clients search for another server once it closes.
+        if services.cluster.is_removed() {
+            protocols.clear();
+        }
+
         let wanted = listen.filter(|_| !protocols.is_empty());
         let is_served_elsewhere = || {
             services

@@ -35,7 +35,7 @@ import { type AlarmTarget, alarmTargetOf, describeOwners } from '../../data/alar
 
 /** The inputs. Undefined means unknown. */
 export interface StatusInput {
-  link: Pick<LinkView, 'phase' | 'sinceMs' | 'reachable' | 'known'>;
+  link: Pick<LinkView, 'phase' | 'sinceMs' | 'reachable' | 'known' | 'removedUrl'>;
   /** Whether the cluster status is recent. */
   isFresh: boolean;
   cluster: GetClusterStatusResponse | undefined;
@@ -107,6 +107,13 @@ function withoutLeader({ link, nowMs }: StatusInput): Status {
   if (phase === 'connecting' && sinceMs <= ELECTION_MS_MAX)
     return { kind: 'unknown', title: 'Loading …', advice: '', context: '' };
   const since = `No leader since ${formatZonedClock(nowMs - sinceMs)}. The data below is stale.`;
+  if (link.removedUrl)
+    return {
+      kind: 'dead',
+      title: `The node at ${link.removedUrl} was removed from the site.`,
+      advice: 'Open the address of another node.',
+      context: 'The data below is stale.',
+    };
   if (reachable === 0)
     return {
       kind: 'dead',
