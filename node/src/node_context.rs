@@ -18,6 +18,7 @@ use labkeeper_api::tags::Tags;
 use labkeeper_config::{HistoryConfig, NodeConfig};
 use labkeeper_drivers::explore::DeviceAccess;
 use labkeeper_drivers::mqtt;
+use labkeeper_drivers::python::PythonAccess;
 use labkeeper_field::execute::reporter::CommandReportQueue;
 use labkeeper_field::history_copies;
 use labkeeper_field::lease::handle::LeaseHandle;
@@ -89,6 +90,7 @@ pub(crate) struct NodeContext {
     history: History,
     peers: Arc<Peers>,
     proposals: Proposals,
+    python: PythonAccess,
     status: Arc<StatusSource>,
     lease_handle: LeaseHandle,
 }
@@ -179,6 +181,7 @@ impl NodeContext {
         };
         Ok(Self {
             proposals: Proposals::new(Authenticator::new(cluster.clone(), (&config).into())),
+            python: crate::python::access(&config, cluster.clone()),
             reports: CommandReportQueue::default(),
             mqtt_errors: tokio::sync::watch::Sender::default(),
             epics_error: PublishErrorSender::default(),
@@ -538,7 +541,7 @@ impl NodeContext {
             peers: self.peers.clone(),
             health: self.status.health.clone(),
             readings_taken: self.status.readings_taken.clone(),
-            python: crate::python::access(&self.config, self.cluster.clone()),
+            python: self.python.clone(),
             reports: self.reports.sender.clone(),
             bus_registry: self.status.buses.clone(),
             mqtt: self.mqtt(),
@@ -616,6 +619,7 @@ impl NodeContext {
             },
             status: self.status.clone(),
             cluster: self.proposals.clone(),
+            python: self.python.clone(),
             stillness: Stillness::default(),
             stop: stop.clone(),
         }

@@ -3,7 +3,7 @@
 //! connection settings.
 
 use labkeeper_config::NodeConfig;
-use labkeeper_drivers::python::{InstalledDrivers, ProgramCredentials, PythonAccess};
+use labkeeper_drivers::python::{InstalledDrivers, ProgramCredentials, PythonAccess, TokensInUse};
 use labkeeper_field::segment::context::OwnerContext;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_machine::{DRIVER_DIGESTS_MAX, FeatureLevel, LogCommand, NodeInfo};
@@ -52,6 +52,7 @@ pub(crate) fn access(config: &NodeConfig, cluster: Cluster) -> PythonAccess {
                 Ok(credentials)
             })
         }),
+        tokens_in_use: TokensInUse::default(),
         lease_remaining: Arc::new(|| Duration::ZERO),
     }
 }

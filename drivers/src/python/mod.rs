@@ -20,6 +20,7 @@ mod permission;
 mod port;
 mod process;
 mod pushes;
+mod tokens_in_use;
 mod wire;
 
 pub use driver::PythonBus;
@@ -27,6 +28,7 @@ pub use host::{
     HostDeployment, HostLogin, HostPackage, HostProgress, PAIRING_CODE_PREFIX, PAIRING_PREFIX,
 };
 pub use process::{InstalledDrivers, run_driver_process};
+pub use tokens_in_use::TokensInUse;
 
 use futures::future::BoxFuture;
 use std::path::PathBuf;
@@ -59,6 +61,8 @@ pub struct PythonAccess {
     /// Returns the credentials of a program. Called each time a program starts.
     pub credentials:
         Arc<dyn Fn() -> BoxFuture<'static, Result<ProgramCredentials, String>> + Send + Sync>,
+    /// The tokens that the running processes have received.
+    pub tokens_in_use: TokensInUse,
     /// Called at each connection to a driver host.
     pub host_login: HostLoginSource,
     /// Returns the remaining time of the owner's lease if it is not renewed. It must not block.
@@ -72,6 +76,7 @@ impl Default for PythonAccess {
             installed: InstalledDrivers::at(None),
             launcher: None,
             credentials: Arc::new(|| Box::pin(async { Ok(ProgramCredentials::default()) })),
+            tokens_in_use: TokensInUse::default(),
             host_login: Arc::new(|_| Ok(HostLogin::default())),
             lease_remaining: Arc::new(|| Duration::MAX),
         }

@@ -7,6 +7,7 @@ use crate::history::History;
 use crate::status::StatusSource;
 use crate::stillness::Stillness;
 use crate::tags::Tags;
+use labkeeper_field::PythonAccess;
 use labkeeper_field::telemetry::run_files::RunFiles;
 use labkeeper_raft::Cluster;
 use std::sync::Arc;
@@ -23,6 +24,8 @@ pub struct Services {
     pub commands: Commands,
     pub membership: Membership,
     pub status: Arc<StatusSource>,
+    /// The credentials of this node's Python programs.
+    pub python: PythonAccess,
     pub stillness: Stillness,
     /// Ends long-lived streams at shutdown.
     pub stop: CancellationToken,

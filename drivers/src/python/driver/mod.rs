@@ -65,6 +65,8 @@ struct PythonDriver {
     link: Link,
     options: BusOptions,
     port: Option<Port>,
+    /// Keeps the process's token in [`super::TokensInUse`].
+    token: Option<Arc<str>>,
     class: pb::from_driver::Description,
     /// Bad readings that still have to be reported, for tags that are configured as pushed but that
     /// the class does not push.
@@ -141,6 +143,7 @@ impl PythonDriver {
             link,
             options,
             port,
+            token: None,
             class,
             unsupported_pushed,
             undelivered: vec![],
@@ -280,6 +283,7 @@ impl PythonDriver {
         let token = if self.python.link == PythonLink::Host {
             String::new()
         } else {
+            self.register_token(&token);
             token
         };
         let credentials = pb::to_driver::Hello {
@@ -295,6 +299,14 @@ impl PythonDriver {
         )
         .await
         .map(drop)
+    }
+
+    /// Records the first token that the process receives, because a program keeps that one.
+    fn register_token(&mut self, token: &str) {
+        if self.token.is_none() {
+            let tokens = &self.options.protocols.python.tokens_in_use;
+            self.token = Some(tokens.register(&self.permissions.name, token));
+        }
     }
 
     async fn launch(&self) -> io::Result<OwnedFd> {
@@ -386,6 +398,10 @@ impl PythonDriver {
         };
         self.end_process();
         self.port = Some(port);
+        if link == PythonLink::None {
+            self.register_token(&token);
+        }
+
         let needs_link_support = link.is_opened_by_runtime() || !link_options.is_empty();
         let hello = pb::to_driver::Hello {
             protocol: PROTOCOL,
@@ -534,6 +550,7 @@ impl PythonDriver {
     }
 
     fn end_process(&mut self) {
+        self.token = None;
         if let Some(port) = self.port.take() {
             self.undelivered.extend(port.pushed.discard(&self.tags));
         }

@@ -1,6 +1,7 @@
 //! `AccessService`: manages users, login sessions, tokens and secrets. Secret values are hashed or
 //! encrypted here, before they enter the log. The state machine authorizes the operations.
 
+mod lockout;
 mod status;
 pub(crate) mod wire;
 
@@ -15,7 +16,7 @@ use labkeeper_machine::access::{
 };
 use labkeeper_machine::{LogCommand, Machine, Operation, RequestOrigin};
 use labkeeper_model::access::{AccessTarget, CredentialId, Grant, Permission};
-use labkeeper_model::{ErrorCode, Name};
+use labkeeper_model::{ErrorCode, Name, loss};
 use labkeeper_proto::v1;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -339,25 +340,33 @@ pub async fn get_access_status(
     request: v1::GetAccessStatusRequest,
 ) -> RpcResult<v1::GetAccessStatusResponse> {
     Ok(if request.passed_on {
-        status::node_status(services)
+        status::node_status(services).await
     } else {
         status::site_status(services).await
     })
 }
 
 pub async fn set_access(services: &Services, request: v1::SetAccessRequest) -> AccessOpResult {
-    let v1::SetAccessRequest { closed, reason, id } = request;
-    services
-        .commit_access_op(
-            if closed {
-                AccessOp::EnableAuth
-            } else {
-                AccessOp::DisableAuth
-            },
-            &reason,
-            &id,
-        )
-        .await
+    let v1::SetAccessRequest {
+        closed,
+        reason,
+        id,
+        accept_loss,
+    } = request;
+    if !closed {
+        return services
+            .commit_access_op(AccessOp::DisableAuth, &reason, &id)
+            .await;
+    }
+
+    services.require_keys()?;
+    let losses = status::losses_of_closing(services).await;
+    let lost = loss::check(&losses, accept_loss).map_err(ApiError::from)?;
+
+    let response = services
+        .commit_access_op(AccessOp::EnableAuth, &reason, &id)
+        .await?;
+    Ok(v1::AccessDeedResponse { lost, ..response })
 }
 
 pub async fn list_secrets(
@@ -449,6 +458,7 @@ impl Services {
         )?;
         Ok(v1::AccessDeedResponse {
             log_index: commit_and_wait(&self.cluster, command).await?,
+            lost: vec![],
         })
     }
 
@@ -495,6 +505,7 @@ impl Services {
         }
         Ok(v1::AccessDeedResponse {
             log_index: self.cluster.read(Machine::applied),
+            lost: vec![],
         })
     }
 

@@ -498,7 +498,8 @@ impl NodeLoads {
 }
 
 /// Returns whether a node is configured to reach a segment's network.
-pub(crate) fn reaches(node: &NodeInfo, segment: &Name) -> bool {
+#[must_use]
+pub fn reaches(node: &NodeInfo, segment: &Name) -> bool {
     node.reach
         .iter()
         .any(|reached| reached == "*" || reached == segment.as_str())

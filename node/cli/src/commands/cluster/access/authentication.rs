@@ -5,6 +5,7 @@ use super::{call_idempotent, print_result, time, who_am_i};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
+use crate::output::loss::{LossArgs, warn_about};
 use crate::output::{Output, columns, note, row};
 use labkeeper_proto::v1;
 use serde_json::{Value, json};
@@ -33,6 +34,8 @@ enum AccessCommand {
         /// Reason, for the audit log
         #[arg(long, default_value = "")]
         reason: String,
+        #[command(flatten)]
+        loss: LossArgs,
     },
     /// Turn authentication off: any client that can reach a node can act under any name
     Open {
@@ -51,7 +54,7 @@ pub(crate) async fn run(args: AccessArgs) -> Result<(), CliError> {
     let output = Output {
         json: args.client.json,
     };
-    let (closed, reason) = match args.command.unwrap_or(AccessCommand::Status) {
+    let request = match args.command.unwrap_or(AccessCommand::Status) {
         AccessCommand::Status => {
             let status = call_idempotent(&client, async |mut node| {
                 node.get_access_status(v1::GetAccessStatusRequest::default())
@@ -60,18 +63,27 @@ pub(crate) async fn run(args: AccessArgs) -> Result<(), CliError> {
             .await?;
             return print_result(output, &to_json(&status), describe(&status));
         }
-        AccessCommand::Close { reason } => (true, reason),
-        AccessCommand::Open { reason } => (false, reason),
+        AccessCommand::Close { reason, loss } => v1::SetAccessRequest {
+            closed: true,
+            reason,
+            id: new_id(),
+            accept_loss: loss.accept_loss,
+        },
+        AccessCommand::Open { reason } => v1::SetAccessRequest {
+            closed: false,
+            reason,
+            id: new_id(),
+            accept_loss: false,
+        },
     };
-    let request = v1::SetAccessRequest {
-        closed,
-        reason,
-        id: new_id(),
-    };
-    call_idempotent(&client, async |mut node| {
+
+    let response = call_idempotent(&client, async |mut node| {
         node.set_access(request.clone()).await
     })
     .await?;
+    warn_about(&response.lost);
+
+    let closed = request.closed;
     if closed && has_no_users(&client).await {
         note(format!("warning: {NO_USERS}; {NO_USERS_REMEDY}"));
     }
@@ -129,6 +141,9 @@ fn describe(status: &v1::GetAccessStatusResponse) -> String {
             .iter()
             .map(|node| format!("! {node} does not respond, so its clients are not listed")),
     );
+    for what in &status.losses {
+        lines.push(format!("! `access close` would lose {what}"));
+    }
     if !status.epics_clients.is_empty() {
         lines.push(
             "\nEPICS has no authentication. These clients are known only by their address, so this is as strong as the network:".to_owned(),
@@ -172,5 +187,11 @@ fn to_json(status: &v1::GetAccessStatusResponse) -> Value {
             "calls": client.calls, "call": client.call, "time": time(client.last_unix_ms), "node": client.node,
         })
     });
-    json!({ "closed": status.closed, "strangers": clients.collect::<Vec<_>>(), "silent_nodes": status.silent_nodes, "epics_clients": status.epics_clients })
+    json!({
+        "closed": status.closed,
+        "strangers": clients.collect::<Vec<_>>(),
+        "silent_nodes": status.silent_nodes,
+        "epics_clients": status.epics_clients,
+        "losses": status.losses,
+    })
 }
