@@ -1,6 +1,7 @@
 """Plans against scripted nodes, without sockets and with a simulated clock."""
 
 import random
+import ssl
 import struct
 import warnings
 
@@ -387,5 +388,15 @@ def test_removed_node_is_named_as_the_cause():
     site = FakeSite(DOWN)
     site.statuses["a"] = {"removed": True}
 
-    with pytest.raises(labkeeper.Unreachable, match="a: it was removed from the site"):
+    with pytest.raises(labkeeper.Unreachable, match="because it was removed"):
         site.set()
+
+
+def test_untrusted_certificate_is_not_blamed_on_the_network():
+    cause = ssl.SSLCertVerificationError("certificate verify failed")
+    cause.verify_code = 20
+    site = FakeSite(TransportError(cause, sent=False))
+
+    with pytest.raises(labkeeper.Unreachable, match="is not trusted") as raised:
+        site.set()
+    assert "rekey" in raised.value.remedy

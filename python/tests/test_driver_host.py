@@ -14,6 +14,7 @@ import time
 import tomllib
 import zlib
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from computer import HEATER, Computer
@@ -32,6 +33,7 @@ from labkeeper.driver._code import Code
 from labkeeper.driver._host_pairing import parse_code
 from labkeeper.driver._host_state import Claim, HostFiles, parse_request, refusal
 from labkeeper.driver._port import ConfigError
+from labkeeper.driver._process import Process
 from labkeeper.testing._cluster import Cluster, Node
 
 POWER, PID = "hall/heater/power", "hall/heater/pid"
@@ -566,3 +568,13 @@ def test_at_boot_registers_the_same_command_with_systemd(tmp_path, monkeypatch):
         "systemctl --user enable --now labkeeper-host-7520",
     ]
     assert (tmp_path / "calls").read_text().splitlines() == calls
+
+
+@pytest.mark.parametrize(
+    ("end", "text"), [(Process.stop, "the host stopped it"), (Process.kill, "signal 9")]
+)
+def test_only_an_unplanned_exit_is_described_by_its_signal(tmp_path, end, text):
+    process = Process(SimpleNamespace(folder=tmp_path))
+    end(process)
+
+    assert text in list(process.messages())[-1].ended

@@ -520,12 +520,16 @@ impl History {
                     });
             peers_ahead.extend(streams_ahead.map(|(stream, _)| (stream.epoch, name.clone())));
         }
+
+        let me = self.tags.cluster.identity();
+        let is_owner = me.is_some_and(|me| ownership.owner == Some(me.node_id));
         QueryContext {
             now_ms: clock::now().as_millis(),
             epoch: ownership.epoch,
             owner,
             peers_ahead,
             peers_may_have_more: !self.recorder.is_complete(),
+            is_own_write_failing: is_owner && self.recorder.is_write_failing(),
         }
     }
 }

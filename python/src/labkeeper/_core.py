@@ -197,6 +197,7 @@ class Nodes:
         failures: dict[str, str] = {}
         in_doubt, factor = False, 1
         tried: set[str] = set()
+        untrusted: set[str] = set()
         while not failures or self.clock.monotonic() < until:
             endpoint = next((endpoint for endpoint in self.order if endpoint not in tried), None)
             if endpoint is None:
@@ -219,6 +220,8 @@ class Nodes:
             except TransportError as error:
                 failures[endpoint] = str(error)
                 in_doubt |= may_take_effect and error.sent
+                if error.is_untrusted:
+                    untrusted.add(endpoint)
             except Refusal as refusal:
                 failures[endpoint] = refusal.message
                 if refusal.code == _CREDENTIAL_NEEDED and self._find_token():
@@ -237,6 +240,14 @@ class Nodes:
                 f"the request was sent, but not confirmed ({details})",
                 "LAB4008",
                 "Check its outcome before you retry.",
+            )
+        if untrusted:
+            raise Unreachable(
+                f"the certificate of {', '.join(sorted(untrusted))} is not trusted ({details})",
+                "LAB4009",
+                "After `cluster rekey` or a restore, get the site's new ca.crt, or run "
+                "`labkeeper login --fingerprint` with the new fingerprint from its administrator. "
+                "Otherwise check the addresses and this computer's clock.",
             )
         raise Unreachable(
             f"no node responds ({details})",
@@ -291,7 +302,7 @@ class Nodes:
         messages, date = yield Call(endpoint, _STATUS, b"", timeout)
         status = _decode_one(_STATUS, messages)
         if status.removed:
-            raise TransportError("it was removed from the site")
+            raise TransportError("it belongs to no site, because it was removed")
         if not status.initialised:
             raise TransportError("it belongs to no site")
         self._site = self._site or status.site_id

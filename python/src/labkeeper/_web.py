@@ -29,6 +29,8 @@ class TransportError(Exception):
     def __init__(self, cause: object, *, sent: bool = True) -> None:
         super().__init__("timed out" if isinstance(cause, TimeoutError) else str(cause))
         self.sent, self.timed_out = sent, isinstance(cause, TimeoutError)
+        # Only `ssl.SSLCertVerificationError` has this attribute, and `ssl` is slow to import.
+        self.is_untrusted = hasattr(cause, "verify_code")
 
 
 class Refusal(Exception):

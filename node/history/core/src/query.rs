@@ -60,6 +60,8 @@ pub struct QueryContext {
     pub peers_ahead: BTreeMap<Epoch, String>,
     /// Whether another node may have data that this node lacks.
     pub peers_may_have_more: bool,
+    /// Whether this node is the owner and cannot write, so that no node has the latest samples.
+    pub is_own_write_failing: bool,
 }
 
 /// The data of one tag in one source: a chunk in memory or a file of chunks. Each chunk must appear
@@ -407,6 +409,7 @@ fn trailing_gap(last: Option<(&ChunkSpan, i64)>, context: &QueryContext) -> Opti
     let peer_ahead = context.peers_ahead.range(last.epoch..).next();
     match peer_ahead {
         None if context.owner.is_empty() => gap(GapReason::NoOwner, GapDetail::None),
+        None if context.is_own_write_failing => gap(GapReason::Disk, GapDetail::None),
         None if context.epoch != last.epoch => gap(
             GapReason::NoOwner,
             GapDetail::Text(format!("{} is taking it over", context.owner)),

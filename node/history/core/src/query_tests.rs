@@ -475,3 +475,20 @@ fn streams_from_before_a_time_correction_are_superseded() {
         [(2_000, 5_000)]
     );
 }
+
+#[test]
+fn owner_that_cannot_write_reports_its_disk_and_not_another_node() {
+    let mut head = TestHead::default();
+    head.chunk(Epoch(7), 0, 0, "K")
+        .samples(Epoch(7), 1, 1_000, &[(500, 1.0)]);
+    let context = QueryContext {
+        is_own_write_failing: true,
+        ..query_context(60_000, Epoch(7))
+    };
+
+    let (_, gaps) = head.query(OUTLET, 0, 60_000, &context);
+    assert_eq!(
+        gaps,
+        [(1_000, 60_000, "the disk was full or failed".to_owned())]
+    );
+}

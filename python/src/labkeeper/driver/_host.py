@@ -180,7 +180,7 @@ class Host(Server):
             if self._owner:
                 hang_up(self._owner.connection)
                 if self._owner.process:
-                    self._owner.process.kill()
+                    self._owner.process.stop()
             self._owner = owner
         log.info("serving %s%s", who, ", over TLS" if pairing else "")
         try:
@@ -232,7 +232,7 @@ class Host(Server):
         finally:
             hang_up(owner.connection)
             if owner.process:
-                owner.process.kill()
+                owner.process.stop()
                 forwarder.join()
 
     def _start_process(self, owner: _Owner, code: Code, packages: Path | None) -> None:

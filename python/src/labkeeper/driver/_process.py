@@ -84,10 +84,16 @@ class Process(ProcessTree):
         assert self.child.stdout and self.child.stdin
         self._pipes = self.child.stdout, self.child.stdin
         self._port = Port(*self._pipes)
+        self._is_stopped = False
         if show:
             threading.Thread(
                 target=forward_lines, args=(self.child.stderr, show), daemon=True
             ).start()
+
+    def stop(self) -> None:
+        """Kills a process that is not needed any more. Its exit is not described as a crash."""
+        self._is_stopped = True
+        self.kill()
 
     def send(self, message: Any) -> None:
         """Sends a message. Errors are ignored, because `messages` reports the exit of the
@@ -101,10 +107,17 @@ class Process(ProcessTree):
         with contextlib.suppress(OSError):
             while True:
                 yield self._port.receive(pb.FromDriver)
+
+        was_stopped = self._is_stopped
         self.kill()
         for pipe in self._pipes:
             with contextlib.suppress(OSError):
                 pipe.close()
+
+        if was_stopped:
+            yield pb.FromDriver(ended="the host stopped it at the end of its connection")
+            return
+
         status = self.child.returncode
         yield pb.FromDriver(
             ended=(
