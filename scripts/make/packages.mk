@@ -5,7 +5,7 @@ package: ui docs ## build the .deb, tarball and container image into target/pack
 	@$(STEP) "build the packages" scripts/package/all.sh target/manual target/package
 
 NATIVE_PACKAGE = target/package/*_$$(dpkg --print-architecture)
-package-test: ## test the packages: the .deb on a clean Debian 12, the image with deploy/compose, the tarball and the alert rules (needs root)
+package-test: ## test the packages: the .deb and its systemd units on a clean Debian 12, the image with deploy/compose, the tarball and the alert rules (needs root)
 	@$(STEP) "system packages" scripts/setup-server.sh ip iproute2 lintian lintian debootstrap debootstrap systemd-nspawn systemd-container umoci umoci promtool prometheus ansible-playbook ansible-core
 	@$(STEP) "lintian" lintian --allow-root --fail-on error,warning target/package/*.deb
 	@$(STEP) ".deb" tests/deploy/deb.sh $(NATIVE_PACKAGE).deb

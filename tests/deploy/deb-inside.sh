@@ -42,6 +42,8 @@ timeout 60 sh -c "until labkeeper get 'cryo/**' --json >read && ! grep -q '\"bad
 labkeeper cluster confirm 'cryo/**' --adopt --yes
 labkeeper set $tag 14.5 --wait verified --timeout 60s
 
+./units.sh $tag
+
 apt-get remove -y labkeeper
 [ "$(systemctl is-active labkeeper-gate@chiller-1)" = inactive ]
 [ "$(unit_property ActiveState) $(unit_property Result)" = "inactive success" ]

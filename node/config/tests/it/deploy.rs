@@ -98,3 +98,13 @@ fn serial_gate_unit_passes_its_port_and_may_open_it() {
         "{unit}"
     );
 }
+
+#[test]
+fn drivers_and_gates_stop_after_the_node() {
+    for name in ["drivers", "gate", "serial-gate"] {
+        let path = deploy(&format!("systemd/labkeeper-{name}@.service"));
+        let unit = std::fs::read_to_string(path).expect("the unit");
+
+        assert!(unit.contains("\nBefore=labkeeper.service\n"), "{name}");
+    }
+}
