@@ -62,6 +62,8 @@ async fn frozen_nodes_delay_a_request_only_briefly() {
             TIMEOUT,
         )
         .expect("endpoints");
+        // The nodes have frozen since the last check of their readiness.
+        *client.next_check() += TIMEOUT;
         let started = Instant::now();
         assert_eq!(get(&client, retry).await, Ok(1));
         assert!(
@@ -228,4 +230,21 @@ fn timeout_keeps_the_earlier_error_and_the_doubt() {
         unreachable,
         "the node has stopped"
     );
+}
+
+#[tokio::test]
+async fn node_without_a_quorum_is_used_only_if_no_other_is_ready() {
+    let cut_off = FakeNode::start().await;
+    let other = FakeNode::start().await;
+    serve_one_tag(&cut_off);
+    serve_one_tag(&other);
+    let new_client = || client(vec![cut_off.endpoint(), other.endpoint()], TIMEOUT);
+
+    cut_off.lose_quorum();
+    assert_eq!(get(&new_client(), Retry::Idempotent).await, Ok(1));
+    assert_eq!(cut_off.requests(), 0);
+
+    other.lose_quorum();
+    assert_eq!(get(&new_client(), Retry::Idempotent).await, Ok(1));
+    assert_eq!(cut_off.requests(), 1);
 }

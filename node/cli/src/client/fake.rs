@@ -11,6 +11,7 @@ use std::sync::Arc;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
+use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
@@ -26,6 +27,7 @@ struct Script {
     watches: VecDeque<WatchMessages>,
     /// If set, requests are accepted but never get a response.
     is_frozen: bool,
+    has_lost_quorum: bool,
     requests: usize,
 }
 
@@ -86,6 +88,10 @@ impl FakeNode {
         self.script.lock().is_frozen = true;
     }
 
+    pub(crate) fn lose_quorum(&self) {
+        self.script.lock().has_lost_quorum = true;
+    }
+
     /// Returns the number of requests received.
     pub(crate) fn requests(&self) -> usize {
         self.script.lock().requests
@@ -105,7 +111,7 @@ impl FakeNode {
     }
 }
 
-/// Reports `SERVING`. Health checks are not counted as requests.
+/// Reports `SERVING` while it has a quorum. Health checks are not counted as requests.
 #[tonic::async_trait]
 impl Health for FakeNode {
     async fn check(
@@ -113,7 +119,14 @@ impl Health for FakeNode {
         _: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
         self.hang_if_frozen().await;
-        Ok(Response::new(HealthCheckResponse { status: 1 }))
+        let status = if self.script.lock().has_lost_quorum {
+            ServingStatus::NotServing
+        } else {
+            ServingStatus::Serving
+        };
+        Ok(Response::new(HealthCheckResponse {
+            status: status.into(),
+        }))
     }
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;

@@ -18,6 +18,7 @@ pub(crate) mod failure;
 pub(crate) mod fake;
 pub(crate) mod identity;
 pub(crate) mod local_node;
+mod readiness;
 pub(crate) mod stream;
 pub(crate) mod trust;
 
@@ -34,6 +35,7 @@ use labkeeper_config::is_host_port;
 use labkeeper_model::ErrorCode;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -149,6 +151,8 @@ pub(super) struct Client {
     pub(super) hedge_delay: Duration,
     /// The index of the node that responded last. The next request goes there first.
     preferred: AtomicUsize,
+    /// When to check again whether the preferred node is ready.
+    next_check: Mutex<Instant>,
     pub(super) trust: Trust,
 }
 
@@ -189,6 +193,7 @@ impl Client {
                 timeout,
                 hedge_delay: HEDGE_DELAY,
                 preferred: AtomicUsize::new(0),
+                next_check: Mutex::new(Instant::now()),
                 trust: Trust::load()?,
             }),
         }
@@ -266,6 +271,11 @@ impl Client {
         send: &'a AttemptFn<'request>,
     ) -> CallFuture<'a, ()> {
         Box::pin(async move {
+            // The request keeps at least half of its time.
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            self.switch_to_ready_node(self.hedge_delay.min(time_left / 4))
+                .await;
+
             if retry == Retry::AtMostOnce && self.endpoints.len() > 1 {
                 // The first node to respond to this health check is neither down nor frozen. It
                 // becomes the preferred node.

@@ -1,9 +1,10 @@
 //! `labkeeper get`: prints the latest values of tags.
 
 use crate::client::{Client, ClientArgs, PAGE_SIZE, RESPONSE_BYTES_MAX, Retry};
+use crate::commands::cluster::status;
 use crate::error::CliError;
 use crate::output::reading::{Reading, quality_reasons};
-use crate::output::{JsonLayout, Output};
+use crate::output::{JsonLayout, Output, note};
 use labkeeper_host::clock;
 use labkeeper_model::{ErrorCode, Selector, TagPath};
 use labkeeper_proto::v1;
@@ -51,6 +52,15 @@ pub(crate) async fn run(args: GetArgs) -> Result<(), CliError> {
     } else {
         fetch(&client, &args.tags, args.linearizable).await?
     };
+
+    // A node that is cut off blames the owners, which may be healthy.
+    if !quality_reasons(&readings).is_empty()
+        && let Ok(cluster) = status::fetch(&client).await
+        && let Some(lost) = status::lost_quorum(&cluster)
+    {
+        note(format!("warning: {lost}, so its values may be old"));
+    }
+
     let output = Output {
         json: args.client.json,
     };

@@ -3,7 +3,7 @@
 
 use super::get::check_selectors;
 use crate::client::failure::Failure;
-use crate::client::stream::reconnect;
+use crate::client::stream::{next_message, reconnect};
 use crate::client::{Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
 use crate::error::CliError;
 use crate::output::reading::Reading;
@@ -55,7 +55,7 @@ pub(crate) async fn run(args: WatchArgs) -> Result<(), CliError> {
     let mut stream = open(&client, &request).await?;
     let mut messages_left = args.count.unwrap_or(u64::MAX);
     while messages_left > 0 {
-        match stream.message().await {
+        match next_message(&client, &mut stream).await {
             Ok(Some(message)) => {
                 view.update(message)?;
                 messages_left -= 1;

@@ -4,7 +4,7 @@
 use super::json::AlarmJson;
 use super::{service, show};
 use crate::client::failure::Failure;
-use crate::client::stream::reconnect;
+use crate::client::stream::{next_message, reconnect};
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, columns};
@@ -37,7 +37,7 @@ pub(super) async fn run(args: WatchArgs) -> Result<(), CliError> {
     let mut messages_left = args.count.unwrap_or(u64::MAX);
     let mut partial = v1::WatchAlarmsResponse::default();
     while messages_left > 0 {
-        match stream.message().await {
+        match next_message(&client, &mut stream).await {
             Ok(Some(message)) if message.more => partial = append_part(partial, message),
             Ok(Some(message)) => {
                 for change in merge(

@@ -3,7 +3,7 @@
 
 use super::{HistoryServiceClient, TagResult, json, query};
 use crate::client::failure::Failure;
-use crate::client::stream::reconnect;
+use crate::client::stream::{next_message, reconnect};
 use crate::client::{Client, RESPONSE_BYTES_MAX, Retry};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
@@ -43,7 +43,7 @@ pub(super) async fn run(
     // a reconnect.
     let mut pending = vec![];
     loop {
-        match stream.message().await {
+        match next_message(client, &mut stream).await {
             Ok(Some(message)) => {
                 pending.extend(message.tags);
                 if !message.positions.is_empty() {
