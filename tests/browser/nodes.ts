@@ -41,6 +41,7 @@ export interface Cluster {
     home: string;
     epoch: string;
     held?: { tag: string }[];
+    returnWaitsFor?: string[];
   }[];
   /** Newest first. Times are in ms since the former owner was lost. */
   takeovers: {
@@ -114,7 +115,7 @@ export const cluster = () => getJson<Cluster>('/api/v1/cluster');
 
 /**
  * Resets the cluster for the next test: heals and undrains all nodes, then waits until they agree
- * on a leader and every segment is at home.
+ * on a leader and every segment is at home, unless a run keeps it away.
  */
 export async function restore(): Promise<void> {
   for (const { name } of (await cluster()).nodes) await inject('heal', name);
@@ -150,9 +151,11 @@ export async function restore(): Promise<void> {
         .filter(({ role }) => !['NODE_ROLE_LEADER', 'NODE_ROLE_FOLLOWER'].includes(role))
         .map(({ name }) => name),
     ).toEqual([]);
-    expect(segments.filter(({ owner, home }) => owner !== home).map(({ name }) => name)).toEqual(
-      [],
+    const returning = segments.filter(
+      ({ owner, home, returnWaitsFor = [] }) =>
+        owner !== home && !returnWaitsFor.some((cause) => cause.startsWith('the run of')),
     );
+    expect(returning.map(({ name }) => name)).toEqual([]);
   }).toPass({ intervals: [100] });
   // Dangerous tags stay held until a user confirms them, even after they have returned home.
   for (const { tag } of (await cluster()).segments.flatMap(({ held = [] }) => held)) {

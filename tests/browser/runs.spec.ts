@@ -146,7 +146,7 @@ test('a procedure starts once from its form although the leader dies, and its qu
   const queue = program.getByRole('list', { name: 'Queue' }).getByRole('listitem');
   for (const [Label, Top] of Object.entries({ unlucky: '13', warm: '24', spare: '20' })) {
     await button(program, 'Queue …').click();
-    // The defaults arrive once the procedure has moved back to its home node.
+    // The defaults arrive once the procedure has started on its new owner.
     await expect(dialog.getByLabel('Points')).toHaveValue('3');
     await button(await reviewRun(lab, { Label, Top }), 'Queue sweep').click();
     await queue.getByText(Label).click();

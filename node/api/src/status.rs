@@ -1,5 +1,6 @@
 //! Builds the cluster status as this node sees it: members, leader, segment owners and readiness.
 
+mod disturbances;
 pub mod elections;
 pub(crate) mod keys;
 mod nodes;

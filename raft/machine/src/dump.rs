@@ -48,6 +48,8 @@ pub struct Dump {
     pub allowed_voters: BTreeSet<Name>,
     /// The latest reports of how many devices a node can reach, by segment and node.
     pub reach_reports: BTreeMap<String, BTreeMap<NodeId, ReachReport>>,
+    /// The devices to which each node has no path.
+    pub path_reports: crate::PathReports,
     /// The segments that moved because their owner could not reach the devices.
     pub cooldowns: BTreeMap<String, Cooldown>,
     /// The latest takeovers, oldest first.

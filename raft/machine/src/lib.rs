@@ -91,7 +91,9 @@ pub use invariant::{Invariant, InvariantViolation, ViolationLog};
 pub use log_command::{CommandReport, EntryStamp, LogCommand, NodeInfo, SetpointRequest};
 pub use notifications::NotificationCommand;
 pub use ownership::device_moves::DeviceMoves;
+pub use ownership::disturbance::Disturbance;
 pub use ownership::failover::NoFailover;
+pub use ownership::paths::{PathReport, PathReports, PathUpdate, PathView};
 pub use ownership::placement::{Candidate, Placement, PlacementReason};
 pub use ownership::reach_view::ReachView;
 pub use ownership::takeover::TAKEOVERS_MAX;
@@ -143,6 +145,7 @@ pub struct Machine {
     allowed_voters: BTreeSet<Name>,
     /// The latest reports of how many devices a node can reach, by segment and node.
     reach_reports: BTreeMap<String, BTreeMap<NodeId, ReachReport>>,
+    path_reports: PathReports,
     /// Segments that moved because their owner could not reach the devices.
     cooldowns: BTreeMap<String, Cooldown>,
     /// Oldest first.
@@ -308,6 +311,7 @@ impl Machine {
                 },
                 effects,
             ),
+            LogCommand::ReportPaths(update) => self.report_paths(update, effects),
             LogCommand::ReportTakeover {
                 node,
                 segment,

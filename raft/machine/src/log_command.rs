@@ -184,6 +184,8 @@ pub enum LogCommand {
         /// The total number of devices.
         total: u32,
     },
+    /// A node reports the devices of a segment to which it has no path.
+    ReportPaths(crate::PathUpdate),
     /// An owner reports the timing and the result of a takeover.
     ReportTakeover {
         /// The owner.

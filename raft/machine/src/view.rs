@@ -169,8 +169,8 @@ impl Machine {
     }
 
     /// Returns when [`crate::LogCommand::PlaceSegments`] is due, which is when the passing of time
-    /// alone changes a placement. Returns `None` if there is no such time. Visits every segment and
-    /// every node.
+    /// alone changes a placement. Returns `None` if there is no such time. It is due at once if work
+    /// that delayed a return has ended. Visits every segment and every node.
     #[must_use]
     pub fn next_placement_review(&self) -> Option<Timestamp> {
         if self.is_sessionless() {

@@ -219,6 +219,7 @@ impl StateChecker<'_> {
             .reach_reports
             .keys()
             .chain(machine.cooldowns.keys())
+            .chain(machine.path_reports.keys())
             .find(|segment| !machine.has_segment(segment));
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
             format!("{unconfigured:?}")

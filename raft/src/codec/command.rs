@@ -186,6 +186,7 @@ fn to_wire(command: &LogCommand) -> Kind {
             epoch: epoch.0,
         }),
         LogCommand::PlaceSegments => Kind::PlaceSegments(v1::PlaceSegments {}),
+        LogCommand::ReportPaths(update) => Kind::ReportPaths(super::paths::update_to_wire(update)),
         LogCommand::ReportReach {
             node,
             session,
@@ -378,6 +379,9 @@ pub(super) fn from_wire(kind: Kind) -> Result<LogCommand, ConvertError> {
         }
         .into_command(RequestOrigin::new(drain.actor, drain.reason)),
         Kind::PlaceSegments(_) => LogCommand::PlaceSegments,
+        Kind::ReportPaths(message) => {
+            LogCommand::ReportPaths(super::paths::update_from_wire(message)?)
+        }
         Kind::ReportReach(message) => LogCommand::ReportReach {
             node: NodeId(message.node_id),
             session: SessionId(message.session_id),

@@ -630,6 +630,22 @@ fn end_of_a_delay_round_trips_and_needs_level_5() {
 }
 
 #[test]
+fn report_of_paths_round_trips_and_needs_level_5() {
+    let command = LogCommand::ReportPaths(labkeeper_machine::PathUpdate {
+        node: NodeId(1),
+        session: SessionId(2),
+        segment: "cryo".into(),
+        epoch: Epoch(3),
+        missed: [name("chiller")].into(),
+    });
+    let bytes = encode(&command);
+
+    let requirement = crate::codec::levels::required_level(&bytes).unwrap();
+    assert_eq!(requirement.level, FeatureLevel::Five);
+    assert_eq!(decode(&bytes).unwrap(), command);
+}
+
+#[test]
 fn commands_of_actors_round_trip_and_need_level_4() {
     use labkeeper_machine::{ActionSender, Assignment};
     let (id, tag) = (

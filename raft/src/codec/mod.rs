@@ -27,6 +27,7 @@ mod notifications;
 mod operate;
 mod outage;
 mod ownership;
+mod paths;
 pub(crate) mod pieces;
 pub mod reply;
 mod restores;

@@ -193,6 +193,7 @@ fn encode_tail(dump: &Dump) -> Vec<u8> {
             .collect(),
         draining_ids: dump.draining.iter().map(|id| id.0).collect(),
         reach: reach_reports_to_wire(&dump.reach_reports),
+        paths: super::paths::reports_to_wire(&dump.path_reports),
         cooldowns: dump
             .cooldowns
             .iter()
@@ -300,6 +301,7 @@ pub fn decode(bytes: &[u8]) -> Result<Dump, CodecError> {
         allowed_voters: voters_from_wire(&snapshot.allowed_voters)?,
         draining: snapshot.draining_ids.into_iter().map(NodeId).collect(),
         reach_reports: reach_reports_from_wire(snapshot.reach),
+        path_reports: super::paths::reports_from_wire(snapshot.paths)?,
         cooldowns: snapshot
             .cooldowns
             .into_iter()

@@ -53,7 +53,14 @@ impl Plant {
     /// Creates the site for a run. Each segment has a different home node.
     #[must_use]
     pub fn new(config: &SimConfig) -> Self {
-        let spec = site(config.nodes(), config.failback);
+        let mut spec = site(config.nodes(), config.failback);
+        let has_field_outage = config
+            .scenario
+            .is_some_and(|scenario| scenario.field_outage().is_some());
+        if has_field_outage && config.level >= labkeeper_machine::FeatureLevel::Five {
+            remove_policies_that_delay_a_return(&mut spec);
+        }
+
         let device = |(name, device): (&Name, &DeviceSpec)| DeviceInfo {
             name: name.clone(),
             segment: spec
@@ -120,6 +127,18 @@ impl Plant {
             .iter()
             .position(|device| device.name.as_str() == name)
             .unwrap_or(0)
+    }
+}
+
+/// A field outage starts and ends with the segment at home. The clients never switch an output off,
+/// so these policies would keep it away.
+fn remove_policies_that_delay_a_return(site: &mut SiteSpec) {
+    for device in site.devices.values_mut() {
+        for tag in device.tags.values_mut() {
+            if matches!(tag.takeover, Takeover::Safe | Takeover::Hold) {
+                tag.takeover = Takeover::Adopt;
+            }
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //! and anything that needs an operator's attention.
 
 use super::StatusSource;
+use super::disturbances::describe_all;
 use crate::wire;
 use labkeeper_host::clock;
 use labkeeper_machine::state::{Ownership, TakeoverCause};
@@ -38,6 +39,12 @@ pub(super) fn statuses(
                 .or_else(|| lease_remaining(machine, ownership, now))
                 .map(millis),
             placement: why.then(|| placement(machine, name, now)).flatten(),
+            return_waits_for: describe_all(&machine.return_waits_for(name)),
+            handover_interrupts: if why {
+                describe_all(&machine.disturbances(name))
+            } else {
+                Vec::new()
+            },
             no_failover: without_failover
                 .get(name)
                 .map(|found| format!("{}; {}", found.cause, found.remedy))

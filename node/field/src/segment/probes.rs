@@ -7,7 +7,7 @@ use crate::lease::handle::LeaseHandle;
 use labkeeper_drivers::{capabilities, path};
 use labkeeper_host::clock;
 use labkeeper_host::task::spawn;
-use labkeeper_machine::LogCommand;
+use labkeeper_machine::{LogCommand, PathUpdate};
 use labkeeper_model::site::{DeviceSpec, Fencing, SiteSpec};
 use labkeeper_model::{Epoch, Name, NodeId, SessionId};
 use labkeeper_ownership::reach::{
@@ -120,10 +120,11 @@ impl Probes {
         let Some(session) = session else { return };
         let mut contacts = None;
         for (segment, (reach, instruments)) in &mut self.segments {
-            let Some(view) = context
-                .cluster
-                .read(|machine| machine.reach_view(context.me, segment.as_str()))
-            else {
+            let views = context.cluster.read(|machine| {
+                let view = machine.reach_view(context.me, segment.as_str())?;
+                Some((view, machine.path_view(context.me, segment.as_str())))
+            });
+            let Some((view, paths)) = views else {
                 continue;
             };
             if view.is_owner {
@@ -136,7 +137,22 @@ impl Probes {
                         .unwrap_or(Contact::Waiting);
                 }
             }
-            let actions = reach.update(&view, instruments, clock::boot());
+
+            let now = clock::boot();
+            let actions = reach.update(&view, instruments, now);
+            if let Some(paths) = paths
+                && let Some(missed) = reach.update_paths(&paths, view.is_owner, instruments, now)
+            {
+                let update = PathUpdate {
+                    node: context.me,
+                    session,
+                    segment: segment.to_string(),
+                    epoch: view.epoch,
+                    missed,
+                };
+                spawn(report_paths(context.cluster.clone(), update));
+            }
+
             if let Some(id) = actions.check {
                 let (segment, site, instruments, source) = (
                     segment.clone(),
@@ -242,8 +258,20 @@ async fn report(
         reached,
         total,
     };
-    if let Err(error) = context
-        .cluster
+    propose(&context.cluster, command).await;
+}
+
+async fn report_paths(cluster: Cluster, update: PathUpdate) {
+    tracing::info!(
+        segment = update.segment.as_str(),
+        missed = ?update.missed,
+        "this node has checked its paths to the devices of a segment"
+    );
+    propose(&cluster, LogCommand::ReportPaths(update)).await;
+}
+
+async fn propose(cluster: &Cluster, command: LogCommand) {
+    if let Err(error) = cluster
         .propose(command, Instant::now() + REPORT_TIMEOUT)
         .await
     {

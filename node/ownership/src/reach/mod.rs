@@ -13,15 +13,17 @@
 
 mod failure;
 mod owner;
+mod paths;
 #[cfg(test)]
 mod reach_tests;
 
 use crate::Moment;
 use failure::Failure;
-use labkeeper_machine::ReachView;
+use labkeeper_machine::{PathView, ReachView};
 use labkeeper_model::{Epoch, Name};
 use owner::OwnerReach;
-use std::collections::BTreeMap;
+use paths::Paths;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How often to call [`SegmentReach::update`]. A move waits for three such calls, which is an
@@ -155,6 +157,11 @@ impl Checks {
         };
     }
 
+    /// Makes the next check start by this time at the latest.
+    fn bring_forward(&mut self, latest: Moment) {
+        self.due = self.due.map(|due| due.min(latest));
+    }
+
     fn start_if_due(&mut self, now: Moment) -> Option<CheckId> {
         self.due.filter(|due| now >= *due)?;
         self.schedule(Some(now.saturating_add(CHECK_EVERY)));
@@ -169,6 +176,7 @@ pub struct SegmentReach {
     /// The epoch at the last update.
     epoch: Option<Epoch>,
     owner: OwnerReach,
+    paths: Paths,
     failure: Option<Failure>,
     /// On a standby, whether the owner's reach was poor at the last update. It stays set on a
     /// successor until the instruments respond.
@@ -182,6 +190,7 @@ impl SegmentReach {
     /// Records the result of a check. The next update evaluates it.
     pub fn handle_answers(&mut self, check: CheckId, answers: Answers) {
         if check == self.checks.id {
+            self.paths.answers = Some(answers.clone());
             self.checks.answers = Some(answers);
         }
     }
@@ -190,7 +199,10 @@ impl SegmentReach {
     /// can then use a weaker test.
     #[must_use]
     pub fn is_check_routine(&self, view: &ReachView) -> bool {
-        self.was_poor == Some(false) && !view.is_owner_poor() && !view.has_reported_poor()
+        self.was_poor == Some(false)
+            && !view.is_owner_poor()
+            && !view.has_reported_poor()
+            && !self.paths.needs_full_check()
     }
 
     /// Compares this node's findings with the replicated state. Call it only while the node has a
@@ -199,6 +211,7 @@ impl SegmentReach {
     pub fn update(&mut self, view: &ReachView, instruments: &[Instrument], now: Moment) -> Actions {
         if self.epoch.replace(view.epoch) != Some(view.epoch) {
             (self.owner, self.was_requested, self.was_poor) = Default::default();
+            self.paths.start_epoch();
             // The new owner connects first. A device with a single socket would refuse it during a
             // check.
             self.checks.schedule(
@@ -213,6 +226,25 @@ impl SegmentReach {
         Actions {
             check: self.checks.start_if_due(now),
             report,
+        }
+    }
+
+    /// Returns the instruments without a path, if they must be reported. Call it after each
+    /// [`Self::update`], with a view of the same state.
+    #[must_use]
+    pub fn update_paths(
+        &mut self,
+        view: &PathView,
+        is_owner: bool,
+        instruments: &[Instrument],
+        now: Moment,
+    ) -> Option<BTreeSet<Name>> {
+        if is_owner {
+            let lost = self.owner.without_path();
+            self.paths.update_owner(view, lost, &mut self.checks, now)
+        } else {
+            self.paths
+                .update_standby(view, instruments, &mut self.checks, now)
         }
     }
 

@@ -8,7 +8,9 @@
 //! | accepted | if the owner's login has failed for [`LOGIN_FAILURE_MAX`] |
 //! | no check is possible | if one more request has had time to succeed |
 
-use super::{Answer, CHECK_EVERY, Checks, Contact, Coverage, Instrument, RETRY_AFTER, ReachCount};
+use super::{
+    Answer, Answers, CHECK_EVERY, Checks, Contact, Coverage, Instrument, RETRY_AFTER, ReachCount,
+};
 use crate::Moment;
 use labkeeper_model::Name;
 use std::collections::BTreeMap;
@@ -163,6 +165,15 @@ impl OwnerReach {
             .iter()
             .filter(|(_, findings)| findings.is_lost())
             .map(|(name, findings)| (name.clone(), findings.answer))
+            .collect()
+    }
+
+    /// Returns the instruments that fail both their requests and the check, each with its answer.
+    pub(super) fn without_path(&self) -> Answers {
+        self.findings
+            .iter()
+            .filter(|(_, findings)| findings.is_suspect && findings.is_path_lost)
+            .filter_map(|(name, findings)| Some((name.clone(), findings.answer?)))
             .collect()
     }
 

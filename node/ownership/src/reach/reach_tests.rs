@@ -415,3 +415,90 @@ fn takeover_of_few_instruments_is_not_confirmed_while_the_logins_to_the_others_f
         [(3_000, 1)]
     );
 }
+
+impl Rig {
+    /// Runs for 20 s. Returns the number of missed instruments in each report of paths.
+    fn report_paths(
+        &mut self,
+        view: &mut PathView,
+        contact: Contact,
+        answer: Answer,
+    ) -> Vec<usize> {
+        let mut reports = vec![];
+
+        for _ in 0..200 {
+            self.run(100, contact, answer);
+            let missed =
+                self.reach
+                    .update_paths(view, self.view.is_owner, &self.instruments, self.now);
+            if let Some(missed) = missed {
+                reports.push(missed.len());
+                view.missed = missed;
+                view.is_current = true;
+            }
+        }
+        reports
+    }
+}
+
+#[test]
+fn owner_reports_a_lost_path_once_but_not_a_device_that_hangs() {
+    let mut rig = Rig::new(ME, Coverage::Complete);
+    let view = &mut PathView::default();
+
+    assert!(
+        rig.report_paths(view, Contact::Silent, Answer::Accepted)
+            .is_empty()
+    );
+    assert_eq!(
+        rig.report_paths(view, Contact::Disconnected, Answer::Missing),
+        [1]
+    );
+    assert_eq!(
+        rig.report_paths(view, Contact::Responding, Answer::Accepted),
+        [0]
+    );
+}
+
+#[test]
+fn standby_offers_only_a_proven_path_to_a_forced_output() {
+    for (coverage, answer, missed) in [
+        (Coverage::Complete, Answer::Accepted, 0),
+        (Coverage::Complete, Answer::Refused, 1),
+        (Coverage::Complete, Answer::Missing, 1),
+        (Coverage::Nothing, Answer::Accepted, 1),
+    ] {
+        let mut rig = Rig::new(OTHER, coverage);
+        let mut view = PathView {
+            missed_by_owner: [rig.instruments[0].name.clone()].into(),
+            is_urgent: true,
+            ..PathView::default()
+        };
+
+        assert_eq!(
+            rig.report_paths(&mut view, Contact::Waiting, answer),
+            [missed],
+            "{answer:?}"
+        );
+    }
+}
+
+#[test]
+fn refused_owner_misses_the_device_until_it_is_accepted() {
+    let mut rig = Rig::new(ME, Coverage::Complete);
+    let view = &mut PathView::default();
+    assert_eq!(
+        rig.report_paths(view, Contact::Disconnected, Answer::Refused),
+        [1]
+    );
+
+    rig.grant(OTHER);
+    assert!(
+        rig.report_paths(view, Contact::Waiting, Answer::Refused)
+            .is_empty()
+    );
+    assert_eq!(
+        rig.report_paths(view, Contact::Waiting, Answer::Accepted),
+        [0]
+    );
+}

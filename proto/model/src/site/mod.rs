@@ -84,8 +84,9 @@ keys! {
     pub struct SiteSpec in pub SITE {
         /// The name of the lab.
         pub name: String => "name": text().required("\"the lab's name\""),
-        /// How long a segment's `home` node must be alive before it gets the segment back. With
-        /// `"off"`, the segment stays with its current owner.
+        /// How long a segment's `home` node must be alive before it gets the segment back. The
+        /// return also waits until it disturbs nothing. With `"off"`, the segment
+        /// stays with its current owner.
         pub failback: Option<Duration> = Some(Self::FAILBACK_DEFAULT) => "failback": failback().between(check::FAILBACK_MIN, INTERVAL_MAX),
         /// The IANA time zone in which the web UI and `/lite` [show
         /// times](../../guides/web-ui.md#time-zones), such as `"Europe/Berlin"`. `site check` looks

@@ -161,6 +161,7 @@ impl Machine {
         self.draining.clear();
         self.allowed_voters.clear();
         self.reach_reports.clear();
+        self.path_reports.clear();
         self.cooldowns.clear();
         for node in self.sessions.keys().copied().collect::<Vec<NodeId>>() {
             self.close_session(node, TakeoverCause::SessionExpired, effects);

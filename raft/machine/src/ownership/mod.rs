@@ -25,10 +25,12 @@
 //! `sessionless` decides.
 
 pub(crate) mod device_moves;
+pub(crate) mod disturbance;
 pub(crate) mod drain;
 pub(crate) mod failover;
 pub(crate) mod hold;
 pub(crate) mod hold_exemption;
+pub(crate) mod paths;
 pub mod placement;
 mod planned_moves;
 pub(crate) mod quarantine;
@@ -180,6 +182,7 @@ impl Machine {
         effects.push(Effect::OwnershipChanged {
             segment: segment.to_owned(),
         });
+        self.outdate_path_reports(segment);
         self.end_quarantines(segment, effects);
         if let Some(to) = owner {
             self.begin_takeover(segment, to, vacancy);
@@ -403,19 +406,27 @@ impl Machine {
             in_reach: reaches(node, segment),
             has_drivers: self.missing_driver(*id, segment.as_str()).is_none(),
             reach: reports.and_then(|reports| reports.get(id)).copied(),
+            reaches_forced_output: ownership
+                .owner
+                .is_some_and(|owner| self.reaches_forced_output(segment.as_str(), owner, *id)),
             skips_cooldown: self.skips_cooldown(segment.as_str(), *id),
             segments: loads
                 .of_node(*id)
                 .saturating_sub(usize::from(next == Some(*id))),
         });
-        PlacementInput {
+        let mut input = PlacementInput {
             now: self.time,
             failback: self.site.failback,
             owner: ownership.owner,
             successor: ownership.successor,
             cooldown_until: self.cooldown_until(segment.as_str()),
             nodes: nodes.collect(),
-        }
+            is_return_deferred: false,
+        };
+
+        let mut disturbances = self.disturbances_of_return(segment.as_str(), &input);
+        input.is_return_deferred = disturbances.next().is_some();
+        input
     }
 
     fn plan_move(&mut self, segment: &str, successor: Option<NodeId>, effects: &mut Vec<Effect>) {

@@ -7,7 +7,9 @@
 //!   the owner must leave    (removed, not configured to reach it, lacks a driver, being drained, stalled)
 //!                             the successor that was chosen before, while it is suitable; else a suitable node, in the order above;
 //!                             if no node is suitable, the segment stays
-//!   the home node is back   (suitable, and alive without poor reach for `failback`): the home node
+//!   the owner has no path   a suitable node that reaches this output and all that the owner reaches; the cooldown applies
+//!     to a forced output
+//!   the home node is back   (suitable, and alive without poor reach for `failback`): the home node, once that disturbs nothing
 //!   the owner reaches       a node that has probed and reaches at least half and more devices than the owner, once the cooldown
 //!     less than half        after the last move for this reason is over or does not apply to that node
 //!   otherwise               the segment stays
@@ -23,6 +25,7 @@
 //! and then still waits for `failback`. Loads are considered only for segments that must move
 //! anyway, so segments do not trade places. A segment could still flap if a node's field network
 //! comes and goes, so the cooldown grows with each such move.
+//! A move for a forced output gains a device, and an optional return never loses one.
 //!
 //! **Time** affects the decision through `failback` and the cooldown. [`PlacementDecision::due`] is
 //! the time at which one of them will change the decision if nothing else happens, so the leader
@@ -45,6 +48,8 @@ pub(crate) struct PlacementInput {
     /// How long the home node must have been back before the segment returns to it. `None` means
     /// that the segment never returns.
     pub(crate) failback: Option<Duration>,
+    /// Whether a return to the home node would disturb something.
+    pub(crate) is_return_deferred: bool,
     /// The current owner. It is alive, but may have been removed from the site.
     pub(crate) owner: Option<NodeId>,
     /// The successor that an earlier decision chose.
@@ -72,6 +77,8 @@ pub(crate) struct NodeView {
     pub(crate) has_drivers: bool,
     /// The node's latest reach report for the segment.
     pub(crate) reach: Option<ReachReport>,
+    /// Whether it reaches a forced output that the owner misses, and all that the owner reaches.
+    pub(crate) reaches_forced_output: bool,
     /// Whether a move to this node cannot be part of flapping.
     pub(crate) skips_cooldown: bool,
     /// The number of other segments that the node owns or will be granted.
@@ -113,9 +120,13 @@ pub(crate) fn decide(input: &PlacementInput) -> PlacementDecision {
     if let Some(cause) = forced_move_cause(input, owner) {
         return move_to(suitable_successor(input, owner), cause).unwrap_or(keep_owner);
     }
-    let home = home_return(input, owner);
+    let forced = path_to_forced_output(input);
+    let home = home_return(input, owner).filter(|_| !input.is_return_deferred);
     let reach = better_reach(input, owner);
     let is_due = |due: &(NodeId, Timestamp)| due.1 <= input.now;
+    if let Some((node, _)) = forced.filter(is_due) {
+        return move_to(Some(node), TakeoverCause::PoorReach).unwrap_or(keep_owner);
+    }
     if let Some((node, _)) = home.filter(is_due) {
         return move_to(Some(node), TakeoverCause::HomeReturn).unwrap_or(keep_owner);
     }
@@ -123,7 +134,12 @@ pub(crate) fn decide(input: &PlacementInput) -> PlacementDecision {
         return move_to(Some(node), TakeoverCause::PoorReach).unwrap_or(keep_owner);
     }
     PlacementDecision {
-        due: home.into_iter().chain(reach).map(|(_, due)| due).min(),
+        due: home
+            .into_iter()
+            .chain(reach)
+            .chain(forced)
+            .map(|(_, due)| due)
+            .min(),
         ..keep_owner
     }
 }
@@ -196,6 +212,28 @@ fn home_return(input: &PlacementInput, owner: NodeId) -> Option<(NodeId, Timesta
     Some((home.id, since.saturating_add(input.failback?)))
 }
 
+/// Returns the home node, if the segment is to return there and that can wait. It cannot wait if the
+/// owner must leave, has lost most of its devices, or is already releasing the segment.
+pub(super) fn optional_return(input: &PlacementInput) -> Option<NodeId> {
+    let owner = input
+        .nodes
+        .iter()
+        .find(|node| Some(node.id) == input.owner)?;
+    let (home, _) = home_return(input, owner.id)?;
+
+    (owner.is_suitable() && input.successor != Some(home)).then_some(home)
+}
+
+/// Returns a node that can make an output safe to which the owner has no path, and the time from
+/// which the segment may move to it.
+fn path_to_forced_output(input: &PlacementInput) -> Option<(NodeId, Timestamp)> {
+    let nodes = input.nodes.iter();
+    best_after_cooldown(
+        input,
+        nodes.filter(|node| node.reaches_forced_output && node.is_suitable()),
+    )
+}
+
 /// Returns a node that reaches clearly more devices than an owner with poor reach, and the time
 /// from which the segment may move to it.
 fn better_reach(input: &PlacementInput, owner: NodeId) -> Option<(NodeId, Timestamp)> {
@@ -205,24 +243,31 @@ fn better_reach(input: &PlacementInput, owner: NodeId) -> Option<(NodeId, Timest
         .find(|node| node.id == owner)?
         .reach
         .filter(ReachReport::is_poor)?;
-    let better_nodes = || {
-        let others = input
-            .nodes
-            .iter()
-            .filter(|node| node.id != owner && node.is_suitable());
-        // A report from before the owner lost its devices does not show whether this node still
-        // reaches them.
-        others.filter(|node| {
-            node.reach.is_some_and(|report| {
-                report.at >= owner_report.at && report.is_clearly_better_than(&owner_report)
-            })
+    let others = input
+        .nodes
+        .iter()
+        .filter(|node| node.id != owner && node.is_suitable());
+    // A report from before the owner lost its devices does not show whether this node still
+    // reaches them.
+    let better_nodes = others.filter(|node| {
+        node.reach.is_some_and(|report| {
+            report.at >= owner_report.at && report.is_clearly_better_than(&owner_report)
         })
-    };
-    let chosen = better_nodes().find(|node| Some(node.id) == input.successor);
+    });
+    best_after_cooldown(input, better_nodes)
+}
+
+/// Chooses among nodes with better paths than the owner, and returns when the cooldown allows the
+/// move. An earlier choice is kept.
+fn best_after_cooldown<'a>(
+    input: &PlacementInput,
+    nodes: impl Iterator<Item = &'a NodeView>,
+) -> Option<(NodeId, Timestamp)> {
     let reached = |node: &NodeView| node.reach.map_or(0, |report| report.reached);
     let must_wait = |node: &NodeView| !node.skips_cooldown && input.cooldown_until > input.now;
     let rank = |node: &&NodeView| {
         (
+            Some(node.id) != input.successor,
             must_wait(node),
             Reverse(node.is_home),
             Reverse(reached(node)),
@@ -230,7 +275,7 @@ fn better_reach(input: &PlacementInput, owner: NodeId) -> Option<(NodeId, Timest
             node.id,
         )
     };
-    let node = chosen.or_else(|| better_nodes().min_by_key(rank))?;
+    let node = nodes.min_by_key(rank)?;
     Some((
         node.id,
         if node.skips_cooldown {
@@ -290,6 +335,8 @@ pub enum PlacementReason {
         /// When the segment will return.
         until: Timestamp,
     },
+    /// The node is the segment's home, but the return would disturb something.
+    ReturnDeferred,
     /// The node is the segment's home, but failback is off in this site.
     FailbackOff,
     /// The node reaches clearly more devices than the owner.
@@ -326,6 +373,7 @@ impl Argument for PlacementReason {
             Self::Owner => msg!(node_is_owner),
             Self::Home => msg!(node_is_home),
             Self::FailbackPending { .. } => msg!(node_awaits_failback),
+            Self::ReturnDeferred => msg!(node_awaits_idle_segment),
             Self::FailbackOff => msg!(node_is_home_without_failback),
             Self::ReachesMore { reached, total, .. } => msg!(node_reaches_more, reached, total),
             Self::Available { segments } => msg!(node_available, segments),
@@ -379,6 +427,7 @@ fn candidate_reason(input: &PlacementInput, node: &NodeView) -> PlacementReason 
 fn home_reason(input: &PlacementInput) -> PlacementReason {
     match input.owner.map(|owner| home_return(input, owner)) {
         None => PlacementReason::Home,
+        Some(Some(_)) if input.is_return_deferred => PlacementReason::ReturnDeferred,
         Some(Some((_, due))) if due <= input.now => PlacementReason::Home,
         Some(Some((_, until))) => PlacementReason::FailbackPending { until },
         Some(None) => PlacementReason::FailbackOff,

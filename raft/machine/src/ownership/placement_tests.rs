@@ -12,6 +12,7 @@ fn placement_input(change: impl FnOnce(&mut PlacementInput)) -> PlacementInput {
         in_reach: true,
         has_drivers: true,
         reach: None,
+        reaches_forced_output: false,
         skips_cooldown: false,
         segments: 0,
     };
@@ -19,6 +20,7 @@ fn placement_input(change: impl FnOnce(&mut PlacementInput)) -> PlacementInput {
         now: at(1_000),
         failback: Some(Duration::from_secs(30)),
         owner: None,
+        is_return_deferred: false,
         successor: None,
         cooldown_until: at(0),
         nodes: (1..=4).map(NodeId).map(node).collect(),
@@ -446,5 +448,25 @@ fn each_candidate_gets_the_expected_reason() {
                 from: at(0)
             }
         )
+    );
+}
+
+#[test]
+fn move_for_a_forced_output_waits_for_the_cooldown_but_not_for_work() {
+    let with_cooldown = |until| {
+        move |input: &mut PlacementInput| {
+            input.owner = Some(NodeId(1));
+            input.is_return_deferred = true;
+            input.cooldown_until = at(until);
+            node(input, NodeId(2)).reaches_forced_output = true;
+        }
+    };
+
+    check(with_cooldown(1_010), Some(NodeId(1)), None, Some(at(1_010)));
+    check(
+        with_cooldown(1_000),
+        Some(NodeId(2)),
+        Some(TakeoverCause::PoorReach),
+        None,
     );
 }

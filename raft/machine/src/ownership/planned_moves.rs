@@ -20,6 +20,7 @@ impl Machine {
         // The latest possible time includes the moves that wait for `failback`.
         let mut input = PlacementInput {
             now: Timestamp(i64::MAX),
+            is_return_deferred: false,
             ..self.placement_input(segment, ownership, &NodeLoads::of(self))
         };
         let unedited = decide(&input).choice;

@@ -109,7 +109,7 @@ impl Machine {
         (!has_record_ended && !has_journal_ended).then_some(start)
     }
 
-    pub(super) fn is_program_busy(&self, program: &Name) -> bool {
+    pub(crate) fn is_program_busy(&self, program: &Name) -> bool {
         self.current_run(program).is_some()
             || self.open_start(program).is_some()
             || self.runs.get(program).is_some_and(|run| run.end.is_none())

@@ -155,6 +155,7 @@ impl Machine {
                 .get(device)
                 .is_some_and(|spec| spec.segment == quarantine.segment)
         });
+        self.drop_unconfigured_paths();
         self.reach_reports
             .retain(|segment, _| site.segments.contains_key(segment.as_str()));
         self.cooldowns

@@ -2,6 +2,7 @@
 //! ends the others.
 
 mod forced;
+mod home_return;
 mod team_routes;
 mod unseen;
 

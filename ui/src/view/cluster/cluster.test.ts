@@ -101,6 +101,15 @@ describe('the drain preview', () => {
     ).not.toMatch(/\d s/);
   });
 
+  it('names what a drain interrupts', () => {
+    const status = cluster();
+    status.segments[0]!.handoverInterrupts = ['the run of sweep'];
+
+    expect(previewOperation('drain', 'n1', status).sentences).toContain(
+      'The handover of cryo interrupts the run of sweep.',
+    );
+  });
+
   it('explains why a drain is impossible if a segment would have no owner', () => {
     const { sentences, canConfirm } = previewOperation('drain', 'n1', cluster({ eligible: false }));
     expect(sentences).toEqual([

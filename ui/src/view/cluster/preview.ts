@@ -134,12 +134,16 @@ function previewDrain(name: string, cluster: GetClusterStatusResponse): Preview 
     const movedTogether = owned.filter((segment) => successorNames(segment) === to);
     return `${namesOf(movedTogether)} ${movedTogether.length > 1 ? 'move' : 'moves'} to ${to}, ${expectedGap(cluster)}.`;
   });
+  const interruptions = owned.flatMap((segment) =>
+    segment.handoverInterrupts.map((work) => `The handover of ${segment.name} interrupts ${work}.`),
+  );
   const leaderNote =
     cluster.leader === name
       ? ['It remains the leader. Transfer leadership before you switch it off.']
       : [];
   const sentences = [
     ...(moves.length > 0 ? moves : ['It owns no segments.']),
+    ...interruptions,
     'It gets no segments until it is undrained.',
     ...leaderNote,
   ];

@@ -169,6 +169,8 @@ pub(crate) async fn drain(args: &DrainArgs) -> Result<(), CliError> {
     };
     let max_wait = args.client.timeout.min(WAIT_MAX);
     let client = Client::with_endpoints(args.client.endpoint.clone(), max_wait + GRACE)?;
+    announce_interruptions(&client, &args.node).await?;
+
     let mut progress = DrainProgress::default();
     follow(&client, args, Instant::now() + max_wait, |message| {
         for takeover in progress.update(message) {
@@ -205,6 +207,33 @@ pub(crate) async fn drain(args: &DrainArgs) -> Result<(), CliError> {
         ))?;
     }
     timeout_error.map_or(Ok(()), Err)
+}
+
+/// Prints what the drain of a node will interrupt.
+///
+/// # Errors
+/// Fails if no node responds.
+pub(crate) async fn announce_interruptions(client: &Client, node: &str) -> Result<(), CliError> {
+    let status = status::request_status(client, true).await?;
+
+    for line in interruptions(&status.segments, node) {
+        note(line);
+    }
+    Ok(())
+}
+
+fn interruptions(segments: &[v1::SegmentStatus], node: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+
+    for segment in segments.iter().filter(|segment| segment.owner == node) {
+        for work in &segment.handover_interrupts {
+            lines.push(format!(
+                "warning: the handover of {} interrupts {work}",
+                segment.name
+            ));
+        }
+    }
+    lines
 }
 
 /// Starts the drain and passes each message to `on_message`, until that returns `true` or the node
@@ -395,6 +424,22 @@ mod tests {
                 .to_string();
             assert!(error.contains(text), "{error}");
         }
+    }
+
+    #[test]
+    fn only_the_work_of_the_drained_node_is_named() {
+        let segments = [v1::SegmentStatus {
+            name: "cryo".into(),
+            owner: "lab-a".into(),
+            handover_interrupts: vec!["the run of sweep".into()],
+            ..v1::SegmentStatus::default()
+        }];
+
+        assert_eq!(
+            interruptions(&segments, "lab-a"),
+            ["warning: the handover of cryo interrupts the run of sweep"]
+        );
+        assert!(interruptions(&segments, "lab-b").is_empty());
     }
 
     #[test]

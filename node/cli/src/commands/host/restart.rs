@@ -13,6 +13,7 @@
 use super::node::LocalNodeArgs;
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry, is_ready};
+use crate::commands::cluster::drain::announce_interruptions;
 use crate::commands::cluster::status;
 use crate::commands::cluster::voters::may_vote;
 use crate::error::CliError;
@@ -77,6 +78,7 @@ pub(crate) async fn run(args: RestartArgs) -> Result<(), CliError> {
     };
     let before = restart.wait_until_allowed().await?;
     let was_drained = node_status(&before, name).is_some_and(|node| node.draining);
+    announce_interruptions(&restart.client, name).await?;
     restart.drain().await?;
     let restarted = restart.restart_drained_node().await;
     if was_drained {

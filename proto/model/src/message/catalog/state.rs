@@ -403,6 +403,8 @@ messages! {
     node_is_owner() "owns it";
     node_is_home() "is its home";
     node_awaits_failback() "is its home, but has not been back for long enough";
+    node_awaits_idle_segment() "is its home, but the return waits until it disturbs nothing";
+    paths_need_level_5() "reports of single paths need feature level 5";
     node_is_home_without_failback() "is its home, but failback is off";
     node_reaches_more(reached, total) "reaches {reached} of {total} devices, clearly more than the owner";
     node_available(segments) "has {segments} other segments";

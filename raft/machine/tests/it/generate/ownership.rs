@@ -26,6 +26,7 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
         2 => Just(LogCommand::PlaceSegments),
         2 => (node(), number(), number()).prop_map(|(node, session, version)| LogCommand::ConfirmSite { node, session: SessionId(session), version }),
         14 => reach(),
+        1 => paths(),
         2 => takeover(),
         2 => (node(), segment(), number(), vec((tag(), reconciled()), 0..4)).prop_map(|(node, segment, epoch, outcomes)| {
             LogCommand::ReportReconciled { node, segment, epoch: Epoch(epoch), outcomes }
@@ -71,6 +72,20 @@ pub(super) fn segment() -> BoxedStrategy<String> {
 fn device() -> BoxedStrategy<Name> {
     prop::sample::select(vec!["d1", "d2", "d9"])
         .prop_map(|device| Name::new(device).expect("a name"))
+        .boxed()
+}
+
+fn paths() -> BoxedStrategy<LogCommand> {
+    (node(), number(), segment(), vec(device(), 0..3))
+        .prop_map(|(node, session, segment, missed)| {
+            LogCommand::ReportPaths(labkeeper_machine::PathUpdate {
+                node,
+                session: SessionId(session),
+                segment,
+                epoch: Epoch(CURRENT),
+                missed: missed.into_iter().collect(),
+            })
+        })
         .boxed()
 }
 
@@ -239,6 +254,15 @@ pub(crate) fn resolve(command: &mut LogCommand, machine: &Machine, now: Timestam
             epoch,
             ..
         } => resolve_owner(node, segment, epoch),
+        LogCommand::ReportPaths(update) => {
+            update.node = pick_live_node(update.node, machine);
+            update.epoch = machine.ownership(&update.segment).epoch;
+            if update.session == SessionId(CURRENT)
+                && let Some(session) = machine.session(update.node)
+            {
+                update.session = session.id;
+            }
+        }
         LogCommand::SetQuarantine {
             node,
             device,

@@ -88,6 +88,12 @@ struct SegmentJson {
     /// Present only if a missing driver leaves the segment without failover.
     #[serde(skip_serializing_if = "Option::is_none")]
     no_failover: Option<String>,
+    /// Present only while the return to the home node would disturb something.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    return_waits_for: Vec<String>,
+    /// Present only with `--why`, if a handover would disturb something.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    handover_interrupts: Vec<String>,
     /// Present only with `--why`.
     #[serde(skip_serializing_if = "Option::is_none")]
     why: Option<PlacementJson>,
@@ -262,6 +268,8 @@ impl TryFrom<v1::SegmentStatus> for SegmentJson {
                 .collect::<Result<_, _>>()?,
             quarantined: segment.quarantined.into_iter().map(Into::into).collect(),
             no_failover: non_empty(segment.no_failover),
+            return_waits_for: segment.return_waits_for,
+            handover_interrupts: segment.handover_interrupts,
             why: segment.placement.map(Into::into),
         })
     }

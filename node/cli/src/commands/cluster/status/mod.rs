@@ -68,7 +68,7 @@ pub(crate) fn lost_quorum(status: &v1::GetClusterStatusResponse) -> Option<Strin
     })
 }
 
-async fn request_status(
+pub(super) async fn request_status(
     client: &Client,
     why: bool,
 ) -> Result<v1::GetClusterStatusResponse, Failure> {

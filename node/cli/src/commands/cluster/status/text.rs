@@ -303,9 +303,16 @@ fn segment_warnings(segment: &v1::SegmentStatus, now: Timestamp) -> Vec<String> 
             segment.name, segment.no_failover
         )
     });
+    let waits = segment.return_waits_for.iter().map(|cause| {
+        format!(
+            "the return of {} to {} waits for {cause}",
+            segment.name, segment.home
+        )
+    });
     held.chain(drifting)
         .chain(quarantined)
         .chain(no_failover)
+        .chain(waits)
         .collect()
 }
 

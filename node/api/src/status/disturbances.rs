@@ -1,0 +1,36 @@
+//! Describes what a handover would disturb.
+
+use labkeeper_machine::Disturbance;
+use std::collections::BTreeSet;
+
+/// The most entries for one segment. They fit on a screen, although a segment can have thousands
+/// of outputs.
+const LISTED_MAX: usize = 20;
+
+/// Returns one phrase for each disturbance. Runs come first.
+pub(super) fn describe_all(disturbances: &BTreeSet<Disturbance>) -> Vec<String> {
+    let mut phrases: Vec<String> = disturbances.iter().take(LISTED_MAX).map(describe).collect();
+
+    if disturbances.len() > LISTED_MAX {
+        phrases.push(format!("{} more", disturbances.len() - LISTED_MAX));
+    }
+    phrases
+}
+
+fn describe(disturbance: &Disturbance) -> String {
+    match disturbance {
+        Disturbance::Run(program) => format!("the run of {program}"),
+        Disturbance::OtherRun(program) => format!("the run of {program}, which may read its tags"),
+        Disturbance::Restore(preset) => format!("the restore of the preset {preset}"),
+        Disturbance::Action(tag) => format!("the action {tag}"),
+        Disturbance::Move(tag) => format!("the move of {tag}"),
+        Disturbance::SafeValue(tag) => format!("{tag}, which a takeover sets to its safe value"),
+        Disturbance::Reassertion(tag) => {
+            format!("{tag}, which a takeover sets back to its setpoint")
+        }
+        Disturbance::Interlock(name) => {
+            format!("the outputs of the interlock {name}, whose max_age may not cover a handover")
+        }
+        Disturbance::NoPath(device) => format!("a path from the home node to {device}"),
+    }
+}

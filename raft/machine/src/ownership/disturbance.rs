@@ -1,0 +1,248 @@
+//! Finds what a planned handover of a segment would disturb. From feature level 5 on, the return to
+//! the home node waits until there is nothing. A drain names it, and goes ahead.
+
+use super::NodeLoads;
+use super::placement::{PlacementInput, optional_return};
+use crate::outage::Work;
+use crate::runs::is_program;
+use crate::{CommandKind, FeatureLevel, Machine, TagCommand};
+use labkeeper_expression::{Expression, Formula};
+use labkeeper_model::site::{InterlockSpec, TagSpec, Takeover};
+use labkeeper_model::{CommandState, Name, SystemAlarm, TagPath};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// How long a Python driver's restart takes apart from `open()`: 2 s to close, 1 s to start and 1 s
+/// to read.
+const DRIVER_RESTART: Duration = Duration::from_secs(4);
+/// By how much the default `open_timeout` exceeds the device's `timeout`.
+const OPEN_ALLOWANCE: Duration = Duration::from_secs(10);
+
+/// Something that a handover would interrupt, change or lose.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Disturbance {
+    /// This program runs in the segment, or has sent commands to it.
+    Run(Name),
+    /// This program runs elsewhere. Reads leave no trace in the state, so it may use the segment.
+    OtherRun(Name),
+    /// This preset is being restored.
+    Restore(Name),
+    /// This action is open.
+    Action(TagPath),
+    /// This tag is on its way to a setpoint or to its safe value.
+    Move(TagPath),
+    /// `takeover = "safe"` would switch this output off.
+    SafeValue(TagPath),
+    /// `takeover = "reassert"` would overwrite the value that the device has.
+    Reassertion(TagPath),
+    /// This interlock guards an output that is on, and could trip while an input restarts.
+    Interlock(Name),
+    /// The owner reaches this device, and the home node does not.
+    NoPath(Name),
+}
+
+impl Machine {
+    /// Returns what a handover to any node would disturb. Visits the segment's tags.
+    #[must_use]
+    pub fn disturbances(&self, segment: &str) -> BTreeSet<Disturbance> {
+        self.find_disturbances(segment).collect()
+    }
+
+    /// Returns what keeps a segment from a home node that could own it, apart from `failback`.
+    #[must_use]
+    pub fn return_waits_for(&self, segment: &str) -> BTreeSet<Disturbance> {
+        let Some((name, _)) = self.site.segments.get_key_value(segment) else {
+            return BTreeSet::new();
+        };
+
+        // The loads do not affect a return.
+        let input = self.placement_input(name, self.ownership(segment), &NodeLoads::default());
+        self.disturbances_of_return(segment, &input).collect()
+    }
+
+    /// The search is lazy, because placement needs only the first result. It costs nothing for a
+    /// segment that is at home.
+    pub(super) fn disturbances_of_return<'a>(
+        &'a self,
+        segment: &'a str,
+        input: &PlacementInput,
+    ) -> Box<dyn Iterator<Item = Disturbance> + 'a> {
+        let home = optional_return(input).filter(|_| self.feature_level >= FeatureLevel::Five);
+        let (Some(owner), Some(home)) = (input.owner, home) else {
+            return Box::new(std::iter::empty());
+        };
+
+        let missed_by_owner = self.missed_by(segment, owner);
+        let lost = self.missed_by(segment, home).difference(missed_by_owner);
+        let paths = lost.cloned().map(Disturbance::NoPath);
+        Box::new(paths.chain(self.find_disturbances(segment)))
+    }
+
+    fn find_disturbances<'a>(&'a self, segment: &'a str) -> impl Iterator<Item = Disturbance> + 'a {
+        let commands = self
+            .outstanding(segment)
+            .filter_map(move |record| self.disturbed_command(record));
+
+        let forcings = self
+            .interlocks
+            .unfinished
+            .keys()
+            .filter(move |tag| tag.segment() == segment)
+            .map(|tag| Disturbance::Move(tag.clone()));
+
+        let restores = self
+            .restores
+            .iter()
+            .filter(move |restore| {
+                restore.is_active()
+                    && self.uses_segment(&Work::Restore(restore.request.id), segment)
+            })
+            .map(|restore| Disturbance::Restore(restore.request.preset.clone()));
+
+        let runs = self
+            .site
+            .devices
+            .keys()
+            .filter_map(move |device| self.disturbed_run(device, segment));
+
+        let outputs = self
+            .site
+            .tags_of(segment)
+            .filter(|(_, device, _)| !device.has_program_tags())
+            .filter_map(move |(tag, _, spec)| self.disturbed_output(tag, spec));
+
+        let interlocks = self
+            .site
+            .interlocks
+            .iter()
+            .filter(move |(_, spec)| self.could_trip_at_handover(spec, segment))
+            .map(|(name, _)| Disturbance::Interlock(name.clone()));
+
+        commands
+            .chain(forcings)
+            .chain(restores)
+            .chain(runs)
+            .chain(outputs)
+            .chain(interlocks)
+    }
+
+    /// A plain write does not count. The next owner completes it, and a client that writes all the
+    /// time would keep the segment away for good.
+    fn disturbed_command(&self, record: &TagCommand) -> Option<Disturbance> {
+        if record.kind == CommandKind::Action {
+            return Some(Disturbance::Action(record.tag.clone()));
+        }
+
+        let (device, spec) = self.site.tag(&record.tag)?;
+        let is_move =
+            spec.stop.is_some() || spec.done.is_some() || self.active_ramp(&record.tag).is_some();
+        let may_be_long_setter = device.python.is_some();
+        let is_stopped_by_policy = matches!(spec.takeover, Takeover::Safe | Takeover::Hold);
+
+        let is_disturbed = is_move || may_be_long_setter || is_stopped_by_policy;
+        is_disturbed.then(|| Disturbance::Move(record.tag.clone()))
+    }
+
+    fn disturbed_run(&self, device: &Name, segment: &str) -> Option<Disturbance> {
+        if !is_program(&self.site, device) || !self.is_program_busy(device) {
+            return None;
+        }
+
+        if self.uses_segment(&Work::Program(device.clone()), segment) {
+            Some(Disturbance::Run(device.clone()))
+        } else {
+            Some(Disturbance::OtherRun(device.clone()))
+        }
+    }
+
+    fn uses_segment(&self, work: &Work, segment: &str) -> bool {
+        self.tags_used_by(work)
+            .iter()
+            .any(|tag| tag.segment() == segment)
+    }
+
+    fn disturbed_output(&self, tag: TagPath, spec: &TagSpec) -> Option<Disturbance> {
+        match spec.takeover {
+            Takeover::Safe if self.may_be_on(&tag) => Some(Disturbance::SafeValue(tag)),
+            Takeover::Reassert if self.is_setpoint_lost(&tag) && !self.was_driven_safe(&tag) => {
+                Some(Disturbance::Reassertion(tag))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns whether a tag has been set, and is not known to have its safe value.
+    fn may_be_on(&self, tag: &TagPath) -> bool {
+        let Some(setpoint) = self.setpoints.get(tag) else {
+            return false;
+        };
+        let is_set_safe = self.is_safe_value(tag, &setpoint.value);
+        if is_set_safe && self.is_setpoint_lost(tag) {
+            return true;
+        }
+
+        let has_arrived = matches!(
+            setpoint.state,
+            CommandState::Written | CommandState::Verified
+        );
+        let is_off = self.was_driven_safe(tag) || (is_set_safe && has_arrived);
+        !is_off
+    }
+
+    /// Returns whether the owner has seen another value, such as one from the front panel.
+    fn is_setpoint_lost(&self, tag: &TagPath) -> bool {
+        let id = SystemAlarm::SetpointLost.try_id(tag.device());
+        let report = id.and_then(|id| self.recorded_report(&id));
+        report.is_some_and(|report| report.causes.contains(tag.as_str()))
+    }
+
+    fn could_trip_at_handover(&self, interlock: &InterlockSpec, segment: &str) -> bool {
+        // No setpoint shows whether a pump with a safe action is running.
+        let is_at_risk = |tag: &TagPath| self.may_be_on(tag) || self.is_safe_action(tag);
+        if !interlock.stage.forces_safe() || !interlock.tags.iter().any(is_at_risk) {
+            return false;
+        }
+
+        self.longest_input_gap(interlock, segment) > interlock.max_age
+    }
+
+    /// Returns for how long a handover can leave an interlock without one of its inputs.
+    fn longest_input_gap(&self, interlock: &InterlockSpec, segment: &str) -> Duration {
+        let site = &*self.site;
+        let condition = Expression::condition(&interlock.require, site);
+        let mut inputs = condition
+            .map(|condition| condition.tags())
+            .unwrap_or_default();
+        let mut seen = BTreeSet::new();
+        let mut longest = Duration::ZERO;
+
+        while let Some(input) = inputs.pop() {
+            let Some((device, spec)) = site.tag(&input) else {
+                continue;
+            };
+            if !seen.insert(input.clone()) {
+                continue;
+            }
+
+            if device.is_computed()
+                && let Ok(formula) = Formula::new(spec, site)
+            {
+                inputs.extend_from_slice(formula.tags());
+            }
+            if input.segment() != segment {
+                continue;
+            }
+
+            // A new owner trusts no value before it has seen the device's counter change.
+            let counter = device.alive.as_ref().and_then(|alive| alive.changes_within);
+            let mut gap = counter.unwrap_or_default();
+            if let Some(python) = &device.python {
+                let default_open = device.timeout.saturating_add(OPEN_ALLOWANCE);
+                let open = python.open_timeout.unwrap_or(default_open);
+                gap = gap.saturating_add(open).saturating_add(DRIVER_RESTART);
+            }
+            longest = longest.max(gap);
+        }
+        longest
+    }
+}

@@ -1,0 +1,86 @@
+//! Converts the reports of the devices to which a node has no path.
+
+use labkeeper_machine::{PathReport, PathReports, PathUpdate};
+use labkeeper_model::{Epoch, Name, NodeId, SessionId};
+use labkeeper_proto::convert::{ConvertError, name};
+use labkeeper_proto::v1;
+use std::collections::BTreeSet;
+
+pub(super) fn update_to_wire(update: &PathUpdate) -> v1::ReportPaths {
+    v1::ReportPaths {
+        node_id: update.node.0,
+        session_id: update.session.0,
+        segment: update.segment.clone(),
+        epoch: update.epoch.0,
+        missed: update.missed.iter().map(Name::to_string).collect(),
+    }
+}
+
+pub(super) fn update_from_wire(message: v1::ReportPaths) -> Result<PathUpdate, ConvertError> {
+    Ok(PathUpdate {
+        node: NodeId(message.node_id),
+        session: SessionId(message.session_id),
+        segment: message.segment,
+        epoch: Epoch(message.epoch),
+        missed: missed_from_wire(&message.missed)?,
+    })
+}
+
+pub(super) fn reports_to_wire(reports: &PathReports) -> Vec<v1::PathRecord> {
+    let mut records = Vec::new();
+
+    for (segment, by_node) in reports {
+        for (node, report) in by_node {
+            records.push(v1::PathRecord {
+                segment: segment.clone(),
+                node_id: node.0,
+                missed: report.missed.iter().map(Name::to_string).collect(),
+                current: report.is_current,
+            });
+        }
+    }
+    records
+}
+
+pub(super) fn reports_from_wire(records: Vec<v1::PathRecord>) -> Result<PathReports, ConvertError> {
+    let mut reports = PathReports::new();
+
+    for record in records {
+        let report = PathReport {
+            missed: missed_from_wire(&record.missed)?,
+            is_current: record.current,
+        };
+        let by_node = reports.entry(record.segment).or_default();
+        by_node.insert(NodeId(record.node_id), report);
+    }
+    Ok(reports)
+}
+
+fn missed_from_wire(devices: &[String]) -> Result<BTreeSet<Name>, ConvertError> {
+    devices
+        .iter()
+        .map(|device| name("missed", device))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use prost::Message as _;
+
+    #[test]
+    fn stored_report_matches_golden_bytes() {
+        let report = PathReport {
+            missed: [Name::new("d").unwrap()].into(),
+            is_current: true,
+        };
+        let reports = PathReports::from([("s".to_owned(), [(NodeId(2), report)].into())]);
+
+        let records = reports_to_wire(&reports);
+        assert_eq!(
+            records[0].encode_to_vec(),
+            [0x0a, 1, b's', 0x10, 2, 0x1a, 1, b'd', 0x20, 1]
+        );
+        assert_eq!(reports_from_wire(records).unwrap(), reports);
+    }
+}
