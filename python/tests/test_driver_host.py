@@ -6,6 +6,7 @@ import base64
 import os
 import random
 import re
+import shutil
 import signal
 import socket
 import ssl
@@ -99,11 +100,13 @@ def assert_is_told(lab, reason):
     seen(lab, POWER, lambda reading: reading.is_bad and reason in reading.why)
 
 
-def restore(site, backup, *options):
+def restore(site, backup, *options, lose_keys=False):
     """Returns the command's warnings."""
     node = site.nodes["lab-a"]
     for other in site.nodes.values():
         other.kill()
+    if lose_keys:
+        shutil.rmtree(node.data / "keys")
     command = [
         PROGRAM,
         "restore",
@@ -257,7 +260,7 @@ def test_pairing_outlasts_a_new_node_a_takeover_a_rekey_and_a_restore(pc, tmp_pa
             good(lab, POWER)
             site.cli("cluster", "confirm", "hall/**", "--adopt", "--yes")
             assert_controls(lab, pc, 3)
-        warnings = restore(site, tmp_path / "site.lkb")
+        warnings = restore(site, tmp_path / "site.lkb", "--accept-loss", lose_keys=True)
         assert "labkeeper driver invite" in warnings and "secret set" not in warnings
         # The node opens admin.sock after its port, so the first calls may fail.
         get = [

@@ -105,9 +105,11 @@ def test_login_outlasts_its_node_and_a_restore_names_the_lost_secret(issuer, tmp
         run([*set_provider, "--keep-secret"], site.env).check_returncode()
 
         site.cli("backup", tmp_path / "site.lkb")
-        assert "set its client secret again" in restore(site, tmp_path / "site.lkb")
+        warnings = restore(site, tmp_path / "site.lkb", "--accept-loss", lose_keys=True)
+        assert "set its client secret again" in warnings
         # The first restore has replaced the keys in the data directory.
-        assert "are not those of the backup" in restore(site, tmp_path / "site.lkb", "--keys")
+        warnings = restore(site, tmp_path / "site.lkb", "--keys", "--accept-loss")
+        assert "are not those of the backup" in warnings
         set_provider += ["--endpoint", node.data / "admin.sock"]
         until(
             lambda: run([PROGRAM, "oidc", *set_provider[-2:]], site.env).returncode == 0,

@@ -5,6 +5,7 @@ use super::wire::{cluster_error, key_error};
 use crate::auth::caller;
 use crate::commit::authorize_via_log;
 use crate::error::ApiError;
+use crate::removal::Removal;
 use crate::services::Services;
 use labkeeper_host::task::spawn;
 use labkeeper_keys::{ConnectionInfo, Fingerprint, JoinCode};
@@ -67,7 +68,7 @@ pub async fn join(
     services: &Services,
     request: v1::JoinClusterRequest,
 ) -> Result<JoinStages, ApiError> {
-    Ok(services.membership.join_or_replace(request, None))
+    Ok(services.membership.join_or_replace(services, request, None))
 }
 
 pub async fn leave(
@@ -85,6 +86,16 @@ pub async fn leave(
     services
         .cluster
         .read(|machine| crate::voters::check_removal(machine, &request))?;
+
+    let removal = Removal {
+        name: &request.node,
+        replacement: None,
+        accept_loss: request.accept_loss,
+    };
+    Box::pin(removal.check(services))
+        .await
+        .map_err(ApiError::from)?;
+
     services
         .membership
         .leave(&request.node, &caller().name(&request.actor))

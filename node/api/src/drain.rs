@@ -289,7 +289,7 @@ fn check_replaceable(machine: &Machine, node: NodeId, name: &str) -> Result<(), 
 }
 
 /// Describes why no other node can take a segment. Returns `None` if one can.
-fn stuck_reason(machine: &Machine, node: NodeId, segment: &str) -> Option<String> {
+pub(crate) fn stuck_reason(machine: &Machine, node: NodeId, segment: &str) -> Option<String> {
     let others: Vec<_> = machine
         .placement(segment)?
         .candidates

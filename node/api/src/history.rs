@@ -8,6 +8,7 @@ pub mod export;
 pub mod follow;
 pub(crate) mod forward;
 pub mod ingest;
+mod missing;
 mod overlap;
 mod piecewise;
 mod route;

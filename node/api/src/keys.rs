@@ -98,10 +98,19 @@ pub async fn join_by_code(
 ) -> Result<JoinStages, ApiError> {
     services.authenticate_setup(arrival(&request)?, &request.get_ref().setup_code)?;
     let v1::JoinByCodeRequest {
-        to, code, replaces, ..
+        to,
+        code,
+        replaces,
+        accept_loss,
+        ..
     } = request.into_inner();
     Ok(services.membership.join_or_replace(
-        v1::JoinClusterRequest { to, replaces },
+        services,
+        v1::JoinClusterRequest {
+            to,
+            replaces,
+            accept_loss,
+        },
         Some(code.parse::<JoinCode>().map_err(key_error)?),
     ))
 }

@@ -51,6 +51,7 @@ pub mod presets;
 pub mod ramp;
 mod ramp_writes;
 pub mod recovery;
+mod removal;
 mod replace;
 pub mod request;
 pub mod run_data;

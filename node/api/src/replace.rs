@@ -1,7 +1,7 @@
 //! Replaces a node of the site, dead or alive, with a new host that takes over its name.
 //!
 //! ```text
-//!   joins as NAME-new and catches up ──► NAME is removed; one joint change moves its vote ──► NAME-new renames itself to NAME
+//!   joins as NAME-new and copies the data ──► NAME is removed; one joint change moves its vote ──► NAME-new renames itself to NAME
 //! ```
 //!
 //! The site therefore never has fewer voters than before. Each step is an ordinary membership
@@ -9,16 +9,20 @@
 
 use crate::cluster::Membership;
 use crate::error::ApiError;
+use crate::removal::Removal;
+use crate::services::Services;
 use crate::wire::cluster_error;
+use labkeeper_host::clock;
 use labkeeper_host::task::spawn;
 use labkeeper_keys::JoinCode;
 use labkeeper_machine::NodeInfo;
 use labkeeper_machine::cluster::allowed_voters::temporary_name;
+use labkeeper_model::loss::{RETRY_PAUSE, Waiting};
 use labkeeper_model::{ErrorCode, Name, NodeId};
 use labkeeper_proto::v1;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
 /// How long to wait for the new node's lease session, which it needs to take over the old node's
@@ -34,6 +38,7 @@ impl Membership {
     /// Joins a site, or replaces a node if the request names one. Streams each stage.
     pub(crate) fn join_or_replace(
         &self,
+        services: &Services,
         request: v1::JoinClusterRequest,
         code: Option<JoinCode>,
     ) -> ReceiverStream<Stage> {
@@ -42,8 +47,9 @@ impl Membership {
         }
         let (out, stages) = mpsc::channel(STAGE_QUEUE_LEN);
         let membership = self.clone();
+        let services = services.clone();
         spawn(async move {
-            let last = membership.replace(request, code, &out).await;
+            let last = membership.replace(&services, request, code, &out).await;
             let _ = out.send(last).await;
         });
         ReceiverStream::new(stages)
@@ -51,6 +57,7 @@ impl Membership {
 
     async fn replace(
         &self,
+        services: &Services,
         mut request: v1::JoinClusterRequest,
         code: Option<JoinCode>,
         out: &mpsc::Sender<Stage>,
@@ -80,18 +87,38 @@ impl Membership {
             .identity()
             .map_or(NodeId(0), |identity| identity.node_id);
         let _ = timeout(SESSION_TIMEOUT, self.wait_for_session(node_id)).await;
+
+        let mut lost = vec![];
         if self
             .instance_with_own_name()
             .is_some_and(|instance| instance != self.me.instance)
         {
+            // After a refusal, the node may have been restarted with another `reach`.
+            self.cluster
+                .announce(temporary.me.clone())
+                .await
+                .map_err(cluster_error)?;
+
+            let removal = Removal {
+                name,
+                replacement: Some(node_id),
+                accept_loss: request.accept_loss,
+            };
+            lost = wait_until_saved(services, &removal, out).await?;
             self.leave(name, &format!("the new {name}")).await?;
         }
         self.cluster
             .announce(self.me.clone())
             .await
             .map_err(cluster_error)?;
-        let message =
+
+        let mut message =
             format!("replaced {name}: the new node has id {node_id}, and the old node was removed");
+        for what in lost {
+            message.push_str("; this loses ");
+            message.push_str(&what);
+        }
+
         Ok(v1::JoinClusterResponse {
             stage: "replaced".to_owned(),
             node_id: node_id.0,
@@ -141,5 +168,42 @@ impl Membership {
             .read(|machine| machine.session(node_id).is_none())
             && applied.changed().await.is_ok()
         {}
+    }
+}
+
+/// Waits until the old node may be removed, and reports the progress. Returns the accepted losses.
+async fn wait_until_saved(
+    services: &Services,
+    removal: &Removal<'_>,
+    out: &mpsc::Sender<Stage>,
+) -> Result<Vec<String>, ApiError> {
+    let mut waiting = Waiting::default();
+
+    loop {
+        let refusal = match removal.check(services).await {
+            Ok(lost) => return Ok(lost),
+            Err(refusal) => refusal,
+        };
+        if refusal.code != ErrorCode::StillSaving {
+            return Err(refusal.into());
+        }
+
+        if waiting.update(&refusal.message, clock::boot()) {
+            // A slow client misses a line of progress.
+            let _ = out.try_send(Ok(v1::JoinClusterResponse {
+                stage: "saving".to_owned(),
+                node_id: removal.replacement.unwrap_or_default().0,
+                message: refusal.message.clone(),
+            }));
+        }
+
+        services.history.recorder.request_comparison();
+        sleep(RETRY_PAUSE).await;
+
+        // An interrupted command must not remove a node hours later.
+        let is_abandoned = out.is_closed() || services.stop.is_cancelled();
+        if is_abandoned || waiting.has_stalled(clock::boot()) {
+            return Err(refusal.into());
+        }
     }
 }

@@ -72,12 +72,14 @@ async fn import_local(cluster: &Cluster, config: &NodeConfig) {
 }
 
 async fn pull_from_others(cluster: &Cluster, config: &NodeConfig) {
+    // A replacement is configured with the name of the node from which it must copy.
+    let me = cluster.identity().map(|identity| identity.node_id);
     let others: Vec<String> = cluster.read(|machine| {
         machine
             .nodes()
-            .values()
-            .filter(|node| node.name != config.name)
-            .map(|node| node.grpc.clone())
+            .iter()
+            .filter(|(id, _)| Some(**id) != me)
+            .map(|(_, node)| node.grpc.clone())
             .collect()
     });
     for address in others {

@@ -1,8 +1,13 @@
 //! The rule for every command that removes, replaces or restores: it lists what it would lose, and
 //! then proceeds, waits or refuses (ADR 0091). A loss is not part of the replicated state.
 
-use crate::ErrorCode;
+use crate::{ErrorCode, Moment};
+use std::time::Duration;
 
+/// The pause before a waiting command looks again. Each look lists the files of at least two nodes.
+pub const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// How long a command waits without progress. Nodes compare their files every ten minutes.
+const STALL_MAX: Duration = Duration::from_secs(900);
 /// The most losses that one message names. An error travels in gRPC headers of at most 8 KiB.
 const NAMED_MAX: usize = 8;
 
@@ -66,6 +71,33 @@ pub fn check(losses: &[Loss], accept_loss: bool) -> Result<Vec<String>, Refusal>
     })
 }
 
+/// Follows the progress of a command that waits.
+#[derive(Debug, Default)]
+pub struct Waiting {
+    report: String,
+    since: Option<Moment>,
+}
+
+impl Waiting {
+    /// Notes what is left to save. Returns whether that has changed, and so should be shown.
+    pub fn update(&mut self, report: &str, now: Moment) -> bool {
+        if self.report == report {
+            return false;
+        }
+
+        report.clone_into(&mut self.report);
+        self.since = Some(now);
+        true
+    }
+
+    /// Returns whether the command should give up.
+    #[must_use]
+    pub fn has_stalled(&self, now: Moment) -> bool {
+        self.since
+            .is_some_and(|since| now.saturating_since(since) > STALL_MAX)
+    }
+}
+
 /// Lists the losses, beginning with those that need a person.
 fn describe(losses: &[Loss]) -> String {
     let mut sorted: Vec<&Loss> = losses.iter().collect();
@@ -90,6 +122,18 @@ pub fn list(names: &[impl AsRef<str>], separator: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn wait_ends_only_without_progress() {
+        let minute = |n: u64| Moment(n * 60_000_000_000);
+        let mut waiting = Waiting::default();
+
+        assert!(waiting.update("2 left", minute(0)));
+        assert!(waiting.update("1 left", minute(10)));
+        assert!(!waiting.update("1 left", minute(20)));
+        assert!(!waiting.has_stalled(minute(20)));
+        assert!(waiting.has_stalled(minute(26)));
+    }
 
     #[test]
     fn command_waits_only_if_everything_is_being_saved() {

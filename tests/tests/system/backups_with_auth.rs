@@ -73,6 +73,13 @@ async fn restore_recovers_or_replaces_keys_and_backups_leak_no_secret() -> anyho
         "correct cryostat staple\n",
     )?;
     run_script(&mut cluster, "backup-keys").await?;
+    expect_failure(
+        &mut cluster,
+        0,
+        "labkeeper backup /srv/site.lkb",
+        (1, "LAB4019"),
+    )
+    .await?;
     let bytes = std::fs::read(&file)?;
     let ca = cluster.ca()?;
     let keys = Keyring::open(&cluster.nodes[0].data_dir(), vec![])?
@@ -113,7 +120,7 @@ async fn restore_recovers_or_replaces_keys_and_backups_leak_no_secret() -> anyho
         .expect_error("LAB800")?;
 
     // Restore a backup without keys over a data directory that still has them.
-    let backup_and_restore = "labkeeper backup plain.lkb && systemctl stop labkeeper && labkeeper restore plain.lkb --keys --set-aside --yes";
+    let backup_and_restore = "labkeeper backup plain.lkb && systemctl stop labkeeper && labkeeper restore plain.lkb --set-aside --yes";
     run_line(
         &mut cluster,
         0,
@@ -131,9 +138,20 @@ async fn restore_recovers_or_replaces_keys_and_backups_leak_no_secret() -> anyho
         (1, "neither the backup nor"),
     )
     .await?;
-    let restored = run_line(&mut cluster, 0, "labkeeper restore /srv/site.lkb --yes")
-        .await?
-        .with_code(0)?;
+    expect_failure(
+        &mut cluster,
+        0,
+        "labkeeper restore /srv/site.lkb --yes",
+        (1, "LAB4019"),
+    )
+    .await?;
+    let restored = run_line(
+        &mut cluster,
+        0,
+        "labkeeper restore /srv/site.lkb --yes --accept-loss",
+    )
+    .await?
+    .with_code(0)?;
     assert!(
         restored.err.contains("labkeeper secret set pager"),
         "{restored:?}"

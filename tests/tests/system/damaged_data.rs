@@ -102,9 +102,16 @@ async fn authentication_stays_on_after_losing_keys_or_data() -> anyhow::Result<(
     cluster.nodes[0].stop().await?;
     std::fs::remove_file(data_dir.join("keys/ring"))?;
     expect_start_failure(&mut cluster.nodes[0], 1, "LAB8112").await?;
-    let recovered = run_line(&mut cluster, 0, "labkeeper cluster recover --yes")
+    run_line(&mut cluster, 0, "labkeeper cluster recover --yes")
         .await?
-        .with_code(0)?;
+        .expect_error("LAB4019")?;
+    let recovered = run_line(
+        &mut cluster,
+        0,
+        "labkeeper cluster recover --yes --accept-loss",
+    )
+    .await?
+    .with_code(0)?;
     ensure!(
         recovered.err.contains("a new CA is created"),
         "{recovered:?}"

@@ -381,3 +381,50 @@ async fn removing_one_of_three_chosen_voters_needs_force() -> anyhow::Result<()>
         .with_code(0)?;
     cluster.finish()
 }
+
+#[tokio::test]
+async fn new_computer_of_a_one_node_site_gets_the_history_first() -> anyhow::Result<()> {
+    const TAG: &str = "cryo/bank-cryo/gain";
+    let cluster = Cluster::start(1).await?;
+    let old_endpoint = cluster.endpoints();
+    cli::run(&old_endpoint, &["set", TAG, "1.625"])
+        .await?
+        .with_code(0)?;
+
+    let query = ["history", TAG, "--from", "-1h", "--csv"];
+    let sample = wait::until("the sample", wait::SOON, || async {
+        let rows = cli::run(&old_endpoint, &query).await?.out;
+        let row = rows.lines().find(|row| row.contains(",1.625"));
+        row.map(str::to_owned).context("it is not recorded")
+    })
+    .await?;
+
+    // At first, the new computer is configured for other devices.
+    let dir = cluster.dir().join("new");
+    std::fs::create_dir(&dir)?;
+    let mut new = Node::prepare("lab-a", &dir)?;
+    let config = new.config_text(&new.data_dir(), "");
+    std::fs::write(new.config(), config.replace("\"*\"", "\"shed\""))?;
+    new.start().await?;
+
+    let endpoint = new.grpc.address().to_string();
+    let to = cluster.nodes[0].peers.to_string();
+    let replace = ["cluster", "replace", "lab-a", "--to", &to];
+    let refusal = "the only node that reaches the segment cryo";
+    cli::run(&endpoint, &replace).await?.expect_error(refusal)?;
+    cli::run(&old_endpoint, &["cluster", "leave", "lab-a", "--force"])
+        .await?
+        .expect_error(refusal)?;
+
+    new.stop().await?;
+    std::fs::write(new.config(), config)?;
+    new.start().await?;
+    wait::until("the replacement", wait::SOON, || async {
+        cli::run(&endpoint, &replace).await?.with_code(0).map(drop)
+    })
+    .await?;
+
+    let rows = cli::run(&endpoint, &query).await?.with_code(0)?.out;
+    ensure!(rows.contains(&sample), "{sample} is not in {rows}");
+    cluster.finish()
+}

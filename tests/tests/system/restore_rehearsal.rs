@@ -109,7 +109,7 @@ async fn restored_spare_exits_if_the_real_site_kept_running_without_commands() -
 #[tokio::test]
 async fn used_spare_exits_beside_an_authenticated_site_with_or_without_keys() -> anyhow::Result<()>
 {
-    for options in ["", "--keys < /srv/passphrase"] {
+    for options in ["--accept-loss", "--keys < /srv/passphrase"] {
         let mut cluster = Cluster::start_with_auth(1).await?;
         add_spare(&mut cluster, "").await?;
         std::fs::write(

@@ -29,6 +29,7 @@ struct CheckProgress {
     damaged: Vec<String>,
     silence_count: u64,
     listed_silences: Vec<v1::HistorySilence>,
+    missing: Vec<v1::MissingHistory>,
 }
 
 impl CheckProgress {
@@ -106,6 +107,17 @@ impl History {
                     last_sent = Instant::now();
                 }
             }
+
+            // A damaged file is already reported, and would show as missing until it is fetched.
+            if read && progress.damaged.is_empty() {
+                let source = history.clone();
+                match spawn_blocking(move || source.find_missing()).await {
+                    Ok(Ok(missing)) => progress.missing = missing,
+                    failure => tracing::warn!(?failure, "cannot look for missing history"),
+                }
+                progress.missing.truncate(LISTED_SILENCES_MAX);
+            }
+
             // The client may have disconnected.
             let _ = out.send(history.check_response(&progress)).await;
             drop(permit);
@@ -152,6 +164,7 @@ impl History {
                 .collect(),
             silences: progress.silence_count,
             silent: progress.listed_silences.clone(),
+            missing: progress.missing.clone(),
         }
     }
 

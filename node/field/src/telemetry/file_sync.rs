@@ -35,7 +35,7 @@ pub(super) const COMPARE_INTERVAL: Duration = Duration::from_secs(600);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
 /// The number of days compared per request. 100 segments with 144 chunks per day give a response of
 /// 3 MB, below gRPC's limit of 4 MB.
-const DAYS_PER_REQUEST: i64 = 31;
+pub const DAYS_PER_REQUEST: i64 = 31;
 /// The timeout of one request. It allows for one piece over the slowest link, or for reading the
 /// file footers of a month.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -353,7 +353,9 @@ fn stored_to_wire(
     }
 }
 
-fn stored_from_wire(file: &v1::HistoryFile) -> StoredFile {
+/// Converts the description of a file from its wire format.
+#[must_use]
+pub fn stored_from_wire(file: &v1::HistoryFile) -> StoredFile {
     let name = FileName {
         segment: file.segment.clone(),
         day: file.day,

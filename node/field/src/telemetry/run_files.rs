@@ -58,7 +58,8 @@ pub struct RunFiles {
 
 /// Returns whether a node keeps the runs of a segment. Every node with a history keeps the runs
 /// that have no segment.
-pub(super) fn keeps(kept: &KeptHistory, segment: Option<&str>) -> bool {
+#[must_use]
+pub fn keeps(kept: &KeptHistory, segment: Option<&str>) -> bool {
     segment.map_or(kept.scope != HistoryScope::Nothing, |segment| {
         kept.keeps(segment)
     })

@@ -3,9 +3,11 @@
 use crate::file_store::FileStore;
 use crate::recorder::Recorder;
 use labkeeper_disk::Folder;
-use labkeeper_history::files::{FileName, Tier};
+use labkeeper_history::expected::StoredDays;
+use labkeeper_history::files::{FileName, Tier, day_of};
 use labkeeper_history::head::Chunks;
 use labkeeper_history::silence::{Silence, silences_in_chunks};
+use labkeeper_history::span::ChunkSpan;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -67,6 +69,45 @@ impl Recorder {
         files_of(Tier::Samples)
             .chain(files_of(Tier::Hours))
             .collect()
+    }
+
+    /// Returns the days of which this node has samples, or has deleted them for its retention.
+    ///
+    /// # Errors
+    /// Returns an I/O error.
+    pub fn stored_days(&self) -> io::Result<StoredDays> {
+        let mut days = StoredDays::new();
+        let mut add = |segment: &str, span: &ChunkSpan| {
+            // A chunk may begin in the last second of the previous day.
+            let day = day_of(span.from_ms + (span.to_ms - span.from_ms) / 2);
+            days.entry((segment.to_owned(), day))
+                .or_default()
+                .insert(span.epoch);
+        };
+
+        // Chunks move from memory to files, so this order misses none.
+        for (segment, chunks) in self.head.read().segments() {
+            chunks.values().for_each(|chunk| add(segment, &chunk.span));
+        }
+
+        let files = self.files();
+        let samples = files.iter().filter(|(tier, _)| *tier == Tier::Samples);
+        let first_day = samples.map(|(_, name)| name.day).min().unwrap_or(i64::MIN);
+
+        for (tier, name) in &files {
+            let Some(store) = self.store(*tier) else {
+                continue;
+            };
+
+            // Retention deletes the oldest samples and leaves their rollups.
+            let spans = store.spans(name)?.unwrap_or_default();
+            for span in spans.iter() {
+                if *tier == Tier::Samples || day_of(span.from_ms) <= first_day {
+                    add(&name.segment, span);
+                }
+            }
+        }
+        Ok(days)
     }
 
     /// Verifies a file. Returns `false` if it is corrupt. The file is then quarantined, and another

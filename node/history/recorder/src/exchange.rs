@@ -150,6 +150,11 @@ impl Recorder {
         Ok(())
     }
 
+    /// Starts a comparison of files with the other nodes, without waiting for the next regular one.
+    pub fn request_comparison(&self) {
+        self.missing.report();
+    }
+
     /// Waits until this node detects missing data that other nodes may have.
     pub async fn wait_for_missing_data(&self) {
         self.missing.wait().await;

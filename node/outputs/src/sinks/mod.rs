@@ -96,6 +96,19 @@ struct Sink {
 }
 
 impl Sink {
+    /// Returns the ids that this site has had, oldest first. A restore or a recovery adds one.
+    #[cfg(any(feature = "postgres", feature = "nats"))]
+    fn site_ids(&self) -> Vec<String> {
+        let mut ids: Vec<String> = self.cluster.read(|machine| {
+            let previous = machine.previous_clusters().iter();
+            previous
+                .map(|cluster| labkeeper_model::CommandId(cluster.site_id).to_string())
+                .collect()
+        });
+        ids.push(self.site.clone());
+        ids
+    }
+
     /// Updates the sink's status with the time up to which it is complete, or with the error that
     /// blocks it.
     fn set_status(&self, status: Result<i64, String>) {

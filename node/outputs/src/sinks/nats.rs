@@ -61,6 +61,10 @@ const CHECKPOINTS_RETAINED: i64 = 256;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Position {
     site: String,
+    /// The id with which the site was initialized. Two restores of one backup know only this id of
+    /// each other. Versions before 0.5 do not write it.
+    #[serde(default)]
+    first_site: String,
     segment: String,
     epoch: u64,
     /// The number of the next record.
@@ -306,11 +310,12 @@ impl<'s> JetStreamTarget<'s> {
             .map_err(describe_error)?
             .state
             .last_sequence;
+        let site_ids = self.sink.site_ids();
         let mut positions = vec![];
         let mut last_checkpoint = self.last_checkpoint;
         read_stream(checkpoints, &format!("{}-positions.>", self.stream), policy, false, |message, sequence| {
             let position: Position = serde_json::from_slice(&message.payload).map_err(describe_error)?;
-            if position.site != self.sink.site {
+            if !position.belongs_to(&site_ids) {
                 return Err(format!(
                     "the stream {} has the history of another site; configure another stream, or delete it and {0}-positions",
                     self.stream
@@ -422,12 +427,14 @@ impl<'s> JetStreamTarget<'s> {
             .map_err(describe_error)?
             .map_err(describe_error)?;
         self.published = published;
+        let first_site = self.sink.site_ids().into_iter().next().unwrap_or_default();
         for (StreamId { segment, epoch }, next) in batch.positions {
             let site = self.sink.site.clone();
             let until_unix_ms = batch.until_ms;
             let sequence = self.published.sequence;
             self.write_checkpoint(Position {
                 site,
+                first_site: first_site.clone(),
                 segment,
                 epoch: epoch.0,
                 next,
@@ -457,6 +464,10 @@ impl SinkTarget for JetStreamTarget<'_> {
 }
 
 impl Position {
+    fn belongs_to(&self, site_ids: &[String]) -> bool {
+        site_ids.contains(&self.site) || site_ids.contains(&self.first_site)
+    }
+
     fn stream(&self) -> StreamId {
         StreamId {
             segment: self.segment.clone(),
@@ -549,7 +560,22 @@ fn subject_matches(pattern: &str, subject: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::with_server_error;
+    use super::{Position, with_server_error};
+
+    #[test]
+    fn restored_site_continues_from_its_earlier_checkpoints() {
+        let released =
+            r#"{"site":"a","segment":"s","epoch":1,"next":2,"until_unix_ms":3,"sequence":4}"#;
+        let mut position: Position = serde_json::from_str(released).unwrap();
+        let ids = ["a", "c"].map(str::to_owned);
+        assert!(position.belongs_to(&ids));
+
+        position.site = "b".to_owned();
+        assert!(!position.belongs_to(&ids));
+
+        position.first_site = "a".to_owned();
+        assert!(position.belongs_to(&ids));
+    }
 
     #[test]
     fn permission_error_of_the_server_is_appended_to_the_reason() {

@@ -18,7 +18,7 @@ use labkeeper_api::error::describe_error;
 use labkeeper_history::StreamId;
 use labkeeper_history::sources::Positions;
 use labkeeper_host::task::{spawn, spawn_blocking};
-use labkeeper_model::{CommandId, Epoch};
+use labkeeper_model::Epoch;
 use labkeeper_recorder::FollowBatch;
 use std::io;
 use std::path::Path;
@@ -254,14 +254,7 @@ async fn read_positions(sink: &Sink, transaction: &Transaction<'_>) -> Result<Po
 /// Refuses tables that only other sites have written to, because the rows of tags with the same
 /// name would mix. A restored site has a new id, and continues the history of its previous ids.
 async fn check_site(sink: &Sink, transaction: &Transaction<'_>) -> Result<(), String> {
-    let mut ids: Vec<String> = sink.cluster.read(|machine| {
-        machine
-            .previous_clusters()
-            .iter()
-            .map(|previous| CommandId(previous.site_id).to_string())
-            .collect()
-    });
-    ids.push(sink.site.clone());
+    let ids = sink.site_ids();
     let is_own: bool = with_timeout(transaction.query_one(IS_OWN_DATABASE, &[&ids]))
         .await?
         .try_get(0)

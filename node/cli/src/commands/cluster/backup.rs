@@ -6,10 +6,12 @@ use super::recovery::keys;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::commands::host::node::{Backup, LocalNodeArgs, NodeProgram};
 use crate::error::CliError;
+use crate::output::loss::LossArgs;
 use crate::output::value;
 use crate::output::{JsonLayout, Output, note, row};
 use labkeeper_config::to_toml;
 use labkeeper_host::clock;
+use labkeeper_model::loss::Loss;
 use labkeeper_model::{ErrorCode, Timestamp};
 use labkeeper_proto::convert::uuid_text;
 use labkeeper_proto::v1;
@@ -42,6 +44,8 @@ pub(crate) struct BackupArgs {
     /// Include the site's keys from the local node; prompts for a passphrase to encrypt them
     #[arg(long)]
     keys: bool,
+    #[command(flatten)]
+    loss: LossArgs,
     #[command(flatten)]
     node: LocalNodeArgs,
     #[command(flatten)]
@@ -81,6 +85,12 @@ pub(crate) async fn run(args: BackupArgs, program: NodeProgram) -> Result<(), Cl
         }
         None => {
             let file = args.file.unwrap_or_default();
+            if !args.keys && has_keys(&file, program) {
+                let what = format!("the keys in {}", file.display());
+                args.loss
+                    .check(&[Loss::new(&what, "add --keys, or choose another file")])?;
+            }
+
             let backup = (program.verify_backup)(&fetch(&args.client).await?);
             let mut backup = backup.map_err(|problem| {
                 CliError::failed(
@@ -108,6 +118,10 @@ pub(crate) async fn run(args: BackupArgs, program: NodeProgram) -> Result<(), Cl
             )
         }
     }
+}
+
+fn has_keys(file: &Path, program: NodeProgram) -> bool {
+    file.is_file() && read(file, program).is_ok_and(|(record, _)| !record.sealed_keys.is_empty())
 }
 
 /// Reads and verifies a backup.

@@ -154,7 +154,11 @@ pub(crate) async fn invite(args: &InviteArgs) -> Result<(), CliError> {
 /// Starts a join with a join code. Returns the stream of its stages.
 pub(crate) async fn join(
     client: &Client,
-    v1::JoinClusterRequest { to, replaces }: v1::JoinClusterRequest,
+    v1::JoinClusterRequest {
+        to,
+        replaces,
+        accept_loss,
+    }: v1::JoinClusterRequest,
     text: &str,
     setup_code: Option<&str>,
 ) -> Result<Streaming<v1::JoinClusterResponse>, CliError> {
@@ -163,6 +167,7 @@ pub(crate) async fn join(
     let request = v1::JoinByCodeRequest {
         to,
         replaces,
+        accept_loss,
         code,
         setup_code: setup_code.unwrap_or_default().to_owned(),
     };
@@ -277,6 +282,7 @@ pub(crate) async fn rekey(args: &ClientArgs) -> Result<(), CliError> {
     note(
         "other clients and browsers need the new CA: `labkeeper login` or /ca.crt. Change any secrets that a lost node knew.",
     );
+    note("earlier backups have the retired CA: make a new one with `labkeeper backup FILE --keys`");
     Ok(())
 }
 

@@ -15,12 +15,15 @@ pub(crate) mod status;
 pub(crate) mod tree;
 pub(crate) mod voters;
 
-use crate::client::failure::Failure;
+use crate::client::failure::{Failure, FailureKind};
 use crate::client::{Client, ClientArgs, Retry, connect};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output};
+use crate::output::loss::LossArgs;
+use crate::output::{JsonLayout, Output, note};
 use labkeeper_config::is_host_port;
+use labkeeper_host::clock;
 use labkeeper_model::ErrorCode;
+use labkeeper_model::loss::{RETRY_PAUSE, Waiting};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::cluster_service_client::ClusterServiceClient;
 use recovery::recover;
@@ -114,6 +117,8 @@ pub(crate) struct LeaveArgs {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
+    loss: LossArgs,
+    #[command(flatten)]
     client: ClientArgs,
 }
 
@@ -135,6 +140,8 @@ pub(crate) struct ReplaceArgs {
     /// Address of any node of the site [default: one of the new node's seeds]
     #[arg(long, value_name = "HOST:PORT")]
     to: Option<String>,
+    #[command(flatten)]
+    loss: LossArgs,
     #[command(flatten)]
     codes: JoinCodeArgs,
     #[command(flatten)]
@@ -162,7 +169,7 @@ pub(crate) async fn run(
         ClusterCommand::Invite(args) => keys::invite(&args).await,
         ClusterCommand::Secure(args) => keys::secure(&args).await,
         ClusterCommand::Rekey(args) => keys::rekey(&args).await,
-        ClusterCommand::Join(args) => join(&args.client, Some(&args.to), "", &args.codes).await,
+        ClusterCommand::Join(args) => join(&args.client, Some(&args.to), None, &args.codes).await,
         ClusterCommand::Leave(args) => leave(&args).await,
         ClusterCommand::Status(args) => status::run(&args).await,
         ClusterCommand::Transfer(args) => transfer(&args).await,
@@ -173,7 +180,7 @@ pub(crate) async fn run(
         ClusterCommand::Level(args) => level::run(&args).await,
         ClusterCommand::Confirm(args) => confirm::run(&args).await,
         ClusterCommand::Replace(args) => {
-            join(&args.client, args.to.as_deref(), &args.node, &args.codes).await
+            join(&args.client, args.to.as_deref(), Some(&args), &args.codes).await
         }
         ClusterCommand::Recover(args) => recover::run(args, program).await,
     }
@@ -208,7 +215,7 @@ async fn init(args: &ClientArgs) -> Result<(), CliError> {
 async fn join(
     args: &ClientArgs,
     to: Option<&str>,
-    replaces: &str,
+    replace: Option<&ReplaceArgs>,
     codes: &JoinCodeArgs,
 ) -> Result<(), CliError> {
     let client = Client::new(args)?;
@@ -226,7 +233,8 @@ async fn join(
     let failed = |status| CliError::from(Failure::from_status(endpoint, &status));
     let request = v1::JoinClusterRequest {
         to: to.unwrap_or_default().to_owned(),
-        replaces: replaces.to_owned(),
+        replaces: replace.map(|args| args.node.clone()).unwrap_or_default(),
+        accept_loss: replace.is_some_and(|args| args.loss.accept_loss),
     };
     let mut stages = match &codes.code {
         Some(code) => keys::join(&client, request, code, codes.setup_code.as_deref()).await?,
@@ -260,18 +268,13 @@ async fn join(
 }
 
 async fn leave(args: &LeaveArgs) -> Result<(), CliError> {
-    let request = v1::LeaveClusterRequest {
-        node: args.node.clone(),
-        actor: args.client.actor(),
-        force: args.force,
-    };
-    long_timeout_client(&args.client)?
-        .call(Retry::AtMostOnce, async |channel, _| {
-            ClusterServiceClient::new(channel)
-                .leave_cluster(request.clone())
-                .await
-        })
-        .await?;
+    let client = long_timeout_client(&args.client)?;
+    if args.loss.accept_loss {
+        leave_despite_loss(&client, args).await?;
+    } else {
+        leave_when_saved(&client, args).await?;
+    }
+
     let output = Output {
         json: args.client.json,
     };
@@ -285,6 +288,74 @@ async fn leave(args: &LeaveArgs) -> Result<(), CliError> {
         "{} was removed; its node id will never be reused",
         args.node
     ))
+}
+
+async fn request_leave(
+    client: &Client,
+    args: &LeaveArgs,
+    accept_loss: bool,
+) -> Result<(), Failure> {
+    let request = v1::LeaveClusterRequest {
+        node: args.node.clone(),
+        actor: args.client.actor(),
+        force: args.force,
+        accept_loss,
+    };
+    client
+        .call(Retry::AtMostOnce, async |channel, _| {
+            ClusterServiceClient::new(channel)
+                .leave_cluster(request.clone())
+                .await
+        })
+        .await?;
+    Ok(())
+}
+
+/// Asks without the override first, because the refusal names the losses.
+async fn leave_despite_loss(client: &Client, args: &LeaveArgs) -> Result<(), Failure> {
+    let Err(failure) = request_leave(client, args, false).await else {
+        return Ok(());
+    };
+
+    // A faulty node can make the check time out, which must not prevent its removal.
+    let is_loss = matches!(
+        failure.code(),
+        Some(ErrorCode::WouldLose | ErrorCode::StillSaving)
+    );
+    if !is_loss && failure.kind != FailureKind::InDoubt {
+        return Err(failure);
+    }
+
+    note(format!(
+        "warning: {}; continuing because of --accept-loss",
+        failure.error.message
+    ));
+    request_leave(client, args, true).await
+}
+
+/// Repeats the request while other nodes copy the node's data.
+async fn leave_when_saved(client: &Client, args: &LeaveArgs) -> Result<(), Failure> {
+    // Each request can add an audit entry, and a copy can take hours.
+    const PAUSE_MAX: Duration = Duration::from_secs(30);
+    let mut pause = RETRY_PAUSE;
+    let mut waiting = Waiting::default();
+
+    loop {
+        let failure = match request_leave(client, args, false).await {
+            Err(failure) if failure.code() == Some(ErrorCode::StillSaving) => failure,
+            result => return result,
+        };
+
+        if waiting.update(&failure.error.message, clock::boot()) {
+            note(&failure.error.message);
+        }
+        if waiting.has_stalled(clock::boot()) {
+            return Err(failure);
+        }
+
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(PAUSE_MAX);
+    }
 }
 
 async fn transfer(args: &NodeArgs) -> Result<(), CliError> {

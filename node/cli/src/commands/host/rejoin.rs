@@ -183,11 +183,13 @@ async fn check_not_running_elsewhere(to: &str, config: &NodeConfig) -> Result<()
 /// Removes the node from the site. If the site does not know the node, it has already been removed.
 async fn leave(to: &str, config: &NodeConfig) -> Result<(), CliError> {
     let channel = connect(to, RESPONSE_TIMEOUT).await?;
-    // A chosen voter gets its vote back when it has rejoined.
+    // A chosen voter gets its vote back when it has rejoined. The node also brings back its reach,
+    // its history, its run data and its audit archive, which stay in place.
     let request = v1::LeaveClusterRequest {
         node: config.name.to_string(),
         actor: whoami(),
         force: true,
+        accept_loss: true,
     };
     match ClusterServiceClient::new(channel)
         .leave_cluster(request)

@@ -14,10 +14,10 @@ use crate::client::connection;
 use crate::client::trust::Trust;
 use crate::commands::host::node::NodeData;
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output};
+use crate::output::{JsonLayout, Output, note};
 use futures::future::join_all;
 use labkeeper_config::NodeConfig;
-use labkeeper_machine::{FeatureLevel, Machine, Recovery, RecoverySource};
+use labkeeper_machine::{FeatureLevel, Machine, NodeInfo, Recovery, RecoverySource};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::convert::uuid_text;
 use labkeeper_proto::v1;
@@ -92,6 +92,21 @@ pub(crate) fn refuse_rehearsal(data: &dyn NodeData, config: &NodeConfig) -> Resu
         ));
     }
     Ok(())
+}
+
+/// Names the segments that stay without control while `node` is the only member.
+fn warn_about_unreached_segments(state: &Machine, node: &NodeInfo) {
+    for segment in state.site().segments.keys() {
+        let is_reached = node
+            .reach
+            .iter()
+            .any(|entry| entry == "*" || entry == segment.as_str());
+        if !is_reached {
+            note(format!(
+                "warning: the segment {segment} is not controlled until a node that reaches it joins"
+            ));
+        }
+    }
 }
 
 /// Writes the new site to the data directory, and prints the next steps.

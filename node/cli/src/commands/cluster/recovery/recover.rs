@@ -7,16 +7,21 @@
 //! Every other node must be accounted for. Either it is named as lost and does not respond, or it
 //! responds and its log is not newer than this node's.
 
-use super::{check_nodes_are_down, keys, refuse_rehearsal, write_recovered_site};
+use super::{
+    check_nodes_are_down, keys, refuse_rehearsal, warn_about_unreached_segments,
+    write_recovered_site,
+};
 use crate::client::{Client, ClientArgs, Retry};
 use crate::commands::host::node::{LocalNodeArgs, NodeProgram, ReplayedLog};
 use crate::error::CliError;
 use crate::output::consent::Consent;
+use crate::output::loss::LossArgs;
 use crate::output::value;
 use crate::output::{JsonLayout, Output, note};
 use labkeeper_config::NodeConfig;
 use labkeeper_host::clock;
 use labkeeper_machine::{FeatureLevel, NodeInfo, RecoverySource, STALE_AFTER};
+use labkeeper_model::loss::Loss;
 use labkeeper_model::{ErrorCode, NodeId, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::recovery_service_client::RecoveryServiceClient;
@@ -37,6 +42,8 @@ pub(crate) struct RecoverArgs {
     node: LocalNodeArgs,
     #[command(flatten)]
     consent: Consent,
+    #[command(flatten)]
+    loss: LossArgs,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -104,12 +111,27 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
             args.lost.join(", ")
         ));
     }
+
+    let mut losses = vec![];
     let keys = keys::local_keys(&config)?;
     if keys.is_none() && log.machine.keys().is_secured() {
-        note(
-            "warning: the keys are missing, so a new CA is created: give clients the new ca.crt, and set each secret again",
-        );
+        losses.push(Loss::new(
+            keys::SITE_KEYS,
+            "the keys are missing, so a new CA is created: recover on a node that has them",
+        ));
     }
+
+    // Level 1 cannot record the previous site, whose returning nodes would then control devices.
+    let level = log.machine.feature_level().max(FeatureLevel::Two);
+    if level != log.machine.feature_level() {
+        losses.push(Loss::new(
+            "feature level 1",
+            "a recovery needs level 2, which version 0.1 cannot join",
+        ));
+    }
+    args.loss.check(&losses)?;
+    warn_about_unreached_segments(&log.machine, &data.node());
+
     let is_stale = clock::now().saturating_since(log.machine.time()) > STALE_AFTER;
     let source = if log.lost_entries > 0 {
         note(format!(
@@ -134,7 +156,7 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
         data,
         log.machine,
         site_id,
-        (source, FeatureLevel::NEWEST),
+        (source, level),
         keys,
         false,
         &args.client,

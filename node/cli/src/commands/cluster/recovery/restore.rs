@@ -1,15 +1,23 @@
 //! `labkeeper restore`: creates a single-node site from a backup.
 
-use super::{check_nodes_are_down, keys, refuse_rehearsal, write_recovered_site};
+use super::{
+    check_nodes_are_down, keys, refuse_rehearsal, warn_about_unreached_segments,
+    write_recovered_site,
+};
 use crate::client::ClientArgs;
 use crate::commands::cluster::{audit, backup};
-use crate::commands::host::node::{LocalNodeArgs, NodeProgram};
+use crate::commands::host::node::{Backup, LocalNodeArgs, NodeData, NodeProgram};
 use crate::error::CliError;
 use crate::output::consent::Consent;
+use crate::output::loss::LossArgs;
 use crate::output::note;
+use labkeeper_config::NodeConfig;
 use labkeeper_drivers::python::{PAIRING_CODE_PREFIX, PAIRING_PREFIX};
 use labkeeper_machine::{FeatureLevel, Machine, RecoverySource};
 use labkeeper_model::ErrorCode;
+use labkeeper_model::loss::Loss;
+use labkeeper_proto::convert::uuid_text;
+use labkeeper_proto::v1::SiteKeys;
 use std::path::PathBuf;
 
 /// Restore a backup as a new site on the stopped local node
@@ -25,8 +33,8 @@ pub(crate) struct RestoreArgs {
     /// Keep the backup's feature level, so that the older version can run again
     #[arg(long)]
     keep_level: bool,
-    /// Keep the site's CA and secrets, using the keys in the backup or else those in the data
-    /// directory
+    /// Use the keys in the backup, unless the data directory has newer ones. Without this option,
+    /// the site's keys in the data directory are kept
     #[arg(long)]
     keys: bool,
     /// Only test the backup: the node never contacts a device or another host, and the real site
@@ -37,6 +45,8 @@ pub(crate) struct RestoreArgs {
     node: LocalNodeArgs,
     #[command(flatten)]
     consent: Consent,
+    #[command(flatten)]
+    loss: LossArgs,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -91,6 +101,14 @@ pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), C
             "changes since the backup are lost; setpoints are held; the old site's other nodes stop when they contact this one",
         );
         note("to test a backup without replacing the site, use --rehearsal");
+        warn_about_unreached_segments(state, &data.node());
+
+        if level > state.feature_level() {
+            note(format!(
+                "warning: the feature level rises from {} to {level}, so older versions cannot join. Keep this backup: --keep-level restores it for them",
+                state.feature_level()
+            ));
+        }
     }
     if level < FeatureLevel::Two {
         note(
@@ -102,29 +120,8 @@ pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), C
             "warning: passwords, grants and tokens revert to that point: repeat any later revocations",
         );
     }
-    if state.keys().is_secured() && !args.keys && args.rehearsal {
-        note("without --keys a new CA is created: use admin.sock, or give clients the new ca.crt");
-    } else if state.keys().is_secured() && !args.keys {
-        note(
-            "warning: without --keys a new CA is created. Give it to the clients, and wipe the other nodes, which do not trust it",
-        );
-        warn_about_lost_secrets(state);
-    }
-    let keys = args
-        .keys
-        .then(|| keys::keys_for_restore(&config, &backup))
-        .transpose()?;
-    if state.keys().is_secured()
-        && keys
-            .as_ref()
-            .is_some_and(|keys| keys::are_of_another_site(keys, state))
-    {
-        note(format!(
-            "warning: the keys in {} are not those of the backup, so its CA and secrets are not kept",
-            config.data_dir.display()
-        ));
-        warn_about_lost_secrets(state);
-    }
+
+    let keys = choose_keys(&args, &config, &*data, &backup)?;
     args.consent.require()?;
     let site_id = uuid::Uuid::new_v4().into_bytes();
     audit::archive::restore(&args.file, state, &config.data_dir, site_id);
@@ -138,6 +135,66 @@ pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), C
         &args.client,
     )
     .await
+}
+
+/// Returns the keys of the restored site, or `None` if it needs none or gets new ones.
+fn choose_keys(
+    args: &RestoreArgs,
+    config: &NodeConfig,
+    data: &dyn NodeData,
+    backup: &Backup,
+) -> Result<Option<SiteKeys>, CliError> {
+    let (record, state) = backup;
+    let dir = config.data_dir.display();
+
+    // Damaged keys count as missing.
+    let local = keys::local_keys(config).ok().flatten();
+    let is_secured = state.keys().is_secured();
+    if !is_secured && local.is_some() && !data.is_rehearsal() {
+        let reason = "the backup is of a site without TLS: use a later one";
+        args.loss.check(&[Loss::new(keys::SITE_KEYS, reason)])?;
+    }
+
+    let chosen = if args.keys {
+        Some(keys::keys_for_restore(config, backup)?)
+    } else {
+        let local_site = data.identity().map(|(_, site)| site);
+        let is_same_site = local_site == state.site_id().map(uuid_text);
+        local.filter(|local| is_secured && keys::belong_to(local, state, is_same_site))
+    };
+    if !is_secured {
+        return Ok(chosen);
+    }
+
+    // Keys that come from the backup, or have superseded those, are certainly the site's.
+    let has_saved_keys = !record.sealed_keys.is_empty();
+    let reason = match &chosen {
+        Some(chosen) if !has_saved_keys && keys::are_of_another_site(chosen, state) => {
+            format!("the keys in {dir} are not those of the backup")
+        }
+        Some(_) => {
+            note("the site keeps its CA and its secrets");
+            return Ok(chosen);
+        }
+        None if has_saved_keys => "the backup has the keys: add --keys".to_owned(),
+        None => {
+            format!("{dir} has no matching keys: first restore a backup that has them, with --keys")
+        }
+    };
+
+    if args.rehearsal {
+        note(format!(
+            "the rehearsal has another CA ({reason}); use admin.sock, or give clients the new ca.crt"
+        ));
+        return Ok(chosen);
+    }
+
+    args.loss.check(&[Loss::new(keys::SITE_KEYS, &reason)])?;
+    note(
+        "warning: give clients the new ca.crt. The other nodes do not trust it and cannot be told to stop, so rejoin them before you start them",
+    );
+    warn_about_lost_secrets(state);
+    Ok(chosen)
 }
 
 /// Lists the secrets that the new keys cannot decrypt, each with the command that replaces it.

@@ -36,6 +36,15 @@ struct NodeJson {
     silences: u64,
     /// The first of these intervals.
     silent: Vec<SilenceJson>,
+    missing: Vec<MissingJson>,
+}
+
+/// A period in which a segment was controlled, but of which the node has no history.
+#[derive(Debug, Serialize)]
+struct MissingJson {
+    segment: String,
+    from: String,
+    to: String,
 }
 
 /// An interval in which a tag should have had a sample.
@@ -67,6 +76,11 @@ impl NodeJson {
             from: time(silence.from_unix_ms),
             to: time(silence.to_unix_ms),
         };
+        let missing = |period: v1::MissingHistory| MissingJson {
+            segment: period.segment,
+            from: time(period.from_unix_ms),
+            to: time(period.to_unix_ms),
+        };
         Self {
             node,
             asked: responded,
@@ -84,6 +98,7 @@ impl NodeJson {
             sinks: response.sinks.into_iter().map(sink).collect(),
             silences: response.silences,
             silent: response.silent.into_iter().map(silence).collect(),
+            missing: response.missing.into_iter().map(missing).collect(),
         }
     }
 }
@@ -178,6 +193,15 @@ fn verify_lines(status: &NodeJson) -> Vec<String> {
                 .iter()
                 .map(|SilenceJson { tag, from, to }| format!("  {tag} from {from} to {to}")),
         );
+    }
+
+    if !status.missing.is_empty() {
+        lines.push(format!(
+            "{node}: history is missing. If no other node has it, restore it from a backup or from the disk of a removed node:"
+        ));
+    }
+    for MissingJson { segment, from, to } in &status.missing {
+        lines.push(format!("  {segment} from {from} to {to}"));
     }
     lines
 }
