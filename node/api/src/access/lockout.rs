@@ -5,7 +5,7 @@ use labkeeper_machine::access::digest;
 use labkeeper_machine::outage::Work;
 use labkeeper_machine::ownership::reaches;
 use labkeeper_machine::restores::RestoreState;
-use labkeeper_machine::run_records::RunState;
+use labkeeper_machine::run_records::{CLIENT_SILENCE_MAX, RunState};
 use labkeeper_machine::{Machine, NodeInfo};
 use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_model::loss::Loss;
@@ -15,8 +15,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The site ends the run of a script that has made no call for this long.
-const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(300);
+/// A token must stay valid this long, so that it lasts through the night's run.
+const VALIDITY_MIN: Duration = Duration::from_secs(24 * 3_600);
 
 /// Checks the Python processes that a node runs, and the programs that it would run after a
 /// takeover. A new process gets `next_token`, which is empty if the node has none.
@@ -142,6 +142,14 @@ fn token_problem(
     let Ok(identity) = identity else {
         return Some("no valid token".to_owned());
     };
+
+    let needed_until = now.saturating_add(VALIDITY_MIN);
+    if identity
+        .credential
+        .is_some_and(|token| token.expires < needed_until)
+    {
+        return Some("a token that expires within a day".to_owned());
+    }
 
     for device in operated {
         let target = AccessTarget::Scope(Scope::Device(device.clone()));

@@ -361,12 +361,11 @@ pub async fn set_access(services: &Services, request: v1::SetAccessRequest) -> A
 
     services.require_keys()?;
     let losses = status::losses_of_closing(services).await;
-    let lost = loss::check(&losses, accept_loss).map_err(ApiError::from)?;
+    loss::check(&losses, accept_loss).map_err(ApiError::from)?;
 
-    let response = services
+    services
         .commit_access_op(AccessOp::EnableAuth, &reason, &id)
-        .await?;
-    Ok(v1::AccessDeedResponse { lost, ..response })
+        .await
 }
 
 pub async fn list_secrets(
@@ -458,7 +457,6 @@ impl Services {
         )?;
         Ok(v1::AccessDeedResponse {
             log_index: commit_and_wait(&self.cluster, command).await?,
-            lost: vec![],
         })
     }
 
@@ -505,7 +503,6 @@ impl Services {
         }
         Ok(v1::AccessDeedResponse {
             log_index: self.cluster.read(Machine::applied),
-            lost: vec![],
         })
     }
 

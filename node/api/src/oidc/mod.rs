@@ -101,14 +101,12 @@ pub async fn set_provider(
         Some(new) => issuer_change::losses_of_change(machine.access(), new),
         None => issuer_change::losses_of_removal(machine.access(), now),
     });
-    let lost = loss::check(&losses, accept_loss).map_err(ApiError::from)?;
+    loss::check(&losses, accept_loss).map_err(ApiError::from)?;
 
     let op = AccessOp::SetOidcProvider {
         provider: provider.map(Arc::new),
     };
-    let mut response = services.commit_access_op(op, &reason, &id).await?;
-    response.lost = lost;
-    Ok(response)
+    services.commit_access_op(op, &reason, &id).await
 }
 
 pub async fn set_group(services: &Services, request: v1::SetOidcGroupRequest) -> AccessOpResult {

@@ -15,7 +15,7 @@ mod operation;
 mod parameters;
 mod queue;
 
-pub use operation::{DELETED_RUNS_MAX, RunEdit, RunOp, RunReport, RunStart};
+pub use operation::{CLIENT_SILENCE_MAX, DELETED_RUNS_MAX, RunEdit, RunOp, RunReport, RunStart};
 pub use parameters::{Parameter, Parameters};
 
 use crate::Machine;

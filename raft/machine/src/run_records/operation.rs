@@ -30,7 +30,7 @@ const CLIENT_RUNS_MAX: usize = 500;
 pub const DELETED_RUNS_MAX: usize = 1_000;
 /// How long a client's run lasts without a report. It covers ten of the Python client's reports,
 /// and the restart of a single node.
-const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(300);
+pub const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct RunStart {

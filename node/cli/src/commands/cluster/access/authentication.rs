@@ -5,7 +5,7 @@ use super::{call_idempotent, print_result, time, who_am_i};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
-use crate::output::loss::{LossArgs, warn_about};
+use crate::output::loss::{LossArgs, send_checked};
 use crate::output::{Output, columns, note, row};
 use labkeeper_proto::v1;
 use serde_json::{Value, json};
@@ -77,11 +77,16 @@ pub(crate) async fn run(args: AccessArgs) -> Result<(), CliError> {
         },
     };
 
-    let response = call_idempotent(&client, async |mut node| {
-        node.set_access(request.clone()).await
-    })
-    .await?;
-    warn_about(&response.lost);
+    let send = async |accept_loss: bool| {
+        let mut request = request.clone();
+        request.accept_loss = accept_loss;
+
+        call_idempotent(&client, async |mut node| {
+            node.set_access(request.clone()).await
+        })
+        .await
+    };
+    send_checked(request.accept_loss, send).await?;
 
     let closed = request.closed;
     if closed && has_no_users(&client).await {

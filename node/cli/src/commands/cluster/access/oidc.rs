@@ -6,7 +6,7 @@ use crate::client::identity::new_id;
 use crate::client::{Channel, Client, ClientArgs, Retry, positive_duration};
 use crate::commands::cluster::long_timeout_client;
 use crate::error::CliError;
-use crate::output::loss::{LossArgs, warn_about};
+use crate::output::loss::{LossArgs, send_checked};
 use crate::output::{Output, columns, prompt, row};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
@@ -199,13 +199,18 @@ fn provider_request(args: ProviderArgs) -> Result<v1::SetOidcProviderRequest, Cl
 }
 
 async fn set_provider(client: &Client, request: v1::SetOidcProviderRequest) -> Result<(), Failure> {
-    // Each node would compute another ciphertext.
-    let response = call(client, Retry::AtMostOnce, async |mut node| {
-        node.set_oidc_provider(request.clone()).await
-    })
-    .await?;
+    let send = async |accept_loss: bool| {
+        let mut request = request.clone();
+        request.accept_loss = accept_loss;
 
-    warn_about(&response.lost);
+        // Each node would compute another ciphertext.
+        call(client, Retry::AtMostOnce, async |mut node| {
+            node.set_oidc_provider(request.clone()).await
+        })
+        .await
+    };
+
+    send_checked(request.accept_loss, send).await?;
     Ok(())
 }
 
