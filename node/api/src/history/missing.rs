@@ -11,7 +11,7 @@ use std::io;
 
 impl History {
     /// Returns the retained periods of which this node has no records. Blocks on the disk.
-    pub(super) fn find_missing(&self) -> io::Result<Vec<v1::MissingHistory>> {
+    pub(crate) fn find_missing(&self) -> io::Result<Vec<v1::MissingHistory>> {
         let periods = self.tags.cluster.read(controlled_periods);
         let site = self.tags.cluster.read(|machine| machine.site().clone());
         let recorded: BTreeSet<String> = site

@@ -8,6 +8,7 @@ use labkeeper_history::files::Tier;
 use labkeeper_history::import::base_segment;
 use labkeeper_history::inventory::{FilePart, Inventory};
 use labkeeper_history::runs::files::RunKey;
+use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::NodeId;
 use labkeeper_model::loss::{Loss, list};
 use std::collections::BTreeMap;
@@ -83,7 +84,10 @@ fn history_losses(only: &Inventory, others: &[Member]) -> Vec<Loss> {
         let what = format!("the only copy of history of the segment {segment}");
         let keepers = others.iter().filter(|other| other.kept.keeps(segment));
 
-        // A node that has just started does not know its retention yet.
+        // A node that has just started has not opened its history yet.
+        let is_any_open = keepers
+            .clone()
+            .any(|other| other.samples_from_day.is_some());
         let from_day = keepers
             .map(|other| other.samples_from_day.unwrap_or(i64::MIN))
             .min();
@@ -99,6 +103,11 @@ fn history_losses(only: &Inventory, others: &[Member]) -> Vec<Loss> {
             Loss::new(
                 &what,
                 "no other node retains its oldest days: raise `keep` or `disk` under [history]",
+            )
+        } else if !is_any_open {
+            Loss::being_saved(
+                &what,
+                "no other node has opened its history: check their disks",
             )
         } else if parts.is_empty() {
             Loss::being_saved(&what, "the newest samples are left")
@@ -154,19 +163,33 @@ fn run_losses(services: &Services, only: &Inventory, others: &[Member]) -> Vec<L
 
 /// Judges a node whose history cannot be read by what the others keep. Its replacement does not
 /// count, because it can have copied only from them or, in part, from that node.
-pub(super) fn possible_losses(
+pub(super) async fn possible_losses(
     services: &Services,
     others: &[Member],
     replacement: Option<NodeId>,
-) -> Vec<Loss> {
+) -> io::Result<Vec<Loss>> {
+    // After a restart, no node can call its copy complete while a member is dead. Keeping all
+    // segments is then enough, unless this node's own history shows that copying is unfinished.
+    let mut missing = vec![];
+    if replacement.is_none() {
+        let history = services.history.clone();
+        missing = spawn_blocking(move || history.find_missing()).await??;
+    }
+
     let site = services.cluster.read(|machine| machine.site().clone());
     let mut losses = vec![];
 
     for segment in site.segments.keys() {
+        let is_unfinished = missing
+            .iter()
+            .any(|period| period.segment == segment.as_str());
         let has_copy = others
             .iter()
-            .filter(|other| Some(other.id) != replacement)
-            .any(|other| other.kept.keeps_all() || other.kept.complete.contains(segment.as_str()));
+            .filter(|other| Some(other.id) != replacement && other.samples_from_day.is_some())
+            .any(|other| {
+                other.kept.complete.contains(segment.as_str())
+                    || (other.kept.keeps_all() && !is_unfinished)
+            });
 
         if !has_copy {
             losses.push(Loss::new(
@@ -177,5 +200,5 @@ pub(super) fn possible_losses(
             ));
         }
     }
-    losses
+    Ok(losses)
 }

@@ -87,7 +87,7 @@ impl Removal<'_> {
             Some(node) if node.samples_from_day.is_some() => {
                 history::losses(services, node, others).await?
             }
-            _ => history::possible_losses(services, others, self.replacement),
+            _ => history::possible_losses(services, others, self.replacement).await?,
         };
 
         if let Some(node) = leaving {

@@ -330,7 +330,11 @@ async fn leave_despite_loss(client: &Client, args: &LeaveArgs) -> Result<(), Fai
         "warning: {}; continuing because of --accept-loss",
         failure.error.message
     ));
-    request_leave(client, args, true).await
+    match request_leave(client, args, true).await {
+        // The request that was in doubt has removed it.
+        Err(second) if second.code() == Some(ErrorCode::UnknownNode) => Ok(()),
+        result => result,
+    }
 }
 
 /// Repeats the request while other nodes copy the node's data.

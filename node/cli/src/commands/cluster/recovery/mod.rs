@@ -17,6 +17,7 @@ use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note};
 use futures::future::join_all;
 use labkeeper_config::NodeConfig;
+use labkeeper_machine::ownership::reaches;
 use labkeeper_machine::{FeatureLevel, Machine, NodeInfo, Recovery, RecoverySource};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::convert::uuid_text;
@@ -97,11 +98,7 @@ pub(crate) fn refuse_rehearsal(data: &dyn NodeData, config: &NodeConfig) -> Resu
 /// Names the segments that stay without control while `node` is the only member.
 fn warn_about_unreached_segments(state: &Machine, node: &NodeInfo) {
     for segment in state.site().segments.keys() {
-        let is_reached = node
-            .reach
-            .iter()
-            .any(|entry| entry == "*" || entry == segment.as_str());
-        if !is_reached {
+        if !reaches(node, segment) {
             note(format!(
                 "warning: the segment {segment} is not controlled until a node that reaches it joins"
             ));
