@@ -11,8 +11,8 @@
 //! ```
 //!
 //! Every ownership begins in the **unknown** state, because the devices have not been read yet.
-//! Commands are refused as if the interlock had tripped. But only a latch forces safe values, and
-//! no trip is reported, because a takeover by itself is not a trip.
+//! Commands wait for the verdict. Only a latch forces safe values, and no trip is reported, because
+//! a takeover by itself is not a trip.
 //!
 //! **A trip is never lost.** It takes effect at once, and stays until it is recorded in the
 //! replicated state. So even a momentary violation latches a `protect` interlock, which then needs

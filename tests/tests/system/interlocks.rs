@@ -247,7 +247,7 @@ async fn wait_for_committed_trip(client: &Client) -> anyhow::Result<()> {
                 .get_ref()
                 .interlocks
                 .iter()
-                .any(|interlock| interlock.blocks),
+                .any(|interlock| interlock.blocks && interlock.state != "unknown"),
             "{listed:?}"
         );
         Ok(())

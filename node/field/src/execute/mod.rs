@@ -70,7 +70,9 @@ impl Execution {
                 // it without sending it.
                 while runner.should_continue()
                     && clock::now() < runner.current_record().deadline
-                    && (runner.check_restarts().await.is_err() || runner.is_suspended())
+                    && (runner.check_restarts().await.is_err()
+                        || runner.is_suspended()
+                        || runner.awaits_verdict())
                 {
                     tokio::time::sleep(SUSPENSION_CHECK_INTERVAL).await;
                 }

@@ -14,7 +14,7 @@ use labkeeper_machine::Machine;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::command::LOG_TARGET;
-use labkeeper_model::{ErrorCode, Name, Sample, Timestamp, Value};
+use labkeeper_model::{CommandState, ErrorCode, Name, Sample, Timestamp, Value};
 use labkeeper_ownership::job::{Event, Timed, current_value};
 use labkeeper_ownership::output::Suspension;
 use std::sync::Arc;
@@ -273,7 +273,11 @@ impl Runner {
     /// Returns the outcome of a write of `value` if an interlock blocks it, or if the tag was
     /// forced to its safe value after the commit.
     pub(super) fn interlock_event(&self, value: &Value) -> Option<Event> {
-        let Some(blocked) = self.segment.interlocks.check_write(&self.record.tag, value) else {
+        let Some(blocked) = self
+            .segment
+            .interlocks
+            .check_command(&self.record.tag, value)
+        else {
             let (code, reason) =
                 self.segment
                     .outputs
@@ -287,6 +291,12 @@ impl Runner {
         } else {
             Event::NotSent(blocked.reason)
         })
+    }
+
+    /// Returns whether the command has not started, and an interlock of its tag has no verdict yet.
+    pub(super) fn awaits_verdict(&self) -> bool {
+        let event = self.interlock_event(self.target(&self.record.requested));
+        self.record.state() == CommandState::Committed && matches!(event, Some(Event::NotSent(_)))
     }
 
     /// Returns whether this node should continue the command. It should if it still owns the

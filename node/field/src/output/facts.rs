@@ -25,7 +25,7 @@ impl Link {
         match self
             .segment
             .interlocks
-            .check_write(self.spec.path(), target)
+            .check_command(self.spec.path(), target)
         {
             Some(blocked) if blocked.is_known => facts.blocked = Some(blocked.reason),
             Some(_) => return false,

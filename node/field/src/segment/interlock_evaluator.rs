@@ -383,6 +383,41 @@ impl InterlockEvaluator {
             && matches!(self.evaluate(interlock), Requirement::Indeterminate(_))
     }
 
+    /// Like [`Self::check_write`], but a command also waits for an edit of its interlocks that is
+    /// committed and has not reached this evaluator yet.
+    #[must_use]
+    pub fn check_command(&self, tag: &TagPath, value: &Value) -> Option<Blocked> {
+        let Some(name) = self.edited_interlock(tag, value) else {
+            return self.check_write(tag, value);
+        };
+
+        Some(Blocked {
+            reason: format!("interlock {name}: it has not been evaluated since it was edited"),
+            is_known: false,
+        })
+    }
+
+    fn edited_interlock(&self, tag: &TagPath, value: &Value) -> Option<Name> {
+        let config = self.config();
+        self.cluster.read(|machine| {
+            if Arc::ptr_eq(machine.site(), &config.site) {
+                return None;
+            }
+
+            let (_, spec) = machine.site().tag(tag)?;
+            if spec.is_safe(value) || machine.accept_as_stop(tag, Some(value), "").is_some() {
+                return None;
+            }
+
+            for (name, view) in machine.interlocks_of(tag) {
+                if config.site.interlocks.get(name) != Some(view.spec) {
+                    return Some(name.clone());
+                }
+            }
+            None
+        })
+    }
+
     /// Returns why an interlock blocks writing `value` to `tag` right now, or `None` if no
     /// interlock does. The tag's safe value is never blocked.
     #[must_use]

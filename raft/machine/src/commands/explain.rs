@@ -176,6 +176,10 @@ impl Machine {
 
     fn explain_interlocks(&self, tag: &TagPath) -> Vec<Explanation> {
         let explain = |(name, view): (_, crate::interlocks::InterlockView<'_>)| {
+            if self.awaits_verdict(&view) {
+                let message = format!("a command waits until the owner has evaluated {name}");
+                return Explanation::informs("interlock", message);
+            }
             if view.blocks() {
                 return Explanation::refuses(
                     "interlock",

@@ -16,8 +16,8 @@
 //! it before each write. So an interlock works even without a leader. This module stores what must
 //! outlive the owner: the last verdict, the latch and the defeat. It also checks interlocks at
 //! commit, so that a command that cannot be executed is rejected at once. An interlock in the
-//! unknown state blocks like a tripped one, but does not latch or raise an alarm, because a
-//! takeover is not a trip.
+//! unknown state blocks writes, but does not latch or raise an alarm, because a takeover is not a
+//! trip. From feature level 5 on, commands wait for its verdict.
 //!
 //! An interlock protects equipment from mistakes. It is not a safety system. This module evaluates
 //! no expressions.

@@ -1,8 +1,7 @@
 //! Read-only accessors for interlocks, and the check whether they allow a write to a tag.
 
 use super::{Defeat, InterlockState, Verdict};
-use crate::Machine;
-use crate::text;
+use crate::{FeatureLevel, Machine, text};
 use labkeeper_model::site::InterlockSpec;
 use labkeeper_model::{Epoch, ErrorCode, Message, Name, TagPath, Timestamp, Value, msg};
 use std::collections::BTreeSet;
@@ -138,6 +137,26 @@ impl Machine {
         guarding.filter_map(|(name, _)| Some((name, self.interlock(name.as_str())?)))
     }
 
+    /// Returns whether commands are accepted although the interlock has no verdict. They wait at
+    /// the owner until their deadlines.
+    #[must_use]
+    pub fn awaits_verdict(&self, view: &InterlockView<'_>) -> bool {
+        let is_unknown = view.blocks() && view.status() == InterlockStatus::Unknown;
+        if self.feature_level() < FeatureLevel::Five || !is_unknown || view.state.latched {
+            return false;
+        }
+
+        // A trip still counts after a takeover. An edit may have removed its cause.
+        let follows_edit = view.state.epoch == Epoch(0);
+        if matches!(view.state.verdict, Some(Verdict::Tripped { .. })) && !follows_edit {
+            return false;
+        }
+
+        // An accepted command would interrupt the move to the safe value.
+        let mut tags = view.spec.tags.iter();
+        !tags.any(|tag| self.is_forcing_unfinished(tag))
+    }
+
     /// Checks whether the interlocks allow a value that the tag has accepted. The safe value is
     /// always allowed.
     ///
@@ -154,7 +173,7 @@ impl Machine {
             .is_some_and(|(_, spec)| spec.is_safe(value));
         match self
             .interlocks_of(tag)
-            .find(|(_, view)| !safe && view.blocks())
+            .find(|(_, view)| !safe && view.blocks() && !self.awaits_verdict(view))
         {
             None => Ok(()),
             Some((name, view)) => Err((

@@ -146,6 +146,47 @@ impl Lab {
 }
 
 #[test]
+fn command_waits_for_the_first_verdict_from_level_five() {
+    for (level, waits) in [(FeatureLevel::Four, false), (FeatureLevel::Five, true)] {
+        let mut lab = Lab::guarding(&["voltage"]);
+        let mut dump = lab.machine.dump();
+        dump.feature_level = level;
+        lab.machine = Machine::restore(dump);
+
+        lab.restart_after(1);
+        assert_eq!(lab.accepts("voltage", 5.0, "ann"), waits);
+    }
+}
+
+#[test]
+fn trip_refuses_after_a_takeover_and_waits_after_an_edit() {
+    let mut lab = Lab::guarding(&["voltage"]);
+    let reason = "it is open".into();
+    lab.report_lid(Verdict::Tripped { reason }, &["voltage"]);
+    lab.restart_after(1);
+    assert!(!lab.accepts("voltage", 5.0, "ann"));
+
+    // An edit marks the verdict like this.
+    let mut dump = lab.machine.dump();
+    let lid = dump.interlocks.states.get_mut("lid").expect("a verdict");
+    lid.epoch = labkeeper_model::Epoch(0);
+    lab.machine = Machine::restore(dump);
+    assert!(lab.accepts("voltage", 5.0, "ann"));
+
+    lab.trip();
+    assert_eq!(lab.state_of("voltage"), CommandState::Failed);
+}
+
+#[test]
+fn unfinished_forcing_refuses_until_the_first_verdict() {
+    let mut lab = Lab::guarding(&["voltage"]);
+    lab.trip();
+    lab.heal();
+    lab.restart_after(1);
+    assert!(!lab.accepts("voltage", 5.0, "ann"));
+}
+
+#[test]
 fn forcing_outlasts_its_trip_and_its_owner() {
     let mut lab = Lab::guarding(&["pump", "field", "start", "off"]);
     lab.trip();

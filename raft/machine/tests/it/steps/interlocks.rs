@@ -68,7 +68,7 @@ pub(crate) fn check_interlocks(
         );
         let blocking = machine
             .interlocks_of(&request.tag)
-            .find(|(_, view)| view.blocks());
+            .find(|(_, view)| view.blocks() && !machine.awaits_verdict(view));
         prop_assert!(
             !is_non_safe_write || blocking.is_none(),
             "{request:?} in spite of {blocking:?}"
