@@ -194,12 +194,8 @@ impl PythonDriver {
     }
 
     async fn open(&mut self) -> Result<(), DriverError> {
-        let (timeout, started) = (
-            self.python
-                .open_timeout
-                .unwrap_or(OPEN_MAX + self.device.timeout),
-            Instant::now(),
-        );
+        let timeout = self.python.open_time_max(self.device.timeout);
+        let started = Instant::now();
         match self.request(OPEN, ToDriverKind::Open(true), timeout).await {
             // The node's link refuses to wait beyond the deadline, which looks like a silent
             // instrument.

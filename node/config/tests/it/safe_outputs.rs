@@ -302,3 +302,33 @@ fn interlock_that_trips_by_itself_gets_a_warning() {
         );
     }
 }
+
+#[test]
+fn max_age_must_cover_the_start_of_a_python_driver() {
+    for (segment, open_timeout, max_age, warns) in [
+        ("b", "", "5s", true),
+        ("b", "", "20s", false),
+        ("b", "open_timeout = '1s'", "5s", false),
+        ("b", "open_timeout = '3s'", "5s", true),
+        ("a", "open_timeout = '3s'", "5s", false),
+        ("a", "open_timeout = '30s'", "20s", true),
+    ] {
+        let guard = interlock("protect", &format!("{segment}/probe/kelvin < 10"));
+        let rest = format!(
+            "[devices.probe]
+            segment = '{segment}'
+            driver = 'python'
+            code = 'probe 1'
+            digest = '0123456789abcdef0123456789abcdef'
+            class = 'Probe'
+            link = 'tcp://probe:7777'
+            {open_timeout}
+            tags.kelvin = {{ type = 'f64' }}
+            {guard}
+            max_age = '{max_age}'"
+        );
+
+        let warnings = safety_warnings(&site(&format!("{NUMBER}, safe = 0"), &rest));
+        assert_eq!(warnings.len(), usize::from(warns), "{rest}: {warnings:?}");
+    }
+}

@@ -106,6 +106,17 @@ keys! {
 }
 
 impl PythonOptions {
+    /// How long `open()` may take by default, in addition to the device's `timeout`. It covers a
+    /// vendor library that searches for its instrument.
+    pub const OPEN_MAX: Duration = Duration::from_secs(10);
+
+    /// Returns how long the class's `open()` may take.
+    #[must_use]
+    pub fn open_time_max(&self, device_timeout: Duration) -> Duration {
+        self.open_timeout
+            .unwrap_or(Self::OPEN_MAX.saturating_add(device_timeout))
+    }
+
     /// The number of hexadecimal digits in a digest, which is the first 128 bits of a SHA-256.
     pub const DIGEST_LEN: usize = 32;
 

@@ -2,10 +2,13 @@
 
 use super::{TAKEOVER, warning};
 use labkeeper_expression::{Expression, Formula};
-use labkeeper_model::site::{InterlockSpec, Problem, SiteSpec};
+use labkeeper_model::site::{DeviceSpec, InterlockSpec, Problem, PythonLink, SiteSpec};
 use labkeeper_model::{Name, TagPath};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
+
+/// The usual time for a Python process to start and to import its driver.
+const PROCESS_START: Duration = Duration::from_secs(1);
 
 /// A tag on which a requirement depends, directly or through computed tags.
 struct Input {
@@ -64,6 +67,10 @@ fn first_gap(site: &SiteSpec, interlock: &InterlockSpec) -> Option<Gap> {
             return Some(gap);
         }
 
+        if let Some(gap) = start_gap(&path, device, age, is_local, interlock.max_age) {
+            return Some(gap);
+        }
+
         if tag.source.expression().is_some() && followed.insert(path) {
             let formula = Formula::new(tag, site).ok()?;
             if let Some(gap) = window_gap(site, &formula) {
@@ -103,6 +110,38 @@ fn age_gap(path: &TagPath, age: Duration, is_local: bool, max_age: Duration) -> 
         });
     }
     None
+}
+
+/// Compares the time until a new owner's Python driver delivers an input with `max_age`.
+fn start_gap(
+    path: &TagPath,
+    device: &DeviceSpec,
+    age: Option<Duration>,
+    is_local: bool,
+    max_age: Duration,
+) -> Option<Gap> {
+    let python = device.python.as_ref()?;
+    let mut missing = PROCESS_START;
+
+    // A program has no instrument to open.
+    if python.link != PythonLink::None || python.open_timeout.is_some() {
+        missing = missing.saturating_add(python.open_time_max(device.timeout));
+    }
+    // In its own segment, an interlock counts from the end of the takeover.
+    if !is_local {
+        missing = missing.saturating_add(TAKEOVER);
+        missing = missing.saturating_add(age.unwrap_or_default());
+    }
+
+    if missing <= max_age {
+        return None;
+    }
+    Some(Gap {
+        cause: format!(
+            "{path} can be missing for {missing:?} while a new owner starts its driver, and max_age is {max_age:?}"
+        ),
+        remedy: "give the device a shorter open_timeout if its driver opens faster, or lengthen the interlock's max_age if the equipment allows that",
+    })
 }
 
 /// Finds a window that a new owner cannot refill from the history.
