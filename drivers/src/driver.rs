@@ -347,6 +347,12 @@ pub enum Shortfall {
     Distance(String),
     /// It is disabled, or has failed.
     Fault(String),
+    /// Its long setter has ended with an earlier driver process.
+    Interrupted {
+        reason: String,
+        /// Whether the driver declares it safe to call the setter again.
+        is_repeatable: bool,
+    },
 }
 
 /// An update that a device sent without a request.

@@ -9,6 +9,7 @@
 use super::array;
 use super::pushes::PushQueue;
 use super::wire::{self, FromDriverKind, ToDriverKind, pb};
+use crate::driver::Shortfall;
 use bytes::BytesMut;
 use labkeeper_host::task::spawn;
 use parking_lot::Mutex;
@@ -149,7 +150,7 @@ pub(super) struct Port {
     /// Whether a long setter waits for its next step.
     pub(super) has_due_setter: bool,
     /// Why a long setter has not run to its end, if the latest getter was its `done` tag.
-    pub(super) unfinished_setter: Option<String>,
+    pub(super) unfinished_setter: Option<Shortfall>,
     /// Whether a response of the instrument may be outstanding.
     pub(super) may_be_shifted: bool,
     /// Whether a send was refused since the last `@on` method that had no restriction.
@@ -287,7 +288,14 @@ impl Port {
                 Ok(None)
             }
             FromDriverKind::UnfinishedSetter(reason) => {
-                self.unfinished_setter = Some(reason);
+                self.unfinished_setter = Some(Shortfall::Fault(reason));
+                Ok(None)
+            }
+            FromDriverKind::InterruptedSetter(setter) => {
+                self.unfinished_setter = Some(Shortfall::Interrupted {
+                    reason: setter.reason,
+                    is_repeatable: setter.is_repeatable,
+                });
                 Ok(None)
             }
             message => Ok(Some(message)),

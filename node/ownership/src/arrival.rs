@@ -25,6 +25,12 @@ pub enum Motion {
     /// It is at rest, away from its target.
     Short(String),
     Faulty(String),
+    /// Its long setter has ended with an earlier driver process.
+    Interrupted {
+        reason: String,
+        /// Whether the driver declares it safe to call the setter again.
+        is_repeatable: bool,
+    },
 }
 
 impl Motion {
@@ -70,14 +76,16 @@ impl Arrival {
             Motion::Unreadable(reason)
             | Motion::Moving(reason)
             | Motion::Short(reason)
-            | Motion::Faulty(reason) => Some(reason),
+            | Motion::Faulty(reason)
+            | Motion::Interrupted { reason, .. } => Some(reason),
         }
     }
 
     /// Returns whether the move has ended, so that waiting for the rest of the verify timeout is
     /// pointless.
     pub(crate) fn has_ended(&self) -> bool {
-        (matches!(self.motion, Motion::Faulty(_)) && self.elapsed >= START_DELAY_MAX)
+        let has_failed = matches!(self.motion, Motion::Faulty(_) | Motion::Interrupted { .. });
+        (has_failed && self.elapsed >= START_DELAY_MAX)
             || self
                 .at_rest_since
                 .is_some_and(|since| self.elapsed.saturating_sub(since) >= READBACK_LAG_MAX)

@@ -131,9 +131,13 @@ impl ForcedStop {
             (_, None) => Some("its stop has not been sent".into()),
             (Motion::AtRest | Motion::Short(_), _) | (Motion::Unreported, Some(Ok(()))) => None,
             (_, Some(Err(error))) => Some(format!("its stop was {error}")),
-            (Motion::Unreadable(reason) | Motion::Moving(reason) | Motion::Faulty(reason), _) => {
-                Some(format!("after its stop, {reason}"))
-            }
+            (
+                Motion::Unreadable(reason)
+                | Motion::Moving(reason)
+                | Motion::Faulty(reason)
+                | Motion::Interrupted { reason, .. },
+                _,
+            ) => Some(format!("after its stop, {reason}")),
         }
     }
 

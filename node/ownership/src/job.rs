@@ -244,6 +244,11 @@ impl SetpointJob {
         &self.wanted
     }
 
+    /// Returns whether the device is known to have accepted the value.
+    pub(crate) const fn was_written(&self) -> bool {
+        self.was_written
+    }
+
     /// Returns the first step.
     #[must_use]
     pub fn start(&mut self, now: Timestamp) -> Next {

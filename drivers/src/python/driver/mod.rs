@@ -419,6 +419,7 @@ impl PythonDriver {
             token,
             authority,
             has_guard: true,
+            repeats_setters: true,
             extra_credit: EXTRA_CREDIT,
             address: self.device.address.clone(),
             link_options,

@@ -245,12 +245,7 @@ impl Driver for PythonBus {
             return None;
         }
 
-        member
-            .port
-            .as_ref()?
-            .unfinished_setter
-            .clone()
-            .map(Shortfall::Fault)
+        member.port.as_ref()?.unfinished_setter.clone()
     }
 
     async fn write(

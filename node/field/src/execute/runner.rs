@@ -60,6 +60,8 @@ impl Runner {
             .cluster
             .read(|machine| machine.is_stop(&record));
         let _job = segment.register_job(&device)?;
+        // A written command has met its deadline, and its long setter may be called again.
+        let is_overdue = is_overdue && record.state() != CommandState::Written;
         Some(Self {
             segment,
             record,

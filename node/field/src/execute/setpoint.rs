@@ -4,6 +4,7 @@
 use super::pending_reports::{PendingReports, may_delay};
 use super::runner::Runner;
 use crate::output::{Link, Source, drive};
+use crate::start_clock::StartClock;
 use labkeeper_host::clock;
 use labkeeper_machine::outage::Work;
 use labkeeper_machine::state::TagCommand;
@@ -58,16 +59,18 @@ impl Source for Command<'_> {
     fn facts(&mut self) -> Facts {
         let segment = &self.runner.segment;
         let mut facts = self.link.facts();
+        let may_have_long_setter = self.link.may_have_long_setter();
 
-        if self.link.is_ramp() {
-            if let Some(target) = &self.runner.record.accepted {
-                self.link.add_verdict(target, &mut facts);
-            }
-            // This precedes the state, because a request ends when the state has its result.
-            if segment.restarts.has_pending_request() {
-                facts.suspension = Suspension::Requested;
-            }
+        if self.link.is_ramp()
+            && let Some(target) = &self.runner.record.accepted
+        {
+            self.link.add_verdict(target, &mut facts);
         }
+        // This precedes the state, because a request ends when the state has its result.
+        if (self.link.is_ramp() || may_have_long_setter) && segment.restarts.has_pending_request() {
+            facts.suspension = Suspension::Requested;
+        }
+        let start_clock = may_have_long_setter.then(|| StartClock::of(&segment.context.cluster));
 
         // One read covers the deadline and the time, because a correction changes both together.
         segment.context.cluster.read(|machine| {
@@ -76,6 +79,8 @@ impl Source for Command<'_> {
                 facts.deadline = Some(record.deadline);
                 if self.link.is_ramp() {
                     add_ramp_state(machine, record, &mut facts);
+                } else if let Some(start_clock) = start_clock {
+                    add_setter_state(machine, record, start_clock, &mut facts);
                 }
             }
         });
@@ -111,7 +116,9 @@ impl Source for Command<'_> {
 impl Command<'_> {
     async fn write(&mut self, value: Value) -> Response {
         let runner = self.runner;
-        let deadline = Some(runner.current_record().deadline);
+        // A long setter that has started in time may be called again after its deadline.
+        let is_repeated = self.has_written || runner.record.state() == CommandState::Written;
+        let deadline = (!is_repeated).then(|| runner.current_record().deadline);
         let sent = runner.send(Some(&self.link), value, deadline, |_, _| true);
         let Some(event) = sent.await else {
             return Response::Forwarded;
@@ -138,11 +145,18 @@ impl Command<'_> {
         Response::Write(self.runner.write_if(link, step, deadline, is_running).await)
     }
 
-    /// Pauses the ramp, and the work that has sent it.
+    /// Pauses the work that has sent the command, and its ramp if it has one.
     fn pause(&self, problem: String) -> Response {
         let segment = &self.runner.segment;
         let cluster = &segment.context.cluster;
-        let Some(work) = cluster.read(|machine| machine.work_to_pause(&self.runner.record)) else {
+        let work = cluster.read(|machine| {
+            if self.link.is_ramp() {
+                machine.work_to_pause(&self.runner.record)
+            } else {
+                machine.waiting_sender(&self.runner.record)
+            }
+        });
+        let Some(work) = work else {
             return Response::NotPaused(problem);
         };
 
@@ -215,6 +229,33 @@ fn add_ramp_state(machine: &Machine, record: &TagCommand, facts: &mut Facts) {
         } else {
             Suspension::Checking
         };
+    }
+}
+
+fn add_setter_state(
+    machine: &Machine,
+    record: &TagCommand,
+    start_clock: StartClock,
+    facts: &mut Facts,
+) {
+    let site = machine.site();
+    facts.repeat_within = match machine.time_without_owner(record) {
+        _ if site.resume_unattended => Duration::MAX,
+        None => site.resume_within,
+        Some(outage) if start_clock == StartClock::Trusted => {
+            site.resume_within.saturating_sub(outage)
+        }
+        // The clocks may not have counted the time without power.
+        Some(_) => Duration::ZERO,
+    };
+
+    let sender = machine.waiting_sender(record);
+    facts.has_waiting_sender = sender.is_some();
+
+    if sender.is_some_and(|sender| machine.is_paused_by_outage(&sender)) {
+        facts.suspension = Suspension::Paused;
+    } else if machine.is_suspended(record) {
+        facts.suspension = Suspension::Checking;
     }
 }
 

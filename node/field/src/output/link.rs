@@ -60,6 +60,10 @@ impl Link {
         self.ramp_target.is_some()
     }
 
+    pub(crate) fn may_have_long_setter(&self) -> bool {
+        !self.is_ramp() && self.spec.may_have_long_setter()
+    }
+
     /// Changes to the newest snapshot, unless that has changed the device. An edit of another
     /// device can replace their common bus.
     pub(super) fn follow_edit(&mut self) {
@@ -173,6 +177,16 @@ impl Link {
         let motion = match &self.spec.tag().done {
             Some(done) => match self.read(Some(&done.tag), limit).await {
                 (_, Some(Shortfall::Fault(reason))) => Motion::Faulty(reason),
+                (
+                    _,
+                    Some(Shortfall::Interrupted {
+                        reason,
+                        is_repeatable,
+                    }),
+                ) => Motion::Interrupted {
+                    reason,
+                    is_repeatable,
+                },
                 (reading, _) => Motion::of_done(done, self.spec.device(), reading),
             },
             None => Motion::Unreported,

@@ -117,6 +117,12 @@ pub struct Facts {
     /// Why a tripped interlock blocks the target.
     pub blocked: Option<String>,
 
+    // For a long setter:
+    /// Whether a run or a restore relies on the command, and can be paused for it.
+    pub has_waiting_sender: bool,
+    /// How long the setter may stay interrupted, and still be called again without a user.
+    pub repeat_within: Duration,
+
     // For a forced move:
     /// The latest readings.
     pub readings: OutputState,

@@ -23,6 +23,9 @@ mod forced_tests;
 mod overrides;
 mod position;
 mod proof;
+mod repetition;
+#[cfg(test)]
+mod repetition_tests;
 mod requested;
 mod spec;
 mod stopping;

@@ -83,7 +83,10 @@ impl Proof {
 
     /// Returns whether the device will not arrive without another write.
     pub(super) fn has_failed(&self) -> bool {
-        matches!(self.motion, Motion::Short(_) | Motion::Faulty(_))
+        matches!(
+            self.motion,
+            Motion::Short(_) | Motion::Faulty(_) | Motion::Interrupted { .. }
+        )
     }
 
     /// Returns the device's objection. It has no readings, because each new text costs a log entry.
@@ -93,7 +96,7 @@ impl Proof {
             Motion::Moving(_) => Some("its move has not ended"),
             Motion::Short(_) => Some("it is at rest at another value"),
             Motion::Unreadable(_) => Some("the end of its move cannot be read"),
-            Motion::Faulty(reason) => Some(reason),
+            Motion::Faulty(reason) | Motion::Interrupted { reason, .. } => Some(reason),
         }
     }
 }

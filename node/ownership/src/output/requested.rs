@@ -1,6 +1,7 @@
 //! A move that a command or a reassertion asks for. It ramps or writes, verifies, and can fail.
 
 use super::approach::{Approach, Deviation, Progress};
+use super::repetition::{Decision, Repetition};
 use super::{
     Cause, CommandStart, Facts, Operation, OutputSpec, Report, Request, Response, Suspension, Turn,
 };
@@ -30,6 +31,8 @@ pub(super) struct Requested {
     approach: Option<Approach>,
     /// Writes a value that has no ramp, and verifies either kind.
     job: SetpointJob,
+    /// Present if the tag may have a long setter.
+    repetition: Option<Repetition>,
     /// For a ramp to the safe value: its smallest distance at a deviation, and the deviations since.
     closest: f64,
     deviations: u32,
@@ -52,6 +55,14 @@ impl Requested {
             CommandState::Committed | CommandState::Dispatched
         );
         let profile = RampProfile::of(spec.device(), spec.tag(), &target, record.ramp_per_s);
+
+        // One write of the target would ignore the rate of a ramp.
+        let mut repetition = None;
+        if cause == Cause::Command && profile.is_none() && spec.may_have_long_setter() {
+            let is_stopped = may_be_stopped(&spec, &record, start.epoch);
+            repetition = Some(Repetition::new(&spec, target.clone(), is_stopped));
+        }
+
         let approach = profile.filter(|_| is_unwritten).and_then(|profile| {
             let plan = RampPlan {
                 target: target.clone(),
@@ -75,6 +86,7 @@ impl Requested {
             epoch: start.epoch,
             approach,
             job,
+            repetition,
             closest: f64::INFINITY,
             deviations: 0,
             failures: 0,
@@ -104,7 +116,14 @@ impl Requested {
     ) -> Request {
         let response = self.limit_retries(response, facts);
         let Some(mut approach) = self.approach.take() else {
-            return self.write_and_verify(response, facts, turn, reports);
+            return match self.check_setter(response, facts, turn) {
+                Decision::Verify(response) => self.write_and_verify(response, facts, turn, reports),
+                Decision::Called => {
+                    self.start_verification(facts.time, facts);
+                    self.write_and_verify(Response::Waited, facts, turn, reports)
+                }
+                Decision::Perform(request) => request,
+            };
         };
         if let Some(deadline) = facts.deadline {
             approach.job.move_deadline(deadline);
@@ -128,6 +147,19 @@ impl Requested {
         };
         self.approach = Some(approach);
         request
+    }
+
+    /// Keeps the verification from failing a long setter that may be called again.
+    fn check_setter(&mut self, response: Response, facts: &Facts, turn: &Turn) -> Decision {
+        let was_written = self.job.was_written();
+        let Some(repetition) = self.repetition.as_mut().filter(|_| was_written) else {
+            return Decision::Verify(response);
+        };
+
+        if matches!(turn, Turn::Refused(..)) {
+            repetition.give_up();
+        }
+        repetition.handle(response, facts)
     }
 
     /// Ends a reassertion that fails. It has no deadline, so a retry could switch the output on
@@ -260,15 +292,23 @@ impl Requested {
             });
         }
 
-        let dispatched_epoch = self.record.dispatched_epoch;
-        let may_be_stopped = dispatched_epoch.is_some_and(|epoch| epoch != self.epoch)
-            && self.spec.device().on_lease_loss == OnLeaseLoss::Safe
-            && self.spec.tag().stop.is_some();
+        // A setter that was called again has started a new move.
+        let is_repeated = self.repetition.as_ref().is_some_and(Repetition::has_called);
+        let is_stopped = !is_repeated && may_be_stopped(&self.spec, &self.record, self.epoch);
         let hides_stop = self.spec.is_own_readback() && !self.spec.confirms_final_value;
 
-        (*motion == Motion::AtRest && may_be_stopped && hides_stop)
+        (*motion == Motion::AtRest && is_stopped && hides_stop)
             .then(|| Motion::Short("the previous owner may have stopped the move".into()))
     }
+}
+
+/// Returns whether an earlier owner may have stopped the move at the end of its lease.
+fn may_be_stopped(spec: &OutputSpec, record: &TagCommand, epoch: Epoch) -> bool {
+    record
+        .dispatched_epoch
+        .is_some_and(|earlier| earlier != epoch)
+        && spec.device().on_lease_loss == OnLeaseLoss::Safe
+        && spec.tag().stop.is_some()
 }
 
 /// Advances a ramp, unless it must end or wait.

@@ -67,6 +67,11 @@ impl OutputSpec {
         self.own_reading().or_else(|| self.readback())
     }
 
+    /// Returns whether the tag is a move of a Python driver. Only the driver knows its setter.
+    pub fn may_have_long_setter(&self) -> bool {
+        self.device().python.is_some() && self.tag().done.is_some()
+    }
+
     pub(super) fn is_own_readback(&self) -> bool {
         self.readback().is_none_or(|name| *name == self.name)
     }

@@ -154,9 +154,11 @@ class Tag(Member, Generic[T]):
     def write(self, setter: Method) -> Method: ...
     @overload
     def write(
-        self, *, timeout: str
+        self, *, timeout: str, repeatable: bool = False
     ) -> Callable[[Callable[[Any, Any], object]], Callable[[Any, Any], None]]: ...
-    def write(self, setter: Any = None, *, timeout: str | None = None) -> Any:
+    def write(
+        self, setter: Any = None, *, timeout: str | None = None, repeatable: bool = False
+    ) -> Any:
         """Decorates a method as this tag's setter.
 
         Args:
@@ -164,6 +166,8 @@ class Tag(Member, Generic[T]):
             timeout: Makes it a long setter with this time limit, such as "30min". Other methods run
                 whenever it yields its progress, or waits with `time.sleep`. The tag needs a `stop`
                 action.
+            repeatable: Declares that this long setter can safely start again, wherever it was
+                interrupted. The node then calls it again after a takeover or a restart.
 
         Examples:
             >>> class Oven(Driver):
@@ -176,7 +180,7 @@ class Tag(Member, Generic[T]):
             ...         self.link.tell(f"SL {value:.1f}")
         """
         if setter is None:
-            return partial(self.write, timeout=timeout)
+            return partial(self.write, timeout=timeout, repeatable=repeatable)
         if self.element is not None:
             raise TypeError(f"{setter.__qualname__}: an array tag is read-only")
         if setter.__name__ == self._getter.__name__:
@@ -185,6 +189,12 @@ class Tag(Member, Generic[T]):
             )
         if timeout is not None:
             setter = _long_setter(self._getter.__name__, _reject_async(setter), timeout)
+            vars(setter)["repeatable"] = repeatable
+        elif repeatable:
+            raise TypeError(
+                f"{setter.__qualname__}: repeatable is for a long setter, so add a time limit, "
+                'such as timeout="10min"'
+            )
         elif inspect.isgeneratorfunction(setter):
             raise TypeError(
                 f"{setter.__qualname__} has steps, so it needs a time limit, such as "
@@ -608,6 +618,12 @@ def long_setters(cls: type[Driver]) -> dict[str, str]:
         for tag, method in methods.items()
         if inspect.isfunction(method) and "timeout" in vars(method)
     }
+
+
+def is_repeatable(cls: type[Driver], tag: str) -> bool:
+    """Returns whether a tag's long setter may be called again after an interruption."""
+    setter = inspect.getattr_static(cls, setters(cls)[tag])
+    return bool(vars(setter).get("repeatable"))
 
 
 def handlers(cls: type[Driver]) -> list[tuple[str, str]]:

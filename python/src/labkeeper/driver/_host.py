@@ -275,6 +275,7 @@ class Host(Server):
             hello={
                 "protocol": hello.protocol,
                 "has_guard": hello.has_guard,
+                "repeats_setters": hello.repeats_setters,
                 "extra_credit": hello.extra_credit,
                 **local,
             }

@@ -5,7 +5,8 @@
 
 To the node, such a tag is an ordinary move: the write is confirmed after the first step, and the
 tag `NAME_done` shows the end. A process reports every setter that it has not finished itself as
-unfinished, so a restart or a takeover never verifies half of a setter.
+unfinished, so a restart or a takeover never verifies half of a setter. The node decides whether to
+call it again.
 """  # noqa: E501
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from typing import Any
 
 from .._time import seconds
 from ._blocking import Pause, steps_of
-from ._class import Action, Driver, Member, long_setters, members
+from ._class import Action, Driver, Member, is_repeatable, long_setters, members
 from ._errors import is_visa_error, link_failure_as_cause
 from ._guard import Guard, has_link
 from ._interrupts import Interrupts
@@ -34,6 +35,16 @@ YIELD_PAUSE_S = 0.1
 # The size of the tag `NAME_progress`.
 PROGRESS_BYTES_MAX = 250
 NEVER_RUN = "the driver was restarted or taken over before the setter had finished"
+
+
+@dataclass(frozen=True)
+class Unfinished:
+    """Why a setter has not run to its end."""
+
+    reason: str
+    is_interrupted: bool
+    """Whether only an earlier process can have called it."""
+    is_repeatable: bool
 
 
 @dataclass
@@ -56,7 +67,7 @@ class LongSetters:
         guard: Guard,
         interrupts: Interrupts,
         announce: Callable[[], None],
-        report: Callable[[str], None],
+        report: Callable[[Unfinished], None],
     ) -> None:
         self._members, self._timeouts = members(cls), long_setters(cls)
         self._guard, self._interrupts, self._announce, self._report = (
@@ -68,6 +79,8 @@ class LongSetters:
         self._running: dict[str, _Run] = {}
         self._progress = dict.fromkeys(self._timeouts, "")
         self._unfinished = dict.fromkeys(self._timeouts, NEVER_RUN)
+        self._repeatable = {tag for tag in self._timeouts if is_repeatable(cls, tag)}
+        self._called: set[str] = set()
         self._timer: threading.Timer | None = None
         self.device_timeout = 1.0
         for tag in self._timeouts:
@@ -96,10 +109,15 @@ class LongSetters:
         )
 
     def report_if_unfinished(self, read_tag: str) -> None:
-        if read_tag.endswith("_done") and (
-            reason := self._unfinished.get(read_tag.removesuffix("_done"))
-        ):
-            self._report(reason)
+        tag = read_tag.removesuffix("_done")
+        if tag != read_tag and (reason := self._unfinished.get(tag)):
+            self._report(
+                Unfinished(
+                    reason,
+                    is_interrupted=tag not in self._called,
+                    is_repeatable=tag in self._repeatable,
+                )
+            )
 
     def start(self, driver: Driver, tag: str, setter: Callable[[Any, Any], Any], value: Any) -> Any:
         """Runs the first step. The same value continues a running setter, because a safe value is
@@ -125,6 +143,7 @@ class LongSetters:
                 f"the setter of {tag} must yield while it waits, because the driver does not use "
                 "self.link"
             )
+        self._called.add(tag)
         self._running[tag] = _Run(value, steps, time.monotonic() + seconds(self._timeouts[tag]))
         self._progress[tag], self._unfinished[tag] = f"setting {value}", ""
         return self._step(tag)

@@ -34,7 +34,7 @@ from ._getters import Getters, noting_reads
 from ._guard import Guard, has_link
 from ._interrupts import Interrupted, Interrupts
 from ._link import DeviceError, Link, WriteRefused, require_method_thread
-from ._long_setters import LongSetters
+from ._long_setters import LongSetters, Unfinished
 from ._port import (
     PROTOCOL,
     TRACEBACK_CHARS_MAX,
@@ -142,6 +142,7 @@ class Runtime:
         self._long_setters = LongSetters(
             Driver, self._guard, self.interrupts, self._announce_event, self._report_unfinished
         )
+        self._node_repeats_setters = False
         self._transport: Transport | None = None
         self._follows_other_device = False
         self._permissions: queue.SimpleQueue[Any] = queue.SimpleQueue()
@@ -180,8 +181,12 @@ class Runtime:
         if self._guard.is_active:
             self.send(may_be_shifted=True)
 
-    def _report_unfinished(self, reason: str) -> None:
-        self.send(unfinished_setter=printable(reason[:500]))
+    def _report_unfinished(self, setter: Unfinished) -> None:
+        reason = printable(setter.reason[:500])
+        if setter.is_interrupted and self._node_repeats_setters:
+            self.send(interrupted_setter={"reason": reason, "is_repeatable": setter.is_repeatable})
+        else:
+            self.send(unfinished_setter=reason)
 
     def _on_thread_failed(self, error: BaseException) -> None:
         if isinstance(error, WriteRefused):
@@ -420,6 +425,7 @@ class Runtime:
         self._long_setters = LongSetters(
             cls, self._guard, self.interrupts, self._announce_event, self._report_unfinished
         )
+        self._node_repeats_setters = hello.repeats_setters
         self._long_setters.device_timeout = hello.timeout_ms / 1000 or 1.0
         if hello.has_guard:
             self._guard.install(cls)

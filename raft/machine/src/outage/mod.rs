@@ -19,6 +19,7 @@ mod alarm;
 mod fault;
 mod reassert;
 mod resolve;
+mod setter;
 mod work;
 
 pub use work::{ProgramCommands, Work};
