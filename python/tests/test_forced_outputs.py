@@ -71,11 +71,13 @@ def wait_for_lid(lab: Lab, state: str) -> None:
     until(has_state, f"the interlock is {state}")
 
 
-def run_with_trip(lab: Lab, program: str, *, sets_again: bool = False) -> RunRecord:
+def run_with_trip(
+    lab: Lab, program: str, *, sets_again: bool = False, reads: bool = False
+) -> RunRecord:
     good(lab, f"{program}/state")
     wait_for_lid(lab, "healthy")
     lab.set("hall/rack/may_continue", False, wait="verified")
-    run = lab.start_run(program, {"sets_again": sets_again})
+    run = lab.start_run(program, {"sets_again": sets_again, "reads": reads})
     until(lambda: len(lab.load_run(run)) == 1, "the first row is stored")
 
     lab.set("hall/rack/lid", 1, wait="verified")
@@ -116,4 +118,18 @@ def test_run_continues_if_it_sets_the_output_again_or_opts_out(
 ) -> None:
     run = run_with_trip(lab, program, sets_again=sets_again)
     assert not lab.wait_run(run, 60).warning
+    assert lab.load_run(run)["level"].tolist() == levels
+
+
+@pytest.mark.parametrize(("reads", "levels"), [(False, [5, 5]), (True, [5])])
+def test_value_from_before_the_resume_is_not_recorded(
+    site: Site, lab: Lab, reads: bool, levels: list[int]
+) -> None:
+    run = run_with_trip(lab, "hall/curve", reads=reads)
+    until(lambda: LEVEL in site.cli("outage"), "the pause names the output")
+
+    lab.set(LEVEL, 5, wait="verified")
+    site.cli("outage", "resume", "program/curve")
+
+    assert ("dropped" in lab.wait_run(run, 60).warning) == reads
     assert lab.load_run(run)["level"].tolist() == levels

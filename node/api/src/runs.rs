@@ -44,10 +44,17 @@ pub async fn get(
     } else {
         request.limit.min(PAGE_STEPS_MAX)
     };
-    // This is read first, so that a run that is shown as resumed has its extended waits.
+    // A suspension replaces this doubt, so the other order could miss both.
+    let unconfirmed_output = cluster.read(|machine| {
+        machine
+            .unconfirmed_output_of(&device)
+            .map(ToString::to_string)
+    });
+    // This precedes the steps, so that a run that is shown as resumed has its extended waits.
     let work = [Work::Program(device.clone()), Work::Actor(device.clone())];
     let suspended =
         cluster.read(|machine| work.iter().any(|work| machine.suspension(work).is_some()));
+    let paused = cluster.read(|machine| work.iter().any(|work| machine.is_paused_by_outage(work)));
     let (found, record, finished_start) = cluster.read(|machine| {
         let found = machine
             .program_run(&device)
@@ -67,6 +74,8 @@ pub async fn get(
         cluster.read(|machine| machine.forced_output_of(&device).map(ToString::to_string));
     Ok(v1::GetRunResponse {
         forced_output: forced_output.unwrap_or_default(),
+        unconfirmed_output: unconfirmed_output.unwrap_or_default(),
+        paused,
         run: found.as_ref().map(|(run, _)| run_to_wire(&device, run)),
         step_count: found.map_or(0, |(_, count)| u32::try_from(count).unwrap_or(u32::MAX)),
         suspended,

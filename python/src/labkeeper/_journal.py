@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
 
 from ._core import Call, OpenStream, Plan
 from ._hold_timer import Grant, HoldTimer, grants_of
+from ._measure import measure as measure_plan
 from ._set_and_measure import raise_after_write
 from ._sync import Lab, _Connection
 from ._tags import read_with_poll
@@ -25,7 +26,7 @@ from .errors import InDoubt, LabError, Rejected, StillGoing, Unreachable
 from .types import Outcome
 
 if TYPE_CHECKING:
-    from ._typing import SetAndMeasure
+    from ._typing import Measure, SetAndMeasure
 
 T = TypeVar("T")
 
@@ -57,6 +58,25 @@ class ProgramLab(Lab):
     """
     on_outcome: Callable[[Outcome], None] | None = None
     """Called with each outcome that a method returns or raises."""
+    on_measured: Callable[[], bool] | None = None
+    """Called after each measurement. Returns whether it must be repeated."""
+
+    def _measure_until_valid(self, tags: Iterable[str], *, timeout: Duration | None = None) -> Any:
+        selectors = tags if isinstance(tags, str) else list(tags)
+        while True:
+            try:
+                readings = self._execute(measure_plan(self._session, selectors, timeout=timeout))
+            except Unreachable:
+                if not self._must_measure_again():
+                    raise
+            else:
+                if not self._must_measure_again():
+                    return readings
+
+    measure = cast("Measure", _measure_until_valid)
+
+    def _must_measure_again(self) -> bool:
+        return self.on_measured is not None and self.on_measured()
 
     def _set_each_and_measure(
         self,
@@ -311,11 +331,11 @@ class Journal:
         self.is_suspended = False
         return True
 
-    def read_forced_output(self) -> str:
-        """Returns an output that was forced to its safe value after the run had set it, if any."""
-        if not self.is_stored:
-            return ""
-        return str(read_last_run(self._lab, self._identity["device"]).forced_output)
+    def read_status(self) -> Message:
+        """Returns a `GetRunResponse` with everything that was committed before this call."""
+        status = read_last_run(self._lab, self._identity["device"])
+        self.is_suspended = status.suspended
+        return status
 
     def pause_if_forced(self) -> None:
         with self._lock:

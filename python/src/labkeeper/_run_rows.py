@@ -20,7 +20,7 @@ from ._journal import POLL_EVERY_S, Step
 from ._replay import NAMED, WAITS
 from ._row_buffer import RowBatch, RowBuffer, to_cells
 from ._run_data import append_rows, read_rows
-from ._run_forced import ForcedOutputs
+from ._run_outputs import Delay, RunOutputs
 from ._run_recording import SEND_EVERY_S
 from ._run_state import Failed
 from ._wire import Message
@@ -40,7 +40,7 @@ def recording_run() -> RunRows | None:
     return run if run and run._has_rows() and run._program._active_run is run else None
 
 
-class RunRows(ForcedOutputs):
+class RunRows(RunOutputs):
     def _init_rows(self) -> None:
         self._buffer: RowBuffer | None = None
         self._rows_lock = threading.RLock()
@@ -69,9 +69,13 @@ class RunRows(ForcedOutputs):
             self._calls = calls
             return
         cells = to_cells(row, self._lab._session.nodes.clock.now())
-        if forced := self._find_forced_output():
-            self.flush_rows()
-            self._pause_before_row(forced, buffer.acknowledged)
+
+        # A loop that records the points of one trace must not send a request for each.
+        is_check_due = self._lab._monotonic() - self._outputs_checked_at >= POLL_EVERY_S
+        if is_check_due and self._await_outputs(self._warn_of_dropped_row) is Delay.PAUSED:
+            # Its values may be from after the loss, and only the program could obtain them again.
+            self._calls = calls
+            return
 
         stored_steps, stored_calls = self._stored
         position = calls
@@ -87,6 +91,18 @@ class RunRows(ForcedOutputs):
         if buffer.batches or self._lab._monotonic() - self._rows_sent_at >= SEND_EVERY_S:
             self.flush_rows()
             self._check_stop()
+
+    def must_measure_again(self) -> bool:
+        """Waits for the run's outputs after a measurement. Returns whether they were in doubt."""
+        return self._await_outputs(self._warn_of_pause) is not Delay.NONE
+
+    def _warn_of_pause(self, cause: str, consequence: str = "") -> None:
+        self.flush_rows()
+        if self.record.id:
+            self.record.warn(f"{cause} before row {self._row_count()}{consequence}")
+
+    def _warn_of_dropped_row(self, cause: str) -> None:
+        self._warn_of_pause(cause, ", so the waiting row was dropped")
 
     def flush_rows(self) -> None:
         """Waits until all rows are acknowledged. If they cannot be, the run cleans up and fails."""

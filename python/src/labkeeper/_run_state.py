@@ -94,6 +94,8 @@ class RunState:
         )
         self.forced_output = ""
         """The forced output for which the run is paused."""
+        self.unconfirmed_output = ""
+        """The output for whose device or owner a measurement waits."""
         self._outputs_checked_at = -math.inf
         self.activity = ""
         """The latest step of any task, for the tag `step`."""

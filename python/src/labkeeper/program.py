@@ -258,8 +258,9 @@ class Program(Computed):
     cleaned up, and fails.
     """
     pause_when_forced: bool = True
-    """Whether a run pauses before its next row if an output that it has set was forced to its safe
-    value. Turn it off for a run that measures a trip.
+    """Whether a run pauses at its next measurement or row if an output that it has set was forced
+    to its safe value, and waits while such an output does not respond. Turn it off for a run that
+    measures a trip.
     """
     _active_run: Run | None = None
     _checkpoint_error = ""
@@ -312,6 +313,8 @@ class Program(Computed):
             activity = f"(paused, because {run.forced_output} was forced) {activity}".strip()
         elif run and run.journal.is_suspended:
             activity = f"(waiting after an outage) {activity}".strip()
+        elif run and run.unconfirmed_output and self.running:
+            activity = f"(waiting for {run.unconfirmed_output} to respond) {activity}".strip()
         return truncate(
             self._checkpoint_error or self._read_checkpoint()[2] or activity, _TEXT_BYTES_MAX
         )
@@ -462,6 +465,7 @@ class Program(Computed):
         self._lab = self._connect()
         self._lab.on_request = cast(ProgramLab, self.lab).on_request = self._on_request
         self._lab.on_outcome = cast(ProgramLab, self.lab).on_outcome = self._on_outcome
+        self._lab.on_measured = cast(ProgramLab, self.lab).on_measured = self._on_measured
         self._driver_thread = threading.current_thread()
         self._stored_at: dict[str, float] = {}
         self._worker = worker
@@ -481,6 +485,10 @@ class Program(Computed):
     def _on_outcome(self, outcome: Outcome) -> None:
         if run := self._active_run:
             run.on_outcome(outcome)
+
+    def _on_measured(self) -> bool:
+        run = self._active_run
+        return run is not None and run.must_measure_again()
 
     def _on_kept_read(self, name: str, current: Value) -> Value:
         run = self._active_run

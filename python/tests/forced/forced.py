@@ -8,6 +8,7 @@ LEVEL = "hall/rack/level"
 
 class Curve(Program):
     sets_again = Kept(False)
+    reads = Kept(False)
 
     def run(self, lab: Lab) -> None:
         try:
@@ -17,7 +18,7 @@ class Curve(Program):
             self.until("hall/rack/may_continue", bool)
             if self.sets_again:
                 self.once("set again", lab.set, LEVEL, 6, wait="verified")
-            self.record(level=lab.measure(LEVEL))
+            self.record(level=lab.read(LEVEL) if self.reads else lab.measure(LEVEL))
         finally:
             self.once("park", lab.set, LEVEL, 1, wait="verified")
 

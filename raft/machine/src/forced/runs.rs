@@ -7,8 +7,8 @@
 //!      └─── set to the safe value ───┘  └─── set again, or resumed by a user ──────┘
 //! ```
 //!
-//! The program asks for its pause before it records a row. A pause at the moment of the trip would
-//! keep it from setting the output again, and from failing into its cleanup.
+//! The program asks for its pause when it measures or records. A pause at the moment of the trip
+//! would keep it from setting the output again, and from failing into its cleanup.
 
 use crate::outage::Work;
 use crate::reply::Effect;

@@ -92,6 +92,30 @@ impl Machine {
             .collect()
     }
 
+    /// Returns an output of a run that may have lost its value, although no check has begun yet.
+    #[must_use]
+    pub fn unconfirmed_output_of(&self, program: &Name) -> Option<&TagPath> {
+        if self.site.resume_unattended {
+            return None;
+        }
+
+        let mut tags = self.outages.programs.get(program)?.commands.keys();
+        tags.find(|tag| {
+            let is_silent = self.has_comm_fault(tag) || self.is_owner_silent(tag.segment());
+            is_silent && self.must_keep_setpoint(tag)
+        })
+    }
+
+    /// Half a lease is longer than the interval of renewals. It ends before an owner that is cut
+    /// off writes its safe values.
+    fn is_owner_silent(&self, segment: &str) -> bool {
+        let owner = self.stored_ownership(segment).owner;
+        let Some(session) = owner.and_then(|owner| self.sessions.get(&owner)) else {
+            return true;
+        };
+        self.time.saturating_since(session.renewed) > session.terms.lease / 2
+    }
+
     pub(crate) fn sets_safe_value(&self, record: &TagCommand) -> bool {
         self.site
             .tag(&record.tag)

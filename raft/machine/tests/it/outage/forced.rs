@@ -187,6 +187,19 @@ fn unfinished_forcing_refuses_until_the_first_verdict() {
 }
 
 #[test]
+fn output_of_a_silent_owner_is_unconfirmed_before_the_takeover() {
+    let mut lab = Lab::guarding(&["voltage"]);
+    assert_eq!(lab.machine.unconfirmed_output_of(&name("anneal")), None);
+
+    lab.now = lab.after(1);
+    lab.apply(LogCommand::FireTimers).expect("timers");
+    assert_eq!(
+        lab.machine.unconfirmed_output_of(&name("anneal")),
+        Some(&path("pump"))
+    );
+}
+
+#[test]
 fn forcing_outlasts_its_trip_and_its_owner() {
     let mut lab = Lab::guarding(&["pump", "field", "start", "off"]);
     lab.trip();
