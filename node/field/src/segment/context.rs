@@ -7,7 +7,9 @@ use crate::lease::handle::LeaseHandle;
 use crate::peers::Peers;
 use crate::telemetry::latest::LatestSamples;
 use labkeeper_history::StreamId;
+use labkeeper_history::clock::Lead;
 use labkeeper_host::clock;
+use labkeeper_machine::Machine;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TakeoverCause;
 use labkeeper_model::site::SiteSpec;
@@ -85,7 +87,29 @@ impl OwnerContext {
         if reason == TakeoverCause::Restarted.describe().as_str() {
             self.recorder.report_restart(segment, site, clock::boot());
         }
-        self.recorder
-            .record(stream, self.name.as_str(), reason, site, clock::boot())
+
+        let lead = self.lead_of(segment, site);
+        self.recorder.record_with_lead(
+            stream,
+            self.name.as_str(),
+            reason,
+            site,
+            clock::boot(),
+            lead,
+        )
+    }
+
+    /// Compares this node's clock with those of the leader and the previous owner. That owner's
+    /// last records may not have arrived yet, so its live samples stand in for them.
+    fn lead_of(&self, segment: &str, site: &SiteSpec) -> Lead {
+        let mut earlier = vec![self.cluster.read(Machine::time)];
+        for (tag, ..) in site.tags_of(segment) {
+            if let Some(latest) = self.latest.get(&tag)
+                && latest.origin != self.me
+            {
+                earlier.push(latest.sample.time);
+            }
+        }
+        Lead::after(&earlier, clock::boot(), clock::now())
     }
 }

@@ -6,11 +6,51 @@
 //! timestamps of the samples around it are uncertain.
 
 use labkeeper_model::{Moment, Timestamp};
+use std::time::Duration;
 
 /// Maximum slew rate in parts per million. 1% is the largest drift that a clock is allowed to have.
 const SLEW_PPM_MAX: i64 = 10_000;
 /// A larger offset is applied as a step instead of being slewed.
 const STEP_NS: i64 = 1_000_000_000;
+/// Two nodes can each be a second from the site time. A larger difference means that the site time
+/// was set back, and the new owner then replaces the earlier records on purpose.
+const LEAD_MAX: Duration = Duration::from_secs(2);
+/// A lead shrinks by one part in this many of the elapsed time, which is the maximum slew rate.
+const LEAD_DIVISOR: u32 = 100;
+
+/// How far one stream's times are ahead of a slow clock. A query ends each owner's samples at the
+/// first record of its successor, which must therefore not be dated earlier.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lead {
+    since: Moment,
+    initial: Duration,
+}
+
+impl Lead {
+    /// Returns the lead of a stream that starts now. `earlier` has the times that other clocks have
+    /// given to past events.
+    #[must_use]
+    pub fn after(earlier: &[Timestamp], now: Moment, wall: Timestamp) -> Self {
+        let mut initial = Duration::ZERO;
+        for time in earlier {
+            // The history has whole milliseconds.
+            let start = time.saturating_add(Duration::from_millis(1));
+            let lead = start.saturating_since(wall);
+            if lead <= LEAD_MAX {
+                initial = initial.max(lead);
+            }
+        }
+        Self {
+            since: now,
+            initial,
+        }
+    }
+
+    fn at(self, moment: Moment) -> Duration {
+        let elapsed = moment.saturating_since(self.since);
+        self.initial.saturating_sub(elapsed / LEAD_DIVISOR)
+    }
+}
 
 /// Converts boot clock moments to timestamps.
 #[derive(Clone, Copy, Debug)]
@@ -18,6 +58,7 @@ pub struct RecorderClock {
     at: Moment,
     time: Timestamp,
     slew_ppm: i64,
+    lead: Option<Lead>,
 }
 
 /// A step of the wall clock.
@@ -37,6 +78,16 @@ impl RecorderClock {
             at,
             time: wall,
             slew_ppm: 0,
+            lead: None,
+        }
+    }
+
+    /// Returns the clock of a stream with this lead.
+    #[must_use]
+    pub const fn with_lead(self, lead: Lead) -> Self {
+        Self {
+            lead: Some(lead),
+            ..self
         }
     }
 
@@ -58,7 +109,8 @@ impl RecorderClock {
             -nanos(self.at, at)
         };
         let corrected = since.saturating_add(since / 1_000_000 * self.slew_ppm);
-        Timestamp(self.time.0.saturating_add(corrected))
+        let lead = self.lead.map_or(Duration::ZERO, |lead| lead.at(at));
+        Timestamp(self.time.0.saturating_add(corrected)).saturating_add(lead)
     }
 
     /// Synchronizes with the wall clock. Returns the step if the wall clock has jumped.
@@ -77,6 +129,7 @@ impl RecorderClock {
             at,
             time,
             slew_ppm: (behind / 1_000).clamp(-SLEW_PPM_MAX, SLEW_PPM_MAX),
+            lead: self.lead,
         };
         None
     }
@@ -110,6 +163,16 @@ mod tests {
             (last.0 - (60 * SECOND - SECOND / 2)).abs() < SECOND / 1000,
             "{last:?}"
         );
+    }
+
+    #[test]
+    fn lead_shrinks_to_zero_and_ignores_a_time_that_was_set_back() {
+        let earlier = [-5_000, 899, 60_000].map(Timestamp::from_millis);
+        let lead = Lead::after(&earlier, at(0), Timestamp(0));
+        let clock = RecorderClock::new(at(0), Timestamp(0)).with_lead(lead);
+
+        let times = [0, 10, 100].map(|second| clock.time(at(second)).as_millis());
+        assert_eq!(times, [900, 10_800, 100_000]);
     }
 
     #[test]

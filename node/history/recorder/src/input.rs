@@ -2,6 +2,7 @@
 //! drains. It never waits for the disk.
 
 use labkeeper_history::StreamId;
+use labkeeper_history::clock::Lead;
 use labkeeper_history::filter::{BLOCK_AGE_MAX, Reading, RecordingFilter, max_sample_interval};
 use labkeeper_history::record::{ChunkHeader, TagHeader};
 use labkeeper_history::series::{Series, has_setpoint};
@@ -49,6 +50,8 @@ pub struct TagInput {
 pub(crate) struct StreamBuffer {
     pub(crate) stream: StreamId,
     pub(crate) opened: Moment,
+    /// The stream's lead. It counts only in the first buffer of a stream.
+    pub(crate) lead: Mutex<Lead>,
     /// The inputs that feed this buffer. They exist as long as the recording does.
     inputs: OnceLock<Weak<BTreeMap<TagPath, Arc<TagInput>>>>,
     /// The header for the next chunk.
@@ -135,6 +138,7 @@ impl Recording {
         let buffer = Arc::new(StreamBuffer {
             stream,
             opened,
+            lead: Mutex::default(),
             inputs: OnceLock::new(),
             header,
             setpoints,

@@ -12,6 +12,7 @@ use crate::setpoints::SetpointCursors;
 use crate::stall::StallDetector;
 use bytes::{Bytes, BytesMut};
 use labkeeper_history::StreamId;
+use labkeeper_history::clock::Lead;
 use labkeeper_history::head::{Head, RecordLocation};
 use labkeeper_history::placement::{Placement, Segments};
 use labkeeper_history::sources::Positions;
@@ -92,16 +93,33 @@ impl Recorder {
         site: &Arc<SiteSpec>,
         now: Moment,
     ) -> Recording {
+        self.record_with_lead(stream, node, cause, site, now, Lead::default())
+    }
+
+    /// Like [`Self::record`], for a node whose clock may be behind that of the previous owner.
+    #[must_use]
+    pub fn record_with_lead(
+        &self,
+        stream: StreamId,
+        node: &str,
+        cause: &str,
+        site: &Arc<SiteSpec>,
+        now: Moment,
+        lead: Lead,
+    ) -> Recording {
         self.node_name.get_or_init(|| node.to_owned());
         self.recorded.lock().insert(stream.segment.clone());
-        self.register(Recording::new(
+
+        let recording = Recording::new(
             stream,
             node,
             cause,
             site.clone(),
             now,
             self.total_buffered.clone(),
-        ))
+        );
+        *recording.buffer().lead.lock() = lead;
+        self.register(recording)
     }
 
     /// Continues a recording without a gap after the segment's tags have changed. The inputs of the

@@ -8,7 +8,7 @@ use crate::overload::{LatestLosses, loss_records};
 use crate::recorder::{Recorder, ReplicatedRecords};
 use labkeeper_disk::Folder;
 use labkeeper_history::StreamId;
-use labkeeper_history::clock::RecorderClock;
+use labkeeper_history::clock::{Lead, RecorderClock};
 use labkeeper_history::files::day_of;
 use labkeeper_history::gap::GapReason;
 use labkeeper_history::head::{Head, RecordLocation, RecordOrder};
@@ -62,6 +62,7 @@ struct LocalStream {
     header: ChunkHeader,
     /// When the current recording of this stream started.
     opened: Moment,
+    lead: Lead,
     /// The time that the records written so far cover.
     recorded_until_ms: i64,
     /// When the current chunk started. `None` means that the next record starts a chunk.
@@ -206,15 +207,21 @@ impl JournalWriter {
 
     fn write_local_streams(&mut self, at: Moment, wall: Timestamp, write_batch: &mut WriteBatch) {
         let clock = self.clock;
-        let due_ms = clock.time(clock.synced_at()).as_millis() + ROUND_MS;
         let step = self.clock.sync(at, wall);
         let last_stall = self.recorder.stall_detector.take();
         let buffers: Vec<Arc<StreamBuffer>> = self.recorder.buffers.lock().clone();
         for buffer in &buffers {
+            let lead = match self.streams.get(&buffer.stream) {
+                Some(local) => local.lead,
+                None => *buffer.lead.lock(),
+            };
+            let clock = clock.with_lead(lead);
+            let due_ms = clock.time(clock.synced_at()).as_millis() + ROUND_MS;
+
             // A stream that starts together with a clock step, as after a correction of the site's
             // time, uses only the new time.
             let (clock, step) = if step.is_some() && !self.streams.contains_key(&buffer.stream) {
-                (self.clock, None)
+                (self.clock.with_lead(lead), None)
             } else {
                 (clock, step)
             };
@@ -352,6 +359,7 @@ impl JournalWriter {
             next,
             header,
             opened: buffer.opened,
+            lead: *buffer.lead.lock(),
             recorded_until_ms: clock.time(start).as_millis(),
             chunk_start_ms: None,
             chunk_samples: 0,

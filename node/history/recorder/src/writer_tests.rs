@@ -68,6 +68,28 @@ fn visible_samples_survive_a_power_cut_at_any_step() {
 }
 
 #[test]
+fn successor_with_a_slow_clock_hides_no_samples() {
+    let disk = SimulatedDisk::default();
+    let mut node = TestNode::start(&disk, 0).expect("disk space");
+    let recording = node.record(7, 0);
+    record_seconds(&mut node, &recording, 0..5);
+    drop(node);
+
+    // The last sample has the time 4, and the successor's clock shows 3.
+    let mut node = TestNode::start(&disk, 3).expect("disk space");
+    let (now, wall) = at(3);
+    let lead = Lead::after(&[at(4).1], now, wall);
+    let recording = node
+        .recorder
+        .record_with_lead(stream(8), "lab-b", "", &site(), now, lead);
+    offer(&recording, 3, 50.0);
+    node.round(4);
+
+    let values: Vec<f64> = node.history().0.iter().map(|row| row.1).collect();
+    assert_eq!(values, [0.0, 1.0, 2.0, 3.0, 4.0, 50.0]);
+}
+
+#[test]
 fn full_disk_causes_a_gap_and_recording_resumes() {
     let disk = SimulatedDisk::default();
     let mut node = TestNode::start(&disk, 0).expect("disk space");
