@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
 
 from ._core import Call, OpenStream, Plan
 from ._hold_timer import Grant, HoldTimer, grants_of
-from ._measure import measure as measure_plan
 from ._set_and_measure import raise_after_write
 from ._sync import Lab, _Connection
 from ._tags import read_with_poll
@@ -65,7 +64,7 @@ class ProgramLab(Lab):
         selectors = tags if isinstance(tags, str) else list(tags)
         while True:
             try:
-                readings = self._execute(measure_plan(self._session, selectors, timeout=timeout))
+                readings = super().measure(selectors, timeout=timeout)
             except Unreachable:
                 if not self._must_measure_again():
                     raise

@@ -45,9 +45,8 @@ use tokio::time::{Instant, timeout_at};
 /// The timeout for starting the process and importing the driver. It is ten times what PyMeasure
 /// with pandas needs from a cold disk.
 const START_MAX: Duration = Duration::from_secs(30);
-/// The timeout for `close()` and by default for `open()`, in addition to the device's timeout. A
-/// USB scan or a reset takes several seconds.
-const OPEN_MAX: Duration = Duration::from_secs(10);
+/// The timeout for `close()` and the steps of a start, which can take as long as `open()`.
+const OPEN_MAX: Duration = PythonOptions::OPEN_MAX;
 /// The process sends a heartbeat every second. After five missed ones, it is considered hung.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// The number of consecutive errors that closes the connection. The same number makes a device

@@ -10,7 +10,9 @@ use super::{Facts, Operation, OutputSpec, Request, Response, Suspension};
 use crate::Moment;
 use crate::arrival::Motion;
 use crate::job::{Event, WRITES_MAX};
-use labkeeper_model::{TagPath, Value};
+use labkeeper_machine::TagCommand;
+use labkeeper_model::site::OnLeaseLoss;
+use labkeeper_model::{CommandState, Epoch, TagPath, Value};
 use std::time::Duration;
 
 /// How often a waiting setter checks whether it may continue. It is the pause between its steps.
@@ -23,7 +25,7 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 pub(super) struct Repetition {
     tag: TagPath,
     target: Value,
-    /// Whether the previous owner may have stopped the move on purpose.
+    /// Whether the previous owner or the device's watchdog may have stopped the move on purpose.
     may_be_stopped: bool,
     ready_within: Duration,
     /// When the setter was last known to run, or else when this owner took the command over.
@@ -58,7 +60,17 @@ pub(super) enum Decision {
 }
 
 impl Repetition {
-    pub(super) fn new(spec: &OutputSpec, target: Value, may_be_stopped: bool) -> Self {
+    pub(super) fn new(spec: &OutputSpec, record: &TagCommand, target: Value, epoch: Epoch) -> Self {
+        let has_new_owner = record
+            .dispatched_epoch
+            .is_some_and(|earlier| earlier != epoch);
+        let may_be_stopped = has_new_owner && spec.device().on_lease_loss != OnLeaseLoss::Hold;
+        let state = if record.state() == CommandState::Written {
+            State::Starting
+        } else {
+            State::Verifying
+        };
+
         let python = spec.device().python.as_ref();
         let open_timeout = python.and_then(|python| python.open_timeout);
 
@@ -69,7 +81,7 @@ impl Repetition {
             ready_within: READY_WITHIN.saturating_add(open_timeout.unwrap_or_default()),
             seen_at: None,
             calls: 1,
-            state: State::Starting,
+            state,
         }
     }
 

@@ -44,7 +44,7 @@ fn magnet(on_lease_loss: OnLeaseLoss) -> OutputSpec {
             tag: name.clone(),
             equals: vec![],
         }),
-        stop: Some(STOP),
+        stop: Some(name.clone()),
         ..TagSpec::default()
     };
     let device = DeviceSpec {
@@ -166,10 +166,11 @@ fn repeatable_setter_waits_for_its_driver_and_for_the_check() {
 fn undeclared_stopped_or_late_setter_needs_a_user() {
     let undeclared = Owner::new(interrupted(false), OnLeaseLoss::Hold);
     let stopped = Owner::new(interrupted(true), OnLeaseLoss::Safe);
+    let watched = Owner::new(interrupted(true), OnLeaseLoss::StopPolling);
     let mut late = Owner::new(interrupted(true), OnLeaseLoss::Hold);
     late.facts.repeat_within = Duration::ZERO;
 
-    for mut owner in [undeclared, stopped, late] {
+    for mut owner in [undeclared, stopped, watched, late] {
         owner.run();
         owner.resume();
         assert_eq!(owner.calls, 1);

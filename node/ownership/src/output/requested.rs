@@ -59,8 +59,7 @@ impl Requested {
         // One write of the target would ignore the rate of a ramp.
         let mut repetition = None;
         if cause == Cause::Command && profile.is_none() && spec.may_have_long_setter() {
-            let is_stopped = may_be_stopped(&spec, &record, start.epoch);
-            repetition = Some(Repetition::new(&spec, target.clone(), is_stopped));
+            repetition = Some(Repetition::new(&spec, &record, target.clone(), start.epoch));
         }
 
         let approach = profile.filter(|_| is_unwritten).and_then(|profile| {
@@ -294,21 +293,16 @@ impl Requested {
 
         // A setter that was called again has started a new move.
         let is_repeated = self.repetition.as_ref().is_some_and(Repetition::has_called);
-        let is_stopped = !is_repeated && may_be_stopped(&self.spec, &self.record, self.epoch);
+        let dispatched_epoch = self.record.dispatched_epoch;
+        let may_be_stopped = dispatched_epoch.is_some_and(|epoch| epoch != self.epoch)
+            && !is_repeated
+            && self.spec.device().on_lease_loss == OnLeaseLoss::Safe
+            && self.spec.tag().stop.is_some();
         let hides_stop = self.spec.is_own_readback() && !self.spec.confirms_final_value;
 
-        (*motion == Motion::AtRest && is_stopped && hides_stop)
+        (*motion == Motion::AtRest && may_be_stopped && hides_stop)
             .then(|| Motion::Short("the previous owner may have stopped the move".into()))
     }
-}
-
-/// Returns whether an earlier owner may have stopped the move at the end of its lease.
-fn may_be_stopped(spec: &OutputSpec, record: &TagCommand, epoch: Epoch) -> bool {
-    record
-        .dispatched_epoch
-        .is_some_and(|earlier| earlier != epoch)
-        && spec.device().on_lease_loss == OnLeaseLoss::Safe
-        && spec.tag().stop.is_some()
 }
 
 /// Advances a ramp, unless it must end or wait.

@@ -106,8 +106,8 @@ keys! {
 }
 
 impl PythonOptions {
-    /// How long `open()` may take by default, in addition to the device's `timeout`. It covers a
-    /// vendor library that searches for its instrument.
+    /// How long `open()` may take by default, in addition to the device's `timeout`. A USB scan or
+    /// a reset takes several seconds.
     pub const OPEN_MAX: Duration = Duration::from_secs(10);
 
     /// Returns how long the class's `open()` may take.
