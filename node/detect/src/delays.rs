@@ -9,12 +9,8 @@
 //! A change of severity has no delay. This module does not depend on reports.
 
 use crate::condition::{ConditionLevel, RecordedCondition};
-use labkeeper_model::Moment;
+use labkeeper_model::{AlarmReport, Moment};
 use std::time::Duration;
-
-/// The longest gap in the readings that only pauses an on-delay. A longer one is announced as a
-/// fault of its own, and the device may have been off.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The delays of one alarm.
 #[derive(Clone, Copy, Debug, Default)]
@@ -76,7 +72,7 @@ impl Delays {
     /// again. An on-delay only pauses, or else a sensor with a loose contact would never raise its
     /// alarm.
     pub(crate) fn skip_gap(&mut self, gap_began: Moment, now: Moment) {
-        if self.output.is_active() || now.saturating_since(gap_began) > PAUSE_MAX {
+        if self.output.is_active() || now.saturating_since(gap_began) > AlarmReport::PAUSE_MAX {
             self.since = None;
         } else {
             let gap = now.saturating_since(self.updated_at);

@@ -42,6 +42,9 @@ const CROSSINGS_QUEUED_MAX: usize = QUEUE_MAX / 4;
 /// crossing a second, which adds no journal row. The replicated timer starts this much later,
 /// which is half of the two seconds by which an alarm may follow its delay.
 const CROSSING_REPORTED_AFTER: Duration = Duration::from_secs(1);
+/// The age from which a crossing is reported with its age, as after chatter or bad quality. The
+/// replicated timer would otherwise miss those two seconds.
+const CROSSING_LATE_FROM: Duration = Duration::from_millis(1_500);
 
 /// Each kind of report has its own budget, so that no kind can postpone another.
 #[derive(Clone, Copy, Debug, Default)]
@@ -321,9 +324,16 @@ impl ReportQueue {
         } else {
             elapsed >= CROSSING_REPORTED_AFTER || self.has_room(self.budgets.crossings, now.moment)
         };
-        if is_due && self.queue.len() < CROSSINGS_QUEUED_MAX {
-            self.budgets.crossings.spend(now.moment);
-            self.push_level(level, now);
+        if !is_due || self.queue.len() >= CROSSINGS_QUEUED_MAX {
+            return;
+        }
+
+        self.budgets.crossings.spend(now.moment);
+        self.push_level(level, now);
+
+        if level.is_active() && !is_timer_running && elapsed >= CROSSING_LATE_FROM {
+            let ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
+            self.push(AlarmReport::DelayElapsed { ms }, now);
         }
     }
 

@@ -33,7 +33,7 @@ fn apply_reports(reports: &VecDeque<(Timestamp, AlarmReport)>) -> (RecordedCondi
             }
             AlarmReport::Clear { .. } => recorded.level = ConditionLevel::Clear,
             AlarmReport::Bad { .. } => recorded.is_bad = true,
-            AlarmReport::DelayPassed => {}
+            AlarmReport::DelayPassed | AlarmReport::DelayElapsed { .. } => {}
             AlarmReport::Good => recorded.is_bad = false,
             AlarmReport::Suppressed(is_suppressed) => recorded.is_suppressed = *is_suppressed,
             AlarmReport::Chattering {

@@ -116,6 +116,7 @@ impl FakeMachine {
                 AlarmReport::Bad { .. } => (recorded.is_bad, self.bad) = (true, self.bad + 1),
                 AlarmReport::Good => recorded.is_bad = false,
                 AlarmReport::DelayPassed
+                | AlarmReport::DelayElapsed { .. }
                 | AlarmReport::Suppressed(_)
                 | AlarmReport::Chattering { .. } => {
                     unreachable!("{report:?}")

@@ -2,6 +2,7 @@
 //! the alarm state machine share this type.
 
 use crate::{Message, Value};
+use std::time::Duration;
 
 /// A report about an alarm's condition. Reports are idempotent.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,6 +23,9 @@ pub enum AlarmReport {
     /// The last reported change has lasted for its on-delay or off-delay, by the owner's monotonic
     /// clock. From feature level 5 on.
     DelayPassed,
+    /// The on-delay had already run for this long when its start was reported. From feature level
+    /// 5 on.
+    DelayElapsed { ms: u64 },
     /// The condition cannot be evaluated. The alarm keeps its previous state.
     Bad { cause: Message },
     /// The condition can be evaluated again.
@@ -40,4 +44,10 @@ pub enum AlarmReport {
         /// The latest reading.
         value: Option<Value>,
     },
+}
+
+impl AlarmReport {
+    /// The longest time of bad quality that only pauses an on-delay. A longer one is announced as
+    /// a fault of its own, and the device may have been off.
+    pub const PAUSE_MAX: Duration = Duration::from_secs(60);
 }

@@ -22,6 +22,7 @@ impl Step<'_> {
                 self.condition_ended();
             }
             AlarmReport::DelayPassed => self.complete_delay(),
+            AlarmReport::DelayElapsed { ms } => self.backdate_on_delay(ms),
             AlarmReport::Bad { cause } => self.set_quality_bad(cause),
             AlarmReport::Good => self.set_quality_good(None),
             AlarmReport::Suppressed(suppressed) => self.suppress(suppressed),
@@ -38,14 +39,24 @@ impl Step<'_> {
     }
 
     /// Handles a good reading. If the quality was bad, a running delay starts again, because the
-    /// state of the condition during that time is unknown.
+    /// state of the condition during that time is unknown. From feature level 5 on, a short gap
+    /// only pauses an on-delay, as it does at the owner.
     fn set_quality_good(&mut self, value: Option<Value>) {
         self.alarm.value = value.or(self.alarm.value.take());
-        if self.alarm.quality == Quality::Good {
+        let Quality::Bad {
+            since: bad_since, ..
+        } = self.alarm.quality
+        else {
             return;
-        }
+        };
+        let gap = self.now.saturating_since(bad_since);
+        let is_pause = gap <= AlarmReport::PAUSE_MAX && !self.merges_all_cycles();
+
         self.alarm.quality = Quality::Good;
         match &mut self.alarm.condition {
+            Condition::OnDelay { since, .. } if is_pause => {
+                *since = since.saturating_add(gap).min(self.now);
+            }
             Condition::OnDelay { since, .. } | Condition::OffDelay { since, .. } => {
                 *since = self.now
             }

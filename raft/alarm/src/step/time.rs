@@ -90,6 +90,16 @@ impl Step<'_> {
         }
     }
 
+    /// Moves the start of a running on-delay back to when it began at the owner.
+    pub(super) fn backdate_on_delay(&mut self, elapsed_ms: u64) {
+        let elapsed_ns = elapsed_ms.saturating_mul(1_000_000);
+        let began = Timestamp(self.now.0.saturating_sub_unsigned(elapsed_ns));
+
+        if let Condition::OnDelay { since, .. } = &mut self.alarm.condition {
+            *since = began.min(*since);
+        }
+    }
+
     fn fire(&mut self, timer: Timer) {
         match timer {
             Timer::Takeover => self.end_takeover(),

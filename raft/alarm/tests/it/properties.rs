@@ -39,6 +39,7 @@ fn report() -> impl Strategy<Value = AlarmReport> {
         1 => Just(AlarmReport::Bad { cause: "timeout".into() }),
         1 => Just(AlarmReport::Good),
         1 => Just(AlarmReport::DelayPassed),
+        1 => (0..20_000u64).prop_map(|ms| AlarmReport::DelayElapsed { ms }),
         1 => any::<bool>().prop_map(AlarmReport::Suppressed),
         1 => (any::<u32>(), any::<bool>(), any::<u8>()).prop_map(|(cycles, active, severity)| AlarmReport::Chattering { cycles, active, severity, value: None }),
     ]

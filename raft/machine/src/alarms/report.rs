@@ -194,6 +194,9 @@ fn sanitize(report: AlarmReport) -> AlarmReport {
             severity: severity.max(1),
             value: value(reading),
         },
-        AlarmReport::DelayPassed | AlarmReport::Good | AlarmReport::Suppressed(_) => report,
+        AlarmReport::DelayPassed
+        | AlarmReport::DelayElapsed { .. }
+        | AlarmReport::Good
+        | AlarmReport::Suppressed(_) => report,
     }
 }

@@ -243,6 +243,7 @@ fn condition_report_to_wire(report: &ConditionReport) -> v1::ConditionWordRecord
         }),
         AlarmReport::Bad { cause } => Wire::Bad(cause.to_string()),
         AlarmReport::DelayPassed => Wire::DelayPassed(true),
+        AlarmReport::DelayElapsed { ms } => Wire::DelayElapsedMs(*ms),
         AlarmReport::Good => Wire::Good(true),
         AlarmReport::Suppressed(suppressed) => Wire::Suppressed(*suppressed),
         AlarmReport::Chattering {
@@ -279,6 +280,7 @@ fn condition_report_from_wire(
             cause: cause.into(),
         },
         Wire::DelayPassed(_) => AlarmReport::DelayPassed,
+        Wire::DelayElapsedMs(ms) => AlarmReport::DelayElapsed { ms },
         Wire::Good(_) => AlarmReport::Good,
         Wire::Suppressed(suppressed) => AlarmReport::Suppressed(suppressed),
         Wire::Chattering(condition) => AlarmReport::Chattering {

@@ -17,7 +17,7 @@ pub(super) struct BlindAlarm {
     id: AlarmId,
     priority: Priority,
     description: String,
-    /// How long the site has known it to be blind, if the device confirms that it has no value.
+    /// How long the site has known it to be blind, if the device has a fault or reports no value.
     confirmed_for: Duration,
 }
 
@@ -65,7 +65,8 @@ pub(super) fn unexplained(
                 .and_then(|tag| Name::new(tag).ok());
             let quality =
                 tag.and_then(|tag| quality_of(&TagPath::new(&device.segment, name, &tag)));
-            let confirmed_for = if alarm.reported().bad && quality.is_some_and(is_device_verdict) {
+            let is_confirmed = !faults.is_empty() || quality.is_some_and(is_device_verdict);
+            let confirmed_for = if alarm.reported().bad && is_confirmed {
                 machine.time().saturating_since(alarm.last_report_at)
             } else {
                 Duration::ZERO

@@ -61,13 +61,20 @@ pub(super) fn to_condition_reports(
 ) -> Vec<ConditionReport> {
     pending
         .iter()
-        .filter(|pending| level >= FeatureLevel::Five || pending.report != AlarmReport::DelayPassed)
+        .filter(|pending| level >= FeatureLevel::Five || !is_about_delay(&pending.report))
         .map(|pending| ConditionReport {
             alarm: pending.alarm.clone(),
             at: pending.at,
             report: pending.report.clone(),
         })
         .collect()
+}
+
+const fn is_about_delay(report: &AlarmReport) -> bool {
+    matches!(
+        report,
+        AlarmReport::DelayPassed | AlarmReport::DelayElapsed { .. }
+    )
 }
 
 /// The tag values and setpoints that detectors can read.

@@ -91,3 +91,37 @@ fn frequent_suppression_hides_only_its_own_periods() {
     lab.read(1);
     assert_eq!(lab.pages, [1]);
 }
+
+#[test]
+fn delay_that_began_during_chatter_outlasts_its_owner() {
+    let mut lab = Lab::new(FeatureLevel::Five, 30_000, 0);
+    for _ in 0..10 {
+        lab.hold(1, 31_000);
+        lab.hold(0, 1_000);
+    }
+    lab.hold(1, 20_000);
+    lab.acknowledge();
+    lab.pages.clear();
+    lab.hold(1, 3_000);
+
+    lab.take_over();
+    lab.hold(1, 6_000);
+    assert!(lab.pages.is_empty());
+
+    lab.hold(1, 3_000);
+    assert_eq!(lab.pages, [1]);
+}
+
+#[test]
+fn pump_has_its_on_delay_after_a_suppression_and_no_more() {
+    let mut lab = Lab::new(FeatureLevel::Five, 10_000, 0);
+    lab.is_muted = true;
+    lab.hold(1, 60_000);
+
+    lab.is_muted = false;
+    lab.hold(1, 9_000);
+    assert!(lab.pages.is_empty());
+
+    lab.hold(1, 2_500);
+    assert_eq!(lab.pages, [1]);
+}
