@@ -12,8 +12,18 @@ use crate::report_queue::ReportQueue;
 use crate::suppression::Suppression;
 use labkeeper_expression::{Expression, Scope};
 use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec, RangeSide};
-use labkeeper_model::{Name, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
+use labkeeper_model::{Moment, Name, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
 use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The part of an alarm's window that lies before the start of its detector.
+#[derive(Clone, Debug, PartialEq)]
+pub enum PastWindow {
+    /// The readings of a `rate` alarm, newest first.
+    Readings(Vec<(Moment, f64)>),
+    /// For how long the tag of a `stale` alarm has had no good reading.
+    Silence(Duration),
+}
 
 /// The detector of one alarm.
 pub struct Detector {
@@ -137,6 +147,18 @@ impl Detector {
         self.evaluator.set_last_value(value);
     }
 
+    /// Continues the window of an earlier owner.
+    pub(crate) fn handle_past(&mut self, past: &PastWindow) {
+        match past {
+            PastWindow::Silence(age) => self.freshness.inherit_age(*age),
+            PastWindow::Readings(readings) => {
+                if let AlarmEvaluator::Rate(rate) = &mut self.evaluator {
+                    rate.prepend(readings);
+                }
+            }
+        }
+    }
+
     /// Handles a reading of one of [`Detector::sources`].
     pub fn handle_sample(&mut self, sample: &Sample, now: Now, inputs: &dyn Inputs) {
         let at = Now {
@@ -192,7 +214,7 @@ impl Detector {
     pub fn handle_time(&mut self, now: Now, inputs: &dyn Inputs) {
         if let Some(finding) = self
             .evaluator
-            .evaluate_without_reading(self.freshness.age(now.moment), inputs)
+            .evaluate_without_reading(self.freshness.total_age(now.moment), inputs)
         {
             // A stale alarm is raised by elapsed time and not by a reading, so this finding must
             // not count as a fresh input.

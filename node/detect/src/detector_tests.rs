@@ -560,3 +560,18 @@ fn stale_alarm_is_not_blind_after_a_time_without_an_owner() {
     assert_eq!(detector.unevaluated_cause(), None);
     assert_eq!(detector.pending()[0].1, AlarmReport::Good);
 }
+
+#[test]
+fn stale_alarm_counts_the_silence_under_an_earlier_owner_until_a_reading() {
+    let mut fixture = Fixture::new(AlarmKind::Stale {
+        after: Duration::from_secs(60),
+    });
+    fixture
+        .detector
+        .handle_past(&PastWindow::Silence(Duration::from_secs(50)));
+    assert_eq!(fixture.wait(9_000), []);
+    assert_eq!(fixture.wait(11_000).len(), 1);
+
+    assert_eq!(fixture.read(12_000, 20.0).len(), 1);
+    assert_eq!(fixture.wait(70_000), []);
+}

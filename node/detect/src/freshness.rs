@@ -47,6 +47,8 @@ pub(crate) struct FreshnessTracker {
     /// tracking began.
     since: Moment,
     has_usable_input: bool,
+    /// For how long earlier owners had no usable input.
+    inherited_age: Duration,
     cause: Option<String>,
 }
 
@@ -57,6 +59,7 @@ impl FreshnessTracker {
             initial_timeout: timeout.max(FIRST_READING_TIMEOUT),
             since: now,
             has_usable_input: false,
+            inherited_age: Duration::ZERO,
             cause: None,
         }
     }
@@ -90,6 +93,20 @@ impl FreshnessTracker {
     /// Returns the time since the last usable input.
     pub(crate) const fn age(&self, now: Moment) -> Duration {
         now.saturating_since(self.since)
+    }
+
+    pub(crate) const fn inherit_age(&mut self, age: Duration) {
+        self.inherited_age = age;
+    }
+
+    /// Like [`Self::age`], but includes the time under earlier owners, once this owner has had
+    /// time for a reading.
+    pub(crate) fn total_age(&self, now: Moment) -> Duration {
+        let age = self.age(now);
+        if self.has_usable_input || age <= self.timeout {
+            return age;
+        }
+        age.saturating_add(self.inherited_age)
     }
 
     pub(crate) fn state(&self, now: Moment) -> Freshness<'_> {

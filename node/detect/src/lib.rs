@@ -45,13 +45,14 @@ pub use clocks::{ClockOffset, RoundTrips, clock_skew_ms};
 pub use comm_fault::{CommFault, Responding};
 pub use condition::{ConditionLevel, RecordedCondition, SEVERITY_INNER, SEVERITY_OUTER};
 pub use debounce::Debounce;
-pub use detector::Detector;
+pub use detector::{Detector, PastWindow};
 pub use freshness::{FIRST_READING_TIMEOUT, stale_timeout};
 pub use inputs::{Inputs, LastWrite, Now, RampPosition};
 pub use labkeeper_model::AlarmReport;
 pub use node_monitors::{
     CLOCK_SKEW_S, ClockMonitor, DISK_USED, DiskMonitor, HISTORY_USED, HistoryMonitor,
 };
+pub use rate::POINTS_PER_WINDOW;
 pub use replay::other_inputs;
 pub use report_queue::CALM_AFTER;
 pub use segment_detectors::{PendingReport, SegmentDetectors};

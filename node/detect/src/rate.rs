@@ -19,7 +19,7 @@ use std::time::Duration;
 /// The number of readings that are kept per window. The reference is then at most 1/32 of the
 /// window (3 %) older than necessary. With the reference itself and rounding, 34 are kept. At 16
 /// bytes each, that is 5 MB for 10,000 alarms.
-const POINTS_PER_WINDOW: u32 = 32;
+pub const POINTS_PER_WINDOW: u32 = 32;
 
 /// The rate alarm of one value.
 #[derive(Clone, Debug)]
@@ -72,6 +72,15 @@ impl Rate {
         } else {
             ConditionLevel::Clear
         })
+    }
+
+    /// Adds readings from before the window began, newest first.
+    pub(crate) fn prepend(&mut self, readings: &[(Moment, f64)]) {
+        for &(at, value) in readings {
+            if self.window.front().is_none_or(|(oldest, _)| at < *oldest) {
+                self.window.push_front((at, value));
+            }
+        }
     }
 
     /// Clears the window after a period without usable readings. A change across such a gap does
@@ -145,5 +154,14 @@ mod tests {
         rate.feed(0.0, at(0));
         rate.clear();
         assert_eq!(rate.feed(100.0, at(5_000)), None);
+    }
+
+    #[test]
+    fn readings_of_an_earlier_owner_fill_the_window() {
+        let mut rate = Rate::new(1.0, Duration::from_secs(10), 0.0, ConditionLevel::Clear);
+        assert_eq!(rate.feed(20.0, at(10_000)), None);
+
+        rate.prepend(&[(at(10_000), 20.0), (at(5_000), 10.0), (at(0), 0.0)]);
+        assert_eq!(rate.feed(22.0, at(11_000)), ACTIVE);
     }
 }

@@ -6,7 +6,7 @@
 use crate::AlarmReport;
 use crate::comm_fault::{CommFault, Responding};
 use crate::condition::RecordedCondition;
-use crate::detector::Detector;
+use crate::detector::{Detector, PastWindow};
 use crate::inputs::{Inputs, Now};
 use crate::replay::{Replay, ReplayedInputs, other_inputs};
 use labkeeper_expression::Expression;
@@ -176,6 +176,15 @@ impl SegmentDetectors {
         for id in self.listeners.get(tag).into_iter().flatten() {
             if let Some(detector) = self.detectors.get_mut(id) {
                 detector.handle_last_known(value.clone());
+            }
+        }
+    }
+
+    /// Continues the windows of an earlier owner.
+    pub fn handle_past(&mut self, windows: &[(AlarmId, PastWindow)]) {
+        for (id, past) in windows {
+            if let Some(detector) = self.detectors.get_mut(id) {
+                detector.handle_past(past);
             }
         }
     }

@@ -15,6 +15,8 @@
 mod announcement_tests;
 mod device_alarms;
 mod not_evaluated;
+mod past_window;
+mod refill;
 mod setpoint_lost;
 mod view;
 
@@ -22,12 +24,12 @@ use super::Segment;
 use crate::telemetry::alarm_feed::TagInput;
 use crate::telemetry::monitor::same_poll_window;
 use device_alarms::DeviceAlarms;
-use labkeeper_detect::{PendingReport, Responding, SegmentDetectors};
+use labkeeper_detect::{PastWindow, PendingReport, Responding, SegmentDetectors};
 use labkeeper_drivers::ValueStatus;
 use labkeeper_drivers::health::HealthState;
 use labkeeper_machine::alarms::AlarmCommand;
 use labkeeper_machine::{LogCommand, Reply};
-use labkeeper_model::{LogIndex, Name, TagPath};
+use labkeeper_model::{AlarmId, LogIndex, Name, TagPath};
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
 use std::sync::Arc;
@@ -85,6 +87,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             () = task.segment.handover.cancelled() => return Ok(()),
             Ok(()) = edits.changed() => task.follow_edit(),
             Some(delivered) = task.reports.join_next() => task.handle_result(delivered.ok().flatten()),
+            Some(Ok(windows)) = task.refill.join_next() => task.detectors.handle_past(&windows),
             _ = ticks.tick() => {
                 // The check must not combine the current qualities with values that queued readings
                 // have replaced.
@@ -119,6 +122,8 @@ struct AlarmTask {
     device_alarms: DeviceAlarms,
     /// Keeps the inputs from other segments connected to the feed.
     remote_inputs: Vec<Arc<TagInput>>,
+    /// Reads the windows of the earlier owner from the history.
+    refill: JoinSet<Vec<(AlarmId, PastWindow)>>,
     /// At most one proposal is in flight.
     reports: JoinSet<ProposalResult>,
     /// The index of the latest entry with reports from this task. Until this node has applied it,
@@ -139,12 +144,17 @@ impl AlarmTask {
         };
         let detectors = build_detectors(&segment, &name);
         let remote_inputs = connect_remote_inputs(&segment, &detectors);
+
+        let mut refill = JoinSet::new();
+        refill.spawn(refill::read(Arc::clone(&segment), now()));
+
         Self {
             segment,
             name,
             detectors,
             inputs,
             remote_inputs,
+            refill,
             reports: JoinSet::new(),
             last_report_index: 0,
             device_alarms: DeviceAlarms::new(now().moment),
@@ -227,6 +237,10 @@ impl AlarmTask {
         if Arc::ptr_eq(&segment, &self.segment) {
             return;
         }
+
+        // The edit may have given the recorded values another meaning.
+        self.refill = JoinSet::new();
+
         // This evaluates the changes that are waiting for the end of their poll.
         self.detectors.handle_time(now(), &self.inputs);
         let previous =
