@@ -41,6 +41,16 @@ pub(super) struct Message {
     alarms: Vec<Message>,
     #[serde(skip)]
     urgency: Priority,
+    #[serde(skip)]
+    is_interlock: bool,
+}
+
+/// The messages that wait for each other at a slow webhook. A flood of alarms must delay neither a
+/// more urgent alarm nor the trip that follows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Lane {
+    priority: Priority,
+    is_interlock: bool,
 }
 
 /// The alarm's guidance for operators.
@@ -94,6 +104,14 @@ impl Message {
             count: None,
             alarms: vec![],
             urgency: pending.priority,
+            is_interlock: pending.alarm.area() == "interlock",
+        }
+    }
+
+    pub(super) const fn lane(&self) -> Lane {
+        Lane {
+            priority: self.urgency,
+            is_interlock: self.is_interlock,
         }
     }
 

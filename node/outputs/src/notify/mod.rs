@@ -17,6 +17,7 @@ mod mail;
 mod message;
 mod recipients;
 mod response;
+mod uplink;
 mod webhook;
 
 use batcher::MessageBatcher;
@@ -28,7 +29,7 @@ use labkeeper_model::site::{HeaderSource, MailSpec, RouteSpec, Webhook};
 use labkeeper_model::{Name, NodeId};
 use labkeeper_raft::{Cluster, Role};
 use labkeeper_supervision::{ChildError, Context};
-use message::Message;
+use message::{Lane, Message};
 use recipients::RecipientTracker;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -37,13 +38,14 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
+use uplink::Uplink;
 use webhook::{Endpoint, PostError, Webhooks};
 
 /// How often the outbox is checked when no log entry arrives. Retries are seconds apart.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The maximum number of concurrent webhook requests per route. If a server does not respond, 1,000
-/// requests of 10 s each take about twenty minutes. Routes do not block each other. Mail needs no
-/// limit, because it is batched.
+/// The maximum number of concurrent webhook requests in each lane of a route. If a server does not
+/// respond, 1,000 requests of 10 s each take about twenty minutes. Mail needs no limit, because it
+/// is batched.
 const CONCURRENT_POSTS_MAX: usize = 8;
 /// The timeout for recording the result of an attempt. It covers several elections. After a
 /// timeout, the notification is left to the next leader.
@@ -72,7 +74,9 @@ struct Senders {
     context: NotifyContext,
     webhooks: Arc<Webhooks>,
     /// Limits the concurrent webhook requests of each route.
-    post_limits: Mutex<BTreeMap<Name, Arc<Semaphore>>>,
+    post_limits: Mutex<BTreeMap<(Name, Lane), Arc<Semaphore>>>,
+    post_uplink: Uplink,
+    mail_uplink: Uplink,
     posts: MessageBatcher<Name, Result<(), PostError>>,
     mails: MessageBatcher<(Name, RecipientTracker), MailResult>,
     /// The rejection of each route's last mail. The notification about that failure inherits it, so
@@ -92,14 +96,23 @@ impl Senders {
             context,
             webhooks,
             post_limits: Mutex::default(),
+            post_uplink: Uplink::default(),
+            mail_uplink: Uplink::default(),
             posts: MessageBatcher::default(),
             mails: MessageBatcher::default(),
             rejections: Mutex::default(),
         })
     }
 
+    fn may_hand_over(&self, number: u64) -> bool {
+        self.context
+            .cluster
+            .read(|machine| machine.may_shorten_turn(number))
+    }
+
     async fn post(
         &self,
+        number: u64,
         route: &Name,
         spec: &RouteSpec,
         messages: Vec<Message>,
@@ -114,21 +127,24 @@ impl Senders {
                 .unwrap_or_else(PoisonError::into_inner);
             Arc::clone(
                 limits
-                    .entry(route.clone())
+                    .entry((route.clone(), message.lane()))
                     .or_insert_with(|| Arc::new(Semaphore::new(CONCURRENT_POSTS_MAX))),
             )
         };
         // The semaphore is never closed, so `acquire` cannot fail.
         let _permit = limit.acquire().await;
         let endpoint = self.endpoint(webhook, spec)?;
+        let body = message.json(spec.template.as_deref())?;
+        let key = message.key.clone();
+        let webhooks = Arc::clone(&self.webhooks);
+        let request = async move { webhooks.post(&endpoint, &key, body).await };
+
         let response = self
-            .webhooks
-            .post(
-                &endpoint,
-                &message.key,
-                message.json(spec.template.as_deref())?,
-            )
-            .await?;
+            .post_uplink
+            .send(route, request, Result::is_err, || {
+                self.may_hand_over(number)
+            })
+            .await??;
         if message.is_test() {
             record_test_response(&self.context.cluster, route, response).await;
         }
@@ -166,6 +182,8 @@ impl Senders {
 
     async fn mail(
         &self,
+        number: u64,
+        route: &Name,
         server: &MailSpec,
         to: &[String],
         messages: Vec<Message>,
@@ -174,8 +192,21 @@ impl Senders {
         let Some(message) = Message::combine(messages) else {
             return (Ok(vec![]), recipients);
         };
-        let sent = mail::send(server, to, &message, &self.context, &mut recipients).await;
-        (sent, recipients)
+
+        let before = recipients.clone();
+        let server = server.clone();
+        let to = to.to_vec();
+        let context = self.context.clone();
+        let request = async move {
+            let sent = mail::send(&server, &to, &message, &context, &mut recipients).await;
+            (sent, recipients)
+        };
+
+        let has_failed: fn(&MailResult) -> bool = |(sent, _)| sent.is_err();
+        self.mail_uplink
+            .send(route, request, has_failed, || self.may_hand_over(number))
+            .await
+            .unwrap_or_else(|reason| (Err(reason), before))
     }
 }
 
@@ -326,7 +357,7 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         recipients.forget_rejections();
     }
     let post = async {
-        let send = |messages| senders.post(&route, &spec, messages);
+        let send = |messages| senders.post(number, &route, &spec, messages);
         let sent = if posted {
             Ok(())
         } else if spec.together && !message.is_test() {
@@ -353,7 +384,16 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
             return Ok(vec![]);
         };
         let before = recipients.clone();
-        let send = |messages| senders.mail(server, &spec.email, messages, before.clone());
+        let send = |messages| {
+            senders.mail(
+                number,
+                &route,
+                server,
+                &spec.email,
+                messages,
+                before.clone(),
+            )
+        };
         let (sent, after) = if message.is_test() {
             send(vec![message.clone()]).await
         } else {

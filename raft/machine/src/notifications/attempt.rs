@@ -8,7 +8,7 @@
 //! that does not accept its address. The order of the nodes is the same in each attempt, so the node
 //! that knows of a server's rate limit is asked before those that do not.
 
-use super::PendingNotification;
+use super::{PendingNotification, TEST_TRANSITION};
 use crate::text::{MESSAGE_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::{NodeId, Timestamp};
@@ -72,6 +72,22 @@ impl Machine {
             return None;
         }
         self.untried_node(attempt)
+    }
+
+    /// Returns whether a node that expects a timeout may give up its turn early. Another node must
+    /// have tried before it, or have made the route's last delivery. Tests and retries always get
+    /// the full time, so a slow server still receives its notifications.
+    #[must_use]
+    pub fn may_shorten_turn(&self, number: u64) -> bool {
+        let Some(pending) = self.notifications.pending().get(&number) else {
+            return false;
+        };
+        if pending.attempts > 0 || pending.transition == TEST_TRANSITION {
+            return false;
+        }
+
+        let stats = self.notifications.routes().get(&pending.route);
+        pending.open_attempt.is_some() || stats.is_some_and(|stats| stats.failed_senders.is_some())
     }
 
     /// Returns the next node. A stalled one comes last, because it may not notice its turn.
