@@ -78,9 +78,16 @@ def switching_off_is_sent(evidence: Evidence) -> Iterator[Verdict]:
 
 def switching_off_has_cause(evidence: Evidence) -> Iterator[Verdict]:
     has_policy = any(each.keys.get("takeover") == "safe" for each in evidence.outputs.values())
+    low_trips = tuple(
+        f"interlock/{each.name}/tripped"
+        for each in evidence.interlocks
+        if each.forces and each.keys.get("priority") == "low"
+    )
+
     for page in evidence.pages(SWITCHED_OFF):
         holds = has_policy and not evidence.is_controlled(0, page.time)
-        yield Verdict(page.time, holds, f"a takeover policy has caused {page.alarm}")
+        holds |= bool(evidence.pages(low_trips, FULL_ROUTE))
+        yield Verdict(page.time, holds, f"a takeover policy or a low trip has caused {page.alarm}")
 
 
 def exempt_tag_is_quiet(evidence: Evidence) -> Iterator[Verdict]:

@@ -561,7 +561,7 @@ system_alarms! {
         clears_on_ack: true,
     }
 
-    /// A takeover has [set outputs to their safe
+    /// A takeover or an interlock of low priority has [set outputs to their safe
     /// values](../concepts/commands.md#outputs-that-labkeeper-switches-off). The text names them.
     SwitchedOff {
         name: "switched-off",

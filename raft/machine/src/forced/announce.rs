@@ -2,7 +2,7 @@
 //!
 //! | Cause | Alarm |
 //! |---|---|
-//! | A trip | That of the interlock |
+//! | A trip | That of the interlock, and `switched-off` if no default route sends that |
 //! | A lost lease | `lease-loss` |
 //! | `takeover = "safe"` | `switched-off`, or `ramp-failed` during a user's ramp |
 //! | A reassertion that is held | `outage/holds` |
@@ -16,7 +16,7 @@ use crate::runs::is_program;
 use crate::state::TakeoverCause;
 use crate::{FeatureLevel, HoldReason, Machine, ReconcileOutcome, text};
 use labkeeper_model::site::{OnLeaseLoss, Priority, Takeover};
-use labkeeper_model::{CommandState, Name, SystemAlarm, TagPath, Value, msg};
+use labkeeper_model::{CommandState, Message, Name, SystemAlarm, TagPath, Value};
 
 impl Machine {
     /// Returns the priority with which a tag raises `setpoint-lost`.
@@ -57,8 +57,14 @@ impl Machine {
             && !self.is_switch_off_announced(tag)
     }
 
-    /// Raises `system/switched-off/DEVICE` once for each device of these sorted tags.
-    pub(crate) fn announce_switch_off(&mut self, tags: &[TagPath], effects: &mut Vec<Effect>) {
+    /// Raises `system/switched-off/DEVICE` once for each device of these sorted tags. `describe`
+    /// turns the list of a device's tags into the text.
+    pub(crate) fn announce_switch_off(
+        &mut self,
+        tags: &[TagPath],
+        describe: fn(Message) -> Message,
+        effects: &mut Vec<Effect>,
+    ) {
         for tag in tags {
             self.forget_failed_setpoint(tag);
         }
@@ -68,7 +74,7 @@ impl Machine {
         let kind = SystemAlarm::SwitchedOff;
         for of_device in tags.chunk_by(|one, other| one.device() == other.device()) {
             let names: Vec<&str> = of_device.iter().map(TagPath::as_str).collect();
-            let text = msg!(outputs_switched_off, text::short_list(&names));
+            let text = describe(text::short_list(&names));
 
             if let Some(alarm) = of_device.first().and_then(|tag| kind.try_id(tag.device())) {
                 self.raise_event(&alarm, &cause, kind.priority(), text, effects);
@@ -100,12 +106,24 @@ impl Machine {
         Some(is_set_on && keeps_setpoints && setpoint.state == CommandState::Verified)
     }
 
-    fn is_switch_off_announced(&self, tag: &TagPath) -> bool {
-        let is_tripped = self.interlocks_of(tag).any(|(_, view)| {
+    /// Returns whether no default route learns that this interlock has forced a tag.
+    pub(crate) fn is_silent_trip(&self, interlock: &Name, tag: &TagPath) -> bool {
+        let spec = self.site.interlocks.get(interlock);
+        let is_low = spec.is_some_and(|spec| spec.priority > SystemAlarm::SwitchedOff.priority());
+
+        self.feature_level >= FeatureLevel::Five && is_low && !self.has_urgent_trip(tag)
+    }
+
+    fn has_urgent_trip(&self, tag: &TagPath) -> bool {
+        self.interlocks_of(tag).any(|(_, view)| {
             let has_tripped =
                 view.state.latched || matches!(view.state.verdict, Some(Verdict::Tripped { .. }));
-            has_tripped && view.spec.stage.forces_safe() && view.defeat().is_none()
-        });
+            let is_urgent = view.spec.priority <= SystemAlarm::SwitchedOff.priority();
+            has_tripped && is_urgent && view.spec.stage.forces_safe() && view.defeat().is_none()
+        })
+    }
+
+    fn is_switch_off_announced(&self, tag: &TagPath) -> bool {
         // An owner whose lease was renewed after all reports the outcome before the lease loss.
         let is_by_lease_loss = self.site.tag(tag).is_some_and(|(device, spec)| {
             device.on_lease_loss == OnLeaseLoss::Safe && spec.takeover != Takeover::Safe
@@ -115,11 +133,20 @@ impl Machine {
             .get(tag)
             .is_some_and(|setpoint| setpoint.state == CommandState::Cancelled);
 
-        is_tripped
+        self.has_urgent_trip(tag)
             || is_by_lease_loss
-            || self.is_forcing_unfinished(tag)
+            || self.is_urgently_forced(tag)
             || self.was_raised_since_setpoint(SystemAlarm::LeaseLoss, tag)
             || (is_cancelled && self.was_raised_since_setpoint(SystemAlarm::RampFailed, tag))
+    }
+
+    /// Returns whether an announced trip has ended before the tag was safe.
+    fn is_urgently_forced(&self, tag: &TagPath) -> bool {
+        let priority = SystemAlarm::SwitchedOff.priority();
+        self.is_forcing_unfinished(tag)
+            && self
+                .interlocks_of(tag)
+                .any(|(_, view)| view.spec.priority <= priority)
     }
 
     fn was_raised_since_setpoint(&self, kind: SystemAlarm, tag: &TagPath) -> bool {

@@ -58,15 +58,25 @@ impl Machine {
                 guarded.extend(spec.tags.iter().map(|tag| (interlock, tag)));
             }
         }
+
+        let mut switched_off = Vec::new();
         for (interlock, tag) in &report.forced {
             if guarded.contains(&(interlock, tag)) {
+                let was_off = self.was_driven_safe(tag);
                 self.record_safe_action(interlock, tag, effects);
                 self.record_stopped_tag(interlock, tag, effects);
                 self.record_forced_tag(interlock, tag, epoch, effects);
+
+                if !was_off && self.was_driven_safe(tag) && self.is_silent_trip(interlock, tag) {
+                    switched_off.push(tag.clone());
+                }
             } else {
                 refused = refused.saturating_add(1);
             }
         }
+
+        switched_off.sort();
+        self.announce_switch_off(&switched_off, |tags| msg!(outputs_tripped, tags), effects);
 
         for tag in &report.finished {
             if tag.segment() == segment {

@@ -51,7 +51,11 @@ impl Machine {
             let outcome = self.review_outage_hold(&tag, outcome, epoch);
             self.store_outcome(tag, outcome, epoch, effects);
         }
-        self.announce_switch_off(&switched_off, effects);
+        self.announce_switch_off(
+            &switched_off,
+            |tags| msg!(outputs_switched_off, tags),
+            effects,
+        );
 
         Ok(Reply::Reported { refused })
     }

@@ -4,7 +4,7 @@
 use super::*;
 use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::{ActionSender, InterlockCommand, InterlockOp, Recovery, RecoverySource};
-use labkeeper_model::site::{InterlockSpec, InterlockStage, SafeRamp};
+use labkeeper_model::site::{InterlockSpec, InterlockStage, Priority, SafeRamp};
 
 const PROGRAM: &str = "program hall/anneal";
 
@@ -486,5 +486,34 @@ fn contradicted_ramp_pauses_an_unattended_site_from_level_five() {
             problem: "it has reset".into(),
         }]);
         assert_eq!(lab.is_blocked("heater"), expected.is_some());
+    }
+}
+
+#[test]
+fn low_interlock_announces_only_an_output_that_was_on() {
+    for (priority, value, count) in [
+        (Priority::Low, 5.0, 1),
+        (Priority::Low, 0.0, 0),
+        (Priority::Medium, 5.0, 0),
+    ] {
+        let mut lab = Lab::guarding(&["voltage"]);
+        let mut dump = lab.machine.dump();
+        let lid = Arc::make_mut(&mut dump.site).interlocks.get_mut("lid");
+        lid.expect("the interlock").priority = priority;
+        lab.machine = Machine::restore(dump);
+
+        assert!(lab.accepts("voltage", value, "ann"));
+        lab.report("voltage", CommandState::Verified);
+        for _ in 0..2 {
+            let reason = "it is open".into();
+            lab.report_lid(Verdict::Tripped { reason }, &["voltage"]);
+            lab.heal();
+        }
+
+        let pages = lab
+            .machine
+            .alarm_journal()
+            .filter(|row| row.announced && row.alarm.as_str() == "system/switched-off/psu");
+        assert_eq!(pages.count(), count, "{priority:?} at {value}");
     }
 }
