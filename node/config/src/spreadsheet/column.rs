@@ -136,6 +136,16 @@ const TAGS: &[Column] = &[
     key("done_tag", &["done"], Identifier),
     key("safe_ramp_in_unit_per_s", &["safe_ramp"], Rate),
     key("ramp_interval_s", &["ramp_interval"], Seconds),
+    key("over_range_counts", &["over_range", "codes"], Toml),
+    key("over_range_status", &["over_range", "status"], Text),
+    key("over_range_value_in_unit", &["over_range", "value"], Number),
+    key("under_range_counts", &["under_range", "codes"], Toml),
+    key("under_range_status", &["under_range", "status"], Text),
+    key(
+        "under_range_value_in_unit",
+        &["under_range", "value"],
+        Number,
+    ),
 ];
 
 impl CsvKind {
