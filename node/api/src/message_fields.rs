@@ -1,7 +1,7 @@
 //! Turns the arguments of stored messages into fields of the API, so that no client has to parse a
 //! sentence.
 
-use labkeeper_model::message::catalog;
+use labkeeper_model::message::{Id, catalog};
 use labkeeper_model::{ErrorCode, Message, legacy_text};
 use labkeeper_proto::v1;
 
@@ -14,8 +14,9 @@ pub(crate) fn command_failure((code, message): &(ErrorCode, Message)) -> v1::Com
             let arguments = legacy_text::arguments(message, &catalog::readback_differs);
             failure.readback = arguments.map(|[_, _, actual]| actual.into());
         }
-        ErrorCode::Deadlock | ErrorCode::OutcomeUnknown => {
-            failure.deadlock = deadlock_cycle(message).unwrap_or_default();
+        ErrorCode::Deadlock => failure.deadlock = cycle_in(message, &catalog::deadlock),
+        ErrorCode::OutcomeUnknown => {
+            failure.deadlock = cycle_in(message, &catalog::action_deadlocked);
         }
         _ => {}
     }
@@ -23,14 +24,9 @@ pub(crate) fn command_failure((code, message): &(ErrorCode, Message)) -> v1::Com
     failure
 }
 
-fn deadlock_cycle(message: &Message) -> Option<String> {
-    for id in [&catalog::deadlock, &catalog::action_deadlocked] {
-        if let Some([cycle]) = message.arguments(id) {
-            return Some(cycle.into());
-        }
-    }
-
-    legacy_text::deadlock_cycle(message).map(str::to_owned)
+fn cycle_in(message: &Message, id: &Id<1>) -> String {
+    let arguments = legacy_text::arguments(message, id);
+    arguments.map_or_else(String::new, |[cycle]| cycle.into())
 }
 
 /// Returns the change of owner that an audit entry's detail records.
@@ -98,11 +94,15 @@ mod tests {
         assert_eq!(
             cycle(
                 ErrorCode::OutcomeUnknown,
-                "it started; deadlock: a -> b".into()
+                "it started, and will not be repeated; deadlock: a -> b".into()
             ),
             "a -> b"
         );
         assert_eq!(cycle(ErrorCode::DeviceRefused, "deadlock: door".into()), "");
+        assert_eq!(
+            cycle(ErrorCode::OutcomeUnknown, "deadlock: door".into()),
+            ""
+        );
     }
 
     #[test]

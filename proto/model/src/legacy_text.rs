@@ -56,19 +56,8 @@ pub fn is_stop_unsupported(message: &str) -> bool {
     message.contains("how: ")
 }
 
-/// Returns the cycle of calls in the plain error of an action that a deadlock has ended.
-#[must_use]
-pub fn deadlock_cycle(message: &Message) -> Option<&str> {
-    if message.has_id() {
-        return None;
-    }
-
-    let (_, cycle) = message.split_once("deadlock: ")?;
-    Some(cycle)
-}
-
 /// Like [`Message::arguments`], but also accepts the sentence that stands for the id at a lower
-/// feature level, and in a reply between nodes.
+/// feature level, and in the reply of a released node.
 #[must_use]
 pub fn arguments<const N: usize>(message: &Message, id: &Id<N>) -> Option<[Message; N]> {
     if message.has_id() {
@@ -122,7 +111,7 @@ mod tests {
         assert_eq!(find(""), None);
     }
 
-    /// Released clients parse these sentences, and replies between nodes carry them without ids.
+    /// Released clients parse these sentences, and released nodes send them without ids.
     #[test]
     fn parsed_sentences_keep_their_wording() {
         for id in [

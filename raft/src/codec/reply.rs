@@ -40,7 +40,34 @@ pub fn encode(reply: &Result<Reply, Rejection>) -> Bytes {
             problems: rejection.problems.iter().map(Into::into).collect(),
         }),
     };
-    v1::ReplyRecord { kind: Some(kind) }.encode_to_vec().into()
+
+    let record = v1::ReplyRecord {
+        kind: Some(kind),
+        message_term: message_term(reply).unwrap_or_default().to_owned(),
+    };
+    record.encode_to_vec().into()
+}
+
+/// Returns the id and the arguments of a reply's error.
+fn message_term(reply: &Result<Reply, Rejection>) -> Option<&str> {
+    let message = match reply {
+        Err(rejection) => &rejection.message,
+        Ok(Reply::Command(command)) => &command.error.as_ref()?.1,
+        Ok(_) => return None,
+    };
+    message.has_id().then(|| message.as_stored())
+}
+
+/// Gives a sentence its id back. The sentence stays if this version would not render the same one,
+/// as for an id that it does not know.
+fn with_term(sentence: &str, term: String) -> Message {
+    let has_id = !term.is_empty();
+    let message = Message::from_stored(term, has_id);
+    if message.as_str() == sentence {
+        message
+    } else {
+        sentence.into()
+    }
 }
 
 /// Decodes a `v1::ReplyRecord`.
@@ -53,7 +80,13 @@ pub fn decode(bytes: &[u8]) -> Result<Result<Reply, Rejection>, CodecError> {
         Kind::Done(_) => Reply::Done,
         Kind::NodeId(id) => Reply::Node(NodeId(id)),
         Kind::SiteVersion(version) => Reply::SiteVersion(version),
-        Kind::Command(command) => Reply::Command(Arc::new(command_from_wire(command)?)),
+        Kind::Command(command) => {
+            let mut command = command_from_wire(command)?;
+            if let Some((_, message)) = &mut command.error {
+                *message = with_term(message.as_str(), record.message_term);
+            }
+            Reply::Command(Arc::new(command))
+        }
         Kind::RefusedReports(refused) => Reply::Reported { refused },
         Kind::SessionId(id) => Reply::Session(SessionId(id)),
         Kind::Expired(ended) => Reply::Expired { ended },
@@ -61,7 +94,7 @@ pub fn decode(bytes: &[u8]) -> Result<Result<Reply, Rejection>, CodecError> {
             let problems = rejected.problems.into_iter().map(Into::into).collect();
             return Ok(Err(Rejection {
                 code: error_code("rejected.code", rejected.code)?,
-                message: rejected.message.into(),
+                message: with_term(&rejected.message, record.message_term),
                 problems,
             }));
         }

@@ -98,8 +98,17 @@ fn unknown_error_code_is_rejected() {
     };
     let bytes = v1::ReplyRecord {
         kind: Some(Kind::Rejected(rejected)),
+        ..Default::default()
     }
     .encode_to_vec();
     assert!(decode(&bytes).is_err());
     assert!(decode(&[]).is_err());
+}
+
+#[test]
+fn forwarded_error_keeps_its_id() {
+    let message = labkeeper_model::msg!(unknown_tag, "a/b/c");
+    let bytes = encode(&Err(Rejection::new(ErrorCode::UnknownTag, message)));
+
+    assert!(decode(&bytes).unwrap().unwrap_err().message.has_id());
 }
