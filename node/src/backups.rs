@@ -42,8 +42,45 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 const COPY_TIME_BUDGET: Duration = Duration::from_secs(60);
 const FILE_NAME_TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
-/// Publishes whether the backup alarm is active, and its text. `None` before the first check.
-pub(crate) type BackupAlarm = watch::Sender<Option<(bool, String)>>;
+/// The parts of a backup, as the causes of its alarm.
+const PARTS: [&str; 3] = ["state", "audit", "history"];
+
+/// Publishes the state of the backup alarm. `None` before the first check.
+pub(crate) type BackupAlarm = watch::Sender<Option<BackupFaults>>;
+
+/// The causes and the text of the backup alarm. It is active while it has a cause.
+#[derive(Clone, Debug)]
+pub struct BackupFaults {
+    pub(crate) causes: Vec<&'static str>,
+    pub(crate) text: String,
+}
+
+impl BackupFaults {
+    /// Takes the error of each of the [`PARTS`].
+    fn of(errors: [Option<String>; 3]) -> Self {
+        let mut causes = vec![];
+        let mut failures = vec![];
+        for (part, error) in PARTS.into_iter().zip(errors) {
+            if let Some(error) = error {
+                causes.push(part);
+                failures.push(error);
+            }
+        }
+
+        Self {
+            causes,
+            text: alarm_text(&failures),
+        }
+    }
+
+    /// A hang stops all parts, so the failures that follow from it are not announced again.
+    pub(crate) fn hung(text: String) -> Self {
+        Self {
+            causes: PARTS.into_iter().chain(["hung"]).collect(),
+            text: alarm_text(&[text]),
+        }
+    }
+}
 
 /// Creates backups until the task is cancelled.
 pub(crate) async fn run(
@@ -101,13 +138,8 @@ pub(crate) async fn run(
                 .chain(&copy_error)
                 .for_each(|error| tracing::warn!(code = %ErrorCode::BackupFailed, "{error}"));
             let is_old = is_older(*status.last_backup.lock(), interval.saturating_mul(2));
-            let failures: Vec<String> = backup_error
-                .filter(|_| is_old)
-                .into_iter()
-                .chain(audit_error)
-                .chain(copy_error)
-                .collect();
-            alarm.send_replace(Some((!failures.is_empty(), alarm_text(&failures))));
+            let errors = [backup_error.filter(|_| is_old), audit_error, copy_error];
+            alarm.send_replace(Some(BackupFaults::of(errors)));
         }
     };
     ctx.token().run_until_cancelled(backup_loop).await;
@@ -126,13 +158,12 @@ async fn report_if_hung<T>(work: impl Future<Output = T>, dir: &Path, alarm: &Ba
         done = &mut work => return done,
         () = wait_until_hung(probe) => {}
     }
-    alarm.send_replace(Some((
-        true,
-        alarm_text(&[format!(
-            "access to {} has timed out: check the disk or its mount",
-            dir.display()
-        )]),
-    )));
+
+    let text = format!(
+        "access to {} has timed out: check the disk or its mount",
+        dir.display()
+    );
+    alarm.send_replace(Some(BackupFaults::hung(text)));
     work.await
 }
 

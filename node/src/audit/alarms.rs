@@ -2,6 +2,7 @@
 //! I/O, and takes the time as an argument.
 
 use labkeeper_audit::Numbers;
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::{FeatureLevel, Machine};
 use labkeeper_model::legacy_text::{self, AUDIT_BUDGET};
 use labkeeper_model::{AlarmId, Name, SystemAlarm};
@@ -25,17 +26,16 @@ pub(super) type Finding = Option<(bool, String)>;
 #[derive(Clone, Debug, Default)]
 pub struct AuditFindings {
     pub(super) fault: Finding,
+    /// Whether the fault is one of the disk, and not a gap.
+    pub(super) is_failing: bool,
     pub(super) budget: Finding,
 }
 
 impl AuditFindings {
     /// Adds the findings to a node's other reports.
-    pub(crate) fn add_to(
-        self,
-        reports: &mut Vec<(AlarmId, bool, String)>,
-        level: FeatureLevel,
-        node: &Name,
-    ) {
+    pub(crate) fn add_to(self, reports: &mut Vec<SystemReport>, level: FeatureLevel, node: &Name) {
+        let cause = if self.is_failing { "failing" } else { "gap" };
+
         for (kind, finding) in [
             (SystemAlarm::AuditBudget, self.budget),
             (SystemAlarm::AuditArchive, self.fault),
@@ -44,7 +44,9 @@ impl AuditFindings {
                 continue;
             };
             if is_active || level.has_alarm(kind) {
-                reports.push((alarm_id(kind, level, node), is_active, text));
+                let report = SystemReport::new(alarm_id(kind, level, node), is_active, text);
+                let causes = (kind == SystemAlarm::AuditArchive).then(|| cause.to_owned());
+                reports.push(report.with_causes(causes));
             }
         }
     }
@@ -169,20 +171,21 @@ mod tests {
     fn disk_alarm_carries_the_findings_below_level_4() {
         let node = Name::new("a").unwrap();
         let active_at = |level| {
-            let mut reports = vec![(
+            let mut reports = vec![SystemReport::new(
                 AlarmId::system(&Name::new("disk").unwrap(), &node),
                 false,
                 String::new(),
             )];
             AuditFindings {
                 fault: Some((false, String::new())),
+                is_failing: false,
                 budget: check_budget(90, 100, &None),
             }
             .add_to(&mut reports, level, &node);
             reports
                 .into_iter()
-                .filter(|report| report.1)
-                .map(|report| report.0.to_string())
+                .filter(|report| report.active)
+                .map(|report| report.alarm.to_string())
                 .collect::<Vec<_>>()
         };
         assert_eq!(active_at(FeatureLevel::Three), ["system/disk/a"]);

@@ -77,11 +77,16 @@ impl Upkeep {
         loop {
             sleep(INTERVAL).await;
             let round = spawn_blocking(move || {
-                let fault = self.round().unwrap_or_else(|error| {
+                let result = self.round();
+                let is_failing = result.is_err();
+                let fault = result.unwrap_or_else(|error| {
                     let dir = self.config.data_dir.display();
                     Some((true, format!("the audit log is not being archived: {error}; check the space and permissions of {dir}")))
                 });
-                self.findings.send_modify(|findings| findings.fault = fault);
+                self.findings.send_modify(|findings| {
+                    findings.fault = fault;
+                    findings.is_failing = is_failing;
+                });
                 self
             });
             self = round.await?;

@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn hang_of_a_failing_disk_is_a_new_cause() {
-        let alarm = AlarmId::parse("system/backup/a").unwrap();
+        let alarm = AlarmId::parse("system/not-recorded/a").unwrap();
         let active = || Some((true, String::new()));
 
         let failing = disk_report(alarm.clone(), None, active()).unwrap();

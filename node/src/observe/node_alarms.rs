@@ -11,6 +11,7 @@ use super::clock_jump::{self, JumpWatch};
 use super::disk_usage::DiskUsage;
 use super::host_services::{self, hung_disk};
 use super::open_files::ShortageWatch;
+use crate::backups::BackupFaults;
 use labkeeper_api::status::StatusSource;
 use labkeeper_config::NodeConfig;
 use labkeeper_detect::{
@@ -61,8 +62,7 @@ pub struct NodeAlarmsContext {
     /// The current error of the server that all EPICS publishers share, if any.
     pub epics_error: tokio::sync::watch::Receiver<Option<String>>,
     pub audit_findings: tokio::sync::watch::Receiver<crate::audit::alarms::AuditFindings>,
-    /// Whether the backup alarm is active, and its text.
-    pub backup_alarm: tokio::sync::watch::Receiver<Option<(bool, String)>>,
+    pub backup_alarm: tokio::sync::watch::Receiver<Option<BackupFaults>>,
     /// Reports whether the node's ports have reached their connection limits.
     pub connections: ConnectionLimit,
     pub recorder: Arc<Recorder>,
@@ -119,7 +119,7 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
             let fullest = fullest_disk(disks);
             *context.status.disk.lock() = fullest.map(|(space, _)| space);
             let is_slow = syncs.handle(&take_sync_times(&context));
-            let (is_short, shortage) = shortages.check(&context.connections);
+            shortages.check(&context.connections);
             let Some(session) = *context.lease_handle.session().borrow() else {
                 continue;
             };
@@ -141,39 +141,38 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
                 has_alarm(&context.cluster, SystemAlarm::SlowDisk)
                     .then(|| (slow_disk_id.clone(), is_slow, slow_text.clone())),
                 check_other_site(&context),
-                check_certificate(&context),
                 check_snapshot(&context),
-                has_alarm(&context.cluster, SystemAlarm::Connections)
-                    .then(|| (connections_id.clone(), is_short, shortage)),
                 // The shared alarm clears unless a publisher reports under it.
                 Some((publish_id.clone(), false, String::new())),
             ];
             let of_host = context
                 .cluster
                 .read(|machine| host_services::check(machine, context.me, &context.config.name));
-            let mut reports: Vec<_> = reports
+            let reports = reports
                 .into_iter()
                 .flatten()
-                .chain(of_host)
-                .chain(check_publishers(&context))
-                .collect();
-            let audit = context.audit_findings.borrow().clone();
-            audit.add_to(
-                &mut reports,
-                context
-                    .cluster
-                    .read(labkeeper_machine::Machine::feature_level),
-                &context.config.name,
-            );
+                .chain(check_publishers(&context));
 
             let mut findings = check_disks(&disk_id, disks, &mut disk_monitors);
             findings.extend(check_links(&context));
             findings.extend(check_recording(&context));
             findings.extend(check_history_copies(&context));
             findings.extend(check_backup(&context));
+            findings.extend(check_certificate(&context));
+            findings.extend(of_host);
+            if has_alarm(&context.cluster, SystemAlarm::Connections) {
+                findings.push(shortages.report(connections_id.clone()));
+            }
             for (alarm, is_active, text) in reports {
                 findings.push(SystemReport::new(alarm, is_active, text));
             }
+
+            let level = context
+                .cluster
+                .read(labkeeper_machine::Machine::feature_level);
+            let audit = context.audit_findings.borrow().clone();
+            audit.add_to(&mut findings, level, node);
+
             report_changes(&context, session, findings).await;
             report_listen_scope(&context).await;
         }
@@ -259,12 +258,15 @@ fn check_recording(context: &NodeAlarmsContext) -> Option<SystemReport> {
 }
 
 fn check_backup(context: &NodeAlarmsContext) -> Option<SystemReport> {
-    let failure = context.backup_alarm.borrow().clone();
-    let hang = hung_disk(&BACKUP_DISK, &context.config.backup.dir);
+    let faults = match hung_disk(&BACKUP_DISK, &context.config.backup.dir) {
+        Some((_, text)) => BackupFaults::hung(text),
+        None => context.backup_alarm.borrow().clone()?,
+    };
 
     let alarm = SystemAlarm::Backup.id(&context.config.name);
-    alarm_changes::disk_report(alarm, hang, failure)
-        .filter(|_| has_alarm(&context.cluster, SystemAlarm::Backup))
+    let report = SystemReport::new(alarm, !faults.causes.is_empty(), faults.text);
+    let causes = faults.causes.into_iter().map(str::to_owned);
+    has_alarm(&context.cluster, SystemAlarm::Backup).then(|| report.with_causes(causes))
 }
 
 /// Checks whether this node has contacted a restored copy of its site, or the site that was
@@ -295,15 +297,25 @@ fn check_snapshot(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)
 
 /// Checks whether the certificate in `listen.http_cert` expires soon. Returns `None` below feature
 /// level 3.
-fn check_certificate(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
+fn check_certificate(context: &NodeAlarmsContext) -> Option<SystemReport> {
+    if !has_alarm(&context.cluster, SystemAlarm::Certificate) {
+        return None;
+    }
+
     let alarm = SystemAlarm::Certificate.id(&context.config.name);
-    let warning = context
-        .cluster
-        .keyring()
-        .external_certificate()
-        .and_then(|certificate| certificate.expiry_warning(clock::host_time()));
-    let has_feature_level = has_alarm(&context.cluster, SystemAlarm::Certificate);
-    has_feature_level.then(|| (alarm, warning.is_some(), warning.unwrap_or_default()))
+    let keyring = context.cluster.keyring();
+    let Some(certificate) = keyring.external_certificate() else {
+        return Some(SystemReport::of_text(alarm, None));
+    };
+
+    let now = clock::host_time();
+    let cause = if certificate.has_expired(now) {
+        "expired"
+    } else {
+        "expiring"
+    };
+    let report = SystemReport::of_text(alarm, certificate.expiry_warning(now));
+    Some(report.with_causes([cause.to_owned()]))
 }
 
 /// Checks whether this node gets the samples of another node only through a third one. Returns

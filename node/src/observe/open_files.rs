@@ -1,8 +1,11 @@
 //! Raises the open file limit at startup, and detects when connections or file descriptors run out.
 
 use labkeeper_keys::ConnectionLimit;
+use labkeeper_machine::alarms::SystemReport;
+use labkeeper_model::AlarmId;
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// The limit that the systemd unit sets. It allows each port its maximum number of connections.
@@ -37,42 +40,53 @@ fn soft_limit() -> u64 {
 /// The condition of the alarm `system/connections/NODE`.
 #[derive(Default)]
 pub(super) struct ShortageWatch {
-    last: Option<(Instant, String)>,
+    /// The last problem of each port, and of the whole process.
+    last: BTreeMap<Option<u16>, (Instant, String)>,
 }
 
 impl ShortageWatch {
-    /// Checks the ports and the descriptors. Returns whether the alarm is active, and its text.
-    pub(super) fn check(&mut self, connections: &ConnectionLimit) -> (bool, String) {
+    /// Checks the ports and the descriptors.
+    pub(super) fn check(&mut self, connections: &ConnectionLimit) {
         let is_exhausted = matches!(
             rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), 0),
             Err(Errno::MFILE)
         );
-        let exhausted = is_exhausted.then(|| {
-            format!(
+
+        let mut problems = connections.take_problems();
+        if is_exhausted {
+            let text = format!(
                 "the node has reached its limit of {} open files",
                 soft_limit()
-            )
-        });
-        self.update(exhausted.or(connections.take_problem()), Instant::now())
+            );
+            problems.insert(None, text);
+        }
+        self.update(problems, Instant::now());
     }
 
-    fn update(&mut self, problem: Option<String>, now: Instant) -> (bool, String) {
-        self.last.take_if(|(at, _)| now - *at >= CLEAR_AFTER);
-        if let Some(problem) = problem {
+    /// Returns the state of the alarm. Each port is a cause of its own.
+    pub(super) fn report(&self, alarm: AlarmId) -> SystemReport {
+        let texts: Vec<&str> = self.last.values().map(|(_, text)| text.as_str()).collect();
+        let causes = self.last.keys().map(|port| match port {
+            Some(port) => port.to_string(),
+            None => "files".to_owned(),
+        });
+
+        SystemReport::new(alarm, !texts.is_empty(), texts.join("; ")).with_causes(causes)
+    }
+
+    fn update(&mut self, problems: BTreeMap<Option<u16>, String>, now: Instant) {
+        self.last.retain(|_, (at, _)| now - *at < CLEAR_AFTER);
+
+        for (port, problem) in problems {
             // Also log it locally, which works at every feature level and without a quorum.
-            if self.last.is_none() {
+            if !self.last.contains_key(&port) {
                 tracing::warn!(
                     problem,
                     "the node is short of connections or file descriptors"
                 );
             }
-            self.last = Some((now, problem));
+            self.last.insert(port, (now, problem));
         }
-        self.last
-            .as_ref()
-            .map_or((false, String::new()), |(_, problem)| {
-                (true, problem.clone())
-            })
     }
 }
 
@@ -80,19 +94,36 @@ impl ShortageWatch {
 mod tests {
     use super::*;
 
+    fn alarm() -> AlarmId {
+        AlarmId::parse("system/connections/a").unwrap()
+    }
+
     #[test]
     fn the_alarm_clears_a_minute_after_the_last_problem() {
         let mut watch = ShortageWatch::default();
         let start = Instant::now();
         let checks = [(0, false), (1, true), (30, true), (89, false), (90, false)];
         let active = checks.map(|(second, is_full)| {
-            watch
-                .update(
-                    is_full.then(|| "full".into()),
-                    start + Duration::from_secs(second),
-                )
-                .0
+            let problem = is_full.then(|| (None, "full".to_owned()));
+            watch.update(
+                problem.into_iter().collect(),
+                start + Duration::from_secs(second),
+            );
+            watch.report(alarm()).active
         });
         assert_eq!(active, [false, true, true, true, false]);
+    }
+
+    #[test]
+    fn second_full_port_is_a_further_cause() {
+        let mut watch = ShortageWatch::default();
+        for port in [7670, 7680] {
+            watch.update([(Some(port), "full".to_owned())].into(), Instant::now());
+        }
+
+        assert_eq!(
+            Vec::from_iter(watch.report(alarm()).causes),
+            ["7670", "7680"]
+        );
     }
 }

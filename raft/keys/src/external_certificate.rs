@@ -58,16 +58,27 @@ impl ExternalCertificate {
     /// Returns a warning if the served certificate has expired, or expires within 14 days.
     #[must_use]
     pub fn expiry_warning(&self, now: Timestamp) -> Option<String> {
-        let pair = self.served.lock().0.clone();
-        let der = pair.cert.first()?;
-        let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
-        let until = certificate.validity().not_after;
+        let until = self.valid_until()?;
         (until.timestamp() - now.as_millis() / 1_000 < EXPIRY_WARNING_S).then(|| {
             format!(
                 "the certificate in {} (listen.http_cert) is valid only until {until}: renew it",
                 self.certificate.display()
             )
         })
+    }
+
+    /// Returns whether browsers already refuse the certificate.
+    #[must_use]
+    pub fn has_expired(&self, now: Timestamp) -> bool {
+        self.valid_until()
+            .is_some_and(|until| until.timestamp() < now.as_millis() / 1_000)
+    }
+
+    fn valid_until(&self) -> Option<x509_parser::time::ASN1Time> {
+        let pair = self.served.lock().0.clone();
+        let der = pair.cert.first()?;
+        let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
+        Some(certificate.validity().not_after)
     }
 
     pub(crate) fn config(&self) -> Arc<ServerConfig> {

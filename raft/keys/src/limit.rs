@@ -30,7 +30,7 @@ const CLOSING_MAX: usize = 8;
 #[derive(Clone, Debug)]
 pub struct ConnectionLimit {
     per_port: usize,
-    problem: Arc<Mutex<Option<String>>>,
+    problems: Arc<Mutex<BTreeMap<Option<u16>, String>>>,
 }
 
 impl ConnectionLimit {
@@ -40,19 +40,19 @@ impl ConnectionLimit {
         Self {
             per_port: (open_files / OPEN_FILES_DIVISOR).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX)
                 as usize,
-            problem: Arc::default(),
+            problems: Arc::default(),
         }
     }
 
-    /// Returns the latest problem since the last call. It explains why a port closed a connection,
-    /// refused a request, or could not accept a connection.
+    /// Returns the latest problem of each port since the last call. It explains why the port closed
+    /// a connection or refused a request. A failure to accept has no port, because it affects all.
     #[must_use]
-    pub fn take_problem(&self) -> Option<String> {
-        self.problem.lock().take()
+    pub fn take_problems(&self) -> BTreeMap<Option<u16>, String> {
+        std::mem::take(&mut *self.problems.lock())
     }
 
-    pub(crate) fn report(&self, problem: String) {
-        *self.problem.lock() = Some(problem);
+    pub(crate) fn report(&self, port: Option<u16>, problem: String) {
+        self.problems.lock().insert(port, problem);
     }
 }
 
@@ -123,7 +123,7 @@ impl ConnectionTable {
             let port = self.port;
             let max = self.limit.per_port;
             let from = oldest.from;
-            self.limit.report(format!("port {port} has reached its limit of {max} connections, and closed an idle one from {from}"));
+            self.limit.report(Some(port), format!("port {port} has reached its limit of {max} connections, and closed an idle one from {from}"));
         }
         state.tick += 1;
         let id = state.tick;
@@ -177,10 +177,10 @@ impl Slot {
                 let problem = format!(
                     "port {port} has reached its limit of {max} connections with a request or stream in progress"
                 );
-                limit.report(format!(
-                    "{problem}, and refused a request from {}",
-                    entry.from
-                ));
+                limit.report(
+                    Some(*port),
+                    format!("{problem}, and refused a request from {}", entry.from),
+                );
                 return Err(problem);
             }
             state.busy += 1;
@@ -251,7 +251,7 @@ mod tests {
         drop(first[1].1.0.begin_request());
         first[2].1.0.release();
         let _fits = connect(&table, 1).await;
-        assert_eq!(limit.take_problem(), None);
+        assert!(limit.take_problems().is_empty());
         let _more = connect(&table, 2).await;
         assert_eq!(
             (0..16)
@@ -261,7 +261,8 @@ mod tests {
         );
         assert!(
             limit
-                .take_problem()
+                .take_problems()
+                .get(&Some(7670))
                 .is_some_and(|problem| problem.contains("limit of 16 connections"))
         );
     }

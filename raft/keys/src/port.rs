@@ -127,7 +127,7 @@ async fn accept_with_retry<T, F: Future<Output = io::Result<T>>>(
             Ok(accepted) => return accepted,
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
-                limit.report(format!("connections cannot be accepted: {error}"));
+                limit.report(None, format!("connections cannot be accepted: {error}"));
                 sleep(ACCEPT_RETRY_DELAY).await;
             }
         }

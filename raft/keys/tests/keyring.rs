@@ -257,6 +257,8 @@ fn external_certificate_is_reported_from_14_days_before_its_expiry() -> TestResu
         [false, true, true]
     );
     assert!(warning(1).is_some_and(|text| text.contains("page.pem") && text.contains("2100")));
+    assert!(!external.has_expired(Timestamp::from_millis(EXPIRY_MS)));
+    assert!(external.has_expired(Timestamp::from_millis(EXPIRY_MS + 1_000)));
     Ok(())
 }
 

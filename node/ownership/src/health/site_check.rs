@@ -4,7 +4,7 @@
 //! node runs the check, so a new leader continues with the same timers.
 
 use super::absence::Absences;
-use super::stall_causes::StallCauses;
+use super::stall_causes::{Cause, StallCauses};
 use super::{CHECK_EVERY, LINGER, LOSES_LEASE, PeerMap, checks, starvation_fault};
 use labkeeper_machine::alarms::{COMMIT_GAP_MAX, SystemReport};
 use labkeeper_machine::{FeatureLevel, Machine, Session};
@@ -139,6 +139,7 @@ pub struct SiteCheck {
     absences: Absences,
     /// For how many checks each segment has been uncontrolled.
     uncontrolled: BTreeMap<Name, u32>,
+    segment_causes: BTreeMap<Name, StallCauses>,
     /// This node's session at the last check, and whether it has ever had one.
     own_session: Option<SessionId>,
     has_had_session: bool,
@@ -225,6 +226,7 @@ impl SiteCheck {
         }
         self.absences.check(machine, session.is_some());
         self.update_segment_timers(machine, peers);
+        self.update_segment_causes(machine, peers);
     }
 
     /// Returns the alarms whose state or text in the replicated state differs from the findings.
@@ -246,7 +248,12 @@ impl SiteCheck {
             .map(|(segment, _)| {
                 let cause = self.cause(machine, segment, peers);
                 let text = format!("{segment} is not controlled: {cause}");
-                SystemReport::new(SystemAlarm::NotControlled.id(segment), true, text)
+                let alarm = SystemAlarm::NotControlled.id(segment);
+
+                let is_active = machine.recorded_report(&alarm).is_some();
+                let causes = self.segment_causes.get(segment);
+                let key = causes.and_then(|causes| causes.key(is_active));
+                SystemReport::new(alarm, true, text).with_causes(key)
             });
         let absent = self
             .absences
@@ -316,6 +323,25 @@ impl SiteCheck {
         self.uncontrolled = uncontrolled
             .map(|segment| (segment.clone(), elapsed(segment).saturating_add(1)))
             .collect();
+    }
+
+    fn update_segment_causes(&mut self, machine: &Machine, peers: &PeerMap) {
+        let mut before = std::mem::take(&mut self.segment_causes);
+
+        for segment in self.uncontrolled.keys() {
+            let owner = machine.ownership(segment.as_str()).owner;
+            let renewing =
+                owner.filter(|owner| self.nodes.get(owner).is_some_and(NodeHistory::is_renewing));
+            let cause = match renewing {
+                Some(owner) if has_failed(peers, owner, segment.as_str()) => Cause::Tasks,
+                Some(_) => Cause::Devices,
+                None => Cause::Connection,
+            };
+
+            let mut causes = before.remove(segment).unwrap_or_default();
+            causes.observe(cause);
+            self.segment_causes.insert(segment.clone(), causes);
+        }
     }
 
     /// Returns whether the owner renews its lease, has read a device under its epoch, and still

@@ -1,4 +1,5 @@
-//! Tells the faults of a stalled node apart, so that a further one is announced.
+//! Tells the faults of a stalled node or an uncontrolled segment apart, so that a further one is
+//! announced.
 
 use super::{NodeHealth, checks};
 use std::time::Duration;
@@ -8,7 +9,7 @@ use std::time::Duration;
 const FURTHER_AFTER: u32 = checks(Duration::from_secs(15));
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Cause {
+pub(super) enum Cause {
     /// The node's connections or its lease fail.
     #[default]
     Connection,
@@ -16,9 +17,13 @@ enum Cause {
     Blocked,
     /// The node follows the log, but reports a fault of its host.
     Host,
+    /// The segment's tasks have failed.
+    Tasks,
+    /// The segment's owner reads none of its devices.
+    Devices,
 }
 
-/// The kind of a node's most serious fault.
+/// The kind of the most serious fault.
 #[derive(Clone, Debug, Default)]
 pub(super) struct StallCauses {
     current: Cause,
@@ -33,7 +38,10 @@ impl StallCauses {
             Some(health) if health.stall.is_some() && !health.is_flapping => Cause::Host,
             _ => Cause::Connection,
         };
+        self.observe(cause);
+    }
 
+    pub(super) fn observe(&mut self, cause: Cause) {
         if cause != self.current {
             self.current = cause;
             self.elapsed_checks = 0;
@@ -41,7 +49,7 @@ impl StallCauses {
         self.elapsed_checks = self.elapsed_checks.saturating_add(1);
     }
 
-    /// Returns the key of the cause to add to the node's alarm.
+    /// Returns the key of the cause to add to the alarm.
     pub(super) fn key(&self, is_alarm_active: bool) -> Option<String> {
         if is_alarm_active && self.elapsed_checks < FURTHER_AFTER {
             return None;
@@ -51,6 +59,8 @@ impl StallCauses {
             Cause::Connection => "connection",
             Cause::Blocked => "blocked",
             Cause::Host => "host",
+            Cause::Tasks => "tasks",
+            Cause::Devices => "devices",
         };
         Some(key.to_owned())
     }
