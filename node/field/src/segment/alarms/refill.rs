@@ -7,8 +7,8 @@ use labkeeper_detect::{Now, PastWindow};
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::series::Series;
 use labkeeper_host::task::spawn_blocking;
+use labkeeper_model::AlarmId;
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{AlarmId, Epoch};
 use labkeeper_recorder::{QueryOptions, Recorder};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,10 +30,8 @@ pub(super) async fn read(segment: Arc<Segment>, start: Now) -> Vec<(AlarmId, Pas
     }
 
     let recorder = Arc::clone(&segment.context.recorder);
-    let epoch = segment.epoch;
-
     let _reader = READER.acquire().await;
-    let reading = spawn_blocking(move || query(&recorder, &groups, epoch, start));
+    let reading = spawn_blocking(move || query(&recorder, &groups, start));
     reading.await.unwrap_or_default()
 }
 
@@ -53,13 +51,12 @@ fn lookbacks_by_length(site: &SiteSpec, segment: &str) -> BTreeMap<i64, Vec<Look
 fn query(
     recorder: &Recorder,
     groups: &BTreeMap<i64, Vec<Lookback>>,
-    epoch: Epoch,
     start: Now,
 ) -> Vec<(AlarmId, PastWindow)> {
     let to_ms = start.time.as_millis();
+    // A context without an owner makes the time since the last record a gap.
     let context = QueryContext {
         now_ms: to_ms,
-        epoch,
         ..QueryContext::default()
     };
 
