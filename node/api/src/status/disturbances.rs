@@ -21,6 +21,9 @@ fn describe(disturbance: &Disturbance) -> String {
     match disturbance {
         Disturbance::Run(program) => format!("the run of {program}"),
         Disturbance::OtherRun(program) => format!("the run of {program}, which may read its tags"),
+        Disturbance::ClientRun(id) => {
+            format!("the run of a client (run {id}), which may use its tags")
+        }
         Disturbance::Restore(preset) => format!("the restore of the preset {preset}"),
         Disturbance::Action(tag) => format!("the action {tag}"),
         Disturbance::Move(tag) => format!("the move of {tag}"),
@@ -28,6 +31,7 @@ fn describe(disturbance: &Disturbance) -> String {
         Disturbance::Reassertion(tag) => {
             format!("{tag}, which a takeover sets back to its setpoint")
         }
+        Disturbance::Hold(tag) => format!("{tag}, which a takeover holds until it is confirmed"),
         Disturbance::Interlock(name) => {
             format!("the outputs of the interlock {name}, whose max_age may not cover a handover")
         }

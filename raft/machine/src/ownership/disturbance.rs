@@ -7,7 +7,7 @@ use crate::outage::Work;
 use crate::runs::is_program;
 use crate::{CommandKind, FeatureLevel, Machine, TagCommand};
 use labkeeper_expression::{Expression, Formula};
-use labkeeper_model::site::{InterlockSpec, TagSpec, Takeover};
+use labkeeper_model::site::{InterlockSpec, PythonLink, TagSpec, Takeover};
 use labkeeper_model::{CommandState, Name, SystemAlarm, TagPath};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,8 +15,6 @@ use std::time::Duration;
 /// How long a Python driver's restart takes apart from `open()`: 2 s to close, 1 s to start and 1 s
 /// to read.
 const DRIVER_RESTART: Duration = Duration::from_secs(4);
-/// By how much the default `open_timeout` exceeds the device's `timeout`.
-const OPEN_ALLOWANCE: Duration = Duration::from_secs(10);
 
 /// Something that a handover would interrupt, change or lose.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,6 +23,8 @@ pub enum Disturbance {
     Run(Name),
     /// This program runs elsewhere. Reads leave no trace in the state, so it may use the segment.
     OtherRun(Name),
+    /// A client, such as a notebook, records the run with this id. It may use any segment.
+    ClientRun(u64),
     /// This preset is being restored.
     Restore(Name),
     /// This action is open.
@@ -35,7 +35,9 @@ pub enum Disturbance {
     SafeValue(TagPath),
     /// `takeover = "reassert"` would overwrite the value that the device has.
     Reassertion(TagPath),
-    /// This interlock guards an output that is on, and could trip while an input restarts.
+    /// `takeover = "hold"` would lock this output, which is in use.
+    Hold(TagPath),
+    /// This interlock guards an output that may be on, and could trip during the handover.
     Interlock(Name),
     /// The owner reaches this device, and the home node does not.
     NoPath(Name),
@@ -105,6 +107,13 @@ impl Machine {
             .keys()
             .filter_map(move |device| self.disturbed_run(device, segment));
 
+        let client_runs = self
+            .run_records
+            .deadlines
+            .keys()
+            .copied()
+            .map(Disturbance::ClientRun);
+
         let outputs = self
             .site
             .tags_of(segment)
@@ -122,6 +131,7 @@ impl Machine {
             .chain(forcings)
             .chain(restores)
             .chain(runs)
+            .chain(client_runs)
             .chain(outputs)
             .chain(interlocks)
     }
@@ -133,13 +143,13 @@ impl Machine {
             return Some(Disturbance::Action(record.tag.clone()));
         }
 
-        let (device, spec) = self.site.tag(&record.tag)?;
+        let (_, spec) = self.site.tag(&record.tag)?;
+        // A long setter is a move, too.
         let is_move =
             spec.stop.is_some() || spec.done.is_some() || self.active_ramp(&record.tag).is_some();
-        let may_be_long_setter = device.python.is_some();
         let is_stopped_by_policy = matches!(spec.takeover, Takeover::Safe | Takeover::Hold);
 
-        let is_disturbed = is_move || may_be_long_setter || is_stopped_by_policy;
+        let is_disturbed = is_move || is_stopped_by_policy;
         is_disturbed.then(|| Disturbance::Move(record.tag.clone()))
     }
 
@@ -164,6 +174,9 @@ impl Machine {
     fn disturbed_output(&self, tag: TagPath, spec: &TagSpec) -> Option<Disturbance> {
         match spec.takeover {
             Takeover::Safe if self.may_be_on(&tag) => Some(Disturbance::SafeValue(tag)),
+            Takeover::Hold if self.may_be_on(&tag) && self.hold(&tag).is_none() => {
+                Some(Disturbance::Hold(tag))
+            }
             Takeover::Reassert if self.is_setpoint_lost(&tag) && !self.was_driven_safe(&tag) => {
                 Some(Disturbance::Reassertion(tag))
             }
@@ -197,8 +210,8 @@ impl Machine {
     }
 
     fn could_trip_at_handover(&self, interlock: &InterlockSpec, segment: &str) -> bool {
-        // No setpoint shows whether a pump with a safe action is running.
-        let is_at_risk = |tag: &TagPath| self.may_be_on(tag) || self.is_safe_action(tag);
+        // An output without a setpoint may have been switched on by hand, or by an action.
+        let is_at_risk = |tag: &TagPath| self.may_be_on(tag) || !self.setpoints.contains_key(tag);
         if !interlock.stage.forces_safe() || !interlock.tags.iter().any(is_at_risk) {
             return false;
         }
@@ -237,9 +250,12 @@ impl Machine {
             let counter = device.alive.as_ref().and_then(|alive| alive.changes_within);
             let mut gap = counter.unwrap_or_default();
             if let Some(python) = &device.python {
-                let default_open = device.timeout.saturating_add(OPEN_ALLOWANCE);
-                let open = python.open_timeout.unwrap_or(default_open);
-                gap = gap.saturating_add(open).saturating_add(DRIVER_RESTART);
+                gap = gap.saturating_add(DRIVER_RESTART);
+
+                // A program has no instrument to open.
+                if python.link != PythonLink::None || python.open_timeout.is_some() {
+                    gap = gap.saturating_add(python.open_time_max(device.timeout));
+                }
             }
             longest = longest.max(gap);
         }

@@ -132,6 +132,32 @@ fn return_waits_until_outputs_with_the_safe_policy_are_off() {
 }
 
 #[test]
+fn return_does_not_lock_an_output_that_is_in_use() {
+    let mut lab = Lab::with(FeatureLevel::Five, site_with_home(Takeover::Hold));
+    lab.add_standby();
+    lab.finish_all_work();
+
+    assert!(
+        lab.machine
+            .return_waits_for("hall")
+            .contains(&Disturbance::Hold(path("pump")))
+    );
+}
+
+#[test]
+fn return_waits_for_the_run_of_a_client() {
+    let mut lab = Lab::with(FeatureLevel::Five, site_with_home(Takeover::Adopt));
+    lab.add_standby();
+    lab.finish_all_work();
+
+    let mut dump = lab.machine.dump();
+    dump.run_records.deadlines.insert(7, lab.after(60));
+
+    let waits = Machine::restore(dump).return_waits_for("hall");
+    assert_eq!(Vec::from_iter(waits), [Disturbance::ClientRun(7)]);
+}
+
+#[test]
 fn return_does_not_overwrite_a_value_from_the_front_panel() {
     let mut lab = Lab::with(FeatureLevel::Five, site_with_home(Takeover::Reassert));
     lab.add_standby();
@@ -144,7 +170,7 @@ fn return_does_not_overwrite_a_value_from_the_front_panel() {
 
 #[test]
 fn interlock_is_disturbed_unless_it_outlasts_the_restart_of_its_python_input() {
-    for (max_age_s, is_disturbed) in [(5, true), (15, false)] {
+    for (max_age_s, is_disturbed) in [(3, true), (15, false)] {
         let lab = Lab::with(FeatureLevel::Five, site(Takeover::Adopt));
         let interlock = InterlockSpec {
             stage: InterlockStage::Protect,
