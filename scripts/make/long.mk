@@ -51,7 +51,7 @@ nights: ## same as history-sim
 SCENARIO_SEEDS = $(if $(filter file,$(origin SEEDS)),--minutes $(MINUTES),--seeds $(SEEDS))
 scenarios: $(if $(LABKEEPER_BIN),,build-node) python-package ## run generated configurations and events on real nodes: make scenarios MINUTES=10 [SITES=2], SEEDS=1..5 or REPLAY=FOLDER
 	@$(STEP) "scenarios" $(WITH_NODE) $(SCENARIOS) $(if $(REPLAY),--replay $(REPLAY),$(SCENARIO_SEEDS)) \
-		$(if $(DEVICES),--devices $(DEVICES)) $(if $(SITES),--sites $(SITES))
+		$(if $(DEVICES),--devices $(DEVICES)) $(if $(SWEEPS),--runs $(SWEEPS)) $(if $(SITES),--sites $(SITES))
 
 ROUNDS ?= 100
 soak: build-node ## repeat the failover tests for hours: make soak ROUNDS=1000

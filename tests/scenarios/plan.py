@@ -1,7 +1,8 @@
 """The input of a run: a site configuration and a list of events.
 
-A scenario is one device with its interlocks and its events. Events give values as the device stores
-them, so they keep their physical meaning when an edit changes a unit.
+A scenario is one device with its interlocks and its events. That of a program's run has three more
+devices. Events give values as the device stores them, so they keep their physical meaning when an
+edit changes a unit.
 """
 
 import json
@@ -16,6 +17,8 @@ from labkeeper.driver import _site_file
 Keys = dict[str, Any]
 
 NODES = ("lab-a", "lab-b", "lab-c")
+# Most scenarios share these segments. Their home is the node that fails.
+SEGMENTS = ("east", "west")
 OUTPUTS = ("main", "second", "third")
 # This output has a `position` that follows it, a `done` flag and the stop action `halt`.
 MOVER = "main"
@@ -37,6 +40,21 @@ NO_VALUE = 9999.0
 # The readings by which an input says that it is beyond its range, by the key that declares each.
 BOUNDS = {"over_range": 8888.0, "under_range": -8888.0}
 WEEKDAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
+
+# The roles of a run's devices. The source is on Modbus, and the others are Python classes.
+SOURCE = "source"
+MAGNET = "magnet"
+GAUGE = "gauge"
+PROGRAM = "sweep"
+# The source's output, and the gauge's input for the interlock on it.
+LEVEL = "second"
+RUN_GUARD = "door"
+# The variables that each instrument of a run uses. Connections have the empty name.
+RUN_VARIABLES = {
+    SOURCE: (LEVEL, "running", ""),
+    MAGNET: (MOVER, "position", "done", "halt"),
+    GAUGE: (RUN_GUARD,),
+}
 
 # The route that gets the start and the end of every alarm.
 FULL_ROUTE = "all"
@@ -67,6 +85,7 @@ class Kind(StrEnum):
     UNLATCH = auto()
     ACKNOWLEDGE = auto()
     SHELVE = auto()
+    START_RUN = auto()
     # Changes at the device.
     INPUT = auto()
     NOISE = auto()
@@ -127,12 +146,23 @@ class Plan:
 
     def only(self, device: str) -> "Plan":
         """Returns the plan of one scenario."""
-        site = self.site | {"devices": {device: self.site["devices"][device]}}
+        devices = {
+            name: keys for name, keys in self.site["devices"].items() if scenario_of(name) == device
+        }
+        used = {*SEGMENTS, *(keys["segment"] for keys in devices.values())}
+        segments = {name: keys for name, keys in self.site["segments"].items() if name in used}
+
+        site = self.site | {"segments": segments, "devices": devices}
         for table in ("interlocks", "conditions"):
             entries = self.site.get(table, {})
             site[table] = {name: entries[name] for name in entries if name.startswith(f"{device}-")}
 
-        return Plan(site, [event for event in self.events if event.device in (device, "")])
+        events = [event for event in self.events if scenario_of(event.device) in (device, "")]
+        return Plan(site, events)
+
+    def runs(self) -> list[str]:
+        """Returns the scenarios that have a run."""
+        return [scenario_of(event.device) for event in self.events if event.kind == Kind.START_RUN]
 
     def save(self, directory: Path) -> None:
         lines = []
@@ -152,6 +182,14 @@ class Plan:
             events.append(Event(**given | {"kind": Kind(given["kind"])}))
 
         return Plan(tomllib.loads((directory / "site.toml").read_text()), events)
+
+
+def device_name(scenario: str, role: str) -> str:
+    return scenario if role == SOURCE else f"{scenario}-{role}"
+
+
+def scenario_of(device: str) -> str:
+    return device.partition("-")[0]
 
 
 def site_text(site: Keys) -> str:

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum, auto
 from typing import NamedTuple
 
-from plan import Event, Keys, Kind
+from plan import PAGER_ROUTE, PROGRAM, Event, Keys, Kind
 
 
 class Logged(StrEnum):
@@ -44,8 +44,8 @@ class Act(NamedTuple):
     answered: float
     event: Event
     outcome: Outcome = Outcome.ACCEPTED
-    # The error of a request, the plan of an edit, the alarms that were acknowledged, or the checks
-    # for which `doctor` has found a problem.
+    # The error of a request, the output of an edit or a drain, the alarms that were acknowledged,
+    # or the checks for which `doctor` has found a problem.
     answer: str = ""
 
 
@@ -58,6 +58,66 @@ class Page(NamedTuple):
     transition: str
     priority: str = "medium"
     text: str = ""
+
+    def tells_of_pause(self, program: str) -> bool:
+        is_pause = self.route == PAGER_ROUTE and self.alarm == "system/outage/site"
+        return is_pause and program in self.text
+
+
+class Placement(NamedTuple):
+    """What the cluster's status has said about a segment that has an owner."""
+
+    time: float
+    segment: str
+    is_home: bool
+    waits_for: str = ""
+
+
+class Row(NamedTuple):
+    # When the program called `record`.
+    time: float
+    target: float
+    level: float
+    field: float
+
+
+class Pause(NamedTuple):
+    seen: float
+    # The user has done nothing until this time, and has then found `row_count` rows.
+    attended: float
+    resumed: float
+    row_count: int
+
+
+@dataclass
+class RunRecord:
+    """What the user of a run has seen."""
+
+    # The keys of the Python devices, by their roles.
+    devices: Keys
+    # The output of `site check`.
+    site_check: str = ""
+    pauses: list[Pause] = field(default_factory=list)
+    rows: list[Row] = field(default_factory=list)
+    # When the user saw the end, or gave up.
+    ended: float = 0
+    state: str = ""
+    message: str = ""
+    warning: str = ""
+
+    @property
+    def settings(self) -> Keys:
+        return self.devices[PROGRAM]["settings"]
+
+    @property
+    def targets(self) -> list[float]:
+        points = range(1, self.settings["point_count"] + 1)
+        return [self.settings["stride"] * point for point in points]
+
+    def lines(self) -> list[tuple[float, str]]:
+        lines = [(row.time, f"run    {row}") for row in self.rows]
+        lines += [(pause.seen, f"run    {pause}") for pause in self.pauses]
+        return [*lines, (self.ended, f"run    {self.state} {self.message!r} {self.warning!r}")]
 
 
 @dataclass
@@ -86,10 +146,14 @@ class Record:
     pages: list[Page] = field(default_factory=list)
     # Empty in all scenarios but the first, so that a site is judged once.
     whole: SiteRecord = field(default_factory=SiteRecord)
+    # Of the scenario's segment whose home has failed, from just before that node's return.
+    placements: list[Placement] = field(default_factory=list)
+    # With a run, the one device is its source, and the log includes its other instruments.
+    run: RunRecord | None = None
 
     def timeline(self) -> str:
         """Returns the evidence as text, without readings that repeat the one before."""
-        lines = []
+        lines = self.run.lines() if self.run else []
         readings: dict[str, str] = {}
         for entry in self.log:
             text = f"device {entry.kind} {entry.name} {entry.value:g}"
@@ -107,5 +171,12 @@ class Record:
         for page in self.pages + self.whole.pages:
             message = f"{page.alarm} {page.transition} {page.priority} {page.text!r}"
             lines.append((page.time, f"page   {page.route} {message}"))
+
+        previous = ""
+        for each in self.placements:
+            text = f"status {each.segment} is {'home' if each.is_home else 'away'} {each.waits_for}"
+            if text != previous:
+                lines.append((each.time, text))
+            previous = text
 
         return "".join(f"{time:8.3f} {text}\n" for time, text in sorted(set(lines)))

@@ -24,6 +24,8 @@ from running.runner import run
 
 # A site runs at most ten restores at once, so more devices would often get their presets refused.
 DEVICE_COUNT = 40
+# Each run has three Python processes, and a takeover starts them all at once.
+RUN_COUNT = 3
 
 
 class Job(NamedTuple):
@@ -57,7 +59,7 @@ def jobs(arguments: argparse.Namespace) -> Iterator[Job]:
 
     features = program_features()
     for seed in arguments.seeds or new_seeds(arguments.minutes):
-        plan = draw(seed, arguments.devices, features)
+        plan = draw(seed, arguments.devices, features, arguments.runs)
         yield Job(f"seed {seed}", plan, arguments.output / str(seed))
 
 
@@ -116,11 +118,14 @@ def main() -> None:
     source.add_argument("--minutes", type=float, help="start new seeds for this long")
     source.add_argument("--replay", type=Path, help="a folder with site.toml and events.jsonl")
     parser.add_argument("--devices", type=int, default=DEVICE_COUNT, help="scenarios per seed")
+    parser.add_argument("--runs", type=int, default=RUN_COUNT, help="further scenarios with a run")
     parser.add_argument("--sites", type=int, default=1, help="seeds that run side by side")
     parser.add_argument("--output", type=Path, default=ROOT / "target/scenarios")
     arguments = parser.parse_args()
     if arguments.sites < 1 or arguments.devices < 1:
         parser.error("--sites and --devices must be at least 1")
+    if arguments.runs < 0:
+        parser.error("--runs must not be negative")
 
     tally = Tally()
     try:

@@ -4,7 +4,7 @@ import copy
 from typing import Any, Self
 
 from plan import FULL_ROUTE, OUTPUTS, PAGER_ROUTE, VARIABLES, Event, Keys, Kind
-from record import Act, Entry, Logged, Outcome, Page, Record, SiteRecord
+from record import Act, Entry, Logged, Outcome, Page, Placement, Record, SiteRecord
 
 # Longer than any check waits after the events of a story.
 LENGTH_S = 40
@@ -26,6 +26,7 @@ class Story:
         self._changes: list[tuple[float, str, float]] = []
         self._polls = list(range(LENGTH_S))
         self._blind_polls: list[int] = []
+        self._missed_polls: dict[str, range] = {}
 
     def configure(self, path: str, **keys: Any) -> Self:
         story = copy.deepcopy(self)
@@ -95,9 +96,22 @@ class Story:
         story._record.whole.acts.append(Act(time, time, event, answer=answer))
         return story
 
+    def returns(self, node_time: int, segment_time: float, waits_for: str = "") -> Self:
+        story = self.act(node_time, Kind.RETURN, "lab-a")
+        story._record.placements = [
+            Placement(time, "east", time >= segment_time, waits_for)
+            for time in range(node_time, LENGTH_S)
+        ]
+        return story
+
     def stalls(self, start: float, end: float) -> Self:
         story = copy.deepcopy(self)
         story._polls = [time for time in self._polls if not start < time < end]
+        return story
+
+    def misses(self, name: str, start: int, end: int) -> Self:
+        story = copy.deepcopy(self)
+        story._missed_polls[name] = range(start, end)
         return story
 
     def blind(self, start: float, end: float) -> Self:
@@ -112,7 +126,8 @@ class Story:
             for name, value in (VARIABLES | changed).items():
                 is_blind = name == "main" and poll in self._blind_polls
                 kind = Logged.UNREADABLE if is_blind else Logged.READ
-                record.log.append(Entry(poll, kind, name, value))
+                if poll not in self._missed_polls.get(name, ()):
+                    record.log.append(Entry(poll, kind, name, value))
 
         record.log.sort(key=lambda entry: entry.time)
         return record

@@ -2,6 +2,7 @@
 
 import paging_stories
 import pytest
+import run_stories
 from checks import CHECKS, judge
 from plan import Kind
 from record import Logged
@@ -139,6 +140,7 @@ PAIRS = [
         routed.configure("notify.team", min_priority="critical"),
     ),
     *paging_stories.PAIRS,
+    *run_stories.PAIRS,
 ]
 
 planned = latched.act(15, Kind.RENAME_INTERLOCK, "door", "this releases the latch of d-door")
@@ -161,6 +163,7 @@ EXCUSED = {
     "a planned release": ("edit_keeps_latch", planned.set(20, 9).takes(20.5, 9)),
     "a newer setpoint": ("takeover_ends_work", inherited.set(11, 30).takes(11.5, 10)),
     **paging_stories.EXCUSED,
+    **run_stories.EXCUSED,
 }
 
 

@@ -11,6 +11,9 @@ from drawing.keys import program_features
 from harness import PROGRAM
 from plan import EDITS, Event, Kind, Plan
 from running.edits import edit
+from running.python_devices import CODE, add_code
+
+from labkeeper.driver import bench
 
 
 def assert_valid(plan: Plan, directory: Path) -> None:
@@ -28,7 +31,8 @@ def test_a_scenario_depends_only_on_its_seed_and_its_device() -> None:
 
 
 def test_every_kind_of_event_is_drawn() -> None:
-    kinds = {event.kind for seed in range(25) for event in draw(seed, device_count=5).events}
+    plans = [draw(seed, device_count=5, run_count=1) for seed in range(25)]
+    kinds = {event.kind for plan in plans for event in plan.events}
 
     assert kinds == set(Kind)
 
@@ -54,6 +58,33 @@ def test_a_saved_scenario_is_valid_and_loads_unchanged(tmp_path: Path) -> None:
     for found, saved in zip(loaded.events, scenario.events, strict=True):
         assert found.value == pytest.approx(saved.value, nan_ok=True)
         assert replace(found, value=0) == replace(saved, value=0)
+
+
+def test_a_run_is_an_independent_scenario(tmp_path: Path) -> None:
+    plan = draw(1, device_count=9, run_count=3)
+    scenario = plan.only("r001")
+    scenario.save(tmp_path)
+
+    assert scenario.runs() == ["r001"]
+    assert Plan.load(tmp_path) == draw(1, device_count=1, run_count=2).only("r001")
+    assert plan.only("d003") == draw(1, device_count=4).only("d003")
+
+
+def test_a_site_with_runs_is_valid(tmp_path: Path) -> None:
+    plan = draw(1, device_count=1, features=program_features(), run_count=12)
+    add_code(plan.site)
+
+    assert_valid(plan, tmp_path)
+
+
+def test_the_program_of_a_run_replays_correctly() -> None:
+    outputs = {"source": "east/source/level", "magnet": "east/magnet/field"}
+    settings = outputs | {"point_count": 2, "stride": 15, "settle_s": 1}
+
+    report = bench.run_program(CODE.load("Sweep"), settings=settings, kill_at="each step")
+
+    assert report.state == "done"
+    assert [write.value for write in report.writes] == [15, 15, 30, 30]
 
 
 def test_a_new_unit_keeps_the_physical_settings() -> None:

@@ -17,12 +17,14 @@ from . import (
     hosts,
     paging,
     ramps,
+    returns,
     routes,
+    runs,
     unseen,
 )
 from .evidence import Evidence, Verdict
 
-RULES = {
+DEVICE_RULES = {
     "No step is faster than the tag allows": [
         ramps.step_size,
         ramps.mean_rate,
@@ -123,9 +125,36 @@ RULES = {
         routes.weekday_selects_route,
     ],
 }
+RUN_RULES = {
+    "A run ends as done, or pauses and pages": [
+        runs.run_ends_done,
+        runs.run_pause_is_sent,
+        runs.run_pause_has_cause,
+    ],
+    "Work waits for what a new owner does not know yet": [
+        runs.command_awaits_verdict,
+        runs.setter_is_repeated,
+        runs.setter_waits_for_user,
+    ],
+    "No input is trusted past its max_age": [runs.stale_input_trips, runs.short_max_age_warns],
+    "No row is recorded under a lost setting": [
+        runs.rows_are_right,
+        runs.rows_are_complete,
+        runs.forced_run_pauses,
+    ],
+    "A segment returns after its run": [
+        returns.return_waits_for_run,
+        returns.status_names_the_run,
+        returns.idle_segment_returns,
+    ],
+    "A drain names what it interrupts": [returns.drain_names_the_run],
+}
+COMMON_RULES = {"The home node's return changes no output": [returns.return_changes_no_output]}
+RULES = DEVICE_RULES | RUN_RULES | COMMON_RULES
 CHECKS = {check.__name__: check for checks in RULES.values() for check in checks}
 
 
 def judge(record: Record) -> dict[str, list[Verdict]]:
     evidence = Evidence(record)
-    return {name: list(check(evidence)) for name, check in CHECKS.items()}
+    rules = COMMON_RULES | (RUN_RULES if record.run else DEVICE_RULES)
+    return {check.__name__: list(check(evidence)) for checks in rules.values() for check in checks}

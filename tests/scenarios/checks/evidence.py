@@ -12,7 +12,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from plan import EDITS, FAULTS, FULL_ROUTE, OUTPUTS, PAGER_ROUTE, SAFE_ACTION, VARIABLES, Kind
-from record import Act, Entry, Logged, Outcome, Page, Record
+from record import Act, Entry, Logged, Outcome, Page, Record, RunRecord
 
 from .settings import Interlock, Output, is_same, seconds
 
@@ -64,7 +64,8 @@ class Evidence:
         self.record = record
         self.site = record.site
         ((self.name, self.device),) = record.site["devices"].items()
-        self.outputs = {name: Output(name, self.device["tags"][name]) for name in OUTPUTS}
+        tags = self.device["tags"]
+        self.outputs = {name: Output(name, tags[name]) for name in OUTPUTS if name in tags}
         self.ramped = [output for output in self.outputs.values() if "ramp" in output.keys]
         self.interlocks = [Interlock(*entry) for entry in record.site["interlocks"].items()]
         self.end = record.log[-1].time
@@ -72,6 +73,11 @@ class Evidence:
         self._entries: dict[str, list[Entry]] = defaultdict(list)
         for entry in record.log:
             self._entries[entry.name].append(entry)
+
+    @property
+    def run(self) -> RunRecord:
+        assert self.record.run, "only the scenario of a run is judged by the checks of runs"
+        return self.record.run
 
     def entries(
         self, name: str, kinds: Iterable[Logged], start: float = 0, end: float = math.inf

@@ -9,12 +9,18 @@ from .choices import chance
 from .configuration import add_scenario, draw_site
 from .events import draw_events, draw_schedule
 from .keys import ALL_FEATURES, Features
+from .runs import add_run, draw_run_events
 from .safe_keys import add_safe_keys
 from .sensor import draw_sensor_events
 from .site_faults import add_routes, draw_site_faults
 
+# No segment returns during a run. Only without runs can a return meet the devices' events.
+NO_RUNS_EVERY = 4
 
-def draw(seed: int, device_count: int, features: Features = ALL_FEATURES) -> Plan:
+
+def draw(
+    seed: int, device_count: int, features: Features = ALL_FEATURES, run_count: int = 0
+) -> Plan:
     """Each device has its own generator, so its scenario does not depend on `device_count`."""
     random = Random(seed)
     schedule = draw_schedule(random)
@@ -39,5 +45,14 @@ def draw(seed: int, device_count: int, features: Features = ALL_FEATURES) -> Pla
 
         events += draw_events(random, site, device, schedule, is_sparse)
         events += draw_sensor_events(random, site, device)
+
+    if seed % NO_RUNS_EVERY == 0 or not features.has_safe_keys:
+        run_count = 0
+
+    for number in range(run_count):
+        name = f"r{number:03}"
+        random = Random(f"{seed}/{name}")
+        add_run(random, site, name, schedule.takeover.subject)
+        events += draw_run_events(random, site, name, schedule)
 
     return Plan(site, sorted(events, key=lambda event: event.at_s))

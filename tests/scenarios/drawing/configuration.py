@@ -2,13 +2,25 @@
 
 from random import Random
 
-from plan import FULL_ROUTE, GUARDS, MOVER, NO_VALUE, OUTPUTS, TEAM_ROUTE, VARIABLES, Keys, in_unit
+from plan import (
+    FULL_ROUTE,
+    GUARDS,
+    MOVER,
+    NO_VALUE,
+    OUTPUTS,
+    SEGMENTS,
+    TEAM_ROUTE,
+    VARIABLES,
+    Keys,
+    in_unit,
+)
 from rig.servers import modbus
 
 from .alarms import output_alarms, sensor_alarms
 from .choices import PRIORITIES, chance, optional
 
-SEGMENTS = ("east", "west")
+# A shared segment is never idle, so it does not return. Some devices therefore have their own.
+OWN_SEGMENT_EVERY = 4
 WEBHOOK: Keys = {"webhook": "http://127.0.0.1:1/"}
 # Outputs span 0 to 100. A ramp then lasts long enough to meet other events, and can end in a run.
 RATES_PER_S = (2, 4, 8)
@@ -38,11 +50,17 @@ def draw_site(random: Random, home: str) -> Keys:
 
 def add_scenario(random: Random, site: Keys, name: str, is_sparse: bool) -> None:
     segment = random.choice(SEGMENTS)
+    number = len(site["devices"]) + 1
+    if number % OWN_SEGMENT_EVERY == 0:
+        home = site["segments"][segment]["home"]
+        segment = f"room-{number}"
+        site["segments"][segment] = {"home": home}
+
     path = f"{segment}/{name}"
     device = {
         "segment": segment,
         "driver": "modbus-tcp",
-        "address": f"127.0.0.1:{len(site['devices']) + 1}",
+        "address": f"127.0.0.1:{number}",
         "poll": random.choice(["500ms", "1s", "1s", "1s"]),
         # A busy host must not look like a silent device. But a blind alarm waits for three
         # timeouts, and only the shorter one lets that fit between two takeovers.

@@ -10,6 +10,7 @@ from plan import (
     REMOTE_ROUTE,
     REPEATING_ROUTE,
     SEGMENT_ROUTE,
+    SEGMENTS,
     SHIFT_ROUTES,
     WEEKDAYS,
     Event,
@@ -17,7 +18,7 @@ from plan import (
     Kind,
 )
 
-from .configuration import SEGMENTS, WEBHOOK
+from .configuration import WEBHOOK
 from .events import EVENTS_S
 from .keys import Features
 

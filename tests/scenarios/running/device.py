@@ -17,7 +17,7 @@ NOISE = {"sensor": 3, "position": 0.05}
 
 
 class Device:
-    # Only the event loop's thread uses a device.
+    # Only the event loop's thread changes a device.
     lock = contextlib.nullcontext()
 
     def __init__(self, name: str, is_fenced: bool, clock: Callable[[], float]) -> None:

@@ -1,11 +1,12 @@
-"""Performs the events of nodes. The cluster's status only paces these events."""
+"""Performs the events of nodes, and reads where the segments are."""
 
 import json
 import subprocess
 import time
+from collections.abc import Callable
 
 from harness import DEADLINE_S, Process, Site, http
-from plan import Event, Kind
+from plan import Event, Keys, Kind
 
 # The lease outlasts the stalls of a busy host. A longer one would use up the run's time.
 LEASE_S = 6
@@ -46,24 +47,40 @@ class Nodes:
     def cli(self, *arguments: object) -> str:
         return self._site.cli(*arguments, "--endpoint", self.entry.endpoint)
 
-    def perform(self, event: Event) -> None:
+    def cli_with_warnings(self, *arguments: object) -> str:
+        command = [self._site.program, "--timeout", "30s", *map(str, arguments)]
+        env = self._site.env | {"LABKEEPER_ENDPOINTS": self.entry.endpoint}
+        result = subprocess.run(
+            command, env=env, capture_output=True, text=True, stdin=subprocess.DEVNULL
+        )
+
+        output = result.stdout + result.stderr
+        assert result.returncode == 0, f"{arguments}: {output}"
+        return output
+
+    def perform(self, event: Event) -> str:
+        """Returns the output of a drain."""
         if event.kind == Kind.RETURN:
             self._bring_back()
-            return
+            return ""
 
+        output = ""
         self._cause = event.kind
         match event.kind:
             case Kind.ISOLATE:
                 self._isolate()
-                return
+                return ""
             case Kind.KILL:
                 self._home.kill()
             case Kind.FREEZE:
                 self._home.freeze()
             case Kind.DRAIN:
-                self.cli("cluster", "drain", self._home.name, "--reason", "scenario")
+                output = self.cli_with_warnings(
+                    "cluster", "drain", self._home.name, "--reason", "scenario"
+                )
 
-        self.wait_for_owners({node.name for node in self._others})
+        self.wait_for_owners(lambda _, owner: owner != self._home.name)
+        return output
 
     def harm(self, event: Event) -> None:
         """Causes a fault of the epilogue."""
@@ -95,15 +112,19 @@ class Nodes:
         assert process
         return process.pid
 
-    def wait_for_owners(self, names: set[str]) -> None:
+    def segments(self) -> list[Keys]:
+        _, text = http(self.entry.http_port, "GET", "/api/v1/cluster")
+        return json.loads(text).get("segments", [])
+
+    def wait_for_owners(self, is_right: Callable[[str, str], bool]) -> None:
+        """`is_right` gets the names of a segment and of its owner."""
         deadline = time.monotonic() + DEADLINE_S
         while True:
-            _, text = http(self.entry.http_port, "GET", "/api/v1/cluster")
-            owners = {segment.get("owner") for segment in json.loads(text).get("segments", [])}
-            if owners and owners <= names:
+            owners = {segment["name"]: segment.get("owner") for segment in self.segments()}
+            if owners and all(owner and is_right(name, owner) for name, owner in owners.items()):
                 return
 
-            assert time.monotonic() < deadline, f"the owners are {owners}, and not among {names}"
+            assert time.monotonic() < deadline, f"the owners are still {owners}"
             time.sleep(STATUS_INTERVAL_S)
 
     def _isolate(self) -> None:

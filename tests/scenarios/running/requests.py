@@ -58,6 +58,22 @@ def send(port: int, site: Keys, event: Event) -> tuple[Outcome, str]:
     return _post(port, "commands", request | setting | {"wait": "WAIT_LEVEL_COMMITTED"})
 
 
+def paused_work(port: int) -> list[str]:
+    try:
+        response, text = http(port, "GET", "/api/v1/outage")
+    except (OSError, HTTPException):
+        return []
+
+    assert not 400 <= response.status < 500, text
+    return [work["name"] for work in json.loads(text).get("work", []) if work["state"] == "paused"]
+
+
+def resume(port: int, work: str) -> Outcome:
+    request = {"id": str(uuid.uuid4()), "actor": ACTOR, "name": work, "reason": "scenario"}
+    outcome, _ = _post(port, "outage/resume", request)
+    return outcome
+
+
 def _acknowledge_all(port: int, device: str) -> tuple[Outcome, str]:
     """Returns the device's alarms that are acknowledged for certain."""
     try:

@@ -15,28 +15,38 @@ from plan import (
     EDITS,
     EPILOGUE,
     FULL_ROUTE,
+    GAUGE,
+    MAGNET,
     PAGER_ROUTE,
+    PROGRAM,
     ROUTE_FAULTS,
+    RUN_VARIABLES,
     SEGMENT_ROUTE,
+    SEGMENTS,
     TEAM_ROUTE,
     WEEKDAYS,
     Event,
     Kind,
     Plan,
+    device_name,
+    scenario_of,
     site_text,
 )
-from record import Act, Outcome, Page, Record, SiteRecord
+from record import Act, Outcome, Page, Placement, Record, RunRecord, SiteRecord
 from rig.servers import modbus
 
-from . import edits, requests
+from . import edits, python_devices, requests
 from .device import Device
-from .nodes import TIMING, Nodes
+from .nodes import STATUS_INTERVAL_S, TIMING, Nodes
 from .receiver import Receiver
+from .run_operator import RunOperator
 
-# Interlocks refuse commands until their first verdict, and the checks distrust a new connection.
+# Commands wait for an interlock's first verdict, and the checks distrust a new connection.
 WARM_UP_S = 3
 # A little more than the checks' patience, so that the last events are judged too.
 RUN_OUT_S = 8
+# The time within which an idle segment must return to its home node.
+RETURN_S = 15
 # Collects the edits that are due at the same moment.
 EDIT_BATCH_S = 0.2
 # The other routes repeat or delay a notification, so its time says nothing about the device.
@@ -52,11 +62,12 @@ def run(plan: Plan, directory: Path) -> dict[str, Record]:
 
 
 def _run_here(plan: Plan, directory: Path) -> dict[str, Record]:
-    with Site(directory, "", node_toml=TIMING) as site:
+    env = python_devices.install(directory) if plan.runs() else {}
+    with Site(directory, "", node_toml=TIMING, env=env) as site:
         site.wait_for_sessions()
         loop = asyncio.new_event_loop()
-        # Every scenario can be waiting for a response, and so can the nodes' events.
-        loop.set_default_executor(ThreadPoolExecutor(len(plan.site["devices"]) + 1))
+        # Every scenario can be waiting for a response, and so can the nodes' events and the status.
+        loop.set_default_executor(ThreadPoolExecutor(len(plan.site["devices"]) + 2))
         return loop.run_until_complete(_Run(plan, site).perform())
 
 
@@ -65,7 +76,8 @@ class _Run:
         self.plan = plan
         self.file = site.dir / "site.toml"
         self.tables = copy.deepcopy(plan.site)
-        (self.home,) = {segment["home"] for segment in plan.site["segments"].values()}
+        self.homes = {name: keys["home"] for name, keys in plan.site["segments"].items()}
+        self.home = self.homes[SEGMENTS[0]]
         self.nodes = Nodes(site, self.home)
         self.origin = time.monotonic()
         self.devices: dict[str, Device] = {}
@@ -73,6 +85,8 @@ class _Run:
         self.receiver = Receiver(self.clock)
         self.next_apply: asyncio.Task[str] | None = None
         self.apply_lock = asyncio.Lock()
+        self.site_check = ""
+        self.placements: list[Placement] = []
 
     def clock(self) -> float:
         return time.monotonic() - self.origin
@@ -83,9 +97,7 @@ class _Run:
         await asyncio.to_thread(self.commission)
 
         start = self.clock() + WARM_UP_S
-        await asyncio.gather(*(self.play(device, start) for device in ("", *self.devices)))
-        await asyncio.sleep(RUN_OUT_S)
-        records = {device: self.record(device) for device in self.devices}
+        records = await self.play_scenarios(start)
 
         for event in self.plan.events:
             if event.kind in EPILOGUE:
@@ -97,21 +109,83 @@ class _Run:
         records[min(records)].whole = whole
         return records
 
+    async def play_scenarios(self, start: float) -> dict[str, Record]:
+        async with asyncio.TaskGroup() as tasks:
+            watch = tasks.create_task(self.watch_segments(start))
+            runs = {
+                scenario_of(event.device): tasks.create_task(self.play_run(event, start))
+                for event in self.plan.events
+                if event.kind == Kind.START_RUN
+            }
+
+            await asyncio.gather(*(self.play(device, start) for device in ("", *self.devices)))
+            await asyncio.sleep(RUN_OUT_S)
+            others = [name for name in self.devices if scenario_of(name) not in runs]
+            records = {name: self.record(name) for name in others}
+
+            # No segment returns before the last run has ended.
+            if runs:
+                await asyncio.wait(runs.values())
+                await asyncio.sleep(RETURN_S)
+
+            for name, task in runs.items():
+                records[name] = self.record_with_run(name, task.result())
+            watch.cancel()
+
+        return records
+
+    async def play_run(self, event: Event, start: float) -> RunRecord:
+        name = scenario_of(event.device)
+        tables = self.plan.site["devices"]
+        devices = {role: tables[device_name(name, role)] for role in (MAGNET, GAUGE, PROGRAM)}
+        run = RunRecord(devices, self.site_check)
+        user = RunOperator(name, run, self.devices[name], self.nodes, self.receiver, self.origin)
+
+        await asyncio.sleep(start + event.at_s - self.clock())
+        await asyncio.to_thread(user.attend)
+        return run
+
+    async def watch_segments(self, start: float) -> None:
+        """Notes where the failed node's segments are, from just before its return."""
+        comebacks = [event for event in self.plan.events if event.kind == Kind.RETURN]
+        if not comebacks:
+            return
+
+        await asyncio.sleep(start + comebacks[0].at_s - STATUS_INTERVAL_S - self.clock())
+        while True:
+            for segment in await asyncio.to_thread(self.nodes.segments):
+                name = segment["name"]
+                if segment.get("owner") and self.homes[name] == self.home:
+                    is_home = segment["owner"] == self.home
+                    waits_for = "; ".join(segment.get("returnWaitsFor", []))
+                    self.placements.append(Placement(self.clock(), name, is_home, waits_for))
+            await asyncio.sleep(STATUS_INTERVAL_S)
+
     async def listen(self) -> None:
         await self.receiver.listen()
         for route in self.tables["notify"].values():
             route["webhook"] = self.receiver.url
 
         for name, keys in self.tables["devices"].items():
+            if keys.get("link") == "none":
+                continue
+
             port = free_port()
-            keys["address"] = f"127.0.0.1:{port}"
             self.devices[name] = Device(name, keys.get("fence") == "single_connection", self.clock)
-            await modbus.serve_tcp(self.devices[name], port, self.file.parent)
+            if keys["driver"] == "python":
+                keys["link"] = f"tcp://127.0.0.1:{port}"
+                await python_devices.serve(self.devices[name], port)
+            else:
+                keys["address"] = f"127.0.0.1:{port}"
+                await modbus.serve_tcp(self.devices[name], port, self.file.parent)
 
     def commission(self) -> None:
+        python_devices.add_code(self.tables)
         self.file.write_text(site_text(self.tables))
+        self.site_check = self.nodes.cli_with_warnings("site", "check", self.file)
+
         self.nodes.cli("site", "apply", self.file)
-        self.nodes.wait_for_owners({self.home})
+        self.nodes.wait_for_owners(lambda segment, owner: owner == self.homes[segment])
         until(lambda: all(device.log for device in self.devices.values()), "all devices are read")
 
         for name, keys in self.tables["devices"].items():
@@ -162,7 +236,7 @@ class _Run:
         elif event.kind in EPILOGUE:
             self.nodes.harm(event)
         else:
-            self.nodes.perform(event)
+            return self.nodes.perform(event)
         return ""
 
     async def apply(self) -> str:
@@ -178,12 +252,32 @@ class _Run:
         shared = [act for act in self.acts[""] if act.event.kind not in ROUTE_FAULTS]
         acts = sorted(self.acts[device] + shared, key=lambda act: act.time)
         pages = [page for page in self.receiver.pages if _concerns(page, device)]
-        return Record(self.plan.only(device).site, list(self.devices[device].log), acts, pages)
+
+        site = self.plan.only(device).site
+        segments = {keys["segment"] for keys in site["devices"].values()}
+        placements = [each for each in self.placements if each.segment in segments]
+        return Record(site, list(self.devices[device].log), acts, pages, placements=placements)
+
+    def record_with_run(self, name: str, run: RunRecord) -> Record:
+        log = []
+        for role, variables in RUN_VARIABLES.items():
+            device = self.devices[device_name(name, role)]
+            log += [entry for entry in device.log if entry.name in variables]
+
+        record = self.record(name)
+        record.site["devices"] = {name: record.site["devices"][name]}
+        record.log = sorted(log, key=lambda entry: entry.time)
+        record.run = run
+        return record
 
 
 def _concerns(page: Page, device: str) -> bool:
     if page.route not in PROMPT_ROUTES:
         return f"/{device}/sensor/" in page.alarm
+
+    # The pause of a run must not pass for the alarm of another scenario's ramp.
+    if "/outage/" in page.alarm and "program/" in page.text and "ramp/" not in page.text:
+        return device in page.text or "restore/" in page.text or page.transition == "CLEARED"
     return device in page.alarm or "/outage/" in page.alarm
 
 

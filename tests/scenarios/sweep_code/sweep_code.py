@@ -1,0 +1,78 @@
+"""The program of a run's scenario, and the drivers of its magnet and its gauge."""
+
+import time
+from collections.abc import Iterator
+
+from labkeeper import Lab
+from labkeeper.driver import Driver, action, tag
+from labkeeper.program import Program
+
+# The test's lease is much longer than the default one, so a takeover outlasts the default waits.
+WAIT = "1min"
+
+
+class Gauge(Driver):
+    def open(self) -> None:
+        # The run's next setpoint then comes before the interlock's first verdict.
+        time.sleep(2)
+
+    @tag
+    def door(self) -> float:
+        return float(self.link.ask("door?"))
+
+
+def _move(magnet: Driver, value: float) -> Iterator[None]:
+    magnet.link.ask(f"main {value}")
+    while not float(magnet.link.ask("done?")):
+        yield
+
+
+class Magnet(Driver):
+    @tag(tolerance=0.01, stop="halt")
+    def field(self) -> float:
+        return float(self.link.ask("position?"))
+
+    @field.write(timeout="5min")
+    def write_field(self, value: float) -> Iterator[None]:
+        yield from _move(self, value)
+
+    @action
+    def halt(self) -> None:
+        self.link.ask("halt 1")
+
+
+class RepeatableMagnet(Magnet):
+    @tag(tolerance=0.01, stop="halt")
+    def field(self) -> float:
+        return float(self.link.ask("position?"))
+
+    @field.write(timeout="5min", repeatable=True)
+    def write_field(self, value: float) -> Iterator[None]:
+        yield from _move(self, value)
+
+
+class Sweep(Program):
+    """Sets a source and a magnet to the multiples of `stride`, and measures both at each."""
+
+    def __init__(
+        self, source: str, magnet: str, point_count: int, stride: float, settle_s: float
+    ) -> None:
+        super().__init__()
+        self._outputs = {"level": source, "field": magnet}
+        self._targets = [stride * (point + 1) for point in range(point_count)]
+        self._settle_s = settle_s
+
+    def run(self, lab: Lab) -> None:
+        for target in self._targets:
+            for name, path in self._outputs.items():
+                self.once(f"{name} {target}", lab.set, path, target, wait="verified", expires=WAIT)
+            self.sleep(self._settle_s)
+
+            readings = lab.measure(list(self._outputs.values()), timeout=WAIT)
+            row = {name: readings[path] for name, path in self._outputs.items()}
+            # All processes of a host share this clock, so the test can compare it with its logs.
+            self.record(clock=time.monotonic(), target=target, **row)
+
+
+class Decay(Sweep):
+    pause_when_forced = False
