@@ -347,7 +347,7 @@ pub enum Shortfall {
     Distance(String),
     /// It is disabled, or has failed.
     Fault(String),
-    /// Its long setter has ended with an earlier driver process.
+    /// Its long setter has ended with an earlier driver process, or with its connection.
     Interrupted {
         reason: String,
         /// Whether the driver declares it safe to call the setter again.

@@ -12,7 +12,7 @@ from labkeeper.driver._long_setters import LongSetters, Unfinished
 
 
 @pytest.mark.parametrize("repeatable", [False, True])
-def test_only_a_new_process_reports_an_interruption(
+def test_new_process_and_broken_link_are_interruptions_but_a_stop_is_not(
     monkeypatch: pytest.MonkeyPatch, repeatable: bool
 ) -> None:
     monkeypatch.setattr(signal, "signal", lambda *_: None)
@@ -24,6 +24,8 @@ def test_only_a_new_process_reports_an_interruption(
 
         @field.write(timeout="1min", repeatable=repeatable)
         def write_field(self, value: float) -> Iterator[str]:
+            if value < 0:
+                raise ConnectionError("the cable is pulled")
             yield "ramping"
 
         @action
@@ -39,5 +41,9 @@ def test_only_a_new_process_reports_an_interruption(
     setters.end("field", "it was stopped")
     setters.report_if_unfinished("field_done")
 
-    assert [report.is_interrupted for report in reports] == [True, False]
+    with pytest.raises(ConnectionError):
+        magnet.write_field(-1.0)
+    setters.report_if_unfinished("field_done")
+
+    assert [report.is_interrupted for report in reports] == [True, False, True]
     assert reports[0].is_repeatable == repeatable

@@ -25,7 +25,7 @@ pub enum Motion {
     /// It is at rest, away from its target.
     Short(String),
     Faulty(String),
-    /// Its long setter has ended with an earlier driver process.
+    /// Its long setter has ended with an earlier driver process, or with its connection.
     Interrupted {
         reason: String,
         /// Whether the driver declares it safe to call the setter again.

@@ -1,4 +1,4 @@
-//! Decides whether a long setter is called again after its driver process has ended.
+//! Decides whether a long setter is called again after its process or its connection has ended.
 //!
 //! ```text
 //!   verifying ──► interrupted ── repeatable, and in time ────────► called again ──► verifying

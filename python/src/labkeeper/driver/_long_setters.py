@@ -43,7 +43,7 @@ class Unfinished:
 
     reason: str
     is_interrupted: bool
-    """Whether only an earlier process can have called it."""
+    """Whether it has ended with an earlier process, or with its connection."""
     is_repeatable: bool
 
 
@@ -80,7 +80,7 @@ class LongSetters:
         self._progress = dict.fromkeys(self._timeouts, "")
         self._unfinished = dict.fromkeys(self._timeouts, NEVER_RUN)
         self._repeatable = {tag for tag in self._timeouts if is_repeatable(cls, tag)}
-        self._called: set[str] = set()
+        self._interrupted = set(self._timeouts)
         self._timer: threading.Timer | None = None
         self.device_timeout = 1.0
         for tag in self._timeouts:
@@ -114,7 +114,7 @@ class LongSetters:
             self._report(
                 Unfinished(
                     reason,
-                    is_interrupted=tag not in self._called,
+                    is_interrupted=tag in self._interrupted,
                     is_repeatable=tag in self._repeatable,
                 )
             )
@@ -143,7 +143,7 @@ class LongSetters:
                 f"the setter of {tag} must yield while it waits, because the driver does not use "
                 "self.link"
             )
-        self._called.add(tag)
+        self._interrupted.discard(tag)
         self._running[tag] = _Run(value, steps, time.monotonic() + seconds(self._timeouts[tag]))
         self._progress[tag], self._unfinished[tag] = f"setting {value}", ""
         return self._step(tag)
@@ -193,6 +193,7 @@ class LongSetters:
 
     def end_all(self, reason: str) -> None:
         for tag in list(self._running):
+            self._interrupted.add(tag)
             self.end(tag, reason)
 
     def _step(self, tag: str) -> None:
@@ -207,6 +208,8 @@ class LongSetters:
             del self._running[tag]
             self._progress[tag] = ""
         except BaseException as error:
+            if isinstance(error, OSError) or is_visa_error(error):
+                self._interrupted.add(tag)
             self.end(
                 tag,
                 str(error)
