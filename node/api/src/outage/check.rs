@@ -58,7 +58,7 @@ async fn check(tags: &Tags, work: Work, outage: Outage) -> (Work, LogIndex) {
     let (paths, is_ready) = tags.cluster.read(|machine| {
         (
             tags_to_read(machine, &work),
-            are_policies_applied(machine, &work),
+            are_policies_applied(machine, &work) && !awaits_verdict(machine, &work),
         )
     });
     let mut measured = readings(tags, paths);
@@ -120,6 +120,16 @@ fn are_policies_applied(machine: &Machine, work: &Work) -> bool {
                 .takeovers()
                 .rfind(|takeover| takeover.segment == tag.segment())
                 .is_none_or(|takeover| takeover.report.is_some())
+    })
+}
+
+/// Returns whether an interlock of the work's tags has no verdict yet. A slow input could outlast
+/// the deadline of the work's next command.
+fn awaits_verdict(machine: &Machine, work: &Work) -> bool {
+    machine.tags_to_check(work).iter().any(|tag| {
+        machine
+            .interlocks_of(tag)
+            .any(|(_, view)| machine.awaits_verdict(&view))
     })
 }
 
