@@ -15,7 +15,8 @@ class Story:
 
     def __init__(self, **main: Any) -> None:
         tags: Keys = {name: {"safe": 0} for name in OUTPUTS} | {"sensor": {}}
-        tags["main"] |= main
+        keys = tags["main"] | main
+        tags["main"] = {key: value for key, value in keys.items() if value is not None}
         device = {"segment": "east", "poll": "1s", "timeout": "2s", "tags": tags}
         routes: Keys = {FULL_ROUTE: {}, PAGER_ROUTE: {}}
         self._record = Record(
