@@ -347,6 +347,12 @@ pub enum Shortfall {
     Distance(String),
     /// It is disabled, or has failed.
     Fault(String),
+    /// Its long setter has ended with an earlier driver process, or with its connection.
+    Interrupted {
+        reason: String,
+        /// Whether the driver declares it safe to call the setter again.
+        is_repeatable: bool,
+    },
 }
 
 /// An update that a device sent without a request.
@@ -466,6 +472,8 @@ pub enum ActionReply {
     Returned(String, Vec<(Name, Value)>),
     /// The action has started and has ended without a result. Holds the reason.
     Interrupted(String),
+    /// The action has started, and a deadlock has ended it. Holds the cycle of calls.
+    Deadlocked(String),
 }
 
 /// How far a write is known to have been delivered.

@@ -18,6 +18,7 @@ use labkeeper_api::tags::Tags;
 use labkeeper_config::{HistoryConfig, NodeConfig};
 use labkeeper_drivers::explore::DeviceAccess;
 use labkeeper_drivers::mqtt;
+use labkeeper_drivers::python::PythonAccess;
 use labkeeper_field::execute::reporter::CommandReportQueue;
 use labkeeper_field::history_copies;
 use labkeeper_field::lease::handle::LeaseHandle;
@@ -89,6 +90,7 @@ pub(crate) struct NodeContext {
     history: History,
     peers: Arc<Peers>,
     proposals: Proposals,
+    python: PythonAccess,
     status: Arc<StatusSource>,
     lease_handle: LeaseHandle,
 }
@@ -179,6 +181,7 @@ impl NodeContext {
         };
         Ok(Self {
             proposals: Proposals::new(Authenticator::new(cluster.clone(), (&config).into())),
+            python: crate::python::access(&config, cluster.clone()),
             reports: CommandReportQueue::default(),
             mqtt_errors: tokio::sync::watch::Sender::default(),
             epics_error: PublishErrorSender::default(),
@@ -371,6 +374,7 @@ impl NodeContext {
         } = self.config.history.clone();
         let config = RecorderConfig {
             path: dir,
+            mount_record: Some(self.config.data_dir.join("history-mount")),
             site: CommandId(site).to_string(),
             retention: keep,
             bytes_max: disk,
@@ -433,18 +437,32 @@ impl NodeContext {
     }
 
     pub(crate) async fn self_check(self, ctx: Context) -> Result<(), ChildError> {
-        labkeeper_field::health::check_node(
+        let measurement = self.status.health.measure_lateness(self.cluster.runtime());
+        let checks = labkeeper_field::health::check_node(
             self.cluster,
             &self.peers,
+            &self.status.health,
+            self.config.timing.lease,
+            &self.lease_handle,
+            ctx,
+        );
+
+        tokio::select! {
+            // The first check after a pause should already know of it.
+            biased;
+            () = measurement => Ok(()),
+            result = checks => result,
+        }
+    }
+
+    pub(crate) async fn watchdog(self, ctx: Context) -> Result<(), ChildError> {
+        crate::observe::watchdog::run(
+            self.cluster.runtime(),
             &self.status.health,
             self.config.timing.lease,
             ctx,
         )
         .await
-    }
-
-    pub(crate) async fn watchdog(self, ctx: Context) -> Result<(), ChildError> {
-        crate::observe::watchdog::run(self.cluster.runtime(), &self.status.health, ctx).await
     }
 
     pub(crate) async fn audit(self, ctx: Context) -> Result<(), ChildError> {
@@ -523,7 +541,7 @@ impl NodeContext {
             peers: self.peers.clone(),
             health: self.status.health.clone(),
             readings_taken: self.status.readings_taken.clone(),
-            python: crate::python::access(&self.config, self.cluster.clone()),
+            python: self.python.clone(),
             reports: self.reports.sender.clone(),
             bus_registry: self.status.buses.clone(),
             mqtt: self.mqtt(),
@@ -601,6 +619,7 @@ impl NodeContext {
             },
             status: self.status.clone(),
             cluster: self.proposals.clone(),
+            python: self.python.clone(),
             stillness: Stillness::default(),
             stop: stop.clone(),
         }

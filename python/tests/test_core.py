@@ -1,6 +1,7 @@
 """Plans against scripted nodes, without sockets and with a simulated clock."""
 
 import random
+import ssl
 import struct
 import warnings
 
@@ -381,3 +382,21 @@ def test_many_tags_are_covered_by_few_selectors():
     assert _tags.covering(["s/d/b", "s/d/a"]) == ["s/d/a", "s/d/b"]
     assert _tags.covering(f"s/d/t{n}" for n in range(65)) == ["s/d/*"]
     assert _tags.covering(f"s{n}/d/t" for n in range(65)) == ["*/*/*"]
+
+
+def test_removed_node_is_named_as_the_cause():
+    site = FakeSite(DOWN)
+    site.statuses["a"] = {"removed": True}
+
+    with pytest.raises(labkeeper.Unreachable, match="because it was removed"):
+        site.set()
+
+
+def test_untrusted_certificate_is_not_blamed_on_the_network():
+    cause = ssl.SSLCertVerificationError("certificate verify failed")
+    cause.verify_code = 20
+    site = FakeSite(TransportError(cause, sent=False))
+
+    with pytest.raises(labkeeper.Unreachable, match="is not trusted") as raised:
+        site.set()
+    assert "rekey" in raised.value.remedy

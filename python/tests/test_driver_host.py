@@ -6,6 +6,7 @@ import base64
 import os
 import random
 import re
+import shutil
 import signal
 import socket
 import ssl
@@ -14,6 +15,7 @@ import time
 import tomllib
 import zlib
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from computer import HEATER, Computer
@@ -32,6 +34,7 @@ from labkeeper.driver._code import Code
 from labkeeper.driver._host_pairing import parse_code
 from labkeeper.driver._host_state import Claim, HostFiles, parse_request, refusal
 from labkeeper.driver._port import ConfigError
+from labkeeper.driver._process import Process
 from labkeeper.testing._cluster import Cluster, Node
 
 POWER, PID = "hall/heater/power", "hall/heater/pid"
@@ -97,11 +100,13 @@ def assert_is_told(lab, reason):
     seen(lab, POWER, lambda reading: reading.is_bad and reason in reading.why)
 
 
-def restore(site, backup, *options):
+def restore(site, backup, *options, lose_keys=False):
     """Returns the command's warnings."""
     node = site.nodes["lab-a"]
     for other in site.nodes.values():
         other.kill()
+    if lose_keys:
+        shutil.rmtree(node.data / "keys")
     command = [
         PROGRAM,
         "restore",
@@ -255,7 +260,7 @@ def test_pairing_outlasts_a_new_node_a_takeover_a_rekey_and_a_restore(pc, tmp_pa
             good(lab, POWER)
             site.cli("cluster", "confirm", "hall/**", "--adopt", "--yes")
             assert_controls(lab, pc, 3)
-        warnings = restore(site, tmp_path / "site.lkb")
+        warnings = restore(site, tmp_path / "site.lkb", "--accept-loss", lose_keys=True)
         assert "labkeeper driver invite" in warnings and "secret set" not in warnings
         # The node opens admin.sock after its port, so the first calls may fail.
         get = [
@@ -566,3 +571,13 @@ def test_at_boot_registers_the_same_command_with_systemd(tmp_path, monkeypatch):
         "systemctl --user enable --now labkeeper-host-7520",
     ]
     assert (tmp_path / "calls").read_text().splitlines() == calls
+
+
+@pytest.mark.parametrize(
+    ("end", "text"), [(Process.stop, "the host stopped it"), (Process.kill, "signal 9")]
+)
+def test_only_an_unplanned_exit_is_described_by_its_signal(tmp_path, end, text):
+    process = Process(SimpleNamespace(folder=tmp_path))
+    end(process)
+
+    assert text in list(process.messages())[-1].ended

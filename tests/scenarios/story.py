@@ -3,8 +3,8 @@
 import copy
 from typing import Any, Self
 
-from plan import FULL_ROUTE, OUTPUTS, VARIABLES, Event, Keys, Kind
-from record import Act, Entry, Logged, Outcome, Page, Record
+from plan import FULL_ROUTE, OUTPUTS, PAGER_ROUTE, VARIABLES, Event, Keys, Kind
+from record import Act, Entry, Logged, Outcome, Page, Placement, Record, SiteRecord
 
 # Longer than any check waits after the events of a story.
 LENGTH_S = 40
@@ -17,14 +17,17 @@ class Story:
         tags: Keys = {name: {"safe": 0} for name in OUTPUTS} | {"sensor": {}}
         keys = tags["main"] | main
         tags["main"] = {key: value for key, value in keys.items() if value is not None}
-        device = {"segment": "east", "poll": "1s", "tags": tags}
+        device = {"segment": "east", "poll": "1s", "timeout": "2s", "tags": tags}
+        routes: Keys = {FULL_ROUTE: {}, PAGER_ROUTE: {}}
         self._record = Record(
-            {"site": {}, "devices": {"d": device}, "interlocks": {}, "notify": {FULL_ROUTE: {}}},
+            {"site": {}, "devices": {"d": device}, "interlocks": {}, "notify": routes},
             [Entry(0, Logged.CONNECTION)],
+            whole=SiteRecord(end=LENGTH_S, weekdays={"Sat"}),
         )
         self._changes: list[tuple[float, str, float]] = []
         self._polls = list(range(LENGTH_S))
         self._blind_polls: list[int] = []
+        self._missed_polls: dict[str, range] = {}
 
     def configure(self, path: str, **keys: Any) -> Self:
         story = copy.deepcopy(self)
@@ -80,9 +83,36 @@ class Story:
         story._record.pages.append(Page(time, route, alarm, transition))
         return story
 
+    def tells(self, time: float, alarm: str, route: str = PAGER_ROUTE, **details: str) -> Self:
+        """Adds a page to the evidence of both the device and the site."""
+        story = copy.deepcopy(self)
+        page = Page(time, route, alarm, "RAISED", **details)
+        story._record.pages.append(page)
+        story._record.whole.pages.append(page)
+        return story
+
+    def site_act(self, time: float, kind: Kind, answer: str = "", **details: Any) -> Self:
+        story = copy.deepcopy(self)
+        event = Event(time, kind, "lab-a", **details)
+        story._record.whole.acts.append(Act(time, time, event, answer=answer))
+        return story
+
+    def returns(self, node_time: int, segment_time: float, waits_for: str = "") -> Self:
+        story = self.act(node_time, Kind.RETURN, "lab-a")
+        story._record.placements = [
+            Placement(time, "east", time >= segment_time, waits_for)
+            for time in range(node_time, LENGTH_S)
+        ]
+        return story
+
     def stalls(self, start: float, end: float) -> Self:
         story = copy.deepcopy(self)
         story._polls = [time for time in self._polls if not start < time < end]
+        return story
+
+    def misses(self, name: str, start: int, end: int) -> Self:
+        story = copy.deepcopy(self)
+        story._missed_polls[name] = range(start, end)
         return story
 
     def blind(self, start: float, end: float) -> Self:
@@ -97,7 +127,8 @@ class Story:
             for name, value in (VARIABLES | changed).items():
                 is_blind = name == "main" and poll in self._blind_polls
                 kind = Logged.UNREADABLE if is_blind else Logged.READ
-                record.log.append(Entry(poll, kind, name, value))
+                if poll not in self._missed_polls.get(name, ()):
+                    record.log.append(Entry(poll, kind, name, value))
 
         record.log.sort(key=lambda entry: entry.time)
         return record

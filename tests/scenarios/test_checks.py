@@ -1,6 +1,8 @@
 """Each check passes a right log and fails a wrong one. A slow host or a race fails none."""
 
+import paging_stories
 import pytest
+import run_stories
 from checks import CHECKS, judge
 from plan import Kind
 from record import Logged
@@ -137,6 +139,8 @@ PAIRS = [
         routed.configure("notify.team", segments=["east"]),
         routed.configure("notify.team", min_priority="critical"),
     ),
+    *paging_stories.PAIRS,
+    *run_stories.PAIRS,
 ]
 
 planned = latched.act(15, Kind.RENAME_INTERLOCK, "door", "this releases the latch of d-door")
@@ -161,12 +165,15 @@ EXCUSED = {
     "a stalled forced ramp": ("forced_ramp_is_quiet", falling.stalls(15, 20).pages(20, NOT_SAFE)),
     "a stalled ramp": ("ramp_is_quiet", watched.stalls(5, 9).pages(9, "east/d/main/off")),
     "a ramp that progresses": ("not_safe_alarm", discharged),
+    "a late first reading": ("alarm_has_cause", tripped.stalls(-1, 6).pages(5, TRIPPED)),
     "a defeat": ("trip_writes_safe", tripped.act(5, Kind.DEFEAT, "door", lasts_s=60)),
     "a step on its way": ("follows_reading", reset_in_ramp.takes(5.01, 10)),
     "two bunched steps": ("mean_rate", ramp.takes(6.4, 10).takes(6.41, 12)),
     "a slow notification": ("alarm_is_sent", hot.pages(38, HOT)),
     "a planned release": ("edit_keeps_latch", planned.set(20, 9).takes(20.5, 9)),
     "a newer setpoint": ("takeover_ends_work", inherited.set(11, 30).takes(11.5, 10)),
+    **paging_stories.EXCUSED,
+    **run_stories.EXCUSED,
 }
 
 

@@ -8,6 +8,7 @@ pub mod export;
 pub mod follow;
 pub(crate) mod forward;
 pub mod ingest;
+mod missing;
 mod overlap;
 mod piecewise;
 mod route;
@@ -22,7 +23,7 @@ use crate::history::series_filter::SeriesFilter;
 use crate::tags::Tags;
 use futures::{StreamExt as _, stream};
 use labkeeper_field::telemetry::history_sync::positions_from_wire;
-use labkeeper_history::gap::{Gap, GapReason};
+use labkeeper_history::gap::{Gap, GapDetail, GapReason};
 use labkeeper_history::query::{QueryContext, QueryResult};
 use labkeeper_history::series::{Series, has_setpoint};
 use labkeeper_history::trend::{self, HOUR_MS};
@@ -268,8 +269,8 @@ impl History {
                 } else {
                     "is not a tag of this site"
                 };
-                return Err(ApiError::new(
-                    ErrorCode::UnknownTag,
+                return Err(ApiError::unknown_tag(
+                    literal.tag.as_str(),
                     format!("{} {problem}, and nothing was recorded", literal.tag),
                 ));
             }
@@ -520,12 +521,16 @@ impl History {
                     });
             peers_ahead.extend(streams_ahead.map(|(stream, _)| (stream.epoch, name.clone())));
         }
+
+        let me = self.tags.cluster.identity();
+        let is_owner = me.is_some_and(|me| ownership.owner == Some(me.node_id));
         QueryContext {
             now_ms: clock::now().as_millis(),
             epoch: ownership.epoch,
             owner,
             peers_ahead,
             peers_may_have_more: !self.recorder.is_complete(),
+            is_own_write_failing: is_owner && self.recorder.is_write_failing(),
         }
     }
 }
@@ -555,10 +560,8 @@ fn mark_as_elsewhere(gap: &mut Gap) {
         gap.reason,
         GapReason::Expired | GapReason::NoOwner | GapReason::Lost
     ) {
-        (gap.reason, gap.detail) = (
-            GapReason::NotHere,
-            "no node with a complete copy of this segment has responded".to_owned(),
-        );
+        gap.reason = GapReason::NotHere;
+        gap.detail = GapDetail::text("no node with a complete copy of this segment has responded");
     }
 }
 
@@ -566,10 +569,8 @@ fn mark_as_elsewhere(gap: &mut Gap) {
 /// period.
 fn mark_as_unread(gap: &mut Gap) {
     if gap.reason == GapReason::Expired {
-        (gap.reason, gap.detail) = (
-            GapReason::Disk,
-            "this node has not been able to read its history yet".to_owned(),
-        );
+        gap.reason = GapReason::Disk;
+        gap.detail = GapDetail::text("this node has not been able to read its history yet");
     }
 }
 
@@ -597,7 +598,7 @@ mod tests {
             from_ms: 0,
             to_ms: 1,
             reason: GapReason::Expired,
-            detail: String::new(),
+            detail: GapDetail::None,
         };
         mark_as_unread(&mut gap);
         assert_eq!(gap.reason, GapReason::Disk);

@@ -1,5 +1,5 @@
-//! API for alarm notifications. The leader sends them. This module lists their replicated state and
-//! queues test notifications.
+//! API for alarm notifications. This module lists their replicated state and queues test
+//! notifications.
 
 use super::commit::{Proposals, commit_and_wait};
 use crate::error::ApiError;
@@ -82,6 +82,7 @@ fn route_to_wire(machine: &Machine, name: &Name, record: RouteStats) -> Option<v
         failing: record.failing.unwrap_or_default().into(),
         refused: record.refused.unwrap_or_default(),
         test_response: record.test_response.unwrap_or_default(),
+        failed_senders: record.failed_senders.unwrap_or_default(),
     })
 }
 

@@ -3,6 +3,7 @@
 
 use crate::AlarmReport;
 use crate::condition::{ConditionLevel, RecordedCondition};
+use crate::delays::Delays;
 use crate::evaluator::{AlarmEvaluator, Finding};
 use crate::freshness::{Freshness, FreshnessTracker, stale_timeout};
 use crate::inputs::{Inputs, Now};
@@ -10,9 +11,19 @@ use crate::replay::ReplayedInputs;
 use crate::report_queue::ReportQueue;
 use crate::suppression::Suppression;
 use labkeeper_expression::{Expression, Scope};
-use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec};
-use labkeeper_model::{Name, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
+use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec, RangeSide};
+use labkeeper_model::{Moment, Name, Quality, Sample, TagPath, Timestamp, UncertainReason, Value};
 use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The part of an alarm's window that lies before the start of its detector.
+#[derive(Clone, Debug, PartialEq)]
+pub enum PastWindow {
+    /// The readings of a `rate` alarm, newest first.
+    Readings(Vec<(Moment, f64)>),
+    /// For how long the tag of a `stale` alarm has had no good reading.
+    Silence(Duration),
+}
 
 /// The detector of one alarm.
 pub struct Detector {
@@ -68,7 +79,7 @@ impl Detector {
                 stale_timeout(device.poll),
                 now.moment,
             ),
-            reports: ReportQueue::new(recorded),
+            reports: ReportQueue::with_delays(recorded, Delays::new(spec.on_delay, spec.off_delay)),
         }
     }
 
@@ -136,6 +147,18 @@ impl Detector {
         self.evaluator.set_last_value(value);
     }
 
+    /// Continues the window of an earlier owner.
+    pub(crate) fn handle_past(&mut self, past: &PastWindow) {
+        match past {
+            PastWindow::Silence(age) => self.freshness.inherit_age(*age),
+            PastWindow::Readings(readings) => {
+                if let AlarmEvaluator::Rate(rate) = &mut self.evaluator {
+                    rate.prepend(readings);
+                }
+            }
+        }
+    }
+
     /// Handles a reading of one of [`Detector::sources`].
     pub fn handle_sample(&mut self, sample: &Sample, now: Now, inputs: &dyn Inputs) {
         let at = Now {
@@ -147,6 +170,15 @@ impl Detector {
         }
         if matches!(self.freshness.state(now.moment), Freshness::Bad(_)) {
             self.evaluator.reset_after_gap();
+        }
+        if let Some(side) = RangeSide::of_quality(sample.quality)
+            && let AlarmEvaluator::Levels(levels) = &mut self.evaluator
+            && let Some(level) = levels.feed_bound(side)
+        {
+            // The sample still has the last value within the range, which would look harmless.
+            let shown = Value::Text(side.to_string());
+            self.apply_finding(Finding::Level(level), Some(&shown), at);
+            return self.queue_reports(at);
         }
         let is_live = !matches!(
             sample.quality,
@@ -182,7 +214,7 @@ impl Detector {
     pub fn handle_time(&mut self, now: Now, inputs: &dyn Inputs) {
         if let Some(finding) = self
             .evaluator
-            .evaluate_without_reading(self.freshness.age(now.moment), inputs)
+            .evaluate_without_reading(self.freshness.total_age(now.moment), inputs)
         {
             // A stale alarm is raised by elapsed time and not by a reading, so this finding must
             // not count as a fresh input.
@@ -229,15 +261,19 @@ impl Detector {
     }
 
     fn queue_reports(&mut self, now: Now) {
-        if !self.evaluator.is_stale_alarm() {
+        // These need no reading, so they must not inherit the bad quality of a time without an
+        // owner.
+        let awaits_request = self.is_on_request && !self.freshness.is_last_input_unusable();
+        if awaits_request || self.evaluator.is_stale_alarm() {
+            self.reports.set_quality(Ok(()), now);
+        } else {
             match self.freshness.state(now.moment) {
                 Freshness::Starting => {}
-                Freshness::Bad(_)
-                    if self.is_on_request && !self.freshness.is_last_input_unusable() => {}
                 Freshness::Fresh => self.reports.set_quality(Ok(()), now),
                 Freshness::Bad(cause) => self.reports.set_quality(Err(cause), now),
             }
         }
+
         self.reports.queue_changes(now);
     }
 }

@@ -163,6 +163,34 @@ fn clear(value: f64) -> Vec<AlarmReport> {
 }
 
 #[test]
+fn over_range_raises_a_high_alarm_and_under_range_only_blinds_it() {
+    let mut fixture = Fixture::new(AlarmKind::Levels(Levels {
+        hi: Some(30.0),
+        ..Levels::default()
+    }));
+    let beyond = |ms, reason| Sample {
+        quality: Quality::Bad(reason),
+        ..bad(ms)
+    };
+
+    let raised = AlarmReport::Active {
+        severity: 1,
+        value: Some(Value::Text("over range".into())),
+    };
+    assert_eq!(
+        fixture.feed(&beyond(100, BadReason::OverRange), 100),
+        [raised]
+    );
+
+    assert_eq!(fixture.feed(&beyond(200, BadReason::UnderRange), 200), []);
+    fixture.wait(20_000);
+    assert_eq!(
+        fixture.detector.unevaluated_cause(),
+        Some("bad:under_range")
+    );
+}
+
+#[test]
 fn level_alarm_follows_its_limits() {
     let levels = Levels {
         hi: Some(30.0),
@@ -509,4 +537,41 @@ fn unevaluable_suppression_ends_but_survives_a_takeover() {
         AlarmReport::Suppressed(false),
         "the rule could not be evaluated for too long"
     );
+}
+
+#[test]
+fn stale_alarm_is_not_blind_after_a_time_without_an_owner() {
+    let spec = AlarmSpec {
+        kind: AlarmKind::Stale {
+            after: Duration::from_secs(60),
+        },
+        ..AlarmSpec::default()
+    };
+    let recorded = RecordedCondition {
+        is_bad: true,
+        ..RecordedCondition::default()
+    };
+    let Fixture {
+        mut detector,
+        inputs,
+    } = Fixture::taking_over(spec, recorded);
+
+    detector.handle_sample(&good(100, Value::F64(20.0)), now(100), &inputs);
+    assert_eq!(detector.unevaluated_cause(), None);
+    assert_eq!(detector.pending()[0].1, AlarmReport::Good);
+}
+
+#[test]
+fn stale_alarm_counts_the_silence_under_an_earlier_owner_until_a_reading() {
+    let mut fixture = Fixture::new(AlarmKind::Stale {
+        after: Duration::from_secs(60),
+    });
+    fixture
+        .detector
+        .handle_past(&PastWindow::Silence(Duration::from_secs(50)));
+    assert_eq!(fixture.wait(9_000), []);
+    assert_eq!(fixture.wait(11_000).len(), 1);
+
+    assert_eq!(fixture.read(12_000, 20.0).len(), 1);
+    assert_eq!(fixture.wait(70_000), []);
 }

@@ -8,8 +8,11 @@
 //! ```
 //!
 //! A *report* states that a condition holds, has ended, or cannot be evaluated. It is not an alarm
-//! transition, because the replicated state machine handles delays, acknowledgement, shelving and
-//! latching. Reporting is level-triggered, which means that a detector compares its result with the
+//! transition, because the replicated state machine handles acknowledgement, shelving and latching.
+//! The owner decides the delays before it limits its reports. The state machine times them too, so
+//! that they outlast the owner.
+//!
+//! Reporting is level-triggered, which means that a detector compares its result with the
 //! replicated state. So a lost report is sent again, and a new owner continues where the previous
 //! one stopped, with the same hysteresis state.
 //!
@@ -21,7 +24,9 @@ mod clocks;
 mod comm_fault;
 mod condition;
 mod debounce;
+mod delays;
 mod detector;
+mod episode;
 mod evaluator;
 mod freshness;
 mod inputs;
@@ -40,13 +45,14 @@ pub use clocks::{ClockOffset, RoundTrips, clock_skew_ms};
 pub use comm_fault::{CommFault, Responding};
 pub use condition::{ConditionLevel, RecordedCondition, SEVERITY_INNER, SEVERITY_OUTER};
 pub use debounce::Debounce;
-pub use detector::Detector;
+pub use detector::{Detector, PastWindow};
 pub use freshness::{FIRST_READING_TIMEOUT, stale_timeout};
 pub use inputs::{Inputs, LastWrite, Now, RampPosition};
 pub use labkeeper_model::AlarmReport;
 pub use node_monitors::{
     CLOCK_SKEW_S, ClockMonitor, DISK_USED, DiskMonitor, HISTORY_USED, HistoryMonitor,
 };
+pub use rate::POINTS_PER_WINDOW;
 pub use replay::other_inputs;
 pub use report_queue::CALM_AFTER;
 pub use segment_detectors::{PendingReport, SegmentDetectors};

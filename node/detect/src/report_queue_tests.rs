@@ -33,6 +33,7 @@ fn apply_reports(reports: &VecDeque<(Timestamp, AlarmReport)>) -> (RecordedCondi
             }
             AlarmReport::Clear { .. } => recorded.level = ConditionLevel::Clear,
             AlarmReport::Bad { .. } => recorded.is_bad = true,
+            AlarmReport::DelayPassed | AlarmReport::DelayElapsed { .. } => {}
             AlarmReport::Good => recorded.is_bad = false,
             AlarmReport::Suppressed(is_suppressed) => recorded.is_suppressed = *is_suppressed,
             AlarmReport::Chattering {
@@ -115,6 +116,7 @@ fn nothing_is_reported_before_the_first_evaluation() {
         is_bad: true,
         is_suppressed: true,
         reported_at: Timestamp(7),
+        ..RecordedCondition::default()
     };
     let mut queue = ReportQueue::new(recorded);
     queue.queue_changes(at(HOUR_MS));
@@ -351,4 +353,44 @@ fn summary_reports_the_peak_severity_including_an_ongoing_one() {
         })
         .collect();
     assert_eq!(severities, [2, 2], "{:?}", queue.pending());
+}
+
+#[test]
+fn gaps_in_the_readings_pause_an_on_delay() {
+    let delays = Delays::new(Duration::from_secs(20), Duration::ZERO);
+    let mut queue = ReportQueue::with_delays(RecordedCondition::default(), delays);
+    queue.set_level(ACTIVE, None, at(0));
+
+    let mut passed_at = Vec::new();
+    for second in 0..60 {
+        let now = at(second * 1_000);
+        let is_good = second % 10 < 5;
+        queue.set_quality(if is_good { Ok(()) } else { Err("timeout") }, now);
+        queue.queue_changes(now);
+
+        for (_, report) in queue.pending() {
+            if *report == AlarmReport::DelayPassed {
+                passed_at.push(second);
+            }
+        }
+        queue.mark_delivered(Timestamp(i64::MAX));
+    }
+
+    assert_eq!(passed_at, [40]);
+}
+
+#[test]
+fn long_gap_restarts_an_on_delay() {
+    let delays = Delays::new(Duration::from_secs(20), Duration::ZERO);
+    let mut queue = ReportQueue::with_delays(RecordedCondition::default(), delays);
+    queue.set_level(ACTIVE, None, at(0));
+
+    for second in 0..115 {
+        let now = at(second * 1_000);
+        let is_off = (15..100).contains(&second);
+        queue.set_quality(if is_off { Err("timeout") } else { Ok(()) }, now);
+        queue.queue_changes(now);
+    }
+
+    assert_eq!(queue.delays.output(), ConditionLevel::Clear);
 }

@@ -32,7 +32,8 @@ use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::site::{TagSpec, Verify};
 use labkeeper_model::{
-    CommandId, CommandState, Epoch, ErrorCode, Quality, Sample, Timestamp, UncertainReason, Value,
+    CommandId, CommandState, Epoch, ErrorCode, Message, Quality, Sample, Timestamp,
+    UncertainReason, Value, msg,
 };
 use std::time::Duration;
 
@@ -50,6 +51,9 @@ const VERIFY_EVERY: (Duration, Duration) = (Duration::from_millis(20), Duration:
 /// The first pause between the verification reads of a confirmed write. A PLC shows a written value
 /// after one scan, which takes about this long. The shorter pauses cost at most six more reads.
 const VERIFY_PAUSE_MIN: Duration = Duration::from_millis(5);
+/// How much of a device's objection an error quotes. A stored error is cut after 500 bytes, and the
+/// readback at its end must fit.
+const OBJECTION_CHARS_MAX: usize = 300;
 
 /// The next step for the caller, which performs the I/O.
 #[derive(Clone, Debug, PartialEq)]
@@ -240,6 +244,11 @@ impl SetpointJob {
         &self.wanted
     }
 
+    /// Returns whether the device is known to have accepted the value.
+    pub(crate) const fn was_written(&self) -> bool {
+        self.was_written
+    }
+
     /// Returns the first step.
     #[must_use]
     pub fn start(&mut self, now: Timestamp) -> Next {
@@ -424,17 +433,17 @@ impl SetpointJob {
     }
 
     fn verify_failed(&mut self, actual: &str, now: Timestamp) -> Next {
-        // Clients take the reading from the end of the message.
         let cause = self
             .objection()
-            .map(|objection| format!("{objection}: "))
+            .map(|objection| format!("{objection:.OBJECTION_CHARS_MAX$}: "))
             .unwrap_or_default();
-        let message = format!("{cause}wanted {}, got {actual}", self.wanted);
-        self.end(
+        let message = msg!(readback_differs, cause, self.wanted, actual);
+        self.report(
             CommandState::VerifyFailed,
             now,
             Some((ErrorCode::VerifyFailed, message)),
-        )
+        );
+        Next::End
     }
 
     fn write_or_give_up(&mut self, now: Timestamp, pause: Duration) -> Next {
@@ -485,11 +494,17 @@ impl SetpointJob {
         time: Timestamp,
         error: Option<(ErrorCode, String)>,
     ) -> Next {
+        let error = error.map(|(code, text)| (code, text.into()));
         self.report(state, time, error);
         Next::End
     }
 
-    fn report(&mut self, state: CommandState, time: Timestamp, error: Option<(ErrorCode, String)>) {
+    fn report(
+        &mut self,
+        state: CommandState,
+        time: Timestamp,
+        error: Option<(ErrorCode, Message)>,
+    ) {
         self.reports.push(CommandReport {
             id: self.id,
             epoch: self.epoch,

@@ -2,14 +2,12 @@
 //! I/O, and takes the time as an argument.
 
 use labkeeper_audit::Numbers;
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::{FeatureLevel, Machine};
-use labkeeper_model::{AlarmId, Name};
+use labkeeper_model::legacy_text::{self, AUDIT_BUDGET};
+use labkeeper_model::{AlarmId, Name, SystemAlarm};
 use std::time::Duration;
 
-const FAULT: &str = "audit-archive";
-const BUDGET: &str = "audit-budget";
-/// The start of the budget alarm's text.
-const BUDGET_TEXT: &str = "the audit archive uses";
 /// The budget alarm is raised at this use, as the history's is. A fifth of the default budget holds
 /// four million entries.
 const RAISE_PERCENT: u64 = 80;
@@ -28,24 +26,27 @@ pub(super) type Finding = Option<(bool, String)>;
 #[derive(Clone, Debug, Default)]
 pub struct AuditFindings {
     pub(super) fault: Finding,
+    /// Whether the fault is one of the disk, and not a gap.
+    pub(super) is_failing: bool,
     pub(super) budget: Finding,
 }
 
 impl AuditFindings {
     /// Adds the findings to a node's other reports.
-    pub(crate) fn add_to(
-        self,
-        reports: &mut Vec<(AlarmId, bool, String)>,
-        level: FeatureLevel,
-        node: &Name,
-    ) {
-        for (kind, finding) in [(BUDGET, self.budget), (FAULT, self.fault)] {
-            let (Some(alarm), Some((is_active, text))) = (alarm_id(kind, level, node), finding)
-            else {
+    pub(crate) fn add_to(self, reports: &mut Vec<SystemReport>, level: FeatureLevel, node: &Name) {
+        let cause = if self.is_failing { "failing" } else { "gap" };
+
+        for (kind, finding) in [
+            (SystemAlarm::AuditBudget, self.budget),
+            (SystemAlarm::AuditArchive, self.fault),
+        ] {
+            let Some((is_active, text)) = finding else {
                 continue;
             };
-            if is_active || level >= FeatureLevel::Four {
-                reports.push((alarm, is_active, text));
+            if is_active || level.has_alarm(kind) {
+                let report = SystemReport::new(alarm_id(kind, level, node), is_active, text);
+                let causes = (kind == SystemAlarm::AuditArchive).then(|| cause.to_owned());
+                reports.push(report.with_causes(causes));
             }
         }
     }
@@ -53,26 +54,24 @@ impl AuditFindings {
 
 /// Older versions do not know the archive's alarms, so the disk alarm carries their texts below
 /// feature level 4.
-fn alarm_id(kind: &str, level: FeatureLevel, node: &Name) -> Option<AlarmId> {
-    Some(AlarmId::system(
-        &Name::new(if level >= FeatureLevel::Four {
-            kind
-        } else {
-            "disk"
-        })
-        .ok()?,
-        node,
-    ))
+fn alarm_id(kind: SystemAlarm, level: FeatureLevel, node: &Name) -> AlarmId {
+    if level.has_alarm(kind) {
+        kind.id(node)
+    } else {
+        SystemAlarm::Disk.id(node)
+    }
 }
 
 /// Checks whether the site has committed the node's budget alarm.
 pub(super) fn is_budget_announced(machine: &Machine, node: &Name) -> bool {
-    let Some(id) = alarm_id(BUDGET, machine.feature_level(), node) else {
+    let id = alarm_id(SystemAlarm::AuditBudget, machine.feature_level(), node);
+    let Some(alarm) = machine.alarm(&id) else {
         return false;
     };
-    machine
-        .alarm(&id)
-        .is_some_and(|alarm| alarm.reported().active.is_some() && alarm.text.contains(BUDGET_TEXT))
+
+    let has_own_id = id.system_kind() == Some(SystemAlarm::AuditBudget);
+    let is_about_budget = has_own_id || legacy_text::warns_of_audit_budget(&alarm.text);
+    alarm.reported().active.is_some() && is_about_budget
 }
 
 pub(super) fn check_budget(bytes: u64, bytes_max: u64, previous: &Finding) -> Finding {
@@ -83,7 +82,7 @@ pub(super) fn check_budget(bytes: u64, bytes_max: u64, previous: &Finding) -> Fi
         RAISE_PERCENT
     };
     let text = format!(
-        "{BUDGET_TEXT} {percent} % of its budget; above 100 %, its oldest entries are deleted: raise `disk` under [audit] in node.toml"
+        "{AUDIT_BUDGET} {percent} % of its budget; above 100 %, its oldest entries are deleted: raise `disk` under [audit] in node.toml"
     );
     Some((percent >= threshold, text))
 }
@@ -172,20 +171,21 @@ mod tests {
     fn disk_alarm_carries_the_findings_below_level_4() {
         let node = Name::new("a").unwrap();
         let active_at = |level| {
-            let mut reports = vec![(
+            let mut reports = vec![SystemReport::new(
                 AlarmId::system(&Name::new("disk").unwrap(), &node),
                 false,
                 String::new(),
             )];
             AuditFindings {
                 fault: Some((false, String::new())),
+                is_failing: false,
                 budget: check_budget(90, 100, &None),
             }
             .add_to(&mut reports, level, &node);
             reports
                 .into_iter()
-                .filter(|report| report.1)
-                .map(|report| report.0.to_string())
+                .filter(|report| report.active)
+                .map(|report| report.alarm.to_string())
                 .collect::<Vec<_>>()
         };
         assert_eq!(active_at(FeatureLevel::Three), ["system/disk/a"]);

@@ -3,23 +3,78 @@
 //! Below feature level 4, several causes share the disk alarm. The text of an active alarm cannot
 //! change, so a new cause raises it again.
 
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::text::MESSAGE_LEN_MAX;
-use labkeeper_model::AlarmId;
+use labkeeper_machine::{FeatureLevel, Machine};
+use labkeeper_model::legacy_text::names_disk_cause;
+use labkeeper_model::{AlarmId, SystemAlarm};
 use std::collections::BTreeMap;
 
 const SEPARATOR: &str = "; ";
-/// The length of the start of a text that identifies its cause. It ends before any path or error
-/// message.
-const CAUSE_CHARS: usize = 20;
 
 /// An alarm, whether it is active, and its text.
 type Report = (AlarmId, bool, String);
 
-/// Returns the reports to commit. `committed` returns the text of an alarm if it is active.
-pub(super) fn changes(
-    findings: Vec<Report>,
-    committed: impl Fn(&AlarmId) -> Option<String>,
-) -> Vec<Report> {
+/// Returns the reports to commit. An alarm can have several findings, one for each cause.
+pub(super) fn due_reports(machine: &Machine, findings: Vec<SystemReport>) -> Vec<SystemReport> {
+    if machine.feature_level() >= FeatureLevel::Five {
+        let mut reports = merge(findings);
+        reports.retain(|report| machine.changes_alarm_state(report));
+        return reports;
+    }
+
+    let findings = findings
+        .into_iter()
+        .map(|finding| (finding.alarm, finding.active, finding.text))
+        .collect();
+    changes(findings, |id| Some(machine.recorded_report(id)?.text))
+        .into_iter()
+        .map(|(alarm, active, text)| SystemReport::new(alarm, active, text))
+        .collect()
+}
+
+/// Returns the report about work that fails, or whose disk hangs. A hang also counts as a failure,
+/// so that the failure that follows from it is not announced again.
+pub(super) fn disk_report(
+    alarm: AlarmId,
+    hang: Option<(bool, String)>,
+    failure: Option<(bool, String)>,
+) -> Option<SystemReport> {
+    let mut causes = vec!["failing".to_owned()];
+    if hang.is_some() {
+        causes.push("hung".to_owned());
+    }
+
+    let (is_active, text) = hang.or(failure)?;
+    Some(SystemReport::new(alarm, is_active, text).with_causes(causes))
+}
+
+/// Combines the findings of each alarm into one report.
+fn merge(findings: Vec<SystemReport>) -> Vec<SystemReport> {
+    let mut active: BTreeMap<AlarmId, Vec<SystemReport>> = BTreeMap::new();
+    for finding in findings {
+        let of_alarm = active.entry(finding.alarm.clone()).or_default();
+        if finding.active {
+            of_alarm.push(finding);
+        }
+    }
+
+    let mut reports = vec![];
+    for (alarm, findings) in active {
+        let texts: Vec<String> = findings
+            .iter()
+            .map(|finding| finding.text.clone())
+            .collect();
+        let text = (!texts.is_empty()).then(|| join(&texts));
+        let causes = findings.into_iter().flat_map(|finding| finding.causes);
+        reports.push(SystemReport::of_text(alarm, text).with_causes(causes));
+    }
+    reports
+}
+
+/// Returns the reports to commit below feature level 5, which stores no causes. `committed` returns
+/// the text of an alarm if it is active.
+fn changes(findings: Vec<Report>, committed: impl Fn(&AlarmId) -> Option<String>) -> Vec<Report> {
     let mut causes: BTreeMap<AlarmId, Vec<String>> = BTreeMap::new();
     for (alarm, is_active, text) in findings {
         causes
@@ -30,8 +85,8 @@ pub(super) fn changes(
     let mut reports = vec![];
     for (alarm, texts) in causes {
         if let Some(shown) = committed(&alarm) {
-            let has_new_cause = alarm.to_string().starts_with("system/disk/")
-                && !texts.iter().all(|text| names_cause(&shown, text));
+            let has_new_cause = alarm.system_kind() == Some(SystemAlarm::Disk)
+                && !texts.iter().all(|text| names_disk_cause(&shown, text));
             if !texts.is_empty() && !has_new_cause {
                 continue;
             }
@@ -42,15 +97,6 @@ pub(super) fn changes(
         }
     }
     reports
-}
-
-fn names_cause(shown: &str, text: &str) -> bool {
-    let cause: String = text
-        .chars()
-        .skip_while(char::is_ascii_digit)
-        .take(CAUSE_CHARS)
-        .collect();
-    shown.contains(&cause)
 }
 
 /// Gives each text an equal share of the limit. A longer text would make the state machine reject
@@ -80,6 +126,23 @@ mod tests {
             .into_iter()
             .map(|(_, is_active, text)| (is_active, text))
             .collect()
+    }
+
+    #[test]
+    fn report_has_the_causes_of_its_active_findings() {
+        let finding = |peer: &str, active| {
+            let alarm = AlarmId::parse("system/link/a").unwrap();
+            SystemReport::new(alarm, active, peer.to_owned()).with_causes([peer.to_owned()])
+        };
+
+        let reports = merge(vec![
+            finding("b", true),
+            finding("c", false),
+            finding("d", true),
+        ]);
+        assert_eq!(reports[0].text, "b; d");
+        assert_eq!(Vec::from_iter(&reports[0].causes), ["b", "d"]);
+        assert!(!merge(vec![finding("b", false)])[0].active);
     }
 
     #[test]
@@ -115,5 +178,16 @@ mod tests {
             "{shown}"
         );
         assert!(reported("disk", &[full(100).as_str(), BUDGET], Some(shown)).is_empty());
+    }
+
+    #[test]
+    fn hang_of_a_failing_disk_is_a_new_cause() {
+        let alarm = AlarmId::parse("system/not-recorded/a").unwrap();
+        let active = || Some((true, String::new()));
+
+        let failing = disk_report(alarm.clone(), None, active()).unwrap();
+        let hung = disk_report(alarm, active(), None).unwrap();
+        assert_eq!(Vec::from_iter(&failing.causes), ["failing"]);
+        assert_eq!(Vec::from_iter(&hung.causes), ["failing", "hung"]);
     }
 }

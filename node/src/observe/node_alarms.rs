@@ -11,6 +11,7 @@ use super::clock_jump::{self, JumpWatch};
 use super::disk_usage::DiskUsage;
 use super::host_services::{self, hung_disk};
 use super::open_files::ShortageWatch;
+use crate::backups::BackupFaults;
 use labkeeper_api::status::StatusSource;
 use labkeeper_config::NodeConfig;
 use labkeeper_detect::{
@@ -22,9 +23,9 @@ use labkeeper_host::clock;
 use labkeeper_host::hang::{BACKUP_DISK, HISTORY_DISK};
 use labkeeper_keys::ConnectionLimit;
 use labkeeper_machine::access::AccessCommand;
-use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX};
+use labkeeper_machine::alarms::{AlarmCommand, SYSTEM_REPORTS_MAX, SystemReport};
 use labkeeper_machine::{FeatureLevel, LogCommand};
-use labkeeper_model::{AlarmId, Name, NodeId, SessionId};
+use labkeeper_model::{AlarmId, NodeId, SessionId, SystemAlarm};
 use labkeeper_proto::v1;
 use labkeeper_raft::{Cluster, StateAgreement};
 use labkeeper_recorder::{Recorder, StorageUsage};
@@ -61,8 +62,7 @@ pub struct NodeAlarmsContext {
     /// The current error of the server that all EPICS publishers share, if any.
     pub epics_error: tokio::sync::watch::Receiver<Option<String>>,
     pub audit_findings: tokio::sync::watch::Receiver<crate::audit::alarms::AuditFindings>,
-    /// Whether the backup alarm is active, and its text.
-    pub backup_alarm: tokio::sync::watch::Receiver<Option<(bool, String)>>,
+    pub backup_alarm: tokio::sync::watch::Receiver<Option<BackupFaults>>,
     /// Reports whether the node's ports have reached their connection limits.
     pub connections: ConnectionLimit,
     pub recorder: Arc<Recorder>,
@@ -78,25 +78,20 @@ pub struct NodeAlarmsContext {
 /// Never fails. The supervisor handles panics.
 pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildError> {
     ctx.ready();
-    let Some(
-        [
-            clock_id,
-            disk_id,
-            divergence_id,
-            quota_id,
-            not_recorded_id,
-            publish_id,
-            backup_id,
-            slow_disk_id,
-        ],
-    ) = alarm_ids(&context.config.name)
-    else {
-        return Ok(());
-    };
+
+    let node = &context.config.name;
+    let clock_id = SystemAlarm::Clock.id(node);
+    let disk_id = SystemAlarm::Disk.id(node);
+    let divergence_id = SystemAlarm::States.id(node);
+    let quota_id = SystemAlarm::HistoryRoom.id(node);
+    let publish_id = SystemAlarm::NotPublished.id(node);
+    let slow_disk_id = SystemAlarm::SlowDisk.id(node);
+    let connections_id = SystemAlarm::Connections.id(node);
+
     let [clock_active, disk_active, quota_active] =
         [&clock_id, &disk_id, &quota_id].map(|alarm| is_reported_active(&context.cluster, alarm));
     let mut clock = ClockMonitor::new(clock_active);
-    let mut disk = DiskMonitor::new(disk_active);
+    let mut disk_monitors = [DiskMonitor::new(disk_active), DiskMonitor::new(disk_active)];
     let mut quota = HistoryMonitor::new(quota_active);
     // The actual offset is not needed, because an active alarm is not reported again.
     let mut offset_ms = clock_active.then_some(0.0);
@@ -115,87 +110,70 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
     );
     let mut jumps = JumpWatch::default();
     let mut shortages = ShortageWatch::default();
-    let connections_id = Name::new("connections")
-        .ok()
-        .map(|kind| AlarmId::system(&kind, &context.config.name));
     let mut data_disk = DiskUsage::new(&context.config.data_dir);
     let mut history_disk = DiskUsage::new(&context.config.history.dir);
     let check_loop = async {
         loop {
             sleep(CHECK_INTERVAL).await;
-            let fullest = fullest_disk([data_disk.read().await, history_disk.read().await]);
+            let disks = [data_disk.read().await, history_disk.read().await];
+            let fullest = fullest_disk(disks);
             *context.status.disk.lock() = fullest.map(|(space, _)| space);
-            let is_slow = syncs.handle(&context.cluster.metrics().take_syncs());
-            let has_feature_level = context
-                .cluster
-                .read(|machine| machine.feature_level() >= FeatureLevel::Two);
-            let hung_backup = hung_disk(&BACKUP_DISK, &context.config.backup.dir);
-            let backup_alarm = hung_backup
-                .or_else(|| context.backup_alarm.borrow().clone())
-                .filter(|_| has_feature_level);
-            let (is_short, shortage) = shortages.check(&context.connections);
-            let connections_id = connections_id.clone().filter(|_| {
-                context
-                    .cluster
-                    .read(|machine| machine.feature_level() >= FeatureLevel::Three)
-            });
+            let is_slow = syncs.handle(&take_sync_times(&context));
+            shortages.check(&context.connections);
             let Some(session) = *context.lease_handle.session().borrow() else {
                 continue;
             };
             offset_ms = offset_from_peers(&context, offset_ms);
-            let own_clock = check_clock(&context.cluster, &mut clock, offset_ms).await;
+            // A starved node applies entries late, which looks like a clock that is ahead.
+            let can_blame_clock = offset_ms.is_some() || !context.status.health.is_starved();
+            let own_clock = check_clock(&context.cluster, &mut clock, offset_ms)
+                .await
+                .filter(|(is_off, _)| can_blame_clock || !is_off);
             let reports = [
                 clock_jump::site_alarm(&context.cluster),
                 jumps
                     .own_clock(&context.cluster, own_clock)
                     .map(|(is_active, text)| (clock_id.clone(), is_active, text)),
-                fullest
-                    .map(|(space, dir)| check_disk(space, dir, &mut disk))
-                    .map(|(is_active, text)| (disk_id.clone(), is_active, text)),
                 check_divergence(&context.cluster)
                     .map(|(is_active, text)| (divergence_id.clone(), is_active, text)),
                 check_history_quota(&context, &mut quota)
                     .map(|(is_active, text)| (quota_id.clone(), is_active, text)),
-                backup_alarm.map(|(is_active, text)| (backup_id.clone(), is_active, text)),
-                has_feature_level.then(|| (slow_disk_id.clone(), is_slow, slow_text.clone())),
+                has_alarm(&context.cluster, SystemAlarm::SlowDisk)
+                    .then(|| (slow_disk_id.clone(), is_slow, slow_text.clone())),
                 check_other_site(&context),
-                check_certificate(&context),
                 check_snapshot(&context),
-                check_links(&context),
-                history_alarm(
-                    &context,
-                    "history-lag",
-                    context.recorder.placement().lag_alarm.clone(),
-                ),
-                history_alarm(
-                    &context,
-                    "history-copies",
-                    context.recorder.placement().copies_alarm.clone(),
-                ),
-                connections_id.map(|id| (id, is_short, shortage)),
-                check_recording(&context)
-                    .map(|(is_active, text)| (not_recorded_id.clone(), is_active, text)),
                 // The shared alarm clears unless a publisher reports under it.
                 Some((publish_id.clone(), false, String::new())),
             ];
             let of_host = context
                 .cluster
                 .read(|machine| host_services::check(machine, context.me, &context.config.name));
-            let mut reports: Vec<_> = reports
+            let reports = reports
                 .into_iter()
                 .flatten()
-                .chain(of_host)
-                .chain(check_publishers(&context))
-                .collect();
+                .chain(check_publishers(&context));
+
+            let mut findings = check_disks(&disk_id, disks, &mut disk_monitors);
+            findings.extend(check_links(&context));
+            findings.extend(check_recording(&context));
+            findings.extend(check_history_copies(&context));
+            findings.extend(check_backup(&context));
+            findings.extend(check_certificate(&context));
+            findings.extend(of_host);
+            if has_alarm(&context.cluster, SystemAlarm::Connections) {
+                findings.push(shortages.report(connections_id.clone()));
+            }
+            for (alarm, is_active, text) in reports {
+                findings.push(SystemReport::new(alarm, is_active, text));
+            }
+
+            let level = context
+                .cluster
+                .read(labkeeper_machine::Machine::feature_level);
             let audit = context.audit_findings.borrow().clone();
-            audit.add_to(
-                &mut reports,
-                context
-                    .cluster
-                    .read(labkeeper_machine::Machine::feature_level),
-                &context.config.name,
-            );
-            report_changes(&context, session, reports).await;
+            audit.add_to(&mut findings, level, node);
+
+            report_changes(&context, session, findings).await;
             report_listen_scope(&context).await;
         }
     };
@@ -203,28 +181,12 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
     Ok(())
 }
 
-fn alarm_ids(node: &Name) -> Option<[AlarmId; 8]> {
-    let of_kind = |kind: &str| Some(AlarmId::system(&Name::new(kind).ok()?, node));
-    Some([
-        of_kind("clock")?,
-        of_kind("disk")?,
-        of_kind("states")?,
-        of_kind("history-room")?,
-        of_kind("not-recorded")?,
-        of_kind("not-published")?,
-        of_kind("backup")?,
-        of_kind("slow-disk")?,
-    ])
-}
-
 /// Checks whether the nodes' states have diverged with no majority for any of them. Returns `None`
 /// at feature level 1, which does not compare states.
 fn check_divergence(cluster: &Cluster) -> Option<(bool, String)> {
     let split = cluster.agreement() == StateAgreement::Split;
     let text = "the nodes' states have diverged, and no state has a majority: stop the site, and restore it".to_owned();
-    cluster
-        .read(|machine| machine.feature_level() >= FeatureLevel::Two)
-        .then_some((split, text))
+    has_alarm(cluster, SystemAlarm::States).then_some((split, text))
 }
 
 /// Checks whether the disk quota is about to force samples out before their retention ends. Returns
@@ -242,10 +204,7 @@ fn check_history_quota(
         from_day,
         ..
     } = context.recorder.storage_usage(day_of(now_ms));
-    let is_reported = bytes_max > 0
-        && context
-            .cluster
-            .read(|machine| machine.feature_level() >= FeatureLevel::Two);
+    let is_reported = bytes_max > 0 && has_alarm(&context.cluster, SystemAlarm::HistoryRoom);
     let used = (samples_bytes + hours_bytes) as f64 / bytes_max.max(1) as f64;
     let has_all_days = from_day
         .is_some_and(|from| from <= oldest_retained_day(now_ms, context.config.history.keep));
@@ -281,27 +240,41 @@ fn check_publishers(context: &NodeAlarmsContext) -> Vec<(AlarmId, bool, String)>
 }
 
 /// Checks whether history recording has stopped. Returns `None` at feature level 1.
-fn check_recording(context: &NodeAlarmsContext) -> Option<(bool, String)> {
+fn check_recording(context: &NodeAlarmsContext) -> Option<SystemReport> {
     let dir = context.config.history.dir.display();
     let text = format!(
         "history is not being recorded: less than 2 GiB are free on the disk under {dir}, or it cannot be written to"
     );
-    let condition = hung_disk(&HISTORY_DISK, &context.config.history.dir)
-        .unwrap_or((context.recorder.is_write_failing(), text));
-    context
-        .cluster
-        .read(|machine| machine.feature_level() >= FeatureLevel::Two)
-        .then_some(condition)
+    let open_failure = context.recorder.open_error().map(|error| {
+        let text = format!("history is not being recorded: cannot open {dir}: {error}");
+        (true, text)
+    });
+    let failure = open_failure.unwrap_or((context.recorder.is_write_failing(), text));
+    let hang = hung_disk(&HISTORY_DISK, &context.config.history.dir);
+
+    let alarm = SystemAlarm::NotRecorded.id(&context.config.name);
+    alarm_changes::disk_report(alarm, hang, Some(failure))
+        .filter(|_| has_alarm(&context.cluster, SystemAlarm::NotRecorded))
+}
+
+fn check_backup(context: &NodeAlarmsContext) -> Option<SystemReport> {
+    let faults = match hung_disk(&BACKUP_DISK, &context.config.backup.dir) {
+        Some((_, text)) => BackupFaults::hung(text),
+        None => context.backup_alarm.borrow().clone()?,
+    };
+
+    let alarm = SystemAlarm::Backup.id(&context.config.name);
+    let report = SystemReport::new(alarm, !faults.causes.is_empty(), faults.text);
+    let causes = faults.causes.into_iter().map(str::to_owned);
+    has_alarm(&context.cluster, SystemAlarm::Backup).then(|| report.with_causes(causes))
 }
 
 /// Checks whether this node has contacted a restored copy of its site, or the site that was
 /// replaced by this node's site. Returns `None` below feature level 3.
 fn check_other_site(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
-    let alarm = AlarmId::system(&Name::new("other-site").ok()?, &context.config.name);
+    let alarm = SystemAlarm::OtherSite.id(&context.config.name);
     let report = context.cluster.other_site();
-    context
-        .cluster
-        .read(|machine| machine.feature_level() >= FeatureLevel::Three)
+    has_alarm(&context.cluster, SystemAlarm::OtherSite)
         .then(|| (alarm, report.is_some(), report.unwrap_or_default()))
 }
 
@@ -312,41 +285,44 @@ fn check_snapshot(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)
         .cluster
         .snapshot_damage()
         .map(|cause| format!("check its disk: its snapshot had to be rewritten ({cause})"));
-    let has_feature_level = context
-        .cluster
-        .read(|machine| machine.feature_level() >= FeatureLevel::Four);
-    let alarm = AlarmId::system(
-        &Name::new(if has_feature_level {
-            "snapshot-damaged"
-        } else {
-            "disk"
-        })
-        .ok()?,
-        &context.config.name,
-    );
+    let has_feature_level = has_alarm(&context.cluster, SystemAlarm::SnapshotDamaged);
+    let kind = if has_feature_level {
+        SystemAlarm::SnapshotDamaged
+    } else {
+        SystemAlarm::Disk
+    };
+    let alarm = kind.id(&context.config.name);
     (has_feature_level || text.is_some()).then(|| (alarm, text.is_some(), text.unwrap_or_default()))
 }
 
 /// Checks whether the certificate in `listen.http_cert` expires soon. Returns `None` below feature
 /// level 3.
-fn check_certificate(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
-    let alarm = AlarmId::system(&Name::new("certificate").ok()?, &context.config.name);
-    let warning = context
-        .cluster
-        .keyring()
-        .external_certificate()
-        .and_then(|certificate| certificate.expiry_warning(clock::host_time()));
-    let has_feature_level = context
-        .cluster
-        .read(|machine| machine.feature_level() >= FeatureLevel::Three);
-    has_feature_level.then(|| (alarm, warning.is_some(), warning.unwrap_or_default()))
+fn check_certificate(context: &NodeAlarmsContext) -> Option<SystemReport> {
+    if !has_alarm(&context.cluster, SystemAlarm::Certificate) {
+        return None;
+    }
+
+    let alarm = SystemAlarm::Certificate.id(&context.config.name);
+    let keyring = context.cluster.keyring();
+    let Some(certificate) = keyring.external_certificate() else {
+        return Some(SystemReport::of_text(alarm, None));
+    };
+
+    let now = clock::host_time();
+    let cause = if certificate.has_expired(now) {
+        "expired"
+    } else {
+        "expiring"
+    };
+    let report = SystemReport::of_text(alarm, certificate.expiry_warning(now));
+    Some(report.with_causes([cause.to_owned()]))
 }
 
 /// Checks whether this node gets the samples of another node only through a third one. Returns
-/// `None` below feature level 4.
-fn check_links(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
+/// nothing below feature level 4.
+fn check_links(context: &NodeAlarmsContext) -> Vec<SystemReport> {
     let me = &context.config.name;
-    let alarm = AlarmId::system(&Name::new("link").ok()?, me);
+    let alarm = SystemAlarm::Link.id(me);
     context.cluster.read(|machine| {
         let describe = |id: &NodeId| {
             let forwarding = context
@@ -360,23 +336,38 @@ fn check_links(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)> {
                 machine.node_name(forwarding.via)
             ))
         };
-        let text = machine.nodes().keys().find_map(describe);
-        (machine.feature_level() >= FeatureLevel::Four)
-            .then(|| (alarm, text.is_some(), text.unwrap_or_default()))
+        if !machine.feature_level().has_alarm(SystemAlarm::Link) {
+            return vec![];
+        }
+
+        let check = |id: &NodeId| {
+            SystemReport::of_text(alarm.clone(), describe(id)).with_causes([machine.node_name(*id)])
+        };
+        machine.nodes().keys().map(check).collect()
     })
 }
 
-/// Reports a finding about the history's copies. Returns `None` below feature level 4.
-fn history_alarm(
-    context: &NodeAlarmsContext,
-    kind: &str,
-    text: Option<String>,
-) -> Option<(AlarmId, bool, String)> {
-    let alarm = AlarmId::system(&Name::new(kind).ok()?, &context.config.name);
-    let has_feature_level = context
-        .cluster
-        .read(|machine| machine.feature_level() >= FeatureLevel::Four);
-    has_feature_level.then(|| (alarm, text.is_some(), text.unwrap_or_default()))
+/// Checks for lagging and missing copies of the history. Returns nothing below feature level 4.
+fn check_history_copies(context: &NodeAlarmsContext) -> Vec<SystemReport> {
+    let placement = context.recorder.placement();
+    let findings = [
+        (SystemAlarm::HistoryLag, &placement.lag_alarm),
+        (SystemAlarm::HistoryCopies, &placement.copies_alarm),
+    ];
+
+    let mut reports = vec![];
+    for (kind, finding) in findings {
+        if has_alarm(&context.cluster, kind) {
+            let report = SystemReport::of_text(kind.id(&context.config.name), finding.text.clone());
+            reports.push(report.with_causes(finding.causes.clone()));
+        }
+    }
+    reports
+}
+
+/// Returns whether the site's feature level has a kind of alarm.
+fn has_alarm(cluster: &Cluster, kind: SystemAlarm) -> bool {
+    cluster.read(|machine| machine.feature_level().has_alarm(kind))
 }
 
 fn is_reported_active(cluster: &Cluster, alarm: &AlarmId) -> bool {
@@ -446,16 +437,46 @@ async fn check_clock(
     })
 }
 
-/// Checks whether a disk is too full.
-fn check_disk(space: v1::DiskSpace, dir: &Path, monitor: &mut DiskMonitor) -> (bool, String) {
-    (
-        monitor.handle(used_fraction(space)),
-        format!(
-            "{:.0} % of the disk under {} is in use",
-            used_fraction(space) * 100.0,
-            dir.display()
-        ),
-    )
+/// Returns the durations of the syncs since the last check, less the time that the process may have
+/// waited for a processor.
+fn take_sync_times(context: &NodeAlarmsContext) -> Vec<Duration> {
+    let since_last_check = CHECK_INTERVAL + ENTRY_TIMEOUT;
+    let waited = context.status.health.timer_delay_within(since_last_check);
+    let syncs = context.cluster.metrics().take_syncs();
+
+    syncs
+        .iter()
+        .map(|took| took.saturating_sub(waited))
+        .collect()
+}
+
+/// Checks whether the data disk and the history disk are too full.
+fn check_disks(
+    alarm: &AlarmId,
+    mut disks: [Option<(v1::DiskSpace, &Path)>; 2],
+    monitors: &mut [DiskMonitor; 2],
+) -> Vec<SystemReport> {
+    // By default, the history is a folder on the data disk.
+    if let [Some((data, data_dir)), Some((history, history_dir))] = disks
+        && history_dir.starts_with(data_dir)
+        && history.total_bytes == data.total_bytes
+    {
+        disks[1] = None;
+    }
+
+    let mut findings = vec![];
+    for (disk, monitor) in disks.into_iter().zip(monitors) {
+        let Some((space, dir)) = disk else {
+            continue;
+        };
+        let used = used_fraction(space);
+        let dir = dir.display().to_string();
+
+        let text = format!("{:.0} % of the disk under {dir} is in use", used * 100.0);
+        findings
+            .push(SystemReport::new(alarm.clone(), monitor.handle(used), text).with_causes([dir]));
+    }
+    findings
 }
 
 fn fullest_disk(disks: [Option<(v1::DiskSpace, &Path)>; 2]) -> Option<(v1::DiskSpace, &Path)> {
@@ -477,23 +498,24 @@ fn used_fraction(space: v1::DiskSpace) -> f64 {
 async fn report_changes(
     context: &NodeAlarmsContext,
     session: SessionId,
-    findings: Vec<(AlarmId, bool, String)>,
+    findings: Vec<SystemReport>,
 ) {
-    let mut changes = alarm_changes::changes(findings, |id| {
-        let alarm = context.cluster.read(|machine| machine.alarm(id))?;
-        alarm
-            .reported()
-            .active
-            .is_some()
-            .then(|| alarm.text.to_string())
-    });
+    let mut changes = context
+        .cluster
+        .read(|machine| alarm_changes::due_reports(machine, findings));
     // The next check reports the rest.
     changes.truncate(SYSTEM_REPORTS_MAX);
     if changes.is_empty() {
         return;
     }
-    for (alarm, is_active, text) in &changes {
-        tracing::warn!(%alarm, found = *is_active, text = text.as_str(), "node alarm changed");
+    for SystemReport {
+        alarm,
+        active,
+        text,
+        ..
+    } in &changes
+    {
+        tracing::warn!(%alarm, found = *active, text = text.as_str(), "node alarm changed");
     }
     report(
         context,

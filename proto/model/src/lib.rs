@@ -9,11 +9,14 @@
 pub mod access;
 mod alarm_id;
 mod alarm_report;
+mod alarm_title;
 pub mod code;
 pub mod command;
 pub mod csv_escape;
 mod id;
 pub mod lease;
+pub mod legacy_text;
+pub mod loss;
 pub mod message;
 mod moment;
 pub mod name;
@@ -21,11 +24,13 @@ mod progress;
 mod scope;
 pub mod selector;
 pub mod site;
+pub mod system_alarm;
 pub mod time;
 pub mod value;
 
 pub use alarm_id::AlarmId;
 pub use alarm_report::AlarmReport;
+pub use alarm_title::alarm_title;
 pub use code::ErrorCode;
 pub use command::{CommandId, CommandState, WaitLevel};
 pub use id::{Epoch, NodeId, Revision, SessionId};
@@ -36,6 +41,7 @@ pub use name::{NAME_LEN_MAX, Name, NameError, TagPath};
 pub use progress::Progress;
 pub use scope::Scope;
 pub use selector::{Selector, SelectorError};
+pub use system_alarm::SystemAlarm;
 pub use time::Timestamp;
 pub use value::{BadReason, Quality, Sample, UncertainReason, Value};
 

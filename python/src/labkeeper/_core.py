@@ -13,7 +13,7 @@ import warnings
 from collections.abc import Callable, Generator, Iterable
 from typing import Any, NamedTuple, TypeVar
 
-from . import _wire
+from . import _legacy_text, _wire
 from ._web import Refusal, TransportError
 from ._wire import Message
 from .errors import ClockWarning, InDoubt, Rejected, Unreachable
@@ -41,6 +41,7 @@ SKEW_MIN_S = 2.0
 # exceeded, resource exhausted, aborted, internal and unavailable.
 _TRANSIENT = {1, 2, 4, 8, 10, 13, 14}
 _NOT_INITIALISED, _TOO_LARGE, _CREDENTIAL_NEEDED = "LAB4002", "LAB5005", "LAB8001"
+UNKNOWN_TAG = "LAB3001"
 # Permission denied, and unauthenticated. A node returns these before it checks whether an earlier
 # attempt took effect.
 _AUTH_FAILURES = {7, 16}
@@ -196,6 +197,7 @@ class Nodes:
         failures: dict[str, str] = {}
         in_doubt, factor = False, 1
         tried: set[str] = set()
+        untrusted: set[str] = set()
         while not failures or self.clock.monotonic() < until:
             endpoint = next((endpoint for endpoint in self.order if endpoint not in tried), None)
             if endpoint is None:
@@ -218,6 +220,8 @@ class Nodes:
             except TransportError as error:
                 failures[endpoint] = str(error)
                 in_doubt |= may_take_effect and error.sent
+                if error.is_untrusted:
+                    untrusted.add(endpoint)
             except Refusal as refusal:
                 failures[endpoint] = refusal.message
                 if refusal.code == _CREDENTIAL_NEEDED and self._find_token():
@@ -225,9 +229,7 @@ class Nodes:
                 if in_doubt and refusal.status in _AUTH_FAILURES:
                     break
                 if not _is_transient(refusal):
-                    raise Rejected(
-                        refusal.message, refusal.code or "LAB5001", refusal.remedy
-                    ) from None
+                    raise _rejection(refusal) from None
                 # Even after "no leader" the write is in doubt, because the node may have made
                 # earlier attempts of its own.
                 in_doubt |= may_take_effect
@@ -238,6 +240,14 @@ class Nodes:
                 f"the request was sent, but not confirmed ({details})",
                 "LAB4008",
                 "Check its outcome before you retry.",
+            )
+        if untrusted:
+            raise Unreachable(
+                f"the certificate of {', '.join(sorted(untrusted))} is not trusted ({details})",
+                "LAB4009",
+                "After `cluster rekey` or a restore, get the site's new ca.crt, or run "
+                "`labkeeper login --fingerprint` with the new fingerprint from its administrator. "
+                "Otherwise check the addresses and this computer's clock.",
             )
         raise Unreachable(
             f"no node responds ({details})",
@@ -291,7 +301,9 @@ class Nodes:
         began = self.clock.monotonic()
         messages, date = yield Call(endpoint, _STATUS, b"", timeout)
         status = _decode_one(_STATUS, messages)
-        if not status.initialised or status.removed:
+        if status.removed:
+            raise TransportError("it belongs to no site, because it was removed")
+        if not status.initialised:
             raise TransportError("it belongs to no site")
         self._site = self._site or status.site_id
         if status.site_id != self._site:
@@ -314,6 +326,13 @@ class Nodes:
         if date is not None:
             self.clock.check(date, self.clock.monotonic() - began)
         return _decode_one(method, messages)
+
+
+def _rejection(refusal: Refusal) -> Rejected:
+    error = Rejected(refusal.message, refusal.code or "LAB5001", refusal.remedy)
+    if refusal.code == UNKNOWN_TAG:
+        error._unknown_tag = refusal.tag or _legacy_text.unknown_tag(refusal.message)
+    return error
 
 
 def _is_transient(refusal: Refusal) -> bool:

@@ -53,6 +53,7 @@ class JournaledRun(RunState):
                 "its cleanup may be incomplete, so check its devices; put readings into step(), "
                 "and commands into once()"
             )
+            self._has_diverged = True
             self._fail(
                 f"{DIVERGED}: {found} instead of "
                 f"{expected if isinstance(expected, str) else _label(expected)}{after}; {remedy}"

@@ -29,14 +29,19 @@ class TransportError(Exception):
     def __init__(self, cause: object, *, sent: bool = True) -> None:
         super().__init__("timed out" if isinstance(cause, TimeoutError) else str(cause))
         self.sent, self.timed_out = sent, isinstance(cause, TimeoutError)
+        # Only `ssl.SSLCertVerificationError` has this attribute, and `ssl` is slow to import.
+        self.is_untrusted = hasattr(cause, "verify_code")
 
 
 class Refusal(Exception):
     """The node responded with a status other than OK."""
 
-    def __init__(self, status: int, message: str, code: str = "", remedy: str = "") -> None:
+    def __init__(
+        self, status: int, message: str, code: str = "", remedy: str = "", tag: str = ""
+    ) -> None:
         super().__init__(message)
         self.status, self.message, self.code, self.remedy = status, message, code, remedy
+        self.tag = tag
 
 
 class GrpcWebCodec:
@@ -106,7 +111,7 @@ class GrpcWebCodec:
         if self._body or not status.isdigit():
             return TransportError("the response is truncated")
         try:
-            code, remedy = _wire.code_and_remedy(
+            code, metadata = _wire.code_and_metadata(
                 binascii.a2b_base64(self._status.get(b"grpc-status-details-bin", b"") + b"==")
             )
         except (binascii.Error, _wire.DecodeError):
@@ -117,7 +122,11 @@ class GrpcWebCodec:
             else b"gRPC status " + status
         )
         return Refusal(
-            int(status), unquote(self._status.get(b"grpc-message", default)), code, remedy
+            int(status),
+            unquote(self._status.get(b"grpc-message", default)),
+            code,
+            metadata.get("remedy", ""),
+            metadata.get("tag", ""),
         )
 
     def _begin(self, response: h11.Response) -> None:

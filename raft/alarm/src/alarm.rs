@@ -1,8 +1,9 @@
 //! The stored facts about one alarm.
 
-use crate::{Chatter, Overrides, Rules, State};
+use crate::{Causes, Chatter, Overrides, Rules, State};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{Message, Timestamp, Value};
+use labkeeper_model::{Message, Name, Timestamp, Value};
+use std::collections::BTreeSet;
 
 /// Maximum number of comments that are stored with an alarm. This is enough for one shift. Older
 /// comments remain in the journal.
@@ -19,6 +20,8 @@ pub struct Alarm {
     pub latched: bool,
     /// The reasons why the alarm is not announced.
     pub overrides: Overrides,
+    /// Whether an override has withheld the latest announcement. From feature level 5 on.
+    pub withheld: bool,
     /// Number of the newest occurrence; 0 before the first.
     pub occurrence: u64,
     /// When the newest occurrence began.
@@ -34,6 +37,11 @@ pub struct Alarm {
     /// The text of an alarm that the state machine raises itself. It is empty for an alarm that a
     /// segment's owner reports.
     pub text: Message,
+    /// The causes of a system alarm, from feature level 5 on.
+    pub causes: Causes,
+    /// The segments that the subject has had since the alarm last became active. It is empty if
+    /// the id names the segment. From feature level 5 on.
+    pub segments: BTreeSet<Name>,
     /// The latest comments, oldest first.
     pub comments: Vec<Comment>,
     /// Tracks how often the alarm is raised and cleared.
@@ -78,6 +86,16 @@ impl Condition {
     #[must_use]
     pub const fn is_active(self) -> bool {
         matches!(self, Self::Active { .. } | Self::OffDelay { .. })
+    }
+
+    /// Returns the severity that stays in effect while a delay runs. It is 0 during an on-delay.
+    #[must_use]
+    pub const fn severity_before_delay(self) -> Option<u8> {
+        match self {
+            Self::OnDelay { .. } => Some(0),
+            Self::OffDelay { severity, .. } => Some(severity),
+            Self::Normal | Self::Active { .. } => None,
+        }
     }
 }
 
@@ -184,6 +202,23 @@ impl Alarm {
             bad: self.quality != Quality::Good,
             suppressed: self.overrides.rule,
         }
+    }
+
+    /// Returns the highest severity whose recurrence an owner may leave to a summary, or 0 if it
+    /// must report each one.
+    #[must_use]
+    pub fn merged_severity(&self) -> u8 {
+        let awaits_operator = self.condition.is_active() && !self.is_seen();
+        if awaits_operator || self.chatter.episode.is_some() {
+            self.max_severity
+        } else {
+            0
+        }
+    }
+
+    /// Returns whether the occurrence has been acknowledged. A diagnostic alarm only appears so.
+    pub(crate) fn is_seen(&self) -> bool {
+        self.ack != Ack::Unacked && self.priority != Priority::Diagnostic
     }
 
     /// Updates the priority and the next deadline from rules that may have changed.

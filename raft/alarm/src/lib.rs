@@ -27,6 +27,7 @@
 //! passes in the time.
 
 mod alarm;
+mod causes;
 mod chatter;
 mod event;
 mod overrides;
@@ -35,9 +36,10 @@ mod state;
 mod step;
 
 pub use alarm::{Ack, Alarm, COMMENTS_MAX, Comment, Condition, Quality, ReportedState};
+pub use causes::{CAUSES_MAX, Causes};
 pub use chatter::{CHATTER_CYCLES, CHATTER_PERIOD, CHATTER_QUIET_TIME, Chatter, Episode};
 pub use event::{Attribution, Event, JournalRow, Refusal, StepOutcome, Transition};
 pub use labkeeper_model::AlarmReport;
 pub use overrides::{OutOfService, Overrides, SECOND_PERSON_WITHIN, Shelf};
-pub use rules::Rules;
+pub use rules::{Merging, Rules};
 pub use state::State;

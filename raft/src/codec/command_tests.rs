@@ -1,5 +1,6 @@
 use super::*;
 use labkeeper_alarm::AlarmReport;
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::notifications::ATTEMPTS_MAX;
 use labkeeper_machine::{
@@ -344,7 +345,7 @@ fn every_alarm_command() -> Vec<LogCommand> {
         LogCommand::Alarm(AlarmCommand::ReportSystem {
             node: NodeId(1),
             session: SessionId(1),
-            reports: vec![(clock, true, "ahead".into())],
+            reports: vec![SystemReport::new(clock, true, "ahead".into())],
         }),
         Operation::Alarm(alarm(), AlarmOp::Acknowledge { occurrence: 1 })
             .into_command(RequestOrigin::new(actor(), reason())),
@@ -607,6 +608,41 @@ fn every_command_round_trips() {
     for command in every_command() {
         assert_eq!(decode(&encode(&command)), Ok(command));
     }
+}
+
+#[test]
+fn end_of_a_delay_round_trips_and_needs_level_5() {
+    let command = LogCommand::Alarm(AlarmCommand::Report {
+        node: NodeId(1),
+        segment: "cryo".into(),
+        epoch: Epoch(1),
+        reports: vec![ConditionReport {
+            alarm: AlarmId::parse("cryo/chiller/temperature/high").unwrap(),
+            at: Timestamp(1),
+            report: AlarmReport::DelayPassed,
+        }],
+    });
+    let bytes = encode(&command);
+
+    let requirement = crate::codec::levels::required_level(&bytes).unwrap();
+    assert_eq!(requirement.level, FeatureLevel::Five);
+    assert_eq!(decode(&bytes).unwrap(), command);
+}
+
+#[test]
+fn report_of_paths_round_trips_and_needs_level_5() {
+    let command = LogCommand::ReportPaths(labkeeper_machine::PathUpdate {
+        node: NodeId(1),
+        session: SessionId(2),
+        segment: "cryo".into(),
+        epoch: Epoch(3),
+        missed: [name("chiller")].into(),
+    });
+    let bytes = encode(&command);
+
+    let requirement = crate::codec::levels::required_level(&bytes).unwrap();
+    assert_eq!(requirement.level, FeatureLevel::Five);
+    assert_eq!(decode(&bytes).unwrap(), command);
 }
 
 #[test]

@@ -11,8 +11,8 @@ from functools import cached_property
 from itertools import pairwise
 from typing import NamedTuple
 
-from plan import EDITS, FAULTS, FULL_ROUTE, OUTPUTS, SAFE_ACTION, VARIABLES, Kind
-from record import Act, Entry, Logged, Outcome, Record
+from plan import EDITS, FAULTS, FULL_ROUTE, OUTPUTS, PAGER_ROUTE, SAFE_ACTION, VARIABLES, Kind
+from record import Act, Entry, Logged, Outcome, Page, Record, RunRecord
 
 from .settings import Interlock, Output, is_same, seconds
 
@@ -22,7 +22,7 @@ REACTION_S = 2
 PATIENCE_S = 5
 # The default deadline of a command, which ends its retries.
 COMMAND_DEADLINE_S = 10
-# An alarm that has begun this often is chattering, and is not sent again.
+# An alarm that has begun this often is chattering, and its repeats may be merged.
 CHATTER_COUNT = 3
 # A poll that is this late shows that the host has stalled the owner or the device.
 STALL_S = 0.7
@@ -66,7 +66,8 @@ class Evidence:
         self.record = record
         self.site = record.site
         ((self.name, self.device),) = record.site["devices"].items()
-        self.outputs = {name: Output(name, self.device["tags"][name]) for name in OUTPUTS}
+        tags = self.device["tags"]
+        self.outputs = {name: Output(name, tags[name]) for name in OUTPUTS if name in tags}
         self.ramped = [output for output in self.outputs.values() if "ramp" in output.keys]
         self.interlocks = [Interlock(*entry) for entry in record.site["interlocks"].items()]
         self.end = record.log[-1].time
@@ -74,6 +75,11 @@ class Evidence:
         self._entries: dict[str, list[Entry]] = defaultdict(list)
         for entry in record.log:
             self._entries[entry.name].append(entry)
+
+    @property
+    def run(self) -> RunRecord:
+        assert self.record.run, "only the scenario of a run is judged by the checks of runs"
+        return self.record.run
 
     def entries(
         self, name: str, kinds: Iterable[Logged], start: float = 0, end: float = math.inf
@@ -198,13 +204,16 @@ class Evidence:
     def is_controlled(self, start: float, end: float) -> bool:
         return end < free_until(self.interruptions, start)
 
+    def pages(self, prefix: str | tuple[str, ...], route: str = PAGER_ROUTE) -> list[Page]:
+        pages = [page for page in self.record.pages if page.route == route]
+        return [page for page in pages if page.alarm.startswith(prefix)]
+
+    def acknowledgements(self, alarm: str) -> list[Act]:
+        return [act for act in self.acts([Kind.ACKNOWLEDGE]) if alarm in act.answer.split()]
+
     def is_announced(self, prefix: str, since: float, route: str = FULL_ROUTE) -> bool:
         """Whether the route was told of such an alarm after this time, or already knew of it."""
-        pages = [
-            page
-            for page in self.record.pages
-            if page.route == route and page.alarm.startswith(prefix)
-        ]
+        pages = self.pages(prefix, route)
         starts = [page for page in pages if page.transition != "CLEARED"]
         if len(starts) >= CHATTER_COUNT or any(page.time >= since for page in starts):
             return True

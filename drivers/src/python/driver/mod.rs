@@ -45,9 +45,8 @@ use tokio::time::{Instant, timeout_at};
 /// The timeout for starting the process and importing the driver. It is ten times what PyMeasure
 /// with pandas needs from a cold disk.
 const START_MAX: Duration = Duration::from_secs(30);
-/// The timeout for `close()` and by default for `open()`, in addition to the device's timeout. A
-/// USB scan or a reset takes several seconds.
-const OPEN_MAX: Duration = Duration::from_secs(10);
+/// The timeout for `close()` and the steps of a start, which can take as long as `open()`.
+const OPEN_MAX: Duration = PythonOptions::OPEN_MAX;
 /// The process sends a heartbeat every second. After five missed ones, it is considered hung.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// The number of consecutive errors that closes the connection. The same number makes a device
@@ -65,6 +64,8 @@ struct PythonDriver {
     link: Link,
     options: BusOptions,
     port: Option<Port>,
+    /// Keeps the process's token in [`super::TokensInUse`].
+    token: Option<Arc<str>>,
     class: pb::from_driver::Description,
     /// Bad readings that still have to be reported, for tags that are configured as pushed but that
     /// the class does not push.
@@ -141,6 +142,7 @@ impl PythonDriver {
             link,
             options,
             port,
+            token: None,
             class,
             unsupported_pushed,
             undelivered: vec![],
@@ -191,12 +193,8 @@ impl PythonDriver {
     }
 
     async fn open(&mut self) -> Result<(), DriverError> {
-        let (timeout, started) = (
-            self.python
-                .open_timeout
-                .unwrap_or(OPEN_MAX + self.device.timeout),
-            Instant::now(),
-        );
+        let timeout = self.python.open_time_max(self.device.timeout);
+        let started = Instant::now();
         match self.request(OPEN, ToDriverKind::Open(true), timeout).await {
             // The node's link refuses to wait beyond the deadline, which looks like a silent
             // instrument.
@@ -220,11 +218,7 @@ impl PythonDriver {
     /// link that a cleanup needs.
     fn step_permit(&self) -> Option<SendPermit> {
         self.options.check_control().ok()?;
-        let lease_check = Arc::clone(&self.options.lease_check);
-        Some(SendPermit::new(
-            Box::new(move || lease_check()),
-            Arc::new(SystemClock),
-        ))
+        Some(self.options.lease_permit(Arc::new(SystemClock)))
     }
 
     /// Runs one step of a long setter. The process asks the write guard about its tag and value
@@ -284,6 +278,7 @@ impl PythonDriver {
         let token = if self.python.link == PythonLink::Host {
             String::new()
         } else {
+            self.register_token(&token);
             token
         };
         let credentials = pb::to_driver::Hello {
@@ -299,6 +294,14 @@ impl PythonDriver {
         )
         .await
         .map(drop)
+    }
+
+    /// Records the first token that the process receives, because a program keeps that one.
+    fn register_token(&mut self, token: &str) {
+        if self.token.is_none() {
+            let tokens = &self.options.protocols.python.tokens_in_use;
+            self.token = Some(tokens.register(&self.permissions.name, token));
+        }
     }
 
     async fn launch(&self) -> io::Result<OwnedFd> {
@@ -390,6 +393,10 @@ impl PythonDriver {
         };
         self.end_process();
         self.port = Some(port);
+        if link == PythonLink::None {
+            self.register_token(&token);
+        }
+
         let needs_link_support = link.is_opened_by_runtime() || !link_options.is_empty();
         let hello = pb::to_driver::Hello {
             protocol: PROTOCOL,
@@ -411,6 +418,7 @@ impl PythonDriver {
             token,
             authority,
             has_guard: true,
+            repeats_setters: true,
             extra_credit: EXTRA_CREDIT,
             address: self.device.address.clone(),
             link_options,
@@ -479,7 +487,6 @@ impl PythonDriver {
         message: ToDriverKind,
         timeout: Duration,
     ) -> Result<FromDriverKind, DriverError> {
-        let lease_check = Arc::clone(&self.options.lease_check);
         self.port
             .as_ref()
             .ok_or_else(not_running_error)?
@@ -487,7 +494,7 @@ impl PythonDriver {
         self.await_response(
             operation,
             timeout,
-            &SendPermit::new(Box::new(move || lease_check()), Arc::new(SystemClock)),
+            &self.options.lease_permit(Arc::new(SystemClock)),
         )
         .await
     }
@@ -539,6 +546,7 @@ impl PythonDriver {
     }
 
     fn end_process(&mut self) {
+        self.token = None;
         if let Some(port) = self.port.take() {
             self.undelivered.extend(port.pushed.discard(&self.tags));
         }
@@ -800,7 +808,7 @@ impl Driver for PythonDriver {
             (Ok(_), None) => {
                 // A setter may store its value without sending anything.
                 if !permit.was_sent() {
-                    permit.mark_sent();
+                    permit.mark_stored();
                 }
                 Ok(delivery)
             }

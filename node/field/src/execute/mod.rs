@@ -5,6 +5,7 @@ mod action_call;
 pub mod action_runner;
 mod actor_state;
 mod pending_reports;
+mod report_log;
 pub mod reporter;
 mod restart_check;
 pub mod runner;
@@ -69,7 +70,9 @@ impl Execution {
                 // it without sending it.
                 while runner.should_continue()
                     && clock::now() < runner.current_record().deadline
-                    && (runner.check_restarts().await.is_err() || runner.is_suspended())
+                    && (runner.check_restarts().await.is_err()
+                        || runner.is_suspended()
+                        || runner.awaits_verdict())
                 {
                     tokio::time::sleep(SUSPENSION_CHECK_INTERVAL).await;
                 }

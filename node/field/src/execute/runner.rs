@@ -4,6 +4,7 @@
 //! A setpoint or a stop is sent through the [`Link`] to its controller. Other actions have no
 //! controller, because they move no output to a value.
 
+use super::report_log;
 use crate::output::Link;
 use crate::segment::Segment;
 use labkeeper_drivers::bus::{BusHandle, WriteReceipt};
@@ -12,7 +13,8 @@ use labkeeper_host::clock;
 use labkeeper_machine::Machine;
 use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
-use labkeeper_model::{ErrorCode, Name, Sample, Timestamp, Value};
+use labkeeper_model::command::LOG_TARGET;
+use labkeeper_model::{CommandState, ErrorCode, Name, Sample, Timestamp, Value};
 use labkeeper_ownership::job::{Event, Timed, current_value};
 use labkeeper_ownership::output::Suspension;
 use std::sync::Arc;
@@ -58,6 +60,8 @@ impl Runner {
             .cluster
             .read(|machine| machine.is_stop(&record));
         let _job = segment.register_job(&device)?;
+        // A written command has met its deadline, and its long setter may be called again.
+        let is_overdue = is_overdue && record.state() != CommandState::Written;
         Some(Self {
             segment,
             record,
@@ -101,8 +105,18 @@ impl Runner {
             .is_ok()
     }
 
+    /// An inherited command is rare and often explains a delay, so the default level shows it.
+    pub(crate) fn log_start(&self, is_inherited: bool) {
+        let tag = &self.record.tag;
+        if is_inherited {
+            tracing::info!(target: LOG_TARGET, %tag, "inherited execution started");
+        } else {
+            tracing::debug!(target: LOG_TARGET, %tag, "execution started");
+        }
+    }
+
     pub(super) fn log_report(&self, report: &CommandReport) {
-        tracing::debug!(command = %report.id, tag = %self.record.tag, state = %report.state, "command");
+        report_log::log(&self.record.tag, report);
     }
 
     /// Reads a tag of the command's device.
@@ -261,7 +275,11 @@ impl Runner {
     /// Returns the outcome of a write of `value` if an interlock blocks it, or if the tag was
     /// forced to its safe value after the commit.
     pub(super) fn interlock_event(&self, value: &Value) -> Option<Event> {
-        let Some(blocked) = self.segment.interlocks.check_write(&self.record.tag, value) else {
+        let Some(blocked) = self
+            .segment
+            .interlocks
+            .check_command(&self.record.tag, value)
+        else {
             let (code, reason) =
                 self.segment
                     .outputs
@@ -275,6 +293,12 @@ impl Runner {
         } else {
             Event::NotSent(blocked.reason)
         })
+    }
+
+    /// Returns whether the command has not started, and an interlock of its tag has no verdict yet.
+    pub(super) fn awaits_verdict(&self) -> bool {
+        let event = self.interlock_event(self.target(&self.record.requested));
+        self.record.state() == CommandState::Committed && matches!(event, Some(Event::NotSent(_)))
     }
 
     /// Returns whether this node should continue the command. It should if it still owns the

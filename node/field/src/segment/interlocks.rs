@@ -13,15 +13,15 @@ use super::Segment;
 use crate::output::alarm::update_alarms;
 use crate::output::trips::Trips;
 use labkeeper_host::clock;
-use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_machine::{AlarmCommand, InterlockCommand, LogCommand, write_timing_problem};
-use labkeeper_model::{Name, TagPath};
+use labkeeper_model::{Name, SystemAlarm, TagPath};
 use labkeeper_ownership::safe_check::Safety;
 use labkeeper_supervision::{ChildError, Context};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
+use tracing::Instrument as _;
 
 /// How often interlocks are evaluated without a violating reading, which finds inputs that have
 /// become too old. That is five times per default poll interval. Evaluating 100 interlocks with ten
@@ -172,7 +172,7 @@ impl InterlockTask {
             .values()
             .filter_map(|(_, factory)| factory.priority_run())
         {
-            self.priority_runs.spawn(run);
+            self.priority_runs.spawn(run.in_current_span());
         }
     }
 
@@ -192,7 +192,7 @@ impl InterlockTask {
             .filter(|(_, device)| device.segment.as_str() == segment)
         {
             owner_alarms.set(
-                OwnerAlarm::NotWritable,
+                SystemAlarm::NotWritable,
                 name,
                 write_timing_problem(device, &context.name, context.terms),
             );

@@ -11,13 +11,16 @@ use super::login::Login;
 use super::message::Message;
 use super::recipients::{RecipientStatus, RecipientTracker};
 use labkeeper_api::error::describe_error;
+use labkeeper_host::trust::host_certificates;
 use labkeeper_model::site::MailSpec;
 use lettre::Address;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, MIME_VERSION_1_0};
 use lettre::transport::smtp::Error;
 use lettre::transport::smtp::authentication::Mechanism;
-use lettre::transport::smtp::client::{AsyncSmtpConnection, TlsParameters};
+use lettre::transport::smtp::client::{
+    AsyncSmtpConnection, Certificate, CertificateStore, TlsParameters,
+};
 use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
 use lettre::transport::smtp::extension::ClientId;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -35,6 +38,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The port for implicit TLS (RFC 8314).
 const IMPLICIT_TLS_PORT: u16 = 465;
+/// The reply code for invalid credentials (RFC 4954, 6).
+const WRONG_LOGIN_CODE: u16 = 535;
 
 /// Sends a message to the addresses in `to` that have not received it yet, and records the outcome
 /// in `recipients`. Returns the permanently rejected addresses, with the reasons.
@@ -89,6 +94,11 @@ pub(super) async fn send(
                 ));
             }
             Ok(Err(MailError::Config(reason))) => return Err(reason),
+            Ok(Err(MailError::Smtp(error)))
+                if mail.password.is_some() && is_wrong_login(&error) =>
+            {
+                recipients.reject_shared_password(redacted(&error))
+            }
             Ok(Err(MailError::Smtp(error))) if error.is_permanent() => {
                 recipients.reject_all(redacted(&error))
             }
@@ -108,6 +118,10 @@ pub(super) async fn send(
         }
     }
     recipients.outcome(to)
+}
+
+fn is_wrong_login(error: &Error) -> bool {
+    error.status().map(u16::from) == Some(WRONG_LOGIN_CODE)
 }
 
 /// Hashes the settings that may cause a rejection, in order to detect when they change.
@@ -161,6 +175,16 @@ fn email(from: &str, to: &[String], message: &Message) -> Result<lettre::Message
         .map_err(|error| error.to_string())
 }
 
+fn tls_parameters(host: &str) -> Result<TlsParameters, Error> {
+    let mut builder =
+        TlsParameters::builder(host.to_owned()).certificate_store(CertificateStore::None);
+    for certificate in host_certificates().certs {
+        builder = builder.add_root_certificate(Certificate::from_der(certificate.to_vec())?);
+    }
+
+    builder.build_rustls()
+}
+
 /// Sends one mail over a new connection to the recipients that the server accepts. Returns each
 /// recipient with its rejection, if any.
 async fn smtp_session(
@@ -171,7 +195,7 @@ async fn smtp_session(
 ) -> Result<Vec<(String, Option<Error>)>, MailError> {
     let (host, port) = server(mail).map_err(MailError::Config)?;
     let hello = client_id(host, port).await;
-    let parameters = || TlsParameters::new_rustls(host.to_owned());
+    let parameters = || tls_parameters(host);
     let implicit_tls = (mail.tls && port == IMPLICIT_TLS_PORT)
         .then(parameters)
         .transpose()?;

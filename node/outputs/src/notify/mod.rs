@@ -1,4 +1,5 @@
-//! Delivers the notifications in the replicated outbox. Only the leader sends them.
+//! Delivers the notifications in the replicated outbox. The leader sends them, and the other nodes
+//! take turns if it fails.
 //!
 //! ```text
 //!   outbox (replicated) --due--> message --> webhook, mail --> propose Sent or Failed --> removed from the outbox, or retried
@@ -7,25 +8,28 @@
 //! Delivery is at least once. If a leader dies between sending a notification and recording the
 //! result, its successor sends it again with the same key. A deposed leader that has not noticed
 //! yet may also send a duplicate with the same key. The state machine decides what is sent, when,
-//! and how often it is retried. This module only sends.
+//! by which node, and how often it is retried. This module only sends.
 
 mod batcher;
+mod due;
 mod login;
 mod mail;
 mod message;
 mod recipients;
 mod response;
+mod uplink;
 mod webhook;
 
 use batcher::MessageBatcher;
+use due::LocalNode;
 use labkeeper_host::clock;
-use labkeeper_machine::notifications::{ATTEMPTS_MAX, PendingNotification};
+use labkeeper_machine::notifications::{ATTEMPTS_MAX, NodeFailure, PendingNotification};
 use labkeeper_machine::{FeatureLevel, LogCommand, Machine, NotificationCommand};
 use labkeeper_model::site::{HeaderSource, MailSpec, RouteSpec, Webhook};
-use labkeeper_model::{Name, Timestamp};
+use labkeeper_model::{Name, NodeId};
 use labkeeper_raft::{Cluster, Role};
 use labkeeper_supervision::{ChildError, Context};
-use message::Message;
+use message::{Lane, Message};
 use recipients::RecipientTracker;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -34,13 +38,14 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
+use uplink::Uplink;
 use webhook::{Endpoint, PostError, Webhooks};
 
 /// How often the outbox is checked when no log entry arrives. Retries are seconds apart.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The maximum number of concurrent webhook requests per route. If a server does not respond, 1,000
-/// requests of 10 s each take about twenty minutes. Routes do not block each other. Mail needs no
-/// limit, because it is batched.
+/// The maximum number of concurrent webhook requests in each lane of a route. If a server does not
+/// respond, 1,000 requests of 10 s each take about twenty minutes. Mail needs no limit, because it
+/// is batched.
 const CONCURRENT_POSTS_MAX: usize = 8;
 /// The timeout for recording the result of an attempt. It covers several elections. After a
 /// timeout, the notification is left to the next leader.
@@ -57,20 +62,21 @@ pub struct NotifyContext {
     pub mail_password_file: Option<PathBuf>,
 }
 
-/// The parts of a notification that this leader has already delivered. A retry sends only the rest.
+/// The parts of a notification that this node has already delivered. A retry sends only the rest.
 #[derive(Clone, Default)]
 struct DeliveryProgress {
     posted: bool,
     recipients: RecipientTracker,
 }
 
-/// The webhook and mail senders. They are replaced when this node loses leadership with deliveries
-/// pending.
+/// The webhook and mail senders. They are replaced when this node loses leadership.
 struct Senders {
     context: NotifyContext,
     webhooks: Arc<Webhooks>,
     /// Limits the concurrent webhook requests of each route.
-    post_limits: Mutex<BTreeMap<Name, Arc<Semaphore>>>,
+    post_limits: Mutex<BTreeMap<(Name, Lane), Arc<Semaphore>>>,
+    post_uplink: Uplink,
+    mail_uplink: Uplink,
     posts: MessageBatcher<Name, Result<(), PostError>>,
     mails: MessageBatcher<(Name, RecipientTracker), MailResult>,
     /// The rejection of each route's last mail. The notification about that failure inherits it, so
@@ -90,14 +96,23 @@ impl Senders {
             context,
             webhooks,
             post_limits: Mutex::default(),
+            post_uplink: Uplink::default(),
+            mail_uplink: Uplink::default(),
             posts: MessageBatcher::default(),
             mails: MessageBatcher::default(),
             rejections: Mutex::default(),
         })
     }
 
+    fn may_hand_over(&self, number: u64) -> bool {
+        self.context
+            .cluster
+            .read(|machine| machine.may_shorten_turn(number))
+    }
+
     async fn post(
         &self,
+        number: u64,
         route: &Name,
         spec: &RouteSpec,
         messages: Vec<Message>,
@@ -112,21 +127,24 @@ impl Senders {
                 .unwrap_or_else(PoisonError::into_inner);
             Arc::clone(
                 limits
-                    .entry(route.clone())
+                    .entry((route.clone(), message.lane()))
                     .or_insert_with(|| Arc::new(Semaphore::new(CONCURRENT_POSTS_MAX))),
             )
         };
         // The semaphore is never closed, so `acquire` cannot fail.
         let _permit = limit.acquire().await;
         let endpoint = self.endpoint(webhook, spec)?;
+        let body = message.json(spec.template.as_deref())?;
+        let key = message.key.clone();
+        let webhooks = Arc::clone(&self.webhooks);
+        let request = async move { webhooks.post(&endpoint, &key, body).await };
+
         let response = self
-            .webhooks
-            .post(
-                &endpoint,
-                &message.key,
-                message.json(spec.template.as_deref())?,
-            )
-            .await?;
+            .post_uplink
+            .send(route, request, Result::is_err, || {
+                self.may_hand_over(number)
+            })
+            .await??;
         if message.is_test() {
             record_test_response(&self.context.cluster, route, response).await;
         }
@@ -164,6 +182,8 @@ impl Senders {
 
     async fn mail(
         &self,
+        number: u64,
+        route: &Name,
         server: &MailSpec,
         to: &[String],
         messages: Vec<Message>,
@@ -172,8 +192,21 @@ impl Senders {
         let Some(message) = Message::combine(messages) else {
             return (Ok(vec![]), recipients);
         };
-        let sent = mail::send(server, to, &message, &self.context, &mut recipients).await;
-        (sent, recipients)
+
+        let before = recipients.clone();
+        let server = server.clone();
+        let to = to.to_vec();
+        let context = self.context.clone();
+        let request = async move {
+            let sent = mail::send(&server, &to, &message, &context, &mut recipients).await;
+            (sent, recipients)
+        };
+
+        let has_failed: fn(&MailResult) -> bool = |(sent, _)| sent.is_err();
+        self.mail_uplink
+            .send(route, request, has_failed, || self.may_hand_over(number))
+            .await
+            .unwrap_or_else(|reason| (Err(reason), before))
     }
 }
 
@@ -181,6 +214,10 @@ impl Senders {
 struct Delivery {
     number: u64,
     progress: DeliveryProgress,
+    /// The node that sends.
+    node: NodeId,
+    /// Whether an earlier report says that the mail was delivered.
+    is_mailed: bool,
     /// The attempt number, starting at 1.
     attempt: u32,
     route: Name,
@@ -202,36 +239,50 @@ pub async fn run(context: NotifyContext, ctx: Context) -> Result<(), ChildError>
     let mut in_flight: BTreeSet<u64> = BTreeSet::new();
     // Holds only notifications that are still in the outbox, which bounds its size.
     let mut partial: BTreeMap<u64, DeliveryProgress> = BTreeMap::new();
+    let mut was_leader = false;
     ctx.ready();
     loop {
         ctx.progress();
         // Use the local role, and do not confirm leadership with a quorum. A partitioned leader
         // cannot record what it has sent, which causes a duplicate. Waiting for confirmation would
         // delay urgent notifications.
-        if context.cluster.status().role == Role::Leader {
-            for mut delivery in context
-                .cluster
-                .read(|machine| due_deliveries(machine, clock::now(), &in_flight))
-            {
-                if let Some(progress) = partial.remove(&delivery.number) {
-                    delivery.progress = DeliveryProgress {
-                        posted: progress.posted || delivery.progress.posted,
-                        ..progress
-                    };
-                } else if delivery.is_about_own_route {
-                    delivery.progress.recipients = senders
-                        .rejections()
-                        .remove(&delivery.route)
-                        .unwrap_or_default();
-                }
-                in_flight.insert(delivery.number);
-                tasks.spawn(deliver(Arc::clone(&senders), delivery));
-            }
-        } else if !in_flight.is_empty() || !partial.is_empty() {
+        let status = context.cluster.status();
+        let node = LocalNode {
+            id: status.node_id,
+            is_leader: status.role == Role::Leader,
+        };
+
+        if was_leader && !node.is_leader {
             // The new leader sends these notifications.
-            (tasks, in_flight, partial) = (JoinSet::new(), BTreeSet::new(), BTreeMap::new());
+            tasks = JoinSet::new();
+            in_flight.clear();
+            partial.clear();
             senders = Senders::new(&context, &webhooks);
         }
+        was_leader = node.is_leader;
+
+        let deliveries: Vec<Delivery> = context.cluster.read(|machine| {
+            due::notifications(machine, node, clock::now(), &in_flight)
+                .into_iter()
+                .filter_map(|pending| prepare_delivery(machine, pending, node.id?))
+                .collect()
+        });
+        for mut delivery in deliveries {
+            if let Some(progress) = partial.remove(&delivery.number) {
+                delivery.progress = DeliveryProgress {
+                    posted: progress.posted || delivery.progress.posted,
+                    ..progress
+                };
+            } else if delivery.is_about_own_route {
+                delivery.progress.recipients = senders
+                    .rejections()
+                    .remove(&delivery.route)
+                    .unwrap_or_default();
+            }
+            in_flight.insert(delivery.number);
+            tasks.spawn(deliver(Arc::clone(&senders), delivery));
+        }
+
         tokio::select! {
             biased;
             () = ctx.cancelled() => return Ok(()),
@@ -254,49 +305,29 @@ pub async fn run(context: NotifyContext, ctx: Context) -> Result<(), ChildError>
     }
 }
 
-/// Returns the deliveries that are due and not in flight, oldest first. A route with `resolved` has
-/// one webhook request at a time for each alarm, so that a return to normal cannot overtake the
-/// alarm. Batched notifications share a request.
-fn due_deliveries(machine: &Machine, now: Timestamp, in_flight: &BTreeSet<u64>) -> Vec<Delivery> {
-    let is_ordered = |pending: &PendingNotification| {
-        !pending.posted
-            && machine
-                .site()
-                .routes
-                .get(&pending.route)
-                .is_some_and(|spec| spec.resolved && spec.webhook.is_some() && !spec.together)
-    };
-    let posting = machine
-        .pending_notifications()
-        .filter(|pending| in_flight.contains(&pending.number) && is_ordered(pending));
-    let mut busy: BTreeSet<_> = posting
-        .map(|pending| (pending.route.clone(), pending.alarm.clone()))
-        .collect();
-    let waiting = machine
-        .pending_notifications()
-        .filter(|pending| pending.next <= now && !in_flight.contains(&pending.number));
-    let ready = waiting.filter(|pending| {
-        !is_ordered(pending) || busy.insert((pending.route.clone(), pending.alarm.clone()))
-    });
-    ready
-        .filter_map(|pending| prepare_delivery(machine, pending))
-        .collect()
-}
-
-fn prepare_delivery(machine: &Machine, pending: &PendingNotification) -> Option<Delivery> {
+fn prepare_delivery(
+    machine: &Machine,
+    pending: &PendingNotification,
+    node: NodeId,
+) -> Option<Delivery> {
     let site = machine.site();
     let guidance = machine.alarm_guidance(&pending.alarm);
+    let configured = machine.configured_alarm(&pending.alarm);
+    let tag_title = configured.map_or("", |configured| configured.tag.display.title.as_str());
+
     Some(Delivery {
         number: pending.number,
         progress: DeliveryProgress {
             posted: pending.posted,
             recipients: RecipientTracker::default(),
         },
+        node,
+        is_mailed: pending.mailed,
         attempt: pending.attempts.saturating_add(1),
         route: pending.route.clone(),
         spec: site.routes.get(&pending.route)?.clone(),
         mail: site.mail.clone(),
-        message: Message::new(&site.name, pending, guidance.as_ref()),
+        message: Message::new(&site.name, pending, tag_title, guidance.as_ref()),
         is_about_own_route: pending.is_about_own_route(),
     })
 }
@@ -311,6 +342,8 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
             posted,
             mut recipients,
         },
+        node,
+        is_mailed,
         attempt,
         route,
         spec,
@@ -324,7 +357,7 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         recipients.forget_rejections();
     }
     let post = async {
-        let send = |messages| senders.post(&route, &spec, messages);
+        let send = |messages| senders.post(number, &route, &spec, messages);
         let sent = if posted {
             Ok(())
         } else if spec.together && !message.is_test() {
@@ -345,12 +378,22 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         }
         sent
     };
+    let needs_mail = !spec.email.is_empty() && !is_mailed;
     let mailing = async {
-        let Some(server) = mail.as_ref().filter(|_| !spec.email.is_empty()) else {
+        let Some(server) = mail.as_ref().filter(|_| needs_mail) else {
             return Ok(vec![]);
         };
         let before = recipients.clone();
-        let send = |messages| senders.mail(server, &spec.email, messages, before.clone());
+        let send = |messages| {
+            senders.mail(
+                number,
+                &route,
+                server,
+                &spec.email,
+                messages,
+                before.clone(),
+            )
+        };
         let (sent, after) = if message.is_test() {
             send(vec![message.clone()]).await
         } else {
@@ -373,6 +416,8 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         },
     );
     let is_permanent = is_mail_rejected || posted.as_ref().is_err_and(|error| error.is_permanent);
+    let may_post_elsewhere = posted.as_ref().is_err_and(|error| !error.is_rate_limited);
+    let may_mail_elsewhere = mailed.is_err() && recipients.allows_other_node();
     let posted = posted.map_err(|error| format!("webhook: {}", error.reason));
     let progress = DeliveryProgress {
         posted: posted.is_ok(),
@@ -387,42 +432,55 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         )),
         mailed => mailed,
     };
-    let command = match (posted, mailed) {
-        (Ok(()), Ok(rejected)) => {
-            if !spec.email.is_empty() {
-                record_rejected_recipients(&senders.context.cluster, &route, rejected.join("; "))
-                    .await;
-            }
-            NotificationCommand::Sent {
-                numbers: vec![number],
-            }
+
+    let cluster = &senders.context.cluster;
+    if needs_mail && let Ok(rejected) = &mailed {
+        record_rejected_recipients(cluster, &route, rejected.join("; ")).await;
+    }
+
+    let is_mail_delivered = needs_mail && mailed.is_ok();
+    let errors: Vec<String> = posted.err().into_iter().chain(mailed.err()).collect();
+    let command = if errors.is_empty() {
+        NotificationCommand::Sent {
+            numbers: vec![number],
         }
-        (posted, mailed) => {
-            let reason = [posted.err(), mailed.err()]
-                .into_iter()
-                .flatten()
-                .collect::<Vec<_>>()
-                .join("; ");
-            tracing::warn!(%route, key = message.key, attempt, why = reason, "notification delivery failed");
-            if is_permanent
-                && senders.context.cluster.read(Machine::feature_level) >= FeatureLevel::Four
-            {
-                NotificationCommand::FailedPermanently {
-                    number,
-                    attempt,
-                    error: reason,
-                }
-            } else {
-                NotificationCommand::Failed {
-                    number,
-                    attempt,
-                    error: reason,
-                }
-            }
-        }
+    } else {
+        let error = errors.join("; ");
+        tracing::warn!(%route, key = message.key, attempt, why = error, "notification delivery failed");
+
+        let failure = NodeFailure {
+            number,
+            attempt,
+            node,
+            error,
+            is_permanent,
+            ends_attempt: !may_post_elsewhere && !may_mail_elsewhere,
+            posted: progress.posted && spec.webhook.is_some(),
+            mailed: is_mail_delivered,
+        };
+        failure_report(failure, cluster.read(Machine::feature_level))
     };
-    propose_result(&senders.context.cluster, LogCommand::Notification(command)).await;
+    propose_result(cluster, LogCommand::Notification(command)).await;
     (number, progress)
+}
+
+/// Returns the command that reports a failure at this feature level.
+fn failure_report(failure: NodeFailure, level: FeatureLevel) -> NotificationCommand {
+    if level >= FeatureLevel::Five {
+        NotificationCommand::NodeFailed(failure)
+    } else if level >= FeatureLevel::Four && failure.is_permanent {
+        NotificationCommand::FailedPermanently {
+            number: failure.number,
+            attempt: failure.attempt,
+            error: failure.error,
+        }
+    } else {
+        NotificationCommand::Failed {
+            number: failure.number,
+            attempt: failure.attempt,
+            error: failure.error,
+        }
+    }
 }
 
 /// Records that the webhook has been called. The mail waits for seconds in its batch, and a new

@@ -4,6 +4,7 @@ use labkeeper_machine::{
     EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, RequestOrigin,
     TakeoverCause,
 };
+use labkeeper_model::legacy_text::FLAPPING;
 use labkeeper_model::site::{SegmentSpec, SiteSpec};
 use labkeeper_model::{LeaseTerms, Name, Progress, SessionId, Timestamp};
 
@@ -201,7 +202,8 @@ fn leader_hands_over_to_a_healthier_voter_and_never_to_an_equal() {
     };
     let flapping = Peer {
         health: NodeHealth {
-            stall: Some(FLAPPING.into()),
+            stall: Some("any wording".into()),
+            is_flapping: true,
             ..peer(0).health
         },
         ..cannot_call_us.clone()
@@ -608,6 +610,7 @@ fn stalled_owner_does_not_regain_its_segment_with_a_new_session() {
     ] {
         let mut site = Site::new(level);
         site.owner().health.stall = Some(FLAPPING.into());
+        site.owner().health.is_flapping = true;
         site.run(1);
 
         site.open(NodeId(2));
@@ -623,6 +626,7 @@ fn stalled_owner_regains_a_segment_that_no_healthy_node_can_take() {
     let mut site = Site::new(FeatureLevel::Five);
     for peer in site.peers.values_mut() {
         peer.health.stall = Some(FLAPPING.into());
+        peer.health.is_flapping = true;
     }
     assert_eq!(site.run(1).len(), 2);
 
@@ -745,4 +749,149 @@ fn nothing_is_reported_below_feature_level_3() {
         ..peer(1)
     };
     assert_eq!(site.run(40), [""; 0]);
+}
+
+fn after_losing(time_ms: u64, session: u64) -> Resources {
+    Resources {
+        lost_time: Duration::from_millis(time_ms),
+        valid_session: Some(SessionId(session)),
+        ..Resources::default()
+    }
+}
+
+#[test]
+fn starvation_is_a_stall_from_the_loss_of_the_lease_until_it_ends() {
+    let mut check = SelfCheck::new(LEASE);
+    let mut stall = |resources| {
+        check
+            .check(Progress::default(), &PeerMap::new(), resources)
+            .stall
+    };
+    let starved = Some(starvation_fault(LOSES_LEASE));
+
+    assert_eq!(stall(after_losing(5_000, 1)), None, "the lease holds");
+    assert_eq!(stall(after_losing(400, 2)), None, "another cause");
+    assert_eq!(stall(after_losing(2_000, 3)), starved);
+    for _ in 0..100 {
+        assert_eq!(stall(after_losing(400, 3)), starved);
+    }
+    assert_eq!(stall(after_losing(0, 3)), None);
+}
+
+#[test]
+fn starved_node_blames_its_disk_only_if_that_hangs() {
+    let stall_after = |count: usize, progress: Progress| {
+        let mut check = SelfCheck::new(LEASE);
+        let mut health = NodeHealth::default();
+        for _ in 0..count {
+            health = check.check(progress, &PeerMap::new(), after_losing(400, 1));
+        }
+        health.stall.expect("a stall")
+    };
+    let slow = Progress {
+        recent_sync: LEASE,
+        ..Progress::default()
+    };
+    let stuck = Progress {
+        is_syncing: true,
+        ..Progress::default()
+    };
+
+    assert!(stall_after(1, slow).starts_with("lacks processor time"));
+    assert!(stall_after(8, stuck).starts_with("lacks processor time"));
+    assert!(stall_after(18, stuck).starts_with("cannot store the log"));
+}
+
+#[test]
+fn starvation_of_this_node_or_of_all_peers_is_not_a_flapping_link() {
+    let flaps = |is_starved: bool, starved_peers: usize| {
+        let mut peers = PeerMap::from([(NodeId(2), peer(2)), (NodeId(3), peer(2))]);
+        for peer in peers.values_mut().take(starved_peers) {
+            peer.health.is_starved = true;
+        }
+
+        let mut link = OwnLink::default();
+        for _ in 0..3 {
+            link.record_round(&[true, true], true);
+            link.record_round(&[false, false], false);
+            link.excuse_starvation(is_starved, &peers);
+        }
+        link.check()
+    };
+
+    assert!(!flaps(true, 0));
+    assert!(!flaps(false, 2));
+    assert!(flaps(false, 1));
+}
+
+#[test]
+fn leader_names_the_starvation_of_a_node_whose_status_stops_arriving() {
+    let mut site = Site::new(FeatureLevel::Three);
+    site.owner().health.is_starved = true;
+    assert_eq!(site.run(40), [""; 0]);
+
+    site.peers.remove(&NodeId(2));
+
+    let alarms = site.run(9);
+    assert!(alarms[0].starts_with("system/node-stalled/b: b lacks processor time"));
+}
+
+const FIVE_MINUTES: usize = checks(Duration::from_secs(300)) as usize;
+
+fn site_after_planned_stop(level: FeatureLevel) -> Site {
+    let mut site = Site::new(level);
+    let session = site.machine.sessions()[&NodeId(2)].id;
+    site.apply(LogCommand::EndSession {
+        node: NodeId(2),
+        session,
+    });
+    site.peers.remove(&NodeId(2));
+    site.callers.clear();
+    site
+}
+
+#[test]
+fn node_that_stays_off_has_an_alarm_until_it_returns() {
+    let mut site = site_after_planned_stop(FeatureLevel::Five);
+    let alarm = ["system/node-off/b: b has been out of service for over 5 minutes"];
+    assert_eq!(
+        site.run_with_renewals(FIVE_MINUTES - 1, &[NodeId(1)]),
+        [""; 0]
+    );
+    assert_eq!(site.run_with_renewals(1, &[NodeId(1)]), alarm);
+
+    // The leader restarts.
+    site.check = SiteCheck::default();
+    assert_eq!(site.run_with_renewals(1, &[NodeId(1)]), alarm);
+
+    site.open(NodeId(2));
+    assert_eq!(site.run(1), [""; 0]);
+}
+
+#[test]
+fn time_without_a_quorum_does_not_count_as_a_nodes_absence() {
+    let mut site = site_after_planned_stop(FeatureLevel::Five);
+    for _ in 0..FIVE_MINUTES {
+        site.check
+            .check(&site.machine, NodeId(1), None, &site.peers, &site.callers);
+    }
+
+    assert_eq!(site.run_with_renewals(1, &[NodeId(1)]), [""; 0]);
+}
+
+#[test]
+fn absence_is_not_reported_below_level_5_or_for_a_lost_node() {
+    let mut site = site_after_planned_stop(FeatureLevel::Four);
+    assert_eq!(site.run_with_renewals(FIVE_MINUTES, &[NodeId(1)]), [""; 0]);
+
+    let mut site = Site::new(FeatureLevel::Five);
+    let session = site.machine.sessions()[&NodeId(2)].id;
+    site.apply(LogCommand::ExpireSession {
+        node: NodeId(2),
+        session,
+        seq: 0,
+    });
+
+    let alarms = site.run_with_renewals(FIVE_MINUTES, &[NodeId(1)]);
+    assert_eq!(alarms, ["system/node-lost/b: b is not responding"]);
 }

@@ -13,12 +13,16 @@
 //! Time is counted in checks, one every [`CHECK_EVERY`]. A frozen process makes no checks, so it
 //! does not mistake the freeze for a fault of its disk or its peers.
 
+mod absence;
 mod handover;
+mod lateness;
 mod own_link;
 mod self_check;
 mod site_check;
+mod stall_causes;
 
 pub use handover::{Handover, less_healthy};
+pub use lateness::{LATENESS_TIMER, Lateness};
 pub use own_link::{OwnLink, RESPONSE_DELAY_MAX};
 pub use self_check::{Resources, SelfCheck};
 pub use site_check::SiteCheck;
@@ -50,6 +54,10 @@ pub struct NodeHealth {
     pub stall: Option<String>,
     /// Whether the fault stops the node from following the log, so that its state is out of date.
     pub is_blocked: bool,
+    /// Whether the fault is that the node's own link flaps.
+    pub is_flapping: bool,
+    /// Whether the node lacks processor time. That alone is not a stall.
+    pub is_starved: bool,
     /// The number of peers with which the node has working calls in both directions. It is 0 while
     /// the node's own link flaps.
     pub links: u32,
@@ -57,13 +65,12 @@ pub struct NodeHealth {
     pub failed_segments: Vec<String>,
 }
 
-/// The stall of a node whose own link flaps. Its peers recognize this text.
-const FLAPPING: &str = "has an unstable connection: its network link keeps losing packets";
+/// The symptom of a starved node whose lease runs out.
+const LOSES_LEASE: &str = "loses its connections and its lease";
 
-impl NodeHealth {
-    fn is_flapping(&self) -> bool {
-        self.stall.as_deref() == Some(FLAPPING)
-    }
+/// Returns the fault of a starved node. `symptom` is a clause that follows the node's name.
+fn starvation_fault(symptom: &str) -> String {
+    format!("lacks processor time (its own timers are late), which is probably why it {symptom}")
 }
 
 /// The latest status that a node has sent.

@@ -3,10 +3,13 @@
 //! A stalled node may have no session and no way to propose, so the leader reports for it. Every
 //! node runs the check, so a new leader continues with the same timers.
 
-use super::{CHECK_EVERY, FLAPPING, LINGER, PeerMap, checks};
-use labkeeper_machine::alarms::{COMMIT_GAP_MAX, NODE_STALLED, NOT_CONTROLLED};
+use super::absence::Absences;
+use super::stall_causes::{Cause, StallCauses};
+use super::{CHECK_EVERY, LINGER, LOSES_LEASE, PeerMap, checks, starvation_fault};
+use labkeeper_machine::alarms::{COMMIT_GAP_MAX, SystemReport};
 use labkeeper_machine::{FeatureLevel, Machine, Session};
-use labkeeper_model::{AlarmId, Name, NodeId, SessionId};
+use labkeeper_model::legacy_text::FLAPPING;
+use labkeeper_model::{Name, NodeId, SessionId, SystemAlarm};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -23,6 +26,10 @@ const REPORT_WITHIN: u32 = checks(Duration::from_secs(1));
 /// lease, and then opens a new session.
 const SETTLE: u32 = checks(Duration::from_millis(1_500));
 
+/// The fault of a node that has had two outages in a short time.
+const UNSTABLE: &str =
+    "keeps losing its lease: its connection is unstable, or its process stalls or restarts";
+
 /// The recent history of one node.
 #[derive(Clone, Debug, Default)]
 struct NodeHistory {
@@ -38,9 +45,13 @@ struct NodeHistory {
     /// For how many more checks the node counts as flapping if no newer status arrives. A flapping
     /// node's status often does not.
     flapping: u32,
+    /// For how many more checks the node counts as starved. Its symptoms outlast the starvation,
+    /// and its status may not arrive.
+    starved: u32,
     /// The node's fault at the last check, as a sentence, and for how many checks it has had a
     /// fault.
     fault: Option<(String, u32)>,
+    causes: StallCauses,
 }
 
 impl NodeHistory {
@@ -89,6 +100,31 @@ impl NodeHistory {
         self.unstable > 0 || (self.outage > 0 && is_in_new_outage)
     }
 
+    /// Returns the fault of a node that reports none itself.
+    fn observed_fault(
+        &self,
+        link_fault: Option<String>,
+        is_observer_starved: bool,
+    ) -> Option<String> {
+        let is_starved = self.starved > 0;
+        let symptom = match link_fault {
+            Some(fault) => fault,
+            None if self.is_unstable() && is_starved => LOSES_LEASE.to_owned(),
+            None if self.is_unstable() => UNSTABLE.to_owned(),
+            None => return (self.flapping > 0).then(|| FLAPPING.to_owned()),
+        };
+
+        if is_starved {
+            Some(starvation_fault(&symptom))
+        } else if is_observer_starved {
+            Some(format!(
+                "{symptom}; the probable cause is that the leader lacks processor time"
+            ))
+        } else {
+            Some(symptom)
+        }
+    }
+
     fn is_renewing(&self) -> bool {
         self.session.is_some_and(|session| {
             session.alive && self.since_renewal <= checks(session.terms.renew)
@@ -100,8 +136,10 @@ impl NodeHistory {
 #[derive(Clone, Debug, Default)]
 pub struct SiteCheck {
     nodes: BTreeMap<NodeId, NodeHistory>,
+    absences: Absences,
     /// For how many checks each segment has been uncontrolled.
     uncontrolled: BTreeMap<Name, u32>,
+    segment_causes: BTreeMap<Name, StallCauses>,
     /// This node's session at the last check, and whether it has ever had one.
     own_session: Option<SessionId>,
     has_had_session: bool,
@@ -131,6 +169,7 @@ impl SiteCheck {
         } else {
             SETTLE
         };
+        let is_observer_starved = peers.get(&me).is_some_and(|own| own.health.is_starved);
         self.nodes.retain(|id, _| machine.nodes().contains_key(id));
         for id in machine.nodes().keys() {
             let node = self.nodes.entry(*id).or_default();
@@ -140,15 +179,20 @@ impl SiteCheck {
                 // fault.
                 node.outage = 0;
             }
-            let unstable =
-                node.is_unstable().then_some("keeps losing its lease: its connection is unstable, or its process stalls or restarts");
+            node.starved = match peers.get(id) {
+                Some(peer) if peer.health.is_starved => LINGER,
+                _ => node.starved.saturating_sub(1),
+            };
             node.flapping = match peers.get(id).map(|peer| &peer.health) {
-                Some(health) if health.is_flapping() => LINGER,
+                Some(health) if health.is_flapping => LINGER,
                 Some(health) if !health.is_blocked => 0,
                 _ => node.flapping.saturating_sub(1),
             };
-            let earlier = unstable.or((node.flapping > 0).then_some(FLAPPING));
-            let fault = fault_of(machine, me, *id, peers, callers).or(earlier.map(str::to_owned));
+
+            let own_stall = peers.get(id).and_then(|peer| peer.health.stall.clone());
+            let link_fault = link_fault(machine, me, *id, peers, callers);
+            let fault = own_stall.or_else(|| node.observed_fault(link_fault, is_observer_starved));
+
             // A pause in the calls of a node that keeps its session does not end its alarm. Its
             // segments would return during each pause.
             let is_silent =
@@ -162,6 +206,13 @@ impl SiteCheck {
             {
                 continue;
             }
+
+            if fault.is_some() {
+                node.causes.check(peers.get(id).map(|peer| &peer.health));
+            } else {
+                node.causes = StallCauses::default();
+            }
+
             let elapsed_checks = node
                 .fault
                 .as_ref()
@@ -173,36 +224,44 @@ impl SiteCheck {
                 )
             });
         }
+        self.absences.check(machine, session.is_some());
         self.update_segment_timers(machine, peers);
+        self.update_segment_causes(machine, peers);
     }
 
     /// Returns the alarms whose state or text in the replicated state differs from the findings.
     /// Each has its id, whether it is active, and its text.
     #[must_use]
-    pub fn changes(&self, machine: &Machine, peers: &PeerMap) -> Vec<(AlarmId, bool, String)> {
+    pub fn changes(&self, machine: &Machine, peers: &PeerMap) -> Vec<SystemReport> {
         let stalled = self.nodes.iter().filter_map(|(id, node)| {
             let (fault, _) = node.fault.as_ref().filter(|(_, elapsed_checks)| {
                 *elapsed_checks >= STALLED_AFTER || node.is_unstable() || node.flapping > 0
             })?;
-            Some((
-                alarm_id(NODE_STALLED, &machine.nodes().get(id)?.name)?,
-                fault.clone(),
-            ))
+            let alarm = SystemAlarm::NodeStalled.id(&machine.nodes().get(id)?.name);
+            let cause = node.causes.key(machine.stall_cause(*id).is_some());
+            Some(SystemReport::new(alarm, true, fault.clone()).with_causes(cause))
         });
         let uncontrolled = self
             .uncontrolled
             .iter()
             .filter(|(_, elapsed_checks)| **elapsed_checks >= UNCONTROLLED_AFTER)
-            .filter_map(|(segment, _)| {
-                Some((
-                    alarm_id(NOT_CONTROLLED, segment)?,
-                    format!(
-                        "{segment} is not controlled: {}",
-                        self.cause(machine, segment, peers)
-                    ),
-                ))
+            .map(|(segment, _)| {
+                let cause = self.cause(machine, segment, peers);
+                let text = format!("{segment} is not controlled: {cause}");
+                let alarm = SystemAlarm::NotControlled.id(segment);
+
+                let is_active = machine.recorded_report(&alarm).is_some();
+                let causes = self.segment_causes.get(segment);
+                let key = causes.and_then(|causes| causes.key(is_active));
+                SystemReport::new(alarm, true, text).with_causes(key)
             });
-        machine.health_alarm_changes(stalled.chain(uncontrolled).collect())
+        let absent = self
+            .absences
+            .alarms(machine)
+            .into_iter()
+            .map(|(alarm, text)| SystemReport::new(alarm, true, text));
+
+        machine.health_alarm_changes(stalled.chain(uncontrolled).chain(absent).collect())
     }
 
     /// Returns how long a segment has been uncontrolled, if its alarm is overdue. The quorum is
@@ -210,8 +269,8 @@ impl SiteCheck {
     #[must_use]
     pub fn unreported_outage(&self, machine: &Machine) -> Option<Duration> {
         let is_reported = |segment| {
-            alarm_id(NOT_CONTROLLED, segment)
-                .and_then(|id| machine.alarm(&id))
+            machine
+                .alarm(&SystemAlarm::NotControlled.id(segment))
                 .is_some_and(|alarm| alarm.reported().active.is_some())
         };
         let overdue = self
@@ -264,6 +323,25 @@ impl SiteCheck {
         self.uncontrolled = uncontrolled
             .map(|segment| (segment.clone(), elapsed(segment).saturating_add(1)))
             .collect();
+    }
+
+    fn update_segment_causes(&mut self, machine: &Machine, peers: &PeerMap) {
+        let mut before = std::mem::take(&mut self.segment_causes);
+
+        for segment in self.uncontrolled.keys() {
+            let owner = machine.ownership(segment.as_str()).owner;
+            let renewing =
+                owner.filter(|owner| self.nodes.get(owner).is_some_and(NodeHistory::is_renewing));
+            let cause = match renewing {
+                Some(owner) if has_failed(peers, owner, segment.as_str()) => Cause::Tasks,
+                Some(_) => Cause::Devices,
+                None => Cause::Connection,
+            };
+
+            let mut causes = before.remove(segment).unwrap_or_default();
+            causes.observe(cause);
+            self.segment_causes.insert(segment.clone(), causes);
+        }
     }
 
     /// Returns whether the owner renews its lease, has read a device under its epoch, and still
@@ -323,9 +401,9 @@ impl SiteCheck {
     }
 }
 
-/// Returns a node's fault as seen from node `me`. A node that neither responds nor makes calls
+/// Returns the fault of a node's link to node `me`. A node that neither responds nor makes calls
 /// counts as lost, and a separate alarm covers that case.
-fn fault_of(
+fn link_fault(
     machine: &Machine,
     me: NodeId,
     id: NodeId,
@@ -341,13 +419,12 @@ fn fault_of(
     // If several peers respond and none of them can call this node, the fault is on this node.
     let others = || peers.iter().filter(|(other, _)| **other != me);
     let is_unreachable = others().count() > 1 && others().all(|(_, other)| !other.reaches_us);
-    let link_fault = if id == me {
+    if id == me {
         is_unreachable.then(|| "accepts no connection from the other nodes".to_owned())
     } else {
         (!is_unreachable && !peer.reaches_us)
             .then(|| format!("cannot open a connection to {observer}"))
-    };
-    peer.health.stall.clone().or(link_fault)
+    }
 }
 
 /// Returns for how many checks a segment's owner has reached no device, if that began recently.
@@ -375,8 +452,4 @@ fn has_failed(peers: &PeerMap, owner: NodeId, segment: &str) -> bool {
             .iter()
             .any(|failed| failed == segment)
     })
-}
-
-fn alarm_id(kind: &str, subject: &Name) -> Option<AlarmId> {
-    Some(AlarmId::system(&Name::new(kind).ok()?, subject))
 }

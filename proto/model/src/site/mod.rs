@@ -13,6 +13,7 @@ mod device;
 mod display;
 mod epics;
 mod fencing;
+mod hours;
 mod interlock;
 pub mod keys;
 mod line;
@@ -22,6 +23,7 @@ mod mqtt;
 mod notify;
 mod python;
 mod ramp;
+mod range_bound;
 mod register;
 mod renames;
 mod secret;
@@ -47,6 +49,7 @@ pub use device::{Alive, DeviceSpec, DriverKind, Heartbeat, OnLeaseLoss};
 pub use display::TagDisplay;
 pub use epics::{EpicsClient, EpicsPublish, EpicsWrites, Network};
 pub use fencing::{Fencing, FencingLevel};
+pub use hours::Hours;
 pub use interlock::{ConditionSpec, InterlockSpec, InterlockStage};
 pub use line::{LineChecksum, LineExchange, LineOptions, LineSource, LineStatus};
 pub use modbus::{Bits, ModbusOptions, RegisterSource, WriteFunctions};
@@ -58,6 +61,7 @@ pub use mqtt::{
 pub use notify::{HeaderSource, MailSpec, RouteSpec, Webhook};
 pub use python::{PythonLink, PythonOptions};
 pub use ramp::SafeRamp;
+pub use range_bound::{RangeBound, RangeSide};
 pub use register::{Register, Table, ValueType, WordOrder};
 pub use renames::{Rename, Renames};
 pub use sink::SinkSpec;
@@ -80,8 +84,9 @@ keys! {
     pub struct SiteSpec in pub SITE {
         /// The name of the lab.
         pub name: String => "name": text().required("\"the lab's name\""),
-        /// How long a segment's `home` node must be alive before it gets the segment back. With
-        /// `"off"`, the segment stays with its current owner.
+        /// How long a segment's `home` node must be alive before it gets the segment back. The
+        /// return also waits until it disturbs nothing. With `"off"`, the segment
+        /// stays with its current owner.
         pub failback: Option<Duration> = Some(Self::FAILBACK_DEFAULT) => "failback": failback().between(check::FAILBACK_MIN, INTERVAL_MAX),
         /// The IANA time zone in which the web UI and `/lite` [show
         /// times](../../guides/web-ui.md#time-zones), such as `"Europe/Berlin"`. `site check` looks

@@ -180,7 +180,7 @@ class Host(Server):
             if self._owner:
                 hang_up(self._owner.connection)
                 if self._owner.process:
-                    self._owner.process.kill()
+                    self._owner.process.stop()
             self._owner = owner
         log.info("serving %s%s", who, ", over TLS" if pairing else "")
         try:
@@ -232,7 +232,7 @@ class Host(Server):
         finally:
             hang_up(owner.connection)
             if owner.process:
-                owner.process.kill()
+                owner.process.stop()
                 forwarder.join()
 
     def _start_process(self, owner: _Owner, code: Code, packages: Path | None) -> None:
@@ -275,6 +275,7 @@ class Host(Server):
             hello={
                 "protocol": hello.protocol,
                 "has_guard": hello.has_guard,
+                "repeats_setters": hello.repeats_setters,
                 "extra_credit": hello.extra_credit,
                 **local,
             }

@@ -2,7 +2,9 @@
 //! operators' actions, `overrides` handles suppression and the end of overrides, and `time` handles
 //! timers.
 
+mod cause;
 mod condition;
+mod merging;
 mod operator;
 mod overrides;
 mod time;
@@ -58,7 +60,12 @@ impl Alarm {
             now
         };
         step.fire_due_timers(event_time);
+
+        // An acknowledged episode can remain from a lower feature level.
+        step.end_episode_unless_allowed();
         step.apply_event(event)?;
+        step.end_episode_unless_allowed();
+
         let Step {
             mut alarm, rows, ..
         } = step;
@@ -83,6 +90,7 @@ impl Step<'_> {
     fn apply_event(&mut self, event: Event) -> Result<(), Refusal> {
         match event {
             Event::Report { report, .. } => self.apply_report(report),
+            Event::NewCause => self.announce_new_cause(),
             Event::Due => {}
             Event::TakeoverBegan { until } => self.begin_takeover(until),
             Event::TakeoverEnded => self.end_takeover(),
@@ -105,6 +113,7 @@ impl Step<'_> {
     /// Adds a journal row that is announced to operators, if the alarm is shown.
     fn announce(&mut self, transition: Transition, by: Attribution) {
         let announced = self.alarm.is_shown();
+        self.alarm.withheld = self.alarm.overrides.any() && !self.merges_all_cycles();
         self.push(transition, announced, by);
     }
 

@@ -16,6 +16,7 @@
 //! **Bounded.** Each configured or system alarm that has ever left the normal state has at most one
 //! record. The journal and the list of floods have their own limits.
 
+mod causes;
 mod flood;
 mod health;
 mod journal;
@@ -26,30 +27,35 @@ mod publish;
 mod quorum_loss;
 mod report;
 mod rules;
+mod segments;
 mod store;
 mod system;
+mod system_report;
+mod urgency;
 mod view;
 mod voter_replaced;
 
 pub use flood::{FLOODS_MAX, Flood, FloodArea, Floods};
-pub use health::{NODE_STALLED, NOT_CONTROLLED};
 pub use journal::{JOURNAL_MAX, JournalEntry};
+pub use labkeeper_alarm::CAUSES_MAX;
 pub use operation::AlarmOp;
-pub use owner::{OWNER_REPORTS_MAX, OwnerAlarm};
+pub use owner::OWNER_REPORTS_MAX;
 pub use quorum_loss::COMMIT_GAP_MAX;
 pub use report::{CONDITION_REPORTS_MAX, ConditionReport, TAKEOVER_GRACE};
 pub use rules::ConfiguredAlarm;
 pub use store::Alarms;
-pub(crate) use system::{MESSAGE_LOST, RAMP_FAILED, RESTORE_FAILED, RUN_QUEUE};
 pub use system::{SYSTEM_REPORTS_MAX, UNKNOWN_OUTCOME_ALARMS_MAX};
+pub use system_report::SystemReport;
 
 use crate::Machine;
-use crate::notifications::Notification;
+use crate::notifications::{Notification, REPEAT_TRANSITION};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::MESSAGE_LEN_MAX;
 use labkeeper_alarm::{Alarm, Event, JournalRow, Refusal, Transition};
 use labkeeper_model::message::Argument;
-use labkeeper_model::{AlarmId, Epoch, Message, Name, NodeId, SessionId, TagPath, Timestamp, msg};
+use labkeeper_model::{
+    AlarmId, CommandId, Epoch, Message, NodeId, SessionId, TagPath, Timestamp, Value, msg,
+};
 use std::sync::Arc;
 
 /// The alarm reports that nodes send.
@@ -70,17 +76,15 @@ pub enum AlarmCommand {
     ReportSystem {
         node: NodeId,
         session: SessionId,
-        /// For each alarm: its id, whether it is active, and its text.
-        reports: Vec<(AlarmId, bool, String)>,
+        reports: Vec<SystemReport>,
     },
-    /// An owner reports the [`OwnerAlarm`]s of its segment. From feature level 4 on.
+    /// An owner reports the system alarms of its segment. From feature level 4 on.
     ReportOwner {
         node: NodeId,
         segment: String,
         /// The epoch under which the node owns the segment.
         epoch: Epoch,
-        /// For each alarm: its id, whether it is active, and its text.
-        reports: Vec<(AlarmId, bool, String)>,
+        reports: Vec<SystemReport>,
     },
     /// A node reports that it wrote safe values because its lease was about to end. From feature
     /// level 4 on.
@@ -93,6 +97,10 @@ pub enum AlarmCommand {
         /// The tags whose writes were not acknowledged.
         unconfirmed: Vec<TagPath>,
     },
+    /// A node has returned the failure of a command to its caller. From feature level 5 on.
+    ReportFailureSeen { command: CommandId },
+    /// A node could not confirm a stop for which no client waited. From feature level 5 on.
+    ReportFailedStop { tag: TagPath, cause: String },
 }
 
 impl Machine {
@@ -139,6 +147,10 @@ impl Machine {
                 written,
                 unconfirmed,
             } => self.report_lease_loss(node, at, &written, &unconfirmed, effects),
+            AlarmCommand::ReportFailureSeen { command } => Ok(self.report_failure_seen(&command)),
+            AlarmCommand::ReportFailedStop { tag, cause } => {
+                Ok(self.report_failed_stop(&tag, &cause, effects))
+            }
         }
     }
 
@@ -184,7 +196,9 @@ impl Machine {
         }
         let was_active = stored.is_some_and(|stored| stored.condition.is_active());
         let (is_active, raised) = (alarm.condition.is_active(), alarm.raised);
+        self.record_segments(id, &mut alarm, was_active);
         for row in outcome.rows {
+            self.update_repeats(id, &alarm, row.announced);
             self.write_journal_row(id, &alarm, row);
         }
         if alarm.is_idle() && !self.is_permanent_alarm(id) {
@@ -225,9 +239,7 @@ impl Machine {
                 transition: row.transition.as_str(),
                 state: row.state.to_string(),
                 priority: alarm.priority,
-                segment: Name::new(id.area())
-                    .ok()
-                    .filter(|area| self.has_segment(area.as_str())),
+                segments: self.alarm_segments(id, alarm),
                 text: if is_cleared {
                     self.notification_text(id, alarm, msg!(alarm_cleared), false)
                 } else {
@@ -261,6 +273,29 @@ impl Machine {
         self.alarms.journal.push(entry);
     }
 
+    /// Returns the notification that repeats an unacknowledged alarm.
+    pub(crate) fn repeat_notification(&self, id: &AlarmId, alarm: &Alarm) -> Notification {
+        let is_active = alarm.condition.is_active();
+        let mut text = if is_active {
+            msg!(repeat_of_active_alarm)
+        } else {
+            msg!(repeat_of_ended_alarm)
+        };
+        if !alarm.text.as_stored().is_empty() {
+            text = Message::join([text, alarm.text.clone()], ": ");
+        }
+
+        Notification {
+            alarm: id.clone(),
+            occurrence: alarm.occurrence,
+            transition: REPEAT_TRANSITION,
+            state: alarm.state().to_string(),
+            priority: alarm.priority,
+            segments: self.alarm_segments(id, alarm),
+            text: self.notification_text(id, alarm, text, is_active),
+        }
+    }
+
     /// Returns the text of a notification: the alarm id, the reading, `text`, and the configured
     /// guidance if `with_guidance` is set.
     fn notification_text(
@@ -273,10 +308,12 @@ impl Machine {
         let configured = self.configured_alarm(id);
         let tag = configured.as_ref().map(|configured| configured.tag);
         let unit = tag.map_or("", |tag| tag.unit.as_str());
-        let value = alarm
-            .value
-            .as_ref()
-            .map(|value| crate::text::with_unit(&crate::text::tag_value(tag, value), unit));
+        let has_bounds = tag.is_some_and(|tag| tag.range_bounds().next().is_some());
+        let value = alarm.value.as_ref().map(|value| match value {
+            // A number that is beyond its instrument's range is given in words, without a unit.
+            Value::Text(side) if has_bounds => side.clone(),
+            _ => crate::text::with_unit(&crate::text::tag_value(tag, value), unit),
+        });
         let action = configured
             .map(|configured| configured.spec.guidance.action.clone())
             .filter(|action| with_guidance && !action.is_empty());

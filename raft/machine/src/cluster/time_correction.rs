@@ -107,6 +107,7 @@ impl TimeStep {
                 .map(|record| &mut record.since),
         );
         self.adjust_timers(&mut alarm.chatter.recent);
+        self.adjust_timers(alarm.causes.ended.values_mut());
         self.adjust_timers(
             alarm
                 .chatter
@@ -385,6 +386,9 @@ impl Machine {
                 step.adjust_date(&mut defeat.since);
                 step.adjust_timer(&mut defeat.until);
             }
+        }
+        for failure in &mut self.operate.unseen {
+            step.adjust_timer(&mut failure.due);
         }
         for ramp in self.operate.ramps.values_mut() {
             step.adjust_timers(ramp.start.iter_mut().map(|(_, time)| time));

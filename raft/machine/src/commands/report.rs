@@ -98,7 +98,7 @@ impl Machine {
                 .update_call(&report.id, |call| call.result.clone_from(&report.output));
         }
         let time = report.time.min(self.time.saturating_add(CLOCK_AHEAD_MAX));
-        let reported = report.error.clone().map(|(code, text)| (code, text.into()));
+        let reported = report.error.clone();
         let error = default_error(report.state).map(|default| reported.unwrap_or(default));
         if let (
             CommandState::Failed | CommandState::VerifyFailed | CommandState::Expired,
@@ -106,6 +106,7 @@ impl Machine {
         ) = (report.state, &error)
         {
             self.raise_ramp_failed(&report.id, cause, effects);
+            self.await_caller(&report.id, effects);
         }
         let probe_before = report.probe_before.clone().filter(is_storable);
         let intent = (report.state == CommandState::Dispatched).then_some(DispatchIntent {
@@ -166,6 +167,7 @@ impl Machine {
             )
         };
         let message = msg!(deadline_passed, record.tag, circumstance);
+        self.await_caller(id, effects);
         self.end_command(id, state, (code, message), effects);
     }
 }

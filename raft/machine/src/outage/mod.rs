@@ -15,9 +15,11 @@
 //! reads the devices and reports the result.
 
 mod actor;
+mod alarm;
 mod fault;
 mod reassert;
 mod resolve;
+mod setter;
 mod work;
 
 pub use work::{ProgramCommands, Work};
@@ -27,12 +29,12 @@ use crate::reply::{Effect, Reply};
 use crate::text::{MESSAGE_LEN_MAX, duration};
 use crate::{CommandKind, FeatureLevel, Machine, RampState, TagCommand};
 use labkeeper_alarm::{Ack, Alarm};
-use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, CommandState, LogIndex, Message, Name, TagPath, Timestamp, msg};
+use labkeeper_model::{
+    AlarmId, CommandState, LogIndex, Message, Name, SystemAlarm, TagPath, Timestamp, msg,
+};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const ALARM: &str = "system/outage/site";
 /// How long a correction of the time can still pause an actor after a restart. It is four times as
 /// long as a node distrusts its clock. Other work needs no such limit, because it ends.
 const ACTOR_CORRECTED_WITHIN: Duration = Duration::from_secs(3_600);
@@ -463,13 +465,14 @@ impl Machine {
             detail,
             reason: "",
         });
-        // An earlier acknowledgement does not cover this work, so the alarm gets a new occurrence
-        // at the end of the entry.
-        if AlarmId::parse(ALARM)
-            .and_then(|id| self.alarms.records().get(&id))
-            .is_some_and(|alarm| matches!(alarm.ack, Ack::Acked { .. }))
-        {
-            self.set_outage_alarm(false, effects);
+
+        // An earlier acknowledgement does not cover this work. Below feature level 5, an alarm has
+        // no causes, so it is cleared here and raised again at the end of the entry.
+        let id = SystemAlarm::Outage.site_id();
+        let alarm = self.alarms.records().get(&id);
+        let is_acknowledged = alarm.is_some_and(|alarm| matches!(alarm.ack, Ack::Acked { .. }));
+        if is_acknowledged && self.feature_level < FeatureLevel::Five {
+            self.set_internal_alarm(&id, false, SystemAlarm::Outage.priority(), "", effects);
         }
     }
 
@@ -499,12 +502,7 @@ impl Machine {
             }
             self.outages.work.remove(&work);
         }
-        let is_paused = self
-            .outages
-            .work
-            .values()
-            .any(|outage| matches!(outage.state, OutageState::Paused(_)));
-        self.set_outage_alarm(is_paused, effects);
+        self.update_paused_work_alarm(effects);
     }
 
     fn is_obsolete(&self, work: &Work, outage: &Outage) -> bool {
@@ -524,17 +522,5 @@ impl Machine {
                 .identify_work(work)
                 .is_none_or(|(id, _)| id != outage.id)
             || self.has_received_stop(work, outage.index)
-    }
-
-    fn set_outage_alarm(&mut self, is_active: bool, effects: &mut Vec<Effect>) {
-        if let Some(alarm) = AlarmId::parse(ALARM) {
-            self.set_internal_alarm(
-                &alarm,
-                is_active,
-                Priority::High,
-                msg!(work_paused),
-                effects,
-            );
-        }
     }
 }

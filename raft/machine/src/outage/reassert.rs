@@ -1,14 +1,12 @@
 //! Keeps `takeover = "reassert"` from switching outputs on after a long outage. Such a tag gets a
 //! write hold instead. The hold ends by itself if the device still has the setpoint.
 
-use crate::reply::Effect;
 use crate::runs::is_program;
 use crate::{FeatureLevel, Hold, HoldReason, Machine, ReconcileOutcome};
-use labkeeper_model::site::{Priority, Takeover};
-use labkeeper_model::{AlarmId, CommandState, Epoch, Name, TagPath, Timestamp, msg};
+use labkeeper_model::site::Takeover;
+use labkeeper_model::{CommandState, Epoch, Name, TagPath, Timestamp};
 use std::time::Duration;
 
-const ALARM: &str = "system/outage/holds";
 /// An owner reads a device and reports the end of its fault in either order. Both happen within the
 /// time limit of a takeover.
 const RECONCILED_WITHIN: Duration = Duration::from_secs(10);
@@ -86,23 +84,13 @@ impl Machine {
         outcome
     }
 
-    /// Keeps an alarm active while a tag that its owner has checked is still held.
-    pub(super) fn update_outage_hold_alarm(&mut self, effects: &mut Vec<Effect>) {
-        if effects
+    /// Returns the tags that are still held after their owner has checked them.
+    pub(crate) fn tags_held_after_outage(&self) -> impl Iterator<Item = &TagPath> {
+        self.holds
             .iter()
-            .any(|effect| matches!(effect, Effect::TagChanged { .. } | Effect::SiteChanged))
-            && let Some(alarm) = AlarmId::parse(ALARM)
-        {
-            let is_active = self.holds.iter().any(|(tag, hold)| {
-                hold.reason == HoldReason::Outage && self.drifts.contains_key(tag)
-            });
-            self.set_internal_alarm(
-                &alarm,
-                is_active,
-                Priority::High,
-                msg!(setpoints_held_after_outage),
-                effects,
-            );
-        }
+            .filter(|(tag, hold)| {
+                hold.reason == HoldReason::Outage && self.drifts.contains_key(*tag)
+            })
+            .map(|(tag, _)| tag)
     }
 }

@@ -1,6 +1,7 @@
 //! Tests the behaviour that depends on the site's feature level: which nodes may join, which epochs
 //! are granted, and the 32-byte running hash of a replica's results.
 
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::alarms::{AlarmCommand, AlarmOp};
 use labkeeper_machine::{
     Dump, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation, Rejection, Reply,
@@ -223,7 +224,7 @@ fn running_hash_depends_on_entries_outcomes_and_order() {
 #[test]
 fn history_and_publishing_alarms_need_level_two() {
     let report = |lab: &mut Lab, kind: &str| {
-        let reports = vec![(
+        let reports = vec![SystemReport::new(
             AlarmId::system(&name(kind), &name("a")),
             true,
             "no room".to_owned(),
@@ -274,7 +275,7 @@ fn sink_alarm_needs_level_three_and_ends_with_its_sink() {
         )
         .expect("a valid site");
     };
-    let report = |lab: &mut Lab, reports: Vec<(AlarmId, bool, String)>| {
+    let report = |lab: &mut Lab, reports: Vec<SystemReport>| {
         let session = lab.0.session(NodeId(1)).expect("a session").id;
         lab.apply(LogCommand::Alarm(AlarmCommand::ReportSystem {
             node: NodeId(1),
@@ -284,12 +285,16 @@ fn sink_alarm_needs_level_three_and_ends_with_its_sink() {
         .map_err(|rejection| rejection.code)
     };
     let changes = |lab: &Lab, problem: Option<&str>| {
+        let id = AlarmId::system(&name("sink"), &name("archive"));
+        let problem = problem.map(|text| {
+            SystemReport::new(id, true, text.to_owned()).with_causes([text.to_owned()])
+        });
         lab.0
-            .sink_alarm_changes([(name("archive"), problem.map(str::to_owned))].into())
+            .sink_alarm_changes([(name("archive"), problem)].into())
     };
     let id = AlarmId::system(&name("sink"), &name("archive"));
-    let raise = vec![(id.clone(), true, "refused".to_owned())];
-    let clear = vec![(id.clone(), false, String::new())];
+    let raise = vec![SystemReport::new(id.clone(), true, "refused".to_owned())];
+    let clear = vec![SystemReport::new(id.clone(), false, String::new())];
 
     let mut lab = Lab::at_level(FeatureLevel::Two);
     configure(&mut lab, &["archive"]);
@@ -317,6 +322,15 @@ fn sink_alarm_needs_level_three_and_ends_with_its_sink() {
     );
     configure(&mut lab, &[]);
     assert_eq!(lab.0.sink_alarm_changes([].into()), clear);
+
+    let mut lab = Lab::at_level(FeatureLevel::Five);
+    configure(&mut lab, &["archive"]);
+    for (cause, occurrence) in [("behind", 1), ("refused", 2), ("behind", 2)] {
+        let reports = changes(&lab, Some(cause));
+        assert_eq!(report(&mut lab, reports), Ok(Reply::Done));
+        assert_eq!(lab.0.alarm(&id).expect("an alarm").occurrence, occurrence);
+        assert!(changes(&lab, Some(cause)).is_empty());
+    }
 }
 
 /// Version 0.1 refuses this configuration, and at level 1 a node that runs 0.1 may be applying the

@@ -1,14 +1,18 @@
 //! The alarms that an owner reports about its devices, the record of a lease loss, and the warning
 //! about a lease that is too short.
 
-use labkeeper_machine::alarms::OwnerAlarm;
+use labkeeper_machine::alarms::SystemReport;
 use labkeeper_machine::{
     AlarmCommand, AlarmOp, EntryStamp, FeatureLevel, LogCommand, Machine, NodeInfo, Operation,
     RequestOrigin,
 };
 use labkeeper_model::site::{DeviceSpec, Register, SegmentSpec, SiteSpec, TagSpec};
-use labkeeper_model::{AlarmId, Epoch, LeaseTerms, Name, NodeId, SessionId, TagPath, Timestamp};
+use labkeeper_model::{
+    AlarmId, Epoch, LeaseTerms, Name, NodeId, SessionId, SystemAlarm, TagPath, Timestamp,
+};
 use std::time::Duration;
+
+mod causes;
 
 const NODE: NodeId = NodeId(1);
 
@@ -117,7 +121,7 @@ fn start(level: FeatureLevel) -> Machine {
 /// Reports `not-safe` for the oven, and returns the alarm's text afterwards. An empty text stands
 /// for a cleared alarm.
 fn report(machine: &mut Machine, segment: &str, epoch: Option<Epoch>, text: &str) -> String {
-    let reports = vec![(
+    let reports = vec![SystemReport::new(
         AlarmId::system(&name("not-safe"), &name("oven")),
         !text.is_empty(),
         text.to_owned(),
@@ -133,7 +137,7 @@ fn report(machine: &mut Machine, segment: &str, epoch: Option<Epoch>, text: &str
         }),
     );
     machine
-        .owner_alarm_text(OwnerAlarm::NotSafe, &name("oven"))
+        .owner_alarm_text(SystemAlarm::NotSafe, &name("oven"))
         .unwrap_or_default()
         .to_owned()
 }
@@ -172,7 +176,10 @@ fn level_three_has_the_timing_warning_but_no_owner_alarms() {
     let mut machine = start(FeatureLevel::Three);
     assert_eq!(report(&mut machine, "hall", None, "on"), "");
     assert_eq!(
-        machine.owner_alarm_change("hall", OwnerAlarm::NotSafe, &name("oven"), Some("on")),
+        machine.owner_alarm_change(
+            "hall",
+            &SystemReport::new(SystemAlarm::NotSafe.id(&name("oven")), true, "on".into())
+        ),
         None
     );
     assert_eq!(

@@ -5,10 +5,10 @@ mod state;
 pub(super) use state::{priority_from_wire, priority_to_wire, state_from_wire, state_to_wire};
 
 use labkeeper_alarm::AlarmReport;
-use labkeeper_machine::alarms::{AlarmCommand, ConditionReport};
+use labkeeper_machine::alarms::{AlarmCommand, ConditionReport, SystemReport};
 use labkeeper_machine::{AlarmOp, LogCommand, Operation, RequestOrigin};
 use labkeeper_model::{AlarmId, Epoch, NodeId, SessionId, Timestamp};
-use labkeeper_proto::convert::{ConvertError, required, tag_path, value_opt};
+use labkeeper_proto::convert::{ConvertError, command_id, required, tag_path, value_opt};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::alarm_command_record::Kind;
 use labkeeper_proto::v1::condition_word_record::Word as Wire;
@@ -57,17 +57,26 @@ pub(super) fn command_to_wire(command: &AlarmCommand) -> v1::AlarmCommandRecord 
             written: written.iter().map(ToString::to_string).collect(),
             unconfirmed: unconfirmed.iter().map(ToString::to_string).collect(),
         }),
+        AlarmCommand::ReportFailureSeen { command } => Kind::FailureSeen(command.0.to_vec()),
+        AlarmCommand::ReportFailedStop { tag, cause } => {
+            Kind::ReportFailedStop(v1::ReportFailedStop {
+                tag: tag.to_string(),
+                cause: cause.clone(),
+            })
+        }
     };
     v1::AlarmCommandRecord { kind: Some(kind) }
 }
 
-fn system_reports_to_wire(reports: &[(AlarmId, bool, String)]) -> Vec<v1::SystemWord> {
+fn system_reports_to_wire(reports: &[SystemReport]) -> Vec<v1::SystemWord> {
     reports
         .iter()
-        .map(|(alarm, active, text)| v1::SystemWord {
-            alarm: alarm.to_string(),
-            active: *active,
-            text: text.clone(),
+        .map(|report| v1::SystemWord {
+            alarm: report.alarm.to_string(),
+            active: report.active,
+            text: report.text.clone(),
+            causes: report.causes.iter().cloned().collect(),
+            priority: report.priority.map(priority_to_wire),
         })
         .collect()
 }
@@ -75,10 +84,18 @@ fn system_reports_to_wire(reports: &[(AlarmId, bool, String)]) -> Vec<v1::System
 fn system_reports_from_wire(
     field: &str,
     reports: Vec<v1::SystemWord>,
-) -> Result<Vec<(AlarmId, bool, String)>, ConvertError> {
+) -> Result<Vec<SystemReport>, ConvertError> {
     reports
         .into_iter()
-        .map(|report| Ok((alarm_id(field, &report.alarm)?, report.active, report.text)))
+        .map(|report| {
+            Ok(SystemReport {
+                alarm: alarm_id(field, &report.alarm)?,
+                active: report.active,
+                text: report.text,
+                causes: report.causes.into_iter().collect(),
+                priority: report.priority.map(priority_from_wire).transpose()?,
+            })
+        })
         .collect()
 }
 
@@ -164,6 +181,13 @@ pub(super) fn command_from_wire(
             epoch: Epoch(report.epoch),
             reports: system_reports_from_wire("report_owner.reports.alarm", report.reports)?,
         }),
+        Kind::FailureSeen(id) => LogCommand::Alarm(AlarmCommand::ReportFailureSeen {
+            command: command_id("failure_seen", &id)?,
+        }),
+        Kind::ReportFailedStop(report) => LogCommand::Alarm(AlarmCommand::ReportFailedStop {
+            tag: tag_path("report_failed_stop.tag", &report.tag)?,
+            cause: report.cause,
+        }),
         Kind::ReportLeaseLoss(report) => LogCommand::Alarm(AlarmCommand::ReportLeaseLoss {
             node: NodeId(report.node_id),
             at: Timestamp(report.at_unix_ns),
@@ -218,6 +242,8 @@ fn condition_report_to_wire(report: &ConditionReport) -> v1::ConditionWordRecord
             value: value.as_ref().map(Into::into),
         }),
         AlarmReport::Bad { cause } => Wire::Bad(cause.to_string()),
+        AlarmReport::DelayPassed => Wire::DelayPassed(true),
+        AlarmReport::DelayElapsed { ms } => Wire::DelayElapsedMs(*ms),
         AlarmReport::Good => Wire::Good(true),
         AlarmReport::Suppressed(suppressed) => Wire::Suppressed(*suppressed),
         AlarmReport::Chattering {
@@ -253,6 +279,8 @@ fn condition_report_from_wire(
         Wire::Bad(cause) => AlarmReport::Bad {
             cause: cause.into(),
         },
+        Wire::DelayPassed(_) => AlarmReport::DelayPassed,
+        Wire::DelayElapsedMs(ms) => AlarmReport::DelayElapsed { ms },
         Wire::Good(_) => AlarmReport::Good,
         Wire::Suppressed(suppressed) => AlarmReport::Suppressed(suppressed),
         Wire::Chattering(condition) => AlarmReport::Chattering {

@@ -1,13 +1,14 @@
 //! Encodes and decodes the snapshot records of alarms.
 
 use super::{alarm_id, to_u8};
+use crate::codec::notifications::name;
 use labkeeper_alarm::{
-    Ack, Alarm, Chatter, Comment, Condition, Episode, OutOfService, Overrides, Quality, Shelf,
-    State, Transition,
+    Ack, Alarm, Causes, Chatter, Comment, Condition, Episode, OutOfService, Overrides, Quality,
+    Shelf, State, Transition,
 };
 use labkeeper_machine::alarms::{Alarms, Flood, FloodArea, Floods, JournalEntry};
 use labkeeper_model::site::Priority;
-use labkeeper_model::{AlarmId, Message, Timestamp};
+use labkeeper_model::{AlarmId, Message, Name, Timestamp};
 use labkeeper_proto::convert::{ConvertError, value_opt};
 use labkeeper_proto::v1;
 use std::sync::Arc;
@@ -109,6 +110,7 @@ fn alarm_to_wire(id: &AlarmId, alarm: &Alarm) -> v1::AlarmRecord {
         acked_unix_ns: acked_at,
         acked_by: acked_by.to_owned(),
         latched: alarm.latched,
+        withheld: alarm.withheld,
         out_of_service: alarm
             .overrides
             .out_of_service
@@ -132,11 +134,22 @@ fn alarm_to_wire(id: &AlarmId, alarm: &Alarm) -> v1::AlarmRecord {
         value: alarm.value.as_ref().map(Into::into),
         text: alarm.text.as_stored().to_owned(),
         text_has_id: alarm.text.has_id(),
+        causes: alarm.causes.present.iter().cloned().collect(),
+        ended_causes: alarm
+            .causes
+            .ended
+            .iter()
+            .map(|(cause, at)| v1::EndedCauseRecord {
+                cause: cause.clone(),
+                ended_unix_ns: at.0,
+            })
+            .collect(),
         comments: alarm.comments.iter().map(comment_to_wire).collect(),
         cycles_unix_ns: alarm.chatter.recent.iter().map(|ended| ended.0).collect(),
         episode: alarm.chatter.episode.as_ref().map(episode_to_wire),
         cycles_total: alarm.chatter.total,
         fleeting_total: alarm.chatter.fleeting,
+        segments: alarm.segments.iter().map(Name::to_string).collect(),
         since_unix_ns: alarm.since.0,
         due_unix_ns: alarm.due.map(|due| due.0),
         heard_unix_ns: alarm.last_report_at.0,
@@ -157,6 +170,7 @@ fn alarm_from_wire(record: v1::AlarmRecord) -> Result<(AlarmId, Alarm), ConvertE
             by: record.acked_by,
         }),
         latched: record.latched,
+        withheld: record.withheld,
         overrides: Overrides {
             out_of_service: record.out_of_service.map(out_of_service_from_wire),
             rule: record.suppressed,
@@ -174,6 +188,14 @@ fn alarm_from_wire(record: v1::AlarmRecord) -> Result<(AlarmId, Alarm), ConvertE
         priority: priority_from_wire(record.priority)?,
         value: value_opt(record.value)?,
         text: Message::from_stored(record.text, record.text_has_id),
+        causes: Causes {
+            present: record.causes.into_iter().collect(),
+            ended: record
+                .ended_causes
+                .into_iter()
+                .map(|ended| (ended.cause, Timestamp(ended.ended_unix_ns)))
+                .collect(),
+        },
         comments: record.comments.into_iter().map(comment_from_wire).collect(),
         chatter: Chatter {
             recent: record.cycles_unix_ns.into_iter().map(Timestamp).collect(),
@@ -181,6 +203,11 @@ fn alarm_from_wire(record: v1::AlarmRecord) -> Result<(AlarmId, Alarm), ConvertE
             total: record.cycles_total,
             fleeting: record.fleeting_total,
         },
+        segments: record
+            .segments
+            .iter()
+            .map(|segment| name("alarms.segments", segment))
+            .collect::<Result<_, _>>()?,
         since: Timestamp(record.since_unix_ns),
         due: record.due_unix_ns.map(Timestamp),
         last_report_at: Timestamp(record.heard_unix_ns),

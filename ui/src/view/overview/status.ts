@@ -9,7 +9,13 @@ import { formatMeasured } from '../../command/entry';
 import { quietTitleOf, unevaluatedOf, worstFirst } from '../../data/alarms';
 import { isControlled } from '../../data/controlled';
 import { numberOf } from '../../data/store';
-import { describeAlarm, priorityOf, type Priority, tagOfAlarm } from '../../format/alarm';
+import {
+  describeAlarm,
+  priorityOf,
+  type Priority,
+  tagOfAlarm,
+  guidanceOf,
+} from '../../format/alarm';
 import { describeLimit } from '../../format/limit';
 import { formatList } from '../../format/list';
 import { formatUnit } from '../../format/number';
@@ -29,7 +35,7 @@ import { type AlarmTarget, alarmTargetOf, describeOwners } from '../../data/alar
 
 /** The inputs. Undefined means unknown. */
 export interface StatusInput {
-  link: Pick<LinkView, 'phase' | 'sinceMs' | 'reachable' | 'known'>;
+  link: Pick<LinkView, 'phase' | 'sinceMs' | 'reachable' | 'known' | 'removedUrl'>;
   /** Whether the cluster status is recent. */
   isFresh: boolean;
   cluster: GetClusterStatusResponse | undefined;
@@ -101,6 +107,13 @@ function withoutLeader({ link, nowMs }: StatusInput): Status {
   if (phase === 'connecting' && sinceMs <= ELECTION_MS_MAX)
     return { kind: 'unknown', title: 'Loading …', advice: '', context: '' };
   const since = `No leader since ${formatZonedClock(nowMs - sinceMs)}. The data below is stale.`;
+  if (link.removedUrl)
+    return {
+      kind: 'dead',
+      title: `The node at ${link.removedUrl} was removed from the site.`,
+      advice: 'Open the address of another node.',
+      context: 'The data below is stale.',
+    };
   if (reachable === 0)
     return {
       kind: 'dead',
@@ -158,7 +171,8 @@ function floodStatus(
   return {
     kind: 'alarm',
     title: `Flood: ${count} alarms in ${ageOf(first?.beganUnixNs, input.nowMs)}, ${floodLocation}.`,
-    advice: `Begin with the first: ${displayName}, ${source}. ${alarm?.action ?? ''}`.trim(),
+    advice:
+      `Begin with the first: ${displayName}, ${source}. ${alarm ? guidanceOf(alarm) : ''}`.trim(),
     context: alarm ? describeOwners(alarm, input.site, input.cluster, input.control) : '',
     alarm,
     priority: priorityOf(worstFirst(alarms)[0]?.priority ?? ''),
@@ -166,12 +180,16 @@ function floodStatus(
   };
 }
 
+function causeAndAction(alarm: AlarmStatus): string {
+  return [alarm.text, guidanceOf(alarm)].filter(Boolean).join('. ');
+}
+
 function alarmStatus(alarm: AlarmStatus, input: StatusInput): Status {
   const { displayName, source } = describeAlarm(alarm.alarm, input.site);
   const tag = tagOfAlarm(alarm.alarm);
   const subject = tag
     ? displayName
-    : displayName === 'Not responding'
+    : alarm.alarm.endsWith('/comm-fault')
       ? `${source} is not responding`
       : `${displayName}: ${source}`;
   const duration = ageOf(alarm.raisedUnixNs, input.nowMs);
@@ -184,7 +202,7 @@ function alarmStatus(alarm: AlarmStatus, input: StatusInput): Status {
   return {
     kind: 'alarm',
     title: `${subject}${tag ? ':' : ','} ${parts.join(', ')}.`,
-    advice: [alarm.action || alarm.text, alarm.active && timeLeft(alarm, input.nowMs)]
+    advice: [causeAndAction(alarm), alarm.active && timeLeft(alarm, input.nowMs)]
       .filter(Boolean)
       .join(' '),
     context: [
@@ -264,6 +282,11 @@ function valueAndLimit(alarm: AlarmStatus, { site, goodValueOf }: StatusInput): 
   if (!tag) return [];
   const value = goodValueOf(tag) ?? alarm.value;
   const [, device = '', name = '', alarmName = ''] = alarm.alarm.split('/');
+  const tagConfig = site?.devices[device]?.tags[name];
+  // A number that is beyond its instrument's range is given in words.
+  if (value?.kind.case === 'text' && (tagConfig?.overRange || tagConfig?.underRange))
+    return [value.kind.value];
+
   const shown = value
     ? `${formatMeasured(value, site?.devices[device]?.tags[name])} ${formatUnit(alarm.unit)}`.trim()
     : '';

@@ -3,17 +3,17 @@
 //!
 //! Each covers all tags of its device, so one fault raises one alarm.
 
+use super::not_evaluated::{BlindCheck, unexplained};
 use super::setpoint_lost::SetpointCheck;
 use super::summary;
-use super::view::recorded;
 use crate::segment::Segment;
 use crate::telemetry::readers::evaluated_inputs;
 use crate::telemetry::readings::Readings;
-use labkeeper_detect::{Debounce, Now, SegmentDetectors};
-use labkeeper_machine::Machine;
-use labkeeper_machine::alarms::OwnerAlarm;
-use labkeeper_model::site::{DeviceSpec, SiteSpec};
-use labkeeper_model::{AlarmId, Moment, Name};
+use labkeeper_detect::{Now, SegmentDetectors};
+use labkeeper_drivers::bus::MissedChanges;
+use labkeeper_machine::alarms::SystemReport;
+use labkeeper_model::site::{Priority, SiteSpec};
+use labkeeper_model::{AlarmId, Moment, Name, SystemAlarm, TagPath};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ const CHECK_GAP_MAX: Duration = Duration::from_secs(2);
 
 /// The default alarms of one segment's devices.
 pub(super) struct DeviceAlarms {
-    devices: BTreeMap<Name, (Debounce, SetpointCheck)>,
+    devices: BTreeMap<Name, (BlindCheck, SetpointCheck)>,
     /// When readings were last lost, and the text that announces it.
     loss: Option<(Moment, String)>,
     checked_at: Moment,
@@ -122,7 +122,7 @@ impl DeviceAlarms {
             .iter()
             .filter(|(_, device)| device.segment.as_str() == segment.name)
         {
-            let (debounce, setpoints) = self.devices.entry(name.clone()).or_default();
+            let (blind, setpoints) = self.devices.entry(name.clone()).or_default();
             let (alarms, lost) = segment.context.cluster.read(|machine| {
                 let readings = Readings {
                     machine,
@@ -130,40 +130,65 @@ impl DeviceAlarms {
                     is_reachable: &|_| true,
                     now: now.time,
                 };
+                let quality_of = |tag: &TagPath| {
+                    let latest = segment.context.latest.get(tag);
+                    latest.map(|measured| measured.sample.quality)
+                };
                 let alarms = unevaluated
                     .get(name.as_str())
-                    .map(|alarms| describe_unexplained(machine, name, device, alarms));
+                    .map(|alarms| unexplained(machine, name, device, alarms, quality_of));
                 (
                     alarms.unwrap_or_default(),
                     setpoints.update(&readings, &segment.outputs, name, device, running_time),
                 )
             });
+            segment.owner_alarms.set_report(lost);
             segment
                 .owner_alarms
-                .set(OwnerAlarm::SetpointLost, name, lost);
-            segment.owner_alarms.set(
-                OwnerAlarm::SamplesLost,
-                name,
-                describe_lost_samples(segment, name, now.moment),
-            );
+                .set_report(samples_lost(segment, name, now.moment));
             segment
                 .calculator
                 .update_total_alarm(&segment.name, name, &segment.owner_alarms);
             let delay = NOT_EVALUATED_AFTER
                 .saturating_add(device.timeout.saturating_mul(COMM_FAULT_TIMEOUTS));
-            let text = match debounce.update(Some(!alarms.is_empty()), delay, running_time) {
-                _ if announcer == Some(name) => self.loss.as_ref().map(|(_, text)| text.clone()),
-                Some(true) if !alarms.is_empty() => {
-                    Some(format!("cannot evaluate {}", summary(&alarms)))
-                }
-                Some(false) => None,
-                Some(true) | None => continue,
-            };
-            segment
-                .owner_alarms
-                .set(OwnerAlarm::NotEvaluated, name, text);
+
+            let id = SystemAlarm::NotEvaluated.id(name);
+            let recorded = segment
+                .context
+                .cluster
+                .read(|machine| machine.recorded_report(&id));
+            let announced = recorded.as_ref().map(|report| &report.causes);
+
+            let mut report = blind.update(name, alarms, announced, delay, running_time);
+            if announcer == Some(name)
+                && let Some((_, text)) = &self.loss
+            {
+                report =
+                    with_segment_fault(report, "missed-readings", text, highest_priority(segment));
+            }
+            segment.owner_alarms.set_report(report);
         }
     }
+}
+
+/// Returns the state of a device's alarm `not-subscribed`.
+pub(super) fn not_subscribed(device: &Name, missed: MissedChanges) -> SystemReport {
+    let reasons: Vec<&str> = missed.values().map(String::as_str).collect();
+    let text = (!reasons.is_empty()).then(|| format!("{device}: {}", reasons.join("; ")));
+
+    SystemReport::of_text(SystemAlarm::NotSubscribed.id(device), text)
+        .with_causes(missed.into_keys().map(str::to_owned))
+}
+
+fn samples_lost(segment: &Segment, device: &Name, now: Moment) -> SystemReport {
+    let losses = segment.context.recorder.losses.causes(device.as_str());
+    let causes = losses
+        .into_iter()
+        .filter(|(_, at)| now.saturating_since(*at) < LOSS_SHOWN_FOR)
+        .map(|(cause, _)| cause.to_owned());
+
+    let text = describe_lost_samples(segment, device, now);
+    SystemReport::of_text(SystemAlarm::SamplesLost.id(device), text).with_causes(causes)
 }
 
 /// Describes the samples of a device that the history has recently lost.
@@ -171,32 +196,39 @@ fn describe_lost_samples(segment: &Segment, device: &Name, now: Moment) -> Optio
     let (at, tag) = segment.context.recorder.losses.of_device(device.as_str())?;
     let text = || {
         format!(
-            "the history lacks changes of {}/{tag}; check the device's rate and its connection",
+            "the history lacks changes of {}/{tag}; they came too fast, or the connection or the owner was interrupted",
             segment.name
         )
     };
     (now.saturating_since(at) < LOSS_SHOWN_FOR).then(text)
 }
 
-/// Describes the unevaluated alarms of a device, except those that are silenced or that another
-/// alarm of the device explains.
-fn describe_unexplained(
-    machine: &Machine,
-    name: &Name,
-    device: &DeviceSpec,
-    alarms: &[(&AlarmId, &str)],
-) -> Vec<String> {
-    if machine.quarantine(name.as_str()).is_some()
-        || recorded(machine, &AlarmId::comm_fault(&device.segment, name))
-            .level
-            .is_active()
-    {
-        return vec![];
-    }
-    let shown = alarms
-        .iter()
-        .filter(|(id, _)| machine.alarm(id).is_some_and(|alarm| alarm.is_shown()));
-    shown.map(|(id, cause)| format!("{id} ({cause})")).collect()
+/// Adds a fault that affects every alarm of the segment to a report of `not-evaluated`.
+fn with_segment_fault(
+    mut report: SystemReport,
+    cause: &str,
+    text: &str,
+    priority: Priority,
+) -> SystemReport {
+    report.text = if report.active {
+        format!("{text}; {}", report.text)
+    } else {
+        text.to_owned()
+    };
+    report.active = true;
+
+    let others = std::mem::take(&mut report.causes);
+    report
+        .with_causes(std::iter::once(cause.to_owned()).chain(others))
+        .with_priority(priority)
+}
+
+fn highest_priority(segment: &Segment) -> Priority {
+    let highest = segment
+        .context
+        .cluster
+        .read(|machine| machine.highest_alarm_priority(&segment.name));
+    highest.unwrap_or(SystemAlarm::NotEvaluated.priority())
 }
 
 /// Announces that the alarm task has crashed. A restarted task clears the alarm, but a quarantined
@@ -207,9 +239,10 @@ pub(super) fn announce_crash(segment: &Segment, site: &SiteSpec) {
             "no alarm of {} is evaluated, because its alarm task has crashed",
             segment.name
         );
-        segment
-            .owner_alarms
-            .set(OwnerAlarm::NotEvaluated, device, Some(text));
+        let report = SystemReport::new(SystemAlarm::NotEvaluated.id(device), true, text)
+            .with_causes(["crash".to_owned()])
+            .with_priority(highest_priority(segment));
+        segment.owner_alarms.set_report(report);
     }
 }
 
@@ -227,6 +260,7 @@ fn first_device_with_alarms<'s>(site: &'s SiteSpec, segment: &str) -> Option<&'s
 #[cfg(test)]
 mod tests {
     use super::*;
+    use labkeeper_detect::Debounce;
 
     #[test]
     fn stall_of_the_node_does_not_use_up_the_delay_of_an_alarm() {
@@ -242,5 +276,19 @@ mod tests {
             [1, 60, 61, 62, 63].map(check),
             [None, None, None, None, Some(true)]
         );
+    }
+
+    #[test]
+    fn refused_monitor_does_not_hide_lost_updates() {
+        let device = Name::new("plc").unwrap();
+        assert!(!not_subscribed(&device, MissedChanges::new()).active);
+
+        let missed = [
+            ("refused", "a".to_owned()),
+            ("updates-lost", "b".to_owned()),
+        ];
+        let report = not_subscribed(&device, missed.into());
+        assert_eq!(report.text, "plc: a; b");
+        assert_eq!(report.causes.len(), 2);
     }
 }

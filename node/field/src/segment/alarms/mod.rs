@@ -11,7 +11,12 @@
 //! for the alarm. While one batch is in flight, further reports accumulate for the next, so a burst
 //! of alarms needs few log entries.
 
+#[cfg(test)]
+mod announcement_tests;
 mod device_alarms;
+mod not_evaluated;
+mod past_window;
+mod refill;
 mod setpoint_lost;
 mod view;
 
@@ -19,26 +24,25 @@ use super::Segment;
 use crate::telemetry::alarm_feed::TagInput;
 use crate::telemetry::monitor::same_poll_window;
 use device_alarms::DeviceAlarms;
-use labkeeper_detect::{PendingReport, Responding, SegmentDetectors};
+use labkeeper_detect::{PastWindow, PendingReport, Responding, SegmentDetectors};
 use labkeeper_drivers::ValueStatus;
 use labkeeper_drivers::health::HealthState;
 use labkeeper_machine::alarms::AlarmCommand;
-use labkeeper_machine::alarms::OwnerAlarm;
 use labkeeper_machine::{LogCommand, Reply};
-use labkeeper_model::{LogIndex, Name, TagPath};
+use labkeeper_model::{AlarmId, LogIndex, Name, TagPath};
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
-use view::{DetectorInputs, now, recorded, to_condition_report};
+use view::{DetectorInputs, now, recorded, to_condition_reports};
 
 /// How often the time-based checks run. Missing readings and expressions are reported within
 /// 250 ms. Checking 10,000 alarms takes milliseconds.
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the reported state is compared with the replicated state. A lost report is therefore
-/// repeated within a second.
+/// repeated within a second, and the acknowledgement of a chattering alarm is noticed as soon.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of readings handled at once. The time-based checks can run between two
 /// batches.
@@ -83,6 +87,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             () = task.segment.handover.cancelled() => return Ok(()),
             Ok(()) = edits.changed() => task.follow_edit(),
             Some(delivered) = task.reports.join_next() => task.handle_result(delivered.ok().flatten()),
+            Some(Ok(windows)) = task.refill.join_next() => task.detectors.handle_past(&windows),
             _ = ticks.tick() => {
                 // The check must not combine the current qualities with values that queued readings
                 // have replaced.
@@ -117,6 +122,8 @@ struct AlarmTask {
     device_alarms: DeviceAlarms,
     /// Keeps the inputs from other segments connected to the feed.
     remote_inputs: Vec<Arc<TagInput>>,
+    /// Reads the windows of the earlier owner from the history.
+    refill: JoinSet<Vec<(AlarmId, PastWindow)>>,
     /// At most one proposal is in flight.
     reports: JoinSet<ProposalResult>,
     /// The index of the latest entry with reports from this task. Until this node has applied it,
@@ -137,12 +144,17 @@ impl AlarmTask {
         };
         let detectors = build_detectors(&segment, &name);
         let remote_inputs = connect_remote_inputs(&segment, &detectors);
+
+        let mut refill = JoinSet::new();
+        refill.spawn(refill::read(Arc::clone(&segment), now()));
+
         Self {
             segment,
             name,
             detectors,
             inputs,
             remote_inputs,
+            refill,
             reports: JoinSet::new(),
             last_report_index: 0,
             device_alarms: DeviceAlarms::new(now().moment),
@@ -164,7 +176,7 @@ impl AlarmTask {
                 "readings were dropped because alarm evaluation could not keep up"
             );
         }
-        if self.reconciled_at.elapsed() >= RECONCILE_INTERVAL && self.reports.is_empty() {
+        if self.reconciled_at.elapsed() >= RECONCILE_INTERVAL {
             self.reconcile();
         }
         let now = now();
@@ -177,11 +189,8 @@ impl AlarmTask {
                 .zip(bus.missed_changes())
             {
                 if responding_from_health(stats.health) == Responding::Yes {
-                    self.segment.owner_alarms.set(
-                        OwnerAlarm::NotSubscribed,
-                        &device,
-                        missed.map(|reason| format!("{device}: {reason}")),
-                    );
+                    let report = device_alarms::not_subscribed(&device, missed.unwrap_or_default());
+                    self.segment.owner_alarms.set_report(report);
                 }
                 let is_quarantined = self
                     .segment
@@ -212,10 +221,10 @@ impl AlarmTask {
     /// Reconciles the detectors with the replicated state, unless this node has not applied its
     /// latest report yet.
     fn reconcile(&mut self) {
-        self.reconciled_at = Instant::now();
         let cluster = self.segment.context.cluster.clone();
         cluster.read(|machine| {
             if machine.applied() >= self.last_report_index {
+                self.reconciled_at = Instant::now();
                 self.detectors.reconcile(&|alarm| recorded(machine, alarm));
             }
         });
@@ -228,6 +237,10 @@ impl AlarmTask {
         if Arc::ptr_eq(&segment, &self.segment) {
             return;
         }
+
+        // The edit may have given the recorded values another meaning.
+        self.refill = JoinSet::new();
+
         // This evaluates the changes that are waiting for the end of their poll.
         self.detectors.handle_time(now(), &self.inputs);
         let previous =
@@ -263,7 +276,8 @@ impl AlarmTask {
         {
             tracing::debug!(%alarm, at = at.0, ?word, "reporting an alarm condition");
         }
-        let reports = pending.iter().cloned().map(to_condition_report).collect();
+        let level = context.cluster.read(|machine| machine.feature_level());
+        let reports = to_condition_reports(&pending, level);
         let report = AlarmCommand::Report {
             node: context.me,
             segment: name.clone(),

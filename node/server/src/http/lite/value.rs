@@ -37,13 +37,15 @@ fn quality_label(quality: i32) -> (&'static str, bool) {
         Ok(Quality::BadOwnerUnreachable) => ("Owner silent", false),
         Ok(Quality::BadQuarantined) => ("Quarantined", false),
         Ok(Quality::BadNoValue) => ("No value", false),
+        Ok(Quality::BadOverRange) => ("Over range", false),
+        Ok(Quality::BadUnderRange) => ("Under range", false),
         Err(_) => ("Not known", false),
     }
 }
 
 pub(super) fn format_reading(reading: &v1::TagReading, now: Timestamp) -> FormattedReading {
     let sample = reading.sample.clone().unwrap_or_default();
-    let (label, shows_value) = quality_label(sample.quality);
+    let (label, shows_value) = quality_label(sample.exact_quality().into());
     let value = sample
         .value
         .and_then(|value| value.kind)
@@ -169,6 +171,7 @@ mod tests {
             time_unix_ns: NOW.0 - age_s * 1_000_000_000,
             value: kind.map(|kind| v1::Value { kind: Some(kind) }),
             quality: quality.into(),
+            ..Default::default()
         };
         format_reading(
             &v1::TagReading {
@@ -191,7 +194,7 @@ mod tests {
             ),
             ("17.50", "°C", "")
         );
-        for number in 0..=14 {
+        for number in 0..=16 {
             let Ok(quality) = Quality::try_from(number) else {
                 panic!("quality {number} is not known")
             };
@@ -204,7 +207,7 @@ mod tests {
             );
         }
         assert!(
-            Quality::try_from(15).is_err(),
+            Quality::try_from(17).is_err(),
             "a new quality needs a label here"
         );
     }
@@ -235,6 +238,7 @@ mod tests {
                 time_unix_ns: NOW.0,
                 value: Some(v1::Value { kind: Some(kind) }),
                 quality: Quality::Good.into(),
+                ..Default::default()
             };
             let display = Some(v1::TagDisplay {
                 digits: Some(4),

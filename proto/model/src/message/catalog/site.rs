@@ -123,6 +123,15 @@ messages! {
     use_code_instead() "use the code instead";
     type_has_no_invalid_code(value_type) "a {value_type} has no code for \"no value\"";
     remove_invalid() "remove invalid";
+    bound_needs_quantity() "only a number without labels or bits has a measuring range";
+    use_invalid_for_codes() "list the codes in invalid instead";
+    bound_has_no_report() "it does not say how the instrument reports this side";
+    example_bound() "write it like codes = [0x7FFF], or status = \"2\"";
+    bound_on_both_sides() "over_range has the same report";
+    bound_needs_status_field() "the tag has no status field";
+    add_status_or_codes() "add the tag's key status, or use codes";
+    bound_hides_alarm(alarm) "this value does not reach the limit of the alarm {alarm}";
+    give_worst_value() "give the most extreme value that the quantity can have, or remove value";
     wrong_number_of_codes(count, max) "the list has {count} codes, but must have 1 to {max}";
     example_invalid_codes() "write it like [0x7FFF], or true";
     code_does_not_fit_type(value_type, code) "a {value_type} cannot hold {code}";
@@ -387,6 +396,7 @@ messages! {
     add_mail_table() "add a table [mail] with server and from";
     name_segments_of_site() "name segments of the site";
     invalid_hours(from, until) "minute {from} to minute {until} is not a valid period of a day";
+    invalid_repeat(interval) "{interval} is not between 1s and 24h";
     example_hours() "write them in UTC like \"18:00-08:00\", or leave them out to notify at all times";
     example_template() "write the JSON that the service takes, like '{\"text\": \"{text}\"}'";
     write_success_body() "write the body of a successful response, or leave the key out";

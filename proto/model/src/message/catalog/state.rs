@@ -71,6 +71,8 @@ messages! {
     oidc_group_changed(group, before, after) "group {group}: {before} -> {after}";
     unknown_oidc_group(group) "the group {group} has no grants; `labkeeper oidc show` lists the groups";
     oidc_user_added(subject, issuer, grants) "added for the account {subject} at {issuer}: {grants}";
+    oidc_user_duplicated(name, duplicate) "the users {name} and {duplicate} stand for the same account; remove one with `labkeeper user rm`";
+    oidc_users_moved(settings, former) "{settings}; users carried over from {former}";
     oidc_user_evicted() "removed to make room for a new user; the next login adds the user again";
     user_is_of_provider(name) "{name} logs in through the OpenID Connect provider, so has no password here and gets grants only from groups";
     token_outlasts_account(name, max) "a token of {name} may last at most {max}, because the user logs in through the OpenID Connect provider";
@@ -206,6 +208,8 @@ messages! {
     no_named_arguments_with_select(tag) "{tag} has `select` or `safe`, so it takes no named arguments";
     deadline_too_far(tag, hours) "{tag}: the deadline is more than {hours} hours ahead";
     action_expired(tag) "{tag}: the deadline had passed when the action was committed";
+    action_deadlocked(chain) "it started, and will not be repeated; deadlock: {chain}";
+    readback_differs(cause, wanted, actual) "{cause}wanted {wanted}, got {actual}";
     deadlock(chain) "deadlock: {chain}";
     message_lost(id, actor, tag, cause) "The message {id} from {actor} to {tag} is lost: {cause}";
     assignment_refused(cause) "the action has run, but its result and its state are not stored: {cause}";
@@ -218,6 +222,9 @@ messages! {
     command_cancelled(id) "cancelled {id}";
     ramp_to(tag, target) "{tag} to {target}";
     ramp_held(ramps) "The ramp of {ramps} is held after a takeover. Check the device, then continue the ramp or stay at the current value.";
+    setpoint_failed_unseen(tag, target, actor, cause) "{tag} has not reached {target}, which {actor} had set: {cause}";
+    command_failed_unseen(tag, actor, cause) "The command to {tag} from {actor} has failed: {cause}";
+    stop_failed_unseen(cause) "A stop is not confirmed: {cause}";
     ramp_failed(tag, target, cause) "The ramp of {tag} to {target} has failed: {cause}";
     ramp_is_stopping(tag, by) "the ramp of {tag} is being stopped by {by}";
     ramp_operation(operation, target) "{operation} the ramp to {target}";
@@ -301,6 +308,8 @@ messages! {
     interlock_latched() "its condition is true again; it needs a reset";
     safe_value_forced(value, interlock) "set to its safe value {value} by {interlock}";
     safe_action_sent(interlock) "run as the safe action by {interlock}";
+    outputs_switched_off(tags) "A takeover or a restart of the device has sent {tags} to the safe value";
+    outputs_tripped(tags) "An interlock has sent {tags} to the safe value";
     output_forced(tag, cause) "{tag} was forced to its safe state {cause}";
     by_interlock(interlock) "by the interlock {interlock}";
     by_takeover() "by its takeover policy";
@@ -346,6 +355,8 @@ messages! {
     // notifications
     notification_overtaken() "a newer notification about this alarm was delivered";
     failed_after_attempts(error, attempt) "{error} (after {attempt} attempts)";
+    repeat_of_active_alarm() "still unacknowledged";
+    repeat_of_ended_alarm() "ended, but still unacknowledged";
     unknown_route(route) "the site has no route {route}";
     route_test(actor, route, reason) "{actor} tests route {route}: {reason}";
     route_failing(route, error) "route {route} cannot deliver notifications: {error}";
@@ -357,6 +368,8 @@ messages! {
     // outage
     work_paused() "Work is paused after an outage, or because an output has lost its value. Resume or end it on the Overview page, or with `labkeeper outage`.";
     outage_too_long(time) "control did not return within {time}";
+    named_work_paused(work) "Paused after an outage, or because an output has lost its value: {work}. Resume or end this work on the Overview page, or with `labkeeper outage`.";
+    named_setpoints_held(tags) "Setpoints were not written again after an outage: {tags}. Find the held tags with `labkeeper cluster status`.";
     paused_because(cause) "paused: {cause}";
     setpoints_held_after_outage() "Setpoints were not written again after an outage. Find the held tags with `labkeeper cluster status`.";
     work_not_waiting(work) "{work} is not waiting after an outage; `labkeeper outage` lists the waiting work";
@@ -391,6 +404,8 @@ messages! {
     node_is_owner() "owns it";
     node_is_home() "is its home";
     node_awaits_failback() "is its home, but has not been back for long enough";
+    node_awaits_idle_segment() "is its home, but the return waits until it disturbs nothing";
+    paths_need_level_5() "reports of single paths need feature level 5";
     node_is_home_without_failback() "is its home, but failback is off";
     node_reaches_more(reached, total) "reaches {reached} of {total} devices, clearly more than the owner";
     node_available(segments) "has {segments} other segments";
@@ -525,6 +540,7 @@ messages! {
     cause_stalled() "the owner is stalled";
 
     // text
+    names_and_more(names, more) "{names} and {more} more";
     text_too_long(label, count, max) "{label} has {count} bytes, more than {max}";
 
     // uploads

@@ -21,24 +21,19 @@
 //! The owner computes the size and the timing of the steps.
 
 use crate::Machine;
-use crate::alarms::RAMP_FAILED;
 use crate::audit::AuditEvent;
 use crate::cluster::feature_level::FeatureLevel;
 use crate::ownership::reconcile::is_storable;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{CommandKind, Setpoint, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, REASON_LEN_MAX};
-use labkeeper_model::site::Priority;
 use labkeeper_model::{
-    AlarmId, CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, Revision, TagPath,
-    Timestamp, Value, msg,
+    AlarmId, CommandId, CommandState, Epoch, ErrorCode, Message, NodeId, Revision, SystemAlarm,
+    TagPath, Timestamp, Value, msg,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The start of the id of the alarm about a stalled ramp. The name of the device follows.
-const STALLED_ALARM_PREFIX: &str = "system/ramp-stalled/";
 
 /// A user's operation on a ramp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -191,7 +186,9 @@ impl Machine {
                     | Effect::NodesChanged
             )
         };
-        if self.feature_level() < FeatureLevel::Three || !effects.iter().any(is_relevant) {
+        if !self.feature_level.has_alarm(SystemAlarm::RampStalled)
+            || !effects.iter().any(is_relevant)
+        {
             return;
         }
         // This runs after every command. Usually no tag is held, and then no ramp is visited.
@@ -199,35 +196,50 @@ impl Machine {
             .then_some(&self.operate.ramps)
             .into_iter()
             .flatten();
-        let mut stalled: BTreeMap<AlarmId, Vec<Message>> = BTreeMap::new();
+        let mut stalled: BTreeMap<AlarmId, BTreeMap<String, Message>> = BTreeMap::new();
         for (tag, ramp) in
             ramps.filter(|(tag, ramp)| ramp.state == RampState::Ramping && self.is_ramp_held(tag))
         {
-            let Some(alarm) = AlarmId::parse(&format!("{STALLED_ALARM_PREFIX}{}", tag.device()))
-            else {
+            let Some(alarm) = SystemAlarm::RampStalled.try_id(tag.device()) else {
                 continue;
             };
             let unit = self
                 .site
                 .tag(tag)
                 .map_or("", |(_, spec)| spec.unit.as_str());
-            stalled.entry(alarm).or_default().push(msg!(
-                ramp_to,
-                tag,
-                text::with_unit(&text::value(&ramp.target), unit)
-            ));
+            stalled.entry(alarm).or_default().insert(
+                tag.to_string(),
+                msg!(
+                    ramp_to,
+                    tag,
+                    text::with_unit(&text::value(&ramp.target), unit)
+                ),
+            );
         }
         for alarm in self
             .alarms
-            .ids_with_prefix(STALLED_ALARM_PREFIX)
+            .ids_of_kind(SystemAlarm::RampStalled)
             .into_iter()
             .filter(|alarm| !stalled.contains_key(alarm))
         {
-            self.set_internal_alarm(&alarm, false, Priority::High, "", effects);
+            self.set_internal_alarm(
+                &alarm,
+                false,
+                SystemAlarm::RampStalled.priority(),
+                "",
+                effects,
+            );
         }
         for (alarm, ramps) in stalled {
-            let text = msg!(ramp_held, Message::join(ramps, msg!(and)));
-            self.set_internal_alarm(&alarm, true, Priority::High, text, effects);
+            let tags = ramps.keys().cloned().collect();
+            let text = msg!(ramp_held, Message::join(ramps.into_values(), msg!(and)));
+            self.set_alarm_causes(
+                &alarm,
+                tags,
+                SystemAlarm::RampStalled.priority(),
+                text,
+                effects,
+            );
         }
     }
 
@@ -266,9 +278,7 @@ impl Machine {
         else {
             return;
         };
-        let has_started = self.ramp_of(record).is_some()
-            || (record.state() == CommandState::Dispatched
-                && self.active_ramp(&record.tag).is_some());
+        let has_started = self.is_started_ramp(record);
         if self.feature_level() < FeatureLevel::Four || !has_started || self.has_sender(record) {
             return;
         }
@@ -278,13 +288,23 @@ impl Machine {
             text::with_unit(&text::value(target), spec.unit.as_str()),
             cause
         );
-        let Some(alarm) = AlarmId::parse(&format!("system/{RAMP_FAILED}/{}", record.tag.device()))
-        else {
+        let Some(alarm) = SystemAlarm::RampFailed.try_id(record.tag.device()) else {
             return;
         };
-        // Each failure is a new occurrence with its own text.
-        self.set_internal_alarm(&alarm, false, Priority::Medium, "", effects);
-        self.set_internal_alarm(&alarm, true, Priority::Medium, text, effects);
+        let tag = record.tag.clone();
+        self.raise_event(
+            &alarm,
+            tag.as_str(),
+            SystemAlarm::RampFailed.priority(),
+            text,
+            effects,
+        );
+    }
+
+    pub(super) fn is_started_ramp(&self, record: &TagCommand) -> bool {
+        self.ramp_of(record).is_some()
+            || (record.state() == CommandState::Dispatched
+                && self.active_ramp(&record.tag).is_some())
     }
 
     /// Returns the ramp of a command.

@@ -4,6 +4,8 @@
 use super::actor;
 use super::ownership::CURRENT;
 use labkeeper_alarm::AlarmReport;
+use labkeeper_machine::alarms::SystemReport;
+use labkeeper_machine::notifications::NodeFailure;
 use labkeeper_machine::{
     AlarmCommand, AlarmOp, ConditionReport, LogCommand, Machine, NotificationCommand, Operation,
     RequestOrigin,
@@ -30,6 +32,10 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
         vec((node_alarm_id(), any::<bool>(), reason()), 0..3),
     )
         .prop_map(|(session, reports)| {
+            let reports = reports
+                .into_iter()
+                .map(|(alarm, active, text)| SystemReport::new(alarm, active, text))
+                .collect();
             LogCommand::Alarm(AlarmCommand::ReportSystem {
                 node: NodeId(1),
                 session: SessionId(session),
@@ -44,7 +50,7 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
         "sink/ghost",
     ]);
     let health = (health, prop::bool::weighted(0.7), reason()).prop_map(|(alarm, active, text)| {
-        let reports = vec![(
+        let reports = vec![SystemReport::new(
             AlarmId::parse(&format!("system/{alarm}")).expect("an alarm"),
             active,
             text,
@@ -57,11 +63,15 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
     });
     let of_owner =
         (epoch(), 0..3u8, any::<bool>(), reason()).prop_map(|(epoch, device, active, text)| {
-            let reports = vec![(
-                AlarmId::parse(&format!("system/not-safe/d{device}")).expect("an alarm"),
-                active,
-                text,
-            )];
+            let cause = (text.len() % 3).to_string();
+            let reports = vec![
+                SystemReport::new(
+                    AlarmId::parse(&format!("system/not-safe/d{device}")).expect("an alarm"),
+                    active,
+                    text,
+                )
+                .with_causes([cause]),
+            ];
             LogCommand::Alarm(AlarmCommand::ReportOwner {
                 node: NodeId(1),
                 segment: "cryo".into(),
@@ -93,10 +103,32 @@ pub(crate) fn notification() -> BoxedStrategy<LogCommand> {
     let attempt = prop_oneof![9 => 1..12u32, 1 => any::<u32>()];
     let route = prop::sample::select(vec!["ops", "ops", "ghost"])
         .prop_map(|route| Name::new(route).expect("a name"));
+    let node_failure = (
+        number(),
+        1..3u32,
+        0..5u64,
+        super::text(),
+        any::<[bool; 4]>(),
+    )
+        .prop_map(
+            |(number, attempt, node, error, [is_permanent, ends_attempt, posted, mailed])| {
+                NodeFailure {
+                    number,
+                    attempt,
+                    node: NodeId(node),
+                    error,
+                    is_permanent,
+                    ends_attempt,
+                    posted,
+                    mailed,
+                }
+            },
+        );
     let command = prop_oneof![
         3 => vec(number(), 0..4).prop_map(|numbers| LogCommand::Notification(NotificationCommand::Sent { numbers })),
         6 => (number(), attempt, super::text()).prop_map(|(number, attempt, error)| LogCommand::Notification(NotificationCommand::Failed { number, attempt, error })),
         1 => (number(), 1..3u32, super::text()).prop_map(|(number, attempt, error)| LogCommand::Notification(NotificationCommand::FailedPermanently { number, attempt, error })),
+        3 => node_failure.prop_map(NotificationCommand::NodeFailed).prop_map(LogCommand::Notification),
         1 => number().prop_map(|number| LogCommand::Notification(NotificationCommand::Posted { number })),
         1 => (route.clone(), super::text()).prop_map(|(route, error)| LogCommand::Notification(NotificationCommand::RecipientsRefused { route, error })),
         1 => (route.clone(), super::text()).prop_map(|(route, text)| LogCommand::Notification(NotificationCommand::TestResponse { route, text })),
@@ -146,6 +178,7 @@ fn condition_report() -> BoxedStrategy<ConditionReport> {
         6 => value().prop_map(|value| AlarmReport::Clear { value }),
         1 => super::text().prop_map(|cause| AlarmReport::Bad { cause: cause.into() }),
         1 => Just(AlarmReport::Good),
+        1 => Just(AlarmReport::DelayPassed),
         1 => any::<bool>().prop_map(AlarmReport::Suppressed),
         1 => (any::<u32>(), any::<bool>(), any::<u8>(), value()).prop_map(|(cycles, active, severity, value)| AlarmReport::Chattering { cycles, active, severity, value }),
     ];
@@ -209,6 +242,8 @@ pub(crate) fn resolve(command: &mut AlarmCommand, machine: &Machine, now: Timest
         }
         AlarmCommand::ReportSystem { .. }
         | AlarmCommand::ReportOwner { .. }
+        | AlarmCommand::ReportFailureSeen { .. }
+        | AlarmCommand::ReportFailedStop { .. }
         | AlarmCommand::ReportLeaseLoss { .. } => {}
     }
 }

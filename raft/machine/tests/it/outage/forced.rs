@@ -4,7 +4,7 @@
 use super::*;
 use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::{ActionSender, InterlockCommand, InterlockOp, Recovery, RecoverySource};
-use labkeeper_model::site::{InterlockSpec, InterlockStage, SafeRamp};
+use labkeeper_model::site::{InterlockSpec, InterlockStage, Priority, SafeRamp};
 
 const PROGRAM: &str = "program hall/anneal";
 
@@ -143,6 +143,60 @@ impl Lab {
         }
         self.machine = Machine::restore(dump);
     }
+}
+
+#[test]
+fn command_waits_for_the_first_verdict_from_level_five() {
+    for (level, waits) in [(FeatureLevel::Four, false), (FeatureLevel::Five, true)] {
+        let mut lab = Lab::guarding(&["voltage"]);
+        let mut dump = lab.machine.dump();
+        dump.feature_level = level;
+        lab.machine = Machine::restore(dump);
+
+        lab.restart_after(1);
+        assert_eq!(lab.accepts("voltage", 5.0, "ann"), waits);
+    }
+}
+
+#[test]
+fn trip_refuses_after_a_takeover_and_waits_after_an_edit() {
+    let mut lab = Lab::guarding(&["voltage"]);
+    let reason = "it is open".into();
+    lab.report_lid(Verdict::Tripped { reason }, &["voltage"]);
+    lab.restart_after(1);
+    assert!(!lab.accepts("voltage", 5.0, "ann"));
+
+    // An edit marks the verdict like this.
+    let mut dump = lab.machine.dump();
+    let lid = dump.interlocks.states.get_mut("lid").expect("a verdict");
+    lid.epoch = labkeeper_model::Epoch(0);
+    lab.machine = Machine::restore(dump);
+    assert!(lab.accepts("voltage", 5.0, "ann"));
+
+    lab.trip();
+    assert_eq!(lab.state_of("voltage"), CommandState::Failed);
+}
+
+#[test]
+fn unfinished_forcing_refuses_until_the_first_verdict() {
+    let mut lab = Lab::guarding(&["voltage"]);
+    lab.trip();
+    lab.heal();
+    lab.restart_after(1);
+    assert!(!lab.accepts("voltage", 5.0, "ann"));
+}
+
+#[test]
+fn output_of_a_silent_owner_is_unconfirmed_before_the_takeover() {
+    let mut lab = Lab::guarding(&["voltage"]);
+    assert_eq!(lab.machine.unconfirmed_output_of(&name("anneal")), None);
+
+    lab.now = lab.after(1);
+    lab.apply(LogCommand::FireTimers).expect("timers");
+    assert_eq!(
+        lab.machine.unconfirmed_output_of(&name("anneal")),
+        Some(&path("pump"))
+    );
 }
 
 #[test]
@@ -446,5 +500,34 @@ fn contradicted_ramp_pauses_an_unattended_site_from_level_five() {
             problem: "it has reset".into(),
         }]);
         assert_eq!(lab.is_blocked("heater"), expected.is_some());
+    }
+}
+
+#[test]
+fn low_interlock_announces_only_an_output_that_was_on() {
+    for (priority, value, count) in [
+        (Priority::Low, 5.0, 1),
+        (Priority::Low, 0.0, 0),
+        (Priority::Medium, 5.0, 0),
+    ] {
+        let mut lab = Lab::guarding(&["voltage"]);
+        let mut dump = lab.machine.dump();
+        let lid = Arc::make_mut(&mut dump.site).interlocks.get_mut("lid");
+        lid.expect("the interlock").priority = priority;
+        lab.machine = Machine::restore(dump);
+
+        assert!(lab.accepts("voltage", value, "ann"));
+        lab.report("voltage", CommandState::Verified);
+        for _ in 0..2 {
+            let reason = "it is open".into();
+            lab.report_lid(Verdict::Tripped { reason }, &["voltage"]);
+            lab.heal();
+        }
+
+        let pages = lab
+            .machine
+            .alarm_journal()
+            .filter(|row| row.announced && row.alarm.as_str() == "system/switched-off/psu");
+        assert_eq!(pages.count(), count, "{priority:?} at {value}");
     }
 }

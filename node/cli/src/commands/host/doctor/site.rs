@@ -2,8 +2,9 @@
 //! This module does no I/O.
 
 use super::Finding;
+use crate::commands::cluster::health::{STARVATION_REMEDY, stall_remedy};
 use labkeeper_host::VERSION;
-use labkeeper_model::{ErrorCode, LeaseTerms};
+use labkeeper_model::{ErrorCode, LeaseTerms, SystemAlarm};
 use labkeeper_proto::v1::{self, GetClusterStatusResponse as Status, NodeStatus};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -125,7 +126,7 @@ pub(super) fn other_sites(status: &Status, alarms: &[v1::AlarmStatus]) -> Vec<Fi
     let active = alarms.iter().filter(|alarm| alarm.active);
     let raised = active.filter_map(|alarm| {
         Some((
-            alarm.alarm.strip_prefix("system/other-site/")?,
+            alarm.alarm.strip_prefix(&SystemAlarm::OtherSite.prefix())?,
             alarm.text.as_str(),
         ))
     });
@@ -142,6 +143,29 @@ pub(super) fn other_sites(status: &Status, alarms: &[v1::AlarmStatus]) -> Vec<Fi
             )
         })
         .collect()
+}
+
+/// Reports the active alarm of a node that stays off or records no history.
+pub(super) fn lost_service(alarm: &v1::AlarmStatus) -> Option<Finding> {
+    if !alarm.active {
+        return None;
+    }
+
+    let (kind, node) = SystemAlarm::parse(&alarm.alarm)?;
+    let remedy = kind.declaration().remedy;
+    match kind {
+        SystemAlarm::NodeOff => Some(Finding::warning("members", &alarm.text, remedy)),
+        SystemAlarm::NotRecorded => {
+            let text = format!("{node}: {}", alarm.text);
+            Some(Finding::fault(
+                "history",
+                ErrorCode::DataDirUnusable,
+                text,
+                remedy,
+            ))
+        }
+        _ => None,
+    }
 }
 
 fn is_reachable(node: &NodeStatus) -> bool {
@@ -182,12 +206,21 @@ fn members(status: &Status) -> Vec<Finding> {
 }
 
 fn stall(node: &NodeStatus) -> Option<Finding> {
+    if node.starved && node.stall.is_empty() {
+        let text = format!(
+            "{} lacks processor time: its own timers are late",
+            node.name
+        );
+        return Some(Finding::warning("progress", text, STARVATION_REMEDY));
+    }
+
+    let remedy = stall_remedy(node.starved);
     (!node.stall.is_empty()).then(|| {
         Finding::fault(
             "progress",
             ErrorCode::NodeUnreachable,
             node.stall.clone(),
-            crate::commands::cluster::health::STALL_REMEDY,
+            remedy,
         )
     })
 }
@@ -469,6 +502,10 @@ mod tests {
                 "fault: b cannot apply; check its firewall",
             ),
             (
+                problems_after(|status| status.nodes[1].starved = true),
+                "warning: b lacks processor time: its own timers are late; move other load",
+            ),
+            (
                 problems_after(|status| status.leader.clear()),
                 "fault: no quorum among a, b, c",
             ),
@@ -566,6 +603,23 @@ mod tests {
         );
         assert_eq!(timing_with([(1500, true), (500, true)]), Some(mixed));
         assert_eq!(timing_with([(500, false), (500, false)]), None);
+    }
+
+    #[test]
+    fn node_that_stays_off_or_records_nothing_is_reported() {
+        let verdict = |id: &str, active| {
+            let alarm = v1::AlarmStatus {
+                alarm: id.into(),
+                active,
+                ..Default::default()
+            };
+            lost_service(&alarm).map(|finding| finding.verdict)
+        };
+
+        assert_eq!(verdict("system/node-off/b", true), Some("warning"));
+        assert_eq!(verdict("system/not-recorded/b", true), Some("fault"));
+        assert_eq!(verdict("system/not-recorded/b", false), None);
+        assert_eq!(verdict("system/clock/b", true), None);
     }
 
     #[test]
