@@ -1,10 +1,12 @@
 """A run's measurements and rows wait for the check after an outage. The test plays the site."""
 
+from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from labkeeper import Lab
+from labkeeper._run_rows import RunRows
 from labkeeper._wire import Message, pb
 from labkeeper.driver._simulation import SimulatedSite, Simulation
 from labkeeper.driver.bench import run_program
@@ -14,6 +16,7 @@ VOLTS = "hall/source/volts"
 CHECKING = {"suspended": True}
 PAUSED = {"suspended": True, "paused": True}
 SILENT = {"unconfirmed_output": VOLTS}
+REASSERTED = {"reassertion_index": 7}
 
 
 def is_outage(simulation: Simulation) -> bool:
@@ -26,18 +29,24 @@ def run_through(
     """Returns the recorded voltages. During the outage, the source is off and the run has this
     status.
     """
+    show_status(monkeypatch, status, is_outage)
+    report = run_program(program, tags={VOLTS: lambda now: 0.0 if is_outage(now) else 20.0})
+    assert report.state == "done"
+    return [row["volts"] for row in report.rows]
+
+
+def show_status(
+    monkeypatch: pytest.MonkeyPatch, status: dict[str, Any], applies: Callable[[Simulation], bool]
+) -> None:
     get_run = SimulatedSite.GetRun
 
     def with_status(site: SimulatedSite, request: Message) -> Message:
         response = get_run(site, request)
-        if is_outage(site.simulation):
+        if applies(site.simulation):
             response.MergeFrom(pb.GetRunResponse(**status))
         return response
 
     monkeypatch.setattr(SimulatedSite, "GetRun", with_status)
-    report = run_program(program, tags={VOLTS: lambda now: 0.0 if is_outage(now) else 20.0})
-    assert report.state == "done"
-    return [row["volts"] for row in report.rows]
 
 
 @pytest.mark.parametrize("status", [CHECKING, PAUSED, SILENT])
@@ -72,3 +81,57 @@ def test_cleanup_measures_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
                 self.record(volts=lab.measure(VOLTS))
 
     assert run_through(monkeypatch, Curve, PAUSED) == [0]
+
+
+@pytest.mark.parametrize(
+    ("status", "timeout", "lasts_s", "state"),
+    [
+        (SILENT, None, 50, "done"),
+        (SILENT, None, 70, "failed"),
+        (SILENT, 5, 10, "failed"),
+        (CHECKING, 5, 70, "done"),
+        (PAUSED, 5, 70, "done"),
+    ],
+)
+def test_only_the_wait_for_a_silent_output_is_limited(
+    monkeypatch: pytest.MonkeyPatch,
+    status: dict[str, Any],
+    timeout: float | None,
+    lasts_s: float,
+    state: str,
+) -> None:
+    class Curve(Program):
+        def run(self, lab: Lab) -> None:
+            lab.measure(VOLTS, timeout=timeout)
+
+    show_status(monkeypatch, status, lambda now: now.time < lasts_s)
+    assert run_program(Curve, tags={VOLTS: 20.0}).state == state
+
+
+def test_reassertion_repeats_one_measurement(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Curve(Program):
+        def run(self, lab: Lab) -> None:
+            self.sleep(0.5)
+            self.record(volts=lab.measure(VOLTS))
+            self.record(volts=lab.measure(VOLTS))
+
+    values = iter([13.0, 20.0, 21.0])
+    monkeypatch.setattr(Lab, "measure", lambda *_, **__: next(values))
+    assert run_through(monkeypatch, Curve, REASSERTED) == [20, 21]
+
+
+@pytest.mark.parametrize(("status", "count"), [(CHECKING, 0), (PAUSED, 1), (REASSERTED, 1)])
+def test_doubtful_row_that_has_not_waited_gets_a_warning(
+    monkeypatch: pytest.MonkeyPatch, status: dict[str, Any], count: int
+) -> None:
+    class Curve(Program):
+        def run(self, lab: Lab) -> None:
+            self.sleep(0.5)
+            volts = lab.read(VOLTS)
+            self.sleep(1)
+            self.record(volts=volts)
+
+    causes: list[str] = []
+    monkeypatch.setattr(RunRows, "_warn_before_row", lambda _, cause: causes.append(cause))
+    run_through(monkeypatch, Curve, status)
+    assert len(causes) == count

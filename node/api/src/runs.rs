@@ -72,7 +72,9 @@ pub async fn get(
     });
     let forced_output =
         cluster.read(|machine| machine.forced_output_of(&device).map(ToString::to_string));
+    let reassertion_index = cluster.read(|machine| machine.last_reassertion_of(&device));
     Ok(v1::GetRunResponse {
+        reassertion_index: reassertion_index.unwrap_or_default(),
         forced_output: forced_output.unwrap_or_default(),
         unconfirmed_output: unconfirmed_output.unwrap_or_default(),
         paused,

@@ -57,8 +57,8 @@ class ProgramLab(Lab):
     """
     on_outcome: Callable[[Outcome], None] | None = None
     """Called with each outcome that a method returns or raises."""
-    on_measured: Callable[[], bool] | None = None
-    """Called after each measurement. Returns whether it must be repeated."""
+    on_measured: Callable[[Duration | None], bool] | None = None
+    """Called after each measurement, with its timeout. Returns whether it must be repeated."""
 
     def _measure_until_valid(self, tags: Iterable[str], *, timeout: Duration | None = None) -> Any:
         selectors = tags if isinstance(tags, str) else list(tags)
@@ -66,16 +66,16 @@ class ProgramLab(Lab):
             try:
                 readings = super().measure(selectors, timeout=timeout)
             except Unreachable:
-                if not self._must_measure_again():
+                if not self._must_measure_again(timeout):
                     raise
             else:
-                if not self._must_measure_again():
+                if not self._must_measure_again(timeout):
                     return readings
 
     measure = cast("Measure", _measure_until_valid)
 
-    def _must_measure_again(self) -> bool:
-        return self.on_measured is not None and self.on_measured()
+    def _must_measure_again(self, timeout: Duration | None) -> bool:
+        return self.on_measured is not None and self.on_measured(timeout)
 
     def _set_each_and_measure(
         self,
@@ -258,6 +258,8 @@ class Journal:
         self.record: Message | None = None
         """The run's `RunRecord` message, if the site has one and the run has not ended."""
         self.is_stored = self.is_full = self.is_suspended = False
+        self.has_step_paused = False
+        """Whether a step has waited for a user, and the run's warning does not say so yet."""
         self.written_at = lab._monotonic()
         try:
             stored = self._read(device=device, limit=1, linearizable=True).run
@@ -324,7 +326,8 @@ class Journal:
         """
         if not self.is_suspended:
             return False
-        while self._read(device=self._identity["device"], limit=1).suspended:
+        while (status := self._read(device=self._identity["device"], limit=1)).suspended:
+            self.has_step_paused |= status.paused
             on_poll()
             self._lab._pause(POLL_EVERY_S)
         self.is_suspended = False

@@ -20,9 +20,10 @@ from ._journal import POLL_EVERY_S, Step
 from ._replay import NAMED, WAITS
 from ._row_buffer import RowBatch, RowBuffer, to_cells
 from ._run_data import append_rows, read_rows
-from ._run_outputs import Delay, RunOutputs
+from ._run_outputs import PAUSED_BY_OUTAGE, Delay, RunOutputs
 from ._run_recording import SEND_EVERY_S
 from ._run_state import Failed
+from ._time import Duration
 from ._wire import Message
 from .errors import InDoubt, LabError, Unreachable
 
@@ -72,10 +73,17 @@ class RunRows(RunOutputs):
 
         # A loop that records the points of one trace must not send a request for each.
         is_check_due = self._lab._monotonic() - self._outputs_checked_at >= POLL_EVERY_S
-        if is_check_due and self._await_outputs(self._warn_of_dropped_row) is Delay.PAUSED:
+        delay = self._await_outputs(self._warn_of_dropped_row) if is_check_due else Delay.NONE
+        if delay is Delay.PAUSED:
             # Its values may be from after the loss, and only the program could obtain them again.
             self._calls = calls
             return
+
+        # The row may have values from `lab.read` or from an action, which nothing has held back.
+        if self.journal.has_step_paused:
+            self._warn_before_row(PAUSED_BY_OUTAGE)
+        elif delay is Delay.REASSERTED:
+            self._warn_before_row("a takeover may have interrupted an output")
 
         stored_steps, stored_calls = self._stored
         position = calls
@@ -92,17 +100,18 @@ class RunRows(RunOutputs):
             self.flush_rows()
             self._check_stop()
 
-    def must_measure_again(self) -> bool:
+    def must_measure_again(self, timeout: Duration | None) -> bool:
         """Waits for the run's outputs after a measurement. Returns whether they were in doubt."""
-        return self._await_outputs(self._warn_of_pause) is not Delay.NONE
+        return self._await_outputs(self._warn_before_row, timeout) is not Delay.NONE
 
-    def _warn_of_pause(self, cause: str, consequence: str = "") -> None:
+    def _warn_before_row(self, cause: str, consequence: str = "") -> None:
+        self.journal.has_step_paused = False
         self.flush_rows()
         if self.record.id:
             self.record.warn(f"{cause} before row {self._row_count()}{consequence}")
 
     def _warn_of_dropped_row(self, cause: str) -> None:
-        self._warn_of_pause(cause, ", so the waiting row was dropped")
+        self._warn_before_row(cause, ", so the waiting row was dropped")
 
     def flush_rows(self) -> None:
         """Waits until all rows are acknowledged. If they cannot be, the run cleans up and fails."""

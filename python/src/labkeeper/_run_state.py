@@ -97,6 +97,8 @@ class RunState:
         self.unconfirmed_output = ""
         """The output for whose device or owner a measurement waits."""
         self._outputs_checked_at = -math.inf
+        self._seen_reassertions: dict[int, int] = {}
+        """The latest `reassertion_index`, by thread. Each thread has its own measurement."""
         self.activity = ""
         """The latest step of any task, for the tag `step`."""
         if not self._tasks.legacy:

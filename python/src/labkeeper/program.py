@@ -486,9 +486,9 @@ class Program(Computed):
         if run := self._active_run:
             run.on_outcome(outcome)
 
-    def _on_measured(self) -> bool:
+    def _on_measured(self, timeout: Duration | None) -> bool:
         run = self._active_run
-        return run is not None and run.must_measure_again()
+        return run is not None and run.must_measure_again(timeout)
 
     def _on_kept_read(self, name: str, current: Value) -> Value:
         run = self._active_run

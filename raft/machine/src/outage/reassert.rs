@@ -4,7 +4,7 @@
 use crate::runs::is_program;
 use crate::{FeatureLevel, Hold, HoldReason, Machine, ReconcileOutcome};
 use labkeeper_model::site::Takeover;
-use labkeeper_model::{CommandState, Epoch, Name, TagPath, Timestamp};
+use labkeeper_model::{CommandState, Epoch, LogIndex, Name, TagPath, Timestamp};
 use std::time::Duration;
 
 /// An owner reads a device and reports the end of its fault in either order. Both happen within the
@@ -43,6 +43,25 @@ impl Machine {
                 || self.time.saturating_since(fault.since) < RECONCILED_WITHIN;
             fault.occurrence > 0 && is_current && self.is_too_late_to_reassert(tag, fault.raised)
         })
+    }
+
+    /// Returns the latest takeover that may have reasserted a setpoint of a run. The check after the
+    /// outage then passes, although the output may have been off during a long measurement.
+    #[must_use]
+    pub fn last_reassertion_of(&self, program: &Name) -> Option<LogIndex> {
+        let tags = self.outages.programs.get(program)?.commands.keys();
+        tags.filter_map(|tag| self.reasserting_takeover(tag)).max()
+    }
+
+    fn reasserting_takeover(&self, tag: &TagPath) -> Option<LogIndex> {
+        let (_, spec) = self.site.tag(tag)?;
+        if spec.takeover != Takeover::Reassert {
+            return None;
+        }
+
+        let set_at = self.setpoints.get(tag)?.time?;
+        let takeover = self.takeovers_of(tag.segment()).next()?;
+        (takeover.assigned > set_at).then_some(takeover.log_index)
     }
 
     /// Places or ends a hold when the owner has read a tag. Returns the outcome to store.

@@ -200,6 +200,18 @@ fn output_of_a_silent_owner_is_unconfirmed_before_the_takeover() {
 }
 
 #[test]
+fn run_learns_of_a_takeover_that_may_reassert_its_setpoint() {
+    for (policy, is_told) in [(Takeover::Adopt, false), (Takeover::Reassert, true)] {
+        let mut lab = Lab::with(FeatureLevel::Five, site(policy));
+        assert_eq!(lab.machine.last_reassertion_of(&name("anneal")), None);
+
+        lab.restart_after(1);
+        let takeover = lab.machine.last_reassertion_of(&name("anneal"));
+        assert_eq!(takeover.is_some(), is_told);
+    }
+}
+
+#[test]
 fn forcing_outlasts_its_trip_and_its_owner() {
     let mut lab = Lab::guarding(&["pump", "field", "start", "off"]);
     lab.trip();
