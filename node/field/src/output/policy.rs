@@ -8,7 +8,8 @@ use crate::segment::Segment;
 use labkeeper_host::clock;
 use labkeeper_machine::{LogCommand, ReconcileOutcome, Setpoint};
 use labkeeper_model::site::Takeover;
-use labkeeper_model::{CommandState, Name, Revision, TagPath, Value};
+use labkeeper_model::{CommandState, Name, Revision, Sample, TagPath, Value};
+use labkeeper_ownership::job::current_value;
 use labkeeper_ownership::output::{Cause, Demand, Facts, Forcing, Operation, Report, Response};
 use labkeeper_ownership::ramp_job::RampReport;
 use labkeeper_ownership::reconcile::Decision;
@@ -131,7 +132,8 @@ impl Policy {
 
     /// Moves the output, and reports the result if the takeover has reported another one.
     pub(crate) async fn run(mut self) {
-        let found = self.reading();
+        // Even an old value counts here, because it shows that the policy switches something off.
+        let found = self.latest_sample().and_then(|sample| sample.value);
         let has_ended = drive(&mut self).await;
 
         // A device that has restarted is reconciled again.
@@ -165,16 +167,11 @@ impl Policy {
         let cluster = &self.link.segment.context.cluster;
         let can_hold = cluster.read(|machine| machine.has_reassert_limit(self.link.spec.path()));
 
-        match self.reading() {
-            Some(actual) if self.is_contradicted && can_hold => ReconcileOutcome::Held { actual },
-            Some(actual) => ReconcileOutcome::Adopted { actual },
-            None => ReconcileOutcome::Unreadable,
-        }
+        failure_outcome(self.latest_sample(), self.is_contradicted && can_hold)
     }
 
-    fn reading(&self) -> Option<Value> {
-        let tag = self.link.spec.position_tag()?;
-        self.link.latest(tag)?.value
+    fn latest_sample(&self) -> Option<Sample> {
+        self.link.latest(self.link.spec.position_tag()?)
     }
 
     fn stands(&mut self) -> bool {
@@ -285,4 +282,51 @@ impl Source for Policy {
 fn current_setpoint(segment: &Segment, tag: &TagPath) -> Option<Setpoint> {
     let cluster = &segment.context.cluster;
     cluster.read(|machine| Some(Setpoint::clone(machine.setpoint(tag)?)))
+}
+
+/// A bad or stale sample repeats an earlier value, which the failed writes may have changed. A hold
+/// is needed all the same, or the next owner would start the ramp again.
+fn failure_outcome(latest: Option<Sample>, needs_hold: bool) -> ReconcileOutcome {
+    let is_current = latest.as_ref().and_then(current_value).is_some();
+
+    match latest.and_then(|sample| sample.value) {
+        Some(actual) if needs_hold => ReconcileOutcome::Held { actual },
+        Some(actual) if is_current => ReconcileOutcome::Adopted { actual },
+        _ => ReconcileOutcome::Unreadable,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labkeeper_model::{BadReason, Quality, Timestamp, UncertainReason};
+
+    fn outcome(quality: Quality, needs_hold: bool) -> ReconcileOutcome {
+        let sample = Sample {
+            time: Timestamp(0),
+            value: Some(Value::F64(3.0)),
+            quality,
+        };
+        failure_outcome(Some(sample), needs_hold)
+    }
+
+    #[test]
+    fn failed_policy_adopts_only_a_current_reading() {
+        let actual = Value::F64(3.0);
+        assert_eq!(
+            outcome(Quality::Good, false),
+            ReconcileOutcome::Adopted { actual }
+        );
+
+        for quality in [
+            Quality::Bad(BadReason::Timeout),
+            Quality::Uncertain(UncertainReason::Stale),
+        ] {
+            assert_eq!(outcome(quality, false), ReconcileOutcome::Unreadable);
+            assert!(matches!(
+                outcome(quality, true),
+                ReconcileOutcome::Held { .. }
+            ));
+        }
+    }
 }
