@@ -357,9 +357,11 @@ impl Forced {
             return false;
         };
 
-        // A stale reading may be older than the last write. Some drivers mark each move that way.
+        // A stale reading may be older than the last write. Some drivers also mark a safe target that
+        // still lacks its `go`. A stop before each retry would discard that target again.
         let is_stale = own.quality == Quality::Uncertain(UncertainReason::Stale);
-        if is_stale && !self.spec.confirms_final_value {
+        let is_own_target = self.spec.confirms_final_value && self.proof.sent_at.is_some();
+        if is_stale && !is_own_target {
             return false;
         }
         shown_value(own).is_some_and(|value| value.within(&self.safe, self.tolerance))

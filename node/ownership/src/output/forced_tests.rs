@@ -10,7 +10,7 @@ use labkeeper_model::{
 };
 use std::time::Duration;
 
-fn trip(access: Access, has_stop: bool) -> Demand {
+fn output(access: Access) -> OutputSpec {
     let name = Name::new("x").expect("a name");
     let tag = TagSpec {
         access,
@@ -27,10 +27,16 @@ fn trip(access: Access, has_stop: bool) -> Demand {
         devices: [(name.clone(), device)].into(),
         ..SiteSpec::default()
     };
-    let mut spec =
-        OutputSpec::new(&site.into(), &TagPath::new(&name, &name, &name)).expect("a tag");
-    spec.has_stop = has_stop;
+    OutputSpec::new(&site.into(), &TagPath::new(&name, &name, &name)).expect("a tag")
+}
 
+fn trip(access: Access, has_stop: bool) -> Demand {
+    let mut spec = output(access);
+    spec.has_stop = has_stop;
+    trip_of(spec)
+}
+
+fn trip_of(spec: OutputSpec) -> Demand {
     let forcing = Forcing {
         cause: Cause::Trip,
         applied: 0,
@@ -113,4 +119,31 @@ fn outdated_safe_reading_does_not_replace_the_stop() {
         let (request, _) = controller.next(id, Response::Waited, &facts);
         assert_eq!(request.operation, expected);
     }
+}
+
+fn reads(value: f64, quality: Quality) -> Facts {
+    let mut facts = Facts {
+        is_read: true,
+        ..Facts::default()
+    };
+    facts.readings.output = Some(Sample {
+        time: Timestamp(0),
+        value: Some(Value::F64(value)),
+        quality,
+    });
+    facts
+}
+
+#[test]
+fn stale_safe_target_of_a_confirming_driver_does_not_replace_the_stop() {
+    let mut spec = output(Access::ReadWrite);
+    spec.has_stop = true;
+    spec.confirms_final_value = true;
+
+    let mut controller = Controller::default();
+    let id = controller.add(trip_of(spec));
+    let facts = reads(0.0, Quality::Uncertain(UncertainReason::Stale));
+
+    let (request, _) = controller.next(id, Response::Waited, &facts);
+    assert_eq!(request.operation, Operation::Stop { confirms: true });
 }
