@@ -426,6 +426,7 @@ fn every_interlock_command() -> Vec<LogCommand> {
             states: vec![(lid(), verdict)],
             forced,
             finished: vec![],
+            found_on: vec![],
         })
     };
     let commands = [

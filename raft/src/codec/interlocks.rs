@@ -18,6 +18,7 @@ pub(super) fn command_to_wire(command: &InterlockCommand) -> v1::InterlockComman
         states,
         forced,
         finished,
+        found_on,
     } = command;
     let states = states.iter().map(report_to_wire).collect();
     let forced = forced.iter().map(forced_to_wire).collect();
@@ -28,6 +29,7 @@ pub(super) fn command_to_wire(command: &InterlockCommand) -> v1::InterlockComman
         states,
         forced,
         finished: finished.iter().map(ToString::to_string).collect(),
+        found_on: found_on.iter().map(ToString::to_string).collect(),
     };
     v1::InterlockCommandRecord {
         kind: Some(Kind::Report(report)),
@@ -84,6 +86,11 @@ pub(super) fn command_from_wire(
                 .finished
                 .iter()
                 .map(|tag| tag_path("finished", tag))
+                .collect::<Result<_, _>>()?,
+            found_on: report
+                .found_on
+                .iter()
+                .map(|tag| tag_path("found_on", tag))
                 .collect::<Result<_, _>>()?,
         }),
         Kind::Reset(reset) => {
@@ -257,6 +264,7 @@ mod tests {
             states: vec![],
             forced: vec![],
             finished: vec![tag.clone()],
+            found_on: vec![tag.clone()],
         });
         let bytes = command::encode(&report);
         let needed = levels::required_level(&bytes).expect("known fields");

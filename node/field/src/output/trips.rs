@@ -11,7 +11,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use labkeeper_host::clock;
 use labkeeper_machine::{Machine, RampState, ReconcileOutcome};
-use labkeeper_model::{CommandId, CommandState, Name, TagPath};
+use labkeeper_model::{CommandId, CommandState, Name, TagPath, Value};
 use labkeeper_ownership::output::{Cause, Demand, Facts, Forcing, Operation, Report};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +26,8 @@ pub(crate) struct Trips {
     written: Arc<Mutex<Vec<TagPath>>>,
     /// The same outputs until they are reported, each with its interlock.
     pub(crate) unreported: BTreeSet<(Name, TagPath)>,
+    /// The outputs that their latest forcing has found on or moving.
+    found_on: Arc<Mutex<BTreeSet<TagPath>>>,
 }
 
 struct ForcedOutput {
@@ -87,6 +89,15 @@ impl Trips {
         std::future::pending().await
     }
 
+    /// Returns those of the forced tags that were on or moving.
+    pub(crate) fn found_on(&self, forced: &[(Name, TagPath)]) -> Vec<TagPath> {
+        let found_on = self.found_on.lock();
+        let tags = forced.iter().map(|(_, tag)| tag);
+        tags.filter(|tag| found_on.contains(*tag))
+            .cloned()
+            .collect()
+    }
+
     fn collect_written(&mut self) {
         for tag in self.written.lock().drain(..) {
             if let Some(output) = self.forced.get(&tag) {
@@ -109,6 +120,15 @@ impl Trips {
         };
         tracing::warn!(%tag, %interlock, "an interlock has tripped: making the tag safe");
 
+        // Without a `done` tag, only its command shows that a stop interrupts a move.
+        let target = cluster.read(|machine| target_under_way(machine, &tag));
+        if target.is_some() && link.spec.tag().safe.is_none() {
+            self.found_on.lock().insert(tag.clone());
+        } else {
+            self.found_on.lock().remove(&tag);
+        }
+        let is_requested = target.is_some_and(|value| link.spec.tag().is_safe(&value));
+
         let output = ForcedOutput {
             demand: Arc::clone(&link.demand),
             interlock,
@@ -119,6 +139,8 @@ impl Trips {
         let mut trip = Trip {
             link,
             written: Arc::clone(&self.written),
+            found_on: Arc::clone(&self.found_on),
+            may_be_news: !is_requested,
             is_failing: false,
         };
         let movement = async move {
@@ -145,6 +167,16 @@ impl ForcedOutput {
         // An action has no setpoint, so only the replicated state knows when it is replaced.
         is_enforced && !is_replaced && spec.action.is_none() && !machine.has_restore_hold(tag)
     }
+}
+
+/// Returns the setpoint if it has been sent, and is not known to have arrived.
+fn target_under_way(machine: &Machine, tag: &TagPath) -> Option<Value> {
+    let setpoint = machine.setpoint(tag)?;
+    let is_under_way = matches!(
+        setpoint.state,
+        CommandState::Dispatched | CommandState::Written
+    );
+    is_under_way.then(|| setpoint.value.clone())
 }
 
 fn open_link(segment: &Arc<Segment>, tag: &TagPath, interlock: &Name) -> Option<Link> {
@@ -181,6 +213,9 @@ fn open_link(segment: &Arc<Segment>, tag: &TagPath, interlock: &Name) -> Option<
 struct Trip {
     link: Link,
     written: Arc<Mutex<Vec<TagPath>>>,
+    found_on: Arc<Mutex<BTreeSet<TagPath>>>,
+    /// Whether the output has not been found on yet, and no user is switching it off anyway.
+    may_be_news: bool,
     is_failing: bool,
 }
 
@@ -190,7 +225,13 @@ impl Source for Trip {
     }
 
     fn facts(&mut self) -> Facts {
-        self.link.forcing_facts()
+        let facts = self.link.forcing_facts();
+
+        if self.may_be_news && self.link.spec.appears_on(&facts) {
+            self.may_be_news = false;
+            self.found_on.lock().insert(self.link.spec.path().clone());
+        }
+        facts
     }
 
     async fn report(&mut self, reports: Vec<Report>, _: &Operation) -> bool {

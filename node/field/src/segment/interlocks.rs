@@ -13,7 +13,9 @@ use super::Segment;
 use crate::output::alarm::update_alarms;
 use crate::output::trips::Trips;
 use labkeeper_host::clock;
-use labkeeper_machine::{AlarmCommand, InterlockCommand, LogCommand, write_timing_problem};
+use labkeeper_machine::{
+    AlarmCommand, FeatureLevel, InterlockCommand, LogCommand, write_timing_problem,
+};
 use labkeeper_model::{Name, SystemAlarm, TagPath};
 use labkeeper_ownership::safe_check::Safety;
 use labkeeper_supervision::{ChildError, Context};
@@ -132,6 +134,17 @@ impl InterlockTask {
             let forced: Vec<_> = std::mem::take(&mut self.trips.unreported)
                 .into_iter()
                 .collect();
+            let level = self
+                .segment
+                .context
+                .cluster
+                .read(|machine| machine.feature_level());
+            let found_on = if level >= FeatureLevel::Five {
+                self.trips.found_on(&forced)
+            } else {
+                vec![]
+            };
+
             let report = InterlockCommand::Report {
                 node,
                 segment,
@@ -139,6 +152,7 @@ impl InterlockTask {
                 states: evaluation.changes,
                 forced: forced.clone(),
                 finished,
+                found_on,
             };
             let cluster = self.segment.context.cluster.clone();
             self.reports.spawn(async move {

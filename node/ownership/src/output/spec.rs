@@ -1,5 +1,8 @@
 //! The configuration of one output, as its controller needs it.
 
+use super::Facts;
+use crate::arrival::Motion;
+use crate::job::current_value;
 use labkeeper_machine::{ActionCall, CommandKind, TagCommand};
 use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec, Verify};
 use labkeeper_model::{CommandId, CommandState, Name, Revision, TagPath, Timestamp, Value};
@@ -70,6 +73,24 @@ impl OutputSpec {
     /// Returns whether the tag is a move of a Python driver. Only the driver knows its setter.
     pub fn may_have_long_setter(&self) -> bool {
         self.device().python.is_some() && self.tag().done.is_some()
+    }
+
+    /// Returns whether the readings show that a forcing switches the output off or stops it. A safe
+    /// action has no setpoint to ask instead, so it counts unless a readback shows it to be needless.
+    pub fn appears_on(&self, facts: &Facts) -> bool {
+        let Some(safe) = self.safe_value() else {
+            return matches!(facts.done, Motion::Moving(_));
+        };
+        let is_on = |value: &Value| !value.within(&safe, self.tolerance(&safe));
+
+        if self.tag().action.is_some() {
+            let readback = facts.readings.readback.as_ref();
+            return readback.and_then(current_value).is_none_or(is_on);
+        }
+
+        // A separate readback, such as a temperature, can follow hours later.
+        let own = facts.readings.output.as_ref();
+        own.and_then(current_value).is_some_and(is_on)
     }
 
     pub(super) fn is_own_readback(&self) -> bool {

@@ -57,6 +57,9 @@ pub enum InterlockCommand {
         forced: Vec<(Name, TagPath)>,
         /// The tags whose forcing the owner has finished. It must be empty below feature level 5.
         finished: Vec<TagPath>,
+        /// Those of the forced tags that the owner has found on or moving. It must be empty below
+        /// feature level 5.
+        found_on: Vec<TagPath>,
     },
 }
 
@@ -152,6 +155,7 @@ impl Machine {
             states,
             forced,
             finished,
+            found_on,
         } = command;
         self.report_interlocks(
             node,
@@ -161,6 +165,7 @@ impl Machine {
                 states,
                 forced,
                 finished,
+                found_on: found_on.into_iter().collect(),
             },
             effects,
         )

@@ -17,6 +17,7 @@ pub(super) struct InterlockReport {
     pub(super) states: Vec<(Name, Verdict)>,
     pub(super) forced: Vec<(Name, TagPath)>,
     pub(super) finished: Vec<TagPath>,
+    pub(super) found_on: BTreeSet<TagPath>,
 }
 
 /// Returns whether the owner of this segment evaluates an interlock. All tags of an interlock are
@@ -62,12 +63,17 @@ impl Machine {
         let mut switched_off = Vec::new();
         for (interlock, tag) in &report.forced {
             if guarded.contains(&(interlock, tag)) {
+                let state = self.interlocks.states.get(interlock);
+                let is_first = state.is_some_and(|state| !state.forced.contains(tag));
                 let was_off = self.was_driven_safe(tag);
+
                 self.record_safe_action(interlock, tag, effects);
                 self.record_stopped_tag(interlock, tag, effects);
                 self.record_forced_tag(interlock, tag, epoch, effects);
 
-                if !was_off && self.was_driven_safe(tag) && self.is_silent_trip(interlock, tag) {
+                let has_left_setpoint = !was_off && self.was_driven_safe(tag);
+                let was_on = has_left_setpoint || (is_first && report.found_on.contains(tag));
+                if was_on && self.is_silent_trip(interlock, tag) {
                     switched_off.push(tag.clone());
                 }
             } else {
@@ -76,6 +82,7 @@ impl Machine {
         }
 
         switched_off.sort();
+        switched_off.dedup();
         self.announce_switch_off(&switched_off, |tags| msg!(outputs_tripped, tags), effects);
 
         for tag in &report.finished {

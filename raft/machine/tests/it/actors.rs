@@ -445,6 +445,7 @@ fn undoing_a_setpoint_does_not_undo_a_safe_value() {
         states: vec![],
         forced,
         finished: vec![],
+        found_on: vec![],
     }));
     lab.report(2, CommandState::Expired, vec![]);
     assert_eq!(lab.number(), Some(Value::I64(0)));

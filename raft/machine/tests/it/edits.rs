@@ -167,6 +167,7 @@ impl Lab {
                 states: vec![(name("door"), verdict)],
                 forced: vec![(name("door"), path(FIELD))],
                 finished: vec![],
+                found_on: vec![],
             }));
         }
         lab

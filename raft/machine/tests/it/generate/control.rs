@@ -33,7 +33,8 @@ fn interlock() -> BoxedStrategy<LogCommand> {
     let until = prop_oneof![8 => (-1..90_000i64).prop_map(|s| Timestamp::from_millis(s * 1_000)), 1 => extreme_time()];
     prop_oneof![
         12 => (node(), segment(), number(), states(), vec((interlock_name(), tag()), 0..3), vec(tag(), 0..2)).prop_map(|(node, segment, epoch, states, forced, finished)| {
-            LogCommand::Interlock(InterlockCommand::Report { node, segment, epoch: Epoch(epoch), states, forced, finished })
+            let found_on = finished.clone();
+            LogCommand::Interlock(InterlockCommand::Report { node, segment, epoch: Epoch(epoch), states, forced, finished, found_on })
         }),
         3 => (interlock_name(), user(), text()).prop_map(|(interlock, actor, reason)| Operation::Interlock(interlock, InterlockOp::Reset).into_command(RequestOrigin::new(actor, reason))),
         2 => (interlock_name(), until, user(), text()).prop_map(|(interlock, until, actor, reason)| {

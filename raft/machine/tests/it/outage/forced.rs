@@ -51,6 +51,7 @@ impl Lab {
                 .map(|tag| (name("lid"), path(tag)))
                 .collect(),
             finished: finished.iter().map(|tag| path(tag)).collect(),
+            found_on: vec![],
         };
         self.apply(LogCommand::Interlock(report)).expect("a report");
     }
@@ -541,5 +542,39 @@ fn low_interlock_announces_only_an_output_that_was_on() {
             .alarm_journal()
             .filter(|row| row.announced && row.alarm.as_str() == "system/switched-off/psu");
         assert_eq!(pages.count(), count, "{priority:?} at {value}");
+    }
+}
+
+#[test]
+fn low_interlock_announces_once_what_its_owner_has_found_on() {
+    for tag in ["off", "voltage"] {
+        let mut lab = Lab::guarding(&[tag]);
+        let mut dump = lab.machine.dump();
+        let lid = Arc::make_mut(&mut dump.site).interlocks.get_mut("lid");
+        lid.expect("the interlock").priority = Priority::Low;
+        lab.machine = Machine::restore(dump);
+
+        assert!(lab.accepts("voltage", 0.0, "ann"));
+        lab.report("voltage", CommandState::Verified);
+        lab.trip();
+
+        for _ in 0..2 {
+            let report = InterlockCommand::Report {
+                node: NODE,
+                segment: "hall".into(),
+                epoch: lab.machine.ownership("hall").epoch,
+                states: vec![],
+                forced: vec![(name("lid"), path(tag))],
+                finished: vec![],
+                found_on: vec![path(tag)],
+            };
+            lab.apply(LogCommand::Interlock(report)).expect("a report");
+        }
+
+        let pages = lab
+            .machine
+            .alarm_journal()
+            .filter(|row| row.announced && row.alarm.as_str() == "system/switched-off/psu");
+        assert_eq!(pages.count(), 1, "{tag}");
     }
 }

@@ -81,6 +81,7 @@ fn report(args: &ScriptArgs) -> Result<InterlockCommand, String> {
         .map_err(|error| error.to_string())?;
     Ok(InterlockCommand::Report {
         finished: finished.into_iter().collect(),
+        found_on: vec![],
         node,
         segment: args.arg(3)?.to_owned(),
         epoch: Epoch(epoch),
