@@ -1,8 +1,9 @@
 //! The stored facts about one alarm.
 
 use crate::{Causes, Chatter, Overrides, Rules, State};
+use labkeeper_model::message::catalog;
 use labkeeper_model::site::Priority;
-use labkeeper_model::{Message, Name, Timestamp, Value};
+use labkeeper_model::{Message, Name, Timestamp, Value, legacy_text};
 use std::collections::BTreeSet;
 
 /// Maximum number of comments that are stored with an alarm. This is enough for one shift. Older
@@ -128,6 +129,18 @@ pub enum Quality {
     Good,
     /// The inputs cannot be trusted. The condition keeps its last state.
     Bad { cause: Message, since: Timestamp },
+}
+
+impl Quality {
+    /// Returns whether an owner has found the inputs unusable. A time without an owner says nothing
+    /// about them.
+    #[must_use]
+    pub fn is_bad_at_owner(&self) -> bool {
+        let Self::Bad { cause, .. } = self else {
+            return false;
+        };
+        legacy_text::arguments(cause, &catalog::segment_has_no_owner).is_none()
+    }
 }
 
 /// An operator's comment on an alarm.

@@ -11,6 +11,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+/// How long a new owner has for a first reading of an input whose delay has passed under earlier
+/// owners. It is one interval between two checks.
+const FIRST_READING_WAIT: Duration = Duration::from_secs(1);
+
 /// An alarm that cannot be evaluated.
 #[derive(Clone)]
 pub(super) struct BlindAlarm {
@@ -19,6 +23,8 @@ pub(super) struct BlindAlarm {
     description: String,
     /// How long the site has known it to be blind, if the device has a fault or reports no value.
     confirmed_for: Duration,
+    /// How long ago an owner has reported it as blind, for any cause.
+    reported_for: Duration,
 }
 
 /// Returns the unevaluated alarms of a device, except those that are silenced, or for which another
@@ -66,8 +72,15 @@ pub(super) fn unexplained(
             let quality =
                 tag.and_then(|tag| quality_of(&TagPath::new(&device.segment, name, &tag)));
             let is_confirmed = !faults.is_empty() || quality.is_some_and(is_device_verdict);
+            let report_age = machine.time().saturating_since(alarm.last_report_at);
+
+            let reported_for = if alarm.quality.is_bad_at_owner() {
+                report_age
+            } else {
+                Duration::ZERO
+            };
             let confirmed_for = if alarm.reported().bad && is_confirmed {
-                machine.time().saturating_since(alarm.last_report_at)
+                report_age
             } else {
                 Duration::ZERO
             };
@@ -77,6 +90,7 @@ pub(super) fn unexplained(
                 priority: alarm.priority,
                 description: format!("{id} ({cause})"),
                 confirmed_for,
+                reported_for,
             });
         }
     }
@@ -172,7 +186,14 @@ impl BlindCheck {
             // Owners that change faster than the delay must not restart it forever.
             let is_inherited = tracked.since == started;
             let is_overdue = is_inherited && (is_announced || tracked.alarm.confirmed_for >= delay);
-            let wait = if is_overdue { Duration::ZERO } else { delay };
+            let wait = if is_overdue {
+                Duration::ZERO
+            } else if is_inherited && tracked.alarm.reported_for >= delay {
+                FIRST_READING_WAIT
+            } else {
+                delay
+            };
+
             tracked.has_lasted = tracked.debounce.update(Some(true), wait, now) == Some(true);
             self.alarms.insert(tracked.alarm.id.clone(), tracked);
         }
@@ -209,6 +230,7 @@ mod tests {
                 priority,
                 description,
                 confirmed_for: Duration::ZERO,
+                reported_for: Duration::ZERO,
             }
         });
         check.update(
@@ -255,6 +277,7 @@ mod tests {
                 priority: Critical,
                 description: String::new(),
                 confirmed_for: Duration::from_secs(blind_s),
+                reported_for: Duration::from_secs(blind_s),
             };
             BlindCheck::default().update(
                 &Name::new("oven").unwrap(),
@@ -267,5 +290,29 @@ mod tests {
 
         assert!(!first_report(4).active);
         assert!(first_report(5).active);
+    }
+
+    #[test]
+    fn takeover_does_not_restart_the_delay_of_a_stale_input() {
+        let raised_at = |blind_s: u64| {
+            let mut check = BlindCheck::default();
+            (0..10).find(|second: &u64| {
+                let blind = BlindAlarm {
+                    id: AlarmId::parse("hall/oven/heat/hi").unwrap(),
+                    priority: Critical,
+                    description: String::new(),
+                    confirmed_for: Duration::ZERO,
+                    reported_for: Duration::from_secs(blind_s + second),
+                };
+                let device = Name::new("oven").unwrap();
+                let delay = Duration::from_secs(5);
+                let now = Moment(second * 1_000_000_000);
+                check.update(&device, vec![blind], None, delay, now).active
+            })
+        };
+
+        assert_eq!(raised_at(0), Some(5));
+        assert_eq!(raised_at(3), Some(2));
+        assert_eq!(raised_at(9), Some(1), "the new owner may still read it");
     }
 }
