@@ -87,6 +87,19 @@ fn dash_in_a_unit_cell_means_no_unit() {
 }
 
 #[test]
+fn range_bounds_are_imported_and_exported() {
+    let csv = "tag,over_range_counts,over_range_value_in_unit,under_range_counts,under_range_value_in_unit\n\
+        cryo/bank/level,[9999],100,[-1],0.5\n";
+    let imported = import_csv(CsvKind::Tags, csv).expect("the import succeeds");
+    let site = &imported.after.site;
+    assert_eq!(site.devices["bank"].tags["level"].range_bounds().count(), 2);
+
+    let exported = export(site, CsvKind::Tags);
+    let again = import_csv(CsvKind::Tags, &exported).expect("the export is valid");
+    assert_eq!(&again.after.site, site);
+}
+
+#[test]
 fn unchanged_export_leaves_the_site_file_identical() {
     let files = [
         SITE,

@@ -346,14 +346,18 @@ pub(super) mod tests {
     use std::time::Duration;
 
     pub(in crate::notify) fn message() -> Message {
+        message_of("cryo/chiller..1/temperature/high", Priority::High)
+    }
+
+    fn message_of(alarm: &str, priority: Priority) -> Message {
         let pending = PendingNotification {
             number: 7,
             route: Name::new("ops").expect("a name"),
-            alarm: AlarmId::parse("cryo/chiller..1/temperature/high").expect("an alarm"),
+            alarm: AlarmId::parse(alarm).expect("an alarm"),
             occurrence: 3,
             transition: "RAISED".into(),
             state: "unacknowledged".into(),
-            priority: Priority::High,
+            priority,
             segment: Some(Name::new("cryo").expect("a name")),
             text: "cryo/chiller..1/temperature/high: 30.5 degC".into(),
             log_index: 99,
@@ -372,6 +376,16 @@ pub(super) mod tests {
             link: String::new(),
         };
         Message::new("Lab", &pending, "", Some(&guidance))
+    }
+
+    #[test]
+    fn trip_and_more_urgent_alarm_do_not_share_the_lane_of_a_flood() {
+        let lane = |alarm: &str, priority| message_of(alarm, priority).lane();
+        let flood = lane("cryo/bank/t1/hot", Priority::High);
+
+        assert_eq!(lane("cryo/bank/t2/hot", Priority::High), flood);
+        assert_ne!(lane("cryo/bank/t2/hot", Priority::Critical), flood);
+        assert_ne!(lane("interlock/door/tripped", Priority::High), flood);
     }
 
     #[test]

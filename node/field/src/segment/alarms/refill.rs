@@ -81,3 +81,52 @@ fn query(
     }
     windows
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labkeeper_model::Name;
+    use labkeeper_model::site::{AlarmKind, AlarmSpec, DeviceSpec, TagSpec};
+    use std::time::Duration;
+
+    fn stale_after(seconds: u64) -> TagSpec {
+        let after = Duration::from_secs(seconds);
+        let alarm = AlarmSpec {
+            kind: AlarmKind::Stale { after },
+            ..AlarmSpec::default()
+        };
+        TagSpec {
+            alarms: vec![alarm],
+            ..TagSpec::default()
+        }
+    }
+
+    #[test]
+    fn recorded_tags_of_the_segment_share_a_query_for_each_window() {
+        let name = |text: &str| Name::new(text).unwrap();
+        let unrecorded = TagSpec {
+            record: None,
+            ..stale_after(60)
+        };
+        let tags = [
+            (name("a"), stale_after(60)),
+            (name("b"), stale_after(600)),
+            (name("c"), stale_after(60)),
+            (name("d"), unrecorded),
+        ];
+        let device = DeviceSpec {
+            segment: name("hall"),
+            tags: tags.into_iter().collect(),
+            ..DeviceSpec::default()
+        };
+        let site = SiteSpec {
+            devices: [(name("oven"), device)].into(),
+            ..SiteSpec::default()
+        };
+
+        let groups = lookbacks_by_length(&site, "hall");
+        let sizes: Vec<usize> = groups.values().map(Vec::len).collect();
+        assert_eq!(sizes, [2, 1]);
+        assert!(lookbacks_by_length(&site, "other").is_empty());
+    }
+}
