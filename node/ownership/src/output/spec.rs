@@ -76,21 +76,19 @@ impl OutputSpec {
     }
 
     /// Returns whether the readings show that a forcing switches the output off or stops it. A safe
-    /// action has no setpoint to ask instead, so it counts unless a readback shows it to be needless.
+    /// action always counts, because it has neither a readback nor a setpoint.
     pub fn appears_on(&self, facts: &Facts) -> bool {
         let Some(safe) = self.safe_value() else {
             return matches!(facts.done, Motion::Moving(_));
         };
-        let is_on = |value: &Value| !value.within(&safe, self.tolerance(&safe));
-
         if self.tag().action.is_some() {
-            let readback = facts.readings.readback.as_ref();
-            return readback.and_then(current_value).is_none_or(is_on);
+            return true;
         }
 
         // A separate readback, such as a temperature, can follow hours later.
         let own = facts.readings.output.as_ref();
-        own.and_then(current_value).is_some_and(is_on)
+        own.and_then(current_value)
+            .is_some_and(|value| !value.within(&safe, self.tolerance(&safe)))
     }
 
     pub(super) fn is_own_readback(&self) -> bool {
