@@ -88,12 +88,8 @@ impl Proposals {
 /// # Errors
 /// [`ErrorCode::NoLeader`], on which every client tries its next endpoint.
 pub(super) fn refuse_if_blocked(cluster: &Cluster) -> Result<(), ApiError> {
-    // Released command lines would not try their next endpoint after `NodeRemoved`.
     if cluster.is_removed() {
-        return Err(ApiError::new(
-            ErrorCode::NoLeader,
-            crate::auth::removed::MESSAGE,
-        ));
+        return Err(ApiError::node_removed());
     }
 
     cluster.blocked().map_or(Ok(()), |reason| {

@@ -20,6 +20,8 @@ pub struct ApiError {
     pub message: String,
     /// The requested name, if the site has no such tag. Clients suggest a similar one.
     unknown_tag: Option<Box<str>>,
+    /// A more exact code, which released clients would mishandle. It supplies the remedy.
+    exact_code: Option<ErrorCode>,
 }
 
 impl ApiError {
@@ -28,7 +30,30 @@ impl ApiError {
             code,
             message: message.into(),
             unknown_tag: None,
+            exact_code: None,
         }
+    }
+
+    /// Creates a removed node's answer to a client. Released clients try their next endpoint after
+    /// `NoLeader`, but not after `NodeRemoved`.
+    pub(crate) fn node_removed() -> Self {
+        let message = "this node was removed from the site; use another node";
+
+        Self {
+            exact_code: Some(ErrorCode::NodeRemoved),
+            ..Self::new(ErrorCode::NoLeader, message)
+        }
+    }
+
+    /// Uses the most exact code, for a client whose failover does not depend on it.
+    #[must_use]
+    pub fn with_exact_code(mut self) -> Self {
+        self.code = self.exact_code.unwrap_or(self.code);
+        self
+    }
+
+    fn remedy(&self) -> &'static str {
+        self.exact_code.unwrap_or(self.code).remedy()
     }
 
     /// Creates the error for a name that is not a tag of the site.
@@ -45,7 +70,7 @@ impl ApiError {
         v1::Error {
             code: self.code.to_string(),
             message: self.message.clone(),
-            remedy: self.code.remedy().to_owned(),
+            remedy: self.remedy().to_owned(),
         }
     }
 
@@ -63,7 +88,7 @@ impl fmt::Display for ApiError {
             self.code,
             self.code.name(),
             self.message,
-            self.code.remedy()
+            self.remedy()
         )
     }
 }
@@ -121,7 +146,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         E::OidcProviderFailed => (Code::FailedPrecondition, 424),
         E::OidcLoginRefused | E::NoGrantedGroup => (Code::PermissionDenied, 403),
         E::Overloaded | E::LoginDelayed => (Code::ResourceExhausted, 429),
-        E::RunDataUnavailable | E::NodeRemoved => (Code::Unavailable, 503),
+        E::RunDataUnavailable => (Code::Unavailable, 503),
         E::RunDataRefused => (Code::FailedPrecondition, 409),
         E::RunDiskFull => (Code::ResourceExhausted, 507),
         E::TooLarge => (Code::ResourceExhausted, 413),
@@ -214,7 +239,7 @@ impl From<ApiError> for Status {
         }
 
         let mut metadata = HashMap::from([
-            ("remedy".to_owned(), error.code.remedy().to_owned()),
+            ("remedy".to_owned(), error.remedy().to_owned()),
             ("name".to_owned(), error.code.name().to_owned()),
         ]);
         if let Some(tag) = error.unknown_tag {
@@ -282,6 +307,18 @@ mod tests {
             ApiError::from(Status::unavailable("tcp")),
             ApiError::new(ErrorCode::NodeUnreachable, "tcp")
         );
+    }
+
+    #[test]
+    fn removed_node_answers_with_released_codes_and_statuses() {
+        let error = ApiError::node_removed();
+        assert_eq!(error.code, ErrorCode::NoLeader);
+        assert_eq!(error.http_status(), 503);
+        assert_eq!(error.to_wire().remedy, ErrorCode::NodeRemoved.remedy());
+
+        let exact = error.with_exact_code();
+        assert_eq!(exact.code, ErrorCode::NodeRemoved);
+        assert_eq!(statuses(exact.code), (Code::InvalidArgument, 400));
     }
 
     #[test]

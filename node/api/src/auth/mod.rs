@@ -25,7 +25,7 @@ mod limiter;
 pub(crate) mod login;
 mod origin;
 mod policy;
-pub(crate) mod removed;
+mod removed;
 pub(crate) mod secret;
 pub(crate) mod throttle;
 

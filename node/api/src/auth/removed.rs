@@ -6,11 +6,8 @@
 
 use super::CallPolicy;
 use crate::error::ApiError;
-use labkeeper_model::ErrorCode;
 use labkeeper_proto::Call;
 use labkeeper_raft::Cluster;
-
-pub(crate) const MESSAGE: &str = "this node was removed from the site; use another node";
 
 /// The calls that describe the lab as it is now.
 const LIVE_CALLS: &[Call] = &[
@@ -39,7 +36,7 @@ const LIVE_CALLS: &[Call] = &[
 pub(super) fn check(cluster: &Cluster, policy: &CallPolicy) -> Result<(), ApiError> {
     let is_live = LIVE_CALLS.iter().any(|call| call.name() == policy.name);
     if is_live && cluster.is_removed() {
-        return Err(ApiError::new(ErrorCode::NodeRemoved, MESSAGE));
+        return Err(ApiError::node_removed());
     }
 
     Ok(())

@@ -113,6 +113,7 @@ async fn close_on_error<T>(
     match result {
         Ok(value) => Ok(value),
         Err(error) => {
+            let error = error.with_exact_code();
             socket
                 .send(encode_response(Kind::Refused(error.to_wire())))
                 .await?;
