@@ -119,7 +119,14 @@ fn read_chunk(
         .ok()
         .and_then(|at| bytes.get(at..))
         .unwrap_or_default();
+
+    let mut complete_from = 0;
+    if request.at == 0 {
+        complete_from = store.index().complete_from(header.first);
+    }
+
     Ok(v1::PullAuditResponse {
+        complete_from,
         data: rest[..rest.len().min(CHUNK_BYTES)].to_vec(),
     })
 }

@@ -98,7 +98,8 @@ pub(crate) fn encode(block: &Block) -> io::Result<Vec<u8>> {
 }
 
 /// Returns the header, and the bytes after it.
-pub(crate) fn decode_header(bytes: &[u8]) -> Option<(Header, &[u8])> {
+#[must_use]
+pub fn decode_header(bytes: &[u8]) -> Option<(Header, &[u8])> {
     let (length, rest) = bytes.strip_prefix(MAGIC)?.split_first_chunk::<4>()?;
     let (crc, rest) = rest.split_first_chunk::<4>()?;
     let (encoded, body) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;

@@ -67,6 +67,20 @@ impl Index {
             .filter(|header| header.last >= first)
     }
 
+    /// Returns the entry from which there is no gap up to the file that begins with `first`.
+    #[must_use]
+    pub fn complete_from(&self, first: u64) -> u64 {
+        let mut from = first;
+
+        for (_, (header, _)) in self.files.range(..first).rev() {
+            if header.last + 1 != from {
+                break;
+            }
+            from = header.first;
+        }
+        from
+    }
+
     /// Returns the entries from `first` to `last` that are in no file and were not deleted on
     /// purpose, oldest first.
     #[must_use]

@@ -373,3 +373,14 @@ fn samples_find_the_damage_in_a_copy() {
     copy.copy_from(&store_of(&all).1, u64::MAX).unwrap();
     assert_eq!(stored(&copy), all.entries);
 }
+
+#[test]
+fn complete_part_of_an_archive_ends_at_an_inner_gap() {
+    let (_disk, store) = store_of(&chain(1, 40));
+    let mut index = crate::Index::clone(&store.index());
+    assert_eq!(index.complete_from(31), 1);
+
+    index.files.remove(&11);
+    assert_eq!(index.complete_from(31), 21);
+    assert_eq!(index.complete_from(1), 1);
+}

@@ -1,9 +1,8 @@
-//! Finds the entries of the audit archive that only a leaving node has. Nodes fetch a range of
-//! entries newest first, so its oldest entry shows whether the copy is finished.
+//! Finds the entries of the audit archive that only a leaving node has.
 
 use super::member::Member;
 use crate::services::Services;
-use labkeeper_audit::{Index, Numbers};
+use labkeeper_audit::Numbers;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::loss::Loss;
 use std::io;
@@ -21,25 +20,19 @@ pub(super) async fn losses(
 
     let archive = cluster.audit_archive();
     let store = spawn_blocking(move || archive.flush().and_then(|()| archive.store())).await??;
-    let index = store.index();
-    let ranges = if leaving.is_local() {
-        stored_ranges(&index)
-    } else {
-        absent_ranges(&index, first_in_state - 1)
-    };
+    let retained_from = store.index().start();
 
     let mut losses = vec![];
-    for numbers in ranges {
-        let last = *numbers.end();
-        let Some(first) = oldest_entry(leaving, numbers).await? else {
+    for gap in without_copy(others, 1..=first_in_state - 1).await {
+        let parts = leaving.audit_entries(gap).await?;
+        let Some(oldest) = parts.first() else {
             continue;
         };
-        if first >= first_in_state || has_copy(others, first).await {
-            continue;
-        }
+        let first = *oldest.start();
+        let last = *parts.last().unwrap_or(oldest).end();
 
         let what = format!("the only copy of audit entries between {first} and {last}");
-        losses.push(if first < index.start() {
+        losses.push(if first < retained_from {
             Loss::new(&what, "the other nodes do not retain them: export them")
         } else {
             Loss::being_saved(&what, "they must fit into `disk` under [audit]")
@@ -48,52 +41,45 @@ pub(super) async fn losses(
     Ok(losses)
 }
 
-fn stored_ranges(index: &Index) -> Vec<Numbers> {
-    let mut ranges: Vec<Numbers> = vec![];
+/// Returns the parts of a range that none of the nodes has.
+async fn without_copy(nodes: &[Member], numbers: Numbers) -> Vec<Numbers> {
+    let mut gaps = vec![numbers];
 
-    for header in index.headers() {
-        match ranges.last_mut() {
-            Some(range) if *range.end() + 1 == header.first => {
-                *range = *range.start()..=header.last
-            }
-            _ => ranges.push(header.first..=header.last),
+    for node in nodes {
+        for gap in std::mem::take(&mut gaps) {
+            // A node that cannot list its entries counts as having none.
+            let copies = node.audit_entries(gap.clone()).await.unwrap_or_default();
+            gaps.extend(subtract(&gap, &copies));
         }
     }
-    ranges
+    gaps
 }
 
-/// Returns the gaps up to `last`, and the entries that retention has deleted.
-fn absent_ranges(index: &Index, last: u64) -> Vec<Numbers> {
-    let mut ranges = index.missing(1, last);
-    if index.start() > 1 {
-        ranges.push(1..=index.start() - 1);
+/// Returns the rest of a range without some of its parts, which must be sorted.
+fn subtract(numbers: &Numbers, parts: &[Numbers]) -> Vec<Numbers> {
+    let mut rest = vec![];
+    let mut next = *numbers.start();
+
+    for part in parts {
+        rest.push(next..=*part.start() - 1);
+        next = *part.end() + 1;
     }
-    ranges
+    rest.push(next..=*numbers.end());
+
+    rest.retain(|gap| !gap.is_empty());
+    rest
 }
 
-/// Finds a node's oldest entry in a range, by bisection.
-async fn oldest_entry(node: &Member, numbers: Numbers) -> io::Result<Option<u64>> {
-    if !node.has_audit(numbers.clone()).await? {
-        return Ok(None);
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-    let (mut first, mut last) = numbers.into_inner();
-    while first < last {
-        let middle = first + (last - first) / 2;
-        if node.has_audit(first..=middle).await? {
-            last = middle;
-        } else {
-            first = middle + 1;
-        }
-    }
-    Ok(Some(first))
-}
+    #[test]
+    fn copy_with_the_oldest_entry_can_still_have_gaps() {
+        let all: Numbers = 1..=50;
 
-async fn has_copy(others: &[Member], number: u64) -> bool {
-    for other in others {
-        if other.has_audit(number..=number).await.unwrap_or(false) {
-            return true;
-        }
+        assert_eq!(subtract(&all, &[1..=10, 21..=40]), [11..=20, 41..=50]);
+        assert!(subtract(&all, &[1..=10, 11..=50]).is_empty());
+        assert_eq!(subtract(&all, &[]), [all]);
     }
-    false
 }

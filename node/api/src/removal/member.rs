@@ -3,6 +3,7 @@
 
 use crate::services::Services;
 use labkeeper_audit::Numbers;
+use labkeeper_audit::file::decode_header;
 use labkeeper_field::telemetry::file_sync;
 use labkeeper_field::telemetry::history_sync::positions_from_wire;
 use labkeeper_history::files::{Tier, day_of};
@@ -133,8 +134,39 @@ impl Member {
         }
     }
 
-    /// Returns whether its audit archive has any of these entries.
-    pub(super) async fn has_audit(&self, numbers: Numbers) -> io::Result<bool> {
+    /// Returns the parts of a range that its audit archive has, oldest first.
+    pub(super) async fn audit_entries(&self, numbers: Numbers) -> io::Result<Vec<Numbers>> {
+        let first = *numbers.start();
+        let mut last = *numbers.end();
+        let mut parts = vec![];
+
+        while first <= last {
+            let piece = self.newest_audit_file(first..=last).await?;
+            if piece.data.is_empty() {
+                break;
+            }
+
+            let header = decode_header(&piece.data).map(|(header, _)| header);
+            let Some(header) = header.filter(|header| header.first <= last) else {
+                return Err(io::Error::other("it sent a damaged audit file"));
+            };
+
+            // An older version is asked for one file after the other.
+            let mut from = header.first;
+            if piece.complete_from > 0 {
+                from = from.min(piece.complete_from);
+            }
+
+            parts.push(from.max(first)..=header.last.min(last));
+            last = from - 1;
+        }
+
+        parts.reverse();
+        Ok(parts)
+    }
+
+    /// Returns the beginning of its newest audit file that has any of these entries.
+    async fn newest_audit_file(&self, numbers: Numbers) -> io::Result<v1::PullAuditResponse> {
         let cluster = &self.services.tags.cluster;
         let site_id = cluster.identity().map(|identity| identity.site_id.to_vec());
         let request = v1::PullAuditRequest {
@@ -144,14 +176,13 @@ impl Member {
             at: 0,
         };
 
-        let piece = match self.client.clone() {
-            Some(mut client) => call(client.pull_audit(request)).await?,
+        match self.client.clone() {
+            Some(mut client) => call(client.pull_audit(request)).await,
             None => cluster
                 .serve_pull_audit(request)
                 .await
-                .map_err(io::Error::other)?,
-        };
-        Ok(!piece.data.is_empty())
+                .map_err(io::Error::other),
+        }
     }
 }
 
