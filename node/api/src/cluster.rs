@@ -87,19 +87,15 @@ pub async fn leave(
         .cluster
         .read(|machine| crate::voters::check_removal(machine, &request))?;
 
+    let actor = caller().name(&request.actor);
     let removal = Removal {
         name: &request.node,
+        actor: &actor,
         replacement: None,
         accept_loss: request.accept_loss,
     };
-    Box::pin(removal.check(services))
-        .await
-        .map_err(ApiError::from)?;
+    Box::pin(removal.run(services)).await?;
 
-    services
-        .membership
-        .leave(&request.node, &caller().name(&request.actor))
-        .await?;
     Ok(v1::LeaveClusterResponse {})
 }
 

@@ -99,13 +99,14 @@ impl Membership {
                 .await
                 .map_err(cluster_error)?;
 
+            let actor = format!("the new {name}");
             let removal = Removal {
                 name,
+                actor: &actor,
                 replacement: Some(node_id),
                 accept_loss: request.accept_loss,
             };
-            lost = wait_until_saved(services, &removal, out).await?;
-            self.leave(name, &format!("the new {name}")).await?;
+            lost = remove_when_saved(services, &removal, out).await?;
         }
         self.cluster
             .announce(self.me.clone())
@@ -171,8 +172,8 @@ impl Membership {
     }
 }
 
-/// Waits until the old node may be removed, and reports the progress. Returns the accepted losses.
-async fn wait_until_saved(
+/// Removes the old node once its data is saved, and reports the progress. Returns the accepted losses.
+async fn remove_when_saved(
     services: &Services,
     removal: &Removal<'_>,
     out: &mpsc::Sender<Stage>,
@@ -180,12 +181,12 @@ async fn wait_until_saved(
     let mut waiting = Waiting::default();
 
     loop {
-        let refusal = match removal.check(services).await {
+        let refusal = match Box::pin(removal.run(services)).await {
             Ok(lost) => return Ok(lost),
             Err(refusal) => refusal,
         };
         if refusal.code != ErrorCode::StillSaving {
-            return Err(refusal.into());
+            return Err(refusal);
         }
 
         if waiting.update(&refusal.message, clock::boot()) {
@@ -203,7 +204,7 @@ async fn wait_until_saved(
         // An interrupted command must not remove a node hours later.
         let is_abandoned = out.is_closed() || services.stop.is_cancelled();
         if is_abandoned || waiting.has_stalled(clock::boot()) {
-            return Err(refusal.into());
+            return Err(refusal);
         }
     }
 }

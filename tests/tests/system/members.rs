@@ -426,5 +426,36 @@ async fn new_computer_of_a_one_node_site_gets_the_history_first() -> anyhow::Res
 
     let rows = cli::run(&endpoint, &query).await?.with_code(0)?.out;
     ensure!(rows.contains(&sample), "{sample} is not in {rows}");
+
+    // The old node stopped recording before its removal, so that its last samples could be copied.
+    let takeovers = new.client.status().await?.takeovers;
+    let was_drained = takeovers
+        .iter()
+        .any(|takeover| takeover.cause() == v1::GrantCause::Drained);
+    ensure!(was_drained, "{takeovers:?}");
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn removal_does_not_count_on_nodes_that_may_be_leaving_too() -> anyhow::Result<()> {
+    let cluster = Cluster::start(2).await?;
+    let endpoint = cluster.nodes[0].grpc.address().to_string();
+
+    // This is the first step of a removal of lab-a.
+    cli::run(&endpoint, &["cluster", "drain", "lab-a"])
+        .await?
+        .with_code(0)?;
+
+    let leave = ["cluster", "leave", "lab-b"];
+    wait::until("the refusal to name the history", wait::SOON, || async {
+        let output = cli::run(&endpoint, &leave).await?;
+        output.expect_error("the only copy of history").map(drop)
+    })
+    .await?;
+
+    cli::run(&endpoint, &["cluster", "undrain", "lab-a"])
+        .await?
+        .with_code(0)?;
+    cli::run(&endpoint, &leave).await?.with_code(0)?;
     cluster.finish()
 }

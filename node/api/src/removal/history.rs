@@ -23,7 +23,7 @@ const PULL_TIMEOUT: Duration = Duration::from_secs(3);
 const PULL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 const NOT_KEPT: &str =
-    "no other running node keeps it: start one, or raise `copies` under [history]";
+    "no other running node keeps it: start or undrain one, or raise `copies` under [history]";
 
 pub(super) async fn losses(
     services: &Services,

@@ -1,15 +1,21 @@
-//! Works out what the site would lose with a node, for `cluster leave` and `cluster replace`
+//! Removes a node unless the site would lose something, for `cluster leave` and `cluster replace`
 //! (ADR 0091). It copies nothing: the other nodes fetch what they keep by themselves.
+//!
+//! ```text
+//!   check for losses ──► drain the node, if it runs ──► check again ──► remove it
+//! ```
 
 mod audit;
+mod handover;
 mod history;
 mod member;
 
 use crate::drain::stuck_reason;
+use crate::error::ApiError;
 use crate::services::Services;
 use labkeeper_machine::Machine;
-use labkeeper_model::NodeId;
 use labkeeper_model::loss::{self, Loss, Refusal};
+use labkeeper_model::{ErrorCode, LogIndex, NodeId};
 use member::Member;
 use std::io;
 use std::time::Duration;
@@ -22,14 +28,71 @@ const ACCEPTED_TIMEOUT: Duration = Duration::from_secs(6);
 /// A request to remove a node.
 pub(crate) struct Removal<'a> {
     pub(crate) name: &'a str,
+    pub(crate) actor: &'a str,
     /// The new node that takes its place.
     pub(crate) replacement: Option<NodeId>,
     pub(crate) accept_loss: bool,
 }
 
 impl Removal<'_> {
+    /// Removes the node, and returns the accepted losses. After `StillSaving`, call it again.
+    pub(crate) async fn run(&self, services: &Services) -> Result<Vec<String>, ApiError> {
+        let lost = Box::pin(self.check(services)).await?;
+        let Some(id) = self.node_to_drain(services) else {
+            services.membership.leave(self.name, self.actor).await?;
+            return Ok(lost);
+        };
+
+        let was_drained = services.cluster.read(|machine| machine.draining(id));
+        let drain = handover::set_draining(services, id, true, self.actor).await?;
+        let Err(mut error) = self.remove_drained(services, id, drain).await else {
+            return Ok(lost);
+        };
+
+        // The segments must not move back and forth while the command waits.
+        let mut stays_drained = was_drained || error.code == ErrorCode::StillSaving;
+        if !stays_drained {
+            let undone = handover::set_draining(services, id, false, self.actor).await;
+            stays_drained = undone.is_err();
+        }
+
+        if stays_drained {
+            error.message = format!("{}; {} is drained", error.message, self.name);
+        }
+        Err(error)
+    }
+
+    fn node_to_drain(&self, services: &Services) -> Option<NodeId> {
+        if self.accept_loss || is_stopped(services, self.name) {
+            return None;
+        }
+
+        services.cluster.read(|machine| {
+            let (id, _) = machine.node_by_name(self.name)?;
+            let excluded = machine.excluded_from_voting();
+
+            // The leader refuses to remove the last node that may vote, so nothing should move.
+            let has_other_voter = machine
+                .nodes()
+                .keys()
+                .any(|other| *other != id && !excluded.contains(other));
+            has_other_voter.then_some(id)
+        })
+    }
+
+    async fn remove_drained(
+        &self,
+        services: &Services,
+        id: NodeId,
+        drain: LogIndex,
+    ) -> Result<(), ApiError> {
+        handover::wait(services, id, drain).await?;
+        Box::pin(self.check(services)).await?;
+        services.membership.leave(self.name, self.actor).await
+    }
+
     /// Decides whether the node may be removed now. Returns the accepted losses.
-    pub(crate) async fn check(&self, services: &Services) -> Result<Vec<String>, Refusal> {
+    async fn check(&self, services: &Services) -> Result<Vec<String>, Refusal> {
         let cluster = &services.tags.cluster;
         let id = cluster.read(|machine| machine.node_by_name(self.name).map(|(id, _)| id));
         let ids: Vec<NodeId> = cluster.read(|machine| machine.nodes().keys().copied().collect());
@@ -51,6 +114,17 @@ impl Removal<'_> {
                 }
             }
         }
+
+        // A drained node may be leaving too. The log orders the drains of two simultaneous
+        // removals, so at least one of them sees the other.
+        if leaving.is_some() {
+            cluster.read(|machine| {
+                others.retain(|other| {
+                    machine.nodes().contains_key(&other.id) && !machine.draining(other.id)
+                });
+            });
+        }
+
         // This node often has everything, and asking it costs least.
         others.sort_by_key(|other| !other.is_local());
 
@@ -103,6 +177,14 @@ impl Removal<'_> {
             &format!("it could not be listed: {reason}"),
         )
     }
+}
+
+/// Returns whether the node with this name was asked for its status, and does not respond.
+pub(crate) fn is_stopped(services: &Services, name: &str) -> bool {
+    let id = services
+        .cluster
+        .read(|machine| machine.node_by_name(name).map(|(id, _)| id));
+    id.is_some_and(|id| services.tags.peers.is_unreached(id))
 }
 
 /// Finds the segments that no other node is configured to reach, or can take over at present.
