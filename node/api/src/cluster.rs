@@ -5,7 +5,7 @@ use super::wire::{cluster_error, key_error};
 use crate::auth::caller;
 use crate::commit::authorize_via_log;
 use crate::error::ApiError;
-use crate::removal::Removal;
+use crate::removal::{Removal, is_stopped};
 use crate::services::Services;
 use labkeeper_host::task::spawn;
 use labkeeper_keys::{ConnectionInfo, Fingerprint, JoinCode};
@@ -87,12 +87,18 @@ pub async fn leave(
         .cluster
         .read(|machine| crate::voters::check_removal(machine, &request))?;
 
+    // The `rejoin` of a released command line removes its stopped node without this field. That
+    // loses nothing, because the node returns with its data.
+    let accept_loss = request
+        .accept_loss
+        .unwrap_or_else(|| is_stopped(services, &request.node));
+
     let actor = caller().name(&request.actor);
     let removal = Removal {
         name: &request.node,
         actor: &actor,
         replacement: None,
-        accept_loss: request.accept_loss,
+        accept_loss,
     };
     Box::pin(removal.run(services)).await?;
 

@@ -459,3 +459,43 @@ async fn removal_does_not_count_on_nodes_that_may_be_leaving_too() -> anyhow::Re
     cli::run(&endpoint, &leave).await?.with_code(0)?;
     cluster.finish()
 }
+
+#[tokio::test]
+async fn stopped_only_node_of_a_segment_is_kept_except_for_a_released_rejoin() -> anyhow::Result<()>
+{
+    let mut cluster = Cluster::uninitialised(2, Lab::for_nodes(2)?).await?;
+    let voter = &mut cluster.nodes[0];
+    voter.stop().await?;
+    let config = voter.config_text(&voter.data_dir(), "");
+    std::fs::write(voter.config(), config.replace("\"*\"", "\"shed\""))?;
+    voter.start().await?;
+
+    cluster.initialize().await?;
+    cluster.apply().await?;
+    cluster.nodes[1].kill9()?;
+
+    let client = cluster.nodes[0].client.clone();
+    wait::until("lab-b to count as stopped", wait::SOON, || async {
+        let nodes = client.status().await?.nodes;
+        let is_stopped = nodes
+            .iter()
+            .any(|node| node.role() == v1::NodeRole::Unreachable);
+        ensure!(is_stopped, "{nodes:?}");
+        Ok(())
+    })
+    .await?;
+
+    let endpoint = cluster.nodes[0].grpc.address().to_string();
+    cli::run(&endpoint, &["cluster", "leave", "lab-b", "--force"])
+        .await?
+        .expect_error("the only node that reaches the segment cryo")?;
+
+    let released_rejoin = v1::LeaveClusterRequest {
+        node: "lab-b".to_owned(),
+        actor: "ann".to_owned(),
+        force: true,
+        accept_loss: None,
+    };
+    client.cluster().leave_cluster(released_rejoin).await?;
+    cluster.finish()
+}

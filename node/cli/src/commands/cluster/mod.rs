@@ -299,7 +299,7 @@ async fn request_leave(
         node: args.node.clone(),
         actor: args.client.actor(),
         force: args.force,
-        accept_loss,
+        accept_loss: Some(accept_loss),
     };
     client
         .call(Retry::AtMostOnce, async |channel, _| {

@@ -189,7 +189,7 @@ async fn leave(to: &str, config: &NodeConfig) -> Result<(), CliError> {
         node: config.name.to_string(),
         actor: whoami(),
         force: true,
-        accept_loss: true,
+        accept_loss: Some(true),
     };
     match ClusterServiceClient::new(channel)
         .leave_cluster(request)
