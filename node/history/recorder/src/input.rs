@@ -589,6 +589,7 @@ mod tests {
             opened: Moment(0),
             inputs: OnceLock::new(),
             header: Mutex::default(),
+            lead: Mutex::default(),
             setpoints: Mutex::default(),
             pending: Mutex::default(),
             has_monitors: AtomicBool::new(false),
