@@ -382,6 +382,62 @@ async fn removing_one_of_three_chosen_voters_needs_force() -> anyhow::Result<()>
     cluster.finish()
 }
 
+/// Returns the contents of a node's finished sample files.
+fn sample_files(node: &Node) -> anyhow::Result<Vec<Vec<u8>>> {
+    let mut files = vec![];
+    for entry in std::fs::read_dir(node.data_dir().join("history/samples"))? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|ending| ending == "parquet") {
+            files.push(std::fs::read(path)?);
+        }
+    }
+    Ok(files)
+}
+
+#[tokio::test]
+async fn new_node_fetches_the_history_files_at_once() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(1).await?;
+    let endpoint = cluster.endpoints();
+    let query = ["history", "cryo/bank-cryo/gain", "--csv"];
+    wait::until("a sample", wait::SOON, || async {
+        let rows = cli::run(&endpoint, &query).await?.out;
+        ensure!(rows.contains("good"), "{rows}");
+        Ok(())
+    })
+    .await?;
+
+    // A restart ends the epoch, whose samples then move to a file.
+    cluster.nodes[0].stop().await?;
+    cluster.nodes[0].start().await?;
+    let file = wait::until("a file", wait::SOON * 2, || async {
+        sample_files(&cluster.nodes[0])?
+            .pop()
+            .context("there is none")
+    })
+    .await?;
+
+    // As after a restore of the history, no journal has these samples.
+    cluster.nodes[0].stop().await?;
+    std::fs::remove_dir_all(cluster.nodes[0].data_dir().join("history/journal"))?;
+    cluster.nodes[0].start().await?;
+    cli::run(&endpoint, &["get", "--linearizable"])
+        .await?
+        .with_code(0)?;
+
+    let dir = cluster.dir().join("new");
+    std::fs::create_dir(&dir)?;
+    let mut new = Node::prepare("spare", &dir)?;
+    new.start().await?;
+    join(&new.client, &cluster.nodes[0].peers.to_string()).await?;
+
+    wait::until("the copy", wait::SOON, || async {
+        ensure!(sample_files(&new)?.contains(&file), "it is missing");
+        Ok(())
+    })
+    .await?;
+    cluster.finish()
+}
+
 #[tokio::test]
 async fn new_computer_of_a_one_node_site_gets_the_history_first() -> anyhow::Result<()> {
     const TAG: &str = "cryo/bank-cryo/gain";

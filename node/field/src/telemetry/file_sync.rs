@@ -44,8 +44,12 @@ pub(super) const PIECE_PAUSE: Duration = Duration::from_millis(50);
 
 /// Fetches missing files from all other nodes, forever.
 pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
+    // A removed node is never listed, so the wait is bounded.
+    let _ = timeout(RETRY_DELAY_MIN, wait_until_listed(&cluster, me)).await;
+
     let mut retry_delay = RETRY_DELAY_MIN;
     loop {
+        let mut is_complete = is_listed(&cluster, me);
         let others: Vec<(NodeId, String)> = cluster.read(|machine| {
             machine
                 .nodes()
@@ -56,7 +60,6 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
         });
         let placement = recorder.placement();
         let kept = &placement.local;
-        let mut is_complete = true;
         // A node that does not keep a segment may still have files of it, so all nodes are asked.
         for (id, grpc) in others {
             let mut has_all = true;
@@ -97,6 +100,17 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
             (retry_delay * 2).min(COMPARE_INTERVAL)
         };
     }
+}
+
+/// A new node gets its id before it has the list of members. Until it is in that list, having no
+/// node to ask does not mean that its copy is complete.
+fn is_listed(cluster: &Cluster, me: NodeId) -> bool {
+    cluster.read(|machine| machine.nodes().contains_key(&me))
+}
+
+async fn wait_until_listed(cluster: &Cluster, me: NodeId) {
+    let mut applied = cluster.applied();
+    while !is_listed(cluster, me) && applied.changed().await.is_ok() {}
 }
 
 /// Fetches all files of the kept segments that one node has and this node lacks, newest days first.
