@@ -22,12 +22,14 @@ use labkeeper_model::{ErrorCode, Name, NodeId};
 use labkeeper_proto::v1;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
 /// How long to wait for the new node's lease session, which it needs to take over the old node's
 /// segments. The new node first probes dead members for a second, and then commits the session.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to repeat an announcement. It covers several elections.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The capacity of the progress channel. It holds the three stages of a join, plus the final
 /// result.
 const STAGE_QUEUE_LEN: usize = 4;
@@ -94,10 +96,7 @@ impl Membership {
             .is_some_and(|instance| instance != self.me.instance)
         {
             // After a refusal, the node may have been restarted with another `reach`.
-            self.cluster
-                .announce(temporary.me.clone())
-                .await
-                .map_err(cluster_error)?;
+            temporary.announce_with_retry().await?;
 
             let actor = format!("the new {name}");
             let removal = Removal {
@@ -108,10 +107,7 @@ impl Membership {
             };
             lost = remove_when_saved(services, &removal, out).await?;
         }
-        self.cluster
-            .announce(self.me.clone())
-            .await
-            .map_err(cluster_error)?;
+        self.announce_with_retry().await?;
 
         let mut message =
             format!("replaced {name}: the new node has id {node_id}, and the old node was removed");
@@ -125,6 +121,27 @@ impl Membership {
             node_id: node_id.0,
             message,
         })
+    }
+
+    /// Announces this node's name and reach. If the removed node was the leader, it steps down at
+    /// about this moment, and can drop the request.
+    async fn announce_with_retry(&self) -> Result<(), ApiError> {
+        let deadline = Instant::now() + ANNOUNCE_TIMEOUT;
+
+        loop {
+            let Err(error) = self.cluster.announce(self.me.clone()).await else {
+                return Ok(());
+            };
+
+            let is_transient = matches!(
+                error.code(),
+                ErrorCode::CommitTimedOut | ErrorCode::NoLeader
+            );
+            if !is_transient || Instant::now() >= deadline {
+                return Err(cluster_error(error));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
     }
 
     /// Returns a copy of this service that uses the node's temporary name.
