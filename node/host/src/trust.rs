@@ -29,6 +29,11 @@ pub fn host_certificates() -> CertificateResult {
             tracing::warn!(%error, "cannot read the certificates in SSL_CERT_FILE");
         }
 
+        // A file in the binary DER format gives neither a certificate nor an error.
+        if loaded.certs.is_empty() && loaded.errors.is_empty() {
+            tracing::warn!("SSL_CERT_FILE has no certificate in the PEM format");
+        }
+
         for directory in HOST_DIRECTORIES {
             let found = load_certs_from_paths(None, Some(Path::new(directory)));
             loaded.certs.extend(found.certs);
