@@ -100,6 +100,7 @@ pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), C
         note(
             "changes since the backup are lost; setpoints are held; the old site's other nodes stop when they contact this one",
         );
+        note("a backup has no history or run data: if no node has them, restore their copies too");
         note("to test a backup without replacing the site, use --rehearsal");
         warn_about_unreached_segments(state, &data.node());
 
