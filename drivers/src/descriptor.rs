@@ -9,6 +9,7 @@ use crate::variable::{BrowseRequest, Catalog};
 use futures::future::BoxFuture;
 use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, TagSpec};
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 /// The properties of a configured device that depend on its driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +41,12 @@ pub struct Capabilities {
     pub has_separate_messages: bool,
     /// Whether the device is a program that users start and stop.
     pub is_program: bool,
+    /// Whether the device is code that operates other devices as a client of the site.
+    pub is_client: bool,
+    /// Whether a move can be a call within the driver, which ends when the driver stops.
+    pub has_long_setters: bool,
+    /// The time that the site grants the driver to open its instrument, beyond an ordinary start.
+    pub open_time: Duration,
 }
 
 impl Capabilities {
@@ -57,6 +64,9 @@ impl Capabilities {
             echoes_setpoints: false,
             has_separate_messages: false,
             is_program: false,
+            is_client: false,
+            has_long_setters: false,
+            open_time: Duration::ZERO,
         }
     }
 

@@ -23,6 +23,7 @@ pub mod array;
 mod buffered;
 pub mod bus;
 pub mod clock;
+mod command_span;
 pub mod computed;
 mod descriptor;
 pub mod driver;
@@ -56,6 +57,7 @@ pub use bus::{
     SampleSink, ValueStatus, WriteEntry, WriteReceipt, buses,
 };
 pub use clock::{Clock, SystemClock};
+pub use command_span::in_command_span;
 pub use descriptor::{Capabilities, Descriptor, capabilities, descriptor};
 pub use driver::{Delivery, Driver, DriverError, NotSentReason, TransientCause, WriteError};
 pub use health::HealthState;

@@ -9,12 +9,12 @@
 //! The decisions are made elsewhere. The scheduler decides whether a device is available. The
 //! driver calls the guard and interprets a refused claim.
 
-use super::command_span;
 use super::erased_driver::ErasedRequest;
 use super::queues::{ProbeJob, ReadJob, WriteJob, WriteReceipt};
 use super::task::BusLoop;
 use super::timer::now;
 use super::write_trace::{PendingWrite, WriteEntry, WriteStatus};
+use crate::command_span;
 use crate::driver::{
     ActionStep, Change, Delivery, DriverError, NotSentReason, Reading, Shortfall, WriteError,
     WriteRequest,

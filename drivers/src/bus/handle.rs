@@ -5,7 +5,6 @@
 //! waiting is not executed. A handle outlives the bus task: commands are refused during a restart,
 //! and accepted again after it.
 
-use super::command_span::current_command;
 use super::ending::Ending;
 use super::erased_driver::ErasedDriver;
 use super::factory::{BusFactory, NewDriverFn};
@@ -23,6 +22,7 @@ use super::stats::{BusStats, DeviceStats, QueueStats};
 use super::write_trace::{WriteEntry, WriteTrace};
 use super::{BusSpec, SampleSink};
 use crate::clock::Clock;
+use crate::command_span::current_command;
 use crate::driver::{
     ActionStep, Driver, DriverError, NotSentReason, Shortfall, TransientCause, WriteError,
     WriteRequest,

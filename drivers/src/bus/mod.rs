@@ -24,7 +24,6 @@
 //! rules for writes. `guard.rs` applies them immediately before the frame is sent. Only a priority
 //! write is sent before the device has been read once.
 
-mod command_span;
 mod commands;
 mod confirmation;
 mod current_sink;
@@ -52,7 +51,6 @@ mod task;
 mod timer;
 mod write_trace;
 
-pub use command_span::in_command_span;
 pub use ending::{KeptBus, UnchangedDevices};
 pub use factory::{BusFactory, BusTask};
 pub use guard::{NoRules, Restriction, WriteRules};

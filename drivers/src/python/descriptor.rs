@@ -16,20 +16,21 @@ impl Descriptor for Python {
     }
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
+        let python = device.python.as_ref();
+        let link = python.map(|python| python.link);
+        let open_timeout = python.and_then(|python| python.open_timeout);
+
         Capabilities {
-            has_instrument: device
-                .python
-                .as_ref()
-                .is_some_and(|python| python.link != PythonLink::None),
-            has_address: device
-                .python
-                .as_ref()
-                .is_some_and(|python| python.link.has_address()),
+            has_instrument: link.is_some_and(|link| link != PythonLink::None),
+            has_address: python.is_some_and(|python| python.link.has_address()),
             // A class may send anything when it is opened or read.
             allows_other_connections: false,
             has_action_steps: true,
             has_action_results: true,
             is_program: device.has_program_tags(),
+            is_client: link == Some(PythonLink::None),
+            has_long_setters: true,
+            open_time: open_timeout.unwrap_or_default(),
             ..Capabilities::of_instrument(device)
         }
     }

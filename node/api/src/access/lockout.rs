@@ -1,6 +1,7 @@
 //! Finds the work that would lose its access if authentication were turned on. A run without access
 //! cannot even switch its outputs off. This module does no I/O.
 
+use labkeeper_drivers::capabilities;
 use labkeeper_machine::access::digest;
 use labkeeper_machine::outage::Work;
 use labkeeper_machine::ownership::reaches;
@@ -9,7 +10,7 @@ use labkeeper_machine::run_records::{CLIENT_SILENCE_MAX, RunState};
 use labkeeper_machine::{Machine, NodeInfo};
 use labkeeper_model::access::{AccessTarget, Permission};
 use labkeeper_model::loss::Loss;
-use labkeeper_model::site::{DeviceSpec, PythonLink};
+use labkeeper_model::site::DeviceSpec;
 use labkeeper_model::{Name, Scope, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -111,8 +112,7 @@ pub(super) fn of_requests(
 
 /// Returns whether a device is a program or an actor whose segment the node reaches.
 fn is_program_for(node: &NodeInfo, device: &DeviceSpec) -> bool {
-    let link = device.python.as_ref().map(|python| python.link);
-    link == Some(PythonLink::None) && reaches(node, &device.segment)
+    capabilities(device).is_client && reaches(node, &device.segment)
 }
 
 /// Returns the devices that a program is known to operate: itself, and those that its run has set.

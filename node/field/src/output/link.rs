@@ -35,7 +35,11 @@ pub(crate) fn output_spec(segment: &Segment, tag: &TagPath) -> Option<OutputSpec
     let cluster = &segment.context.cluster;
     let mut spec = OutputSpec::new(&segment.site, tag)?;
     spec.has_stop = cluster.read(|machine| machine.stop_action(tag).is_some());
-    spec.confirms_final_value = capabilities(spec.device()).confirms_final_value;
+
+    let driver = capabilities(spec.device());
+    spec.confirms_final_value = driver.confirms_final_value;
+    spec.has_long_setters = driver.has_long_setters;
+    spec.open_time = driver.open_time;
     Some(spec)
 }
 

@@ -71,14 +71,11 @@ impl Repetition {
             State::Verifying
         };
 
-        let python = spec.device().python.as_ref();
-        let open_timeout = python.and_then(|python| python.open_timeout);
-
         Self {
             tag: spec.path().clone(),
             may_be_stopped: may_be_stopped && !spec.tag().is_safe(&target),
             target,
-            ready_within: READY_WITHIN.saturating_add(open_timeout.unwrap_or_default()),
+            ready_within: READY_WITHIN.saturating_add(spec.open_time),
             seen_at: None,
             calls: 1,
             state,

@@ -58,7 +58,10 @@ fn magnet(on_lease_loss: OnLeaseLoss) -> OutputSpec {
         devices: [(name.clone(), device)].into(),
         ..SiteSpec::default()
     };
-    OutputSpec::new(&site.into(), &TagPath::new(&name, &name, &name)).expect("a tag")
+    let tag = TagPath::new(&name, &name, &name);
+    let mut spec = OutputSpec::new(&site.into(), &tag).expect("a tag");
+    spec.has_long_setters = true;
+    spec
 }
 
 impl Owner {

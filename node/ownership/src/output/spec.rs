@@ -7,6 +7,7 @@ use labkeeper_machine::{ActionCall, CommandKind, TagCommand};
 use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec, Verify};
 use labkeeper_model::{CommandId, CommandState, Name, Revision, TagPath, Timestamp, Value};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// One tag of one site configuration. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -17,6 +18,10 @@ pub struct OutputSpec {
     pub has_stop: bool,
     /// Whether the driver gives no current reading of the tag until its value is final.
     pub confirms_final_value: bool,
+    /// Whether a move can be a call within the driver, which ends when the driver stops.
+    pub has_long_setters: bool,
+    /// How much longer than usual the driver may take to start.
+    pub open_time: Duration,
 }
 
 impl OutputSpec {
@@ -29,6 +34,8 @@ impl OutputSpec {
             name: Name::new(path.tag()).ok()?,
             has_stop: false,
             confirms_final_value: false,
+            has_long_setters: false,
+            open_time: Duration::ZERO,
         })
     }
 
@@ -70,9 +77,9 @@ impl OutputSpec {
         self.own_reading().or_else(|| self.readback())
     }
 
-    /// Returns whether the tag is a move of a Python driver. Only the driver knows its setter.
+    /// Returns whether the tag may move by a long setter. Only the driver knows for certain.
     pub fn may_have_long_setter(&self) -> bool {
-        self.device().python.is_some() && self.tag().done.is_some()
+        self.has_long_setters && self.tag().done.is_some()
     }
 
     /// Returns whether the readings show that a forcing switches the output off or stops it. A safe

@@ -18,13 +18,13 @@ pub fn in_command_span(id: CommandId, work: BoxFuture<'static, ()>) -> BoxFuture
 }
 
 /// Returns the command that the calling task executes.
-pub(super) fn current_command() -> Option<CommandId> {
+pub(crate) fn current_command() -> Option<CommandId> {
     COMMAND.try_with(|id| *id).ok()
 }
 
 /// Returns a command's span. It has error level, so that warnings name their command by default.
 /// Only the owner opens it, after the commit.
-pub(super) fn open(command: Option<CommandId>) -> Span {
+pub(crate) fn open(command: Option<CommandId>) -> Span {
     match command {
         Some(id) => tracing::error_span!(target: LOG_TARGET, "command", %id),
         None => Span::none(),
