@@ -157,6 +157,11 @@ async fn connect(
         options = options.tls_client_config(tls);
     }
 
+    // Those CAs alone would make the client demand TLS. Only a `tls://` URL should, for all servers.
+    if servers.iter().all(|server| server.scheme() == "nats") {
+        options = options.tls_optional();
+    }
+
     options.connect(servers).await.map_err(|error| match error.kind() {
         ConnectErrorKind::AuthorizationViolation => {
             "the server rejected the login; check the sink's secret, or the file in node.nats_password_file on every node".to_owned()
