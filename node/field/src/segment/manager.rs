@@ -348,6 +348,11 @@ impl SegmentManager {
 
     /// Returns the segments that should be polled read-only.
     fn wanted_read_only(&self) -> BTreeMap<String, (Epoch, Arc<SiteSpec>)> {
+        // A removed node never gets a session again, and its last state may still name it the owner.
+        if self.context.cluster.is_removed() {
+            return BTreeMap::new();
+        }
+
         self.context.cluster.read(|machine| {
             let segments = self
                 .read_only_policy
