@@ -4,7 +4,8 @@
 //! Lint findings are never errors: a site with findings can be applied and runs. The checks use
 //! neither files nor live alarm state.
 
-use labkeeper_model::site::{AlarmKind, AlarmSpec, Priority, SiteSpec, TagSpec};
+use labkeeper_model::Name;
+use labkeeper_model::site::{AlarmKind, AlarmSpec, Hours, Priority, SiteSpec, TagSpec};
 
 /// The maximum share of critical alarms, in percent. Priorities lose their meaning if too many
 /// alarms are urgent. This limit and the next come from the 80/15/5 distribution commonly quoted
@@ -63,6 +64,7 @@ impl Lint {
             }
         }
         lint.check_distribution();
+        lint.check_receivers(site);
         lint
     }
 
@@ -88,6 +90,32 @@ impl Lint {
     #[must_use]
     pub fn percent(&self, priority: Priority) -> usize {
         (self.count(priority) * 100).div_ceil(self.announced().max(1))
+    }
+
+    /// Flags the segments whose urgent alarms reach nobody at some time of the week.
+    fn check_receivers(&mut self, site: &SiteSpec) {
+        // A site without routes relies on an operator who watches the alarms.
+        if site.routes.is_empty() {
+            return;
+        }
+
+        for segment in site.segments.keys() {
+            if let Some(gap) = first_time_without_receiver(site, Some(segment)) {
+                self.report_no_receiver(&format!("segment {segment}"), &gap);
+            }
+        }
+        if let Some(gap) = first_time_without_receiver(site, None) {
+            self.report_no_receiver("the nodes", &gap);
+        }
+    }
+
+    fn report_no_receiver(&mut self, area: &str, gap: &str) {
+        self.findings.push(LintFinding {
+            rule: "no-receiver",
+            subject: String::new(),
+            message: format!("no route sends a high-priority alarm of {area} on {gap} UTC"),
+            remedy: "add a route, or widen the hours, segments or min_priority of one",
+        });
     }
 
     fn check_distribution(&mut self) {
@@ -116,6 +144,22 @@ impl Lint {
             }
         }
     }
+}
+
+/// Returns the first time of the week at which no route sends a high-priority alarm of a segment,
+/// or one that has no segment.
+fn first_time_without_receiver(site: &SiteSpec, segment: Option<&Name>) -> Option<String> {
+    let mut covered = Vec::new();
+    for route in site.routes.values() {
+        let is_listed = segment.is_some_and(|segment| route.segments.contains(segment));
+        let takes_segment = is_listed || route.segments.is_empty();
+
+        if takes_segment && route.min_priority != Priority::Critical {
+            // A route without hours leaves no gap.
+            covered.push(route.hours.as_ref()?);
+        }
+    }
+    Hours::first_gap(&covered)
 }
 
 type RuleViolation = (&'static str, String, &'static str);

@@ -1,6 +1,5 @@
 use super::*;
-use labkeeper_model::Name;
-use labkeeper_model::site::{DeviceSpec, Guidance, Levels, SegmentSpec, ValueType};
+use labkeeper_model::site::{DeviceSpec, Guidance, Levels, RouteSpec, SegmentSpec, ValueType};
 use std::time::Duration;
 
 fn name(text: &str) -> Name {
@@ -178,4 +177,29 @@ fn too_many_urgent_alarms_are_reported() {
         (lint.announced(), lint.percent(Priority::Critical)),
         (20, 10)
     );
+}
+
+#[test]
+fn time_without_a_receiver_is_reported() {
+    let route = |hours: &str| RouteSpec {
+        hours: Hours::parse(hours),
+        min_priority: Priority::High,
+        ..RouteSpec::default()
+    };
+    let mut site = site(&[]);
+    site.routes
+        .insert(name("day"), route("Mon-Fri 08:00-18:00"));
+    site.routes.insert(name("night"), route("18:00-08:00"));
+    assert_eq!(
+        Lint::of(&site).findings[0].message,
+        "no route sends a high-priority alarm of segment cryo on Sat 08:00 UTC"
+    );
+
+    let mut team = route("Sat-Sun");
+    team.segments.push(name("cryo"));
+    site.routes.insert(name("team"), team);
+    assert_eq!(rules(&site), ["no-receiver"], "the nodes have no receiver");
+
+    site.routes.insert(name("weekend"), route("Sat-Sun"));
+    assert_eq!(rules(&site), [""; 0]);
 }

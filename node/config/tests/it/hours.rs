@@ -29,6 +29,21 @@ fn examples_have_exactly_one_receiver_in_each_minute_of_the_week() {
 }
 
 #[test]
+fn hours_start_only_after_a_pause() {
+    // The hours are counted from the start of a Thursday.
+    let at = |hour: i64| Timestamp::from_millis(hour * 3_600_000);
+    let start_after = |text: &str, hour: i64| {
+        let hours = Hours::parse(text).expect("valid hours");
+        hours.next_start(at(hour))
+    };
+
+    assert_eq!(start_after("18:00-08:00", 3), Some(at(18)));
+    assert_eq!(start_after("18:00-08:00", 18), Some(at(42)));
+    assert_eq!(start_after("Fri 18:00-08:00", 3), Some(at(24)));
+    assert_eq!(start_after("Mon-Fri; Sat-Sun", 30), None);
+}
+
+#[test]
 fn malformed_hours_are_refused() {
     let too_many = ["Mon"; 22].join(";");
     for text in [

@@ -83,6 +83,41 @@ impl Hours {
             .find(|time| self.contains(*time))
     }
 
+    /// Returns when the hours next begin after a pause, if that is today or tomorrow.
+    #[must_use]
+    pub fn next_start(&self, now: Timestamp) -> Option<Timestamp> {
+        let minutes = now.0.div_euclid(MINUTE_NS);
+        let today = minutes - minutes.rem_euclid(DAY_MINUTES);
+        let tomorrow = today + DAY_MINUTES;
+
+        // The hours can only begin with a weekday or with a range.
+        let mut candidates = vec![tomorrow];
+        for (from, _) in self.ranges() {
+            candidates.push(today + i64::from(from));
+            candidates.push(tomorrow + i64::from(from));
+        }
+
+        candidates
+            .into_iter()
+            .filter(|minute| !self.contains(start_of_minute(minute - 1)))
+            .map(start_of_minute)
+            .filter(|time| *time > now && self.contains(*time))
+            .min()
+    }
+
+    /// Returns the first minute of the week that none of these hours include, such as `Sat 08:00`.
+    #[must_use]
+    pub fn first_gap(all: &[&Self]) -> Option<String> {
+        for (weekday, day_name) in DAY_NAMES.iter().enumerate() {
+            for minute in 0..24 * 60 {
+                if !all.iter().any(|hours| hours.includes(weekday, minute)) {
+                    return Some(format!("{day_name} {}", format_time(minute)));
+                }
+            }
+        }
+        None
+    }
+
     /// Returns whether one of the periods includes this time.
     #[must_use]
     pub fn contains(&self, time: Timestamp) -> bool {
@@ -93,6 +128,10 @@ impl Hours {
         let weekday = usize::try_from((days + EPOCH_WEEKDAY).rem_euclid(7)).unwrap_or(0);
         let minute = u16::try_from(minutes.rem_euclid(DAY_MINUTES)).unwrap_or(0);
 
+        self.includes(weekday, minute)
+    }
+
+    fn includes(&self, weekday: usize, minute: u16) -> bool {
         self.periods
             .iter()
             .any(|period| period.days[weekday] && period.contains_minute(minute))
@@ -130,6 +169,11 @@ impl Period {
             Some((from, until)) => minute >= from || minute < until,
         }
     }
+}
+
+/// Converts minutes since 1970 to a time.
+const fn start_of_minute(minute: i64) -> Timestamp {
+    Timestamp(minute.saturating_mul(MINUTE_NS))
 }
 
 /// Parses a list such as `Wed,Fri-Mon`.

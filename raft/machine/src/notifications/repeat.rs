@@ -2,12 +2,13 @@
 //! level 5.
 //!
 //! Each unacknowledged alarm has one timer for each such route. The route's filters apply when the
-//! timer fires, so an alarm from outside the route's hours is sent once they have begun.
+//! timer fires. It also fires when the route's hours begin, so a new shift gets the open alarms.
 
 use super::OUTBOX_MAX;
 use crate::Machine;
 use crate::cluster::time_correction::TimeStep;
 use labkeeper_alarm::{Ack, Alarm};
+use labkeeper_model::site::RouteSpec;
 use labkeeper_model::{AlarmId, Name, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -73,14 +74,23 @@ impl RepeatTimers {
     }
 }
 
+/// Returns when a route next repeats an alarm. The interval alone could miss the route's hours every
+/// time, as a daily repeat of an alarm from the night would.
+fn next_repeat(route: &RouteSpec, now: Timestamp) -> Timestamp {
+    let after_interval = now.saturating_add(route.repeat.unwrap_or_default());
+    let start = route.hours.as_ref().and_then(|hours| hours.next_start(now));
+
+    start.map_or(after_interval, |start| start.min(after_interval))
+}
+
 impl Machine {
     /// Starts or ends the timers of an alarm that has changed. An announcement restarts them.
     pub(crate) fn update_repeats(&mut self, id: &AlarmId, alarm: &Alarm, is_announced: bool) {
         let timers = &mut self.notifications.repeats;
         for (route, spec) in &self.site.routes {
-            let Some(interval) = spec.repeat else {
+            if spec.repeat.is_none() {
                 continue;
-            };
+            }
             let repeat = Repeat {
                 route: route.clone(),
                 alarm: id.clone(),
@@ -89,7 +99,7 @@ impl Machine {
             if alarm.ack != Ack::Unacked {
                 timers.remove(&repeat);
             } else if is_announced || !timers.due.contains_key(&repeat) {
-                timers.set(repeat, self.time.saturating_add(interval));
+                timers.set(repeat, next_repeat(spec, self.time));
             }
         }
     }
@@ -130,7 +140,7 @@ impl Machine {
         };
 
         // A timer that is due at once would fire without end.
-        let next = self.time.saturating_add(spec.repeat.unwrap_or_default());
+        let next = next_repeat(spec, self.time);
         if alarm.ack != Ack::Unacked || next <= self.time {
             return;
         }

@@ -102,3 +102,17 @@ fn repeat_waits_for_the_hours_of_its_route() {
     assert!(lab.report(DISK, false));
     assert_eq!(delivered_after(&mut lab, 0), "CLEARED");
 }
+
+#[test]
+fn long_interval_does_not_miss_the_hours_of_its_route() {
+    // The site's time starts in the first hour of a day.
+    let mut lab = repeating_lab();
+    lab.edit_route("ops", |route| {
+        route.hours = Hours::parse("08:00-18:00");
+        route.repeat = Some(Duration::from_secs(86_400));
+    });
+
+    assert_eq!(delivered_after(&mut lab, 7 * 3_600), "");
+    assert_eq!(delivered_after(&mut lab, 3_600), "REPEATED");
+    assert_eq!(delivered_after(&mut lab, 3_600), "");
+}
