@@ -47,16 +47,20 @@ pub use store::Alarms;
 pub use system::{SYSTEM_REPORTS_MAX, UNKNOWN_OUTCOME_ALARMS_MAX};
 pub use system_report::SystemReport;
 
-use crate::Machine;
 use crate::notifications::{Notification, REPEAT_TRANSITION};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::MESSAGE_LEN_MAX;
+use crate::{FeatureLevel, Machine};
 use labkeeper_alarm::{Alarm, Event, JournalRow, Refusal, Transition};
 use labkeeper_model::message::Argument;
 use labkeeper_model::{
     AlarmId, CommandId, Epoch, Message, NodeId, SessionId, TagPath, Timestamp, Value, msg,
 };
 use std::sync::Arc;
+
+/// The smallest reading that a notification gives without an exponent. The zeros of a pressure such
+/// as 0.00000002 mbar are easy to miscount.
+const PLAIN_READING_MIN: f64 = 1e-3;
 
 /// The alarm reports that nodes send.
 #[derive(Clone, Debug, PartialEq)]
@@ -296,6 +300,11 @@ impl Machine {
         }
     }
 
+    fn needs_exponent(&self, reading: f64) -> bool {
+        let is_small = reading != 0.0 && reading.abs() < PLAIN_READING_MIN;
+        is_small && self.feature_level >= FeatureLevel::Five
+    }
+
     /// Returns the text of a notification: the alarm id, the reading, `text`, and the configured
     /// guidance if `with_guidance` is set.
     fn notification_text(
@@ -312,6 +321,9 @@ impl Machine {
         let value = alarm.value.as_ref().map(|value| match value {
             // A number that is beyond its instrument's range is given in words, without a unit.
             Value::Text(side) if has_bounds => side.clone(),
+            Value::F64(number) if self.needs_exponent(*number) => {
+                crate::text::with_unit(&format!("{number:e}"), unit)
+            }
             _ => crate::text::with_unit(&crate::text::tag_value(tag, value), unit),
         });
         let action = configured

@@ -3,7 +3,7 @@
 use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::value;
-use labkeeper_model::Timestamp;
+use labkeeper_model::{Timestamp, Value};
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
 use serde::Serialize;
@@ -104,9 +104,12 @@ impl TryFrom<v1::AlarmStatus> for AlarmJson {
     type Error = CliError;
     fn try_from(wire: v1::AlarmStatus) -> Result<Self, CliError> {
         let reading = value_opt(wire.value).map_err(|error| bad_response(&error))?;
-        let shown = reading.as_ref().map_or(String::new(), |reading| {
-            format!("{} {}", value::to_text(Some(reading)), wire.unit)
-        });
+        let shown = match &reading {
+            None => String::new(),
+            // A text, such as "over range", has no unit.
+            Some(text @ Value::Text(_)) => text.to_string(),
+            Some(other) => format!("{} {}", value::to_text(Some(other)), wire.unit),
+        };
         let shown = value::label_or(&wire.label, &shown);
         let non_empty = |text: String| (!text.is_empty()).then_some(text);
         let out_of_service = |out_of_service: v1::AlarmOutOfService| OutOfServiceJson {
