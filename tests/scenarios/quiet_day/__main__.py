@@ -34,11 +34,15 @@ def demo_text() -> str:
 
 def overheat(site: Site, receiver: Receiver) -> None:
     print("let the water get too warm", flush=True)
+    earlier_count = len(receiver.pages)
     put(site, f"{CHILLER}/temperature_setpoint", 40)
+
+    def is_sent() -> bool:
+        return any(page.alarm == ALARM for page in receiver.pages[earlier_count:])
 
     # The verdict reports a missing alarm, together with all needless ones.
     with contextlib.suppress(AssertionError):
-        until(lambda: any(page.alarm == ALARM for page in receiver.pages), "the alarm is sent")
+        until(is_sent, "the alarm is sent")
 
 
 async def spend_day(site: Site) -> list[str]:

@@ -16,6 +16,8 @@ READ_INPUTS = 4
 # Each cycle starts with a glitch. A glitch is far shorter than the delays of the demo's alarms.
 CYCLE_READINGS = 15
 GLITCH_READINGS_MAX = 5
+# The slow polls of a busy host must not stretch a glitch into a real fault.
+GLITCH_S_MAX = 1
 # The connection breaks once in so many readings.
 BREAK_READINGS = 200
 
@@ -82,7 +84,9 @@ class NoisyLink:
 
     def _noisy(self, exact: float) -> float:
         cycle, position = divmod(len(self.readings), CYCLE_READINGS)
-        if self.has_glitches and position <= cycle % GLITCH_READINGS_MAX:
+        age_s = time.monotonic() - self.readings[-position].time if position else 0
+        is_glitch = position <= cycle % GLITCH_READINGS_MAX and age_s < GLITCH_S_MAX
+        if self.has_glitches and is_glitch:
             glitches = self._sensor.glitches
             return glitches[cycle % len(glitches)]
 
