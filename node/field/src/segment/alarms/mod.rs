@@ -180,6 +180,7 @@ impl AlarmTask {
             self.reconcile();
         }
         let now = now();
+        let has_lease = may_send(&self.segment);
         for (_, bus) in self.segment.buses() {
             for (((device, stats), values), missed) in bus
                 .stats()
@@ -188,7 +189,8 @@ impl AlarmTask {
                 .zip(bus.value_statuses())
                 .zip(bus.missed_changes())
             {
-                if responding_from_health(stats.health) == Responding::Yes {
+                let responding = responding_from_health(stats.health, has_lease);
+                if responding == Responding::Yes {
                     let report = device_alarms::not_subscribed(&device, missed.unwrap_or_default());
                     self.segment.owner_alarms.set_report(report);
                 }
@@ -197,7 +199,7 @@ impl AlarmTask {
                     .context
                     .cluster
                     .read(|machine| machine.quarantine(device.as_str()).is_some());
-                let (responding, error) = match (responding_from_health(stats.health), values) {
+                let (responding, error) = match (responding, values) {
                     _ if is_quarantined => (Responding::Unknown, None),
                     (Responding::Yes, ValueStatus::Unknown) => (Responding::Unknown, None),
                     (Responding::Yes, ValueStatus::Unusable(reason)) => {
@@ -384,10 +386,32 @@ async fn deliver(
     }
 }
 
-const fn responding_from_health(health: HealthState) -> Responding {
+fn may_send(segment: &Segment) -> bool {
+    let lease = &segment.context.lease_handle;
+    lease
+        .check_write_fence(segment.session, Duration::ZERO, || Ok(()))
+        .is_ok()
+}
+
+/// Without a lease, the node itself refuses the polls of some drivers. That is no fault of the
+/// device.
+const fn responding_from_health(health: HealthState, has_lease: bool) -> Responding {
     match health {
-        HealthState::Connecting => Responding::Unknown,
         HealthState::Online | HealthState::Degraded => Responding::Yes,
-        HealthState::Offline => Responding::No,
+        HealthState::Offline if has_lease => Responding::No,
+        HealthState::Offline | HealthState::Connecting => Responding::Unknown,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn device_is_not_blamed_for_a_lost_lease() {
+        let offline = |has_lease| responding_from_health(HealthState::Offline, has_lease);
+
+        assert_eq!(offline(true), Responding::No);
+        assert_eq!(offline(false), Responding::Unknown);
     }
 }
