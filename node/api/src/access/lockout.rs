@@ -1,7 +1,7 @@
 //! Finds the work that would lose its access if authentication were turned on. A run without access
 //! cannot even switch its outputs off. This module does no I/O.
 
-use labkeeper_drivers::capabilities;
+use labkeeper_field::capabilities;
 use labkeeper_machine::access::digest;
 use labkeeper_machine::outage::Work;
 use labkeeper_machine::ownership::reaches;

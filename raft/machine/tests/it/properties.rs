@@ -349,6 +349,8 @@ proptest! {
         for (stamp, command) in entries {
             machine.apply(stamp, command);
         }
+        renew_live_sessions(&mut machine);
+
         let mut owners: BTreeMap<String, Vec<Option<u64>>> = BTreeMap::new();
         let mut round = 0;
         while run_placement_round(&mut machine, &mut owners)? {
@@ -385,6 +387,23 @@ proptest! {
             let _ = machine.plan_site(&SiteSpec::default());
             let _ = Machine::restore(machine.dump());
         }
+    }
+}
+
+/// A session that is never renewed would expire. Until then, it postpones its node's failback.
+fn renew_live_sessions(machine: &mut Machine) {
+    for (node, session) in machine.sessions().clone() {
+        let stamp = EntryStamp {
+            index: machine.applied() + 1,
+            time: machine.time(),
+            term: 1,
+        };
+        let renewal = LogCommand::RenewSession {
+            node,
+            session: session.id,
+            seq: session.seq.saturating_add(1),
+        };
+        machine.apply(stamp, renewal);
     }
 }
 

@@ -44,9 +44,21 @@ impl Lab {
             self.report(tag, CommandState::Verified);
         }
 
-        let mut dump = self.machine.dump();
-        dump.runs.clear();
-        self.machine = Machine::restore(dump);
+        let end = RunEnd {
+            state: "done".into(),
+            ..RunEnd::default()
+        };
+        let last = RunAppend {
+            device: name("anneal"),
+            run: "1".into(),
+            attempt: 1,
+            writer: "a".into(),
+            code: "v1".into(),
+            step: None,
+            end: Some(end),
+            pause_if_forced: false,
+        };
+        self.request(Operation::AppendRun(last)).expect("the end");
     }
 
     fn planned_successor(&mut self) -> Option<NodeId> {
