@@ -106,7 +106,12 @@ impl Machine {
             .map(|cause| truncate(cause, MESSAGE_LEN_MAX))
             .collect();
         let before = self.record_or_new(id, priority);
-        let is_new = self.needs_announcement(&before, &causes, priority);
+
+        // Other paused work may have kept the alarm active while this work was resumed.
+        let present = &before.causes.present;
+        let has_further_cause = !present.is_empty() && !causes.is_subset(present);
+        let is_new = self.needs_announcement(&before, &causes, priority)
+            || (has_further_cause && self.recurs_only_after_user_action(id));
 
         if priority > before.priority && before.condition.is_active() {
             self.resolve_above(id, &before, priority);

@@ -3,10 +3,10 @@
 use super::system;
 use crate::{FeatureLevel, Machine};
 use labkeeper_alarm::{Merging, Rules};
-use labkeeper_model::AlarmId;
 use labkeeper_model::site::{
     AlarmClass, AlarmSpec, DeviceSpec, InterlockSpec, InterlockStage, Priority, TagSpec,
 };
+use labkeeper_model::{AlarmId, SystemAlarm};
 
 /// The configuration of a tag's alarm.
 #[derive(Clone, Copy, Debug)]
@@ -81,9 +81,13 @@ impl Machine {
         }
     }
 
-    /// Returns whether the alarm is a bypass, or a trip that needs a reset. A user who has reset an
-    /// interlock must learn of its next trip, even if the alarm was never acknowledged.
-    fn recurs_only_after_user_action(&self, id: &AlarmId) -> bool {
+    /// Returns whether the alarm is a bypass, a trip that needs a reset, or paused work. A user who
+    /// has reset or resumed must learn of the next one, even if the alarm was never acknowledged.
+    pub(super) fn recurs_only_after_user_action(&self, id: &AlarmId) -> bool {
+        if id.system_kind() == Some(SystemAlarm::Outage) {
+            return true;
+        }
+
         let rest = id.as_str().strip_prefix("interlock/");
         match rest.and_then(|rest| rest.split_once('/')) {
             Some((_, "defeated")) => true,

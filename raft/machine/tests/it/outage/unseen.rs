@@ -259,3 +259,29 @@ fn paused_ramp_is_named_in_its_own_page_and_explained() {
             .any(|reason| reason.message.contains("is paused: it reads 0"))
     );
 }
+
+#[test]
+fn each_pause_after_a_resume_has_its_own_page() {
+    let pause = |lab: &mut Lab, work: Work| {
+        lab.report_checks(vec![OutageCheck {
+            work,
+            index: OutageCheck::REQUEST,
+            problem: "it reads 0".into(),
+        }]);
+    };
+
+    for is_ramp_paused in [false, true] {
+        let mut lab = plain_lab();
+        if is_ramp_paused {
+            pause(&mut lab, Work::Ramp(path("field")));
+        }
+
+        for _ in 0..4 {
+            let before = pages(&lab, "system/outage/site").len();
+            pause(&mut lab, program());
+            assert_eq!(pages(&lab, "system/outage/site").len(), before + 1);
+
+            lab.resolve(program(), true).expect("resumed");
+        }
+    }
+}
