@@ -64,6 +64,7 @@ fn commands() -> Vec<GoldenCommand> {
             states,
             forced,
             finished: vec![],
+            found_on: vec![],
         };
         (file, LogCommand::Interlock(report))
     };

@@ -121,6 +121,7 @@ fn stored_texts_do_not_change() -> anyhow::Result<()> {
         "src/code",
         "src/message/",
         "/alarm_title.rs",
+        "model/src/loss.rs",
         // `released.txt` beside it pins the properties that are stored.
         "system_alarm/table.rs",
         "/invariant.rs",
