@@ -15,6 +15,7 @@ use crate::reply::Effect;
 use crate::runs::is_program;
 use crate::state::TakeoverCause;
 use crate::{FeatureLevel, HoldReason, Machine, ReconcileOutcome, text};
+use labkeeper_alarm::Alarm;
 use labkeeper_model::site::{OnLeaseLoss, Priority, Takeover};
 use labkeeper_model::{CommandState, Message, Name, SystemAlarm, TagPath, Value};
 
@@ -54,7 +55,7 @@ impl Machine {
 
         self.feature_level >= FeatureLevel::Five
             && self.was_on(tag, actual) == Some(true)
-            && !self.is_switch_off_announced(tag)
+            && !self.is_switch_off_announced(tag, actual)
     }
 
     /// Raises `system/switched-off/DEVICE` once for each device of these sorted tags. `describe`
@@ -123,7 +124,7 @@ impl Machine {
         })
     }
 
-    fn is_switch_off_announced(&self, tag: &TagPath) -> bool {
+    fn is_switch_off_announced(&self, tag: &TagPath, actual: &Value) -> bool {
         // An owner whose lease was renewed after all reports the outcome before the lease loss.
         let is_by_lease_loss = self.site.tag(tag).is_some_and(|(device, spec)| {
             device.on_lease_loss == OnLeaseLoss::Safe && spec.takeover != Takeover::Safe
@@ -133,11 +134,27 @@ impl Machine {
             .get(tag)
             .is_some_and(|setpoint| setpoint.state == CommandState::Cancelled);
 
+        // Both alarms belong to the device, so they may be about another of its outputs.
+        let lease_loss = self.raised_since_setpoint(SystemAlarm::LeaseLoss, tag);
+        let was_left_safe = lease_loss.is_some() && self.reads_as_on(tag, actual) != Some(true);
+        let has_ramp_failed = self
+            .raised_since_setpoint(SystemAlarm::RampFailed, tag)
+            .is_some_and(|alarm| alarm.causes.ended.contains_key(tag.as_str()));
+
         self.has_urgent_trip(tag)
             || is_by_lease_loss
             || self.is_urgently_forced(tag)
-            || self.was_raised_since_setpoint(SystemAlarm::LeaseLoss, tag)
-            || (is_cancelled && self.was_raised_since_setpoint(SystemAlarm::RampFailed, tag))
+            || was_left_safe
+            || (is_cancelled && has_ramp_failed)
+    }
+
+    /// Returns whether a reading differs from the safe value; `None` if the tag has no readback.
+    fn reads_as_on(&self, tag: &TagPath, actual: &Value) -> Option<bool> {
+        let (_, spec) = self.site.tag(tag)?;
+        let safe = spec.safe_value()?;
+        let verify = spec.verification(&Name::new(tag.tag()).ok()?, &safe)?;
+
+        Some(!actual.within(&safe, verify.tolerance))
     }
 
     /// Returns whether an announced trip has ended before the tag was safe.
@@ -149,13 +166,12 @@ impl Machine {
                 .any(|(_, view)| view.spec.priority <= priority)
     }
 
-    fn was_raised_since_setpoint(&self, kind: SystemAlarm, tag: &TagPath) -> bool {
-        let alarm = kind
-            .try_id(tag.device())
-            .and_then(|id| self.alarms.records().get(&id));
+    fn raised_since_setpoint(&self, kind: SystemAlarm, tag: &TagPath) -> Option<&Alarm> {
+        let id = kind.try_id(tag.device())?;
+        let alarm = &**self.alarms.records().get(&id)?;
         let set_at = self.setpoints.get(tag).and_then(|setpoint| setpoint.time);
 
-        alarm.is_some_and(|alarm| Some(alarm.raised) > set_at)
+        (Some(alarm.raised) > set_at).then_some(alarm)
     }
 
     pub(crate) fn was_driven_safe(&self, tag: &TagPath) -> bool {

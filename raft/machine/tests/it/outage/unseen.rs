@@ -209,6 +209,35 @@ fn lease_loss_is_the_only_page_about_its_output() {
 }
 
 #[test]
+fn lease_loss_of_one_output_hides_no_switch_off_of_another() {
+    let mut site = site(Takeover::Safe);
+    let psu = site.devices.get_mut("psu").expect("the device");
+    psu.on_lease_loss = OnLeaseLoss::Safe;
+
+    let mut lab = Lab::with(FeatureLevel::Five, site);
+    lab.set("voltage", "ann");
+    lab.report("voltage", CommandState::Verified);
+
+    lab.restart_after(1);
+    let report = LogCommand::ReportReconciled {
+        node: NODE,
+        segment: "hall".into(),
+        epoch: lab.machine.ownership("hall").epoch,
+        outcomes: vec![
+            (path("pump"), driven_safe(0.0)),
+            (path("voltage"), driven_safe(5.0)),
+        ],
+    };
+    lab.apply(report).expect("a report");
+
+    assert_eq!(pages(&lab, "system/lease-loss/psu").len(), 1);
+    let texts = pages(&lab, OFF);
+    assert_eq!(texts.len(), 1, "{texts:?}");
+    assert!(texts[0].contains("hall/psu/voltage"));
+    assert!(!texts[0].contains("hall/psu/pump"));
+}
+
+#[test]
 fn lost_setpoint_is_urgent_with_a_safe_value_a_ramp_or_a_failed_reassertion() {
     for (safe, ramp, policy, expected) in [
         (None, None, Takeover::Adopt, Priority::Low),
