@@ -179,9 +179,10 @@ async fn restore_recovers_or_replaces_keys_and_backups_leak_no_secret() -> anyho
         .run_on_admin_socket(0, &["access", "open", "--reason", "a test"])
         .await?
         .with_code(0)?;
+    let new_file = format!("{file}.new");
     cluster
         .cli_for("passer-by")?
-        .run(&endpoints, &["backup", &file])
+        .run(&endpoints, &["backup", &new_file])
         .await?
         .expect_error("only an admin may back up")?;
     cluster.finish()
