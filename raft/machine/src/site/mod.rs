@@ -116,6 +116,7 @@ impl Machine {
         self.apply_config_to_interlocks(&previous, effects);
         self.reindex_written_commands(&previous);
         self.raise_epochs_after_moves(&moved, effects);
+        self.move_to_new_homes(&previous, effects);
         self.review_placement(effects);
         Ok(Reply::SiteVersion(self.site_version))
     }
