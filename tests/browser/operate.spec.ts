@@ -316,8 +316,9 @@ test.describe('after a takeover', () => {
           .filter({ hasText: 'min left' })
           .getByRole('button', { name: 'Stop here' })
           .click();
-      await restore();
+      // The segment does not return home while that would hold the tag again.
       await post('site/apply', { site });
+      await restore();
     });
   }
 });
