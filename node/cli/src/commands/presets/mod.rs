@@ -5,8 +5,8 @@ mod restore;
 mod review;
 
 use super::documents::{self, sync};
-use super::tags::history::time_arg::TimeArg;
-use super::tags::history::zone::ZoneArgs;
+use super::history::time_arg::TimeArg;
+use super::history::zone::ZoneArgs;
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;

@@ -135,7 +135,7 @@ async fn review_and_run(
             .filter_map(|compared| compared.saved.as_ref())
             .map(|saved| saved.tag.as_str())
             .collect();
-        crate::commands::tags::logbook::print_pinned_notes(client, &tags).await;
+        crate::commands::logbook::print_pinned_notes(client, &tags).await;
     } else if options.dry_run || rows.is_empty() || refusal.is_some() {
         output.json(&review::json(&name, &rows), JsonLayout::Document)?;
     }

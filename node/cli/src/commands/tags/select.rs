@@ -193,7 +193,7 @@ impl SelectOptions {
             value::to_text(selection.value.as_ref()),
             value::time(selection.until)
         ));
-        super::logbook::print_pinned_notes(client, &[request.tag.as_str()]).await;
+        crate::commands::logbook::print_pinned_notes(client, &[request.tag.as_str()]).await;
         if self.yes || prompt::ask_yes_no("continue?")? {
             if selection.needs_countersignature {
                 countersign::wait_for_countersignature(

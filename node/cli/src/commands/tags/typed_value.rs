@@ -9,7 +9,7 @@ use labkeeper_proto::v1;
 use tokio::time::timeout;
 
 /// Parses the value, or keeps it as text if `is_text` is set.
-pub(super) async fn parse(client: &Client, tag: &str, text: String, is_text: bool) -> Value {
+pub(crate) async fn parse(client: &Client, tag: &str, text: String, is_text: bool) -> Value {
     if is_text {
         return Value::Text(text);
     }
@@ -24,7 +24,7 @@ pub(super) async fn parse(client: &Client, tag: &str, text: String, is_text: boo
 }
 
 /// Like [`parse`], for a value that may be omitted.
-pub(super) async fn parse_optional(
+pub(crate) async fn parse_optional(
     client: &Client,
     tag: &str,
     text: Option<String>,
@@ -35,7 +35,7 @@ pub(super) async fn parse_optional(
 
 /// Returns the tag's latest reading. A failure is ignored, because the command that follows reports
 /// it.
-pub(super) async fn reading(client: &Client, tag: &str) -> Option<v1::TagReading> {
+pub(crate) async fn reading(client: &Client, tag: &str) -> Option<v1::TagReading> {
     TagPath::parse(tag).ok()?;
     timeout(
         client.timeout() / 4,
@@ -47,7 +47,7 @@ pub(super) async fn reading(client: &Client, tag: &str) -> Option<v1::TagReading
     .pop()
 }
 
-pub(super) fn switch_state(text: &str) -> Option<bool> {
+pub(crate) fn switch_state(text: &str) -> Option<bool> {
     match text {
         "1" | "on" | "On" | "ON" | "True" | "TRUE" => Some(true),
         "0" | "off" | "Off" | "OFF" | "False" | "FALSE" => Some(false),

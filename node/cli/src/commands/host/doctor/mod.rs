@@ -8,12 +8,12 @@ mod site;
 
 use super::node::LocalNodeArgs;
 use crate::client::local_node;
+use crate::commands::alarms;
 use crate::commands::cluster::access::authentication::{
     NO_USERS, NO_USERS_REMEDY, is_closed_without_users,
 };
 use crate::commands::cluster::{health, status};
 use crate::commands::site::notify;
-use crate::commands::tags::alarms;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, row};
 use labkeeper_config::NodeConfig;

@@ -1,10 +1,10 @@
 //! Starts a run, and waits for its end.
 
-use super::super::select::{SelectOptions, SelectTarget};
-use super::super::typed_value::switch_state;
 use super::{fetch, fetch_programs, list, service};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
+use crate::commands::tags::select::{SelectOptions, SelectTarget};
+use crate::commands::tags::typed_value::switch_state;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note, value};
 use labkeeper_model::{ErrorCode, Value};

@@ -215,7 +215,7 @@ pub(super) mod tests {
     use super::*;
     use labkeeper_model::Value;
 
-    pub(in crate::commands::tags::alarms) fn sample_alarm() -> v1::AlarmStatus {
+    pub(in crate::commands::alarms) fn sample_alarm() -> v1::AlarmStatus {
         v1::AlarmStatus {
             alarm: "cryo/chiller-1/temperature/high".into(),
             state: "unacknowledged".into(),

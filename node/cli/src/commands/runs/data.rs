@@ -1,7 +1,7 @@
 //! `labkeeper runs follow` and `labkeeper runs download`: print or save the rows of a run.
 
 use crate::client::{Channel, Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
-use crate::commands::tags::history::stream_error;
+use crate::commands::history::stream_error;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note};
 use labkeeper_history::runs::csv;

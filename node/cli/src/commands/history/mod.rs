@@ -13,7 +13,7 @@ pub(crate) mod time_arg;
 mod wide;
 pub(crate) mod zone;
 
-use super::get::check_selectors;
+use super::tags::get::check_selectors;
 use crate::client::failure::Failure;
 use crate::client::{Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
 use crate::error::CliError;

@@ -1,9 +1,9 @@
 //! Lists and prints runs, programs and queues.
 
-use super::super::history::time_arg::TimeArg;
-use super::super::history::zone::ZoneArgs;
 use super::{fetch_programs, service};
 use crate::client::{Client, ClientArgs, Retry};
+use crate::commands::history::time_arg::TimeArg;
+use crate::commands::history::zone::ZoneArgs;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note, row, value};
 use labkeeper_model::{Timestamp, Value};
