@@ -176,7 +176,7 @@ error_codes! {
         "Check the device and its reading, then run `labkeeper cluster confirm TAG`.";
     TagIsAction = 3021, "tag_is_action",
         "The tag is an action and has no setpoint: a write triggers an operation that must not be repeated.",
-        "Run it as an action: `labkeeper run TAG`.";
+        "Call the action with `labkeeper call TAG`.";
     TagIsNoAction = 3022, "tag_is_no_action",
         "The tag is not configured as an action.",
         "Set it with `labkeeper set TAG VALUE`.";
@@ -236,7 +236,7 @@ error_codes! {
         "List the restores with `labkeeper preset list --restores`.";
     RestoreRunning = 3066, "restore_running",
         "A running restore of a preset has one of the same tags, or too many restores are running.",
-        "Wait until it ends, or cancel it with `labkeeper preset cancel`.";
+        "Wait until it ends, or stop it with `labkeeper preset stop`.";
     StaleRunWriter = 3070, "stale_run_writer",
         "Another process has taken over the program's run journal.",
         "Nothing to do: the newer process continues the run.";
