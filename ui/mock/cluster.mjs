@@ -8,7 +8,12 @@ import {
   GrantCause,
   NodeRole,
 } from '../src/gen/labkeeper/v1/cluster_pb.js';
-import { CommandKind, CommandSchema, CommandState } from '../src/gen/labkeeper/v1/command_pb.js';
+import {
+  CommandKind,
+  CommandFailureSchema,
+  CommandSchema,
+  CommandState,
+} from '../src/gen/labkeeper/v1/command_pb.js';
 import { Access } from '../src/gen/labkeeper/v1/site_pb.js';
 import { TagHoldReason } from '../src/gen/labkeeper/v1/tag_pb.js';
 import { POLL_MS } from './lab.mjs';
@@ -427,6 +432,7 @@ export class Cluster {
       $typeName: 'labkeeper.v1.Error',
       ...refused('LAB3016', `withdrawn by ${actor}`, ''),
     };
+    command.failure = create(CommandFailureSchema, { stoppedBy: actor });
     this.setState(command, CommandState.CANCELLED);
     return { command };
   }
@@ -435,6 +441,7 @@ export class Cluster {
   stopAt(command, tag) {
     const value = { $typeName: 'labkeeper.v1.Value', kind: kindOf(tag) };
     command.error = { $typeName: 'labkeeper.v1.Error', ...refused('LAB3016', 'stopped', '') };
+    command.failure = create(CommandFailureSchema, { stoppedBy: 'operator' });
     this.setState(command, CommandState.CANCELLED);
     const adopted = create(CommandSchema, {
       ...command,

@@ -1,11 +1,25 @@
 //! Turns the arguments of stored messages into fields of the API, so that no client has to parse a
 //! sentence.
 
+use labkeeper_machine::TagCommand;
 use labkeeper_model::message::{Id, catalog};
-use labkeeper_model::{ErrorCode, Message, legacy_text};
+use labkeeper_model::{CommandState, ErrorCode, Message, legacy_text};
 use labkeeper_proto::v1;
 
-/// Returns the facts of a command's error.
+/// Returns the facts of a command's error, if it has one.
+pub(crate) fn failure_of(command: &TagCommand) -> Option<v1::CommandFailure> {
+    let mut failure = command_failure(command.error.as_ref()?);
+
+    // The owner reports the end of an action that had started, in its own words.
+    if command.state() == CommandState::Cancelled
+        && let Some(actor) = &command.call.stop_requested_by
+        && is_user(actor)
+    {
+        failure.stopped_by.clone_from(actor);
+    }
+    Some(failure)
+}
+
 pub(crate) fn command_failure((code, message): &(ErrorCode, Message)) -> v1::CommandFailure {
     let mut failure = v1::CommandFailure::default();
 
@@ -18,10 +32,34 @@ pub(crate) fn command_failure((code, message): &(ErrorCode, Message)) -> v1::Com
         ErrorCode::OutcomeUnknown => {
             failure.deadlock = cycle_in(message, &catalog::action_deadlocked);
         }
+        ErrorCode::Cancelled => failure.stopped_by = stopping_user(message).unwrap_or_default(),
         _ => {}
     }
 
     failure
+}
+
+/// Returns the user who has stopped or cancelled a command on purpose.
+fn stopping_user(message: &Message) -> Option<String> {
+    let of_ramp = message
+        .arguments(&catalog::ramp_stopped_by)
+        .map(|[by, _]| by);
+    let of_others = [
+        &catalog::stopped_by,
+        &catalog::withdrawn_by,
+        &catalog::ended_after_outage,
+    ]
+    .into_iter()
+    .find_map(|id| message.arguments(id))
+    .map(|[by]| by);
+
+    let actor = of_others.or(of_ramp)?.to_string();
+    is_user(&actor).then_some(actor)
+}
+
+/// The site stops commands under its own name, or under that of an interlock.
+fn is_user(actor: &str) -> bool {
+    !actor.is_empty() && actor != "labkeeper" && !actor.starts_with("interlock ")
 }
 
 fn cycle_in(message: &Message, id: &Id<1>) -> String {
@@ -77,6 +115,19 @@ mod tests {
         );
         assert_eq!(readback("wanted 20, got 15".into()).as_deref(), Some("15"));
         assert_eq!(readback(msg!(reported_unverified)), None);
+    }
+
+    #[test]
+    fn only_a_user_stops_a_command_on_purpose() {
+        let user = |message| command_failure(&(ErrorCode::Cancelled, message)).stopped_by;
+
+        assert_eq!(user(msg!(ramp_stopped_by, "ann", " at 5")), "ann");
+        assert_eq!(user(msg!(stopped_by, "ann")), "ann");
+        assert_eq!(user(msg!(withdrawn_by, "ann")), "ann");
+        assert_eq!(user(msg!(ended_after_outage, "ann")), "ann");
+        assert_eq!(user(msg!(ended_after_outage, "labkeeper")), "");
+        assert_eq!(user(msg!(ramp_stopped_by, "interlock door", "")), "");
+        assert_eq!(user(msg!(tag_removed, "a/psu/voltage")), "");
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Describes who set a tag's setpoint, when and why. These texts are for clients, and are never
 //! stored.
 
+use crate::message_fields;
 use labkeeper_field::telemetry::readings::Readings;
 use labkeeper_machine::Machine;
 use labkeeper_machine::commands::explain::{Explanation, Impact};
@@ -93,6 +94,7 @@ pub(crate) fn command_error(machine: &Machine, command: &TagCommand) -> Option<v
     let stored = command.error.as_ref()?;
     let mut error = v1::Error::from(stored);
     let (code, message) = stored;
+    crate::remedy::for_site(machine, *code).clone_into(&mut error.remedy);
 
     if *code == ErrorCode::RevisionConflict
         && let Some([_, revision, _]) = legacy_text::arguments(message, &catalog::revision_conflict)
@@ -111,6 +113,11 @@ pub(crate) fn command_error(machine: &Machine, command: &TagCommand) -> Option<v
         && is_rounded_readback(tag, wanted, actual)
     {
         error.remedy = ROUNDED_REMEDY.to_owned();
+    }
+
+    // A stop that a user has asked for needs no remedy.
+    if message_fields::failure_of(command).is_some_and(|failure| !failure.stopped_by.is_empty()) {
+        error.remedy.clear();
     }
     Some(error)
 }

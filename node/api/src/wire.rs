@@ -93,6 +93,12 @@ pub fn reading_without_sample(
             .as_ref()
             .map(|action| action.parameters.clone())
             .unwrap_or_default(),
+        signature: tag
+            .action
+            .iter()
+            .flat_map(|action| &action.signature)
+            .map(Into::into)
+            .collect(),
         is_array: tag.array.is_some(),
         x: tag
             .array
@@ -221,7 +227,7 @@ pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
         revision: record.revision.0,
         state: v1::CommandState::from(state).into(),
         error: setpoint_origin::command_error(machine, record),
-        failure: record.error.as_ref().map(message_fields::command_failure),
+        failure: message_fields::failure_of(record),
         ends_when_written: ends_when_written(machine, record),
         log_index: record.log_index,
         actor: record.actor.clone(),

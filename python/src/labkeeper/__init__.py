@@ -26,7 +26,7 @@ from ._records._program_runs import ProgramRun, ProgramStep
 from ._records._run_documents import RunSetting
 from ._records._run_recording import Recording
 from ._records._run_table import RunData
-from ._records._runs import QueuePausedWarning, RunNotDone, RunQueue, RunRecord
+from ._records._runs import QueuePausedWarning, RunChange, RunNotDone, RunQueue, RunRecord
 from .errors import (
     BadQuality,
     Cancelled,
@@ -98,6 +98,7 @@ __all__ = [
     "Restore",
     "RestoreStopped",
     "RestoredRow",
+    "RunChange",
     "RunData",
     "RunNotDone",
     "RunQueue",

@@ -59,7 +59,7 @@ pub(crate) fn header_of(block: &Block) -> Header {
         let entries = block
             .entries
             .iter()
-            .filter(|entry| !needs_reason || !entry.reason.is_empty());
+            .filter(|entry| !needs_reason || !entry.reason.is_empty() || entry.is_change());
         entries
             .map(|entry| &entry.action)
             .collect::<BTreeSet<_>>()

@@ -61,6 +61,7 @@ pub(super) fn outages_to_wire(outages: &Outages) -> Vec<v1::OutageRecord> {
             index: outage.index,
             follows_restart: outage.follows_restart,
             admits_cleanup: outage.admits_cleanup,
+            lasted_ns: u64::try_from(outage.lasted.as_nanos()).unwrap_or(u64::MAX),
             paused: paused.map(|cause| cause.as_stored().to_owned()),
             paused_has_id: paused.is_some_and(Message::has_id),
             continued_after_ns,
@@ -119,6 +120,7 @@ pub(super) fn state_from_wire(
                 index,
                 follows_restart,
                 admits_cleanup: record.admits_cleanup,
+                lasted: Duration::from_nanos(record.lasted_ns),
                 state,
             },
         );
@@ -200,6 +202,7 @@ mod tests {
                     index: 3,
                     follows_restart: true,
                     admits_cleanup: false,
+                    lasted: Duration::ZERO,
                     state,
                 },
             );

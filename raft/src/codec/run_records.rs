@@ -5,8 +5,8 @@ use super::access::{caller_from_wire, caller_to_wire};
 use super::runs::device_from_wire;
 use labkeeper_machine::RequestOrigin;
 use labkeeper_machine::run_records::{
-    Parameter, Parameters, RunEdit, RunOp, RunQueue, RunRecord, RunRecords, RunReport, RunStart,
-    RunState,
+    Parameter, Parameters, RunChange, RunEdit, RunOp, RunQueue, RunRecord, RunRecords, RunReport,
+    RunStart, RunState,
 };
 use labkeeper_model::{CommandId, Message, Name, Timestamp, Value};
 use labkeeper_proto::convert::{ConvertError, command_id, name, required, uuid_parse};
@@ -36,6 +36,7 @@ pub(super) fn op_to_wire(op: &RunOp, actor: String, reason: String) -> v1::RunOp
             label: edit.label.clone(),
             parameters: parameters_to_wire(&edit.parameters),
             position: edit.position,
+            expected_revision: edit.expected_revision,
             request_id: String::new(),
             actor,
             reason,
@@ -97,6 +98,7 @@ pub fn op_from_wire(kind: Kind) -> Result<(RunOp, RequestOrigin), ConvertError> 
             label,
             parameters,
             position,
+            expected_revision,
             actor,
             reason,
             ..
@@ -106,6 +108,7 @@ pub fn op_from_wire(kind: Kind) -> Result<(RunOp, RequestOrigin), ConvertError> 
                 label,
                 parameters: parameters_from_wire(parameters)?,
                 position,
+                expected_revision,
             }),
             RequestOrigin::new(actor, reason),
         ),
@@ -226,6 +229,32 @@ pub fn record_to_wire(record: &RunRecord) -> v1::RunRecord {
         },
         position: 0,
         pause_cause: String::new(),
+        revision: record.revision,
+        edited_by: record.edited_by.clone(),
+        changes: record.changes.iter().map(change_to_wire).collect(),
+        paused_because: String::new(),
+    }
+}
+
+fn change_to_wire(change: &RunChange) -> v1::RunChange {
+    v1::RunChange {
+        time_unix_ns: change.time.0,
+        user: change.user.clone(),
+        reason: change.reason.clone(),
+        parameter: change.parameter.clone(),
+        before: change.before.clone(),
+        after: change.after.clone(),
+    }
+}
+
+fn change_from_wire(change: v1::RunChange) -> RunChange {
+    RunChange {
+        time: Timestamp(change.time_unix_ns),
+        user: change.user,
+        reason: change.reason,
+        parameter: change.parameter,
+        before: change.before,
+        after: change.after,
     }
 }
 
@@ -326,6 +355,9 @@ fn record_from_stored(stored: v1::StoredRunRecord) -> Result<RunRecord, ConvertE
         requested: Timestamp(record.requested_unix_ns),
         started: record.started_unix_ns.map(Timestamp),
         ended: record.ended_unix_ns.map(Timestamp),
+        changes: record.changes.into_iter().map(change_from_wire).collect(),
         rows: record.rows,
+        revision: record.revision,
+        edited_by: record.edited_by,
     })
 }

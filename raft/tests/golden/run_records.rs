@@ -51,6 +51,7 @@ fn requests_match_golden_bytes_and_require_level_4() {
             label: Some(String::new()),
             parameters: parameters(),
             position: 3,
+            expected_revision: None,
         }),
         RunOp::SetPaused {
             program: anneal(),
@@ -115,6 +116,9 @@ fn snapshot_contains_the_records_and_the_queues() {
         started: Some(Timestamp(4)),
         ended: Some(Timestamp(5)),
         rows: 6,
+        revision: 0,
+        edited_by: String::new(),
+        changes: vec![],
     };
     let mut run_records = RunRecords::new(
         9,

@@ -7,6 +7,7 @@
 //
 // The states come from the site (CommandState). This module only maps them to steps.
 
+import { readable } from '../data/audit-text';
 import {
   type Command,
   CommandKind,
@@ -16,7 +17,7 @@ import {
 
 export type Step = {
   name: string;
-  state: 'done' | 'current' | 'waiting' | 'failed';
+  state: 'done' | 'current' | 'waiting' | 'failed' | 'stopped';
   atMs: number | undefined;
   detail: string;
 };
@@ -82,6 +83,36 @@ export function isFailure(state: CommandState): boolean {
 }
 
 /**
+ * Checks whether a user has ended a command on purpose, with a stop or with a newer setpoint. That is
+ * no trouble, so it gets no colour, error code or remedy.
+ */
+export function isEndedByUser({ state, failure }: Command): boolean {
+  return state === CommandState.SUPERSEDED || Boolean(failure?.stoppedBy);
+}
+
+/** Checks whether a command has ended in a way that nobody asked for. */
+export function isTrouble(command: Command): boolean {
+  return isFailure(command.state) && !isEndedByUser(command);
+}
+
+/** Names a command's state. One that a user ended after it had begun is stopped, not cancelled. */
+export function nameOfCommand(command: Command): string {
+  const hasBegun = command.steps.some(
+    ({ state }) => state === CommandState.DISPATCHED || state === CommandState.WRITTEN,
+  );
+  return command.failure?.stoppedBy && hasBegun ? 'stopped' : nameOf(command.state);
+}
+
+/** Says how a command has ended, with an error code only for trouble. */
+export function describeEnd(command: Command): string {
+  const { state, error } = command;
+  if (!error) return '';
+  if (state === CommandState.SUPERSEDED) return 'A newer setpoint has replaced it.';
+  if (isEndedByUser(command)) return capitalised(readable(error.message));
+  return `${error.code} ${readable(error.message)}`.trim();
+}
+
+/**
  * Returns a command's four steps, or three without a readback. `requestedMs` is when this UI sent
  * it (UTC, ms), if it did.
  */
@@ -106,10 +137,10 @@ export function stepsOf(
   const next = steps[reached + 1];
   if (failed && next)
     Object.assign(next, {
-      name: capitalised(nameOf(command.state)),
-      state: 'failed',
+      name: capitalised(nameOfCommand(command)),
+      state: isTrouble(command) ? 'failed' : 'stopped',
       atMs: times.get(command.state),
-      detail: command.error?.code ?? '',
+      detail: isTrouble(command) ? (command.error?.code ?? '') : '',
     });
   return isVerified && !command.endsWhenWritten ? steps : steps.slice(0, -1);
 }
@@ -118,10 +149,11 @@ export function stepsOf(
  * Returns the name of each state after the first, and how long after the first it was reached, in
  * ms.
  */
-export function stagesOf({ steps }: Command): { name: string; afterMs: number }[] {
+export function stagesOf(command: Command): { name: string; afterMs: number }[] {
+  const { steps } = command;
   const began = steps[0]?.timeUnixNs ?? 0n;
   return steps.slice(1).map(({ state, timeUnixNs }) => ({
-    name: nameOf(state),
+    name: state === command.state ? nameOfCommand(command) : nameOf(state),
     afterMs: Number((timeUnixNs - began) / 1_000_000n),
   }));
 }

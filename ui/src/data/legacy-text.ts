@@ -23,6 +23,17 @@ export function parseOwnerChange(detail: string): AuditOwnerChange | undefined {
   });
 }
 
+/** Splits the reason of a start, "run 3: new sample", into the run's number and the user's text. */
+export function splitRunReason(stored: string): { run: string; reason: string } {
+  const [, run = '', reason = ''] = /^run (\d+)(?:: ([^]*))?$/.exec(stored) ?? [];
+  return run ? { run, reason } : { run, reason: stored };
+}
+
+/** Checks whether the detail of a start or a stop has only the two values of the tag `running`. */
+export function isBareChange(detail: string): boolean {
+  return detail.includes(' -> ');
+}
+
 /** Checks whether the reason of a supervisor's exit says that it gave up on its tasks. */
 export function saysGaveUp(reason: string): boolean {
   return reason.includes(' gave up: ');

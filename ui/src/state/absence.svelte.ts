@@ -27,6 +27,7 @@ const ABSENCE_MS = 60_000;
  * half a megabyte.
  */
 const ENTRIES_MAX = 1_000;
+const CHANGE_ACTIONS = ['limit', 'parameter'];
 
 export interface Missed {
   /** Oldest first. */
@@ -94,7 +95,13 @@ export class Absence implements StatePart {
       ]);
       const later = alarms.filter(({ timeUnixNs }) => Number(timeUnixNs / 1_000_000n) > ms);
       const isTruncated = audit.entries.length === ENTRIES_MAX || later.length === ENTRIES_MAX;
-      return { audit: audit.entries, alarms: later, isTruncated };
+
+      // A busy program must not push a changed limit out of the list.
+      const last = audit.entries[ENTRIES_MAX - 1];
+      const changes =
+        last &&
+        (await this.client.listAudit(last.number + 1n, ENTRIES_MAX, { actions: CHANGE_ACTIONS }));
+      return { audit: [...audit.entries, ...(changes?.entries ?? [])], alarms: later, isTruncated };
     };
     this.sinceMs = ms;
     this.missed = new Query(fetchData, this.timer);

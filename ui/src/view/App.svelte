@@ -19,6 +19,8 @@
   import { canOperate } from './parts/phone';
   import Navigation from './Navigation.svelte';
   import Replay from './Replay.svelte';
+  import { sectionsOf } from './sections';
+  import SectionTabs from './SectionTabs.svelte';
   import TopBar from './TopBar.svelte';
   import UserDialog from './UserDialog.svelte';
 
@@ -35,6 +37,8 @@
   const current = $derived(
     pageNamed(pages, page.address.route.page || (page.screens.start ? 'screens' : '')),
   );
+  const sections = $derived(sectionsOf(pages));
+  const section = $derived(sections.find((each) => each.pages.includes(current)));
   /** The replay time. A time in the future shows live data. */
   const replayMs = $derived(
     !isRemote && (page.address.replayMs ?? Infinity) < page.site.ms
@@ -95,7 +99,10 @@
     <div class="frame" class:kiosk={isKiosk} class:lost={page.site.link.phase !== 'live'}>
       <TopBar {page} onoperator={() => userDialog?.open()} onreplay={() => replayDialog?.open()} />
       <div class="strips"><NoticeStrip {page} {replayMs} place="top" /></div>
-      {#if !isKiosk}<Navigation {page} {pages} {current} />{/if}
+      {#if !isKiosk}
+        <Navigation {page} {sections} current={section} />
+        {#if section && section.pages.length > 1}<SectionTabs {page} {section} {current} />{/if}
+      {/if}
       <main bind:this={main} class:past={replayMs !== undefined}>
         <h1 class="sr-only">{current.title}</h1>
         {#if replayMs === undefined || current.replay === 'own'}
@@ -154,7 +161,7 @@
   .frame {
     display: grid;
     grid-template:
-      'top top' auto 'strip strip' auto 'rail main' minmax(0, 1fr)
+      'top top' auto 'strip strip' auto 'rail tabs' auto 'rail main' minmax(0, 1fr)
       'line line' auto / 152px minmax(0, 1fr);
     height: 100dvh;
     min-height: 560px;
@@ -215,10 +222,10 @@
   }
   @media (max-width: 1199px) {
     .frame:not(.kiosk) {
-      grid-template: 'top' auto 'strip' auto 'rail' auto 'main' minmax(0, 1fr) 'line' auto / minmax(
+      grid-template: 'top' auto 'strip' auto 'rail' auto 'tabs' auto 'main' minmax(
           0,
           1fr
-        );
+        ) 'line' auto / minmax(0, 1fr);
     }
   }
   @media (max-width: 699px) {

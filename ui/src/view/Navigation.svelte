@@ -1,83 +1,60 @@
 <!--
-  The navigation in groups, with each page's icon. It is horizontal on narrow screens. On a phone,
-  rarely used pages are behind "More".
+  The navigation, with an icon for each entry. It is horizontal on narrow screens. On a phone, rarely
+  used entries are behind "More".
 -->
 <script lang="ts">
   import type { AppState } from '../state/page.svelte';
   import type { PageEntry } from './pages';
   import Icon from './parts/Icon.svelte';
-  import type { IconName } from './parts/icons';
   import Link from './parts/Link.svelte';
   import ScreenLinks from './screens/ScreenLinks.svelte';
+  import type { Section } from './sections';
 
-  let {
-    page,
-    pages,
-    current,
-  }: { page: AppState; pages: readonly PageEntry[]; current: PageEntry } = $props();
+  interface Props {
+    page: AppState;
+    sections: readonly Section<PageEntry>[];
+    current: Section<PageEntry> | undefined;
+  }
+  let { page, sections, current }: Props = $props();
 
   /** Number of tabs that fit on a phone. */
   const TABS_MAX = 5;
-
-  /**
-   * The groups, with the icon of each page. A page that is not listed here goes into the last
-   * group.
-   */
-  const GROUPS: Record<string, Record<string, IconName>> = {
-    '': { overview: 'overview', screens: 'screen' },
-    Lab: {
-      devices: 'device',
-      tags: 'tag',
-      trends: 'trend',
-      alarms: 'alarm',
-      commands: 'command',
-      runs: 'play',
-      presets: 'preset',
-      logbook: 'logbook',
-    },
-    System: {
-      configure: 'edit',
-      cluster: 'cluster',
-      supervision: 'tree',
-      audit: 'audit',
-      people: 'user',
-    },
-  };
-  const groupOf = ({ name }: PageEntry) =>
-    Object.keys(GROUPS).find((group) => GROUPS[group]?.[name]) ?? 'System';
 
   const { route } = $derived(page.address);
   const shownScreen = $derived(route.page ? route.screen : page.screens.start);
 
   let isOpen = $state(false);
-  const hasMore = $derived(pages.length > TABS_MAX);
-  const isHidden = (entry: PageEntry) => hasMore && entry.isSecondary === true && !isOpen;
+  const hasMore = $derived(sections.length > TABS_MAX);
+  const isHidden = ({ pages }: Section<PageEntry>) =>
+    hasMore && pages[0].isSecondary === true && !isOpen;
+  const hiddenTitle = $derived(current && isHidden(current) ? current.title : undefined);
+
+  /** Names the tabs of an entry, or the shortcut of its only page. */
+  function hintOf({ pages }: Section<PageEntry>): string | undefined {
+    if (pages.length > 1) return pages.map(({ title }) => title).join(', ');
+    return pages[0].digit === undefined ? undefined : `Shortcut: ${pages[0].digit}`;
+  }
 </script>
 
 <nav aria-label="Pages">
-  {#each Object.entries(GROUPS) as [group, icons] (group)}
-    {#each pages.filter((entry) => groupOf(entry) === group) as entry, index (entry.name)}
-      {#if group && index === 0}<p class="caption">{group}</p>{/if}
-      <Link
-        {page}
-        to={{ page: entry.name, ...(entry.name === 'configure' && { tab: '', subject: '' }) }}
-        class={isHidden(entry) ? 'hidden' : ''}
-        aria-current={entry.name === current.name ? 'page' : undefined}
-        aria-keyshortcuts={entry.digit?.toString()}
-        title={entry.digit === undefined ? undefined : `Shortcut: ${entry.digit}`}
-      >
-        <Icon name={icons[entry.name] ?? 'table'} />{entry.title}
-      </Link>
-      {#if entry.name === 'screens'}<ScreenLinks {page} shown={shownScreen} />{/if}
-    {/each}
+  {#each sections as section (section.title)}
+    {@const [first] = section.pages}
+    {#if section.startsGroup}<hr />{/if}
+    <Link
+      {page}
+      to={{ page: first.name, ...(first.name === 'configure' && { tab: '', subject: '' }) }}
+      class={isHidden(section) ? 'hidden' : ''}
+      aria-current={section.title === current?.title ? 'page' : undefined}
+      aria-keyshortcuts={first.digit?.toString()}
+      title={hintOf(section)}
+    >
+      <Icon name={section.icon} />{section.title}
+    </Link>
+    {#if first.name === 'screens'}<ScreenLinks {page} shown={shownScreen} />{/if}
   {/each}
   {#if hasMore}
-    <button
-      aria-expanded={isOpen}
-      class:current={isHidden(current)}
-      onclick={() => (isOpen = !isOpen)}
-    >
-      <Icon name="more" />{isOpen ? 'Less' : isHidden(current) ? current.title : 'More'}
+    <button aria-expanded={isOpen} class:current={hiddenTitle} onclick={() => (isOpen = !isOpen)}>
+      <Icon name="more" />{isOpen ? 'Less' : (hiddenTitle ?? 'More')}
     </button>
   {/if}
 </nav>
@@ -109,8 +86,10 @@
     color: var(--ink);
     font-weight: 600;
   }
-  .caption {
-    padding: 14px 8px 2px;
+  hr {
+    margin: 8px;
+    border: 0;
+    border-top: 1px solid var(--line);
   }
   button {
     display: none;
@@ -135,7 +114,7 @@
       padding: 6px 9px;
       border-radius: 0;
     }
-    .caption {
+    hr {
       display: none;
     }
     nav :global(a[aria-current]) {

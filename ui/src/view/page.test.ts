@@ -220,7 +220,7 @@ describe('the live table', () => {
         (each) => (each as HTMLElement).dataset['row'],
       ),
     ).toEqual([SETPOINT, 'vacuum/stand-1/gauge_high']);
-    expect(cells(SETPOINT)).toEqual(['20.00', '°C', 'Good', '< 1 s', '20.00 verified', 'n1']);
+    expect(cells(SETPOINT)).toEqual(['20', '°C', 'Good', '< 1 s', '20 verified', 'n1']);
     expect(document.querySelector('[data-testid=link]')?.textContent).toContain('n1 leads, term 3');
   });
 
@@ -228,7 +228,7 @@ describe('the live table', () => {
     const { browser } = await open();
     browser.emit(N1, frame(3n, 20.5));
     await tick();
-    expect(cells(SETPOINT)[0]).toBe('20.00');
+    expect(cells(SETPOINT)[0]).toBe('20');
     await browser.advance(16);
     expect(cells(SETPOINT)[0]).toBe('20.50');
   });
@@ -237,13 +237,13 @@ describe('the live table', () => {
     const { browser } = await open();
     browser.sockets.get(N1)?.onclose?.();
     await browser.advance(600);
-    expect(cells(SETPOINT)[0]).toBe('20.00');
+    expect(cells(SETPOINT)[0]).toBe('20');
     expect(document.querySelector('[data-testid=notice-lost]')?.textContent).toContain('Lost n1');
     browser.emit(N2, welcome('n2', true, 4n));
     // A frame before the new leader's snapshot would be applied with the old leader's ids.
     browser.emit(N2, frame(4n, 99));
     await browser.advance(16);
-    expect(cells(SETPOINT)[0]).toBe('20.00');
+    expect(cells(SETPOINT)[0]).toBe('20');
     browser.emit(N2, snapshot(4n));
     browser.emit(N2, frame(4n, 21));
     await browser.advance(500);
@@ -367,7 +367,7 @@ describe('a takeover', () => {
       Object.assign(held.value.tags?.[1] ?? {}, { hold: { reason: 1 } });
     browser.emit(N1, held);
     await browser.advance(16);
-    expect(cells(SETPOINT)[4]).toBe('20.00 held');
+    expect(cells(SETPOINT)[4]).toBe('20 held');
     press(grid(), 'ArrowDown');
     press(grid(), 'Enter');
     await browser.advance(0);
@@ -389,7 +389,7 @@ describe('a takeover', () => {
   });
 
   it.each([
-    ['Stay at 20.00 °C', true],
+    ['Stay at 20 °C', true],
     ['Continue to 30.125 °C', undefined],
   ])('shows no countdown for a stalled ramp, and offers to %s', async (choice, adopt) => {
     const { browser } = await open();
@@ -445,7 +445,7 @@ describe('setting a setpoint with the keyboard', () => {
     const { browser } = await reviewed('22.5');
     expect(
       document.querySelector('[data-testid=review]')?.textContent?.replace(/\s+/g, ' ').trim(),
-    ).toBe('20.00 → 22.50 °C (+2.500)');
+    ).toBe('20 → 22.5 °C (+2.5)');
     expect(browser.posted).toEqual([]);
     browser.respond = (url) =>
       url.endsWith('/commands')
@@ -472,7 +472,7 @@ describe('setting a setpoint with the keyboard', () => {
       await browser.advance(16);
       expect(states()).toEqual(expected);
     }
-    expect(cells(SETPOINT)[0], 'the readback, never the requested value').toBe('20.00');
+    expect(cells(SETPOINT)[0], 'the readback, never the requested value').toBe('20');
     expect(document.querySelector('.sr-only[role=status]')?.textContent).toContain('verified');
   });
 
@@ -554,7 +554,7 @@ describe('alarms', () => {
     expect(
       text('footer'),
       'the live value with its quality, not the one that raised the alarm',
-    ).toContain('Temperature setpoint high chiller-1 20.00◷ °C, for 4 min');
+    ).toContain('Temperature setpoint is high chiller-1 20◷ °C, for 4 min');
   });
 
   it('are acknowledged once for the displayed occurrence, and shown as acknowledged after the site confirms', async () => {
@@ -690,7 +690,8 @@ describe('the keys', () => {
     press(document.body, '7');
     await browser.advance(0);
     expect([pageTitle(), page.address.route.page]).toEqual(['Cluster', 'cluster']);
-    expect(document.querySelector('nav [aria-current=page]')?.textContent).toContain('Cluster');
+    const marked = [...document.querySelectorAll('nav [aria-current=page]')];
+    expect(marked.map(({ textContent }) => textContent?.trim())).toEqual(['System', 'Cluster']);
   });
 
   it('are listed in the help', async () => {
@@ -759,6 +760,26 @@ describe('a draft', () => {
     expect(cells('vacuum/stand-1/gauge_high')[4]).toBe('');
   });
 
+  it('starts from the reading of a lost setpoint, and warns above Confirm', async () => {
+    const { browser } = await open();
+    const turnedDown = snapshot(3n);
+    const number = (value: number) => ({ kind: { case: 'number', value } });
+    const setpoint = { value: number(225), revision: 1n, lost: { actual: number(20) } };
+    if (turnedDown.case === 'snapshot')
+      Object.assign(turnedDown.value.tags?.[1] ?? {}, { setpoint });
+    browser.emit(N1, turnedDown);
+    await browser.advance(16);
+    press(grid(), 'Home');
+    press(grid(), 'Enter');
+    await browser.advance(0);
+    document.querySelector<HTMLInputElement>('[data-entry]')?.form?.requestSubmit();
+    await browser.advance(0);
+
+    expect(
+      document.querySelector('[role=group][aria-label=Review]')?.textContent?.replace(/\s+/g, ' '),
+    ).toMatch(/20 → 225 °C \(\+205\).*The setpoint is lost.*Confirm/);
+  });
+
   it('of a tag that was never set shows the difference from its readback', async () => {
     const { browser } = await open();
     const withoutSetpoint = snapshot(3n);
@@ -778,7 +799,7 @@ describe('a draft', () => {
     await browser.advance(0);
     expect(
       document.querySelector('[data-testid=review]')?.textContent?.replace(/\s+/g, ' ').trim(),
-    ).toBe('20.00 → 225.0 °C (+205.0)');
+    ).toBe('20 → 225 °C (+205)');
   });
 });
 

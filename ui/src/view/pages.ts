@@ -1,5 +1,5 @@
 // Discovers the pages. Each is a folder with a `View.svelte`, which exports its title and shortcut.
-// There is no other list.
+// `sections.ts` gives each its place in the navigation.
 
 import type { Component } from 'svelte';
 import type { AppState } from '../state/page.svelte';
@@ -9,7 +9,7 @@ import type { Keys } from './keys';
 interface Module {
   default: Component<{ page: AppState }>;
   title: string;
-  /** Its shortcut digit. The navigation is in keyboard order, with 0 last. */
+  /** Its shortcut digit. The help and a kiosk list the pages in keyboard order, with 0 last. */
   digit?: number;
   /** The place of a page without a digit: 1.5 is between the pages 1 and 2. */
   order?: number;

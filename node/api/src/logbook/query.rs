@@ -20,6 +20,9 @@ use std::sync::Arc;
 const NOTE: &str = "note";
 pub(super) const COMMAND: &str = "command";
 const ALARM: &str = "alarm";
+const CHANGE: &str = "change";
+/// The audit actions that can record a change of a limit or a parameter.
+const ACTIONS_WITH_CHANGES: [&str; 3] = ["limit", "parameter", "setpoint"];
 /// The audit actions whose reasons are listed. An `outcome` follows a command that failed, which
 /// would otherwise read as a success.
 const ACTIONS_WITH_REASONS: [&str; 9] = [
@@ -46,11 +49,11 @@ const SEARCH_BYTES_MAX: usize = 200;
 type Position = (i64, bool, u64);
 
 /// Checks whether an audit entry is an accepted command or alarm operation for which the user gave
-/// a reason.
-fn has_reason(entry: &AuditEntry) -> bool {
-    !entry.reason.is_empty()
-        && entry.refused.is_none()
-        && ACTIONS_WITH_REASONS.contains(&entry.action.as_str())
+/// a reason, or any change of a limit or a parameter.
+fn is_listed(entry: &AuditEntry) -> bool {
+    let has_reason =
+        !entry.reason.is_empty() && ACTIONS_WITH_REASONS.contains(&entry.action.as_str());
+    entry.refused.is_none() && (has_reason || entry.is_change())
 }
 
 #[derive(Clone, Copy)]
@@ -63,6 +66,7 @@ impl Entry<'_> {
     fn kind(self) -> &'static str {
         match self {
             Self::Note(_) => NOTE,
+            Self::Reason(entry) if entry.is_change() => CHANGE,
             Self::Reason(entry) if entry.action == ALARM => ALARM,
             Self::Reason(_) => COMMAND,
         }
@@ -110,6 +114,9 @@ impl Entry<'_> {
                     ..Default::default()
                 }),
                 detail: entry.detail.to_string(),
+                action: entry.action.clone(),
+                before: entry.before.clone(),
+                after: entry.after.clone(),
                 written_by: entry.actor.clone(),
                 written_unix_ms: entry.time.as_millis(),
                 ..Default::default()
@@ -125,11 +132,10 @@ pub(super) fn note_to_wire(note: &Note) -> v1::LogbookEntry {
         author: note.author().to_owned(),
         content: Some(content_to_wire(&note.current.content)),
         pinned: note.pinned,
-        detail: String::new(),
         written_by: note.current.author.clone(),
         written_unix_ms: note.current.written_ms,
         earlier: note.earlier.iter().map(version_to_wire).collect(),
-        restore: 0,
+        ..Default::default()
     }
 }
 
@@ -201,10 +207,10 @@ impl Query {
         if let Some(bad) = request
             .kinds
             .iter()
-            .find(|kind| ![NOTE, COMMAND, ALARM].contains(&kind.as_str()))
+            .find(|kind| ![NOTE, COMMAND, ALARM, CHANGE].contains(&kind.as_str()))
         {
             return Err(bad_request(format!(
-                "kinds: \"{bad:.200}\" is none of note, command and alarm"
+                "kinds: \"{bad:.200}\" is none of note, command, alarm and change"
             )));
         }
         request.kinds.sort_unstable();
@@ -296,10 +302,13 @@ impl Query {
 
     fn may_match(&self, file: &Header) -> bool {
         let request = &self.request;
+        let wants = |kind: &str| {
+            request.kinds.is_empty() || request.kinds.iter().any(|wanted| wanted == kind)
+        };
         let is_wanted = |action: &str| {
             let kind = if action == ALARM { ALARM } else { COMMAND };
-            ACTIONS_WITH_REASONS.contains(&action)
-                && (request.kinds.is_empty() || request.kinds.iter().any(|wanted| wanted == kind))
+            (ACTIONS_WITH_REASONS.contains(&action) && wants(kind))
+                || (ACTIONS_WITH_CHANGES.contains(&action) && wants(CHANGE))
         };
         file.actions_with_reason
             .iter()
@@ -356,7 +365,7 @@ impl Query {
             }
             let block = part.load()?;
             let matching = block.entries.iter().filter(|entry| {
-                has_reason(entry) && self.matches(Entry::Reason(entry)) && is_visible(entry)
+                is_listed(entry) && self.matches(Entry::Reason(entry)) && is_visible(entry)
             });
             entries.extend(matching.cloned());
             entries.sort_by_key(|entry| Reverse(Entry::Reason(entry).position()));

@@ -142,6 +142,7 @@ fn to_wire(tags: &Tags, work: &Work, outage: &Outage, samples: &Samples) -> v1::
         state: state.to_owned(),
         cause: cause.to_owned(),
         since_unix_ms: outage.since.as_millis(),
+        outage_ms: u64::try_from(outage.lasted.as_millis()).unwrap_or(u64::MAX),
         difference_count: u32::try_from(found.len()).unwrap_or(u32::MAX),
         differences: found
             .into_iter()

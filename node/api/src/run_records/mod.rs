@@ -9,8 +9,9 @@ use crate::commit::{Proposals, commit_and_wait, with_request_id};
 use crate::error::ApiError;
 use crate::pagination::PageBudget;
 use crate::runs::bad_request;
+use labkeeper_machine::outage::{OutageState, Work};
 use labkeeper_machine::run_records::{RunRecord, RunState};
-use labkeeper_machine::{Machine, Operation};
+use labkeeper_machine::{FeatureLevel, Machine, Operation};
 use labkeeper_model::{CommandId, ErrorCode, Name, msg};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::run_op_record::Kind;
@@ -56,7 +57,10 @@ pub(crate) fn describe(machine: &Machine, record: &RunRecord) -> v1::RunRecord {
         .as_ref()
         .filter(|_| record.state == RunState::Queued)
     else {
-        return record_to_wire(record);
+        return v1::RunRecord {
+            paused_because: pause_of_run(machine, record).unwrap_or_default(),
+            ..record_to_wire(record)
+        };
     };
     let waiting = machine
         .run_records()
@@ -72,6 +76,19 @@ pub(crate) fn describe(machine: &Machine, record: &RunRecord) -> v1::RunRecord {
         position,
         pause_cause: pause_cause(machine, program),
         ..record_to_wire(record)
+    }
+}
+
+/// Returns why a run that has begun waits for a user.
+fn pause_of_run(machine: &Machine, record: &RunRecord) -> Option<String> {
+    if record.state != RunState::Running {
+        return None;
+    }
+
+    let work = Work::Program(record.program.clone()?);
+    match &machine.suspension(&work)?.state {
+        OutageState::Paused(cause) => Some(cause.to_string()),
+        OutageState::Checking | OutageState::Continued(_) => None,
     }
 }
 
@@ -153,8 +170,13 @@ pub async fn stop(
 /// See [`start`].
 pub async fn edit(
     cluster: &Proposals,
-    request: v1::EditRunRequest,
+    mut request: v1::EditRunRequest,
 ) -> Result<v1::RunRecordResponse, ApiError> {
+    // A lower level counts no revisions, and its log cannot store the field.
+    if cluster.read(Machine::feature_level) < FeatureLevel::Five {
+        request.expected_revision = None;
+    }
+
     let (id, request_id) = (request.id, request.request_id.clone());
     commit(cluster, Kind::Edit(request), Some(request_id)).await?;
     respond_with(cluster, id)

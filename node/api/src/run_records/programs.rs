@@ -71,6 +71,7 @@ fn parameter(name: &Name, spec: &TagSpec, value: Option<&Value>) -> v1::ProgramP
             )
         }),
         description: spec.description.clone(),
+        is_duration: spec.is_duration,
     }
 }
 
@@ -89,7 +90,9 @@ fn program(
         segment: device.segment.to_string(),
         description: device.description.clone(),
         parameters,
-        current: queue.and_then(|queue| record(queue.current?)),
+        current: queue
+            .and_then(|queue| machine.run_record(queue.current?))
+            .map(|current| super::describe(machine, current)),
         queue: waiting
             .filter_map(|(position, id)| {
                 Some(v1::RunRecord {

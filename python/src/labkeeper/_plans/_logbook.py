@@ -36,8 +36,8 @@ class Note:
 
     number: int
     kind: str
-    """note; command for the reason of a command; alarm for a comment on an alarm. The last two have
-    the number of their audit entry.
+    """note; command for the reason of a command; alarm for a comment on an alarm; change for a
+    changed limit or parameter. All but notes have the number of their audit entry.
     """
     time: datetime
     """The time of the event, or the start of its span."""
@@ -49,7 +49,7 @@ class Note:
     trend: str = field(repr=False)
     """The query of a URL of the trends page."""
     detail: str = field(repr=False)
-    """The command or the alarm operation."""
+    """The command, the alarm operation, or the change with both values."""
     written_by: str = field(repr=False)
     """The author of the current version."""
     written: datetime = field(repr=False)
@@ -174,8 +174,8 @@ def notes(
         start: The start of the period.
         end: The end of the period.
         pinned: Returns only pinned notes.
-        all: Also returns the reasons of commands and the comments on alarms that the audit log
-            still holds.
+        all: Also returns the reasons of commands, the comments on alarms, and the changes of limits
+            and parameters that the audit log still holds.
 
     Examples:
         >>> note = lab.note("new argon bottle", about="vacuum/gas-1")

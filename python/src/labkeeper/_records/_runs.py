@@ -5,7 +5,7 @@ that yields I/O steps (see `_core`).
 import math
 import warnings
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any
 
@@ -25,6 +25,21 @@ _POLL_EVERY_S = 0.1
 # The largest page that a node returns, and the most runs that it deletes at once.
 _PAGE_SIZE, _DELETED_MAX = 10_000, 1_000
 _RUN_STATE_CONFLICT, _RUN_NOT_DONE = "LAB3073", "LAB3074"
+
+
+@dataclass(frozen=True)
+class RunChange:
+    """One edit of a run's label or of one of its parameters."""
+
+    time: datetime
+    user: str
+    reason: str
+    parameter: str
+    """The parameter's name; empty for the label."""
+    before: str
+    """The previous value with its unit; empty if the run had left the parameter at its default."""
+    after: str
+    """The new value with its unit."""
 
 
 @dataclass(frozen=True)
@@ -60,6 +75,20 @@ class RunRecord:
     """The number of rows, once the run has ended."""
     position: int = field(repr=False)
     """The place of a queued run, from 1; otherwise 0."""
+    empty_cells: int | None = field(default=None, repr=False, compare=False)
+    """The number of cells that are empty because of a bad reading, once the run has ended.
+
+    `get_run`, `wait_run` and `load_run` count them in the rows. It is `None` if those are out of
+    reach. Other calls read no rows, and give `None` unless the run is done without a warning.
+    """
+    unsettled_rows: int | None = field(default=None, repr=False, compare=False)
+    """The number of rows that were measured while a setpoint was moving or had failed. It is known
+    whenever `empty_cells` is.
+    """
+    paused_because: str = field(default="", repr=False)
+    """Why a run in the state running is paused and waits for a user; empty if it is not paused."""
+    changes: tuple[RunChange, ...] = field(default=(), repr=False)
+    """The latest edits, oldest first. The logbook has all edits of its parameters."""
 
 
 @dataclass(frozen=True)
@@ -153,7 +182,23 @@ def get_run(session: Session, run: RunRecord | int) -> Plan[RunRecord]:
         >>> def has_ended(id: int) -> bool:
         ...     return lab.get_run(id).ended is not None
     """
-    return record_from_wire((yield from read_record(session, run)))
+    return (yield from _with_counts(session, (yield from read_record(session, run))))
+
+
+def _with_counts(session: Session, run: Message) -> Plan[RunRecord]:
+    """Converts a record, and counts its marked rows. The site stores the counts only as text."""
+    from ._run_data import count_stored_rows, read_rows  # That module imports this one.
+
+    record = record_from_wire(run)
+    if record.ended is None or record.empty_cells is not None:
+        return record
+
+    try:
+        columns = (yield from read_rows(session, record.id, limit=0)).columns
+        counts = yield from count_stored_rows(session, record.id, columns)
+    except LabError:
+        return record
+    return replace(record, empty_cells=counts.empty_cells, unsettled_rows=counts.unsettled_rows)
 
 
 def wait_run(
@@ -182,20 +227,23 @@ def wait_run(
         ).HasField("ended_unix_ns"):
             if clock.monotonic() >= deadline:
                 paused = found.pause_cause and f", and its queue is paused: {found.pause_cause}"
-                raise TimeoutError(f"after {timeout}, run {id} is still {found.state}{paused}")
+                state = f"paused: {found.paused_because}" if found.paused_because else found.state
+                raise TimeoutError(f"after {timeout}, run {id} is still {state}{paused}")
             pause_cause = warn_if_paused(found, pause_cause)
             yield Sleep(_POLL_EVERY_S)
     except KeyboardInterrupt as interrupt:
         interrupt.add_note(f"Run {id} continues. Stop it with lab.stop_run({id}).")
         raise
+
+    record = yield from _with_counts(session, found)
     if check and found.state != "done":
         cause = found.message and f": {found.message.removesuffix('.')}"
         error = RunNotDone(
             f"run {id} has ended as {found.state}{cause}", _RUN_NOT_DONE, "Check its devices."
         )
-        error.run = record_from_wire(found)
+        error.run = record
         raise error
-    return record_from_wire(found)
+    return record
 
 
 def warn_if_paused(record: Message, known_cause: str) -> str:
@@ -437,12 +485,26 @@ def parameters_to_wire(parameters: Mapping[str, Value] | None) -> list[dict[str,
     return wire
 
 
+def _change_from_wire(change: Message) -> RunChange:
+    return RunChange(
+        time=from_ns(change.time_unix_ns),
+        user=change.user,
+        reason=change.reason,
+        parameter=change.parameter,
+        before=change.before,
+        after=change.after,
+    )
+
+
 def record_from_wire(run: Message) -> RunRecord:
     values: dict[str, Any] = {}
     units = {}
     for parameter in run.parameters:
         name = parameter.name
         values[name], units[name] = from_value(parameter.value), parameter.unit
+
+    # A run that has marked rows says so in its warning and in its message.
+    count = 0 if run.state == "done" and not run.warning and not run.message else None
     return RunRecord(
         id=run.id,
         program=run.program and f"{run.segment}/{run.program}",
@@ -460,4 +522,8 @@ def record_from_wire(run: Message) -> RunRecord:
         ended=from_ns(run.ended_unix_ns) if run.HasField("ended_unix_ns") else None,
         rows=run.rows,
         position=run.position,
+        empty_cells=count,
+        unsettled_rows=count,
+        paused_because=run.paused_because,
+        changes=tuple(map(_change_from_wire, run.changes)),
     )

@@ -2,9 +2,9 @@
 //! is final. An expiry is final too, unless a correction sets the site time back (see
 //! `time_correction`).
 
-use super::check_capacity;
 use super::operation::ChangeResult;
 use super::users::describe_grants;
+use super::{Authentication, check_capacity};
 use crate::audit::{AuditEvent, AuditIdentity, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection};
 use crate::{FeatureLevel, Machine, text};
@@ -12,6 +12,7 @@ use labkeeper_model::access::{CredentialId, Grant};
 use labkeeper_model::message::Argument;
 use labkeeper_model::{ErrorCode, Message, Name, Timestamp, msg};
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -72,6 +73,9 @@ pub struct Credential {
     pub exposed: bool,
     /// When the credential was revoked.
     pub revoked: Option<Timestamp>,
+    /// Whether the session was ended only by a logout, or to make room for a newer login. Nobody can
+    /// use it, but its queued runs and its restores continue. A later revocation resets this.
+    pub logged_out: bool,
     /// The code of a program whose login this session has approved; see `approval`.
     pub approved_code: Option<String>,
 }
@@ -106,10 +110,23 @@ impl Credential {
         self.revoked.is_none() && now < self.ends_at()
     }
 
+    /// Returns whether this is a login session whose accepted work may continue, even if the session
+    /// has ended.
+    pub(crate) const fn authorizes_accepted_work(&self) -> bool {
+        self.is_session() && (self.revoked.is_none() || self.logged_out)
+    }
+
+    fn revoke(&mut self, now: Timestamp) {
+        self.revoked.get_or_insert(now);
+        self.logged_out = false;
+    }
+
     /// From feature level 3 on an expired token can be revoked too, because a correction of the
-    /// site time could make it valid again.
+    /// site time could make it valid again. From level 5 on an ended session can be, so that its
+    /// accepted work stops.
     fn can_be_revoked(&self, now: Timestamp, level: FeatureLevel) -> bool {
         self.is_valid(now)
+            || (level >= FeatureLevel::Five && self.authorizes_accepted_work())
             || (level >= FeatureLevel::Three && self.revoked.is_none() && !self.is_session())
     }
 
@@ -265,6 +282,7 @@ impl Machine {
             .filter(|_| open_sessions.len() >= SESSIONS_MAX)
         {
             self.revoke_user_credentials(name, |session| session.id() == *least_recently_used);
+            self.mark_logged_out(*least_recently_used);
             effects.push(Effect::AccessChanged);
         }
         Ok(())
@@ -278,6 +296,7 @@ impl Machine {
     ) -> Result<(), Rejection> {
         let id = credential.id();
         let now = self.time;
+        let needed = self.credentials_of_accepted_work();
         let credentials = &mut self.access.credentials;
         if credentials.contains_key(&id) {
             return Err(Rejection::new(
@@ -287,7 +306,7 @@ impl Machine {
         }
         let mut ended: Vec<_> = credentials
             .values()
-            .filter(|other| !other.is_valid(now))
+            .filter(|other| !other.is_valid(now) && !needed.contains(&other.id()))
             .map(|other| (other.ends_at(), other.id()))
             .collect();
         ended.sort_unstable();
@@ -312,6 +331,48 @@ impl Machine {
         Ok(())
     }
 
+    /// Returns the credentials under which queued runs and restores will be authorized. They are not
+    /// evicted, because a queue can outlast a thousand logins. The limits of runs and restores bound
+    /// their number.
+    fn credentials_of_accepted_work(&self) -> BTreeSet<CredentialId> {
+        if self.feature_level < FeatureLevel::Five {
+            return BTreeSet::new();
+        }
+
+        let queued = self.run_records.queues.values();
+        let of_runs = queued
+            .flat_map(|queue| &queue.waiting)
+            .filter_map(|id| self.run_record(*id)?.caller.as_ref());
+        let of_restores = self
+            .restores
+            .iter()
+            .filter_map(|restore| restore.caller.as_ref());
+
+        of_runs
+            .chain(of_restores)
+            .filter_map(|caller| match caller.authentication {
+                Authentication::Credential(id) => Some(id),
+                Authentication::Local(_) => None,
+            })
+            .collect()
+    }
+
+    /// Ends the caller's own session or token. Only the work of a session continues.
+    pub(super) fn log_out(&mut self, id: CredentialId) -> ChangeResult {
+        let change = self.revoke_credential(id)?;
+        self.mark_logged_out(id);
+        Ok(change)
+    }
+
+    fn mark_logged_out(&mut self, id: CredentialId) {
+        if self.feature_level >= FeatureLevel::Five
+            && let Some(credential) = self.access.credentials.get_mut(&id)
+            && credential.is_session()
+        {
+            Arc::make_mut(credential).logged_out = true;
+        }
+    }
+
     pub(super) fn revoke_credential(&mut self, id: CredentialId) -> ChangeResult {
         if !self.access.credentials.contains_key(&id) {
             return Err(Rejection::new(
@@ -326,7 +387,7 @@ impl Machine {
             .get_mut(&id)
             .filter(|credential| credential.can_be_revoked(now, level));
         Ok(credential.map(Arc::make_mut).map(|credential| {
-            credential.revoked = Some(now);
+            credential.revoke(now);
             msg!(revoked, credential.describe())
         }))
     }
@@ -345,7 +406,7 @@ impl Machine {
                 && filter(credential)
             {
                 ended += usize::from(credential.is_valid(self.time));
-                Arc::make_mut(credential).revoked = Some(self.time);
+                Arc::make_mut(credential).revoke(self.time);
             }
         }
         ended

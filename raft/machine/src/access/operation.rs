@@ -165,6 +165,7 @@ impl Machine {
                 grants,
                 lifetime,
             } => self.create_token(digest, label, user, grants, lifetime),
+            AccessOp::Revoke { id } if is_logout => self.log_out(id),
             AccessOp::Revoke { id } => self.revoke_credential(id),
             AccessOp::SetSecret { name, encrypted } => self.set_secret(name, encrypted, actor),
             AccessOp::RemoveSecret { name } => self.remove_secret(&name),

@@ -17,6 +17,7 @@ use crate::text::{ACTOR_LEN_MAX, DETAIL_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine, state::TagCommand};
 use chain::{GENESIS, Hash, hash_of};
 use labkeeper_model::access::CredentialId;
+use labkeeper_model::message::catalog;
 use labkeeper_model::{CommandState, ErrorCode, Message, Value, joined, msg};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -32,6 +33,23 @@ pub(crate) const CHANGE_LEN_MAX: usize = 250;
 
 /// The actor of changes that the state machine makes on its own.
 pub(crate) const SYSTEM_ACTOR: &str = "labkeeper";
+
+/// The action of an entry about a changed limit: of a tag, an alarm or an interlock.
+pub(crate) const LIMIT_ACTION: &str = "limit";
+/// The action of an entry about a changed parameter of a queued run.
+pub(crate) const PARAMETER_ACTION: &str = "parameter";
+
+impl AuditEntry {
+    /// Returns whether the entry records a change of a limit or a parameter. The logbook lists it
+    /// even without a reason.
+    pub fn is_change(&self) -> bool {
+        match self.action.as_str() {
+            LIMIT_ACTION | PARAMETER_ACTION => true,
+            "setpoint" => self.detail.arguments(&catalog::parameter_changed).is_some(),
+            _ => false,
+        }
+    }
+}
 
 /// The content of an audit entry, without its number and time.
 pub(crate) struct AuditEvent<'a> {

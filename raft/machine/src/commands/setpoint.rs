@@ -174,7 +174,13 @@ impl Machine {
             state: CommandState::Committed,
             time: self.new_setpoint_time(),
         };
-        let detail = self.describe_setpoint_change(&request.tag, previous.as_deref(), &accepted);
+        let previous_value = previous.as_ref().map(|previous| &previous.value);
+        let detail = self
+            .describe_program_setpoint(&request, previous_value, &accepted)
+            .unwrap_or_else(|| {
+                self.describe_setpoint_change(&request.tag, previous.as_deref(), &accepted)
+                    .into()
+            });
         let replaced = self
             .setpoints
             .insert(request.tag.clone(), Arc::new(setpoint))
@@ -193,11 +199,7 @@ impl Machine {
             Ok((accepted, revision, kept_value)),
             effects,
         );
-        self.audit_command(
-            &record,
-            previous.as_ref().map(|previous| &previous.value),
-            detail.into(),
-        );
+        self.audit_command(&record, previous_value, detail);
         record
     }
 

@@ -66,6 +66,9 @@ pub struct Outage {
     pub follows_restart: bool,
     /// Whether a run is paused only because of a forced output. Its cleanup then does not wait.
     pub admits_cleanup: bool,
+    /// How long control was lost, if the work is paused because of that length. Otherwise, and below
+    /// feature level 5, it is zero.
+    pub lasted: Duration,
     pub state: OutageState,
 }
 
@@ -294,6 +297,7 @@ impl Machine {
                 index: self.applied,
                 follows_restart,
                 admits_cleanup: false,
+                lasted: Duration::ZERO,
                 state: OutageState::Checking,
             },
         );
@@ -391,6 +395,8 @@ impl Machine {
                 outage.waits_stopped = to;
                 *length = length.saturating_add(to.saturating_since(from));
                 lengths.push((work.clone(), *length));
+            } else if !outage.lasted.is_zero() {
+                outage.lasted = outage.lasted.saturating_add(to.saturating_since(from));
             } else {
                 lengths.push((work.clone(), to.saturating_since(outage.since)));
             }
@@ -417,10 +423,19 @@ impl Machine {
     }
 
     fn pause_if_too_long(&mut self, work: &Work, length: Duration, effects: &mut Vec<Effect>) {
-        if length > self.site.resume_within && !self.site.resume_unattended {
-            let cause = msg!(outage_too_long, duration(self.site.resume_within));
-            self.pause_work(work, cause, effects);
+        if length <= self.site.resume_within || self.site.resume_unattended {
+            return;
         }
+
+        if self.feature_level >= FeatureLevel::Five
+            && !self.is_paused_by_outage(work)
+            && let Some(outage) = self.outages.work.get_mut(work)
+        {
+            outage.lasted = length;
+        }
+
+        let cause = msg!(outage_too_long, duration(self.site.resume_within));
+        self.pause_work(work, cause, effects);
     }
 
     /// Pauses work. Its ramps get their own records, so that they stay paused if the restore fails

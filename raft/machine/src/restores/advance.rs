@@ -255,16 +255,16 @@ impl Machine {
         }))
     }
 
-    /// Identifies the user who started a restore. A login session that has expired still counts,
-    /// because a session is idle after half an hour and a ramp can take much longer. A revoked
-    /// session or token, an expired token and a disabled user do not count.
+    /// Identifies the user who started a restore or queued a run. A login session still counts after
+    /// its expiry or its logout, because the work can take all night. A revoked session or token, an
+    /// expired token and a disabled user do not count.
     fn identify_starter(&self, authentication: &Authentication) -> Result<Identity<'_>, Rejection> {
         if let Authentication::Credential(id) = authentication
             && let Some(session) = self
                 .access
                 .credentials
                 .get(id)
-                .filter(|stored| stored.is_session() && stored.revoked.is_none())
+                .filter(|stored| stored.authorizes_accepted_work())
             && let Ok(identity) = self.credential_identity(session)
             && identity
                 .user

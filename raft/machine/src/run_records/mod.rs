@@ -11,10 +11,12 @@
 //! This file has the records and their table. `operation` executes the requests of users, and
 //! `queue` follows the programs. Rows are not part of the state.
 
+mod changes;
 mod operation;
 mod parameters;
 mod queue;
 
+pub use changes::RunChange;
 pub use operation::{CLIENT_SILENCE_MAX, DELETED_RUNS_MAX, RunEdit, RunOp, RunReport, RunStart};
 pub use parameters::{Parameter, Parameters};
 
@@ -116,6 +118,9 @@ pub struct RunRecord {
     pub started: Option<Timestamp>,
     pub ended: Option<Timestamp>,
     pub rows: u64,
+    pub changes: Vec<RunChange>,
+    pub revision: u64,
+    pub edited_by: String,
 }
 
 impl RunRecord {
@@ -141,6 +146,9 @@ impl RunRecord {
             started: None,
             ended: None,
             rows: 0,
+            revision: 0,
+            edited_by: String::new(),
+            changes: Vec::new(),
         }
     }
 
@@ -173,10 +181,12 @@ impl RunRecord {
             &self.code,
             self.message.as_stored(),
             &self.warning,
+            &self.edited_by,
         ];
         RECORD_OVERHEAD_BYTES
             + texts.iter().map(|text| text.len()).sum::<usize>()
             + parameters::bytes(&self.parameters)
+            + changes::bytes(&self.changes)
     }
 }
 

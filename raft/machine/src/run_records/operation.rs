@@ -65,6 +65,8 @@ pub struct RunEdit {
     pub parameters: Parameters,
     /// The new place in the queue, from 1; 0 keeps the place.
     pub position: u32,
+    /// The revision that the user has seen; `None` for an unconditional edit.
+    pub expected_revision: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -445,10 +447,23 @@ impl Machine {
 
     fn edit_run(&mut self, edit: RunEdit, origin: &RequestOrigin) -> Result<(), Rejection> {
         let record = self.known_run(edit.id)?;
+        if edit
+            .expected_revision
+            .is_some_and(|expected| expected != record.revision)
+        {
+            let message = msg!(run_edit_conflict, record.edited_by, record.id);
+            return Err(Rejection::new(ErrorCode::RunStateConflict, message));
+        }
+
         let mut edited = RunRecord {
             label: edit.label.unwrap_or_else(|| record.label.clone()),
             ..RunRecord::clone(&record)
         };
+        if self.feature_level >= FeatureLevel::Five {
+            edited.revision = record.revision.saturating_add(1);
+            edited.edited_by.clone_from(&origin.actor);
+        }
+
         let mut detail = msg!(run_edited);
         match record
             .program
@@ -474,6 +489,10 @@ impl Machine {
                 return Err(wrong_state(&record, msg!(only_label_can_change)));
             }
             None => {}
+        }
+        if self.record_run_changes(&record, &mut edited, origin) && edit.position == 0 {
+            self.run_records.insert(edited);
+            return Ok(());
         }
         let [before, after] = [&*record, &edited].map(|run| {
             format!(
@@ -520,7 +539,7 @@ impl Machine {
             return Ok(());
         }
         self.check_control_of_queue(program, actor)?;
-        // Otherwise the runs of a user who has logged out could never start.
+        // Otherwise the runs of a user who has lost access could never start.
         for id in self.run_records.queue_mut(program).waiting.clone() {
             if let Some(record) = self
                 .run_record(id)

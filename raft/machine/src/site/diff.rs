@@ -21,7 +21,7 @@ use labkeeper_model::site::{AlarmSpec, DeviceSpec, SiteSpec, TagSpec};
 use layout::Layout;
 use std::collections::{BTreeMap, BTreeSet};
 
-const NONE: &str = "none";
+pub(super) const NONE: &str = "none";
 
 /// Returns one line for each difference, ordered by the keys of a site file and then by name. Empty
 /// if there is no difference.
@@ -186,7 +186,35 @@ fn diff_maps<T: PartialEq>(
 }
 
 /// A key, with its old and its new value.
-type Change = (String, [String; 2]);
+pub(super) type Change = (String, [String; 2]);
+
+/// Returns the changed keys of a table that has no summaries.
+pub(super) fn section_changes<T>(section: &Section<T>, old: &T, new: &T) -> Vec<Change> {
+    let layout = Layout {
+        order: &[],
+        summaries: |_| vec![],
+        summarized: &[],
+    };
+    changed_keys(section, &layout, old, new)
+}
+
+/// Returns the changed keys of a tag, without its alarms.
+pub(super) fn tag_changes(old: &TagSpec, new: &TagSpec) -> Vec<Change> {
+    changed_keys(&keys::TAG, &layout::TAG, old, new)
+}
+
+pub(super) fn alarm_changes(old: &AlarmSpec, new: &AlarmSpec) -> Vec<Change> {
+    changed_keys(&keys::ALARM, &layout::ALARM, old, new)
+}
+
+/// Returns an alarm's type and limit, such as `hi 60`.
+pub(super) fn describe_alarm(alarm: &AlarmSpec) -> String {
+    let limit = layout::alarm_limit(&alarm.kind);
+    if limit == NONE {
+        return alarm.kind.keyword().to_owned();
+    }
+    format!("{} {limit}", alarm.kind.keyword())
+}
 
 /// Returns the lines for the keys of one table.
 fn diff_keys<T>(
@@ -196,6 +224,13 @@ fn diff_keys<T>(
     old: &T,
     new: &T,
 ) -> Vec<String> {
+    changed_keys(section, layout, old, new)
+        .into_iter()
+        .map(|(key, [old, new])| format!("~ {path}.{key}: {old} -> {new}"))
+        .collect()
+}
+
+fn changed_keys<T>(section: &Section<T>, layout: &Layout<T>, old: &T, new: &T) -> Vec<Change> {
     let mut changes = vec![];
     collect_changes(
         "",
@@ -220,9 +255,6 @@ fn diff_keys<T>(
             .unwrap_or(usize::MAX)
     });
     changes
-        .into_iter()
-        .map(|(key, [old, new])| format!("~ {path}.{key}: {old} -> {new}"))
-        .collect()
 }
 
 /// Compares the keys of all drivers, so that a table can be compared across a change of its driver.

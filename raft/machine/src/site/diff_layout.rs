@@ -271,7 +271,7 @@ fn action(action: &ActionSpec) -> String {
 }
 
 /// Describes the parameters that raise an alarm of this kind.
-fn alarm_limit(kind: &AlarmKind) -> String {
+pub(super) fn alarm_limit(kind: &AlarmKind) -> String {
     match kind {
         AlarmKind::Levels(levels) if kind.keyword() == "levels" => {
             let all = [

@@ -7,6 +7,8 @@
 
 mod carry_over;
 pub(crate) mod diff;
+mod limits;
+pub(crate) mod stopped_runs;
 mod succession;
 mod tag_edit;
 pub(crate) mod versions;
@@ -58,6 +60,23 @@ impl Machine {
         }
     }
 
+    /// Checks a request to apply a configuration, apart from the runs that it needs stopped.
+    pub fn check_site_request(
+        &self,
+        site: &SiteSpec,
+        expected_version: Option<u64>,
+        origin: &RequestOrigin,
+    ) -> Result<(), Rejection> {
+        check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
+        check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
+        if let Some(expected) = expected_version.filter(|expected| *expected != self.site_version) {
+            let message = msg!(site_version_conflict, self.site_version, expected);
+            return Err(Rejection::new(ErrorCode::SiteConflict, message));
+        }
+        check_site(site, self.feature_level())?;
+        self.check_secrets(site)
+    }
+
     pub(crate) fn apply_site(
         &mut self,
         site: SiteSpec,
@@ -66,17 +85,12 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         let (actor, reason) = (origin.actor.as_str(), origin.reason.as_str());
-        check_len("the actor", actor, ACTOR_LEN_MAX)?;
-        check_len("the reason", reason, REASON_LEN_MAX)?;
-        if let Some(expected) = expected_version.filter(|expected| *expected != self.site_version) {
-            let message = msg!(site_version_conflict, self.site_version, expected);
-            return Err(Rejection::new(ErrorCode::SiteConflict, message));
-        }
-        check_site(&site, self.feature_level())?;
-        self.check_secrets(&site)?;
+        self.check_site_request(&site, expected_version, origin)?;
         if site == *self.site {
             return Ok(Reply::SiteVersion(self.site_version));
         }
+        self.check_runs_are_stopped(&site)?;
+
         let mut changes = diff(&self.site, &site);
         if self.feature_level() >= FeatureLevel::Two {
             changes
@@ -96,6 +110,9 @@ impl Machine {
             self.record_site_version(&previous, &changes, origin);
         }
         effects.push(Effect::SiteChanged);
+        if self.feature_level() >= FeatureLevel::Five {
+            self.audit_changed_limits(&previous, origin);
+        }
         let detail = self.describe_site_change(&changes);
         let versions = [self.site_version.saturating_sub(1), self.site_version]
             .map(|version| format!("version {version}"));

@@ -139,8 +139,8 @@ pub struct AuditEntry {
     /// The kind of event: `setpoint`, `site`, `node`, `session`, `ownership`, `drain`, `takeover`,
     /// `reconcile`, `hold`, `quarantine`, `level`, `control`, `interlock`, `alarm`, `action`,
     /// `ramp`, `select`, `access`, `person`, `token`, `secret`, `login`, `permit`, `refusal`,
-    /// `command`, `outcome`, `keys`, `notify`, `note`, `time`, `outage`, `run`, `restore` or
-    /// `recover`.
+    /// `command`, `outcome`, `keys`, `notify`, `note`, `time`, `outage`, `run`, `restore`,
+    /// `recover`, `limit` or `parameter`.
     pub action: String,
     /// The object that the action applied to.
     pub target: String,

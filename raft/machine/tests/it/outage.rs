@@ -382,6 +382,24 @@ fn long_outage_pauses_all_work_until_it_is_resumed() {
 }
 
 #[test]
+fn paused_work_keeps_the_length_of_its_outage() {
+    let mut lab = Lab::with(FeatureLevel::Five, site(Takeover::Adopt));
+    let hours = |lab: &Lab| {
+        let outage = lab.machine.suspension(&program()).expect("paused work");
+        outage.lasted.as_secs() / 3_600
+    };
+
+    lab.restart_after(DAYS_S);
+    assert_eq!(hours(&lab), 72);
+
+    lab.restart_after(5 * 3_600);
+    assert_eq!(hours(&lab), 72, "the wait for a user is not part of it");
+
+    lab.correct_time_by(3_600);
+    assert_eq!(hours(&lab), 73, "the clock had missed an hour");
+}
+
+#[test]
 fn short_outage_continues_only_after_a_current_check() {
     let mut lab = Lab::new();
     lab.restart_after(2);

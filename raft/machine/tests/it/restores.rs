@@ -525,6 +525,20 @@ fn restore_waits_for_a_held_ramp_and_outlasts_the_idle_login() {
 }
 
 #[test]
+fn restore_outlasts_a_logout_from_level_five() {
+    for (level, rows) in [(FeatureLevel::Four, 1), (FeatureLevel::Five, 2)] {
+        let mut lab = Lab::at_level(level);
+        let id = lab.log_in();
+        lab.start(1, &["a", "b"]).expect("a start");
+        lab.request(Operation::Access(AccessOp::Revoke { id }))
+            .expect("a logout");
+
+        lab.report("a", CommandState::Verified);
+        assert_eq!(lab.commanded().len(), rows);
+    }
+}
+
+#[test]
 fn each_row_is_authorized_again() {
     let events: [(fn(CredentialId) -> AccessOp, u64, ErrorCode); 3] = [
         (|id| AccessOp::Revoke { id }, 0, ErrorCode::TokenEnded),

@@ -2,7 +2,8 @@
 //! run waits or is in progress.
 
 use labkeeper_machine::access::{
-    AccessCommand, AccessOp, AuthenticatedCaller, Authentication, digest,
+    AccessCommand, AccessOp, AuthenticatedCaller, Authentication, ENDED_CREDENTIALS_MAX,
+    SESSIONS_MAX, digest,
 };
 use labkeeper_machine::cluster::keys::KeyCommand;
 use labkeeper_machine::run_records::RunState::{
@@ -20,8 +21,8 @@ use labkeeper_machine::{
 };
 use labkeeper_model::access::{CredentialId, Grant, Role};
 use labkeeper_model::site::{
-    Access, DeviceSpec, DriverKind, Limits, PythonOptions, SegmentSpec, SiteSpec, Source, TagSpec,
-    ValueType,
+    Access, AlarmKind, AlarmSpec, DeviceSpec, DriverKind, InterlockSpec, InterlockStage, Levels,
+    Limits, PythonOptions, SegmentSpec, SiteSpec, Source, TagSpec, ValueType,
 };
 use labkeeper_model::{
     AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, Scope, SessionId,
@@ -149,6 +150,7 @@ fn edit(id: u64) -> RunEdit {
         label: None,
         parameters: Parameters::new(),
         position: 0,
+        expected_revision: None,
     }
 }
 
@@ -868,6 +870,286 @@ fn user_of_another_area_changes_nothing_and_a_revoked_user_starts_nothing() {
     );
 }
 
+impl Lab {
+    /// Returns a lab with authentication, in which ann has started run 1 and queued runs 2 and 3.
+    fn with_queue_of_ann(level: FeatureLevel) -> Self {
+        let mut lab = Self::at_level(level);
+        lab.add_users();
+        lab.act_as("ann");
+        lab.queue_three();
+        lab
+    }
+
+    fn log_out_ann(&mut self) {
+        let logout = Operation::Access(AccessOp::Revoke {
+            id: session_of_ann(),
+        });
+        self.request(logout).expect("a logout");
+    }
+
+    /// Ends run 1, and returns the state of run 2.
+    fn next_turn(&mut self) -> RunState {
+        self.caller = Some(AuthenticatedCaller {
+            authentication: Authentication::Local("root@a".into()),
+            from: String::new(),
+        });
+        self.end("done").expect("an end");
+        self.record(2).state
+    }
+
+    /// Returns the audit entries that the logbook lists as changes.
+    fn changes(&self) -> Vec<String> {
+        let changes = self.machine.audit().filter(|entry| entry.is_change());
+        changes
+            .map(|entry| {
+                let (actor, target, reason) = (&entry.actor, &entry.target, &entry.reason);
+                format!("{actor} {target} {} ({reason})", entry.detail)
+            })
+            .collect()
+    }
+}
+
+fn session_of_ann() -> CredentialId {
+    CredentialId::from_digest(&digest("ann"))
+}
+
+#[test]
+fn queue_outlasts_a_logout_from_level_five() {
+    for (level, state) in [(FeatureLevel::Four, Queued), (FeatureLevel::Five, Starting)] {
+        let mut lab = Lab::with_queue_of_ann(level);
+        lab.log_out_ann();
+
+        assert_eq!(
+            lab.run(RunOp::Start(request(4, true))),
+            Err(ErrorCode::TokenEnded),
+            "the session itself has ended"
+        );
+        assert_eq!(lab.next_turn(), state);
+        assert_eq!(lab.record(2).user, "ann");
+    }
+}
+
+#[test]
+fn queue_of_an_ended_session_still_pauses_when_its_user_loses_access() {
+    let disable = |disabled| AccessOp::SetDisabled {
+        name: name("ann"),
+        disabled,
+    };
+    let losses = [
+        vec![AccessOp::Revoke {
+            id: session_of_ann(),
+        }],
+        vec![AccessOp::SetPassword {
+            name: name("ann"),
+            password: "another hash".into(),
+        }],
+        vec![AccessOp::SetGrants {
+            name: name("ann"),
+            grants: vec![Role::Viewer.into()],
+        }],
+        vec![AccessOp::RemoveUser { name: name("ann") }],
+        vec![disable(true)],
+        vec![disable(true), disable(false)],
+    ];
+
+    for loss in losses {
+        for has_logged_out in [true, false] {
+            let mut lab = Lab::with_queue_of_ann(FeatureLevel::Five);
+            if has_logged_out {
+                lab.log_out_ann();
+            }
+
+            // This is longer than a session may be idle.
+            lab.now = lab.now.saturating_add(60 * MINUTE);
+            loss.iter().for_each(|op| lab.as_root(op.clone()));
+
+            assert_eq!(
+                (lab.next_turn(), lab.has_queue_alarm()),
+                (Queued, true),
+                "{loss:?}, logged out: {has_logged_out}"
+            );
+        }
+    }
+}
+
+#[test]
+fn queue_of_a_token_ends_with_its_logout() {
+    let mut lab = Lab::at_level(FeatureLevel::Five);
+    lab.add_users();
+    lab.as_root(AccessOp::CreateToken {
+        digest: digest("script"),
+        label: name("script"),
+        user: Some(name("ann")),
+        grants: vec![],
+        lifetime: 600 * MINUTE,
+    });
+    lab.act_as("script");
+    lab.queue_three();
+
+    let id = CredentialId::from_digest(&digest("script"));
+    lab.request(Operation::Access(AccessOp::Revoke { id }))
+        .expect("a logout");
+    assert_eq!(lab.next_turn(), Queued);
+}
+
+#[test]
+fn queue_outlasts_any_number_of_later_logins() {
+    let mut lab = Lab::with_queue_of_ann(FeatureLevel::Five);
+    let revision = lab.machine.access().users["ann"].revision;
+
+    for number in 0..ENDED_CREDENTIALS_MAX + 2 * SESSIONS_MAX {
+        lab.now = lab.now.saturating_add(Duration::from_secs(1));
+        let login = LogCommand::Access(AccessCommand::Login {
+            user: name("ann"),
+            revision,
+            digest: digest(&number.to_string()),
+            from: String::new(),
+        });
+        let applied = lab.machine.apply(lab.stamp(), login);
+        applied.reply.expect("a login");
+    }
+    assert_eq!(lab.next_turn(), Starting);
+}
+
+#[test]
+fn edit_of_a_run_is_recorded_with_both_values() {
+    let mut lab = Lab::at_level(FeatureLevel::Five);
+    lab.queue_three();
+    for (actor, value) in [("bob", 300.0), ("ann", 300.0), ("ann", 35.0)] {
+        lab.actor = actor;
+        lab.run(RunOp::Edit(RunEdit {
+            parameters: top(value),
+            ..edit(2)
+        }))
+        .expect("an edit");
+    }
+
+    assert_eq!(
+        lab.changes(),
+        [
+            "bob device/anneal run 2: top: 100 degC -> 300 degC (why)",
+            "ann device/anneal run 2: top: 300 degC -> 35 degC (why)"
+        ]
+    );
+    let changes = lab.record(2).changes.iter();
+    assert_eq!(
+        changes
+            .map(|change| [&change.user, &change.before, &change.after].map(String::as_str))
+            .collect::<Vec<_>>(),
+        [
+            ["bob", "100 degC", "300 degC"],
+            ["ann", "300 degC", "35 degC"]
+        ]
+    );
+}
+
+#[test]
+fn record_keeps_only_its_latest_edits() {
+    let mut lab = Lab::at_level(FeatureLevel::Five);
+    lab.queue_three();
+    for number in 0..100 {
+        lab.run(RunOp::Edit(RunEdit {
+            label: Some(format!("sample number {number}")),
+            ..edit(1)
+        }))
+        .expect("an edit");
+    }
+
+    let changes = &lab.record(1).changes;
+    assert!((20..100).contains(&changes.len()));
+    assert_eq!(changes[changes.len() - 1].after, "\"sample number 99\"");
+}
+
+#[test]
+fn only_a_user_changes_the_parameter_of_a_program() {
+    let mut lab = Lab::at_level(FeatureLevel::Five);
+    lab.set("top", Value::F64(20.0)).expect("set");
+    lab.set("top", Value::F64(30.0)).expect("set");
+    lab.actor = "program hall/anneal";
+    lab.set("top", Value::F64(40.0)).expect("set");
+
+    assert_eq!(
+        lab.changes(),
+        [
+            "ann hall/anneal/top top: default -> 20 degC (why)",
+            "ann hall/anneal/top top: 20 degC -> 30 degC (why)"
+        ]
+    );
+}
+
+#[test]
+fn start_and_stop_are_audited_in_words() {
+    let mut lab = Lab::at_level(FeatureLevel::Five);
+    lab.queue_three();
+    lab.run(RunOp::Stop { id: 1 }).expect("a stop");
+
+    let setpoints = lab
+        .machine
+        .audit()
+        .filter(|entry| entry.action == "setpoint");
+    assert_eq!(
+        setpoints
+            .map(|entry| entry.detail.as_str())
+            .collect::<Vec<_>>(),
+        ["started run 1 of anneal", "stopped run 1 of anneal"]
+    );
+}
+
+#[test]
+fn changed_limits_are_audited_with_both_values_from_level_five() {
+    let site_with = |limit: f64, description: &str| {
+        let mut site = site_with_tag("top", |tag| {
+            tag.description = description.into();
+            tag.limits = Some(Limits {
+                min: 0.0,
+                max: 2.0 * limit,
+            });
+            tag.alarms = vec![AlarmSpec {
+                name: name("hot"),
+                kind: AlarmKind::Levels(Levels {
+                    hi: Some(limit),
+                    ..Levels::default()
+                }),
+                ..AlarmSpec::default()
+            }];
+        });
+        let interlock = InterlockSpec {
+            description: description.into(),
+            stage: InterlockStage::Permit,
+            require: format!("hall/anneal/top < {limit}"),
+            tags: vec![path("running")],
+            max_age: InterlockSpec::MAX_AGE_DEFAULT,
+            ..InterlockSpec::default()
+        };
+        site.interlocks.insert(name("cool"), interlock);
+        site
+    };
+
+    let changes_at = |level| {
+        let mut lab = Lab::at_level(level);
+        lab.configure(site_with(60.0, ""));
+        lab.configure(site_with(60.0, "only a text"));
+        lab.configure(site_with(95.0, "only a text"));
+        lab.configure(site(|_| ()));
+        lab.changes()
+    };
+    assert_eq!(changes_at(FeatureLevel::Four), Vec::<String>::new());
+    assert_eq!(
+        changes_at(FeatureLevel::Five),
+        [
+            "ann cool interlock added: hall/anneal/top < 60 (why)",
+            "ann hall/anneal/top tag limits: 0 to 500 degC -> 0 to 120 degC (why)",
+            "ann hall/anneal/top/hot alarm added: hi 60 degC (why)",
+            "ann cool interlock require: \"hall/anneal/top < 60\" -> \"hall/anneal/top < 95\" (why)",
+            "ann hall/anneal/top tag limits: 0 to 120 degC -> 0 to 190 degC (why)",
+            "ann hall/anneal/top/hot alarm limit: 60 degC -> 95 degC (why)",
+            "ann cool interlock removed: hall/anneal/top < 95 (why)",
+            "ann hall/anneal/top tag limits: 0 to 190 degC -> 0 to 500 degC (why)",
+            "ann hall/anneal/top/hot alarm removed: hi 95 degC (why)",
+        ]
+    );
+}
+
 #[test]
 fn removed_program_ends_its_runs_and_keeps_their_records() {
     let mut lab = Lab::busy();
@@ -884,6 +1166,82 @@ fn removed_program_ends_its_runs_and_keeps_their_records() {
         )
     );
     assert_eq!(lab.record(3).label, "sample 3");
+}
+
+#[test]
+fn program_is_removed_only_after_its_run_was_asked_to_stop() {
+    let mut lab = Lab::at_level(FeatureLevel::Five);
+    lab.queue_three();
+
+    let removed = SiteSpec {
+        devices: [].into(),
+        ..site(|_| ())
+    };
+    let moved = site(|program| program.segment = name("cryo"));
+    for site in [removed.clone(), moved] {
+        assert_eq!(lab.machine.runs_stopped_by(&site).len(), 1);
+        let apply = Operation::ApplySite {
+            site,
+            expected_version: None,
+        };
+        assert_eq!(lab.request(apply), Err(ErrorCode::RunStopping));
+    }
+
+    lab.configure(site(|program| program.description = "An oven".into()));
+    assert_eq!(lab.states(), [Running, Queued, Queued]);
+
+    // A program that is down never receives its stop, and must still be removable.
+    lab.run(RunOp::Stop { id: 1 }).expect("a stop");
+    let runs = lab.machine.runs_stopped_by(&removed);
+    assert!(lab.machine.is_run_stopping(&runs[0]));
+    lab.expire_start().expect("a report");
+    assert!(!lab.machine.is_run_stopping(&runs[0]));
+
+    lab.configure(removed);
+    assert_eq!(lab.states(), [Failed, Cancelled, Cancelled]);
+}
+
+#[test]
+fn edit_of_an_outdated_revision_is_refused_with_the_name_of_the_other_user() {
+    let mut lab = Lab::at_level(FeatureLevel::Five);
+    lab.queue_three();
+    let edit_of = |revision, level| {
+        RunOp::Edit(RunEdit {
+            parameters: top(level),
+            expected_revision: Some(revision),
+            ..edit(2)
+        })
+    };
+
+    lab.actor = "bob";
+    lab.run(edit_of(0, 30.0)).expect("the first edit");
+
+    let stale = Operation::Run(edit_of(0, 50.0)).into_command(RequestOrigin::new("ann", ""));
+    let reply = lab.machine.apply(lab.stamp(), stale).reply;
+    let rejection = reply.expect_err("a conflict");
+    assert_eq!(rejection.code, ErrorCode::RunStateConflict);
+    assert_eq!(
+        rejection.message.to_string(),
+        "bob has changed run 2 in the meantime"
+    );
+    assert_eq!(lab.record(2).parameters["top"].value, Value::F64(30.0));
+
+    lab.actor = "ann";
+    lab.run(edit_of(1, 50.0)).expect("an informed edit");
+    let record = lab.record(2);
+    assert_eq!((record.revision, record.edited_by.as_str()), (2, "ann"));
+}
+
+#[test]
+fn edits_are_not_counted_below_level_5() {
+    let mut lab = Lab::busy();
+    lab.run(RunOp::Edit(RunEdit {
+        position: 1,
+        ..edit(3)
+    }))
+    .expect("a move");
+    let record = lab.record(3);
+    assert_eq!((record.revision, record.edited_by.as_str()), (0, ""));
 }
 
 #[test]

@@ -135,6 +135,7 @@ fn credential_to_wire(credential: &Credential) -> v1::CredentialRecord {
         from: credential.from.clone(),
         exposed: credential.exposed,
         revoked_unix_ns: credential.revoked.map(|time| time.0),
+        logged_out: credential.logged_out,
         approved_code: credential.approved_code.clone(),
     }
 }
@@ -159,6 +160,7 @@ fn credential_from_wire(
         from: record.from,
         exposed: record.exposed,
         revoked: record.revoked_unix_ns.map(Timestamp),
+        logged_out: record.logged_out,
         approved_code: record.approved_code,
     };
     Ok((credential.id(), Arc::new(credential)))

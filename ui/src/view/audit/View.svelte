@@ -13,16 +13,19 @@
   import { formatDay } from '../../format/time';
   import type { AuditEntry } from '../../gen/labkeeper/v1/audit_pb.js';
   import type { AppState } from '../../state/page.svelte';
+  import Check from '../parts/Check.svelte';
   import Filter from '../parts/Filter.svelte';
-  import { save } from '../parts/save';
+  import CsvFormat from '../parts/CsvFormat.svelte';
+  import { save, saveCsv } from '../parts/save';
   import Table from '../parts/Table.svelte';
   import Tabs from '../parts/Tabs.svelte';
   import { firstBrokenEntry } from './chain';
+  import { describeOperation, isBookkeepingCommand, readableTarget } from '../../data/audit-text';
   import { fitNames } from '../../data/columns';
   import { detailOf } from '../../data/from-audit';
   import { auditColumns } from './columns';
   import Entry from './Entry.svelte';
-  import { type Row, toCsv, toJsonl } from './export';
+  import { isValueColumn, type Row, toCsv, toJsonl } from './export';
   import { filterOf, parse, print, type AuditTerms } from './filter';
   import { AuditLog } from './log.svelte';
 
@@ -59,7 +62,10 @@
   const sinceMs = $derived(
     Math.max(0, nowMs - (WINDOWS.find(({ name }) => name === span)?.ms ?? Infinity)),
   );
-  const shown = $derived(entries.filter(filterOf(terms, sinceMs)).reverse());
+  const matching = $derived(entries.filter(filterOf(terms, sinceMs)));
+  let showsBookkeeping = $state(false);
+  const ofLab = $derived(matching.filter((entry) => !isRoutine(entry)));
+  const shown = $derived((showsBookkeeping ? matching : ofLab).toReversed());
   const chosen = $derived(entries.find(({ number }) => `${number}` === subject));
   /**
    * How each unsuccessful command ended, by its id. The entry that accepted it must not read as a
@@ -81,12 +87,22 @@
     page.address.go({ filter: print({ ...terms, ...more }) });
   const choose = (id: string) => page.address.go({ subject: id });
 
-  /** Returns the displayed entries for export, oldest first, each with the preceding hash. */
+  /** Checks whether an entry is an accepted command with which a program stores its own state. */
+  function isRoutine({ action, target, actor, refused }: AuditEntry): boolean {
+    return (
+      action === 'setpoint' && !refused && isBookkeepingCommand(target, actor, page.config.site)
+    );
+  }
+
+  /**
+   * Returns the matching entries for export, oldest first, each with the preceding hash. They include
+   * the bookkeeping, without which the chain cannot be checked.
+   */
   function exportRows(): Row[] {
     const first = entries[0]?.number ?? 0n;
     const before = ({ number }: AuditEntry) =>
       entries[Number(number - first) - 1]?.hash ?? log.loaded.hashBefore;
-    return [...shown].reverse().map((entry) => ({ entry, hashBefore: before(entry) }));
+    return matching.map((entry) => ({ entry, hashBefore: before(entry) }));
   }
 </script>
 
@@ -149,13 +165,22 @@
           >Load older</button
         >{/if}
       {#if log.older.error}<span class="error">Could not load older entries. Retrying.</span>{/if}
+      {#if ofLab.length < matching.length}<Check
+          text="Bookkeeping of programs"
+          checked={showsBookkeeping}
+          onchange={(isOn) => (showsBookkeeping = isOn)}
+        />{/if}
       <span class="gap"></span>
       {#if !isPartial}
         <button
-          disabled={shown.length === 0}
+          disabled={matching.length === 0}
           onclick={() => save('audit.jsonl', toJsonl(exportRows()))}>JSON lines</button
         >
-        <button disabled={shown.length === 0} onclick={() => save('audit.csv', toCsv(exportRows()))}
+        <CsvFormat {page} />
+        <button
+          disabled={matching.length === 0}
+          onclick={() =>
+            saveCsv('audit.csv', toCsv(exportRows()), page.operator.csvDialect, isValueColumn)}
           >CSV</button
         >{/if}
     </div>
@@ -173,10 +198,15 @@
     >
       {#snippet cells(entry)}
         {@const member = memberOf(entry.reason)}
-        {@const target = entry.target.startsWith(`${entry.action} `)
-          ? entry.target.slice(entry.action.length + 1)
-          : entry.target}
-        <span role="rowheader" class="text" title="{entry.action} {entry.target}"
+        {@const place = readableTarget(entry.target, page.config.site)}
+        {@const target = place.startsWith(`${entry.action} `)
+          ? place.slice(entry.action.length + 1)
+          : place}
+        {@const { text, reason } = describeOperation(
+          { ...entry, detail: detailOf(entry) },
+          page.config.site,
+        )}
+        <span role="rowheader" class="text" title="{entry.action} {place}"
           ><b>{entry.action}</b> {target}</span
         >
         <span role="gridcell" class="quiet">{formatDay(msOf(entry))}</span>
@@ -186,14 +216,13 @@
           title="{entry.actor}{entry.proof && `, authenticated by ${entry.proof}`}"
           >{entry.proof && '✓ '}{entry.actor}</span
         >
-        <span role="gridcell" class="text" data-prose title={detailOf(entry)}
+        <span role="gridcell" class="text" data-prose title={text}
           >{#if entry.refused}<b class="refused">Refused, {entry.refused}:</b
             >{:else if entry.action !== 'outcome' && outcomes.has(entry.commandId)}<b
               class="refused">Outcome {outcomes.get(entry.commandId)}:</b
             >{/if}
           {#if member}<span class="chip">{member.position}</span>{/if}
-          {detailOf(entry)}{#if entry.reason && !entry.detail.includes(entry.reason)}<span
-              class="quiet">: {entry.reason}</span
+          {text}{#if reason && !entry.detail.includes(reason)}<span class="quiet">: {reason}</span
             >{/if}</span
         >
       {/snippet}

@@ -3,9 +3,10 @@
   reason, and their outcomes are shown here.
 -->
 <script lang="ts">
-  import { deltaOf, formatSetpoint, warningOf } from '../../command/entry';
+  import { formatSetpoint, warningOf } from '../../command/entry';
   import { type Flow, hasConflict, isSafe, needsSelection } from '../../command/flow';
-  import { nameOf } from '../../command/progress';
+  import { describeEnd, isEndedByUser, nameOfCommand } from '../../command/progress';
+  import { readbackTagOf } from '../../command/step';
   import { formatUnit } from '../../format/number';
   import type { AppState } from '../../state/page.svelte';
   import PinnedNotes from '../logbook/PinnedNotes.svelte';
@@ -13,7 +14,9 @@
   import Panel from '../parts/Panel.svelte';
   import Path from '../parts/Path.svelte';
   import { canOperate } from '../parts/phone';
+  import { liveStep } from '../setpoint/live-step';
   import ReasonFields from '../setpoint/ReasonFields.svelte';
+  import { noticesOfTag } from '../tags/reading';
 
   let { page }: { page: AppState } = $props();
 
@@ -31,6 +34,12 @@
   /** Tags that need select before operate must be confirmed individually. */
   const ready = $derived(drafts.filter((flow) => !needsSelection(flow)));
 
+  // Each step starts from the device's reading, which this page would otherwise not receive.
+  $effect(() => {
+    const tags = drafts.flatMap(({ tag }) => [tag, readbackTagOf(tag, page.config.tagOf(tag))]);
+    return tags.length > 0 ? page.tags.subscribe([...new Set(tags)]) : undefined;
+  });
+
   const unitOf = (tag: string) => page.tags.readingOf(tag)?.unit ?? '';
 
   /** Returns a warning about a draft, as far as the UI can tell. The site makes the decision. */
@@ -40,14 +49,24 @@
     if (flow.error) return `${flow.error.message} ${flow.error.remedy}`;
     if (!reading) return '';
     if (flow.kind !== 'action' && hasConflict(flow, reading))
-      return 'was changed by another user: the site will refuse it';
-    if (isSafe(flow.value, flow.config)) return '';
-    return warningOf(flow.value, reading.limits, reading.unit);
+      return `was changed by ${reading.setpoint?.actor || 'another user'}: the site will refuse it`;
+
+    const ofLimits = isSafe(flow.value, flow.config)
+      ? ''
+      : warningOf(flow.value, reading.limits, reading.unit);
+    return [ofLimits, ...noticesOfTag(reading)].join(' ').trim();
   }
 
   function outcomeOf({ command, error }: Extract<Flow, { stage: 'sent' }>): string {
+    if (command && isEndedByUser(command)) return describeEnd(command);
+
     const { code, message } = error ?? command?.error ?? { code: '', message: '' };
-    return `${command ? nameOf(command.state) : error ? '' : 'requested'} ${code} ${message}`.trim();
+    return `${command ? nameOfCommand(command) : error ? '' : 'requested'} ${code} ${message}`.trim();
+  }
+
+  function hasFailed({ command, error }: Extract<Flow, { stage: 'sent' }>): boolean {
+    if (command && isEndedByUser(command)) return false;
+    return (error ?? command?.error) !== undefined;
   }
 
   async function confirm() {
@@ -68,22 +87,20 @@
           <Link {page} to={{ page: 'devices', subject: flow.tag }}><Path path={flow.tag} /></Link>
           <b
             >{flow.kind === 'action'
-              ? 'run'
+              ? 'call'
               : `${formatSetpoint(flow.request.value, page.config.tagOf(flow.tag)?.labels)} ${formatUnit(unitOf(flow.tag))}`}</b
           >
-          <span role="status" class:warning={(flow.error ?? flow.command?.error) !== undefined}
-            >{outcomeOf(flow)}</span
-          >
+          <span role="status" class:warning={hasFailed(flow)}>{outcomeOf(flow)}</span>
         </li>
       {/each}
       {#each drafts as flow (flow.tag)}
         {@const warning = warningFor(flow)}
-        {@const delta = deltaOf(flow.seen.value, flow.value)}
+        {@const { fromText, delta } = liveStep(page, flow.tag, flow.value)}
         <li>
           <Link {page} to={{ page: 'devices', subject: flow.tag }}><Path path={flow.tag} /></Link>
           <span>
-            {#if flow.kind === 'action'}<b>run</b>{:else}
-              {formatSetpoint(flow.seen.value, flow.labels)} →
+            {#if flow.kind === 'action'}<b>call</b>{:else}
+              {fromText} →
               <b>{formatSetpoint(flow.value, flow.labels)} {formatUnit(unitOf(flow.tag))}</b>
               {#if delta}<span class="quiet">({delta})</span>{/if}
             {/if}

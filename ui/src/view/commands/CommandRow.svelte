@@ -1,8 +1,16 @@
 <!-- One command: its time, tag, value and user, the duration of each stage, and any error. -->
 <script lang="ts">
   import { formatSetpoint } from '../../command/entry';
-  import { isCancellable, isFailure, isPending, nameOf, stagesOf } from '../../command/progress';
+  import {
+    describeEnd,
+    isCancellable,
+    isPending,
+    isTrouble,
+    nameOfCommand,
+    stagesOf,
+  } from '../../command/progress';
   import { startOf } from '../../command/recent';
+  import { describeSwitch, isRunSwitch, readableTarget } from '../../data/audit-text';
   import { formatUnit } from '../../format/number';
   import { formatSpan } from '../../format/time';
   import { type Command, CommandKind } from '../../gen/labkeeper/v1/command_pb.js';
@@ -18,6 +26,21 @@
   const epoch = $derived(
     page.site.cluster?.segments.find(({ name }) => name === command.tag.split('/')[0])?.epoch ?? 1n,
   );
+  const { text, reason } = $derived.by(() => {
+    const { tag, kind, value, label, argumentsJson, reason } = command;
+    if (kind === CommandKind.ACTION) return { text: `call ${argumentsJson}`, reason };
+
+    // A start that has failed must not read as if the run had begun.
+    if (isRunSwitch(tag, page.config.site)) {
+      const isStart = value?.kind.value === true;
+      if (isTrouble(command) || isPending(command))
+        return { text: isStart ? 'start' : 'stop', reason };
+      return describeSwitch({ target: tag, actor: command.actor, reason }, isStart);
+    }
+
+    const shown = value && (label || formatSetpoint(value, page.config.tagOf(tag)?.labels));
+    return { text: shown ? `${shown} ${unit}` : '', reason };
+  });
   const stages = $derived(
     stagesOf(command)
       .map(({ name, afterMs }) => `${name} after ${formatSpan(afterMs)}`)
@@ -28,21 +51,19 @@
 <li>
   <time class="quiet">{formatWhen(startOf(command), page.site.ms)}</time>
   <span
-    ><Link {page} to={{ page: 'devices', subject: command.tag }}><Path path={command.tag} /></Link
+    ><Link {page} to={{ page: 'devices', subject: command.tag }}
+      ><Path path={readableTarget(command.tag, page.config.site)} /></Link
     ></span
   >
   <span>
-    {command.kind === CommandKind.ACTION
-      ? `run ${command.argumentsJson}`
-      : command.value &&
-        `${command.label || formatSetpoint(command.value, page.config.tagOf(command.tag)?.labels)} ${unit}`}
-    <b class="state" class:failed={isFailure(command.state)} class:moving={isPending(command)}
-      >{nameOf(command.state)}</b
+    {text}
+    <b class="state" class:failed={isTrouble(command)} class:moving={isPending(command)}
+      >{nameOfCommand(command)}</b
     >
   </span>
-  <span class="quiet">{command.actor}{command.reason ? `: ${command.reason}` : ''}</span>
+  <span class="quiet">{command.actor}{reason ? `: ${reason}` : ''}</span>
   <span class="more">
-    {#if command.error}<span>{command.error.code} {command.error.message}</span>{/if}
+    {#if command.error}<span>{describeEnd(command)}</span>{/if}
     {#if command.resultJson}<span>Result: {command.resultJson}</span
       >{:else if isPending(command)}<span>{command.progress}</span>{/if}
     <span class="quiet small">{stages}</span>

@@ -6,10 +6,12 @@
 </script>
 
 <script lang="ts">
-  import { isPending } from '../../command/progress';
+  import { isPending, isTrouble } from '../../command/progress';
   import { isRampActive } from '../../command/ramp';
   import { stopName } from '../../command/stop';
+  import { isBookkeepingCommand } from '../../data/audit-text';
   import type { AppState } from '../../state/page.svelte';
+  import Check from '../parts/Check.svelte';
   import Empty from '../parts/Empty.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
   import Link from '../parts/Link.svelte';
@@ -32,14 +34,24 @@
       ({ ramp, tag }) => isRampActive(ramp) || (ramp && page.operations.all.has(stopName(tag))),
     ),
   );
-  const pending = $derived(page.commands.latest.filter(isPending));
-  const ended = $derived(page.commands.latest.filter((command) => !isPending(command)));
+
+  let showsBookkeeping = $state(false);
+  const ofLab = $derived(
+    page.commands.latest.filter(
+      (command) =>
+        isTrouble(command) || !isBookkeepingCommand(command.tag, command.actor, page.config.site),
+    ),
+  );
+  const hasBookkeeping = $derived(ofLab.length < page.commands.latest.length);
+  const commands = $derived(showsBookkeeping ? page.commands.latest : ofLab);
+  const pending = $derived(commands.filter(isPending));
+  const ended = $derived(commands.filter((command) => !isPending(command)));
 </script>
 
 <div class="panels">
   <Batch {page} />
   {#if ramps.length > 0}
-    <Panel title="Running ramps">
+    <Panel title="Ramps">
       <div class="ramps">
         {#each ramps as reading (reading.tag)}
           <div>
@@ -63,6 +75,13 @@
     </Panel>
   {/if}
   <Panel title="Recent commands">
+    {#snippet side()}
+      {#if hasBookkeeping}<Check
+          text="Bookkeeping of programs"
+          checked={showsBookkeeping}
+          onchange={(isOn) => (showsBookkeeping = isOn)}
+        />{/if}
+    {/snippet}
     {#if page.commands.latest.length === 0}
       <QueryResult query={page.commands.query} subject="The list of commands"
         >{#snippet children()}<Empty

@@ -6,6 +6,7 @@
   import type { RunRecord } from '../../gen/labkeeper/v1/run_record_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import { Query } from '../../state/query.svelte';
+  import Check from '../parts/Check.svelte';
   import Panel from '../parts/Panel.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
   import { hasEnded, toMs } from '../runs/runs';
@@ -30,6 +31,11 @@
    * once.
    */
   let stored: ReturnType<typeof parseSteps> | undefined;
+
+  /** A result is raw JSON, such as a time in seconds. The error of a step is always shown. */
+  let hasResults = $state(false);
+  const isResultShown = ({ kind, state }: RunStep) =>
+    hasResults || state === 'failed' || ['parameter', 'resume'].includes(kind);
 
   async function fetchData() {
     if (stored !== undefined) return pageOfSteps(stored, PAGE_STEPS, turned?.from);
@@ -60,7 +66,7 @@
   }
 
   function timing({ startedUnixNs, endedUnixNs, deadlineUnixNs, kind }: RunStep): string {
-    if (['resume', 'keep', 'parameter', 'failure', 'hold'].includes(kind)) return '';
+    if (['resume', 'keep', 'parameter', 'failure', 'hold', 'values'].includes(kind)) return '';
     if (endedUnixNs !== undefined) return formatSpan(toMs(endedUnixNs - startedUnixNs));
     return deadlineUnixNs === undefined
       ? ''
@@ -70,7 +76,7 @@
 
 <Panel
   title={record ? 'Steps' : 'Run'}
-  subtitle={query.data?.run && !record ? (query.data.run.end?.state ?? 'running') : ''}
+  subtitle={query.data?.run && !record ? (query.data.run.end?.state ?? 'not finished') : ''}
 >
   <QueryResult {query} subject="The run">
     {#snippet children({ run, stepCount })}
@@ -91,6 +97,9 @@
             waits.
           </p>
         {/if}
+        <div>
+          <Check text="Show results" checked={hasResults} onchange={(on) => (hasResults = on)} />
+        </div>
         <ol aria-label="Steps">
           <!-- A record shows its parameters itself. -->
           {#each run.steps.filter(({ kind }) => !record || kind !== 'parameter') as step (step.number)}
@@ -101,7 +110,8 @@
                 {#if step.kind === 'resume'}{describeResume(step)}
                 {:else}<span class="quiet">{step.kind}</span>
                   {step.name}{repetitions(step)}{/if}
-                {#if step.result}<code class="quiet">{step.result}</code>{/if}
+                {#if step.result && isResultShown(step)}<code class="quiet">{step.result}</code
+                  >{/if}
               </span>
               <span>
                 {#if step.kind !== 'resume'}<span

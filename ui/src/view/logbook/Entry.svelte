@@ -1,13 +1,15 @@
 <!--
-  One logbook entry: a note with its earlier versions, the reason of a command or a restore, or a
-  comment on an alarm.
+  One logbook entry: a note with its earlier versions, the reason of a command or a restore, a
+  comment on an alarm, or a changed limit or parameter.
 -->
 <script lang="ts">
   import { ANYWHERE } from '../../access/permissions';
+  import { describeOperation, isRunSwitch, readableTarget } from '../../data/audit-text';
   import { formatDate, formatMoment } from '../../format/time';
   import type { LogbookEntry } from '../../gen/labkeeper/v1/logbook_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import Icon from '../parts/Icon.svelte';
+  import type { IconName } from '../parts/icons';
   import Link from '../parts/Link.svelte';
   import OperationButton from '../parts/OperationButton.svelte';
   import { formatUrlTime, routeOf } from '../route';
@@ -46,8 +48,36 @@
     entry.content?.trend && routeOf(`${page.base}/trends?${entry.content.trend}`),
   );
 
+  const { text: detail, reason } = $derived(
+    describeOperation(
+      { ...entry, actor: entry.author, target: about[0] ?? '', reason: entry.content?.text ?? '' },
+      page.config.site,
+    ),
+  );
+  const isRun = $derived(!isNote && isRunSwitch(about[0] ?? '', page.config.site));
+  /** What happened matters more than why, and these entries may have no reason. */
+  const leadsWithDetail = $derived(!rows && (entry.kind === 'change' || isRun));
+
+  const { icon, caption } = $derived.by((): { icon: IconName; caption: string } => {
+    if (entry.pinned) return { icon: 'pin', caption: `Pinned note ${entry.number}` };
+    if (isNote) return { icon: 'note', caption: `Note ${entry.number}` };
+    if (entry.kind === 'alarm') return { icon: 'alarm', caption: 'Alarm comment' };
+    if (rows) return { icon: 'preset', caption: 'Restore' };
+    if (isRun) return { icon: 'play', caption: 'Run' };
+    if (entry.kind !== 'change') return { icon: 'command', caption: 'Command' };
+    return { icon: 'edit', caption: entry.action === 'limit' ? 'Limit' : 'Parameter' };
+  });
+
+  /** The entries about a queued run name its program as "device/NAME". */
+  function nameOf(path: string): string {
+    if (entry.action === 'parameter') return path.replace(/^device\//, '');
+    return isNote ? path : readableTarget(path, page.config.site);
+  }
+
   function routeTo(path: string) {
-    if (entry.kind === 'alarm') return { page: 'alarms', subject: path };
+    if (isRun || entry.action === 'parameter') return { page: 'runs' };
+    if (entry.kind === 'alarm' || path.split('/').length > 3)
+      return { page: 'alarms', subject: path };
     if (!page.config.tagOf(path))
       return (
         page.config.site?.devices[path.split('/')[1] ?? ''] && { page: 'devices', subject: path }
@@ -66,17 +96,7 @@
 
 <li data-kind={entry.kind}>
   <span class="kind" class:pinned={entry.pinned}>
-    <Icon
-      name={entry.pinned
-        ? 'pin'
-        : isNote
-          ? 'note'
-          : entry.kind === 'alarm'
-            ? 'alarm'
-            : rows
-              ? 'preset'
-              : 'command'}
-    />
+    <Icon name={icon} />
   </span>
   <div class="body">
     <p class="meta small quiet">
@@ -87,30 +107,23 @@
             ? ' (ended)'
             : ''}{/if}
       </span>
-      <span
-        >{isNote
-          ? `${entry.pinned ? 'Pinned note' : 'Note'} ${entry.number}`
-          : entry.kind === 'alarm'
-            ? 'Alarm comment'
-            : rows
-              ? 'Restore'
-              : 'Command'}</span
-      >
+      <span>{caption}</span>
       {#if isBrief}<span>{about.join(', ')}</span>{/if}
       {#if isNew}<b class="chip">New</b>{/if}
     </p>
-    <p class="text">{entry.content?.text}</p>
+    {#if leadsWithDetail}<p class="text">{detail}</p>{/if}
+    {#if reason}<p class="text">{leadsWithDetail ? `Reason: ${reason}` : reason}</p>{/if}
     {#if rows}<RestoreRows {rows} />
     {:else if !isBrief}
       <p class="meta small quiet">
         {#each about as path (path)}
           {@const to = routeTo(path)}
-          {#if to}<Link {page} {to}>{path}</Link>{:else}<span>{path}</span>{/if}
+          {#if to}<Link {page} {to}>{nameOf(path)}</Link>{:else}<span>{nameOf(path)}</span>{/if}
         {/each}
         {#if trend}<Link {page} to={{ ...trend, page: 'trends', kiosk: '', past: '' }}
             >Open the trend</Link
           >{/if}
-        {#if entry.detail}<span>{entry.detail}</span>{/if}
+        {#if detail && !leadsWithDetail}<span>{detail}</span>{/if}
       </p>
       {#if entry.earlier.length > 0}
         <details class="small quiet">

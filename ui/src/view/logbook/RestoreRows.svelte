@@ -1,5 +1,6 @@
 <!-- The commands of one restore, folded into a line with their number. -->
 <script lang="ts">
+  import { readable } from '../../data/audit-text';
   import { formatClock } from '../../format/time';
   import type { LogbookEntry } from '../../gen/labkeeper/v1/logbook_pb.js';
 
@@ -13,7 +14,7 @@
     <p>
       <time>{formatClock(Number(content?.atUnixMs ?? 0))}</time>
       <span>{content?.about.join()}</span>
-      {detail}
+      {readable(detail)}
     </p>
   {/each}
 </details>

@@ -1,6 +1,6 @@
 <!--
-  The logbook: notes, reasons of commands and comments on alarms, newest first. The URL holds the
-  search and the filters.
+  The logbook: notes, reasons of commands, comments on alarms, and changed limits and parameters,
+  newest first. The URL holds the search and the filters.
 -->
 <script lang="ts" module>
   export const title = 'Logbook';
@@ -9,6 +9,7 @@
 
 <script lang="ts">
   import { describeError } from '../../api/client';
+  import { changeOf, isBookkeepingCommand } from '../../data/audit-text';
   import { formatLocalInput, formatMoment } from '../../format/time';
   import type { LogbookEntry } from '../../gen/labkeeper/v1/logbook_pb.js';
   import { PAGE_ENTRIES_MAX, watchLogbook } from '../../state/notes.svelte';
@@ -17,7 +18,8 @@
   import Empty from '../parts/Empty.svelte';
   import Icon from '../parts/Icon.svelte';
   import QueryResult from '../parts/QueryResult.svelte';
-  import { save } from '../parts/save';
+  import CsvFormat from '../parts/CsvFormat.svelte';
+  import { save, saveCsv } from '../parts/save';
   import Tabs from '../parts/Tabs.svelte';
   import AddNote from './AddNote.svelte';
   import { foldRestores, periodOf, toCsv, toJsonl } from './entries';
@@ -29,6 +31,7 @@
     { name: '', text: 'All' },
     { name: 'note', text: 'Notes' },
     { name: 'pinned', text: 'Pinned' },
+    { name: 'change', text: 'Changes' },
     { name: 'command', text: 'Commands' },
     { name: 'alarm', text: 'Alarms' },
   ];
@@ -79,17 +82,23 @@
     if (shownMs && page.replayMs === undefined)
       page.notes.recordVisit(shownMs, (ms) => (lastVisitMs = ms));
   });
-  // Commands and comments arrive as audit entries.
+  // Commands, comments and changes arrive as audit entries.
   $effect(() => {
-    if (page.log.batch?.entries.some(({ reason }) => reason))
+    if (page.log.batch?.entries.some((entry) => entry.reason || changeOf(entry, page.config.site)))
       return page.timer.after(TYPING_MS, page.notes.refresh);
     return undefined;
   });
 
+  /** Checks whether an entry is a command with which a program stores its own state. */
+  function isRoutine({ action, content, author }: LogbookEntry): boolean {
+    const tag = content?.about[0] ?? '';
+    return action === 'setpoint' && isBookkeepingCommand(tag, author, page.config.site);
+  }
+
   /** Groups the entries by the day of their time. */
   function byDay(entries: readonly LogbookEntry[]) {
     const days = new Map<string, ReturnType<typeof foldRestores>>();
-    for (const item of foldRestores(entries)) {
+    for (const item of foldRestores(entries.filter((entry) => !isRoutine(entry)))) {
       const day = formatLocalInput(Number(item[0].content?.atUnixMs ?? 0)).slice(0, 10);
       if (!days.get(day)?.push(item)) days.set(day, [item]);
     }
@@ -97,15 +106,12 @@
   }
 
   /** Saves all entries that match the filters, including those that are not loaded. */
-  async function exportAll(name: string, encode: typeof toCsv) {
+  async function exportAll(format: 'csv' | 'jsonl') {
     [isExporting, exportError] = [true, ''];
     try {
-      save(
-        name,
-        encode(
-          (await page.notes.api.list({ ...filter, limit: PAGE_ENTRIES_MAX }, Infinity)).entries,
-        ),
-      );
+      const all = await page.notes.api.list({ ...filter, limit: PAGE_ENTRIES_MAX }, Infinity);
+      if (format === 'csv') saveCsv('logbook.csv', toCsv(all.entries), page.operator.csvDialect);
+      else save('logbook.jsonl', toJsonl(all.entries));
     } catch (error) {
       exportError = describeError(error).message;
     }
@@ -160,14 +166,11 @@
     {/if}
     <span class="push">
       <span class="quiet" role="status">{isExporting ? 'Exporting …' : ''}</span>
-      <button class="ghost" disabled={!canExport} onclick={() => exportAll('logbook.csv', toCsv)}
+      <CsvFormat {page} />
+      <button class="ghost" disabled={!canExport} onclick={() => exportAll('csv')}
         ><Icon name="download" />CSV</button
       >
-      <button
-        class="ghost"
-        disabled={!canExport}
-        onclick={() => exportAll('logbook.jsonl', toJsonl)}
-      >
+      <button class="ghost" disabled={!canExport} onclick={() => exportAll('jsonl')}>
         <Icon name="download" />JSON lines
       </button>
     </span>
@@ -205,8 +208,8 @@
             {:else}
               <Empty icon="logbook" title="The logbook is empty">
                 Write down what the instruments cannot record, such as a refill or a new sample.
-                Notes appear as marks in trends. Reasons for commands and comments on alarms are
-                listed here too.
+                Notes appear as marks in trends. Reasons for commands, comments on alarms, and
+                changes of limits and parameters are listed here too.
               </Empty>
             {/if}
           </div>

@@ -21,7 +21,7 @@
       ({ from, beganUnixMs }) => from !== '' && Number(beganUnixMs) > sinceMs,
     ),
   );
-  const summary = $derived(missed ? summarizeMissed(missed, takeovers) : '');
+  const summary = $derived(missed ? summarizeMissed(missed, takeovers, page.config.site) : '');
   const formatTime = (ms: number) =>
     page.site.ms - ms < DAY ? formatClock(ms).slice(0, 5) : formatDay(ms);
 </script>

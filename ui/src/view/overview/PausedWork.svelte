@@ -1,8 +1,9 @@
 <!--
-  The work that waits after an outage, with its differences and the buttons that resume or end it.
+  The work that waits after an outage, with its differences and the buttons that resume or stop it.
 -->
 <script lang="ts">
   import { outageApi } from '../../api/outage';
+  import { readable } from '../../data/audit-text';
   import { formatMoment } from '../../format/time';
   import type { AppState } from '../../state/page.svelte';
   import { Query } from '../../state/query.svelte';
@@ -11,6 +12,7 @@
   import { canOperate } from '../parts/phone';
   import QueryResult from '../parts/QueryResult.svelte';
   import Review from '../parts/Review.svelte';
+  import { formatOutage } from './paused';
 
   let { page, onclose }: { page: AppState; onclose: () => void } = $props();
 
@@ -43,18 +45,18 @@
   </div>
   <QueryResult {query} subject="The list of paused work">
     {#snippet children({ work, total })}
-      {#each work as { name, description, state: phase, cause, sinceUnixMs, differences, differenceCount } (name)}
+      {#each work as { name, description, state: phase, cause, sinceUnixMs, outageMs, differences, differenceCount } (name)}
         <article aria-label={description}>
           <b>{description}</b>
           <p>
-            Interrupted at {formatMoment(Number(sinceUnixMs), page.site.ms)}. {phase === 'paused'
-              ? 'Paused'
-              : 'Waiting'}: {cause}.
+            Interrupted at {formatMoment(Number(sinceUnixMs), page.site.ms)}{outageMs > 0n
+              ? `, for ${formatOutage(Number(outageMs))}`
+              : ''}. {phase === 'paused' ? 'Paused' : 'Waiting'}: {readable(cause)}.
           </p>
           {#each differences as { tag, expected, actual } (tag)}
             <p>
-              <Link {page} to={{ page: 'tags', subject: tag }}>{tag}</Link> is <b>{actual}</b>, and
-              should be {expected}.
+              <Link {page} to={{ page: 'tags', subject: tag }}>{tag}</Link> is
+              <b>{readable(actual)}</b>, and should be {readable(expected)}.
             </p>
           {:else}
             {#if !name.startsWith('actor/')}<p class="quiet">No checked value differs now.</p>{/if}
@@ -66,7 +68,7 @@
             {@const decision = review.decision}
             <Review
               {page}
-              title={decision === 'resume' ? 'Resume' : 'End'}
+              title={decision === 'resume' ? 'Resume' : 'Stop'}
               call={decision === 'resume' ? 'ResumeWork' : 'EndWork'}
               send={(id, reason) =>
                 outageApi(page.client).resolve(decision, {
@@ -108,7 +110,7 @@
               <GuardedButton
                 {page}
                 call="EndWork"
-                onclick={() => (review = { name, decision: 'end' })}>End …</GuardedButton
+                onclick={() => (review = { name, decision: 'end' })}>Stop …</GuardedButton
               >
             </div>
           {/if}

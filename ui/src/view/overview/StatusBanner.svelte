@@ -1,8 +1,10 @@
 <!-- The site's status in one sentence, with the related actions at its right. -->
 <script lang="ts">
   import { untrack } from 'svelte';
+  import { outageApi } from '../../api/outage';
   import { isOutageAlarm } from '../../data/alarm-target';
   import type { AppState } from '../../state/page.svelte';
+  import { Query } from '../../state/query.svelte';
   import Acknowledge from '../parts/Acknowledge.svelte';
   import { showsAlarm } from '../parts/alarms-in-view';
   import Link from '../parts/Link.svelte';
@@ -19,6 +21,22 @@
     page.replayMs === undefined && !page.access.isRemote ? page.holders.subscribe() : undefined,
   );
 
+  /** Refresh interval of the paused work, in ms. Each query reads the devices of that work. */
+  const PAUSED_WORK_EVERY_MS = 10_000;
+
+  const hasPausedWork = $derived(
+    page.alarms.all.some(isOutageAlarm) && page.replayMs === undefined && !page.access.isRemote,
+  );
+  const pausedWork = $derived(
+    new Query(outageApi(page.client).list, page.timer, PAUSED_WORK_EVERY_MS),
+  );
+  /** The alarm's text names the paused work, so it changes with the list. */
+  const outageText = $derived(page.alarms.all.find(isOutageAlarm)?.text);
+  $effect(() => {
+    void outageText;
+    return hasPausedWork ? pausedWork.start() : undefined;
+  });
+
   const status = $derived.by(() => {
     const { query } = page.alarms;
     return statusOf({
@@ -29,6 +47,7 @@
       alarmsAsOfMs: query.error ? query.fetchedMs : undefined,
       site: page.config.site,
       control: control.error || page.replayMs !== undefined ? undefined : control.data?.held,
+      pausedWork: hasPausedWork ? pausedWork.data : undefined,
       goodValueOf: (tag) => page.tags.store.goodValueOf(tag),
       isReplay: page.replayMs !== undefined,
       nowMs: page.site.ms,
@@ -40,9 +59,6 @@
   const alarmName = $derived(status.alarm?.alarm ?? '');
   $effect(() => onalarm?.(alarmName));
   const target = $derived(status.target);
-  const hasPausedWork = $derived(
-    page.alarms.all.some(isOutageAlarm) && page.replayMs === undefined && !page.access.isRemote,
-  );
   let showsPausedWork = $state(false);
 
   /** Keeps a number on the same line as its unit. */

@@ -43,7 +43,7 @@ it('summarizes alarms, commands and takeovers in one line', () => {
   expect(
     summarizeMissed({ ...NOTHING, audit, alarms: [raised(), raised()] }, [takeover('cryo', 810n)]),
   ).toBe(
-    '2 new alarms, ben set 2 values and ann set 1 value, ann ran 1 action, cryo moved from lab-a to lab-b in 0.8 s',
+    '2 new alarms, ben set 2 values and ann set 1 value, ann called 1 action, cryo moved from lab-a to lab-b in 0.8 s',
   );
 });
 
@@ -60,14 +60,34 @@ it('omits refused commands, other audit entries and unannounced alarms', () => {
   expect(missedEvents({ ...NOTHING, audit, alarms }, [])).toEqual([]);
 });
 
+it('puts changed limits and parameters first, and lists both values with the reason', () => {
+  const audit = [
+    entry('ben', 'setpoint'),
+    entry('ann', 'parameter', { target: 'device/anneal', detail: 'run 2: top: 30 V -> 55 V' }),
+    entry('ann', 'limit', {
+      target: 'a/psu/temperature/hot',
+      detail: 'alarm limit: 60 degC -> 95 degC',
+      reason: 'the fan is broken',
+    }),
+  ];
+
+  expect(summarizeMissed({ ...NOTHING, audit }, [])).toBe(
+    'ann changed 1 limit, ann changed 1 parameter, ben set 1 value',
+  );
+  expect(missedEvents({ ...NOTHING, audit: audit.slice(1) }, []).map(({ text }) => text)).toEqual([
+    'anneal: run 2: top: 30 V → 55 V',
+    'a/psu/temperature/hot: alarm limit: 60 °C → 95 °C (the fan is broken)',
+  ]);
+});
+
 it('lists the events, newest first', () => {
   expect(
     missedEvents({ ...NOTHING, audit: [entry('ben', 'setpoint')], alarms: [raised()] }, [
       takeover('cryo'),
     ]),
   ).toEqual([
-    { ms: 3, text: 'Argon low, gas-1', actor: '' },
-    { ms: 2, text: 'cryo/chiller-1/flow: 4 -> 5', actor: 'ben' },
+    { ms: 3, text: 'Argon is low, gas-1', actor: '' },
+    { ms: 2, text: 'cryo/chiller-1/flow: 4 → 5', actor: 'ben' },
     { ms: 1, text: 'cryo: lab-a → lab-b', actor: '' },
   ]);
 });

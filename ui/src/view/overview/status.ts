@@ -15,10 +15,12 @@ import {
   type Priority,
   tagOfAlarm,
   guidanceOf,
+  withQuotes,
 } from '../../format/alarm';
 import { describeLimit } from '../../format/limit';
 import { formatList } from '../../format/list';
 import { formatUnit } from '../../format/number';
+import { systemAlarmOf } from '../../format/system-alarm';
 import { formatAge, formatClock, formatZonedClock } from '../../format/time';
 import type {
   AlarmStatus,
@@ -27,11 +29,18 @@ import type {
 } from '../../gen/labkeeper/v1/alarm_pb.js';
 import { type GetClusterStatusResponse, NodeRole } from '../../gen/labkeeper/v1/cluster_pb.js';
 import type { Control } from '../../gen/labkeeper/v1/control_pb.js';
+import type { ListSuspendedWorkResponse } from '../../gen/labkeeper/v1/outage_pb.js';
 import type { Site } from '../../gen/labkeeper/v1/site_pb.js';
 import type { Value } from '../../gen/labkeeper/v1/value_pb.js';
 import { ELECTION_MS_MAX, type LinkView } from '../../live/link-view';
 import { unownedSegments } from './owner';
-import { type AlarmTarget, alarmTargetOf, describeOwners } from '../../data/alarm-target';
+import { describePausedWork } from './paused';
+import {
+  type AlarmTarget,
+  alarmTargetOf,
+  describeOwners,
+  isOutageAlarm,
+} from '../../data/alarm-target';
 
 /** The inputs. Undefined means unknown. */
 export interface StatusInput {
@@ -44,6 +53,8 @@ export interface StatusInput {
   alarmsAsOfMs: number | undefined;
   site: Site | undefined;
   control: readonly Control[] | undefined;
+  /** The work that waits after an outage. */
+  pausedWork?: ListSuspendedWorkResponse | undefined;
   /** Returns a tag's value if its quality is good. */
   goodValueOf: (tag: string) => Value | undefined;
   /** Whether this is a replay. */
@@ -99,7 +110,25 @@ export function statusOf(input: StatusInput): Status {
   if (activeFloods.length > 0) return floodStatus(activeFloods, alarms.alarms, input);
   const worst = worstFirst(alarms.alarms);
   const alarm = worst.find(({ active }) => active) ?? worst[0];
-  return alarm ? alarmStatus(alarm, input) : normalStatus(alarms.alarms, cluster, input);
+  if (!alarm) return normalStatus(alarms.alarms, cluster, input);
+  return withOutage(alarmStatus(alarm, input), worst, input);
+}
+
+/**
+ * The age of an alarm about an outage says when control returned, and would be read as the length of
+ * the outage. Paused work is also named after a worse alarm, which an outage often causes.
+ */
+function withOutage(status: Status, alarms: readonly AlarmStatus[], input: StatusInput): Status {
+  const { alarm } = status;
+  if (!alarm?.active) return status;
+
+  const paused = describePausedWork(input.pausedWork, input.site);
+  if (isOutageAlarm(alarm)) return { ...status, title: paused, advice: guidanceOf(alarm) };
+
+  const isAboutHolds = systemAlarmOf(alarm.alarm)?.kind === 'OutageHolds';
+  const title = isAboutHolds ? 'Setpoints are held after an outage.' : status.title;
+  const hasPausedWork = alarms.some((each) => each.active && isOutageAlarm(each));
+  return { ...status, title: hasPausedWork ? `${title} ${paused}` : title };
 }
 
 function withoutLeader({ link, nowMs }: StatusInput): Status {
@@ -181,7 +210,7 @@ function floodStatus(
 }
 
 function causeAndAction(alarm: AlarmStatus): string {
-  return [alarm.text, guidanceOf(alarm)].filter(Boolean).join('. ');
+  return [withQuotes(alarm.text), guidanceOf(alarm)].filter(Boolean).join('. ');
 }
 
 function alarmStatus(alarm: AlarmStatus, input: StatusInput): Status {

@@ -1,4 +1,4 @@
-<!-- A run in progress: its current step, its duration and Stop. -->
+<!-- A run in progress: its current step, its progress, its duration and Stop. -->
 <script lang="ts">
   import { formatAge, formatMoment } from '../../format/time';
   import type { RunRecord } from '../../gen/labkeeper/v1/run_record_pb.js';
@@ -7,6 +7,8 @@
   import Link from '../parts/Link.svelte';
   import { LiveTag } from '../parts/live.svelte';
   import { pathOf, REFRESH_MS, titleOfRun, toMs } from './runs';
+  import { formatLeft } from './progress';
+  import RunProgress from './RunProgress.svelte';
   import StopRun from './StopRun.svelte';
 
   interface Props {
@@ -23,6 +25,8 @@
    * one.
    */
   const LAST_STEPS = 4;
+  /** The rest of a shorter sleep is over before a user has read it. */
+  const LONG_SLEEP_S = 5;
 
   const path = $derived(run.program && pathOf(run));
   $effect(() => (path ? page.tags.subscribe([`${path}/step`, `${path}/running`]) : undefined));
@@ -49,9 +53,11 @@
     if (!step.shown || run.state !== 'running') return '';
     if (step.shown.trust !== 'good')
       return `The current step is not known: ${step.shown.quality.toLowerCase()}`;
-    return sleepEndNs === undefined
-      ? step.shown.value
-      : `waiting until ${formatMoment(toMs(sleepEndNs), page.site.ms)}`;
+    if (sleepEndNs === undefined) return step.shown.value;
+
+    const waiting = `waiting until ${formatMoment(toMs(sleepEndNs), page.site.ms)}`;
+    const leftS = (toMs(sleepEndNs) - page.site.ms) / 1_000;
+    return leftS < LONG_SLEEP_S ? waiting : `${waiting}, ${formatLeft(leftS)} more`;
   });
   const duration = $derived(
     formatAge(Math.max(0, page.site.ms - toMs(run.startedUnixNs ?? run.requestedUnixNs))),
@@ -64,7 +70,15 @@
       <Link {page} to={{ page: 'runs', subject: `${run.id}` }}><b>{titleOfRun(run)}</b></Link>
     </p>
     <p class="step" title={activity} data-testid="step">
-      <b>{run.state === 'starting' ? 'Starting' : isStopping ? 'Stopping' : 'Running'}</b>
+      <b
+        >{run.state === 'starting'
+          ? 'Starting'
+          : isStopping
+            ? 'Stopping'
+            : run.pausedBecause
+              ? 'Paused'
+              : 'Running'}</b
+      >
       {activity}
     </p>
     <p class="quiet small">
@@ -72,6 +86,7 @@
     </p>
   </div>
   <StopRun {page} {run} {onchange} />
+  {#if run.program}<div class="wide"><RunProgress {page} {run} /></div>{/if}
 </div>
 
 <style>
@@ -79,8 +94,11 @@
     display: grid;
     grid-template-columns: minmax(0, 1fr) auto;
     align-items: center;
-    gap: 8px;
+    gap: 0 8px;
     overflow-wrap: anywhere;
+  }
+  .wide {
+    grid-column: 1 / -1;
   }
   .run :global(a) {
     text-decoration: none;

@@ -1,10 +1,10 @@
 <!-- The chosen run with its plot, parameters, steps and files, or several runs in one plot. -->
 <script lang="ts">
-  import { type FileFormat, runsApi } from '../../api/runs';
   import { formatAge, formatDate } from '../../format/time';
   import type { ProgramInfo, RunRecord } from '../../gen/labkeeper/v1/run_record_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import ProgramRun from '../devices/ProgramRun.svelte';
+  import CsvFormat from '../parts/CsvFormat.svelte';
   import Facts from '../parts/Facts.svelte';
   import GuardedButton from '../parts/GuardedButton.svelte';
   import Icon from '../parts/Icon.svelte';
@@ -12,12 +12,15 @@
   import OperationButton from '../parts/OperationButton.svelte';
   import Panel from '../parts/Panel.svelte';
   import { canOperate } from '../parts/phone';
-  import { save } from '../parts/save';
+  import { download } from './download';
+  import RunChanges from './RunChanges.svelte';
   import RunForm from './RunForm.svelte';
   import RunPlot from './RunPlot.svelte';
+  import RunProgress from './RunProgress.svelte';
   import {
     describeParameters,
     hasEnded,
+    isActive,
     pathOf,
     summarizeParameters,
     titleOfRun,
@@ -50,10 +53,10 @@
   let areSettingsOpen = $state(false);
 
   const facts = $derived.by(() => {
-    const { program, user, reason, code, requestedUnixNs, startedUnixNs, endedUnixNs } = run;
+    const { program, user, reason, requestedUnixNs, startedUnixNs, endedUnixNs } = run;
     const endMs = endedUnixNs === undefined ? page.site.ms : toMs(endedUnixNs);
     const rows: [string, string][] = [
-      ['Procedure', program],
+      ['Program', program],
       ['User', user],
       ['Reason', reason],
       [hasBegun ? 'Started' : 'Requested', formatDate(toMs(startedUnixNs ?? requestedUnixNs))],
@@ -61,14 +64,9 @@
         'Duration',
         startedUnixNs === undefined ? '' : formatAge(Math.max(0, endMs - toMs(startedUnixNs))),
       ],
-      ['Code', code],
     ];
     return rows.filter(([, text]) => text !== '');
   });
-
-  async function download(id: bigint, format: FileFormat) {
-    save(`run-${id}.${format}`, await runsApi(page.client).download(id, format));
-  }
 
   function closeForm(added?: RunRecord) {
     repeated = undefined;
@@ -76,16 +74,16 @@
   }
 </script>
 
-{#snippet downloads({ id }: RunRecord)}
+{#snippet downloads(record: RunRecord)}
   {#each FORMATS as [format, text] (format)}
-    {@const name = `Download ${id} ${format}`}
+    {@const name = `Download ${record.id} ${format}`}
     <OperationButton
       {page}
       call="DownloadRun"
       {name}
       noRetry
       needsLeader={false}
-      send={() => download(id, format)}
+      send={() => download(page, record, format)}
     >
       <Icon name="download" />{page.operations.all.get(name)?.isPending ? 'Downloading …' : text}
     </OperationButton>
@@ -95,11 +93,12 @@
 <section class="card" aria-label="Chosen run">
   <div class="toolbar">
     {#if runs.length > 1}<h2 class="page-title">{runs.length} runs</h2>
+      <div class="toolbar push"><CsvFormat {page} /></div>
     {:else}
       <h2 class="page-title">{titleOfRun(run)}</h2>
       <RunState {run} />
       <div class="toolbar push">
-        {#if hasBegun}{@render downloads(run)}{/if}
+        {#if hasBegun}<CsvFormat {page} />{@render downloads(run)}{/if}
         {#if !hasEnded(run)}<StopRun {page} {run} {onchange} />
         {:else if programOf(run) && canOperate(page)}
           <GuardedButton {page} call="StartRun" on={pathOf(run)} onclick={() => (repeated = run)}
@@ -110,7 +109,13 @@
     {/if}
   </div>
   {#if runs.length === 1}
+    {@const description = programOf(run)?.description}
+    {#if description}<p class="quiet">{description}</p>{/if}
+    {#if isActive(run) && run.program}<RunProgress {page} {run} />{/if}
     {#if run.message}<p class="note" class:failed={run.state === 'failed'}>{run.message}</p>{/if}
+    {#if run.pausedBecause}<p class="note">
+        Paused: {run.pausedBecause}. Resume or stop it on the Overview.
+      </p>{/if}
     {#if run.warning && run.warning !== run.message}<p class="note">{run.warning}</p>{/if}
   {/if}
   {#if hasBegun}<RunPlot {page} {runs} />
@@ -142,12 +147,16 @@
     </Panel>
     <Panel title="Record"><Facts label="Facts" rows={facts} /></Panel>
   </div>
+  <RunChanges {page} {run} />
   {#if hasBegun}
     {#key id}
       {#if run.program}<ProgramRun {page} device={pathOf(run)} record={run} />{/if}
       <details class="card" bind:open={areSettingsOpen}>
-        <summary>Settings at the start</summary>
-        {#if areSettingsOpen}<Settings {page} {id} />{/if}
+        <summary>Code and settings at the start</summary>
+        {#if areSettingsOpen}
+          <Facts label="Code" rows={run.code ? [['Code', run.code]] : []} />
+          <Settings {page} {id} />
+        {/if}
       </details>
     {/key}
   {/if}

@@ -9,9 +9,9 @@
 
 <span
   class="chip small"
-  class:active={isActive(run)}
+  class:active={isActive(run) && !run.pausedBecause}
   class:failed={run.state === 'failed'}
-  data-testid="run-state">{capitalised(run.state)}</span
+  data-testid="run-state">{run.pausedBecause ? 'Paused' : capitalised(run.state)}</span
 >
 
 <style>

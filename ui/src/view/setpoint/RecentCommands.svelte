@@ -1,7 +1,7 @@
 <!-- The latest commands of all users. -->
 <script lang="ts">
   import { formatSetpoint } from '../../command/entry';
-  import { isFailure, isPending, nameOf } from '../../command/progress';
+  import { describeEnd, isPending, isTrouble, nameOfCommand } from '../../command/progress';
   import { startOf } from '../../command/recent';
   import { formatUnit } from '../../format/number';
   import type { AppState } from '../../state/page.svelte';
@@ -33,11 +33,7 @@
   {:else}
     <ol>
       {#each commands as command (command.id)}
-        <li
-          title={[command.error?.code, command.error?.message, command.reason]
-            .filter(Boolean)
-            .join(' · ') || undefined}
-        >
+        <li title={[describeEnd(command), command.reason].filter(Boolean).join(' · ') || undefined}>
           <time class="quiet">{formatWhen(startOf(command), page.site.ms)}</time>
           <Link {page} to={{ page: 'tags', subject: command.tag }}><Path path={command.tag} /></Link
           >
@@ -45,10 +41,8 @@
             {command.label ||
               (command.value &&
                 `${formatSetpoint(command.value, page.config.tagOf(command.tag)?.labels)} ${formatUnit(page.config.tagOf(command.tag)?.unit ?? '')}`)}
-            <span
-              class:failed={isFailure(command.state)}
-              class:moving={isPending(command)}
-              class="state">{nameOf(command.state)}</span
+            <span class:failed={isTrouble(command)} class:moving={isPending(command)} class="state"
+              >{nameOfCommand(command)}</span
             >
           </span>
           <span class="quiet">{command.actor}</span>

@@ -3,7 +3,7 @@
   import { create } from '@bufbuild/protobuf';
   import { formatSetpoint, type Labels } from '../../command/entry';
   import type { Flow } from '../../command/flow';
-  import { stepsOf } from '../../command/progress';
+  import { describeEnd, isEndedByUser, stepsOf } from '../../command/progress';
   import { CommandSchema, CommandState } from '../../gen/labkeeper/v1/command_pb.js';
   import Steps from './Steps.svelte';
 
@@ -38,7 +38,8 @@
         labels,
       )}{/if}
   </Steps>
-  {#if error}
+  {#if isEndedByUser(command)}<p class="quiet">{describeEnd(command)}</p>
+  {:else if error}
     <div class="error" class:final={flow.finished}>
       <p>
         {#if error.code}<b>{error.code}</b>{/if}

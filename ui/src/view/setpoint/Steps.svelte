@@ -15,7 +15,13 @@
     children,
   }: { steps: readonly Step[]; isAction?: boolean; children: Snippet } = $props();
 
-  const ICONS = { done: 'check', current: 'clock', waiting: 'clock', failed: 'warning' } as const;
+  const ICONS = {
+    done: 'check',
+    current: 'clock',
+    waiting: 'clock',
+    failed: 'warning',
+    stopped: 'minus',
+  } as const;
   const last = $derived(steps.findLast(({ state }) => state !== 'waiting'));
   const IN_PROGRESS: Record<string, string> = {
     Committed: 'Sending …',
@@ -33,6 +39,7 @@
     current: 'in progress',
     waiting: 'not yet',
     failed: 'ended here',
+    stopped: 'ended here',
   };
 </script>
 

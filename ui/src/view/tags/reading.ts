@@ -9,6 +9,7 @@ import { formatLive, formatUnit } from '../../format/number';
 import { GLYPHS, type Trust, trustOf } from '../../format/quality';
 import { formatAge, formatZonedClock } from '../../format/time';
 import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
+import { Access, type Tag } from '../../gen/labkeeper/v1/site_pb.js';
 import { ReconcileOutcome, TagHoldReason, type TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
 
 export interface FormattedReading {
@@ -68,14 +69,14 @@ export function trustNow(
 export function formatSetpointCell(
   reading: TagReading,
   flow: Flow | undefined,
-  isAction = false,
+  config?: Pick<Tag, 'action' | 'verify'>,
 ): {
   value: string;
   state: string;
   kind: 'settled' | 'moving' | 'failed' | 'held' | 'drifting' | 'none';
 } {
   const { setpoint } = reading;
-  if (isAction) return { value: '', state: 'action', kind: 'none' };
+  if (config?.action) return { value: '', state: 'action', kind: 'none' };
   if (flow?.stage === 'editing' || flow?.stage === 'review')
     return { value: flow.text, state: 'draft', kind: 'moving' };
   const value = setpoint ? formatSetpoint(setpoint.value, reading.labels) : '';
@@ -85,12 +86,17 @@ export function formatSetpointCell(
   if (!setpoint) return { value: '', state: isWritable(reading) ? 'not set' : '', kind: 'none' };
   // History does not record the command state.
   if (setpoint.state === CommandState.UNSPECIFIED) return { value, state: '', kind: 'settled' };
-  const kind = isFailure(setpoint.state)
-    ? 'failed'
-    : isFinal(setpoint.state)
-      ? 'settled'
-      : 'moving';
-  return { value, state: nameOf(setpoint.state), kind };
+
+  const state = nameOf(setpoint.state);
+  // A cancelled setpoint was stopped. If an interlock did that, it has its own alarm.
+  if (isFailure(setpoint.state) && setpoint.state !== CommandState.CANCELLED)
+    return { value, state, kind: 'failed' };
+
+  // Nothing can verify a write-only tag without a readback, so "written" is its last state.
+  const endsWhenWritten = reading.access === Access.WRITE && !config?.verify;
+  const isSettled =
+    isFinal(setpoint.state) || (endsWhenWritten && setpoint.state === CommandState.WRITTEN);
+  return { value, state, kind: isSettled ? 'settled' : 'moving' };
 }
 
 /**

@@ -136,6 +136,10 @@ impl EntryJson {
             .filter(|part| !part.is_empty())
             .collect::<Vec<_>>()
             .join("  ");
+        // A change is listed even without a reason.
+        if self.current.text.is_empty() {
+            return printable(&heading).into_owned();
+        }
         format!("{}\n{}", printable(&heading), self.current.body())
     }
 
@@ -223,7 +227,7 @@ mod tests {
                 author: "ann".into(),
                 written_unix_ms: 2_000,
             }],
-            restore: 0,
+            ..Default::default()
         })
     }
 

@@ -18,7 +18,7 @@ use labkeeper_proto::v1::tag_service_client::TagServiceClient;
 use std::collections::BTreeSet;
 use tonic::Response;
 
-/// List, search, edit and export the logbook: notes, reasons of commands and comments on alarms
+/// List, search, edit and export the logbook: notes, reasons, comments, and changed limits and parameters
 ///
 /// Without a subcommand, lists the latest entries. Use `labkeeper note` to write a note.
 #[derive(Debug, clap::Args)]
@@ -61,9 +61,9 @@ struct FilterArgs {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     about: Vec<String>,
     /// Only entries of these kinds
-    #[arg(long, value_delimiter = ',', value_parser = ["note", "command", "alarm"])]
+    #[arg(long, value_delimiter = ',', value_parser = ["note", "command", "alarm", "change"])]
     kind: Vec<String>,
-    /// Only entries from this time on, such as -7d or 2026-12-01
+    /// Only entries from this time on, such as -7d, 18:00 or 2026-12-01
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     from: Option<TimeArg>,
     /// Only entries before this time

@@ -29,7 +29,7 @@ pub(super) struct ListArgs {
     /// repeated
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
-    /// Only runs that were requested from this time on, such as -7d or 2026-12-01
+    /// Only runs that were requested from this time on, such as -7d, 18:00 or 2026-12-01
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     from: Option<TimeArg>,
     /// Only runs that were requested before this time
@@ -167,6 +167,7 @@ fn decode(value: Option<&v1::Value>) -> Option<Value> {
 /// Describes the state, with the place in the queue.
 pub(super) fn state(run: &v1::RunRecord) -> String {
     match (run.position, run.pause_cause.is_empty()) {
+        (0, _) if !run.paused_because.is_empty() => "paused".to_owned(),
         (0, _) => run.state.clone(),
         (position, true) => format!("queued at position {position}"),
         (position, false) => format!("queued at position {position} (paused)"),
@@ -227,7 +228,35 @@ pub(super) fn to_json(run: &v1::RunRecord) -> serde_json::Value {
         "rows": run.rows,
         "position": run.position,
         "pause_cause": run.pause_cause,
+        "paused_because": run.paused_because,
+        "changes": run.changes.iter().map(change_to_json).collect::<Vec<_>>(),
     })
+}
+
+fn change_to_json(change: &v1::RunChange) -> serde_json::Value {
+    json!({
+        "time": value::time(Timestamp(change.time_unix_ns)),
+        "user": change.user,
+        "reason": change.reason,
+        "parameter": change.parameter,
+        "before": change.before,
+        "after": change.after,
+    })
+}
+
+fn describe_change(change: &v1::RunChange) -> String {
+    let or = |text: &str, fallback: &str| if text.is_empty() { fallback } else { text }.to_owned();
+    let separator = if change.reason.is_empty() { "" } else { ": " };
+
+    format!(
+        "{}  {}: {} -> {}, by {}{separator}{}",
+        display_time(change.time_unix_ns),
+        or(&change.parameter, "label"),
+        or(&change.before, "default"),
+        change.after,
+        change.user,
+        change.reason
+    )
 }
 
 pub(super) fn show(args: &ClientArgs, run: &v1::RunRecord) -> Result<(), CliError> {
@@ -242,18 +271,25 @@ pub(super) fn show(args: &ClientArgs, run: &v1::RunRecord) -> Result<(), CliErro
     } else {
         run.warning.clone()
     };
+    // The hash of the program's code is for scripts.
+    let code = if output.is_interactive() {
+        String::new()
+    } else {
+        run.code.clone()
+    };
     let fields = [
         ("run", run.id.to_string()),
         ("label", run.label.clone()),
         ("program", program(run)),
         ("state", state(run)),
         ("paused", run.pause_cause.clone()),
+        ("paused", run.paused_because.clone()),
         ("message", run.message.clone()),
         ("warning", warning),
         ("parameters", parameters(run)),
         ("user", run.user.clone()),
         ("reason", run.reason.clone()),
-        ("code", run.code.clone()),
+        ("code", code),
         ("requested", display_time(run.requested_unix_ns)),
         (
             "started",
@@ -265,11 +301,13 @@ pub(super) fn show(args: &ClientArgs, run: &v1::RunRecord) -> Result<(), CliErro
         ),
         ("rows", run.rows.to_string()),
     ];
+    let changes = run.changes.iter();
     output.table(
         &fields
-            .iter()
+            .into_iter()
+            .chain(changes.map(|change| ("edited", describe_change(change))))
             .filter(|(_, text)| !text.is_empty())
-            .map(|(name, text)| row([name, text]))
+            .map(|(name, text)| row([name, &text]))
             .collect::<Vec<_>>(),
     )
 }

@@ -10,11 +10,27 @@ use labkeeper_proto::convert::{command_state, value_opt};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use serde::Serialize;
+use std::io::IsTerminal as _;
 use tonic::Response;
 
 /// List recent commands, newest first
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct CommandsArgs {
+    #[command(subcommand)]
+    command: Option<CommandsCommand>,
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum CommandsCommand {
+    /// List recent commands, newest first
+    Ls(ListArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct ListArgs {
     /// Maximum number of commands to list
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     limit: u32,
@@ -31,8 +47,11 @@ pub(crate) struct CommandJson {
     #[serde(skip_serializing_if = "String::is_empty")]
     label: String,
     revision: u64,
-    state: &'static str,
+    pub(crate) state: &'static str,
     error: Option<ErrorJson>,
+    /// The user who has stopped it on purpose.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    stopped_by: String,
     log_index: u64,
     by: String,
     reason: String,
@@ -59,6 +78,10 @@ struct StepJson {
 /// # Errors
 /// Fails if no node responds.
 pub(crate) async fn run(args: CommandsArgs) -> Result<(), CliError> {
+    let args = match args.command {
+        Some(CommandsCommand::Ls(args)) => args,
+        None => args.list,
+    };
     let commands = fetch(&Client::new(&args.client)?, args.limit).await?;
     let output = Output {
         json: args.client.json,
@@ -75,6 +98,12 @@ pub(crate) async fn run(args: CommandsArgs) -> Result<(), CliError> {
 /// # Errors
 /// Fails if no node responds.
 pub(crate) async fn fetch(client: &Client, limit: u32) -> Result<Vec<CommandJson>, CliError> {
+    let commands = fetch_wire(client, limit).await?;
+    commands.into_iter().map(CommandJson::try_from).collect()
+}
+
+/// As [`fetch`], but returns the protobuf messages.
+pub(crate) async fn fetch_wire(client: &Client, limit: u32) -> Result<Vec<v1::Command>, CliError> {
     let request = v1::ListCommandsRequest { limit };
     let response = client
         .call(Retry::Idempotent, async |channel, _| {
@@ -86,11 +115,7 @@ pub(crate) async fn fetch(client: &Client, limit: u32) -> Result<Vec<CommandJson
                 .map(Response::into_inner)
         })
         .await?;
-    response
-        .commands
-        .into_iter()
-        .map(CommandJson::try_from)
-        .collect()
+    Ok(response.commands)
 }
 
 /// Returns the commands as table rows, starting with the header.
@@ -128,6 +153,7 @@ impl TryFrom<v1::Command> for CommandJson {
             revision: wire.revision,
             state: state(wire.state)?,
             error: wire.error.map(Into::into),
+            stopped_by: wire.failure.unwrap_or_default().stopped_by,
             log_index: wire.log_index,
             by: wire.actor,
             reason: wire.reason,
@@ -160,14 +186,22 @@ impl CommandJson {
 
     /// Returns the named arguments if there are any, and otherwise the value or its label.
     fn value_text(&self) -> String {
-        value::label_or(&self.label, self.arguments.as_ref().unwrap_or(&self.value))
+        let value = self.arguments.as_ref().unwrap_or(&self.value);
+        if std::io::stdout().is_terminal() {
+            return value::label_or(&self.label, &value::json_to_text(value));
+        }
+        value::label_or(&self.label, value)
     }
 
     fn row(&self) -> Vec<String> {
         let time =
             &value::time_for_display(self.steps.first().map_or("-", |step| step.time.as_str()));
         let error = self.error.as_ref().map_or_else(String::new, |error| {
-            format!("{} {}", error.code, error.message)
+            if self.stopped_by.is_empty() {
+                format!("{} {}", error.code, error.message)
+            } else {
+                error.message.clone()
+            }
         });
         row([
             &self.log_index.to_string(),

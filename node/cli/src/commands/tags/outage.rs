@@ -1,5 +1,5 @@
 //! `labkeeper outage`: lists the ramps, restores and programs that wait after an outage, and
-//! resumes or ends them.
+//! resumes or stops them.
 
 use crate::client::identity::new_id;
 use crate::client::{Channel, Client, ClientArgs, Retry};
@@ -9,9 +9,10 @@ use labkeeper_model::Timestamp;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::outage_service_client::OutageServiceClient;
 use serde_json::json;
+use std::time::Duration;
 use tonic::Response;
 
-/// List, resume or end the work that waits after an outage
+/// List, resume or stop the work that waits after an outage
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct OutageArgs {
@@ -23,9 +24,14 @@ pub(crate) struct OutageArgs {
 
 #[derive(Debug, clap::Subcommand)]
 enum OutageCommand {
+    /// List the work that waits
+    Ls(ClientArgs),
     /// Continue a ramp, a restore or a program, even if values still differ
     Resume(ResolveArgs),
-    /// Stop a ramp, cancel a restore, or stop a program and run its cleanup
+    /// Stop a ramp or a restore, or stop a program and execute its cleanup
+    Stop(ResolveArgs),
+    /// The older name of `stop`
+    #[command(hide = true)]
     End(ResolveArgs),
 }
 
@@ -48,7 +54,8 @@ pub(crate) async fn run(args: OutageArgs) -> Result<(), CliError> {
     match args.command {
         None => list(&args.client).await,
         Some(OutageCommand::Resume(args)) => resolve(args, true).await,
-        Some(OutageCommand::End(args)) => resolve(args, false).await,
+        Some(OutageCommand::Ls(client)) => list(&client).await,
+        Some(OutageCommand::Stop(args) | OutageCommand::End(args)) => resolve(args, false).await,
     }
 }
 
@@ -56,15 +63,31 @@ fn service(channel: Channel) -> OutageServiceClient<Channel> {
     OutageServiceClient::new(channel)
 }
 
-async fn list(args: &ClientArgs) -> Result<(), CliError> {
+/// Stops paused work for `labkeeper stop`.
+pub(crate) async fn stop(name: String, reason: String, client: ClientArgs) -> Result<(), CliError> {
+    resolve(
+        ResolveArgs {
+            name,
+            reason,
+            client,
+        },
+        false,
+    )
+    .await
+}
+
+pub(crate) async fn fetch(client: &Client) -> Result<v1::ListSuspendedWorkResponse, CliError> {
     let call = async |channel, _| {
         service(channel)
             .list_suspended_work(v1::ListSuspendedWorkRequest {})
             .await
             .map(Response::into_inner)
     };
-    let v1::ListSuspendedWorkResponse { work, total } =
-        Client::new(args)?.call(Retry::Idempotent, call).await?;
+    Ok(client.call(Retry::Idempotent, call).await?)
+}
+
+async fn list(args: &ClientArgs) -> Result<(), CliError> {
+    let v1::ListSuspendedWorkResponse { work, total, .. } = fetch(&Client::new(args)?).await?;
     let output = Output { json: args.json };
     if output.json {
         return output.json(
@@ -82,6 +105,10 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
             "  interrupted at {}",
             value::time_for_display(&since(item))
         ))?;
+        if item.outage_ms > 0 {
+            let length = value::span(Duration::from_millis(item.outage_ms));
+            output.line(format!("  without control for {length}"))?;
+        }
         output.line(format!("  {}: {}", item.state, item.cause))?;
         output.line(format!(
             "  {} now",
@@ -98,7 +125,7 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
         output.line("")?;
     }
     let count = value::count(total as usize, "item");
-    output.line(format!("{count} waiting; check the devices, then run `labkeeper outage resume NAME` or `labkeeper outage end NAME`"))
+    output.line(format!("{count} waiting; check the devices, then run `labkeeper outage resume NAME` or `labkeeper outage stop NAME`"))
 }
 
 fn since(item: &v1::SuspendedWork) -> String {
@@ -116,6 +143,7 @@ fn to_json(item: &v1::SuspendedWork) -> serde_json::Value {
         "state": item.state,
         "cause": item.cause,
         "since": since(item),
+        "outage_ms": (item.outage_ms > 0).then_some(item.outage_ms),
         "differences": differences.collect::<Vec<_>>(),
         "difference_count": item.difference_count,
     })
@@ -152,5 +180,6 @@ async fn resolve(args: ResolveArgs, resume: bool) -> Result<(), CliError> {
             JsonLayout::Document,
         );
     }
+    let state = if resume { state } else { "stopping" };
     output.line(format!("{} is {state}", request.name))
 }

@@ -168,7 +168,7 @@ messages! {
     site_recovered(previous, entry, site, node) "site {previous} at entry {entry} continues as {site} on {node}";
     outstanding_at_restore() "it was still outstanding in the state that the site was restored from";
     time_correction_needs_level_3() "correcting the site's time needs feature level 3";
-    action_delays_correction(tag) "setting the time back would interrupt the action {tag}; wait for its end or cancel it, and try again";
+    action_delays_correction(tag) "setting the time back would interrupt the action {tag}; wait for its end or stop it, and try again";
     time_set_back(seconds) "set back by {seconds} s";
     time_set_forward(seconds) "set forward by {seconds} s";
     token_valid_again() "valid again after the correction of the site's time";
@@ -367,15 +367,15 @@ messages! {
     route_tested() "test";
 
     // outage
-    work_paused() "Work is paused after an outage, or because an output has lost its value. Resume or end it on the Overview page, or with `labkeeper outage`.";
+    work_paused() "Work is paused after an outage, or because an output has lost its value. Resume or stop it on the Overview page, or with `labkeeper outage`.";
     outage_too_long(time) "control did not return within {time}";
-    named_work_paused(work) "Paused after an outage, or because an output has lost its value: {work}. Resume or end this work on the Overview page, or with `labkeeper outage`.";
+    named_work_paused(work) "Paused after an outage, or because an output has lost its value: {work}. Resume or stop this work on the Overview page, or with `labkeeper outage`.";
     named_setpoints_held(tags) "Setpoints were not written again after an outage: {tags}. Find the held tags with `labkeeper cluster status`.";
     paused_because(cause) "paused: {cause}";
     setpoints_held_after_outage() "Setpoints were not written again after an outage. Find the held tags with `labkeeper cluster status`.";
     work_not_waiting(work) "{work} is not waiting after an outage; `labkeeper outage` lists the waiting work";
     parent_work_paused(work, parent) "{work} is part of work that is paused after an outage; run `labkeeper outage resume {parent}`";
-    ended_after_outage(actor) "ended by {actor} after an outage";
+    ended_after_outage(actor) "stopped by {actor} after an outage";
     running_tag_missing(device) "{device} has no tag running; add it with `labkeeper driver tags`";
     work_resumed() "resumed";
     work_ended() "ended";
@@ -478,12 +478,19 @@ messages! {
     run_in_wrong_state(id, state, remedy) "run {id} is {state}: {remedy}";
     only_label_can_change() "only its label can be changed";
     run_has_not_begun() "it has not begun";
+    run_edit_conflict(user, id) "{user} has changed run {id} in the meantime";
     stop_run_first() "stop it before you delete it";
     invalid_run_end() "only a client's run is ended by a report, as done, stopped or failed";
     run_event(id, event) "run {id}: {event}";
     run_by_client() "a client";
     run_requested(label, executor, parameters) "requested {label} on {executor}{parameters}";
     run_edited() "edited";
+    run_label_changed(before, after) "label: {before} -> {after}";
+    parameter_changed(name, before, after) "{name}: {before} -> {after}";
+    parameter_default() "default";
+    run_started(id, program) "started run {id} of {program}";
+    run_stop_requested(id, program) "stopped run {id} of {program}";
+    program_started(program) "started {program}";
     run_moved(position) "moved to position {position}";
     run_taken_over(user) "taken over from {user}, whose credential does not authorize it now";
     run_deleted(label) "deleted {label} with its data";
@@ -519,6 +526,10 @@ messages! {
     site_version_conflict(version, expected) "the site's current version is {version}, not {expected}";
     and_more_changes(more) "\nand {more} more";
     site_changed(version, changes, more) "version {version}\n{changes}{more}";
+    limit_changed(item, key, before, after) "{item} {key}: {before} -> {after}";
+    limit_added(item, value) "{item} added: {value}";
+    limit_removed(item, value) "{item} removed: {value}";
+    more_limits_changed(count, version) "{count} more limits have changed in version {version}";
     site_invalid(errors, first) "the site configuration has {errors} error(s), the first: {first}";
     invalid_type(value_type) "{value_type} is not a valid type";
     give_text_length(max) "give a length from 1 to {max}";
