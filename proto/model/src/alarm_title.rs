@@ -5,6 +5,13 @@
 
 use crate::SystemAlarm;
 
+/// The alarm names that describe a state, so that "is" fits before them.
+const STATES: [&str; 10] = [
+    "high", "low", "warm", "hot", "cold", "open", "closed", "empty", "full", "stale",
+];
+/// The first words of further such names, as in "too warm" and "out of range".
+const STATE_PREFIXES: [&str; 4] = ["too ", "very ", "out of ", "off "];
+
 /// Returns the title of the alarm `id`. `tag_title` is the configured title of its tag, or empty.
 #[must_use]
 pub fn alarm_title(id: &str, tag_title: &str) -> String {
@@ -48,7 +55,19 @@ fn title_of_tag_alarm(tag: &str, tag_title: &str, alarm: &str) -> String {
         return humanize(&problem);
     }
 
+    // A subject that ends in "s" may be a plural, so it gets no verb.
+    if is_state(&problem) && !subject.ends_with('s') {
+        return format!("{subject} is {problem}");
+    }
+
     format!("{subject} {problem}")
+}
+
+fn is_state(problem: &str) -> bool {
+    STATES.contains(&problem)
+        || STATE_PREFIXES
+            .iter()
+            .any(|start| problem.starts_with(start))
 }
 
 /// Turns `cold_head` into "Cold head".
@@ -71,9 +90,11 @@ mod tests {
         for (id, title) in [
             ("a/chiller/low_flow/low_flow", "Low flow"),
             ("a/chiller/flow/low_flow", "Low flow"),
-            ("a/chiller/flow/low", "Flow low"),
-            ("a/chiller/flow/range", "Flow out of range"),
-            ("a/supply/high_voltage/high", "High voltage high"),
+            ("a/chiller/flow/low", "Flow is low"),
+            ("a/chiller/flow/range", "Flow is out of range"),
+            ("a/supply/high_voltage/high", "High voltage is high"),
+            ("a/detector/counts/low", "Counts low"),
+            ("a/chiller/water/leak", "Water leak"),
             ("a/anneal/journal_full/run", "The run's journal is full"),
             ("system/outage/holds", "Setpoints are held after an outage"),
             ("system/newer-kind/a", "Newer kind"),
@@ -81,6 +102,6 @@ mod tests {
             assert_eq!(alarm_title(id, ""), title);
         }
 
-        assert_eq!(alarm_title("a/tank/ph/low", "pH"), "pH low");
+        assert_eq!(alarm_title("a/tank/ph/low", "pH"), "pH is low");
     }
 }

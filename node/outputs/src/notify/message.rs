@@ -394,7 +394,7 @@ pub(super) mod tests {
             "key": "cryo/chiller..1/temperature/high#3#RAISED#ops#99", "site": "Lab", "route": "ops",
             "alarm": "cryo/chiller..1/temperature/high", "occurrence": 3, "transition": "RAISED", "state": "unacknowledged",
             "priority": "high", "segment": "cryo", "text": "cryo/chiller..1/temperature/high: 30.5 degC", "at": "2026-03-01T12:00:00.123Z",
-            "title": "Temperature high",
+            "title": "Temperature is high",
             "guidance": { "action": "Open the bypass.", "consequence": "", "response_time_s": 600, "link": "" }
         });
         assert_eq!(

@@ -10,6 +10,7 @@
 //! plain text is ever interpreted.
 
 pub mod catalog;
+mod measured;
 mod term;
 mod wording;
 
@@ -78,7 +79,7 @@ impl Message {
 
     fn with_id(entry: &Entry<'_>, arguments: &[Self]) -> Self {
         Self {
-            text: entry.fill(arguments),
+            text: Wording::Current.fill(entry, arguments),
             term: Some(term::write(entry.id, arguments).into()),
         }
     }

@@ -1,7 +1,7 @@
 //! The three wordings of a message, and the templates that produce them.
 
-use super::catalog;
 use super::term::{self, CONCAT, Term};
+use super::{catalog, measured};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -91,11 +91,27 @@ impl Wording {
             .entry(id)
             .filter(|entry| entry.parameters.len() == arguments.len())
         {
-            Some(entry) => entry.fill(&arguments),
+            Some(entry) => self.fill(&entry, &arguments),
             None if id == CONCAT => arguments.concat(),
             None if arguments.is_empty() => id.replace('_', " "),
             None => format!("{} ({})", id.replace('_', " "), arguments.join(", ")),
         }
+    }
+
+    /// Fills a template. Only the current wording rounds measured values, because the others are
+    /// hashed or stored.
+    pub(super) fn fill(self, entry: &Entry<'_>, arguments: &[impl Deref<Target = str>]) -> String {
+        if self != Self::Current {
+            return entry.fill(arguments);
+        }
+
+        let readable: Vec<String> = entry
+            .parameters
+            .iter()
+            .zip(arguments)
+            .map(|(parameter, argument)| measured::readable(entry.id, parameter, argument))
+            .collect();
+        entry.fill(&readable)
     }
 }
 

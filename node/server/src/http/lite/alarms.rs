@@ -41,7 +41,7 @@ pub(super) fn tag_of(alarm: &v1::AlarmStatus) -> Option<&str> {
 }
 
 /// Derives a title and a location from an alarm id: `cryo/cryostat-1/cold_head/too_warm` is "Cold
-/// head too warm" at "cryostat-1".
+/// head is too warm" at "cryostat-1".
 fn title_and_location<'a>(path: &'a str, tag_title: &str) -> (String, &'a str) {
     let parts: Vec<&str> = path.split('/').collect();
     let location = match parts[..] {
@@ -163,7 +163,7 @@ mod tests {
         for (path, title, location) in [
             (
                 "cryo/cryostat-1/cold_head/too_warm",
-                "Cold head too warm",
+                "Cold head is too warm",
                 "cryostat-1",
             ),
             (

@@ -97,7 +97,7 @@ fn page_shows_leader_alarms_owners_and_values() {
     assert_contains(
         &html,
         &[
-            "<b class=\"mark\">2</b> high: <b>Outlet temperature warm</b> chiller-1",
+            "<b class=\"mark\">2</b> high: <b>Outlet temperature is warm</b> chiller-1",
             "Since 11:59:00, not acknowledged.",
         ],
     );

@@ -1,0 +1,64 @@
+//! Rounds the measured values in a message for its reader. The stored arguments keep every digit.
+
+/// The parameters that hold a measured or computed value, each with the id of its message.
+const PARAMETERS: [(&str, &str); 4] = [
+    ("at_position", "position"),
+    ("reading", "actual"),
+    ("adopted", "after"),
+    ("reconciled_tag", "actual"),
+];
+/// A number with at most this many digits was typed or sent as text. Arithmetic leaves more.
+const EXACT_DIGITS_MAX: usize = 12;
+/// The reliable digits of a 32-bit float, which most instruments use.
+const ROUNDED_DIGITS: usize = 7;
+
+/// Returns the argument of a parameter as users read it.
+pub(super) fn readable(id: &str, parameter: &str, argument: &str) -> String {
+    if !PARAMETERS.contains(&(id, parameter)) {
+        return argument.to_owned();
+    }
+
+    rounded(argument).unwrap_or_else(|| argument.to_owned())
+}
+
+/// Returns `None` for a text that is not a number with too many digits. The digits before the point
+/// are always kept.
+fn rounded(text: &str) -> Option<String> {
+    let number: f64 = text.parse().ok()?;
+    let (whole, fraction) = text.trim_start_matches('-').split_once('.')?;
+    let digits = format!("{whole}{fraction}");
+    if digits.trim_start_matches('0').len() <= EXACT_DIGITS_MAX {
+        return None;
+    }
+
+    let precision = ROUNDED_DIGITS.max(whole.len()) - 1;
+    let rounded: f64 = format!("{number:.precision$e}").parse().ok()?;
+    Some(rounded.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::message::Wording;
+    use crate::{Message, msg};
+
+    #[test]
+    fn position_is_read_rounded_and_stored_whole() {
+        for (position, expected) in [
+            ("12.027110021999999", "12.02711"),
+            ("-0.30000000000000004", "-0.3"),
+            ("10000000123.456789", "10000000123"),
+            ("10000000.125", "10000000.125"),
+            ("18446744073709551615", "18446744073709551615"),
+            ("true", "true"),
+        ] {
+            let message = msg!(ramp_stopped, msg!(at_position, position));
+            let restored = Message::from_stored(message.as_stored().to_owned(), true);
+
+            assert_eq!(message.as_str(), format!("stopped at {expected}"));
+            assert_eq!(restored, message);
+            for wording in [Wording::Pinned, Wording::Level3] {
+                assert!(message.worded(wording).ends_with(position));
+            }
+        }
+    }
+}
