@@ -52,8 +52,8 @@ test('an alarm is raised, acknowledged with a comment, and returns to normal', a
   await lab.open(NODE, 'alarms');
   await expect(row(lab, HELIUM)).toHaveCount(0);
   await inject('raise', HELIUM);
-  await expect(row(lab, HELIUM)).toContainText('Helium level low magnet-1');
-  await button(row(lab, HELIUM), /Helium level low/).click();
+  await expect(row(lab, HELIUM)).toContainText('Helium level is low magnet-1');
+  await button(row(lab, HELIUM), /Helium level is low/).click();
   await expect(lab.page.getByText('Refill the helium.')).toBeVisible();
   await lab.page.getByLabel('Comment').fill('refilled it');
   await button(lab.page, 'Acknowledge').and(lab.page.locator('.primary')).click();

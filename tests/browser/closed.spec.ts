@@ -219,7 +219,7 @@ test('a two-person tag is written after another user has countersigned', async (
   await checkLayout(lab, 'countersign');
   await fill(form, { Name: 'second', Password: PASSWORD });
   await expect(lab.panel.getByTestId('second')).toHaveText(
-    /first has selected 120.0 V\.\s+second has countersigned/,
+    /first has selected 120 V\.\s+second has countersigned/,
   );
   await button(lab.panel, /^Confirm/).click();
   await lab.isVerified();
@@ -444,7 +444,7 @@ test.describe('while nodes die', () => {
     expect(page.url()).not.toMatch(new RegExp(`^${origin}/|#`));
     await page.reload();
     await expect(button(page, /^fred/)).toBeVisible();
-    await expect(lab.panel).toContainText('21.00');
+    await expect(lab.panel).toContainText(/\b21\s°C/);
 
     const secondVisitor = new LabPage(await browser.newPage());
     await secondVisitor.page.goto(`${page.url()}#ticket=${login.postDataJSON().ticket}`);

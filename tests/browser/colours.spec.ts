@@ -84,6 +84,11 @@ for (const colorScheme of ['light', 'dark'] as const) {
       if (at === 'Trends') continue;
       await lab.goTo(at);
       await expect(lab.page.locator('main')).not.toContainText(/Loading …|Not received yet/);
+      // The overview's plot shows the last minutes too.
+      if (at === 'Overview')
+        await lab.page
+          .getByRole('region', { name: 'Trends' })
+          .evaluate((plot) => (plot.style.visibility = 'hidden'));
       expect(await unexpectedColours(lab, allowed), at).toEqual([]);
     }
   });

@@ -151,9 +151,11 @@ export async function restore(): Promise<void> {
         .filter(({ role }) => !['NODE_ROLE_LEADER', 'NODE_ROLE_FOLLOWER'].includes(role))
         .map(({ name }) => name),
     ).toEqual([]);
+    // A segment does not return home during a run that may use it.
+    const waits = ({ returnWaitsFor = [] }: (typeof segments)[number]) => returnWaitsFor.length > 0;
+    const hasRun = segments.some(waits) && (await isAnyRunInProgress());
     const returning = segments.filter(
-      ({ owner, home, returnWaitsFor = [] }) =>
-        owner !== home && !returnWaitsFor.some((cause) => cause.startsWith('the run of')),
+      (segment) => segment.owner !== segment.home && !(hasRun && waits(segment)),
     );
     expect(returning.map(({ name }) => name)).toEqual([]);
   }).toPass({ intervals: [100] });
@@ -161,6 +163,11 @@ export async function restore(): Promise<void> {
   for (const { tag } of (await cluster()).segments.flatMap(({ held = [] }) => held)) {
     await post('holds/confirm', { tag, reason: 'the next test' });
   }
+}
+
+async function isAnyRunInProgress(): Promise<boolean> {
+  const { runs = [] } = await getJson<{ runs?: object[] }>('/api/v1/runs/list?state=running');
+  return runs.length > 0;
 }
 
 /** Acknowledges all alarms, and waits until none is listed. */

@@ -108,7 +108,7 @@ test('a first-time user finds the worst alarm and acknowledges it with a comment
   await lab.open(NODE, '');
   const banner = statusBanner(lab);
   await expect(banner.getByRole('heading')).toContainText(
-    /Cold head too warm: 5\.\d+\sK, above 5\sK, for /,
+    /Cold head is too warm: 5\.\d+\sK, above 5\sK, for /,
   );
   await expect(banner).toContainText('Ramp magnet-1 to zero');
   const { segments } = await cluster();
@@ -172,8 +172,22 @@ test('events since the last visit are summarized in a line and can be listed', a
   await missed.getByRole('button', { name: 'Show' }).click();
   // An earlier test may have raised it again.
   await expect(
-    missed.getByRole('listitem').filter({ hasText: 'Cold head too warm, cryostat-1' }).first(),
+    missed.getByRole('listitem').filter({ hasText: 'Cold head is too warm, cryostat-1' }).first(),
   ).toBeVisible();
+});
+
+test('a quiet overview shows trends and notes instead of an empty list of alarms', async ({
+  lab,
+}) => {
+  test.skip(isMock, 'the mock starts with alarms');
+  await inject('clear', WORST);
+  await clearAlarms();
+  await lab.open(NODE, '');
+
+  const region = (name: string) => lab.page.getByRole('region', { name });
+  await expect(region('Trends')).toContainText('Cold head');
+  await expect(region('Last notes')).toBeVisible();
+  await expect(region('active alarms')).toHaveCount(0);
 });
 
 test.describe('without a majority', () => {

@@ -48,12 +48,12 @@ test('every page shows the chosen time and is read-only', async ({ lab }) => {
   await expect(page.getByRole('region', { name: 'Segment cryo' })).toContainText(/\d K/);
   // The alarm was raised later, so the banner must not show it. Only the live alarm line does.
   await expect(page.getByRole('region', { name: 'Site status' })).not.toContainText(
-    'Cold head too warm',
+    'Cold head is too warm',
   );
   await page.keyboard.press('n');
   await expect(strip).toHaveCount(0);
   await expect(page.getByRole('region', { name: 'Site status' })).toContainText(
-    'Cold head too warm',
+    'Cold head is too warm',
   );
   expect(posted).toEqual([]);
 });

@@ -56,15 +56,17 @@ test('a preset is saved, compared after a change, restored and undone', async ({
     'magnet/magnet-1/current is omitted',
   );
   await rowOf(lab, 'Values to save', 'gate_valve_open').getByRole('checkbox').uncheck();
+  await lab.page.keyboard.press('Escape');
   await lab.page.reload();
   await expect(lab.page.getByLabel('Name', { exact: true })).toHaveValue('Night shift');
   await button(lab, 'Save preset').click();
   const preset = lab.page.getByRole('region', { name: 'Preset night-shift' });
+  await expect(preset.getByRole('heading', { name: 'Night shift', exact: true })).toBeVisible();
   await expect(preset).toContainText('<img src=x onerror=alert(1)>');
   await expect(preset).toContainText('Equal to the lab');
 
   await set(CHILLER, 20);
-  await expect(rowOf(lab, 'Comparison', CHILLER)).toContainText(/12\.55 °C\s*20\.00 °C\s*−7\.450/);
+  await expect(rowOf(lab, 'Comparison', CHILLER)).toContainText(/12\.55 °C\s*20 °C\s*−7\.45/);
   await expect(button(lab, '1 row equal')).toBeVisible();
   const turboWrites = await writes(TURBO);
   await button(lab, 'Restore …').click();

@@ -39,6 +39,20 @@ test('the statistics show the highest value of the last hour', async ({ lab }) =
   await expect(highest).toContainText(/K\s*at \d\d:\d\d:\d\d/);
 });
 
+test('the first added tag is the best match, and replaces the suggested ones', async ({ lab }) => {
+  await lab.open(NODE, 'trends');
+  await expect(row(lab, 'Cold head')).toBeVisible();
+
+  const search = lab.page.getByRole('combobox', { name: 'Add a tag' });
+  for (const title of ['shield', 'cold head']) {
+    await search.fill(title);
+    await search.press('Enter');
+  }
+  await expect
+    .poll(() => new URL(lab.page.url()).searchParams.get('of'))
+    .toBe(`${SHIELD},${COLD_HEAD}`);
+});
+
 test('a gap shows its reason', async ({ lab }) => {
   await lab.open(NODE, `trends?of=${SHIELD}&window=1+min`);
   const gap = lab.page.getByRole('button', { name: /^Shield, from .* No answer/ }).last();

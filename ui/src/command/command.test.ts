@@ -93,7 +93,7 @@ describe('an entry', () => {
     const delta = (from: string, to: string, type = 'f32') =>
       deltaOf(parseEntry(from, type).value, parseEntry(to, type).value!);
     expect([delta('20', '22.5'), delta('on', 'off', 'bool'), delta('', '1')]).toEqual([
-      '+2.500',
+      '+2.5',
       '',
       '',
     ]);
@@ -102,13 +102,13 @@ describe('an entry', () => {
 
 describe('a setpoint', () => {
   it.each([
-    ['0.0115', '0.01150'],
+    ['0.0115', '0.0115'],
     ['0.011512', '0.011512'],
     ['100.04', '100.04'],
     ['-1234567.125', '−1234567.125'],
     ['1.2345e-9', '1.2345e−9'],
-    ['20', '20.00'],
-    ['0.30000000000000004', '0.3000'],
+    ['20', '20'],
+    ['0.30000000000000004', '0.3'],
     [String(Math.fround(23.0712)), '23.0712'],
   ])('%s is shown as %s', (text, shown) => {
     expect(formatSetpoint(parseEntry(text, 'f64').value)).toBe(shown);
@@ -161,7 +161,7 @@ describe('the flow', () => {
     flow = applyUpdate(flow, command(CommandState.VERIFIED));
     expect(flow).toMatchObject({ finished: true });
     expect(announcement(flow)).toBe(
-      'Setpoint 22.50 of cryo/chiller-1/temperature_setpoint: verified',
+      'Setpoint 22.5 of cryo/chiller-1/temperature_setpoint: verified',
     );
     expect(fail(flow, ID, { code: '', message: 'gone', remedy: '' }, true)).toBe(flow);
   });

@@ -191,7 +191,7 @@ describe('a ramp', () => {
     rampControls(ramp(state)).flatMap(({ text, isEnabled }) => (isEnabled ? [text] : []));
   it('can be paused, resumed or stopped, depending on its state', () => {
     expect([RampState.RAMPING, RampState.HELD, RampState.STOPPING].map(enabledControls)).toEqual([
-      ['Hold', 'Stop here'],
+      ['Pause', 'Stop here'],
       ['Resume', 'Stop here'],
       [],
     ]);
@@ -202,6 +202,6 @@ describe('a ramp', () => {
       rampProgress(ramp(RampState.RAMPING), 900),
     ]).toEqual([0.5, 1]);
     expect(rampProgress(create(RampSchema, { target: number(850) }), 435)).toBeNaN();
-    expect([formatRate(1 / 12, 'degC'), formatRate(2, 'A')]).toEqual(['5.000 °C/min', '2.000 A/s']);
+    expect([formatRate(1 / 12, 'degC'), formatRate(2, 'A')]).toEqual(['5 °C/min', '2 A/s']);
   });
 });

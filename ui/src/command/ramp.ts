@@ -2,7 +2,7 @@
 // no I/O.
 
 import { numberOf } from '../data/store';
-import { formatNumber, formatUnit } from '../format/number';
+import { formatNumber, formatUnit, withoutAddedZeros } from '../format/number';
 import { type Ramp, RampState, RampSteer } from '../gen/labkeeper/v1/command_pb.js';
 
 /** The units of time for a rate, with their lengths in seconds. */
@@ -22,7 +22,7 @@ export function rampControls({
   state,
 }: Ramp): { how: RampSteer; text: string; isEnabled: boolean }[] {
   return [
-    { how: RampSteer.HOLD, text: 'Hold', isEnabled: state === RampState.RAMPING },
+    { how: RampSteer.HOLD, text: 'Pause', isEnabled: state === RampState.RAMPING },
     { how: RampSteer.RESUME, text: 'Resume', isEnabled: state === RampState.HELD },
     {
       how: RampSteer.STOP,
@@ -39,13 +39,13 @@ export function rampProgress({ start, target }: Ramp, value: number): number {
   return Math.max(0, Math.min(1, (value - from) / (to - from)));
 }
 
-/** Formats a ramp rate, such as "5.000 °C/min". */
+/** Formats a ramp rate, such as "5 °C/min". */
 export function formatRate(
   perS: number,
   unit: string,
   per: RateUnit = perS >= 1 ? 's' : perS * 60 >= 0.1 ? 'min' : 'h',
 ): string {
-  return `${formatNumber(perS * RATE_UNITS[per])} ${formatUnit(unit)}/${per}`;
+  return `${withoutAddedZeros(formatNumber(perS * RATE_UNITS[per]))} ${formatUnit(unit)}/${per}`;
 }
 
 /** Returns the duration of a ramp in ms, or NaN if either end is unknown. */

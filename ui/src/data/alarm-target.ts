@@ -10,6 +10,7 @@ import type { AlarmStatus } from '../gen/labkeeper/v1/alarm_pb.js';
 import type { GetClusterStatusResponse } from '../gen/labkeeper/v1/cluster_pb.js';
 import type { Control } from '../gen/labkeeper/v1/control_pb.js';
 import type { Site, Tag } from '../gen/labkeeper/v1/site_pb.js';
+import { isBookkeeping, isProgram } from './bookkeeping';
 
 /** A device, with its name and its "segment/device" path, or the cluster. */
 export type AlarmTarget = { name: string; path: string } | 'cluster';
@@ -44,11 +45,14 @@ export function presetOfAlarm({ alarm }: AlarmStatus): string | undefined {
 /**
  * Returns the tag to operate for an alarm. On the target device it prefers a tag that the guidance
  * names, then one with the alarm's unit, then one with a ramp, then any writable one. Otherwise it
- * returns the alarm's own tag.
+ * returns the alarm's own tag. A program's parameters and bookkeeping are no remedy.
  */
 export function tagToOperate(alarm: AlarmStatus, site: Site | undefined): string {
   const target = alarmTargetOf(alarm, site);
   if (!target || target === 'cluster') return tagOfAlarm(alarm.alarm);
+  if (isProgram(target.path, site))
+    return isBookkeeping(tagOfAlarm(alarm.alarm), site) ? '' : tagOfAlarm(alarm.alarm);
+
   const guidance = alarm.action.toLowerCase();
   const [, device = '', tagName = ''] = alarm.alarm.split('/');
   const unit = site?.devices[device]?.tags[tagName]?.unit;

@@ -62,7 +62,7 @@ describe('an alarm', () => {
   it('is described by its problem and location', () => {
     const description = (path: string) => Object.values(describeAlarm(path)).join(' at ');
     expect(description('cryo/cryostat-1/cold_head/too_warm')).toBe(
-      'Cold head too warm at cryostat-1',
+      'Cold head is too warm at cryostat-1',
     );
     expect(description('cryo/chiller-1/comm-fault')).toBe('Not responding at chiller-1');
     expect(description('system/node-lost/lab-a')).toBe('The node does not respond at lab-a');
@@ -71,9 +71,9 @@ describe('an alarm', () => {
   it.each([
     ['a/chiller/low_flow/low_flow', 'Low flow'],
     ['a/chiller/flow/low_flow', 'Low flow'],
-    ['a/chiller/flow/low', 'Flow low'],
-    ['a/chiller/flow/range', 'Flow out of range'],
-    ['a/supply/high_voltage/high', 'High voltage high'],
+    ['a/chiller/flow/low', 'Flow is low'],
+    ['a/chiller/flow/range', 'Flow is out of range'],
+    ['a/supply/high_voltage/high', 'High voltage is high'],
     ['a/anneal/journal_full/run', "The run's journal is full"],
     ['system/outage/holds', 'Setpoints are held after an outage'],
     ['system/newer-kind/a', 'Newer kind'],

@@ -12,6 +12,7 @@ const BOOKKEEPING_TAGS = new Set([
   'failed',
   'journal_full',
   'run_record',
+  'run_progress',
 ]);
 
 /** `path` is that of a device, "segment/device", or of one of its tags. */
@@ -29,4 +30,16 @@ export function isProgram(path: string, site: Pick<Site, 'devices'> | undefined)
 export function isBookkeeping(tag: string, site: Pick<Site, 'devices'> | undefined): boolean {
   const name = tag.slice(tag.lastIndexOf('/') + 1);
   return BOOKKEEPING_TAGS.has(name) && isProgram(tag, site);
+}
+
+/** Checks whether a search leaves a tag out. It finds bookkeeping only by "program/tag". */
+export function isHiddenFromSearch(
+  tag: string,
+  query: string,
+  site: Pick<Site, 'devices'> | undefined,
+): boolean {
+  if (!isBookkeeping(tag, site)) return false;
+
+  const programAndTag = tag.slice(tag.indexOf('/') + 1);
+  return !query.toLowerCase().includes(programAndTag.toLowerCase());
 }

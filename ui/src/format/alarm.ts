@@ -9,6 +9,9 @@ export type Priority = 1 | 2 | 3 | 4;
 const PRIORITY_NAMES = ['critical', 'high', 'medium', 'low'] as const;
 export const PRIORITIES = [1, 2, 3, 4] as const;
 
+/** The alarm names that describe a state, so that "is" fits before them. */
+const STATE = /^(high|low|warm|hot|cold|open|closed|empty|full|stale|(too|very|out of|off) .*)$/;
+
 export function priorityOf(name: string): Priority | undefined {
   return PRIORITIES.find((priority) => PRIORITY_NAMES[priority - 1] === name);
 }
@@ -28,7 +31,7 @@ export function titleOf(path: string, site?: Pick<Site, 'devices'>): string {
 }
 
 /**
- * "cryo/cryostat-1/cold_head/too_warm" is "Cold head too warm" at "cryostat-1";
+ * "cryo/cryostat-1/cold_head/too_warm" is "Cold head is too warm" at "cryostat-1";
  * "system/node-lost/lab-a" is "The node does not respond" at "lab-a". The nodes have the same rules
  * in `proto/model/src/alarm_title.rs`.
  */
@@ -66,12 +69,19 @@ function titleOfTagAlarm(tag: string, tagTitle: string, alarm: string): string {
   if (tagWords.endsWith(problemWords)) return tagTitle;
   if (problemWords.includes(tagWords)) return humanize(problem);
 
+  // A title that ends in "s" may be a plural, so it gets no verb.
+  if (STATE.test(problem) && !tagTitle.endsWith('s')) return `${tagTitle} is ${problem}`;
+
   return `${tagTitle} ${problem}`;
 }
 
-/** Returns an alarm's configured action or built-in remedy, with its commands in quotation marks. */
+/** Returns an alarm's configured action or built-in remedy, with commands in quotation marks. */
 export function guidanceOf({ alarm, action }: { alarm: string; action: string }): string {
-  const text = action || (systemAlarmOf(alarm)?.remedy ?? '');
+  return withQuotes(action || (systemAlarmOf(alarm)?.remedy ?? ''));
+}
+
+/** Replaces the backticks around commands and keys with quotation marks. */
+export function withQuotes(text: string): string {
   return text.replace(/`([^`]*)`/g, '“$1”');
 }
 

@@ -1,8 +1,10 @@
 import { describe, expect, it } from 'vitest';
+import { Access } from '../gen/labkeeper/v1/site_pb.js';
 import { Quality } from '../gen/labkeeper/v1/value_pb.js';
 import {
   formatBound,
   formatDelta,
+  formatExact,
   formatInteger,
   formatNumber,
   formatUnit,
@@ -36,6 +38,26 @@ describe('numbers', () => {
     expect(widths.size).toBe(1);
   });
 
+  it('adds no zeros to a typed number, and drops the noise of arithmetic', () => {
+    const values = [
+      2.5,
+      100,
+      0,
+      -4.2,
+      1e-9,
+      12.345678,
+      12.027110021999999,
+      0.1 + 0.2,
+      1e10 + 0.125,
+    ];
+    expect(values.map(formatExact).join(' ')).toBe(
+      '2.5 100 0 −4.2 1e−9 12.345678 12.02711 0.3 10000000000.125',
+    );
+
+    const setting = { type: 'f64', access: Access.READ_WRITE };
+    expect([2.5, 2.50004].map((value) => formatTagValue(value, setting))).toEqual(['2.5', '2.500']);
+  });
+
   it('groups whole numbers and signs differences', () => {
     expect(formatInteger(48_213)).toBe('48\u2009213');
     expect(formatInteger(18_446_744_073_709_551_615n)).toBe(
@@ -46,11 +68,7 @@ describe('numbers', () => {
       '999',
       '−1\u2009000',
     ]);
-    expect([formatDelta(0.3), formatDelta(-2), formatDelta(0)]).toEqual([
-      '+0.3000',
-      '−2.000',
-      '0.000',
-    ]);
+    expect([formatDelta(0.3), formatDelta(-2), formatDelta(0)]).toEqual(['+0.3', '−2', '0']);
     expect([formatBound(5), formatBound(0.1 + 0.2), formatBound(-1e-9)]).toEqual([
       '5',
       '0.3',

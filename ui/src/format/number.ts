@@ -1,7 +1,7 @@
 // Formats numbers for operators: at least four significant digits, at a width that stays the same
 // for small changes.
 
-import type { TagDisplay } from '../gen/labkeeper/v1/site_pb.js';
+import { Access, type TagDisplay } from '../gen/labkeeper/v1/site_pb.js';
 
 const DIGITS = 4;
 /** Numbers outside this range use scientific notation. */
@@ -51,20 +51,31 @@ function digitsFor(value: number, spread: number, type: string | undefined): num
 }
 
 /**
- * Formats a setpoint with every digit that was typed. It uses the format of a reading if that loses
- * no digits.
+ * Formats a setpoint with every digit that was typed, and with no other. Added zeros would mislead:
+ * in many countries, "2.500" means 2500.
  */
 export function formatExact(value: number): string {
   // A longer number was not typed. It was read from a 32-bit register or scaled, and its last
   // digits are binary noise.
-  const exact =
-    String(value).length > 15
-      ? Number(value.toPrecision(Math.fround(value) === value ? F32_DIGITS : F64_DIGITS))
-      : value;
+  const isLong = String(value).length > F64_DIGITS;
+  const exact = isLong ? Number(value.toPrecision(digitsOfLong(value))) : value;
+
   const formatted = formatNumber(exact);
-  return !Number.isFinite(exact) || Number(formatted.replaceAll('−', '-')) === exact
-    ? formatted
-    : withMinusSigns(String(exact));
+  const losesDigits = Number.isFinite(exact) && Number(formatted.replaceAll('−', '-')) !== exact;
+  return losesDigits ? withMinusSigns(String(exact)) : withoutAddedZeros(formatted);
+}
+
+/** Returns the digits to keep of a number whose last digits are noise. */
+function digitsOfLong(value: number): number {
+  if (Math.fround(value) === value) return F32_DIGITS;
+
+  const wasTyped = Number(value.toPrecision(F64_DIGITS)) === value;
+  return wasTyped || Math.abs(value) >= PLAIN_MAX ? F64_DIGITS : F32_DIGITS;
+}
+
+/** "2.500" becomes "2.5", and "1.000e−9" becomes "1e−9". */
+export function withoutAddedZeros(text: string): string {
+  return text.replace(/(\.\d*?)0+(?=e|$)/, '$1').replace(/\.(?=e|$)/, '');
 }
 
 /** Formats an integer with thin spaces between groups of three digits: 48 213. */
@@ -94,6 +105,7 @@ export function formatTyped(
  */
 export interface TagFormat {
   type?: string;
+  access?: Access;
   labels?: Readonly<Record<string, string>>;
   display?: Pick<TagDisplay, 'digits' | 'decimals'> | undefined;
 }
@@ -110,9 +122,19 @@ export function formatTagValue(value: number, tag: TagFormat | undefined, spread
     !Number.isFinite(value) ||
     tag?.labels?.[value] !== undefined
   )
-    return formatTyped(value, tag?.type ?? '', tag?.labels, spread);
+    return formatByDefault(value, tag, spread);
   const text = digits === undefined ? value.toFixed(decimals) : withDigits(value, digits);
   return withMinusSigns(Number(text) === 0 ? text.replace('-', '') : text);
+}
+
+/** The reading of a writable tag is usually a typed number, and then looks like its setpoint. */
+function formatByDefault(value: number, tag: TagFormat | undefined, spread: number): string {
+  const text = formatTyped(value, tag?.type ?? '', tag?.labels, spread);
+  const isSetting = tag?.access === Access.READ_WRITE && tag.labels?.[value] === undefined;
+  if (!isSetting) return text;
+
+  const short = withoutAddedZeros(text);
+  return short === formatExact(value) ? short : text;
 }
 
 /**
@@ -148,7 +170,8 @@ export function formatBound(value: number): string {
 
 /** A difference, always with its sign. */
 export function formatDelta(value: number): string {
-  return value > 0 ? `+${formatNumber(value)}` : formatNumber(value);
+  const text = withoutAddedZeros(formatNumber(value));
+  return value > 0 ? `+${text}` : text;
 }
 
 /** A unit as it is printed on instruments. */

@@ -12,7 +12,7 @@
   import { numberOf } from '../../data/store';
   import { exceededLimit } from '../../format/limit';
   import { formatClock } from '../../format/time';
-  import { tagOfAlarm, guidanceOf } from '../../format/alarm';
+  import { tagOfAlarm, guidanceOf, withQuotes } from '../../format/alarm';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { Alarm } from '../../gen/labkeeper/v1/site_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -73,9 +73,9 @@
     {#if timeLeftText}<dt>Respond within</dt>
       <dd>{timeLeftText}</dd>{/if}
     {#if alarm.consequence}<dt>Consequence</dt>
-      <dd>{alarm.consequence}</dd>{/if}
+      <dd>{withQuotes(alarm.consequence)}</dd>{/if}
     {#if alarm.text}<dt>Message</dt>
-      <dd>{alarm.text}</dd>{/if}
+      <dd>{withQuotes(alarm.text)}</dd>{/if}
     {#if alarm.badQuality}<dt>Bad input</dt>
       <dd>{alarm.badQuality}: the alarm keeps its state</dd>{/if}
     <dt>Raised</dt>

@@ -1,6 +1,6 @@
 <!-- All configured alarms, with their limits. -->
 <script lang="ts">
-  import { describeAlarm } from '../../format/alarm';
+  import { describeAlarm, withQuotes } from '../../format/alarm';
   import type { AppState } from '../../state/page.svelte';
   import TagPicker from '../parts/TagPicker.svelte';
   import { describeCondition } from './condition';
@@ -22,7 +22,7 @@
               condition,
               alarm.priority,
               `${segment}/${device}`,
-              alarm.guidance,
+              withQuotes(alarm.guidance),
             ],
           };
         }),

@@ -34,7 +34,9 @@
    * cut.
    */
   const LETTER_WIDTH = 0.85;
-  const DIGITS_MAX = 56;
+  const DIGITS_MAX = 44;
+  /** The later columns ask for less, so that long texts hide none of them in a usual window. */
+  const LATER_DIGITS_MAX = 24;
 
   let chosen = $state('');
   const words = $derived(page.address.route.filter.toLowerCase().split(/\s+/));
@@ -54,7 +56,7 @@
       return {
         name: title,
         title,
-        digits: Math.min(digits, index === 1 ? 26 : DIGITS_MAX),
+        digits: Math.min(digits, LATER_DIGITS_MAX),
         ...(index > 1 && { hideOrder: titles.length - index }),
       };
     }),
@@ -76,6 +78,7 @@
     idOf={({ id }) => id}
     {chosen}
     onchoose={(id) => (chosen = id)}
+    opensOnClick
     onopen={() => page.address.go({ tab: form, subject: chosen, filter: '' })}
   >
     {#snippet cells({ id, cells: [name, ...others] }, visible)}

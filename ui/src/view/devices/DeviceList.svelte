@@ -1,6 +1,7 @@
 <!-- All devices by segment, with their worst alarm, connection state and owner. -->
 <script lang="ts">
   import { type Column, MARK_DIGITS } from '../../data/columns';
+  import { bestFirst } from '../../data/search';
   import { describeAlarm, priorityOf } from '../../format/alarm';
   import { GLYPHS } from '../../format/quality';
   import type { AppState } from '../../state/page.svelte';
@@ -69,9 +70,9 @@
 
   function onFilterKey(event: KeyboardEvent): void {
     if (!['Enter', 'ArrowDown', 'Escape'].includes(event.key)) return;
-    const [first] = devices;
-    if (event.key !== 'Escape' && first && !devices.some(({ path }) => path === chosen))
-      onchoose(first.path);
+    const [best] = bestFirst(devices, filter, ({ path }) => [path, path.split('/')[1] ?? '']);
+    const keepsChosen = filter === '' && devices.some(({ path }) => path === chosen);
+    if (event.key !== 'Escape' && best && !keepsChosen) onchoose(best.path);
     focus();
     event.preventDefault();
   }
@@ -122,6 +123,7 @@
     {chosen}
     {onchoose}
     {onopen}
+    opensOnClick
     bind:this={table}
   >
     {#snippet cells({ path, health, alarm, owner }, visibleColumns)}

@@ -3,6 +3,7 @@
   import { isWritable } from '../../command/entry';
   import { isRampActive } from '../../command/ramp';
   import { isAnnunciated } from '../../data/alarms';
+  import { isBookkeeping } from '../../data/bookkeeping';
   import { Access } from '../../gen/labkeeper/v1/site_pb.js';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -53,16 +54,25 @@
   const isProcedure = $derived(
     page.config.isProcedure(path) && page.replayMs === undefined && !page.access.isRemote,
   );
-  /** Without a form, a procedure is started through its tags. */
+  /** Without a form, a program is started through its tags. */
   const hasForm = $derived(
     isProcedure && !!config?.tags['run_record'] && (page.site.cluster?.level ?? 0) >= RUNS_LEVEL,
   );
   const isAction = ({ tag }: TagReading) => page.config.tagOf(tag)?.action !== undefined;
   const isInForm = (reading: TagReading) =>
     hasForm && (isBuiltInTag(reading.tag) || (isWritable(reading) && !isAction(reading)));
+  /** Of a program's bookkeeping, only these tags tell a user how its run goes. */
+  const RUN_TAGS = ['running', 'state', 'step'];
+  const isHidden = ({ tag }: TagReading) =>
+    isBookkeeping(tag, page.config.site) &&
+    !RUN_TAGS.includes(tag.split('/')[2] ?? '') &&
+    tag !== page.address.route.subject;
   /** The tags under Readings. An action that cannot be read has only its control. */
   const listed = $derived(
-    readings.filter((each) => !isInForm(each) && !(isAction(each) && each.access === Access.WRITE)),
+    readings.filter(
+      (each) =>
+        !isInForm(each) && !isHidden(each) && !(isAction(each) && each.access === Access.WRITE),
+    ),
   );
 
   const { subject } = $derived(page.address.route);

@@ -12,10 +12,14 @@
   import { subjectsOf } from './entries';
   import Entry from './Entry.svelte';
 
-  let { page, about }: { page: AppState; about: readonly string[] } = $props();
+  interface Props {
+    page: AppState;
+    about: readonly string[];
+    /** The number of latest notes. By default, they take about the height of a trend card. */
+    latestMax?: number;
+  }
+  let { page, about, latestMax = 5 }: Props = $props();
 
-  /** The number of latest notes. They take about the height of a trend card. */
-  const LATEST_MAX = 5;
   /** The most tags and devices that a new note can name. */
   const SUBJECTS_MAX = 16;
 
@@ -25,7 +29,7 @@
     kinds: 'note',
     about: subjects,
     to: page.replayMs,
-    limit: LATEST_MAX,
+    limit: latestMax,
   }));
   // svelte-ignore state_referenced_locally
   const pinned = watchLogbook(page, () =>

@@ -1,10 +1,9 @@
-<!-- The worst alarms of the site, or the shelved ones if none is active. -->
+<!-- The worst alarms, or the shelved ones if none is active. It is absent without either. -->
 <script lang="ts">
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import { formatClock, formatZonedClock } from '../../format/time';
   import { describeAlarm } from '../../format/alarm';
-  import Empty from '../parts/Empty.svelte';
   import Panel from '../parts/Panel.svelte';
   import AlarmTable from './AlarmTable.svelte';
 
@@ -26,27 +25,29 @@
     if (isRest) return alarms.length > 0 ? 'Other active alarms' : 'No other active alarms';
     return alarms.length > 0 ? 'Active alarms' : 'No active alarms';
   });
+  /** The status banner already says that nothing needs attention. */
+  const isQuiet = $derived(!query.error && !isRest && alarms.length + shelved.length === 0);
 </script>
 
-<Panel
-  {title}
-  subtitle={query.error && query.data ? `as of ${formatZonedClock(query.fetchedMs)}` : ''}
->
-  {#if query.data === undefined}
-    <p class="quiet">{query.error ? 'Unknown. Retrying.' : 'Loading …'}</p>
-  {:else if alarms.length > 0}
-    <AlarmTable {page} {alarms} {limit} />
-  {:else if !isRest}
-    {#each shelved as { alarm, shelf } (alarm)}
-      {@const { displayName, source } = describeAlarm(alarm, page.config.site)}
-      <p>
-        <span class="quiet"
-          >{formatClock(Number((shelf?.untilUnixNs ?? 0n) / 1_000_000n)).slice(0, 5)}</span
-        >
-        {displayName} <span class="quiet">{source} will be unshelved</span>
-      </p>
-    {:else}
-      <Empty icon="alarm" title="Alarms appear here, the most urgent first" />
-    {/each}
-  {/if}
-</Panel>
+{#if !isQuiet}
+  <Panel
+    {title}
+    subtitle={query.error && query.data ? `as of ${formatZonedClock(query.fetchedMs)}` : ''}
+  >
+    {#if query.data === undefined}
+      <p class="quiet">Unknown. Retrying.</p>
+    {:else if alarms.length > 0}
+      <AlarmTable {page} {alarms} {limit} />
+    {:else if !isRest}
+      {#each shelved as { alarm, shelf } (alarm)}
+        {@const { displayName, source } = describeAlarm(alarm, page.config.site)}
+        <p>
+          <span class="quiet"
+            >{formatClock(Number((shelf?.untilUnixNs ?? 0n) / 1_000_000n)).slice(0, 5)}</span
+          >
+          {displayName} <span class="quiet">{source} will be unshelved</span>
+        </p>
+      {/each}
+    {/if}
+  </Panel>
+{/if}

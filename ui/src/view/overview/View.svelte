@@ -1,4 +1,4 @@
-<!-- The overview: the status banner, a card for each segment, and the worst alarms. -->
+<!-- The overview: the status, a card for each segment, the worst alarms, trends and activity. -->
 <script lang="ts" module>
   import { SETPOINT } from '../keys';
 
@@ -19,10 +19,11 @@
   import { phone } from '../parts/phone';
   import { steadyHeight } from '../parts/steady-height';
   import SetpointPanel from '../setpoint/SetpointPanel.svelte';
-  import RecentCommands from '../setpoint/RecentCommands.svelte';
   import EmptyState from '../tags/EmptyState.svelte';
   import ActiveAlarms from './ActiveAlarms.svelte';
+  import Activity from './Activity.svelte';
   import { keyTagsOf, tagsPerCard } from './key-tags';
+  import KeyTrends from './KeyTrends.svelte';
   import Missed from './Missed.svelte';
   import Running from './Running.svelte';
   import StatusBanner from './StatusBanner.svelte';
@@ -45,13 +46,7 @@
     segments.map((segment) => ({
       segment,
       tags: site
-        ? keyTagsOf(
-            site,
-            segment.name,
-            page.alarms.byTag,
-            tagsPerCard(segments.length),
-            page.config.isProcedure,
-          )
+        ? keyTagsOf(site, segment.name, page.alarms.byTag, tagsPerCard(segments.length))
         : [],
     })),
   );
@@ -123,7 +118,7 @@
         >{/if}
     </div>
   </div>
-  <div class="below">
+  <div class="below" class:phone={phone.current}>
     <div class="alarms" {@attach isReviewing && steadyHeight}>
       <ActiveAlarms
         {page}
@@ -132,21 +127,21 @@
         limit={ALARMS_MAX}
       />
     </div>
-    {#if !phone.current}
-      <aside aria-label={shown ? 'Selected tag' : 'Recent activity'}>
-        {#if shown}
-          <SetpointPanel
-            {page}
-            tag={shown}
-            bind:this={panel}
-            onleave={() => selectedRow()?.focus()}
-            onclose={close}
-          />
-        {:else if !page.access.isRemote}
-          <RecentCommands {page} />
-        {/if}
+    {#if shown && !phone.current}
+      <aside aria-label="Selected tag">
+        <SetpointPanel
+          {page}
+          tag={shown}
+          bind:this={panel}
+          onleave={() => selectedRow()?.focus()}
+          onclose={close}
+        />
       </aside>
+    {:else if !page.access.isRemote}
+      <aside class="activity" aria-label="Recent activity"><Activity {page} /></aside>
     {/if}
+    <!-- The read-only view has no history. -->
+    {#if !page.access.isRemote}<div class="trends"><KeyTrends {page} /></div>{/if}
   </div>
 {/if}
 
@@ -162,28 +157,40 @@
     grid-template-columns: repeat(3, minmax(0, 1fr));
     gap: 10px;
   }
-  /* The list sets the row's minimum height. The panel beside it scrolls. */
+  /*
+   * The alarms and the trends set the minimum height, and the panel beside them scrolls. The rows
+   * have margins instead of a gap, because the list of alarms is often absent.
+   */
   .below {
     flex: 1 0 auto;
-    display: flex;
-    gap: 10px;
+    display: grid;
+    grid-template: 'alarms alarms side' auto 'trends trends side' 1fr / minmax(0, 1fr) minmax(
+        0,
+        1fr
+      ) minmax(0, 1fr);
+    column-gap: 10px;
     min-height: 240px;
   }
-  /* The basis is the padding and border of the card. */
   .alarms {
-    flex: 2 26px;
-    display: grid;
-    grid-template: minmax(max-content, 1fr) / minmax(0, 1fr);
-    min-width: 0;
+    grid-area: alarms;
+  }
+  .alarms > :global(*) {
+    margin-bottom: 10px;
+  }
+  .trends {
+    grid-area: trends;
+    display: flex;
   }
   aside {
-    flex: 1;
+    grid-area: side;
     position: relative;
-    min-width: 0;
   }
   aside > :global(*) {
     position: absolute;
     inset: 0;
+  }
+  .activity > :global(*) {
+    overflow-y: auto;
   }
   @media (max-width: 1199px) {
     .cards {
@@ -191,12 +198,16 @@
     }
     .below {
       flex: none;
+      display: flex;
       flex-direction: column;
       min-height: 0;
     }
-    .alarms,
-    aside {
-      flex: none;
+    aside,
+    .trends {
+      margin-bottom: 10px;
+    }
+    .activity {
+      order: 1;
     }
     aside > :global(*) {
       position: static;
@@ -204,8 +215,25 @@
   }
   /* On a phone alarms come first. */
   @media (max-width: 699px) {
-    .above.phone {
+    .phone {
       display: contents;
+    }
+    .phone > .alarms:empty,
+    .phone > .trends:empty {
+      display: none;
+    }
+    .phone > :is(.alarms, .trends, .activity) {
+      flex: none;
+      margin-bottom: 0;
+    }
+    .phone > .alarms > :global(*) {
+      margin-bottom: 0;
+    }
+    .phone > .trends {
+      order: 2;
+    }
+    .phone > .activity {
+      order: 3;
     }
     .cards {
       order: 1;

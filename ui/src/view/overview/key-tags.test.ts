@@ -34,7 +34,7 @@ const names = (alarms: Parameters<typeof alarm>[], count: number) =>
     ({ name }) => name,
   );
 
-it('ranks tags by their configured alarms, then writable numbers, then other numbers', () => {
+it('ranks tags by their configured alarms, then settings, then numbers without a unit', () => {
   expect(names([], 9)).toEqual(['Level', 'Flow', 'Target', 'Target', 'Outlet', 'Auto mode']);
 });
 

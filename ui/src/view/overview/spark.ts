@@ -6,7 +6,7 @@ import type { Curve } from '../../data/trend';
 
 /** Height of the box that a curve is drawn in. */
 const HEIGHT = 100;
-/** A curve whose range is a smaller fraction of the scale is drawn as a flat line. */
+/** The least vertical scale factor, which draws a curve as a flat line. Zero would hide it. */
 const FLAT = 1e-4;
 
 export interface SparkLayout {
@@ -25,8 +25,8 @@ export function placeOn(scale: Scale | undefined, { lowest, highest }: Curve): S
   const y = (value: number) => ((top - value) / (top - bottom)) * HEIGHT;
   const scaleFactor = (highest - lowest) / (top - bottom);
   const transform =
-    scaleFactor > FLAT
-      ? `translate(0 ${round(y(highest))}) scale(1 ${scaleFactor.toFixed(4)})`
+    scaleFactor > 0
+      ? `translate(0 ${round(y(highest))}) scale(1 ${Math.max(scaleFactor, FLAT).toFixed(4)})`
       : `translate(0 ${round(y((highest + lowest) / 2) - HEIGHT / 2)})`;
   const [from, to] = scale.normal ?? [];
   const normal =

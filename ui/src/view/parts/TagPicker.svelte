@@ -5,7 +5,7 @@
 <script lang="ts">
   import { formatUnit } from '../../format/number';
   import type { AppState } from '../../state/page.svelte';
-  import { searchTags, tagChoices } from './tag-search';
+  import { searchTags } from './tag-search';
 
   interface Props {
     page: AppState;
@@ -27,8 +27,8 @@
   let index = $state(0);
   let list = $state<HTMLElement>();
 
-  const choices = $derived(isOpen ? tagChoices(page.config.site) : []);
-  const matches = $derived(searchTags(choices, text).filter(({ tag }) => filter?.(tag) ?? true));
+  const found = $derived(isOpen ? searchTags(page.config.site, text) : []);
+  const matches = $derived(found.filter(({ tag }) => filter?.(tag) ?? true));
   const glob = $derived(acceptsGlobs && /^[\w./*?-]+$/.test(text) && /[*?]/.test(text) ? text : '');
   const listed = $derived(
     glob ? [{ tag: glob, title: 'All tags that match', unit: '' }] : matches.slice(0, LISTED_MAX),

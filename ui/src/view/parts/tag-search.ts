@@ -1,5 +1,7 @@
 // Lists and searches the site's tags for the tag picker. This module does no I/O.
 
+import { isHiddenFromSearch } from '../../data/bookkeeping';
+import { bestFirst, namesOfTag } from '../../data/search';
 import { titleOf } from '../../format/alarm';
 import type { Site } from '../../gen/labkeeper/v1/site_pb.js';
 
@@ -7,9 +9,7 @@ export interface TagChoice {
   tag: string;
   title: string;
   unit: string;
-  /** The path and the title, in lower case. */
-  names: string;
-  /** The same, with the unit and the descriptions of the tag and its device. */
+  /** The path, title and unit, and the descriptions of the tag and its device, in lower case. */
   text: string;
 }
 
@@ -27,13 +27,11 @@ export function tagChoices(site: Site | undefined): readonly TagChoice[] {
         Object.entries(device.tags).map(([name, { unit, description }]) => {
           const tag = `${device.segment}/${deviceName}/${name}`;
           const title = titleOf(tag, site);
-          const names = `${tag} ${title}`.toLowerCase();
           return {
             tag,
             title,
             unit,
-            names,
-            text: `${names} ${unit} ${description} ${device.description}`.toLowerCase(),
+            text: `${tag} ${title} ${unit} ${description} ${device.description}`.toLowerCase(),
           };
         }),
       )
@@ -42,15 +40,13 @@ export function tagChoices(site: Site | undefined): readonly TagChoice[] {
   return choices;
 }
 
-/**
- * Returns the tags that contain every word of the query. Matches in the path or title come before
- * matches in a description.
- */
-export function searchTags(choices: readonly TagChoice[], query: string): TagChoice[] {
+/** Returns the site's tags that contain every word of the query, best first. */
+export function searchTags(site: Site | undefined, query: string): TagChoice[] {
   const words = query.toLowerCase().match(/[^\s*]+/g) ?? [];
-  const hasAll = (text: string) => words.every((word) => text.includes(word));
-  return [
-    ...choices.filter(({ names }) => hasAll(names)),
-    ...choices.filter(({ names, text }) => !hasAll(names) && hasAll(text)),
-  ];
+  const matches = tagChoices(site).filter(
+    ({ tag, text }) =>
+      words.every((word) => text.includes(word)) && !isHiddenFromSearch(tag, query, site),
+  );
+
+  return bestFirst(matches, query, ({ tag, title }) => namesOfTag(tag, title));
 }

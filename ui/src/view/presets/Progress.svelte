@@ -1,4 +1,4 @@
-<!-- One restore: its state, the result of each row, and the buttons that cancel or undo it. -->
+<!-- One restore: its state, the result of each row, and the buttons that stop or undo it. -->
 <script lang="ts">
   import { presetsApi } from '../../api/presets';
   import { formatMoment } from '../../format/time';
@@ -54,7 +54,7 @@
     </p>
     {#if isActive(restore) && page.isOperable}
       <OperationButton {page} call="CancelRestore" name="cancel restore {restore.id}" send={cancel}
-        >Cancel restore</OperationButton
+        >Stop restore</OperationButton
       >
     {:else if onundo && (isLatest || showsRows) && canOperate(page)}
       <GuardedButton {page} call="StartRestore" onclick={onundo}

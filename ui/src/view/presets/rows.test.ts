@@ -18,7 +18,7 @@ test('values of different units have no difference', () => {
       current: number(10),
       currentUnit: 'A',
     });
-  expect([difference(row('A')), difference(row('mA'))]).toEqual(['+2.000', '']);
+  expect([difference(row('A')), difference(row('mA'))]).toEqual(['+2', '']);
 });
 
 test('a row that is written but not yet verified is not shown as done', () => {

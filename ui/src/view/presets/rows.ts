@@ -63,7 +63,7 @@ export const isActive = ({ state, rows }: PresetRestore) =>
 
 const RAMP_STATES: Record<string, string> = {
   '': 'Writing …',
-  held: 'The ramp is held',
+  held: 'The ramp is paused',
   stalled: 'The ramp has stalled after a takeover',
   stopping: 'Stopping the ramp …',
 };

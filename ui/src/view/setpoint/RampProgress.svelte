@@ -35,7 +35,7 @@
   const isStalled = $derived((reading.hold && !passesHold) || !reading.owner);
   const leftMs = $derived(isStalled ? NaN : (ramp?.timeToTargetS ?? NaN) * 1_000);
   const state = $derived.by(() => {
-    if (ramp?.state === RampState.HELD) return `Held${ramp.by ? ` by ${ramp.by}` : ''}`;
+    if (ramp?.state === RampState.HELD) return `Paused${ramp.by ? ` by ${ramp.by}` : ''}`;
     if (ramp?.state === RampState.STOPPING) return 'Stopping';
     if (isStalled) return 'Stalled';
     return Number.isNaN(leftMs) ? 'Starting' : `${formatAge(leftMs)} left`;

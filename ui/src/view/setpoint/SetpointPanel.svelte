@@ -11,6 +11,7 @@
   import type { AppState } from '../../state/page.svelte';
   import { describeFencing } from '../../format/fencing';
   import Operate from './Operate.svelte';
+  import Link from '../parts/Link.svelte';
   import { LiveTag } from '../parts/live.svelte';
   import Path from '../parts/Path.svelte';
   import Trend from '../parts/Trend.svelte';
@@ -118,7 +119,10 @@
             {/if}
           </dl>
         {:else if !writable && page.isOperable}
-          <p class="quiet">This tag is read-only.</p>
+          <p class="quiet">
+            This tag is read-only.
+            <Link {page} to={{ page: 'devices', subject: tag, filter: '' }}>Open its device</Link>
+          </p>
         {/if}
       {/if}
     {/snippet}

@@ -28,7 +28,7 @@
       formatSetpointCell(
         reading,
         page.commands.flows.get(reading.tag),
-        page.config.tagOf(reading.tag)?.action !== undefined,
+        page.config.tagOf(reading.tag),
       ),
   );
   const alarm = $derived(page.alarms.byTag.get(reading?.tag ?? ''));

@@ -1,10 +1,14 @@
 <!-- The live table of all tags, filtered and sorted, with the pinned tags on top. -->
 <script lang="ts">
   import { untrack } from 'svelte';
+  import { isHiddenFromSearch } from '../../data/bookkeeping';
   import { parseFilter } from '../../data/filter';
+  import { bestFirst, namesOfTag } from '../../data/search';
   import { toggled } from '../../data/toggled';
+  import { titleOf } from '../../format/alarm';
   import type { AppState } from '../../state/page.svelte';
   import { actionOf, isTyping, TAGS } from '../keys';
+  import Check from '../parts/Check.svelte';
   import Filter from '../parts/Filter.svelte';
   import Table from '../parts/Table.svelte';
   import Arrange from './Arrange.svelte';
@@ -18,6 +22,7 @@
   let table = $state<Table<number, TagColumn>>();
   let ticked = $state.raw<readonly string[]>([]);
   let showsColumnMenu = $state(false);
+  let showsBookkeeping = $state(false);
   /** Counts the requests to sort again. */
   let sortRequests = $state(0);
 
@@ -25,6 +30,7 @@
   const chosen = $derived(page.address.route.subject);
   const filter = $derived(parseFilter(text));
   const readings = $derived(page.tags.snapshots >= 0 ? page.tags.store.readings : []);
+  const tagOf = (id: number) => readings[id]?.tag ?? '';
   const allColumns = $derived(
     columnsOf(readings).filter(({ name }) => name !== 'fence' || page.operator.hasInternals),
   );
@@ -48,7 +54,7 @@
       ]),
     ),
   );
-  const ids = $derived.by(() => {
+  const matching = $derived.by(() => {
     const now = filter.followsValues ? page.site.ms : 0;
     return sorted.filter((id) => {
       const reading = readings[id];
@@ -64,6 +70,14 @@
       );
     });
   });
+  /** A program's bookkeeping is listed on request, or while it is selected or has an alarm. */
+  const isHidden = (tag: string) =>
+    isHiddenFromSearch(tag, text, page.config.site) &&
+    tag !== chosen &&
+    !page.alarms.byTag.has(tag);
+  const withoutBookkeeping = $derived(matching.filter((id) => !isHidden(tagOf(id))));
+  const bookkeepingCount = $derived(matching.length - withoutBookkeeping.length);
+  const ids = $derived(showsBookkeeping ? matching : withoutBookkeeping);
   const pinned = $derived(
     names ? page.operator.pinned.flatMap((tag) => page.tags.store.idOf(tag) ?? []) : [],
   );
@@ -74,7 +88,6 @@
     targets.length > 0 && targets.every((tag) => page.operator.pinned.includes(tag)),
   );
 
-  const tagOf = (id: number) => readings[id]?.tag ?? '';
   const setFilter = (filter: string) => page.address.go({ filter });
   const tick = (tag: string) => (ticked = toggled(ticked, [tag]));
   const draw = () => page.address.go(page.trends.with(...targets));
@@ -107,8 +120,12 @@
     if (event.key === 'Escape' && text) setFilter('');
     else if (event.key === 'Escape') focus();
     else if (event.key === 'Enter' || event.key === 'ArrowDown') {
-      const first = ids[0];
-      if (first !== undefined && !ids.some((id) => tagOf(id) === chosen)) choose(tagOf(first));
+      const tags = ids.map(tagOf);
+      const [best] = bestFirst(tags, text, (tag) =>
+        namesOfTag(tag, titleOf(tag, page.config.site)),
+      );
+      // Without a search, the keys only return to the selected row.
+      if (best !== undefined && (text !== '' || !tags.includes(chosen))) choose(best);
       focus();
     } else return;
     event.preventDefault();
@@ -126,10 +143,17 @@
     wraps
   >
     <span class="quiet" data-testid="count"
-      >{ids.length === sorted.length
+      >{ids.length === sorted.length || text === ''
         ? `${ids.length} tags`
         : `${ids.length} of ${sorted.length} tags`}{page.tags.loaded ? '' : ' so far'}</span
     >
+    {#if bookkeepingCount > 0}
+      <Check
+        text="Bookkeeping of programs"
+        checked={showsBookkeeping}
+        onchange={(isOn) => (showsBookkeeping = isOn)}
+      />
+    {/if}
     <span class="buttons">
       {#if !sort.endsWith('tag')}<button
           title="Rows keep their places while values change"

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { begin, edit } from '../../command/flow';
 import { TagStore } from '../../data/store';
 import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
+import { Access, TagSchema } from '../../gen/labkeeper/v1/site_pb.js';
 import {
   ReconcileOutcome,
   TagHoldReason,
@@ -101,7 +102,7 @@ describe('a setpoint', () => {
     });
   it('shows its command state', () => {
     expect(formatSetpointCell(withState(CommandState.VERIFIED), undefined)).toEqual({
-      value: '22.50',
+      value: '22.5',
       state: 'verified',
       kind: 'settled',
     });
@@ -111,7 +112,15 @@ describe('a setpoint', () => {
       kind: 'failed',
     });
     expect(formatSetpointCell(tag({}, Quality.GOOD), undefined).kind).toBe('none');
-    expect(formatSetpointCell(tag({}, Quality.GOOD), undefined, true).state).toBe('action');
+    const action = create(TagSchema, { action: {} });
+    expect(formatSetpointCell(tag({}, Quality.GOOD), undefined, action).state).toBe('action');
+
+    const written = withState(CommandState.WRITTEN);
+    const writeOnly = { ...written, access: Access.WRITE };
+    const withReadback = create(TagSchema, { verify: { readback: 'flow' } });
+    expect(formatSetpointCell(written, undefined).kind).toBe('moving');
+    expect(formatSetpointCell(writeOnly, undefined).kind).toBe('settled');
+    expect(formatSetpointCell(writeOnly, undefined, withReadback).kind).toBe('moving');
   });
   it('shows the effect of a takeover, and a hold takes precedence over a drift', () => {
     const drift = {
@@ -120,7 +129,7 @@ describe('a setpoint', () => {
     } as never;
     const drifting = { ...withState(CommandState.VERIFIED), drift };
     expect(formatSetpointCell(drifting, undefined)).toEqual({
-      value: '22.50',
+      value: '22.5',
       state: 'drifts',
       kind: 'drifting',
     });
@@ -129,7 +138,7 @@ describe('a setpoint', () => {
     ]);
     const held = { ...drifting, hold: { reason: TagHoldReason.DANGEROUS } as never };
     expect(formatSetpointCell(held, undefined)).toEqual({
-      value: '22.50',
+      value: '22.5',
       state: 'held',
       kind: 'held',
     });
@@ -149,7 +158,7 @@ describe('a setpoint', () => {
       cause: '',
     } as never;
     expect(formatSetpointCell(reading, undefined)).toEqual({
-      value: '22.50',
+      value: '22.5',
       state: 'lost',
       kind: 'drifting',
     });

@@ -56,7 +56,7 @@
   }
 </script>
 
-<div>
+<div class="search">
   <input
     type="search"
     role="combobox"
@@ -90,10 +90,11 @@
         onpointerdown={(event) => event.preventDefault()}
         onclick={() => add(choice)}
       >
-        <b><Path path={choice.tag} /></b>
+        <b>{choice.title}</b>
         <span class="quiet"
-          >{choice.description}{choice.unit && `, ${formatUnit(choice.unit)}`}</span
+          >{[choice.description, formatUnit(choice.unit)].filter(Boolean).join(', ')}</span
         >
+        <div class="quiet small"><Path path={choice.tag} /></div>
       </li>
     {:else}
       <li role="option" aria-selected="false" aria-disabled="true">
@@ -104,7 +105,7 @@
 </div>
 
 <style>
-  div {
+  .search {
     position: relative;
     flex: 1 1 120px;
     max-width: 200px;
@@ -114,21 +115,20 @@
   }
   ul {
     position: absolute;
-    z-index: 2;
-    right: 0;
+    z-index: 5;
+    left: 0;
     width: min(420px, calc(100vw - 24px));
     max-height: 300px;
     overflow-y: auto;
     background: var(--panel);
-    border: 1px solid var(--ink2);
+    border: 1px solid var(--line);
+    border-radius: var(--radius-small);
+    box-shadow: var(--shadow-raised);
   }
   li {
     padding: 4px 10px;
     border-bottom: 1px solid var(--track);
     cursor: default;
-  }
-  li span {
-    display: block;
   }
   li:hover,
   li[aria-selected='true'] {
@@ -138,12 +138,8 @@
     box-shadow: inset 4px 0 var(--ink);
   }
   @media (max-width: 699px) {
-    div {
+    .search {
       max-width: none;
-    }
-    ul {
-      right: auto;
-      left: 0;
     }
     li {
       padding: 8px 10px;

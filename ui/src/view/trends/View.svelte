@@ -50,7 +50,7 @@
   import PeriodBar from './PeriodBar.svelte';
   import Plot from './Plot.svelte';
   import Presets from './Presets.svelte';
-  import { formatTraces, parseTraces, type TraceSettings } from './settings';
+  import { formatTraces, inLanes, parseTraces, type TraceSettings } from './settings';
   import Statistics from './Statistics.svelte';
   import { tagOptions, suggested } from './tag-options';
   import { tagInfo, traceOf } from './trace';
@@ -89,8 +89,13 @@
   let isExporting = $state(false);
   let plot = $state<HTMLElement>();
 
+  /** The traces that are shown until the user chooses any. They stay out of the URL. */
+  let suggestion = $state<string>();
+
   const route = $derived(page.address.route);
-  const settings = $derived(parseTraces(route.subject));
+  const subject = $derived(route.subject || (suggestion ?? ''));
+  const isSuggested = $derived(subject !== route.subject);
+  const settings = $derived(parseTraces(subject));
   // A change of the axes leaves this text equal, so nothing is fetched again.
   const tagList = $derived(
     settings
@@ -123,7 +128,7 @@
   const site = $derived(page.config.site);
   const choices = $derived(tagOptions(site));
 
-  // Restore the tags from the last visit. On the first visit, suggest tags that need attention.
+  // Restore the tags from the last visit. On the first visit, suggest some.
   $effect(() => {
     if (route.subject !== '')
       trends.lastRoute = {
@@ -132,8 +137,8 @@
         at: route.at,
         ...zoomRoute(zoom),
       };
-    else if (trends.lastRoute === undefined && choices.length > 0 && page.alarms.query.data)
-      page.address.go({ subject: suggested(choices, page.alarms.all).join() });
+    else if (!trends.lastRoute && suggestion === undefined && site && page.alarms.query.data)
+      suggestion = formatTraces(inLanes(suggested(site, page.alarms.all)));
   });
   untrack(() => {
     if (route.subject === '' && trends.lastRoute) page.address.go(trends.lastRoute);
@@ -201,9 +206,13 @@
     const visible = next.every(({ isHidden }) => isHidden)
       ? next.map((each) => ({ ...each, isHidden: false }))
       : next;
+    suggestion = '';
     page.address.go({ subject: formatTraces(visible) });
   }
   const without = (tag: string) => settings.filter((each) => each.tag !== tag);
+
+  /** The first tag that the user adds replaces the suggested ones. */
+  const add = (tag: string) => show(isSuggested ? [{ tag }] : [...without(tag), { tag }]);
 
   /**
    * The default time of a new note. A zoomed or paused plot does not reach the present, so it would
@@ -257,17 +266,15 @@
 <svelte:window onkeydown={onKey} />
 
 <div class="toolbar">
-  <AddTag
-    {choices}
-    {site}
-    isFull={tags.length >= TRACES_MAX}
-    onadd={(tag) => show([...without(tag), { tag }])}
-  />
+  <AddTag {choices} {site} isFull={tags.length >= TRACES_MAX} onadd={add} />
   <Presets
     {page}
     tags={formatTraces(settings).split(',').filter(Boolean)}
     onchoose={(saved) => show(parseTraces(saved.join()))}
   />
+  {#if isSuggested}
+    <span class="quiet no-phone">These are suggestions. Your first tag replaces them.</span>
+  {/if}
   {#if tags.length > 0}
     <span class="push"></span>
     {#if tags.length > 1}
@@ -324,7 +331,7 @@
         {#snippet footer(atCursor)}<div class="toolbar footer">
             <Footer {atCursor} hasError={feed.error !== ''} /><NoteButton
               {page}
-              subject={route.subject}
+              {subject}
               {span}
               atMs={noteMs}
             />

@@ -49,6 +49,11 @@ function parseTrace(text: string): TraceSettings {
   return trace;
 }
 
+/** Returns traces that give each group of tags a lane. */
+export function inLanes(groups: readonly (readonly string[])[]): TraceSettings[] {
+  return groups.flatMap((tags, i) => tags.map((tag) => ({ tag, lane: i + 1 })));
+}
+
 /** Formats traces for a URL. */
 export function formatTraces(traces: readonly TraceSettings[]): string {
   const formatTrace = ({ tag, lane, isRight, isLog, range, isHidden }: TraceSettings) => [

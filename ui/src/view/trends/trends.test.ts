@@ -91,7 +91,7 @@ describe('marks', () => {
     );
     const raised = alarmMarks(journal, listed);
     expect(raised.map(({ from, text }) => [from, text])).toEqual(
-      [500, 100, 750].map((time) => [time, 'Flow low, chiller-1']),
+      [500, 100, 750].map((time) => [time, 'Flow is low, chiller-1']),
     );
     expect([
       marksForTags(raised, [FLOW]).length,
@@ -122,7 +122,7 @@ describe('marks', () => {
       { ...command('refused', 0n), state: CommandState.REJECTED },
     ];
     expect(commandMarks(commands, [FLOW], () => 'degC')).toMatchObject([
-      { id: 'x', from: 5, text: 'ben: 4.200 °C' },
+      { id: 'x', from: 5, text: 'ben: 4.2 °C' },
     ]);
     const takeover = create(TakeoverStatusSchema, {
       segment: 'cryo',
@@ -192,9 +192,9 @@ describe('the choice of tags', () => {
   });
 
   it('suggests tags with alarms first', () => {
-    expect(suggested(choices, [])[0]).toBe('cryo/chiller-1/flow');
+    expect(suggested(site, [])[0]).toEqual(['cryo/chiller-1/flow']);
     const alarm = create(AlarmStatusSchema, { alarm: 'cryo/chiller-1/outlet/high', active: true });
-    expect(suggested(choices, [alarm])[0]).toBe('cryo/chiller-1/outlet');
+    expect(suggested(site, [alarm])).toEqual([['cryo/chiller-1/outlet'], ['cryo/chiller-1/flow']]);
   });
 
   it('is parsed from a URL without duplicates', () => {
