@@ -88,7 +88,7 @@ test('an alarm limit is changed from its tag, although the leader dies during th
   await expect(page.locator('body')).toHaveAttribute('data-plot-texts', /\b1\.23\b/);
   await field(page, 'Guidance').fill(MARKUP);
   await button(page, 'Review').click();
-  await expect(review(page)).toContainText('limit: 5 → 1.23');
+  await expect(review(page)).toContainText('Limit: 5 → 1.23');
   expect(await violations(lab)).toEqual([]);
   await field(page, 'Reason').fill(MARKUP);
   await page.keyboard.press('Enter');
@@ -108,7 +108,7 @@ test('an alarm limit is changed from its tag, although the leader dies during th
   await restore();
 
   await link(page, 'Undo').click();
-  await expect(review(page)).toContainText('limit: 1.23 → 5');
+  await expect(review(page)).toContainText('Limit: 1.23 → 5');
   await killLeaderDuring(lab, 'site/edit', 'request');
   await apply(page);
   await link(page, 'Done').click();
@@ -124,6 +124,7 @@ test('an alarm is added and listed, and neither editor overwrites the other', as
   await logIn(lab, 'ada', `configure?tab=alarm&of=${TAG}`);
   await field(page, 'Limit (K)').fill('9 K');
   await field(page, 'Name').fill('too_warm');
+  await expect(button(page, 'Use too_warm_2')).toBeVisible();
   await button(page, 'Review').click();
   await expect(review(page)).toContainText('The name too_warm is taken.');
   await field(page, 'Name').fill('quench');
@@ -136,16 +137,16 @@ test('an alarm is added and listed, and neither editor overwrites the other', as
   await page.getByRole('grid').getByRole('link').first().click();
   await field(page, 'Limit (K)').fill('8');
   await button(page, 'Review').click();
-  await expect(review(page)).toContainText('limit: 9 → 8');
+  await expect(review(page)).toContainText('Limit: 9 → 8');
   await edit('devices.cryostat-1.tags.cold_head.alarms.quench.limit', 7);
   const theirs = await activeVersion();
   await button(page, 'Apply').click();
   await expect(review(page)).toContainText(
-    'Someone has changed this while you were editing: Limit is now 7.',
+    `${(await versions())[0]?.actor} has changed this while you were editing: Limit is now 7.`,
   );
   expect(await activeVersion()).toBe(theirs);
   await button(page, 'Review').click();
-  await expect(review(page)).toContainText('limit: 7 → 8');
+  await expect(review(page)).toContainText('Limit: 7 → 8');
 
   // A change of something else is kept, and needs only a new confirmation.
   await edit('segments.gas.description', 'Gas store');
@@ -166,6 +167,7 @@ test('a link and the Back button ask before they discard a form', async ({ lab }
   await logIn(lab, 'ada', `tags?of=${TAG}`);
   await link(page, 'Edit tag').click();
   await field(page, 'Title').fill('Head');
+  await page.keyboard.press('Escape');
   for (const leave of [() => sidebar.click(), () => page.goBack()]) {
     await leave();
     await question.getByRole('button', { name: 'Keep editing' }).click();
@@ -194,11 +196,13 @@ test('a Modbus device is probed and added, and a later probe uses its owner’s 
     await link(page, 'Add device').click();
     await field(page, 'Name').fill('bath');
     await field(page, 'Address').fill(address);
-    await field(page, 'Registers').fill('40001');
+    await field(page, 'Registers').fill('17');
+    await expect(page.getByText('“17” is not a register.')).toBeVisible();
+    await field(page, 'Registers').fill('40005, holding:0-1');
+    await expect(page.getByText('40005 is holding:4; holding:0-1 is holding:0..1')).toBeVisible();
     await page.keyboard.press('Enter');
-    await expect(
-      page.getByText('40001 in a manual is holding:0, and 30001 is input:0').last(),
-    ).toHaveClass(/error-text/);
+    await expect(row('holding:4')).toContainText('420');
+    await expect(row('holding:0')).toContainText('21.5');
     await field(page, 'Registers').fill('');
     await button(page, 'Probe').click();
     // The shortcut of the Tags page does not leave the form.
@@ -206,12 +210,15 @@ test('a Modbus device is probed and added, and a later probe uses its owner’s 
     await expect(row('holding:0')).toContainText('21.5');
     await expect(row('holding:8')).toHaveCount(0);
     await row('holding:0').getByRole('checkbox').check();
-    await row('holding:0').getByLabel('Tag name').fill('temperature');
+    await row('holding:0').getByLabel('Tag name').fill('Température');
+    await field(page, 'Name').fill('Bad 2');
     await row('holding:0').getByLabel('Unit').fill('degC');
     await button(page, 'Review').click();
     await expect(review(page)).toContainText('Choose how holding:0 is read.');
+    await expect(review(page)).toContainText(/“Bad 2” is not a name[^]*“Température” is not a name/);
+    await button(page, 'Use temperature').click();
     await field(page, 'Read holding:0 as').selectOption({ label: 'f32: 21.5' });
-    // A review that the site refuses does not end the probe.
+    // A refused review does not end the probe.
     await field(page, 'Name').fill('cryostat-1');
     await button(page, 'Review').click();
     await expect(review(page)).toContainText('The name cryostat-1 is taken.');
@@ -235,10 +242,14 @@ test('a Modbus device is probed and added, and a later probe uses its owner’s 
     await field(page, 'Read holding:4 as').selectOption({ label: 'u16: 420' });
     await row('holding:4').getByLabel('Scale').fill('0,1');
     await expect(row('holding:4').locator('.reading')).toHaveText('42');
+    await row('holding:4').getByRole('switch', { name: 'Writable' }).check();
+    await field(page, 'Lower limit').fill('5');
+    await field(page, 'Upper limit').fill('50');
     expect(device.connections).toBe(connections);
     await button(page, 'Review').click();
     await apply(page);
     await expect.poll(() => labkeeper('get', 'cryo/bath/holding_4')).toMatch(/ 42(\.0*)? /);
+    expect(await labkeeper('site', 'show')).toMatch(/holding_4[^]*min = 5(\.0)?, max = 50/);
     expect([...device.functions]).toEqual([3]);
     const { entries } = await getJson<{ entries: { detail?: string; actor: string }[] }>(
       '/api/v1/audit',
@@ -272,10 +283,11 @@ test('a computed tag has a live preview, and a title, digits and a route are edi
   await link(page, 'Go to the tag').click();
   await link(page, 'Edit tag').click();
   await field(page, 'Title').fill(MARKUP);
-  await field(page, 'Digits').fill('40');
+  await page.locator('summary', { hasText: 'Display' }).click();
+  await field(page, 'Significant digits').fill('40');
   await button(page, 'Review').click();
-  await expect(review(page)).toContainText('Digits:');
-  await field(page, 'Digits').fill('2');
+  await expect(review(page)).toContainText('Significant digits: Type a number from 1 to 15.');
+  await field(page, 'Significant digits').fill('2');
   await button(page, 'Review').click();
   await apply(page);
   await link(page, 'Go to the tag').click();
@@ -298,6 +310,36 @@ test('a computed tag has a live preview, and a title, digits and a route are edi
   await button(page, 'Remove').click();
   await expect(review(page)).toContainText('Remove route on-call');
   await apply(page);
+});
+
+test('an alarm on a switch offers its states, and a click on a row opens a device', async ({
+  lab,
+}) => {
+  const { page } = lab;
+  await edit('devices.chiller-1.tags.lid', { register: 'discrete:90', type: 'bool' });
+  try {
+    await logIn(lab, 'ada', 'configure?tab=tag&of=cryo/chiller-1/lid');
+    await expect(page.getByRole('switch', { name: 'Writable' })).toBeDisabled();
+    await expect(field(page, 'Unit')).toHaveCount(0);
+    await field(page, 'Labels').fill(await page.locator('textarea + p samp').innerText());
+    expect(await violations(lab)).toEqual([]);
+    await button(page, 'Review').click();
+    await apply(page);
+
+    await link(page, 'Go to the tag').click();
+    await link(page, 'Add alarm').click();
+    await expect(field(page, 'Value').getByRole('option')).toContainText(['closed', 'open']);
+    await field(page, 'Value').selectOption({ label: 'open' });
+    await button(page, 'Review').click();
+    await expect(button(page, 'Apply')).toBeEnabled();
+  } finally {
+    await edit('devices.chiller-1.tags.lid', undefined);
+  }
+
+  await link(page, 'Devices').click();
+  await button(page, 'Discard').click();
+  await page.getByRole('row', { name: /chiller-1/ }).getByRole('gridcell').first().click();
+  await expect(page).toHaveURL(/devices\?of=cryo(\/|%2F)chiller-1/);
 });
 
 test('an engineer of one area can neither edit nor probe', async ({ lab }) => {

@@ -6,17 +6,20 @@
   import { untrack } from 'svelte';
   import { scaleOf } from '../../data/bands';
   import { titleOf } from '../../format/alarm';
-  import { formatUnit } from '../../format/number';
   import { AlarmSchema } from '../../gen/labkeeper/v1/site_pb.js';
   import { LiveTag } from '../parts/live.svelte';
   import Trend from '../parts/Trend.svelte';
   import { SiteChange } from './change.svelte';
   import type { Editing } from './context';
   import { editsOf } from './edits';
-  import Fields from './Fields.svelte';
+  import Fields, { type Edited } from './Fields.svelte';
   import Form from './Form.svelte';
+  import Groups from './Groups.svelte';
+  import { ALARM_LAYOUT, LIMIT_KEYS } from './layouts';
   import Loaded from './Loaded.svelte';
-  import { freeName, keepKnown, labelOf, type Table, variantsOf } from './schema';
+  import NameField from './NameField.svelte';
+  import { freeName, keepKnown, type Table, variantsOf } from './schema';
+  import { spellingsOf, valueField } from './tag-keys';
 
   let { editing }: { editing: Editing } = $props();
   const { page, api, schema } = untrack(() => editing);
@@ -36,33 +39,22 @@
     stale: ['Has no recent reading', 'stale'],
     expression: ['An expression is true', 'condition'],
   };
-  const LIMITS = ['limit', 'hi', 'hihi', 'lo', 'lolo'] as const;
-  const USUAL = [
-    'type',
-    'priority',
-    ...LIMITS,
-    'from',
-    'per_s',
-    'over',
-    'value',
-    'tolerance',
-    'after',
-    'expr',
-    'name',
-    'guidance',
-  ];
+  /** The types that also suit a switch or a text. */
+  const TYPES_WITHOUT_LIMIT = ['equals', 'changed', 'discrepancy', 'stale', 'expression'];
 
   const [segment = '', device = '', tagName = '', name] = page.address.route.subject.split('/');
   const tag = `${segment}/${device}/${tagName}`;
   const list = ['devices', device, 'tags', tagName, 'alarms'];
   const path = name === undefined ? undefined : [...list, name];
   const config = $derived(page.config.tagOf(tag));
-  const nameFor = (type: string) =>
-    freeName(TYPES[type]?.[1] ?? type, config?.alarms.map(({ name }) => name) ?? []);
+  const names = $derived(config?.alarms.map(({ name }) => name) ?? []);
+  const nameFor = (type: string) => freeName(TYPES[type]?.[1] ?? type, names);
+  const isNumber = $derived(!/^(bool|string)/.test(config?.type ?? ''));
 
   const change = new SiteChange(api, page.timer, path);
   if (!path) {
-    const type = page.config.tagOf(tag)?.type === 'bool' ? 'equals' : 'hi';
+    const hasStates = untrack(() => !isNumber || Object.keys(config?.labels ?? {}).length > 0);
+    const type = hasStates ? 'equals' : 'hi';
     change.draft = { type, name: nameFor(type), priority: 'medium' };
   }
   const schemaOf = ({ type }: Table) => schema.definitions?.[`alarm-${type}`] ?? {};
@@ -88,10 +80,37 @@
 
   $effect(() => page.tags.subscribe([tag]));
   const live = new LiveTag(page, () => tag);
-  const unit = $derived(formatUnit(config?.unit ?? ''));
-  const units = $derived([unit, config?.unit ?? '']);
+  const edited: Edited = $derived.by(() => {
+    const unit = config?.unit ?? '';
+    const quantity = { units: spellingsOf(unit) };
+    const rate = { units: spellingsOf(unit || '1', '/s') };
+    const type = String(change.draft['type']);
+    const offered = types.filter((each) => isNumber || TYPES_WITHOUT_LIMIT.includes(each));
+    const classes = Object.keys(page.config.site?.classes ?? {});
+
+    return {
+      path: 'alarm',
+      schema: schemaOf(change.draft),
+      table: change.draft,
+      onchange,
+      applies: (key) => {
+        if (key === 'class') return classes.length > 0;
+        return key !== 'deadband' || type === 'discrepancy' || !TYPES_WITHOUT_LIMIT.includes(type);
+      },
+      custom: {
+        ...Object.fromEntries(LIMIT_KEYS.map((key) => [key, quantity])),
+        type: { options: offered.map((each) => [each, TYPES[each]?.[0] ?? each]) },
+        value: valueField(config?.type ?? '', config?.labels ?? {}, unit),
+        class: { options: classes.map((each) => [each, each]) },
+        tolerance: quantity,
+        per_s: rate,
+        deadband: type === 'rate' ? rate : quantity,
+      },
+      problems: change.problems,
+    };
+  });
   const scale = $derived.by(() => {
-    const limits = LIMITS.flatMap((key) =>
+    const limits = LIMIT_KEYS.flatMap((key) =>
       typeof change.draft[key] === 'number' ? [[key, change.draft[key]]] : [],
     );
     const alarm = create(AlarmSchema, {
@@ -129,28 +148,21 @@
     back={{ tab: '', subject: '' }}
     next={{ text: 'Go to the tag', to: { page: 'tags', subject: tag } }}
   >
-    <Fields
-      schema={schemaOf(change.draft)}
-      table={change.draft}
-      {onchange}
-      usual={USUAL}
-      hidden={path ? ['name'] : []}
-      problems={change.problems}
-      custom={{
-        type: {
-          label: 'Condition',
-          isObvious: true,
-          options: Object.fromEntries(types.map((type) => [type, TYPES[type]?.[0] ?? type])),
-        },
-        priority: { isObvious: true },
-        ...Object.fromEntries(
-          LIMITS.map((key) => [
-            key,
-            { isObvious: true, units, label: `${labelOf(key)}${unit && ` (${unit})`}` },
-          ]),
-        ),
-      }}
-    />
+    <Fields {...edited} names={ALARM_LAYOUT.main}>
+      {#snippet after()}
+        {#if !path}
+          <NameField
+            bind:name={
+              () => String(change.draft['name'] ?? ''),
+              (name) => (change.draft = { ...change.draft, name })
+            }
+            taken={change.phase === 'editing' ? names : []}
+            separator="_"
+          />
+        {/if}
+      {/snippet}
+    </Fields>
+    <Groups {...edited} layout={ALARM_LAYOUT} />
     {#snippet aside()}
       <p class="toolbar">
         <span class="big {live.shown?.trust}">{live.shown?.value}</span>

@@ -9,11 +9,14 @@
   import type { Editing } from './context';
   import type { Edit } from './edits';
   import Field from './Field.svelte';
-  import Fields from './Fields.svelte';
+  import Fields, { type Edited } from './Fields.svelte';
   import Form from './Form.svelte';
+  import Groups from './Groups.svelte';
+  import { COMPUTED_LAYOUT } from './layouts';
   import NameField from './NameField.svelte';
   import Preview from './Preview.svelte';
   import { freeName, itemsOf } from './schema';
+  import { appliesToTag, tagFields } from './tag-keys';
 
   let { editing }: { editing: Editing } = $props();
   const { page, api, schema } = untrack(() => editing);
@@ -42,9 +45,17 @@
   const device = $derived(
     existing ?? freeName(`${segment} computed`, Object.keys(page.config.site?.devices ?? {})),
   );
-  const previewName = $derived(
-    freeName('preview', Object.keys(page.config.site?.devices[device]?.tags ?? {})),
-  );
+  const siblings = $derived(Object.keys(page.config.site?.devices[device]?.tags ?? {}));
+  const previewName = $derived(freeName('preview', siblings));
+  const edited: Edited = $derived({
+    path: 'tag',
+    schema: tagSchema,
+    table: change.draft,
+    onchange: (table) => (change.draft = table),
+    applies: (key) => appliesToTag('computed', change.draft, key),
+    custom: tagFields('computed', change.draft, siblings),
+    problems: change.problems,
+  });
 
   function editsFor(name: string): Edit[] {
     if (existing)
@@ -66,12 +77,10 @@
   next={{ text: 'Go to the tag', to: { page: 'tags', subject: `${segment}/${device}/${name}` } }}
 >
   <Field
-    name="expr"
+    path="tag.expr"
     schema={tagSchema.properties?.['expr'] ?? {}}
     value={change.draft['expr']}
     onchange={(expr) => (change.draft = { ...change.draft, expr })}
-    placeholder="cryo/chiller-1/inlet - cryo/chiller-1/outlet"
-    isObvious
     isRequired
   />
   <TagPicker
@@ -82,22 +91,26 @@
   {#if expr && change.phase === 'editing' && !editing.denial}
     <Preview {editing} edits={editsFor(previewName)} tag="{segment}/{device}/{previewName}" />
   {/if}
-  <Fields
-    schema={tagSchema}
-    table={change.draft}
-    onchange={(table) => (change.draft = table)}
-    usual={['unit', 'title', 'digits']}
-    hidden={['expr', 'alarms']}
-    problems={change.problems}
-  >
-    <NameField bind:name placeholder="heat_load" />
-    <Field
-      name="segment"
-      schema={{ description: 'Its owner computes the tag.' }}
-      options={Object.fromEntries(segments.map((name) => [name, name]))}
-      value={segment}
-      onchange={(value) => (chosenSegment = String(value))}
-      isRequired
+  <Fields {...edited} names={COMPUTED_LAYOUT.main}>
+    <NameField
+      bind:name
+      example="heat_load"
+      taken={change.phase === 'editing' ? siblings : []}
+      separator="_"
+      ontitle={(title) =>
+        (change.draft = { ...change.draft, title: change.draft['title'] ?? title })}
     />
+    {#snippet after()}
+      <Field
+        path="device.segment"
+        schema={{ type: 'string' }}
+        hint="Its owner computes the tag."
+        options={segments.map((name) => [name, name])}
+        value={segment}
+        onchange={(value) => (chosenSegment = String(value))}
+        isRequired
+      />
+    {/snippet}
   </Fields>
+  <Groups {...edited} layout={COMPUTED_LAYOUT} />
 </Form>

@@ -9,13 +9,15 @@
   import type { Editing } from './context';
   import EditLink from './EditLink.svelte';
   import { type Edit, editsOf } from './edits';
-  import Fields from './Fields.svelte';
+  import Fields, { type Edited } from './Fields.svelte';
   import Form from './Form.svelte';
+  import Groups from './Groups.svelte';
+  import { DEVICE_LAYOUT } from './layouts';
   import Loaded from './Loaded.svelte';
   import NameField from './NameField.svelte';
   import { Probe } from './probe.svelte';
   import ProbePanel from './ProbePanel.svelte';
-  import { keepKnown, type Table } from './schema';
+  import { itemsOf, keepKnown, type Table } from './schema';
 
   let { editing }: { editing: Editing } = $props();
   const { page, api, schema } = untrack(() => editing);
@@ -23,57 +25,52 @@
   const REGISTERS = [
     'Registers',
     'holding:0..9',
-    'Up to 24 of holding, input, coil or discrete. 40001 in a manual is holding:0, and 30001 is input:0.',
+    'As in the manual, with commas between them. Example: 30001, 40011-40014, input:0-2',
   ] as const;
   /**
-   * The drivers that have a probe, with their usual port, their usual keys and the texts of their
-   * query.
+   * The drivers that have a probe, with their usual port and the texts of their query.
    */
   const DRIVERS: Record<
     string,
-    { text: string; port: number; keys: string[]; prompt: readonly [string, string, string] }
+    { text: string; port: number; prompt: readonly [string, string, string] }
   > = {
-    'modbus-tcp': { text: 'Modbus TCP', port: 502, keys: ['unit_id'], prompt: REGISTERS },
-    'modbus-rtu': { text: 'Modbus RTU over TCP', port: 4001, keys: ['unit_id'], prompt: REGISTERS },
+    'modbus-tcp': { text: 'Modbus TCP', port: 502, prompt: REGISTERS },
+    'modbus-rtu': { text: 'Modbus RTU over TCP', port: 4001, prompt: REGISTERS },
     scpi: {
       text: 'SCPI',
       port: 5025,
-      keys: [],
       prompt: ['Query', '*IDN?', 'A query from the manual, such as MEAS:VOLT?'],
     },
     line: {
       text: 'Other text protocol',
       port: 4001,
-      keys: [],
       prompt: ['Query', '', 'It is sent once. Use one that only reads.'],
     },
     mqtt: {
       text: 'MQTT',
       port: 1883,
-      keys: [],
       prompt: ['Topic filter', '#', 'Such as weather/#. Topics appear as messages arrive.'],
     },
     opcua: {
       text: 'OPC UA',
       port: 4840,
-      keys: ['fingerprint'],
       prompt: ['Nodes', '', 'Node ids with commas, or nothing for all.'],
     },
     epics: {
       text: 'EPICS',
       port: 5064,
-      keys: [],
       prompt: ['PVs', 'BL:E, BL:E.RBV', 'The names of PVs, separated by commas.'],
     },
     secop: {
       text: 'SECoP',
       port: 10767,
-      keys: ['equipment_id'],
       prompt: ['Modules', '', 'Modules with commas, or nothing for all.'],
     },
   };
   /** The most tags that are listed. The Tags page leads to the others. */
   const TAGS_MAX = 60;
+  /** The keys that apply to a computed device, which has no connection. */
+  const COMPUTED_KEYS = ['segment', 'description', 'poll', 'comm_priority'];
 
   const existing = page.address.route.subject;
   const segments = Object.keys(page.config.site?.segments ?? {});
@@ -131,9 +128,34 @@
     return { edits };
   }
 
-  const repeatedName = $derived(
-    probe.picked.map(([name]) => name).find((name, index, all) => all.indexOf(name) < index),
-  );
+  const isModbus = $derived(String(change.draft['driver']).startsWith('modbus'));
+  const layout = $derived({
+    ...DEVICE_LAYOUT,
+    main: DEVICE_LAYOUT.main.flatMap((key) =>
+      key === 'address' && isModbus ? [key, 'unit_id'] : [key],
+    ),
+  });
+
+  function applies(key: string): boolean {
+    if (change.draft['driver'] === 'computed') return COMPUTED_KEYS.includes(key);
+    return isModbus || !['simulate', 'quirk'].includes(key);
+  }
+
+  const edited: Edited = $derived({
+    path: 'device',
+    schema: existing
+      ? { ...schemaOf(change.draft), required: ['segment'] }
+      : schemaOf(change.draft),
+    table: change.draft,
+    onchange,
+    applies,
+    custom: {
+      driver: { options: Object.entries(DRIVERS).map(([name, { text }]) => [name, text]) },
+      segment: segments.length > 0 ? { options: segments.map((name) => [name, name]) } : {},
+    },
+    problems: change.problems,
+  });
+
   $effect(() => probe.stop);
   // The probe's own connection must be closed before an owner opens one.
   $effect(() => (change.phase === 'reviewing' ? untrack(probe.stop) : undefined));
@@ -146,17 +168,15 @@
         {probe}
         {device}
         prompt={driver.prompt}
-        takenNames={tagNames}
+        tagSchema={itemsOf(schemaOf(device).properties?.['tags'])}
+        takenNames={change.phase === 'editing' ? tagNames : []}
         canProbe={!editing.denial && device['address'] !== undefined}
       />
     {/key}
   {/if}
-  {#if repeatedName}<p class="error-text" data-problem="Two tags are named {repeatedName}.">
-      Two tags are named {repeatedName}.
-    </p>{/if}
   {#each missingKeys as [key, text] (key)}
     <p class="toolbar">
-      The server reports the {key} <code>{text}</code>
+      The server reports the {key.replace('_', ' ')} <code>{text}</code>
       <button onclick={() => (change.draft = { ...change.draft, [key]: text })}>Use it</button>
     </p>
   {/each}
@@ -177,38 +197,17 @@
     aside={driver && probing}
     asideHasFields
   >
-    <Fields
-      schema={existing
-        ? { ...schemaOf(change.draft), required: ['segment'] }
-        : schemaOf(change.draft)}
-      table={change.draft}
-      {onchange}
-      usual={['driver', 'address', ...(driver?.keys ?? []), 'segment', 'description']}
-      hidden={[
-        'tags',
-        'profile',
-        'without',
-        'base',
-        'code',
-        'digest',
-        ...(existing ? ['driver'] : []),
-      ]}
-      problems={change.problems}
-      custom={{
-        driver: {
-          isObvious: true,
-          options: Object.fromEntries(
-            Object.entries(DRIVERS).map(([name, { text }]) => [name, text]),
-          ),
-        },
-        address: { placeholder: `10.1.0.41:${driver?.port}` },
-        segment:
-          segments.length > 0
-            ? { options: Object.fromEntries(segments.map((name) => [name, name])) }
-            : {},
-      }}
-    >
-      {#if !existing}<NameField bind:name placeholder="chiller-3" />{/if}
+    <Fields {...edited} names={layout.main.filter((key) => !existing || key !== 'driver')}>
+      {#if !existing}
+        <NameField
+          bind:name
+          example="chiller-3"
+          taken={change.phase === 'editing' ? Object.keys(page.config.site?.devices ?? {}) : []}
+          separator="-"
+          ontitle={(title) =>
+            onchange({ ...change.draft, description: change.draft['description'] ?? title })}
+        />
+      {/if}
     </Fields>
     {#if existing}
       <p class="caption">Tags</p>
@@ -230,5 +229,6 @@
         >
       </div>
     {/if}
+    <Groups {...edited} {layout} />
   </Form>
 </Loaded>

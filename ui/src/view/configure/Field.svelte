@@ -1,179 +1,239 @@
 <!--
-  The field of one key, as its schema describes it. A text that is not a valid value stays in the
-  field, and makes the form invalid.
+  The field of one key, in the notation that its value has. A button leads to the key's other
+  notations.
 -->
 <script lang="ts">
   import Check from '../parts/Check.svelte';
+  import ChoiceField from './ChoiceField.svelte';
   import Fields from './Fields.svelte';
+  import { type Custom, isEmpty } from './keys';
   import {
-    descriptionOf,
+    defaultOf,
+    type Field,
     fieldOf,
     isTable,
-    labelOf,
-    parseField,
+    keywordsOf,
+    notationsOf,
     type Schema,
-    textOf,
+    type Table,
     type Value,
   } from './schema';
+  import TextField from './TextField.svelte';
+  import { KEYWORDS, NOTATIONS, textsOf } from './texts';
 
-  interface Props {
-    name: string;
+  interface Props extends Custom {
+    /** The form and the key, such as `tag.limits.min`. */
+    path: string;
     schema: Schema;
     value: Value | undefined;
     onchange: (value: Value | undefined) => void;
-    label?: string | undefined;
-    /** The texts of a choice, by value. */
-    options?: Record<string, string> | undefined;
-    placeholder?: string | undefined;
-    /** The spellings of the unit that may follow a number. */
-    units?: readonly string[];
-    /** Whether the label says enough. The description is then only a tooltip. */
-    isObvious?: boolean;
-    isRequired?: boolean;
     /** Whether the site has reported a problem with this key. */
     isRefused?: boolean;
   }
-  let {
-    name,
-    schema,
-    value,
-    onchange,
-    label,
-    options,
-    placeholder,
-    units,
-    isObvious = false,
-    isRequired = false,
-    isRefused = false,
-  }: Props = $props();
+  let { path, schema, value, onchange, isRefused = false, ...custom }: Props = $props();
 
-  /** The keys whose text can be long. */
-  const LONG_KEYS = ['guidance', 'consequence', 'expr', 'template'];
+  const USUAL_NOTATIONS: Record<string, string> = {
+    table: 'More options',
+    tables: 'Use several',
+    list: 'Use a list',
+    off: 'Switch off',
+  };
 
-  const id = $props.id();
+  const texts = $derived(textsOf(path));
+  const unit = $derived(custom.units?.[0]);
+  const label = $derived(`${custom.label ?? texts[0]}${unit ? ` (${unit})` : ''}`);
+  const hint = $derived(custom.hint ?? texts[1] ?? '');
+
+  /** The notation that the user has chosen. It decides only while the key has no value. */
+  let chosenKind = $state<string>();
+  /** The value of each notation that the user has left, so that a return loses nothing. */
+  const leftValues: Table = {};
+  const notations = $derived(notationsOf(schema));
   const field = $derived(
-    options ? { kind: 'choice' as const, options: Object.keys(options) } : fieldOf(schema, value),
+    notations.find(({ kind }) => value === undefined && kind === chosenKind) ??
+      fieldOf(schema, value),
   );
-  const title = $derived(label ?? labelOf(name));
-  const description = $derived(descriptionOf(schema));
-  const isLines = $derived(field.kind === 'list' || field.kind === 'map');
-  const hint = $derived(
-    isObvious || description === 'Free text.'
-      ? ''
-      : `${description.split(/(?<=\.) (?=[A-Z])/)[0]}${isLines ? ' One per line.' : ''}`,
+  const next = $derived(
+    notations[(notations.findIndex(({ kind }) => kind === field.kind) + 1) % notations.length],
   );
+  /** Whether the key is also a flag. An empty table then means "on". */
+  const hasFlag = $derived(notations.some(({ kind }) => kind === 'flag'));
 
-  /** The last typed text, which is shown as long as the value is the one that it has produced. */
-  let typed = $state.raw<{ text: string; json: string | undefined; problem: string }>();
-  const current = $derived(
-    typed && typed.json === JSON.stringify(value)
-      ? typed
-      : { text: textOf(name, value), problem: '' },
-  );
-  const isLong = $derived(isLines || LONG_KEYS.includes(name) || current.text.includes('\n'));
+  const options = $derived.by(() => {
+    if (custom.options) return custom.options;
 
-  function oninput({ currentTarget: { value: text } }: { currentTarget: { value: string } }) {
-    const parsed = parseField(name, field, text, units);
-    const next = parsed.problem ? value : parsed.value;
-    typed = { text, json: JSON.stringify(next), problem: parsed.problem ?? '' };
-    onchange(next);
+    const isChoices = field.kind === 'list' && field.scalars.every((scalar) => scalar.enum);
+    const keywords =
+      field.kind === 'choice' ? field.options : isChoices ? keywordsOf(field.scalars) : undefined;
+    return keywords?.map((keyword) => [keyword, KEYWORDS[path]?.[keyword] ?? keyword] as const);
+  });
+  /** The example of a key that is either a text or a secret is for the text. */
+  const example = $derived(
+    field.kind === 'secret' && notations.length > 1 ? '' : (custom.example ?? texts[2] ?? ''),
+  );
+  const items = $derived(Array.isArray(value) ? value : []);
+
+  function switchTo({ kind }: Field) {
+    const first: Table = {
+      off: false,
+      table: hasFlag ? {} : items[0],
+      tables: isTable(value) ? [value] : undefined,
+      flag: value === undefined || defaultOf(schema) === true ? undefined : true,
+    };
+    leftValues[field.kind] = value;
+    chosenKind = kind;
+    onchange(leftValues[kind] ?? first[kind]);
   }
 
-  const attributes = $derived({
-    id,
-    value: current.text,
-    placeholder: placeholder ?? textOf(name, schema.default),
-    autocomplete: 'off' as const,
-    spellcheck: false,
-    'aria-invalid': isRefused || current.problem !== '',
-    'aria-describedby': `${id}-hint`,
-    'data-problem':
-      current.problem || (isRequired && value === undefined ? `${title} is missing.` : undefined),
-    oninput,
-  });
+  function onitems(changed: Value[]) {
+    chosenKind = field.kind;
+    onchange(changed.length > 0 ? changed : undefined);
+  }
+
+  function onvalue(changed: Value | undefined) {
+    chosenKind = field.kind;
+    onchange(changed);
+  }
 </script>
 
+{#snippet otherNotation()}
+  {#if next && next.kind !== field.kind && field.kind !== 'fixed'}
+    {@const usual = field.kind === 'off' ? 'Switch on' : USUAL_NOTATIONS[next.kind]}
+    {@const text = NOTATIONS[path]?.[next.kind] ?? usual ?? 'Fewer options'}
+    <button class="link small" onclick={() => switchTo(next)}>{text}</button>
+  {/if}
+{/snippet}
+
 {#if field.kind === 'table'}
-  <fieldset class="wide">
-    <legend title={description}>{title}</legend>
+  <fieldset class="nested">
+    <legend>{label}</legend>
     <Fields
+      {path}
       schema={field.schema}
       table={isTable(value) ? value : {}}
       isOptional
-      onchange={(table) =>
-        onchange(Object.values(table).some((item) => item !== undefined) ? table : undefined)}
+      onchange={(table) => onvalue(isEmpty(table) && !hasFlag ? undefined : table)}
     />
+    {@render otherNotation()}
   </fieldset>
-{:else if field.kind === 'flag'}
-  <div title={description}>
-    <Check
-      text={title}
-      checked={(value ?? schema.default) === true}
-      onchange={(on) => onchange(on === (schema.default ?? false) ? undefined : on)}
-    />
+{:else if field.kind === 'tables'}
+  {@const { schema } = field}
+  <fieldset class="nested">
+    <legend>{label}</legend>
+    {#each items as item, index (index)}
+      <Fields
+        {path}
+        {schema}
+        table={isTable(item) ? item : {}}
+        onchange={(table) => onitems(items.map((each, at) => (at === index ? table : each)))}
+      />
+      <button onclick={() => onitems(items.filter((_, at) => at !== index))}>Remove entry</button>
+    {/each}
+    <button onclick={() => onitems([...items, {}])}>Add entry</button>
+    {@render otherNotation()}
+  </fieldset>
+{:else if field.kind === 'list' && options}
+  <fieldset class="choices">
+    <legend>{label}</legend>
+    {#each options as [option, text] (option)}
+      <Check
+        {text}
+        checked={items.includes(option)}
+        onchange={(isOn) =>
+          onitems(isOn ? [...items, option] : items.filter((item) => item !== option))}
+      />
+    {/each}
     <p class="quiet small">{hint}</p>
-  </div>
+  </fieldset>
 {:else}
-  <div class="form-field" class:wide={isLong}>
-    <label for={id} title={description}>{title}</label>
-    {#if field.kind === 'choice'}
-      <select
-        {id}
-        value={value ?? schema.default ?? ''}
-        onchange={(event) => onchange(event.currentTarget.value || undefined)}
-      >
-        {#if !isRequired && schema.default === undefined}<option value="">default</option>{/if}
-        {#each field.options as option (option)}<option value={option}
-            >{options?.[option] ?? option}</option
-          >{/each}
-      </select>
+  <div class="field">
+    {#if field.kind === 'flag'}
+      {@const isOnByDefault = defaultOf(schema) === true}
+      <Check
+        text={label}
+        checked={(value ?? isOnByDefault) === true}
+        onchange={(isOn) => onchange(isOn === isOnByDefault ? undefined : isOn)}
+      />
+      <p class="quiet small">{hint}</p>
+    {:else if field.kind === 'off'}
+      <p><b>{label}:</b> off</p>
     {:else if field.kind === 'fixed'}
-      <input {id} disabled value="Edit this key in site.toml" />
-    {:else if isLong}
-      <textarea rows="2" class:code={name === 'expr'} {...attributes}></textarea>
+      <b>{label}</b>
+      <p class="quiet small">This form cannot show the value, and keeps it as it is.</p>
+    {:else if options}
+      <ChoiceField
+        {label}
+        {hint}
+        {options}
+        value={value ?? defaultOf(schema)}
+        onchange={(chosen) => onchange(chosen === defaultOf(schema) ? undefined : chosen)}
+        emptyText={defaultOf(schema) === undefined
+          ? (custom.placeholder ?? KEYWORDS[path]?.[''] ?? 'Default')
+          : undefined}
+        isRequired={custom.isRequired ?? false}
+        {isRefused}
+      />
     {:else}
-      <input list="{id}-list" {...attributes} />
-      <datalist id="{id}-list">
-        {#each field.kind === 'text' ? field.suggestions : [] as suggestion (suggestion)}<option
-            value={suggestion}
-          ></option>{/each}
-      </datalist>
+      {#key field.kind}
+        <TextField
+          name={path.split('.').at(-1) ?? ''}
+          {field}
+          {label}
+          {hint}
+          {example}
+          {value}
+          onchange={onvalue}
+          fallback={defaultOf(schema)}
+          {custom}
+          {isRefused}
+        />
+      {/key}
     {/if}
-    <p id="{id}-hint" class:error-text={current.problem} title={description}>
-      {current.problem || hint}
-    </p>
+    {@render otherNotation()}
   </div>
 {/if}
 
 <style>
-  .form-field {
+  .field,
+  .choices {
+    display: grid;
     grid-template-columns: minmax(0, 1fr);
     align-content: start;
   }
-  label,
-  legend {
-    color: var(--ink);
-    font-size: 1rem;
-    font-weight: 600;
-  }
-  p {
-    line-height: 16px;
-  }
-  .wide {
+  .field:has(:global(textarea.wide)),
+  .nested {
     grid-column: 1 / -1;
-  }
-  .code {
-    font-family: 'Fira Code', monospace;
-    font-variant-ligatures: none;
   }
   fieldset {
     min-width: 0;
     margin: 0;
+    padding: 0;
+    border: 0;
+  }
+  .nested {
+    display: grid;
+    gap: 8px;
     padding: 6px 12px 12px;
     border: 1px solid var(--line);
     border-radius: var(--radius-small);
   }
-  [aria-invalid='true'] {
-    border-color: var(--p1);
+  legend {
+    padding: 0;
+    font-weight: 600;
+  }
+  p.small {
+    line-height: 16px;
+  }
+  button {
+    justify-self: start;
+  }
+  button.link {
+    min-height: 24px;
+    padding: 0;
+    border: 0;
+    background: none;
+    color: var(--ink2);
+    font-size: 12px;
+    text-decoration: underline;
   }
 </style>

@@ -1,108 +1,97 @@
 <!--
-  The fields of a table, generated from its schema. The usual keys come first, and the others are
-  under "More settings".
+  The fields of some keys of a table. A key that does not apply is left out, unless it has a value.
 -->
-<script lang="ts">
-  import type { ComponentProps, Snippet } from 'svelte';
+<script lang="ts" module>
   import type { SiteProblem } from '../../gen/labkeeper/v1/site_pb.js';
-  import Field from './Field.svelte';
+  import type { Custom } from './keys';
   import type { Schema, Table } from './schema';
 
-  interface Props {
+  /** The table that a form edits. */
+  export interface Edited {
+    /** The form, such as `tag`, and the key if the table is a nested one. */
+    path: string;
     schema: Schema;
     table: Table;
     onchange: (table: Table) => void;
-    /**
-     * The keys that are always shown, in this order. By default, all are. Required keys are added.
-     */
-    usual?: readonly string[];
-    hidden?: readonly string[];
-    /** Changes of single fields. */
-    custom?: Record<
-      string,
-      | Pick<
-          ComponentProps<typeof Field>,
-          'label' | 'options' | 'placeholder' | 'units' | 'isObvious'
-        >
-      | undefined
-    >;
+    applies?: (name: string) => boolean;
+    custom?: Record<string, Custom | undefined>;
     problems?: readonly SiteProblem[];
+  }
+</script>
+
+<script lang="ts">
+  import type { Snippet } from 'svelte';
+  import Field from './Field.svelte';
+  import { isEmpty, isUnder, type Key, keysOf, pickKeys, valueAt, withValue } from './keys';
+  import { pathInForm } from './texts';
+
+  interface Props extends Edited {
+    /** The keys to show, in this order. By default, all are shown. */
+    names?: readonly string[];
     /** Whether the whole table may be left empty. */
     isOptional?: boolean;
-    /** Fields that come before the others. */
+    /** Fields that come before the others, and after them. */
     children?: Snippet;
+    after?: Snippet;
   }
   let {
+    path,
     schema,
     table,
     onchange,
-    usual,
-    hidden = [],
+    applies = () => true,
     custom = {},
     problems = [],
+    names,
     isOptional = false,
     children,
+    after,
   }: Props = $props();
 
-  const keys = $derived(
-    (schema['x-order'] ?? Object.keys(schema.properties ?? {})).filter(
-      (key) => !hidden.includes(key),
+  /** The field in which the user types stays, even while it is empty. */
+  let lastEdited = $state('');
+  const shown = $derived(
+    (names ? pickKeys(keysOf(schema), names) : keysOf(schema)).filter(
+      ({ name }) => applies(name) || valueAt(table, name) !== undefined || name === lastEdited,
     ),
   );
-  const required = $derived(isOptional ? [] : (schema.required ?? []));
-  const first = $derived(
-    [...new Set([...(usual ?? keys), ...required])].filter((key) => keys.includes(key)),
+  const refused = $derived(
+    problems.filter(({ isError }) => isError).map((problem) => pathInForm(problem.path)),
   );
-  const others = $derived(keys.filter((key) => !first.includes(key)));
-  let wasOpened = $state(false);
+
+  /** A nested table needs its keys only when it has any. */
+  function isNeeded({ name, isRequired }: Key): boolean {
+    const parent = name.split('.').slice(0, -1).join('.');
+    if (parent) return isRequired && valueAt(table, parent) !== undefined;
+    return isRequired && !(isOptional && isEmpty(table));
+  }
 </script>
 
-{#snippet field(name: string)}
-  <Field
-    {name}
-    schema={schema.properties?.[name] ?? {}}
-    value={table[name]}
-    onchange={(value) => onchange({ ...table, [name]: value })}
-    isRequired={required.includes(name)}
-    isRefused={problems.some(({ isError, path }) => isError && path.at(-1) === name)}
-    {...custom[name]}
-  />
-{/snippet}
-
-<div class="fields">
-  {@render children?.()}
-  {#each first as name (name)}{@render field(name)}{/each}
-</div>
-{#if others.length > 0}
-  <details ontoggle={() => (wasOpened = true)}>
-    <summary>More settings</summary>
-    {#if wasOpened}
-      <div class="fields">
-        {#each others as name (name)}{@render field(name)}{/each}
-      </div>
-    {/if}
-  </details>
+{#if shown.length > 0 || children || after}
+  <div class="fields">
+    {@render children?.()}
+    {#each shown as key (key.name)}
+      <Field
+        path="{path}.{key.name}"
+        schema={key.schema}
+        value={valueAt(table, key.name)}
+        onchange={(value) => {
+          lastEdited = key.name;
+          onchange(withValue(table, key.name, value));
+        }}
+        isRequired={isNeeded(key)}
+        isRefused={refused.some((entry) => isUnder(`${path}.${key.name}`, entry))}
+        {...custom[key.name]}
+      />
+    {/each}
+    {@render after?.()}
+  </div>
 {/if}
 
 <style>
   .fields {
     display: grid;
-    grid-template-columns: repeat(auto-fill, minmax(210px, 1fr));
-    gap: 14px 16px;
-  }
-  @media (max-width: 499px) {
-    .fields {
-      grid-template-columns: repeat(auto-fill, minmax(140px, 1fr));
-      gap: 12px;
-    }
-  }
-  summary {
-    width: fit-content;
-    padding: 4px 0;
-    color: var(--ink2);
-    cursor: pointer;
-  }
-  details .fields {
-    margin-top: 8px;
+    grid-template-columns: repeat(auto-fill, minmax(min(var(--field-width, 210px), 100%), 1fr));
+    gap: 12px 16px;
   }
 </style>

@@ -3,6 +3,7 @@
 -->
 <script lang="ts">
   import { type Snippet, tick } from 'svelte';
+  import { readable } from '../../data/audit-text';
   import { formatUnit } from '../../format/number';
   import Icon from '../parts/Icon.svelte';
   import Link from '../parts/Link.svelte';
@@ -10,10 +11,11 @@
   import ReasonFields from '../setpoint/ReasonFields.svelte';
   import type { Proposal, SiteChange } from './change.svelte';
   import Changes from './Changes.svelte';
+  import Consequences from './Consequences.svelte';
   import type { Editing } from './context';
   import { changedKeys } from './edits';
   import LeaveGuard from './LeaveGuard.svelte';
-  import { labelOf } from './schema';
+  import { pathInForm, textsOf } from './texts';
 
   interface Props {
     editing: Editing;
@@ -62,16 +64,35 @@
       (change.original !== undefined && changedKeys(change.original, change.draft).length > 0),
   );
 
+  // A change must not be applied long after its user has left the form.
+  $effect(() => () => change.endWaiting());
+
+  /** The problems of all fields. They are listed from the first click on Review. */
+  let fieldProblems = $state<string[]>();
+  const invalidFields = () => [...(form?.querySelectorAll<HTMLElement>('[data-problem]') ?? [])];
+
+  function listFieldProblems() {
+    fieldProblems = invalidFields().map(({ dataset }) => dataset['problem'] ?? '');
+  }
+
+  async function refreshFieldProblems() {
+    await tick();
+    if (fieldProblems) listFieldProblems();
+  }
+
   async function review() {
-    const invalid = form?.querySelector<HTMLElement>('[data-problem]');
-    if (!invalid) return reviewProposal(propose(), false);
-    [change.error, change.problems] = [invalid.dataset['problem'] ?? '', []];
-    invalid.closest('details')?.setAttribute('open', '');
-    invalid.focus();
+    listFieldProblems();
+    const invalid = invalidFields();
+    if (invalid.length === 0) return reviewProposal(propose(), false);
+
+    [change.error, change.problems] = ['', []];
+    for (const field of invalid) field.closest('details')?.setAttribute('open', '');
+    invalid[0]?.focus();
   }
 
   async function reviewProposal(proposal: Proposal, removes: boolean) {
     isRemoval = removes;
+    fieldProblems = undefined;
     await change.review(proposal);
     await showFooter();
   }
@@ -91,11 +112,18 @@
 </script>
 
 {#if isEdited && phase !== 'saved'}<LeaveGuard address={page.address} />{/if}
+<!-- svelte-ignore a11y_click_events_have_key_events, a11y_no_static_element_interactions (the clicks bubble up from the buttons) -->
 <div
   class="form"
   class:split={aside}
   data-unsaved={phase !== 'saved'}
-  oninput={() => (hasInput = true)}
+  data-checked={fieldProblems !== undefined}
+  oninput={() => {
+    hasInput = true;
+    void refreshFieldProblems();
+  }}
+  onchange={refreshFieldProblems}
+  onclick={refreshFieldProblems}
   bind:this={form}
 >
   <header>
@@ -126,7 +154,10 @@
     {:else if phase === 'reviewing' || phase === 'saving'}
       <h3>Apply to the site?</h3>
     {/if}
-    {#if plan && phase !== 'editing' && phase !== 'planning'}<Changes lines={change.lines} />{/if}
+    {#if plan && phase !== 'editing' && phase !== 'planning'}<Changes
+        lines={change.lines}
+        items={change.items}
+      />{/if}
     {#if phase === 'reviewing' || phase === 'saving'}
       {#each plan?.formulas ?? [] as { tag, value, unit, note } (tag)}
         <p class="quiet">
@@ -137,16 +168,21 @@
       {/each}
       {#each plan?.interruptions ?? [] as { device, description } (device)}
         <p class="warning">
-          <Icon name="warning" /><span>Interrupts {device}: {description}.</span>
+          <Icon name="warning" /><span>Interrupts {device}: {readable(description)}.</span>
         </p>
       {/each}
+      <Consequences {page} {change} />
     {/if}
     {#if phase !== 'saved'}
       <div class="problems" role="alert">
+        {#each fieldProblems ?? [] as problem, i (i)}
+          <p class="error-text"><Icon name="warning" /><span>{problem}</span></p>
+        {/each}
         {#each change.problems as { isError, path, what, remedy }, i (i)}
           <p class={isError ? 'error-text' : 'warning'} title={path.join('.')}>
             <Icon name="warning" /><span
-              ><b>{labelOf(path.at(-1) ?? '')}:</b> {what}; {remedy}.</span
+              ><b>{textsOf(pathInForm(path))[0]}:</b>
+              {`${what}; ${remedy}`.replaceAll('`', '')}.</span
             >
           </p>
         {/each}
@@ -178,9 +214,16 @@
       </fieldset>
       <div class="toolbar">
         <button class="primary" disabled={phase === 'saving'} onclick={apply}
-          >{phase === 'saving' ? 'Saving …' : 'Apply'}</button
+          >{phase === 'saving'
+            ? 'Saving …'
+            : plan?.stoppedPrograms.length
+              ? 'Stop and apply'
+              : 'Apply'}</button
         >
-        <button disabled={phase === 'saving'} onclick={() => change.back()}>Back</button>
+        <button
+          disabled={phase === 'saving' && !change.isWaitingForRuns}
+          onclick={() => change.back()}>Back</button
+        >
       </div>
     {:else}
       {#if denial}<p class="quiet">{denial}</p>{/if}

@@ -3,19 +3,21 @@
   import { formatUnit } from '../../format/number';
   import type { SuggestedTag } from '../../gen/labkeeper/v1/site_edit_pb.js';
   import Check from '../parts/Check.svelte';
-  import Field from './Field.svelte';
+  import PickedTag from './PickedTag.svelte';
   import { describeReading, likelyReadings, type Probe, type Source } from './probe.svelte';
-  import type { Table } from './schema';
+  import { numberInManuals, parseRanges, type Ranges } from './registers';
+  import type { Schema, Table } from './schema';
 
   interface Props {
     probe: Probe;
     device: Table;
     /** The label of the query, an example, and an explanation. */
     prompt: readonly [label: string, example: string, hint: string];
+    tagSchema: Schema;
     takenNames: readonly string[];
     canProbe: boolean;
   }
-  let { probe, device, prompt, takenNames, canProbe }: Props = $props();
+  let { probe, device, prompt, tagSchema, takenNames, canProbe }: Props = $props();
 
   /** The most rows that are rendered besides the picked ones. The user can narrow the query. */
   const ROWS_MAX = 100;
@@ -24,7 +26,15 @@
   let query = $state('');
   const shown = $derived(probe.sources.filter(({ pick }, index) => pick || index < ROWS_MAX));
   const notes = $derived(probe.error ? [] : (probe.response?.notes ?? []));
-  const start = () => canProbe && probe.start(device, query);
+  const driver = $derived(String(device['driver']));
+  const isModbus = $derived(driver.startsWith('modbus'));
+  const parsed: Ranges = $derived(isModbus ? parseRanges(query) : { queries: [query] });
+  const isReady = $derived(canProbe && !parsed.problem);
+  const start = () => isReady && probe.start(device, ...parsed.queries);
+  const otherNames = (source: Source) => [
+    ...takenNames,
+    ...probe.sources.flatMap((other) => (other !== source && other.pick?.name) || []),
+  ];
   const onkeydown = ({ key, repeat }: KeyboardEvent) => key === 'Enter' && !repeat && start();
 
   /** Shows seven digits, which is all that an `f32` has. */
@@ -54,13 +64,18 @@
     bind:value={query}
     {onkeydown}
     placeholder={prompt[1]}
+    aria-invalid={parsed.problem !== undefined}
+    aria-describedby="{id}-hint"
     autocomplete="off"
     spellcheck="false"
   />
-  <button class:primary={probe.sources.length === 0} disabled={!canProbe} onclick={start}
+  <button class:primary={probe.sources.length === 0} disabled={!isReady} onclick={start}
     >Probe</button
   >
-  <p class="quiet small">{prompt[2]}</p>
+  <p id="{id}-hint" class="small {parsed.problem ? 'error-text' : 'quiet'}">
+    {parsed.problem ?? parsed.note ?? prompt[2]}
+    {#if device['address'] === undefined}<br />Enter the address first.{/if}
+  </p>
 </div>
 <div role="status">
   {#if probe.error}<p class="error-text">{probe.error}</p>
@@ -77,9 +92,10 @@
   <ul aria-label="Values of the device">
     {#each shown as source (source.name)}
       {@const reading = source.readings.find(({ json }) => json === source.chosen)}
+      {@const number = isModbus ? numberInManuals(source.name) : undefined}
       <li aria-label={source.name} class:picked={source.pick}>
         <Check
-          text={source.name}
+          text={number ? `${source.name} (${number})` : source.name}
           checked={source.pick !== undefined}
           onchange={() => probe.toggle(source, takenNames)}
         />
@@ -114,27 +130,13 @@
           {#if !source.isFresh}(earlier){:else if reading?.value && reading.problem}(uncertain){/if}
         </span>
         {#if source.pick}
-          {@const pick = source.pick}
           <div class="keys">
-            <Field
-              name="name"
-              label="Tag name"
-              schema={{ type: 'string' }}
-              value={pick.name || undefined}
-              onchange={(name) => (pick.name = String(name ?? ''))}
-              isRequired
-            />
-            <Field
-              name="unit"
-              schema={{ type: 'string' }}
-              value={pick.keys['unit']}
-              onchange={(unit) => (pick.keys['unit'] = unit)}
-            />
-            <Field
-              name="scale"
-              schema={{ type: 'number', default: 1 }}
-              value={pick.keys['scale']}
-              onchange={(scale) => (pick.keys['scale'] = scale)}
+            <PickedTag
+              {source}
+              {driver}
+              schema={tagSchema}
+              otherNames={otherNames(source)}
+              onchange={(pick) => (source.pick = pick)}
             />
           </div>
         {/if}
@@ -185,9 +187,9 @@
     text-align: right;
   }
   .keys {
+    --field-width: 150px;
     grid-column: 1 / -1;
     display: grid;
-    grid-template-columns: minmax(0, 2fr) minmax(0, 1fr) minmax(0, 1fr);
     gap: 8px;
     padding-bottom: 4px;
   }

@@ -4,8 +4,10 @@
   import { SiteChange } from './change.svelte';
   import type { Editing } from './context';
   import { editsOf } from './edits';
-  import Fields from './Fields.svelte';
+  import Fields, { type Edited } from './Fields.svelte';
   import Form from './Form.svelte';
+  import Groups from './Groups.svelte';
+  import { MAIL_LAYOUT, ROUTE_LAYOUT } from './layouts';
   import Loaded from './Loaded.svelte';
   import NameField from './NameField.svelte';
   import { itemsOf } from './schema';
@@ -20,6 +22,23 @@
   const path = $derived(isMail ? ['mail'] : ['notify', name]);
   const change = new SiteChange(api, page.timer, isNew ? undefined : untrack(() => path));
   const back = { tab: 'routes', subject: '' };
+
+  const WEBHOOK_KEYS = ['template', 'headers', 'success', 'together'];
+
+  const layout = isMail ? MAIL_LAYOUT : ROUTE_LAYOUT;
+  const { site } = $derived(page.config);
+  const edited: Edited = $derived({
+    path: isMail ? 'mail' : 'route',
+    schema: isMail ? (schema.properties?.['mail'] ?? {}) : itemsOf(schema.properties?.['notify']),
+    table: change.draft,
+    onchange: (table) => (change.draft = table),
+    applies: (key) => !WEBHOOK_KEYS.includes(key) || change.draft['webhook'] !== undefined,
+    custom: {
+      segments: { options: Object.keys(site?.segments ?? {}).map((name) => [name, name]) },
+      email: site?.mail ? {} : { hint: 'This needs the mail server, which is not set up yet.' },
+    },
+    problems: change.problems,
+  });
 </script>
 
 <Loaded {editing} {change} {isNew}>
@@ -36,28 +55,16 @@
     {back}
     next={{ text: 'Done', to: back }}
   >
-    <Fields
-      schema={isMail ? (schema.properties?.['mail'] ?? {}) : itemsOf(schema.properties?.['notify'])}
-      table={change.draft}
-      onchange={(table) => (change.draft = table)}
-      usual={[
-        'min_priority',
-        'hours',
-        'repeat',
-        'webhook',
-        'resolved',
-        'email',
-        'segments',
-        'server',
-        'from',
-        'user',
-        'tls',
-        'password',
-      ]}
-      custom={{ resolved: { isObvious: true }, min_priority: { isObvious: true } }}
-      problems={change.problems}
-    >
-      {#if isNew && !isMail}<NameField bind:name placeholder="on-call" />{/if}
+    <Fields {...edited} names={layout.main}>
+      {#if isNew && !isMail}
+        <NameField
+          bind:name
+          example="on-call"
+          taken={change.phase === 'editing' ? Object.keys(site?.routes ?? {}) : []}
+          separator="-"
+        />
+      {/if}
     </Fields>
+    <Groups {...edited} {layout} />
   </Form>
 </Loaded>

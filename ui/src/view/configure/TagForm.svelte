@@ -5,19 +5,23 @@
   import { SiteChange } from './change.svelte';
   import type { Editing } from './context';
   import { editsOf } from './edits';
-  import Fields from './Fields.svelte';
+  import Field from './Field.svelte';
+  import Fields, { type Edited } from './Fields.svelte';
   import Form from './Form.svelte';
+  import Groups from './Groups.svelte';
+  import { SOURCE_KEYS, TAG_LAYOUT, VALUE_KEYS } from './layouts';
   import Loaded from './Loaded.svelte';
   import NameField from './NameField.svelte';
   import Preview from './Preview.svelte';
-  import { itemsOf } from './schema';
+  import { itemsOf, type Table } from './schema';
+  import { appliesToTag, tagFields } from './tag-keys';
+  import Writable from './Writable.svelte';
 
   let { editing }: { editing: Editing } = $props();
   const { page, api, schema } = untrack(() => editing);
 
-  const USUAL = ['expr', 'title', 'description', 'unit', 'digits', 'decimals'];
-  /** The keys that name a tag's source. Each driver has one of them. */
-  const SOURCES = ['register', 'ask', 'topic', 'pv', 'node', 'parameter', 'expr'];
+  /** The lengths of a text that the site accepts, in bytes. */
+  const LENGTH = { type: 'integer', minimum: 1, maximum: 250 };
 
   const [segment = '', device = '', existing] = page.address.route.subject.split('/');
   let name = $state(existing ?? '');
@@ -28,11 +32,30 @@
     page.timer,
     existing ? ['devices', device, 'tags', existing] : undefined,
   );
-  const tagSchema = itemsOf(
-    schema.definitions?.[`device-${page.config.site?.devices[device]?.driver}`]?.properties?.[
-      'tags'
-    ],
-  );
+  const driver = page.config.site?.devices[device]?.driver ?? '';
+  const tagSchema = itemsOf(schema.definitions?.[`device-${driver}`]?.properties?.['tags']);
+  const siblings = $derived(Object.keys(page.config.site?.devices[device]?.tags ?? {}));
+  /** The site lists the new tag as soon as it is saved. */
+  const taken = $derived(change.phase === 'editing' ? siblings : []);
+
+  const textLength = $derived(/^string\((\d+)\)$/.exec(String(change.draft['type']))?.[1]);
+  /** The labels of a switch matter as much as the unit of a number. */
+  const labels = $derived(change.draft['type'] === 'bool' ? ['labels'] : []);
+  const edited: Edited = $derived({
+    path: 'tag',
+    schema: tagSchema,
+    table: change.draft,
+    onchange,
+    applies: (key) => appliesToTag(driver, change.draft, key),
+    custom: tagFields(driver, change.draft, siblings),
+    problems: change.problems,
+  });
+
+  function onchange(table: Table) {
+    const isOneBit = /^(coil|discrete):/.test(String(table['register']));
+    change.draft = isOneBit && !table['type'] ? { ...table, type: 'bool' } : table;
+  }
+
   const edits = $derived(
     existing
       ? editsOf(path, change.original ?? {}, change.draft)
@@ -55,20 +78,37 @@
     back={{ tab: 'device', subject: device }}
     next={{ text: 'Go to the tag', to: { page: 'tags', subject: tag } }}
   >
-    <Fields
-      schema={existing ? { ...tagSchema, required: [] } : tagSchema}
-      table={change.draft}
-      onchange={(table) => (change.draft = table)}
-      usual={existing ? USUAL : [...SOURCES, 'type', ...USUAL]}
-      hidden={['alarms']}
-      problems={change.problems}
-    >
-      {#if !existing}<NameField bind:name placeholder="temperature" />{/if}
+    <Fields {...edited} names={['title']}>
+      {#if !existing}
+        <NameField
+          bind:name
+          example="temperature"
+          {taken}
+          separator="_"
+          ontitle={(title) => onchange({ ...change.draft, title: change.draft['title'] ?? title })}
+        />
+      {/if}
+    </Fields>
+    <Fields {...edited} names={[...SOURCE_KEYS, ...VALUE_KEYS, ...labels]}>
+      {#snippet after()}
+        {#if textLength}
+          <Field
+            path="tag.length"
+            label="Longest text (bytes)"
+            schema={LENGTH}
+            value={Number(textLength)}
+            onchange={(length) =>
+              length && onchange({ ...change.draft, type: `string(${length})` })}
+          />
+        {/if}
+      {/snippet}
     </Fields>
     {#if hasNewFormula && name && change.phase === 'editing'}<Preview
         {editing}
         {edits}
         {tag}
       />{/if}
+    {#if driver !== 'computed'}<Writable {...edited} {driver} />{/if}
+    <Groups {...edited} layout={{ ...TAG_LAYOUT, main: [...TAG_LAYOUT.main, ...labels] }} />
   </Form>
 </Loaded>

@@ -10,7 +10,7 @@ import { freeName, type Table } from './schema';
 const EVERY_MS = 1_000;
 /**
  * The keys of a suggestion that concern writing. A picked tag is read-only until the user changes
- * that in its own form.
+ * that.
  */
 const WRITE_KEYS = ['access', 'action', 'limits', 'verify', 'stop', 'done', 'x'];
 
@@ -31,6 +31,12 @@ export interface Source {
 }
 
 const keysOf = (json: string) => JSON.parse(json || '{}') as Table;
+
+/** Returns the table of a tag: the keys that the probe suggests, and those that the user has set. */
+export function tableOf({ pick, chosen }: Source): Table {
+  const suggested = Object.entries(keysOf(chosen)).filter(([key]) => !WRITE_KEYS.includes(key));
+  return { ...Object.fromEntries(suggested), ...pick?.keys };
+}
 
 /** Describes a way to read a source, such as "f32, words swapped". */
 export function describeReading({ json }: SuggestedTag): string {
@@ -78,10 +84,9 @@ export class Probe {
 
   /** The tables of the picked tags, by name. */
   get picked(): [string, Table][] {
-    return this.sources.flatMap(({ pick, chosen }) => {
-      const suggested = Object.entries(keysOf(chosen)).filter(([key]) => !WRITE_KEYS.includes(key));
-      return pick ? [[pick.name, { ...Object.fromEntries(suggested), ...pick.keys }]] : [];
-    });
+    return this.sources.flatMap((source) =>
+      source.pick ? [[source.pick.name, tableOf(source)]] : [],
+    );
   }
 
   toggle(source: Source, takenNames: readonly string[]): void {
@@ -92,8 +97,9 @@ export class Probe {
 
   /**
    * Probes once, and goes on if the query cannot change the device. It ends at the first failure.
+   * Several queries are sent in turn.
    */
-  async start(device: Table, query: string): Promise<void> {
+  async start(device: Table, ...queries: string[]): Promise<void> {
     this.stop();
     const { generation } = this;
     [this.sources, this.error, this.isRunning] = [
@@ -104,7 +110,16 @@ export class Probe {
     this.response = undefined;
     try {
       for (;;) {
-        const response = await this.api.explore(JSON.stringify(device), query);
+        const [first = '', ...others] = queries;
+        const response = await this.api.explore(JSON.stringify(device), first);
+        for (const query of others) {
+          if (generation !== this.generation) return;
+          const { tags, notes } = await this.api.explore(JSON.stringify(device), query);
+          // Where two ranges overlap, each may have read a register in other ways.
+          const known = new Set(response.tags.map(({ json }) => json));
+          response.tags.push(...tags.filter(({ json }) => !known.has(json)));
+          response.notes.push(...notes);
+        }
         if (generation !== this.generation) return;
         this.receive(response);
         this.isRunning = response.repeatable;

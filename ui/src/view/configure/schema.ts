@@ -1,7 +1,10 @@
 // Derives form fields from the JSON Schema of site.toml, and converts between their text and their
 // values. This module does no I/O.
 
+import { nameFromText, STEM_LENGTH_MAX, unusedName } from '../../format/name';
 import { parseNumber } from '../../format/parse-number';
+import { parseRegister } from './registers';
+import { TEXTS, textsOf } from './texts';
 
 export type Value = string | number | boolean | Value[] | Table;
 export type Table = { [key: string]: Value | undefined };
@@ -11,7 +14,12 @@ export interface Schema {
   type?: string | string[];
   description?: string;
   default?: Value;
+  const?: Value;
   enum?: string[];
+  format?: string;
+  pattern?: string;
+  minimum?: number;
+  maximum?: number;
   anyOf?: Schema[];
   items?: Schema;
   properties?: Record<string, Schema>;
@@ -23,46 +31,36 @@ export interface Schema {
 
 export type Field =
   | { kind: 'flag' }
+  /** The value `false` of a table that is on by default. */
+  | { kind: 'off' }
+  /** The name of a secret. */
+  | { kind: 'secret' }
   | { kind: 'choice'; options: string[] }
-  | { kind: 'table'; schema: Schema }
-  /** One item per line, or one `key = text` per line. */
-  | { kind: 'list' | 'map'; types: string[] }
-  | { kind: 'text'; types: string[]; suggestions: string[] }
-  /** The value is too deeply nested for a form. */
+  /** One table, or a list of them. */
+  | { kind: 'table' | 'tables'; schema: Schema }
+  /** One value, one item per line, or one `key = text` per line. */
+  | { kind: 'text' | 'list' | 'map'; scalars: Schema[] }
+  /** The value mixes notations, which a form cannot show. */
   | { kind: 'fixed' };
 
-/** The labels that differ from their keys. */
-const LABELS: Record<string, string> = {
-  expr: 'Expression',
-  per_s: 'Limit per second',
-  hihi: 'Very high',
-  hi: 'High',
-  lo: 'Low',
-  lolo: 'Very low',
-  min_priority: 'Lowest priority',
-  repeat: 'Repeat every',
-  unit_id: 'Unit id',
-  poll: 'Polling interval',
-  ask: 'Query',
-  ends: 'Line ending',
-  tls: 'TLS',
-  pv: 'PV',
-  json: 'JSON pointer',
-  was: 'Former names',
-  resolved: 'Also send when an alarm ends',
-};
 /** The keys that hold control characters, which a field shows as `\r` and `\n`. */
-const ESCAPED_KEYS = ['ends', 'send', 'receive'];
+const ESCAPED_KEYS = ['ends', 'send', 'receive', 'separator'];
+const REGISTER_KEYS = ['register', 'exponent'];
+const SWITCH_WORDS = new Map([
+  ['true', true],
+  ['on', true],
+  ['false', false],
+  ['off', false],
+]);
 
 export const isTable = (value: Value | undefined): value is Table =>
   typeof value === 'object' && !Array.isArray(value);
 
-export const labelOf = (key: string) =>
-  LABELS[key] ?? key.charAt(0).toUpperCase() + key.slice(1).replaceAll('_', ' ');
-
-/** Returns the description of a key as plain text. */
-export function descriptionOf(schema: Schema): string {
-  return (schema.description ?? schema.anyOf?.at(-1)?.description ?? '').replaceAll('`', '');
+/** Returns the label of a key whose form is not known. If the forms disagree, it is the key's words. */
+export function labelOf(key: string): string {
+  const labels = new Set(Object.values(TEXTS).flatMap((texts) => texts[key]?.[0] ?? []));
+  const [label] = labels;
+  return label !== undefined && labels.size === 1 ? label : textsOf(`.${key}`)[0];
 }
 
 /** Returns the schema of each table in a table of named tables, such as a device's tags. */
@@ -75,56 +73,92 @@ export function variantsOf(root: Schema, table: 'device' | 'alarm'): string[] {
   );
 }
 
+export const defaultOf = (schema: Schema) =>
+  schema.default ?? schema.anyOf?.find((each) => each.default !== undefined)?.default;
+
 const alternativesOf = (schema: Schema): Schema[] =>
   schema.anyOf?.flatMap(alternativesOf) ?? [schema];
-const typesOf = (schemas: readonly Schema[]) => schemas.flatMap(({ type }) => type ?? []);
+const scalarsOf = (schema: Schema) =>
+  alternativesOf(schema).filter(({ type }) => type !== 'object' && type !== 'array');
+export const keywordsOf = (scalars: readonly Schema[]) =>
+  scalars.flatMap((scalar) => scalar.enum ?? []);
 
-/**
- * Chooses the field for a key. If the key has several forms, its value decides, or else the
- * simplest form is used.
- */
-export function fieldOf(schema: Schema, value: Value | undefined): Field {
+/** Returns a field for each notation of a key, the simplest first. */
+export function notationsOf(schema: Schema): Field[] {
   const alternatives = alternativesOf(schema);
-  const scalars = alternatives.filter(({ type }) => type !== 'object' && type !== 'array');
-  if (typeof value !== 'object' && scalars.length > 0) {
-    const [types, suggestions] = [typesOf(scalars), scalars.flatMap((scalar) => scalar.enum ?? [])];
-    if (types.every((type) => type === 'boolean')) return { kind: 'flag' };
-    return scalars.every((scalar) => scalar.enum)
-      ? { kind: 'choice', options: suggestions }
-      : { kind: 'text', types, suggestions };
-  }
-  const nested = alternatives.find(({ type }) =>
-    value === undefined ? true : type === (Array.isArray(value) ? 'array' : 'object'),
-  );
-  if (nested?.properties) return { kind: 'table', schema: nested };
-  if (!nested || Object.values(value ?? {}).some((item) => typeof item === 'object'))
-    return { kind: 'fixed' };
-  return {
-    kind: nested.items ? 'list' : 'map',
-    types: typesOf(alternativesOf(nested.items ?? itemsOf(nested))),
+  const scalars = scalarsOf(schema);
+  const table = alternatives.find(({ properties }) => properties);
+  const map = alternatives.find(({ type, properties }) => type === 'object' && !properties);
+  const items = alternatives.find(({ items }) => items)?.items;
+  const canOnlyBeOff = scalars.length === 1 && scalars[0]?.const === false;
+  const fields: Field[] = [];
+
+  if (scalars.length > 0 && !canOnlyBeOff) fields.push(scalarField(scalars));
+  if (table?.properties?.['secret']) fields.push({ kind: 'secret' });
+  else if (table) fields.push({ kind: 'table', schema: table });
+  if (map) fields.push({ kind: 'map', scalars: scalarsOf(itemsOf(map)) });
+
+  if (items && scalarsOf(items).length > 0)
+    fields.push({ kind: 'list', scalars: scalarsOf(items) });
+  const item = items && alternativesOf(items).find(({ properties }) => properties);
+  if (item) fields.push({ kind: 'tables', schema: item });
+
+  if (canOnlyBeOff && schema.default !== false) fields.push({ kind: 'off' });
+  return fields;
+}
+
+function scalarField(scalars: Schema[]): Field {
+  if (scalars.every(({ type }) => type === 'boolean')) return { kind: 'flag' };
+  if (scalars.every((scalar) => scalar.enum))
+    return { kind: 'choice', options: keywordsOf(scalars) };
+  return { kind: 'text', scalars };
+}
+
+/** Chooses the field for a key. If the key has several notations, its value decides. */
+export function fieldOf(schema: Schema, value: Value | undefined): Field {
+  const fits = ({ kind }: Field) => {
+    if (value === undefined) return true;
+    if (Array.isArray(value))
+      return kind === 'tables' ? value.every(isTable) : kind === 'list' && !value.some(isTable);
+    if (!isTable(value)) return ['flag', 'off', 'choice', 'text'].includes(kind);
+    if (kind === 'map') return !Object.values(value).some(isTable);
+    return kind === 'table' || kind === 'secret';
   };
+  return notationsOf(schema).find(fits) ?? { kind: 'fixed' };
 }
 
 /** Returns the text that a field shows for a value. */
 export function textOf(key: string, value: Value | undefined): string {
-  if (Array.isArray(value)) return value.join('\n');
+  if (Array.isArray(value)) return value.map(textOfItem).join('\n');
   if (isTable(value))
     return Object.entries(value)
-      .map(([name, item]) => `${name} = ${item}`)
+      .map(([name, item]) => `${name} = ${textOfItem(item)}`)
       .join('\n');
+  if (typeof value === 'boolean') return value ? 'on' : 'off';
+
   const text = String(value ?? '');
   return ESCAPED_KEYS.includes(key) ? text.replaceAll('\r', '\\r').replaceAll('\n', '\\n') : text;
+}
+
+/** Quotes a text that would otherwise be read back as another value. */
+function textOfItem(item: Value | undefined): string {
+  if (typeof item !== 'string') return String(item);
+
+  const readBack = parseItem([{ type: ['number', 'boolean', 'string'] }], item);
+  return item !== '' && readBack.value === item ? item : `"${item}"`;
 }
 
 export interface Parsed {
   /** Undefined for an empty field, whose key gets its default. */
   value?: Value | undefined;
   problem?: string | undefined;
+  /** How the text was understood, if the value is spelled differently. */
+  note?: string | undefined;
 }
 
 /**
- * Converts the text of a field. A number may be followed by one of `units`. The site checks
- * everything else.
+ * Converts the text of a field, and checks it against the schema. A number may be followed by one
+ * of `units`. The site checks the rules that compare keys.
  */
 export function parseField(
   key: string,
@@ -132,43 +166,82 @@ export function parseField(
   text: string,
   units: readonly string[] = [],
 ): Parsed {
-  if (text.trim() === '' || !('types' in field)) return {};
-  if (ESCAPED_KEYS.includes(key))
+  if (ESCAPED_KEYS.includes(key) && text !== '')
     return { value: text.replaceAll('\\r', '\r').replaceAll('\\n', '\n') };
-  const unit = units.find((unit) => unit !== '' && text.trimEnd().endsWith(unit));
-  if (field.kind === 'text')
-    return parseScalar(field.types, unit ? text.trimEnd().slice(0, -unit.length) : text);
+  if (text.trim() === '') return {};
+  if (field.kind === 'secret') return { value: { secret: text.trim() } };
+  if (!('scalars' in field)) return {};
+  if (REGISTER_KEYS.includes(key)) return parseRegister(text);
+
+  if (field.kind === 'text') {
+    const unit = units.find((unit) => unit !== '' && text.trimEnd().endsWith(unit));
+    return parseScalar(field.scalars, unit ? text.trimEnd().slice(0, -unit.length) : text);
+  }
+
   const lines = text.split('\n').filter((line) => line.trim() !== '');
   const pairs = lines.map((line) => (field.kind === 'list' ? ['', line] : line.split(/=(.*)/, 2)));
-  if (pairs.some((pair) => pair.length < 2)) return { problem: 'Write each line like 0 = off.' };
+  if (pairs.some((pair) => pair.length < 2)) return { problem: 'Each line needs an = sign.' };
+
   const items = pairs.map(([name = '', item = '']) => ({
-    name: name.trim(),
-    ...parseScalar(field.types, item),
+    // Pages show a switch without labels as "off" and "on".
+    name: String((key === 'labels' ? SWITCH_WORDS.get(name.trim()) : undefined) ?? name.trim()),
+    ...parseItem(field.scalars, item),
   }));
   const problem = items.find((item) => item.problem)?.problem;
   if (problem) return { problem };
-  return {
-    value:
-      field.kind === 'list'
-        ? items.map(({ value = '' }) => value)
-        : Object.fromEntries(items.map(({ name, value }) => [name, value])),
-  };
+  if (field.kind === 'list') return { value: items.map(({ value = '' }) => value) };
+
+  const table = Object.fromEntries(items.map(({ name, value }) => [name, value]));
+  if (Object.keys(table).length < items.length)
+    return { problem: 'Two lines have the same text before the = sign.' };
+  return { value: table };
 }
 
-function parseScalar(types: readonly string[], typed: string): Parsed {
+/** Converts one line of a list or a map. Quotes around it make it a text. */
+function parseItem(scalars: readonly Schema[], typed: string): Parsed {
+  const quoted = /^"(.*)"$/.exec(typed.trim());
+  return quoted ? { value: quoted[1] } : parseScalar(scalars, typed);
+}
+
+function parseScalar(scalars: readonly Schema[], typed: string): Parsed {
   const text = typed.trim();
-  if (types.includes('boolean') && ['true', 'false'].includes(text))
-    return { value: text === 'true' };
-  if (!types.includes('number') && !types.includes('integer')) return { value: text };
-  const { number, problem } = parseNumber(text);
+  const ofType = (...wanted: string[]) =>
+    scalars.filter(({ type }) => [type].flat().some((each) => wanted.includes(each ?? '')));
+  const strings = ofType('string');
+  const [flag] = ofType('boolean');
+  const [numeric] = ofType('number', 'integer');
+
+  // A key that takes any text keeps the words "on" and "off" as a text.
+  const takesAnyText = strings.some((each) => !each.enum && !each.pattern);
+  const isOn = takesAnyText && ['on', 'off'].includes(text) ? undefined : SWITCH_WORDS.get(text);
+  if (flag && isOn !== undefined && (flag.const ?? isOn) === isOn) return { value: isOn };
+
+  const number = numeric && parseNumeric(numeric, text);
+  if (number && !number.problem) return number;
+
+  const isDuration = strings.some(({ format }) => format === 'labkeeper-duration');
+  // Three digits after a comma could be thousands, so they stay and are refused.
+  const spelled = isDuration ? text.replace(/(\d),(\d{1,2})(?!\d)/g, '$1.$2') : text;
+  const accepts = ({ enum: keywords, pattern }: Schema) =>
+    keywords ? keywords.includes(spelled) : new RegExp(pattern ?? '').test(spelled);
+  if (strings.some(accepts)) return { value: spelled };
+
+  if (isDuration) return { problem: 'Type a time with its unit, such as 500ms, 5s or 2min.' };
+  return number ?? { problem: `“${text}” does not have the right format.` };
+}
+
+function parseNumeric({ type, minimum, maximum }: Schema, text: string): Parsed {
+  const { number, problem } = /^0x[\da-f]+$/i.test(text)
+    ? { number: Number(text), problem: undefined }
+    : parseNumber(text);
   const hasUnit = /^[+−-]?[\d.,]+\s*[^\d\s.,+−-]+$/.test(text);
-  if (problem)
-    return types.includes('string')
-      ? { value: text }
-      : { problem: hasUnit ? 'Type the number without a unit.' : problem };
-  if (!types.includes('number') && !Number.isInteger(number))
-    return { problem: 'Type a whole number.' };
-  return { value: number };
+  if (problem || number === undefined)
+    return { problem: hasUnit ? 'Type the number without a unit.' : problem };
+  if (type === 'integer' && !Number.isInteger(number)) return { problem: 'Type a whole number.' };
+
+  if (number >= (minimum ?? -Infinity) && number <= (maximum ?? Infinity)) return { value: number };
+  const range = maximum === undefined ? `of at least ${minimum}` : `from ${minimum} to ${maximum}`;
+  return { problem: `Type a number ${range}.` };
 }
 
 /**
@@ -183,10 +256,7 @@ export function keepKnown(table: Table, schema: Schema): Table {
 
 /** Converts a text to a name that is not taken. */
 export function freeName(text: string, taken: readonly string[]): string {
-  const words = text.toLowerCase().match(/[a-z0-9]+/g) ?? ['tag'];
-  // A name has at most 64 characters, and its end is the most specific part.
-  const stem = words.join('_').slice(-56).replace(/^_/, '');
-  let name = stem;
-  for (let number = 2; taken.includes(name); number++) name = `${stem}_${number}`;
-  return name;
+  // The end of a long text, such as a topic, is its most specific part.
+  const stem = nameFromText(text, '_').slice(-STEM_LENGTH_MAX).replace(/^_/, '');
+  return unusedName(stem || 'tag', '_', (name) => taken.includes(name));
 }

@@ -21,6 +21,8 @@
     /** Called with an empty string to clear the selection. */
     onchoose: (id: string) => void;
     onopen: () => void;
+    /** Whether one click opens a row. Otherwise it selects the row, and a double click opens it. */
+    opensOnClick?: boolean;
     /** The cells of a row, for the columns that are shown. */
     cells: Snippet<[Row, ReadonlySet<Name>]>;
     /** Shown if there are no rows. */
@@ -47,6 +49,7 @@
     chosen,
     onchoose,
     onopen,
+    opensOnClick = false,
     cells,
     none,
     rowsMax,
@@ -113,6 +116,15 @@
     if (row !== undefined) onchoose(idOf(row));
   }
 
+  function onRowClick(event: MouseEvent, id: string): void {
+    if (ontick && (event.ctrlKey || event.metaKey)) return ontick(id);
+
+    onchoose(id);
+    // A link opens its target by itself, perhaps in another tab.
+    const isOnLink = event.target instanceof Element && event.target.closest('a') !== null;
+    if (opensOnClick && !isOnLink) onopen();
+  }
+
   const hasRows = $derived(rows.length > 0);
   // After a change of order, scroll to the top, unless a row is selected.
   $effect(() => {
@@ -162,8 +174,9 @@
       aria-selected={ticked.length > 0 ? ticked.includes(id) : id === chosen}
       data-row={id}
       style:top="{(first + i - top) * rowHeight}px"
-      onclick={(event) => (ontick && (event.ctrlKey || event.metaKey) ? ontick(id) : onchoose(id))}
+      onclick={(event) => onRowClick(event, id)}
       ondblclick={onopen}
+      style:cursor={opensOnClick ? 'pointer' : undefined}
     >
       {@render cells(row, names)}
     </div>

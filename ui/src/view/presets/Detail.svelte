@@ -17,6 +17,7 @@
   import Editor from './Editor.svelte';
   import SaveForm from './SaveForm.svelte';
   import Status from './Status.svelte';
+  import { splitTitle } from './title';
 
   interface Props {
     page: AppState;
@@ -31,9 +32,18 @@
 
   const api = $derived(presetsApi(page.client));
   const summary = $derived(all.find((preset) => preset.name === name));
+  const { title, text } = $derived(splitTitle(name, summary?.description ?? ''));
   const other = $derived(page.address.route.tab);
   /** The open form. For the editor, it is the revision that is edited. */
   let form = $state.raw<'update' | 'delete' | GetPresetResponse | undefined>(formWithDraft());
+
+  /** The revision that the user saw on pressing Delete. The site refuses to delete a later one. */
+  let deletedRevision = 0n;
+
+  function askToDelete() {
+    deletedRevision = summary?.revision?.revision ?? 0n;
+    form = 'delete';
+  }
 
   function formWithDraft() {
     if (!page.isOperable) return undefined;
@@ -48,15 +58,21 @@
   }
 
   async function remove(id: string, reason: string) {
-    await api.remove({ id, name, reason, actor: page.operator.actor });
+    await api.remove({
+      id,
+      name,
+      reason,
+      expectedRevision: deletedRevision,
+      actor: page.operator.actor,
+    });
     ondelete(name);
   }
 </script>
 
 <section class="card" aria-label="Preset {name}">
   <header>
-    <h2 class="page-title">{name}</h2>
-    {#if summary?.description}<p>{summary.description}</p>{/if}
+    <h2 class="page-title">{title}</h2>
+    {#if text}<p>{text}</p>{/if}
     {#if summary?.revision}
       {@const { revision, author, timeUnixNs } = summary.revision}
       <p class="quiet small">
@@ -102,7 +118,7 @@
           >
             <Icon name="edit" />Edit
           </OperationButton>
-          <GuardedButton {page} call="DeleteDocument" onclick={() => (form = 'delete')}
+          <GuardedButton {page} call="DeleteDocument" onclick={askToDelete}
             ><Icon name="trash" />Delete …</GuardedButton
           >
         {/if}

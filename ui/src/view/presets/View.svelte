@@ -22,6 +22,7 @@
   import { draftOf } from './draft';
   import { countRows } from './rows';
   import SaveForm from './SaveForm.svelte';
+  import { splitTitle } from './title';
 
   let { page }: { page: AppState } = $props();
 
@@ -79,15 +80,14 @@
         <nav aria-label="Presets">
           {@render newButton()}
           {#each all as { name, description, rowCount } (name)}
+            {@const { title, text } = splitTitle(name, description)}
             <Link
               {page}
               to={{ subject: name, tab: '' }}
               aria-current={name === chosen && !isCreating ? 'true' : undefined}
             >
-              <b>{name}</b>
-              <span class="quiet small"
-                >{countRows(rowCount)}{description && ` · ${description}`}</span
-              >
+              <b>{title}</b>
+              <span class="quiet small">{countRows(rowCount)}{text && ` · ${text}`}</span>
             </Link>
           {/each}
         </nav>

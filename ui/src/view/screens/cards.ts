@@ -3,6 +3,7 @@
 import { create, type MessageInitShape } from '@bufbuild/protobuf';
 import { isWritable } from '../../command/entry';
 import { humanize, titleOf } from '../../format/alarm';
+import { stemFromText, unusedName } from '../../format/name';
 import {
   type Card,
   CardSchema,
@@ -54,8 +55,6 @@ const WINDOW_S = 3_600;
  * cards.
  */
 const KEY_TAGS_MAX = 4;
-/** A name has at most 64 characters. This leaves room for a number that makes it unique. */
-const NAME_LENGTH_MAX = 56;
 
 export function newCard(
   type: string,
@@ -163,13 +162,5 @@ export function cardsOfDevice(name: string, site: Site): Card[] {
 
 /** Derives the name of a new screen from its title: "Pump-down 2" becomes "pump-down-2". */
 export function freeName(title: string, isTaken: (name: string) => boolean): string {
-  const letters = title
-    .normalize('NFKD')
-    .replace(/\p{M}/gu, '')
-    .toLowerCase()
-    .slice(0, NAME_LENGTH_MAX);
-  const stem = letters.match(/[a-z0-9]+/g)?.join('-') ?? 'screen';
-  let name = stem;
-  for (let number = 2; isTaken(name); number++) name = `${stem}-${number}`;
-  return name;
+  return unusedName(stemFromText(title, '-') || 'screen', '-', isTaken);
 }

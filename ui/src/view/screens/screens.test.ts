@@ -95,7 +95,7 @@ it('derives a valid and unused name from any title', () => {
   );
   expect(names).toEqual([
     'pump-down-2',
-    'kuhlung-ofen',
+    'kuehlung-ofen',
     'screen',
     'screen',
     'taken-3',
