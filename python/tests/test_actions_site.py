@@ -151,6 +151,18 @@ def test_long_action_reports_progress_lets_getters_run_and_can_be_stopped(hall):
         lab.run("hall/stage/endless")
 
 
+@pytest.mark.parametrize("name", ["ID", "hall/stage/scan", "stage"])
+def test_command_line_stops_a_long_action_by_its_id_its_tag_or_its_device(hall, name):
+    lab = hall.lab
+    running = lab.run("hall/stage/scan", 10**6, wait="committed")
+    until(lambda: lab.command(running.id).progress.startswith("point"), "there is progress")
+
+    said = hall.site.cli("stop", name.replace("ID", running.id))
+
+    assert "hall/stage/scan: stopped the action" in said
+    assert lab.command(running.id).state == "cancelled"
+
+
 def test_interlock_that_trips_during_a_step_stops_the_action_and_lets_it_clean_up(hall):
     lab = hall.lab
     running = until(
@@ -188,6 +200,10 @@ def test_drivers_from_the_docs_have_their_actions():
     assert tags(names["Spectrometer"])["acquire"]["action"] == {
         "timeout": "30s",
         "parameters": ["exposure", "averages"],
+        "signature": [
+            {"name": "exposure", "type": "f64"},
+            {"name": "averages", "type": "i64", "default": 1},
+        ],
     }
     assert "home" in tags(names["Stage"]) and "subscription_failed" in tags(names["Shutter"])
     assert tags(names["Magnet"])["field"]["done"] == "field_done"

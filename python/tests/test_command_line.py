@@ -28,7 +28,7 @@ def on_terminal(site, *arguments, timeout="30s"):
 
 def test_set_waits_for_the_device_only_on_a_terminal(site, lab):
     status, output = on_terminal(site, "set", LEVEL, "2.5")
-    assert (status, "verified" in output) == (0, True), output
+    assert (status, output.strip()) == (0, f"{LEVEL} = 2.5: verified")
     site.fault("rack", "clamp:5")
     status, output = on_terminal(site, "set", PICKY, "7")
     assert (status, "LAB3012" in output) == (1, True), output
@@ -37,8 +37,9 @@ def test_set_waits_for_the_device_only_on_a_terminal(site, lab):
 
 
 def test_set_on_a_terminal_leaves_a_long_ramp_running(site, lab):
-    status, output = on_terminal(site, "set", LEVEL, "900", "--ramp", "1", timeout="3s")
+    status, output = on_terminal(site, "set", LEVEL, "900", "--ramp", "30/min", timeout="3s")
     assert (status, "has not reached the value yet" in output) == (0, True), output
+    assert re.search(r"ramping at 30\b.*/min", output), output
     site.cli("ramp", "stop", LEVEL)
 
 

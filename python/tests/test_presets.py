@@ -141,6 +141,23 @@ def test_cancel_stops_the_ramp_where_it_is(site, lab):
     assert [(row.tag, row.value) for row in lab.undo_restore(started).rows] == [(SLOW, 0)]
 
 
+def test_stop_takes_the_name_of_a_preset_that_is_being_restored(site, lab):
+    slower = "furnace/rack/slower"
+    site.apply(
+        (site.dir / "site.toml").read_text()
+        + 'slower = { register = "holding:60", type = "f32", access = "rw", ramp = 1 }\n'
+    )
+    until(lambda: lab.get(slower).is_good, "the tag is read")
+    lab.save_preset("night", rows=[PresetRow(slower, 1_000)])
+    lab.restore_preset("night", wait=False)
+    until(lambda: lab.get(slower).value, "the ramp moves")
+
+    assert "the restore of night is stopped" in site.cli("stop", "night")
+
+    assert lab.restores("night")[0].state == "cancelled"
+    until(lambda: site.json("ramp") == [], "the ramp has stopped")
+
+
 def test_save_takes_the_devices_value_and_the_preset_follows_a_rename(site, lab):
     dial, output, knob = (f"furnace/rack/{tag}" for tag in ("dial", "amplifier", "knob"))
     register = 'register = "holding:40", type = "u16", access = "rw"'

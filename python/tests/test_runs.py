@@ -57,6 +57,19 @@ def levels(instrument):
     return [level for _, level in instrument.twin.levels]
 
 
+def test_command_line_stops_a_run_by_its_number_or_its_program(start):
+    site, lab = start()
+    assert "nothing was stopped" in site.cli("stop", TIDY)
+
+    for name in ("NUMBER", "steps"):
+        run = lab.start_run(TIDY, {"dwell": "1h"})
+        until(lambda run=run: lab.get_run(run.id).state == "running", "the run has begun")
+
+        assert f"run {run.id} is stop" in site.cli("stop", name.replace("NUMBER", str(run.id)))
+
+        until(lambda run=run: lab.get_run(run.id).state == "stopped", "the run has stopped")
+
+
 def test_queue_pauses_after_a_failure_and_each_run_keeps_its_own_record(start, instrument):
     site, lab = start()
     lab.set("hall/valve/level", 4, wait="verified")

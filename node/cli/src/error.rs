@@ -181,6 +181,8 @@ impl From<clap::Error> for CliError {
             .map(|line| as_clause(line.trim()));
         let lines = lines.filter(|line| !line.is_empty() && !line.starts_with("usage:"));
         let message = lines.collect::<Vec<_>>().join("; ");
+        // A list continues the line that announces it.
+        let message = message.replace(":; ", ": ");
         Self::usage(ErrorCode::BadRequest, message, "")
     }
 }

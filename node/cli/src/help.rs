@@ -1,20 +1,42 @@
 //! Adds command headings and examples to `--help`.
 //!
-//! clap has no headings for subcommands. The top-level help therefore uses a template, which lists
-//! the commands in the order of [`HEADINGS`] with the descriptions from clap's definition. The
-//! commands stay visible to completions and manual pages.
+//! clap has no headings for subcommands. The top-level help therefore uses a template with the
+//! descriptions from clap's definition. `--help` lists [`EVERYDAY`], and `help --all` lists
+//! [`HEADINGS`]. All commands stay visible to completions and manual pages.
 
 use clap::Command;
+use std::ffi::OsString;
 
-/// Each heading with its top-level commands, in the order of the help.
-pub(super) const HEADINGS: &[(&str, &[&str])] = &[
+/// Headings with their top-level commands, in the order of the help.
+type Headings = &'static [(&'static str, &'static [&'static str])];
+
+/// The commands of a day in the lab.
+const EVERYDAY: Headings = &[
+    ("Getting started", &["demo", "dev", "setup", "login"]),
+    ("Values and history", &["tags", "get", "watch", "history"]),
+    (
+        "Setpoints and actions",
+        &["set", "call", "stop", "ramp", "preset"],
+    ),
+    (
+        "Runs, alarms and the logbook",
+        &["runs", "alarms", "ack", "note", "logbook"],
+    ),
+    ("The site", &["site", "status", "doctor"]),
+];
+
+/// All commands. Each heading is also a page of the reference.
+pub(super) const HEADINGS: Headings = &[
     ("Getting started", &["dev", "demo", "sim", "setup"]),
-    ("Values and history", &["get", "watch", "history", "export"]),
+    (
+        "Values and history",
+        &["tags", "get", "watch", "history", "export"],
+    ),
     (
         "Setpoints and actions",
         &[
             "set",
-            "run",
+            "call",
             "stop",
             "ramp",
             "preset",
@@ -24,13 +46,14 @@ pub(super) const HEADINGS: &[(&str, &[&str])] = &[
             "commands",
             "control",
             "why",
+            "run",
         ],
     ),
     (
         "Alarms and interlocks",
-        &["alarms", "interlocks", "outage", "notify"],
+        &["alarms", "ack", "interlocks", "outage", "notify"],
     ),
-    ("Runs", &["runs"]),
+    ("Runs", &["runs", "programs"]),
     ("Logbook", &["note", "logbook"]),
     (
         "Site configuration and devices",
@@ -44,7 +67,7 @@ pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ),
     (
         "Diagnostics",
-        &["status", "health", "doctor", "tree", "support"],
+        &["status", "health", "doctor", "tree", "support", "version"],
     ),
     (
         "Authentication and audit",
@@ -64,10 +87,6 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         "labkeeper",
         &[
             (
-                "Run an instrument's Python driver, with a live plot",
-                "labkeeper dev oven.py --link tcp://10.1.0.40:4001",
-            ),
-            (
                 "Start a simulated lab and a cluster on this host",
                 "labkeeper demo",
             ),
@@ -75,10 +94,6 @@ const EXAMPLES: &[(&str, &[Example])] = &[
             (
                 "Write a setpoint",
                 "labkeeper set cryo/chiller-1/temperature_setpoint 12.5",
-            ),
-            (
-                "Show the status of another host's cluster",
-                "labkeeper cluster status --endpoint lab-a:7600",
             ),
         ],
     ),
@@ -114,6 +129,10 @@ const EXAMPLES: &[(&str, &[Example])] = &[
                 "labkeeper history cryo/chiller-1/outlet_temperature",
             ),
             (
+                "Show last night, in this computer's time zone",
+                "labkeeper history cryo/chiller-1/outlet_temperature --from yesterday 18:00 --to 8:00",
+            ),
+            (
                 "Print the last week as CSV",
                 "labkeeper history cryo/chiller-1/outlet_temperature --from -7d --csv",
             ),
@@ -138,8 +157,8 @@ const EXAMPLES: &[(&str, &[Example])] = &[
                 "labkeeper set cryo/chiller-1/temperature_setpoint 12.5 --wait verified --reason cooldown",
             ),
             (
-                "Ramp to a value at 0.5 units per second",
-                "labkeeper set cryo/chiller-1/temperature_setpoint 20 --ramp 0.5",
+                "Ramp to a value at 0.5 of the tag's unit per minute",
+                "labkeeper set cryo/chiller-1/temperature_setpoint 20 --ramp 0.5/min",
             ),
         ],
     ),
@@ -159,15 +178,32 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ],
     ),
     (
-        "labkeeper run",
+        "labkeeper stop",
         &[
             (
-                "Run an action",
-                "labkeeper run vacuum/pump/start --reason pumpdown",
+                "Stop a ramp or a move",
+                "labkeeper stop cryo/magnet-1/current_setpoint",
+            ),
+            (
+                "Stop everything that a device is doing",
+                "labkeeper stop magnet-1",
+            ),
+            (
+                "Stop run 12, which then executes its cleanup",
+                "labkeeper stop 12",
+            ),
+        ],
+    ),
+    (
+        "labkeeper call",
+        &[
+            (
+                "Call an action",
+                "labkeeper call vacuum/pump/start --reason pumpdown",
             ),
             (
                 "Select the action first, and confirm it at a prompt",
-                "labkeeper run vacuum/pump/vent --select",
+                "labkeeper call vacuum/pump/vent --select",
             ),
         ],
     ),
@@ -176,8 +212,8 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         &[
             ("List the current alarms", "labkeeper alarms"),
             (
-                "Acknowledge occurrence 3 of an alarm",
-                "labkeeper alarms ack 'cryo/chiller-1/temperature/high#3'",
+                "Acknowledge an alarm",
+                "labkeeper alarms ack cryo/chiller-1/temperature/high",
             ),
         ],
     ),
@@ -266,23 +302,45 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     ),
 ];
 
-/// Groups the top-level commands under headings, and adds the examples.
+/// Groups the everyday commands under headings, and adds the examples.
 pub(super) fn add_headings_and_examples(root: Command) -> Command {
-    let template = template(&root);
+    let advice = "Run `labkeeper help --all` for all commands, and `labkeeper help COMMAND` for the options of one.";
+    let template = template(&root, EVERYDAY, advice);
     add_examples(root.help_template(template), "")
 }
 
+/// Makes the top-level help list every command.
+pub(super) fn list_all_commands(root: Command) -> Command {
+    let advice = "Run `labkeeper help COMMAND` for the options of a command.";
+    let template = template(&root, HEADINGS, advice);
+    root.help_template(template)
+}
+
+/// Recognizes `help --all` and `--help --all`. clap's own `help` command takes no options.
+pub(super) fn asks_for_all_commands(words: &[OsString]) -> bool {
+    let has = |names: &[&str]| {
+        words
+            .iter()
+            .any(|word| names.iter().any(|name| word == *name))
+    };
+    if !has(&["help", "--help", "-h"]) || !has(&["--all", "-a"]) {
+        return false;
+    }
+    // In `alarms --all --help`, both words belong to that command.
+    crate::unknown_command::command_path(&crate::definition(), words).len() == 1
+}
+
 /// Returns the template of the top-level help. See [`Command::help_template`] for its placeholders.
-fn template(root: &Command) -> String {
+fn template(root: &Command, headings: Headings, advice: &str) -> String {
     let header = root.get_styles().get_header();
     let literal = root.get_styles().get_literal();
-    let width = root
-        .get_subcommands()
-        .map(|command| command.get_name().len())
+    let width = headings
+        .iter()
+        .flat_map(|(_, names)| names.iter().map(|name| name.len()))
         .max()
         .unwrap_or(0);
     let mut lines = vec!["{about-with-newline}\n{usage-heading} {usage}".to_owned()];
-    for (heading, names) in HEADINGS {
+    for (heading, names) in headings {
         lines.push(format!("\n{header}{heading}:{header:#}"));
         for name in *names {
             let about = root
@@ -293,7 +351,7 @@ fn template(root: &Command) -> String {
             lines.push(format!("  {literal}{name:width$}{literal:#}  {about}"));
         }
     }
-    lines.push("\nRun `labkeeper help COMMAND` for the options of a command.".to_owned());
+    lines.push(format!("\n{advice}"));
     lines.push(format!(
         "\n{header}Options:{header:#}\n{{options}}{{after-help}}"
     ));
@@ -330,7 +388,7 @@ pub(super) fn example_blocks(full_name: &str, indent: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{definition, parse};
+    use crate::{definition, full_definition, parse};
 
     /// Returns the help that a command line prints.
     fn help(line: &str) -> String {
@@ -346,13 +404,9 @@ mod tests {
     }
 
     #[test]
-    fn every_visible_command_has_exactly_one_heading() {
+    fn every_command_has_exactly_one_heading() {
         let root = definition();
-        let mut visible: Vec<&str> = root
-            .get_subcommands()
-            .filter(|command| !command.is_hide_set())
-            .map(Command::get_name)
-            .collect();
+        let mut visible: Vec<&str> = root.get_subcommands().map(Command::get_name).collect();
         let mut listed: Vec<&str> = HEADINGS
             .iter()
             .flat_map(|(_, names)| names.iter().copied())
@@ -363,27 +417,67 @@ mod tests {
     }
 
     #[test]
-    fn top_level_help_has_the_headings_the_descriptions_and_the_options() {
+    fn top_level_help_has_only_the_everyday_commands_and_the_options() {
         let root = definition();
+        let everyday: Vec<&str> = EVERYDAY
+            .iter()
+            .flat_map(|(_, names)| names.iter().copied())
+            .collect();
+        assert!(everyday.len() <= 22, "move a command out of EVERYDAY");
+
         for line in ["labkeeper -h", "labkeeper --help", "labkeeper help"] {
             let text = help(line);
-            for (heading, names) in HEADINGS {
+            for (heading, names) in EVERYDAY {
                 assert!(
                     text.contains(&format!("\n{heading}:\n  {} ", names[0])),
                     "{heading}: {text}"
                 );
             }
-            for command in root
-                .get_subcommands()
-                .filter(|command| !command.is_hide_set())
-            {
-                let about = command.get_about().expect("a description").to_string();
-                assert!(text.contains(&format!("  {about}\n")), "{about}: {text}");
+            for command in root.get_subcommands() {
+                let about = command.get_about().expect("a description");
+                assert_eq!(
+                    text.contains(&format!("  {about}\n")),
+                    everyday.contains(&command.get_name()),
+                    "{about}: {text}"
+                );
             }
-            assert!(
-                text.contains("--endpoint <HOST:PORT>") && text.contains("--version"),
-                "{text}"
-            );
+            for expected in ["--endpoint <HOST:PORT>", "--version", "help --all"] {
+                assert!(text.contains(expected), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn full_help_has_every_command() {
+        let asks = |line: &str| {
+            let words: Vec<OsString> = line.split(' ').map(Into::into).collect();
+            asks_for_all_commands(&words)
+        };
+        assert!(asks("labkeeper help --all") && asks("labkeeper --as ann --help --all"));
+        assert!(!asks("labkeeper alarms --all --help") && !asks("labkeeper help"));
+
+        let text = list_all_commands(definition()).render_help().to_string();
+        for command in definition().get_subcommands() {
+            let about = command.get_about().expect("a description");
+            assert!(text.contains(&format!("  {about}\n")), "{about}: {text}");
+        }
+    }
+
+    #[test]
+    fn older_names_have_manual_pages_but_are_not_in_the_help() {
+        let folder = tempfile::tempdir().expect("a folder");
+        clap_mangen::generate_to(full_definition(), folder.path()).expect("pages");
+
+        for (parent, name) in [
+            ("labkeeper", "run"),
+            ("labkeeper ramp", "hold"),
+            ("labkeeper preset", "cancel"),
+            ("labkeeper outage", "end"),
+        ] {
+            let page = format!("{}-{name}.1", parent.replace(' ', "-"));
+            assert!(folder.path().join(&page).exists(), "{page}");
+            let text = help(&format!("{parent} --help"));
+            assert!(!text.contains(&format!("\n  {name} ")), "{text}");
         }
     }
 

@@ -15,13 +15,17 @@ mod commands;
 mod compatibility_tests;
 mod demo;
 mod error;
+#[cfg(test)]
+mod foreign_text_tests;
 mod help;
 mod leading_minus;
+mod names;
 mod output;
 #[cfg(test)]
 mod reference_tests;
 #[cfg(test)]
 mod site_diff_tests;
+mod unknown_command;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 pub use commands::host::about::{Build, Formats};
@@ -45,6 +49,21 @@ struct Arguments {
 /// How long the runtime waits for its threads after the command has finished.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
+// A command whose verb may be omitted. It has no doc comment, because clap would show that.
+#[derive(Debug, clap::Args)]
+struct Noun<Verb: clap::Subcommand> {
+    #[command(flatten)]
+    client: client::ClientArgs,
+    #[command(subcommand)]
+    verb: Option<Verb>,
+}
+
+impl<Verb: clap::Subcommand> Noun<Verb> {
+    fn verb_or(self, default: impl FnOnce(client::ClientArgs) -> Verb) -> Verb {
+        self.verb.unwrap_or_else(|| default(self.client))
+    }
+}
+
 #[derive(Debug, clap::Subcommand)]
 enum Command {
     Dev(commands::host::dev::DevArgs),
@@ -55,12 +74,11 @@ enum Command {
     Setup(commands::host::setup::SetupArgs),
     Doctor(commands::host::doctor::DoctorArgs),
     Support(commands::host::support::SupportArgs),
-    /// Run a node
+    /// Run the local node, or restart, rejoin or restore it
     Node(commands::host::node::NodeArgs),
     /// Create, inspect and manage the cluster
-    #[command(subcommand)]
-    Cluster(commands::cluster::ClusterCommand),
-    /// Show the nodes, the leader and the owner of each segment; short for `cluster status`
+    Cluster(Noun<commands::cluster::ClusterCommand>),
+    /// Show the nodes, the leader and the owner of each segment
     Status(commands::cluster::status::StatusArgs),
     Health(commands::cluster::health::HealthArgs),
     Rejoin(commands::host::rejoin::RejoinArgs),
@@ -68,39 +86,45 @@ enum Command {
     Backup(commands::cluster::backup::BackupArgs),
     Restore(commands::cluster::recovery::restore::RestoreArgs),
     /// Check, plan, apply and show the site configuration
-    #[command(subcommand)]
-    Site(commands::site::SiteCommand),
-    #[command(subcommand)]
-    Profile(commands::site::profile::ProfileCommand),
+    Site(Noun<commands::site::SiteCommand>),
+    /// List the built-in instrument profiles, or add one to a site file
+    Profile(Noun<commands::site::profile::ProfileCommand>),
     /// List screens, and keep them as files
-    #[command(subcommand)]
-    Screen(commands::documents::ScreenCommand),
+    Screen(Noun<commands::documents::ScreenCommand>),
     /// Run a fencing proxy that lets only the current owner reach a device
     Gate(commands::host::gate::GateArgs),
-    #[command(subcommand)]
-    Device(commands::site::probe::DeviceCommand),
+    /// List the devices, or inspect one before adding it to the site configuration
+    Device(Noun<commands::site::probe::DeviceCommand>),
     Driver(commands::site::driver::DriverArgs),
     Alarms(commands::alarms::AlarmsArgs),
+    /// Acknowledge an alarm, or all of them
+    Ack(commands::alarms::acknowledge::AckArgs),
+    Tags(commands::tags::list::TagsArgs),
     Get(commands::tags::get::GetArgs),
     History(commands::history::HistoryArgs),
     Export(commands::history::export::ExportArgs),
     Watch(commands::tags::watch::WatchArgs),
     Set(commands::tags::set::SetArgs),
+    Call(commands::tags::call::RunArgs),
+    /// The older name of `call`; `runs start` starts a program
+    #[command(hide = true, long_about = None)]
     Run(commands::tags::call::RunArgs),
     Cancel(commands::tags::cancel::CancelArgs),
-    Stop(commands::tags::stop::StopArgs),
-    #[command(subcommand)]
-    Ramp(commands::tags::ramp::RampCommand),
-    #[command(subcommand)]
-    Preset(commands::presets::PresetCommand),
+    Stop(commands::stop::StopArgs),
+    /// List, pause, resume or stop setpoint ramps
+    Ramp(Noun<commands::tags::ramp::RampCommand>),
+    /// List, save, compare and restore sets of setpoints
+    Preset(Noun<commands::presets::PresetCommand>),
     Select(commands::tags::select::SelectArgs),
     Countersign(commands::tags::countersign::CountersignArgs),
     Commands(commands::tags::list_commands::CommandsArgs),
-    #[command(subcommand)]
-    Control(commands::tags::control::ControlCommand),
+    /// List, take, release, request or break exclusive control of devices
+    Control(Noun<commands::tags::control::ControlCommand>),
     Interlocks(commands::tags::interlocks::InterlocksArgs),
     Outage(commands::tags::outage::OutageArgs),
     Runs(commands::runs::RunsArgs),
+    /// List the programs, with their parameters and their queues
+    Programs(commands::runs::ProgramsArgs),
     Why(commands::tags::why::WhyArgs),
     Note(commands::logbook::write::NoteArgs),
     Logbook(commands::logbook::LogbookArgs),
@@ -118,6 +142,12 @@ enum Command {
     Access(commands::cluster::access::authentication::AccessArgs),
     Completions(commands::host::about::CompletionsArgs),
     Man(commands::host::about::ManArgs),
+    /// Print the version; with --json, also the details of the build
+    Version {
+        /// Print JSON with stable keys
+        #[arg(long)]
+        json: bool,
+    },
 }
 
 /// Runs the process's command line and returns the exit status: 0 for success, 1 for failure, 2 for
@@ -133,7 +163,8 @@ pub fn main(node: NodeProgram, build: Build) -> ExitCode {
     {
         output::Output { json: true }.json(&build, output::JsonLayout::Document)
     } else {
-        parse(argv).and_then(|arguments| arguments.map_or(Ok(()), |arguments| run(arguments, node)))
+        parse(argv)
+            .and_then(|arguments| arguments.map_or(Ok(()), |arguments| run(arguments, node, build)))
     };
     // A failed node must exit even if its log output is blocked, so that it can be restarted.
     let can_write = labkeeper_host::flush_log();
@@ -150,7 +181,17 @@ pub fn main(node: NodeProgram, build: Build) -> ExitCode {
 }
 
 fn definition() -> clap::Command {
-    help::add_headings_and_examples(client::ClientArgs::make_global(Arguments::command()))
+    let commands = client::ClientArgs::make_global(Arguments::command());
+    help::add_headings_and_examples(names::add_other_names(commands))
+}
+
+/// Returns the definition for completions, manual pages and the reference. It also has the older
+/// names of commands, which the help omits.
+fn full_definition() -> clap::Command {
+    fn reveal(command: clap::Command) -> clap::Command {
+        command.hide(false).mut_subcommands(reveal)
+    }
+    help::list_all_commands(reveal(definition()))
 }
 
 /// Parses the arguments. Returns `None` if they only requested the help or the version, which has
@@ -158,9 +199,17 @@ fn definition() -> clap::Command {
 fn parse(
     arguments: impl IntoIterator<Item = std::ffi::OsString>,
 ) -> Result<Option<Arguments>, CliError> {
-    let arguments = leading_minus::protect(arguments.into_iter().collect(), definition)?;
+    let words = commands::history::time_arg::join_days_and_times(arguments);
+    if help::asks_for_all_commands(&words) {
+        let printed = help::list_all_commands(definition()).print_help();
+        return printed
+            .map(|()| None)
+            .map_err(|_| CliError::output_closed());
+    }
+
+    let words = leading_minus::protect(words, definition)?;
     let parsed = definition()
-        .try_get_matches_from(arguments)
+        .try_get_matches_from(&words)
         .and_then(|matches| {
             let mut arguments = Arguments::from_arg_matches(&matches)?;
             arguments.named_tags = commands::tags::suggest::NamedTags::of(&matches);
@@ -169,6 +218,8 @@ fn parse(
             {
                 args.is_wait_default =
                     matches.value_source("wait") == Some(clap::parser::ValueSource::DefaultValue);
+                args.is_timeout_default = matches.value_source("timeout")
+                    == Some(clap::parser::ValueSource::DefaultValue);
             }
             Ok(arguments)
         });
@@ -188,11 +239,11 @@ fn parse(
                 "choose one of the commands above",
             ))
         }
-        Err(error) => Err(error.into()),
+        Err(error) => Err(unknown_command::explain(error, &definition(), &words)),
     }
 }
 
-fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
+fn run(arguments: Arguments, node: NodeProgram, build: Build) -> Result<(), CliError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -206,21 +257,38 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Setup(args) => commands::host::setup::run(args).await,
             Command::Doctor(args) => commands::host::doctor::run(args).await,
             Command::Support(args) => commands::host::support::run(&args).await,
-            Command::Node(args) => commands::host::node::run(args, node.run).await,
-            Command::Cluster(command) => commands::cluster::run(command, node).await,
+            Command::Node(args) => commands::host::node::run(args, node).await,
+            Command::Cluster(noun) => {
+                commands::cluster::run(noun.verb_or(commands::cluster::ClusterCommand::list), node)
+                    .await
+            }
             Command::Status(args) => commands::cluster::status::run(&args).await,
             Command::Health(args) => commands::cluster::health::run(args).await,
             Command::Rejoin(args) => commands::host::rejoin::run(args, node.open).await,
             Command::Restart(args) => commands::host::restart::run(args).await,
             Command::Backup(args) => commands::cluster::backup::run(args, node).await,
             Command::Restore(args) => commands::cluster::recovery::restore::run(args, node).await,
-            Command::Site(command) => commands::site::run(command).await,
-            Command::Profile(command) => commands::site::profile::run(command),
+            Command::Site(noun) => {
+                commands::site::run(noun.verb_or(commands::site::SiteCommand::Show)).await
+            }
+            Command::Profile(noun) => commands::site::profile::run(noun.verb_or(|client| {
+                commands::site::profile::ProfileCommand::List { json: client.json }
+            })),
             Command::Gate(args) => commands::host::gate::run(args).await,
-            Command::Device(command) => commands::site::probe::run(command).await,
+            Command::Device(noun) => {
+                commands::site::probe::run(noun.verb_or(commands::site::probe::DeviceCommand::Ls))
+                    .await
+            }
             Command::Driver(args) => commands::site::driver::run(args).await,
-            Command::Screen(command) => commands::documents::run_screen(command).await,
+            Command::Screen(noun) => {
+                commands::documents::run_screen(
+                    noun.verb_or(commands::documents::ScreenCommand::List),
+                )
+                .await
+            }
             Command::Alarms(args) => commands::alarms::run(args).await,
+            Command::Ack(args) => commands::alarms::acknowledge::run(args).await,
+            Command::Tags(args) => commands::tags::list::tags(args).await,
             Command::Get(args) => commands::tags::get::run(args).await,
             Command::History(args) => commands::history::run(args).await,
             Command::Export(args) => commands::history::export::run(args).await,
@@ -228,13 +296,17 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Set(args) => commands::tags::set::run(args)
                 .await
                 .map_err(CliError::with_text_hint),
-            Command::Run(args) => commands::tags::call::run(args)
+            Command::Call(args) | Command::Run(args) => commands::tags::call::run(args)
                 .await
                 .map_err(CliError::with_text_hint),
-            Command::Stop(args) => commands::tags::stop::run(args).await,
+            Command::Stop(args) => commands::stop::run(args).await,
             Command::Cancel(args) => commands::tags::cancel::run(args).await,
-            Command::Ramp(command) => commands::tags::ramp::run(command).await,
-            Command::Preset(command) => commands::presets::run(command).await,
+            Command::Ramp(noun) => {
+                commands::tags::ramp::run(noun.verb_or(commands::tags::ramp::RampCommand::Ls)).await
+            }
+            Command::Preset(noun) => {
+                commands::presets::run(noun.verb_or(commands::presets::PresetCommand::list)).await
+            }
             Command::Select(args) => commands::tags::select::run(args)
                 .await
                 .map_err(CliError::with_text_hint),
@@ -242,10 +314,16 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
                 .await
                 .map_err(CliError::with_text_hint),
             Command::Commands(args) => commands::tags::list_commands::run(args).await,
-            Command::Control(command) => commands::tags::control::run(command).await,
+            Command::Control(noun) => {
+                commands::tags::control::run(
+                    noun.verb_or(commands::tags::control::ControlCommand::list),
+                )
+                .await
+            }
             Command::Interlocks(args) => commands::tags::interlocks::run(args).await,
             Command::Outage(args) => commands::tags::outage::run(args).await,
             Command::Runs(args) => commands::runs::run(args).await,
+            Command::Programs(args) => commands::runs::programs(args).await,
             Command::Why(args) => commands::tags::why::run(args).await,
             Command::Note(args) => commands::logbook::write::add(args).await,
             Command::Logbook(args) => commands::logbook::run(args).await,
@@ -260,8 +338,11 @@ fn run(arguments: Arguments, node: NodeProgram) -> Result<(), CliError> {
             Command::Secret(args) => commands::cluster::access::secret::run(args).await,
             Command::Oidc(args) => commands::cluster::access::oidc::run(args).await,
             Command::Access(args) => commands::cluster::access::authentication::run(args).await,
-            Command::Completions(args) => commands::host::about::completions(&args, definition()),
-            Command::Man(args) => commands::host::about::man(&args, definition()),
+            Command::Completions(args) => {
+                commands::host::about::completions(&args, full_definition())
+            }
+            Command::Man(args) => commands::host::about::man(&args, full_definition()),
+            Command::Version { json } => commands::host::about::version(&build, json),
         }
     };
     // Without the box, each layer of `block_on` would repeat the drop code of all commands.
@@ -343,7 +424,21 @@ mod tests {
         "labkeeper set cryo/a/t -12.5 --reason why --wait verified --timeout 5s --id 018f3e1c-7a2b-7c3d-8e4f-0123456789ab",
         "labkeeper set cryo/a/t nan --expect-revision 3 --as ann --endpoint a:1",
         "labkeeper set cryo/a/t 25 --ramp 0.5",
+        "labkeeper set cryo/a/t 25 --ramp 1K/min",
+        "labkeeper ramp pause cryo/a/t --reason look",
         "labkeeper ramp hold cryo/a/t --reason look",
+        "labkeeper call cryo/a/start --arg exposure=0.5",
+        "labkeeper history cryo/a/t --from yesterday 18:00 --to 6am",
+        "labkeeper ack --all --comment seen",
+        "labkeeper alarms ack flow/low",
+        "labkeeper preset stop night",
+        "labkeeper preset cancel night",
+        "labkeeper outage stop ramp/cryo/a/t",
+        "labkeeper node restart --with true",
+        "labkeeper node rejoin --config node.toml --to a:1",
+        "labkeeper node restore site.lkb --rehearsal",
+        "labkeeper node gate --listen 0.0.0.0:7502 --device 10.1.0.40:502 --state gate.state",
+        "labkeeper version",
         "labkeeper ramp resume cryo/a/t",
         "labkeeper ramp stop cryo/a/t --as ann --json",
         "labkeeper select cryo/a/t -2 --as ann --json",
@@ -434,7 +529,10 @@ mod tests {
         let client = |line: &str| match parsed(line)
             .map(|arguments| arguments.map(|arguments| arguments.command))
         {
-            Ok(Some(Command::Cluster(commands::cluster::ClusterCommand::Rekey(client)))) => client,
+            Ok(Some(Command::Cluster(Noun {
+                verb: Some(commands::cluster::ClusterCommand::Rekey(client)),
+                ..
+            }))) => client,
             other => panic!("{line}: {other:?}"),
         };
         let before = client(&format!("labkeeper {common} cluster rekey"));

@@ -17,6 +17,7 @@ mod behind_gate;
 mod chaos;
 mod cli;
 mod cli_auth;
+mod cli_everyday;
 mod clock_jumps;
 mod connections;
 mod control;

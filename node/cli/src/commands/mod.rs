@@ -9,4 +9,5 @@ pub(crate) mod logbook;
 pub(crate) mod presets;
 pub(crate) mod runs;
 pub(crate) mod site;
+pub(crate) mod stop;
 pub(crate) mod tags;

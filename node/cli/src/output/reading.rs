@@ -60,6 +60,8 @@ pub(crate) struct Reading {
     labels: Labels,
     display: TagDisplay,
     sample: Sample,
+    /// Whether the tag is never read, as most actions are.
+    is_write_only: bool,
     owner: Option<String>,
     setpoint: Option<Setpoint>,
     drift: Option<Drift>,
@@ -110,6 +112,7 @@ impl TryFrom<v1::TagReading> for Reading {
             })
         });
         Ok(Self {
+            is_write_only: wire.access == i32::from(v1::Access::Write),
             sample: sample(wire.sample)?,
             tag: wire.tag,
             why: wire.why,
@@ -210,7 +213,7 @@ impl Reading {
             self.tag.clone(),
             self.format_value(self.sample.value.as_ref()),
             self.unit.clone(),
-            self.sample.quality.to_string(),
+            self.quality_text().to_owned(),
             age,
             self.owner.clone().unwrap_or_else(|| "-".to_owned()),
             self.describe_setpoint(|value| self.format_value(value)),
@@ -256,6 +259,15 @@ impl Reading {
         cells
     }
 
+    /// Returns the quality for a reader. A tag that is never read has none, which is no fault.
+    fn quality_text(&self) -> &'static str {
+        if self.is_write_only {
+            "write-only"
+        } else {
+            self.sample.quality.as_str()
+        }
+    }
+
     /// Formats a value of this tag, using its label if it has one.
     fn format_value(&self, value: Option<&Value>) -> String {
         value
@@ -298,7 +310,7 @@ impl Reading {
         let ramp = self
             .ramp
             .as_ref()
-            .map(Ramp::describe)
+            .map(|ramp| ramp.describe(&self.unit))
             .filter(|text| !text.is_empty());
         setpoint
             .into_iter()
@@ -323,7 +335,7 @@ impl Reading {
             &self.tag,
             &value,
             &self.unit,
-            self.sample.quality.as_str(),
+            self.quality_text(),
             &self.why,
         ]
         .iter()
@@ -410,6 +422,20 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn action_is_not_shown_as_a_bad_reading() {
+        let action = v1::TagReading {
+            tag: "cryo/a/start".into(),
+            access: v1::Access::Write.into(),
+            ..v1::TagReading::default()
+        };
+
+        let reading = Reading::try_from(action).expect("a reading");
+
+        assert_eq!(reading.row(Timestamp(0))[3], "write-only");
+        assert_eq!(reading.line(), "-  cryo/a/start  -  write-only");
+    }
+
+    #[test]
     fn drift_and_hold_are_shown_with_the_setpoint() {
         let drift = v1::TagDrift {
             outcome: v1::ReconcileOutcome::Held.into(),
@@ -491,6 +517,7 @@ pub(crate) mod tests {
         let ramp = v1::Ramp {
             state: v1::RampState::Ramping.into(),
             time_to_target_s: Some(7.0),
+            rate_per_s: 2.0,
             ..v1::Ramp::default()
         };
         let reading = Reading::try_from(v1::TagReading {
@@ -500,7 +527,7 @@ pub(crate) mod tests {
         .expect("a reading");
         assert_eq!(
             reading.row(Timestamp(0))[6],
-            "12.5 (verified), ramping, 7 s to go"
+            "12.5 (verified), ramping at 2 degC/s, 7 s to go"
         );
     }
 

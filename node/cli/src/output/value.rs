@@ -89,6 +89,14 @@ pub(crate) fn to_text(value: Option<&Value>) -> String {
     }
 }
 
+/// Formats a JSON value for display. A real number is rounded as by [`to_text`].
+pub(crate) fn json_to_text(value: &serde_json::Value) -> String {
+    match value.as_f64() {
+        Some(number) if value.is_f64() => number_to_text(number, 0.0),
+        _ => value.to_string(),
+    }
+}
+
 /// Returns the label that a node sent with a value, or the value if there is no label.
 #[must_use]
 pub(crate) fn label_or(label: &str, value: &impl ToString) -> String {

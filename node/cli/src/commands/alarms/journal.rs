@@ -51,12 +51,17 @@ struct EntryJson {
 /// # Errors
 /// Fails if no node responds.
 pub(super) async fn run(args: JournalArgs) -> Result<(), CliError> {
+    let client = Client::new(&args.client)?;
+    let alarm = match &args.alarm {
+        Some(text) => super::name::resolve(&client, text).await?,
+        None => String::new(),
+    };
     let request = v1::ListAlarmJournalRequest {
         limit: args.limit,
-        alarm: args.alarm.unwrap_or_default(),
+        alarm,
         before: args.before,
     };
-    let response = Client::new(&args.client)?
+    let response = client
         .call(Retry::Idempotent, async |channel, _| {
             service(channel)
                 .list_alarm_journal(request.clone())

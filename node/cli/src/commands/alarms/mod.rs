@@ -1,11 +1,13 @@
 //! `labkeeper alarms`: lists and watches alarms, and performs operator actions on them.
 //!
 //! An alarm is identified by its path. An event is identified by the path and an occurrence number
-//! (`cryo/chiller-1/temperature/high#3`), so an acknowledgement refers to exactly the occurrence
+//! (`cryo/chiller-1/temperature/high#3`), so an acknowledgement can refer to exactly the occurrence
 //! that the operator saw. The output is text or JSON. The nodes decide which actions are allowed.
 
+pub(crate) mod acknowledge;
 mod journal;
 mod json;
+mod name;
 mod operations;
 mod show;
 mod watch;
@@ -46,8 +48,9 @@ enum AlarmsCommand {
     Watch(watch::WatchArgs),
     /// Show the details of an alarm
     Show(show::ShowArgs),
-    /// Acknowledge an occurrence of an alarm
-    Ack(operations::AckArgs),
+    /// Acknowledge an alarm, or all of them
+    #[command(alias = "acknowledge")]
+    Ack(acknowledge::AckArgs),
     /// Shelve (suppress) an alarm for a limited time, or until its condition clears
     Shelve(operations::ShelveArgs),
     /// Unshelve an alarm
@@ -61,6 +64,7 @@ enum AlarmsCommand {
     /// Add a comment to an alarm
     Comment(operations::SimpleOpArgs),
     /// List the state changes of alarms, newest first
+    #[command(alias = "history", alias = "log")]
     Journal(journal::JournalArgs),
 }
 
@@ -74,7 +78,7 @@ pub(crate) async fn run(args: AlarmsArgs) -> Result<(), CliError> {
         Some(AlarmsCommand::Ls(args)) => list(&args).await,
         Some(AlarmsCommand::Watch(args)) => watch::run(args).await,
         Some(AlarmsCommand::Show(args)) => show::run(args).await,
-        Some(AlarmsCommand::Ack(args)) => operations::acknowledge(args).await,
+        Some(AlarmsCommand::Ack(args)) => acknowledge::run(args).await,
         Some(AlarmsCommand::Shelve(args)) => operations::shelve(args).await,
         Some(AlarmsCommand::Unshelve(args)) => {
             operations::run_simple(operations::SimpleAlarmOp::Unshelve, args).await

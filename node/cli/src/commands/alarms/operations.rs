@@ -2,33 +2,19 @@
 //! is unknown.
 
 use super::json::AlarmJson;
-use super::{service, show};
+use super::{name, service, show};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry, positive_duration};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, columns};
-use labkeeper_model::ErrorCode;
+use crate::output::{JsonLayout, Output, columns, note};
 use labkeeper_proto::v1;
 use std::time::Duration;
 use tonic::Response;
 
-/// Arguments of `ack`.
-#[derive(Debug, clap::Args)]
-pub(super) struct AckArgs {
-    /// Occurrence to acknowledge, as shown by `labkeeper alarms`:
-    /// segment/device/tag/alarm#occurrence
-    event: String,
-    /// Comment; some alarms require one
-    #[arg(long, default_value = "")]
-    comment: String,
-    #[command(flatten)]
-    client: ClientArgs,
-}
-
 /// Arguments of `shelve`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ShelveArgs {
-    /// Alarm as segment/device/tag/alarm
+    /// Alarm as segment/device/tag/alarm, or a part of that such as flow/low
     alarm: String,
     /// How long to shelve the alarm
     #[arg(long = "for", value_name = "DURATION", value_parser = positive_duration, required_unless_present = "once", conflicts_with = "once")]
@@ -46,7 +32,7 @@ pub(super) struct ShelveArgs {
 /// Arguments of the operations that need only an alarm and a reason.
 #[derive(Debug, clap::Args)]
 pub(super) struct SimpleOpArgs {
-    /// Alarm as segment/device/tag/alarm
+    /// Alarm as segment/device/tag/alarm, or a part of that such as flow/low
     alarm: String,
     /// Reason, or the text of the comment
     #[arg(long, default_value = "")]
@@ -63,31 +49,6 @@ pub(super) enum SimpleAlarmOp {
     ReturnToService,
     Reset,
     Comment,
-}
-
-/// Runs `ack`.
-///
-/// # Errors
-/// Fails if no occurrence is given, the cluster rejects the request, or no node responds.
-pub(super) async fn acknowledge(args: AckArgs) -> Result<(), CliError> {
-    let (alarm, occurrence) = parse_event(&args.event)?;
-    let actor = args.client.actor();
-    let request = v1::AcknowledgeAlarmRequest {
-        alarm,
-        occurrence,
-        actor,
-        comment: args.comment,
-        id: new_id(),
-    };
-    let response = Client::new(&args.client)?
-        .call(Retry::Idempotent, async |channel, _| {
-            service(channel)
-                .acknowledge_alarm(request.clone())
-                .await
-                .map(Response::into_inner)
-        })
-        .await?;
-    print(args.client.json, response)
 }
 
 /// Runs `shelve`.
@@ -107,12 +68,20 @@ pub(super) async fn shelve(args: ShelveArgs) -> Result<(), CliError> {
     };
     let actor = args.client.actor();
     let request = v1::ShelveAlarmRequest {
-        alarm: args.alarm,
+        alarm: name::resolve(&client, &args.alarm).await?,
         until_unix_ns,
         actor,
         reason: args.reason,
         id: new_id(),
     };
+
+    let alarms = name::fetch_all(&client).await?;
+    let replaced = alarms
+        .into_iter()
+        .find(|alarm| alarm.alarm == request.alarm)
+        .and_then(|alarm| alarm.shelf)
+        .filter(|shelf| shelf.by != request.actor);
+
     let response = client
         .call(Retry::Idempotent, async |channel, _| {
             service(channel)
@@ -121,6 +90,12 @@ pub(super) async fn shelve(args: ShelveArgs) -> Result<(), CliError> {
                 .map(Response::into_inner)
         })
         .await?;
+    if let Some(shelf) = replaced {
+        note(format!(
+            "note: this replaces the shelving by {}: {}",
+            shelf.by, shelf.reason
+        ));
+    }
     print(args.client.json, response)
 }
 
@@ -129,14 +104,15 @@ pub(super) async fn shelve(args: ShelveArgs) -> Result<(), CliError> {
 /// # Errors
 /// Fails if the cluster rejects the request or no node responds.
 pub(super) async fn run_simple(op: SimpleAlarmOp, args: SimpleOpArgs) -> Result<(), CliError> {
+    let client = Client::new(&args.client)?;
     let actor = args.client.actor();
     let request = v1::AlarmDeedRequest {
-        alarm: args.alarm,
+        alarm: name::resolve(&client, &args.alarm).await?,
         actor,
         reason: args.reason,
         id: new_id(),
     };
-    let response = Client::new(&args.client)?
+    let response = client
         .call(Retry::Idempotent, async |channel, _| {
             let mut service = service(channel);
             let request = request.clone();
@@ -153,22 +129,7 @@ pub(super) async fn run_simple(op: SimpleAlarmOp, args: SimpleOpArgs) -> Result<
     print(args.client.json, response)
 }
 
-/// Splits an event name into the alarm and the occurrence number.
-fn parse_event(text: &str) -> Result<(String, u64), CliError> {
-    let parts = text
-        .rsplit_once('#')
-        .and_then(|(alarm, occurrence)| Some((alarm.to_owned(), occurrence.parse().ok()?)));
-    parts.ok_or_else(|| {
-        let message = format!("{text:?} has no occurrence number");
-        CliError::usage(
-            ErrorCode::BadRequest,
-            message,
-            "copy it from `labkeeper alarms`, for example 'cryo/chiller-1/temperature/high#3'",
-        )
-    })
-}
-
-fn print(json: bool, response: v1::AlarmDeedResponse) -> Result<(), CliError> {
+pub(super) fn print(json: bool, response: v1::AlarmDeedResponse) -> Result<(), CliError> {
     let output = Output { json };
     // An alarm about a past event is removed once it needs no more attention.
     let Some(alarm) = response.alarm else {
@@ -185,21 +146,4 @@ fn print(json: bool, response: v1::AlarmDeedResponse) -> Result<(), CliError> {
     columns(&[show::cells(&alarm)])
         .iter()
         .try_for_each(|line| output.line(line))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn event_name_requires_an_occurrence_number() {
-        assert_eq!(
-            parse_event("cryo/a/t/high#12").ok(),
-            Some(("cryo/a/t/high".to_owned(), 12))
-        );
-        for bad in ["cryo/a/t/high", "cryo/a/t/high#", "cryo/a/t/high#x", "#"] {
-            let error = parse_event(bad).expect_err(bad).to_string();
-            assert!(error.contains("has no occurrence number"), "{error}");
-        }
-    }
 }

@@ -11,7 +11,7 @@ use labkeeper_proto::v1;
 /// Arguments of `show`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ShowArgs {
-    /// Alarm as segment/device/tag/alarm
+    /// Alarm as segment/device/tag/alarm, or a part of that such as flow/low
     alarm: String,
     #[command(flatten)]
     client: ClientArgs,
@@ -22,12 +22,12 @@ pub(super) struct ShowArgs {
 /// # Errors
 /// Fails if the alarm does not exist or no node responds.
 pub(super) async fn run(args: ShowArgs) -> Result<(), CliError> {
+    let client = Client::new(&args.client)?;
     let request = v1::ListAlarmsRequest {
         all: true,
-        alarms: vec![args.alarm.clone()],
+        alarms: vec![super::name::resolve(&client, &args.alarm).await?],
         ..Default::default()
     };
-    let client = Client::new(&args.client)?;
     let list = ListJson::try_from(super::fetch(&client, request).await?)?;
     let missing = || {
         CliError::failed(

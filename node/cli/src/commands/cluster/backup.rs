@@ -85,6 +85,16 @@ pub(crate) async fn run(args: BackupArgs, program: NodeProgram) -> Result<(), Cl
         }
         None => {
             let file = args.file.unwrap_or_default();
+            if matches!(file.to_str(), Some("ls" | "list")) {
+                return Err(CliError::usage(
+                    ErrorCode::BadRequest,
+                    format!(
+                        "`labkeeper backup` writes a file, and none named {} was written",
+                        file.display()
+                    ),
+                    "a node keeps its automatic backups in DATA/backup; for a file of this name, put ./ before it",
+                ));
+            }
             if !args.keys && has_keys(&file, program) {
                 let what = format!("the keys in {}", file.display());
                 args.loss

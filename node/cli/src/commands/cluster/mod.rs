@@ -43,6 +43,7 @@ pub(crate) enum ClusterCommand {
     /// Remove a node permanently
     Leave(LeaveArgs),
     /// Show the nodes, the leader and the owner of each segment
+    #[command(alias = "ls", alias = "list")]
     Status(status::StatusArgs),
     /// Transfer leadership to a node
     Transfer(NodeArgs),
@@ -65,6 +66,13 @@ pub(crate) enum ClusterCommand {
     /// Replace a node, running or not, with the empty node of the same name at --endpoint
     Replace(ReplaceArgs),
     Recover(recover::RecoverArgs),
+}
+
+impl ClusterCommand {
+    /// Returns the command that `cluster` alone stands for.
+    pub(crate) fn list(client: ClientArgs) -> Self {
+        Self::Status(status::StatusArgs { why: false, client })
+    }
 }
 
 /// Arguments of `init`.

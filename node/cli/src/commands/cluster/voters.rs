@@ -22,6 +22,8 @@ pub(crate) struct VotersArgs {
 /// The subcommands of `voters`.
 #[derive(Debug, clap::Subcommand)]
 enum VotersCommand {
+    /// Show which nodes vote
+    Ls(ClientArgs),
     /// Allow only the named nodes to vote
     Set {
         /// Names of all nodes that may vote
@@ -59,6 +61,7 @@ pub(crate) async fn run(args: &VotersArgs) -> Result<(), CliError> {
             change,
         }) => set(nodes, *force, change).await,
         Some(VotersCommand::Reset(change)) => set(&[], false, change).await,
+        Some(VotersCommand::Ls(client)) => show(client).await,
         None => show(&args.client).await,
     }
 }

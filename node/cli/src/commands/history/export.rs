@@ -61,11 +61,8 @@ struct FileJson {
 /// interrupted export leaves only complete files.
 pub(crate) async fn run(args: ExportArgs) -> Result<(), CliError> {
     check_names(&args.tags)?;
-    let zone = args
-        .zone
-        .select(&args.client, args.from.is_local() || args.to.is_local())
-        .await?;
-    let range = TimeRange::new(args.from, args.to, &zone)?;
+    let times = [Some(args.from), Some(args.to)];
+    let range = TimeRange::new(args.zone.unix_ms(&args.client, times).await?)?;
     let request = v1::ExportHistoryRequest {
         selectors: args.tags.clone(),
         from_unix_ms: range.from_ms,

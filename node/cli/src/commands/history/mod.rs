@@ -10,19 +10,18 @@ mod last;
 mod show;
 mod sparkline;
 pub(crate) mod time_arg;
+mod time_of_day;
 mod wide;
 pub(crate) mod zone;
 
-use super::tags::get::check_selectors;
+use super::tags::get::{check_selectors, complete_names};
 use crate::client::failure::Failure;
 use crate::client::{Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::{JsonLayout, Output, note};
-use jiff::tz::TimeZone;
 use labkeeper_history::csv;
 use labkeeper_history::series::{Series, split_setpoint_suffix};
-use labkeeper_host::clock;
 use labkeeper_model::{ErrorCode, Selector, TagPath, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
@@ -45,7 +44,7 @@ pub(crate) struct HistoryArgs {
     /// Tags as segment/device/tag, or globs; append @setpoint for the commanded values
     #[arg(required = true)]
     tags: Vec<String>,
-    /// Start of the time range: -1h, -7d, 2026-12-01 or 2026-12-01T08:00
+    /// Start of the time range: -1h, -7d, 18:00, yesterday 18:00, 2026-12-01 or 2026-12-01T08:00
     #[arg(
         long,
         value_name = "TIME",
@@ -110,12 +109,11 @@ struct TimeRange {
 }
 
 impl TimeRange {
-    /// Resolves `--from` and `--to` against the current time.
-    fn new(from: TimeArg, to: TimeArg, zone: &TimeZone) -> Result<Self, CliError> {
-        let now = clock::now();
+    /// Creates the range from the converted `--from` and `--to`.
+    fn new([from_ms, to_ms]: [Option<i64>; 2]) -> Result<Self, CliError> {
         let range = Self {
-            from_ms: from.unix_ms(now, zone)?,
-            to_ms: to.unix_ms(now, zone)?,
+            from_ms: from_ms.unwrap_or_default(),
+            to_ms: to_ms.unwrap_or_default(),
         };
         if range.from_ms >= range.to_ms {
             return Err(CliError::usage(
@@ -132,7 +130,7 @@ impl TimeRange {
 ///
 /// # Errors
 /// Fails if a glob is invalid, a tag never existed, the time range is empty, or no node responds.
-pub(crate) async fn run(args: HistoryArgs) -> Result<(), CliError> {
+pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
     match args.command {
         Some(HistoryCommand::Import(args)) => return import::run(args).await,
         Some(HistoryCommand::Status(args)) => return check::run(&args, false).await,
@@ -143,7 +141,10 @@ pub(crate) async fn run(args: HistoryArgs) -> Result<(), CliError> {
     let needs_zone =
         args.from.is_local() || args.to.is_local() || args.every.is_some_and(wide::is_whole_days);
     let zone = args.zone.select(&args.client, needs_zone).await?;
-    let range = TimeRange::new(args.from, args.to, &zone)?;
+    let times = [Some(args.from), Some(args.to)];
+    let range = TimeRange::new(args.zone.unix_ms_with(&args.client, times, &zone).await?)?;
+    let client = Client::new(&args.client)?;
+    args.tags = complete_names(&client, &args.tags).await?;
     let is_text = !args.csv && !args.client.json;
     let points_max = args
         .points
@@ -155,7 +156,6 @@ pub(crate) async fn run(args: HistoryArgs) -> Result<(), CliError> {
         points_max,
         ..Default::default()
     };
-    let client = Client::new(&args.client)?;
     let output = Output {
         json: args.client.json,
     };

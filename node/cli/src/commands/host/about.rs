@@ -1,7 +1,7 @@
 //! Information about the program itself: build details, manual pages and shell completions.
 
 use crate::error::CliError;
-use crate::output::Output;
+use crate::output::{JsonLayout, Output};
 use labkeeper_model::ErrorCode;
 use serde::Serialize;
 use std::path::PathBuf;
@@ -44,6 +44,15 @@ pub(crate) struct CompletionsArgs {
 pub(crate) struct ManArgs {
     /// Output directory
     dir: PathBuf,
+}
+
+/// Runs `version`.
+pub(crate) fn version(build: &Build, json: bool) -> Result<(), CliError> {
+    let output = Output { json };
+    if json {
+        return output.json(build, JsonLayout::Document);
+    }
+    output.line(format!("labkeeper {}", build.version))
 }
 
 /// Runs `completions`.

@@ -1,6 +1,9 @@
 //! `labkeeper node`: runs one node until it receives a stop signal. Also defines how other commands
 //! access a stopped node's data.
 
+use super::{gate, rejoin, restart};
+use crate::commands::cluster::recovery::restore;
+use crate::commands::cluster::status;
 use crate::demo::parent;
 use crate::error::CliError;
 use labkeeper_config::NodeConfig;
@@ -109,7 +112,10 @@ pub trait NodeData: Send + Sync {
 
 /// Arguments of `node`.
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct NodeArgs {
+    #[command(subcommand)]
+    command: Option<NodeCommand>,
     /// Path to node.toml
     #[arg(long, value_name = "FILE", default_value = "node.toml")]
     config: PathBuf,
@@ -117,13 +123,32 @@ pub(crate) struct NodeArgs {
     parent: parent::ParentArgs,
 }
 
+#[derive(Debug, clap::Subcommand)]
+enum NodeCommand {
+    /// List the nodes, the leader and the owner of each segment
+    Ls(status::StatusArgs),
+    Restart(restart::RestartArgs),
+    Rejoin(rejoin::RejoinArgs),
+    Restore(restore::RestoreArgs),
+    /// Run a fencing proxy that lets only the current owner reach a device
+    Gate(gate::GateArgs),
+}
+
 /// Runs the command.
-///
-/// # Errors
-/// Fails if node.toml is invalid, or if the node cannot start or keep running.
-pub(crate) async fn run(args: NodeArgs, run_node: RunNode) -> Result<(), CliError> {
+pub(crate) async fn run(args: NodeArgs, program: NodeProgram) -> Result<(), CliError> {
+    match args.command {
+        None => run_node(&args, program.run).await,
+        Some(NodeCommand::Ls(args)) => status::run(&args).await,
+        Some(NodeCommand::Restart(args)) => restart::run(args).await,
+        Some(NodeCommand::Rejoin(args)) => rejoin::run(args, program.open).await,
+        Some(NodeCommand::Restore(args)) => restore::run(args, program).await,
+        Some(NodeCommand::Gate(args)) => gate::run(args).await,
+    }
+}
+
+async fn run_node(args: &NodeArgs, run: RunNode) -> Result<(), CliError> {
     parent::exit_with_parent(&args.parent)?;
     let config = NodeConfig::load(&args.config)?;
     labkeeper_host::init_logging();
-    Ok(run_node(config).await?)
+    Ok(run(config).await?)
 }

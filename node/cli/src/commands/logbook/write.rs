@@ -62,7 +62,7 @@ struct ContentOptions {
     /// Tags (segment/device/tag) or devices (segment/device) that the note is about
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     about: Vec<String>,
-    /// Time of the event or start of its span, such as -20m or 2026-12-01T08:00+01:00 [default for
+    /// Time of the event or start of its span, such as -20m, 14:30 or 2026-12-01T08:00+01:00 [default for
     /// a new note: now]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     at: Option<TimeArg>,

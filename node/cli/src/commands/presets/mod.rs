@@ -17,9 +17,10 @@ use labkeeper_model::{ErrorCode, Timestamp};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::preset_service_client::PresetServiceClient;
 use restore::RestoreOptions;
+pub(crate) use restore::{fetch_restores, is_under_way, stop as stop_restore};
 use serde_json::json;
 
-/// Save, compare and restore sets of setpoints
+/// The subcommands of `preset`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum PresetCommand {
     /// Save the current values of some tags as a preset
@@ -63,16 +64,11 @@ pub(crate) enum PresetCommand {
         #[command(flatten)]
         options: RestoreOptions,
     },
-    /// Cancel a restore, and stop its ramps at their current values
-    Cancel {
-        /// The restore's id, or its preset's name [default: the only running restore]
-        restore: Option<String>,
-        /// Reason, for the audit log
-        #[arg(long, default_value = "")]
-        reason: String,
-        #[command(flatten)]
-        client: ClientArgs,
-    },
+    /// Stop a restore, and leave its ramps at their current values
+    Stop(StopArgs),
+    /// The older name of `stop`
+    #[command(hide = true)]
+    Cancel(StopArgs),
     /// Delete a preset. `revert` brings it back
     Rm(documents::RemoveArgs),
     /// Write the site's presets into a directory
@@ -88,6 +84,27 @@ pub(crate) enum PresetCommand {
     Revert(documents::RevertArgs),
 }
 
+impl PresetCommand {
+    /// Returns the command that `preset` alone stands for.
+    pub(crate) fn list(client: ClientArgs) -> Self {
+        Self::List {
+            restores: false,
+            client,
+        }
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct StopArgs {
+    /// The restore's id, or its preset's name [default: the only running restore]
+    restore: Option<String>,
+    /// Reason, for the audit log
+    #[arg(long, default_value = "")]
+    reason: String,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct SaveArgs {
     /// The preset's name: lowercase letters, digits, - and _
@@ -95,7 +112,7 @@ pub(crate) struct SaveArgs {
     /// Globs over segment/device/tag, such as 'cryo/**' [default: the tags of the existing preset]
     #[arg(value_name = "GLOB")]
     selectors: Vec<String>,
-    /// Take the values from the history, at a time such as -8h or 2026-12-01T08:00
+    /// Take the values from the history, at a time such as -8h, 18:00 or 2026-12-01T08:00
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     at: Option<TimeArg>,
     #[command(flatten)]
@@ -156,11 +173,9 @@ pub(crate) async fn run(command: PresetCommand) -> Result<(), CliError> {
             restore: id,
             options,
         } => restore::undo(id, &options).await,
-        PresetCommand::Cancel {
-            restore: id,
-            reason,
-            client,
-        } => restore::cancel(id, reason, &client).await,
+        PresetCommand::Stop(args) | PresetCommand::Cancel(args) => {
+            restore::stop(args.restore, args.reason, &args.client).await
+        }
         PresetCommand::Rm(args) => documents::remove(kind, &args).await,
         PresetCommand::Pull(args) => sync::pull(kind, &args).await,
         PresetCommand::Push(args) => sync::push(kind, &args).await,
@@ -227,6 +242,18 @@ async fn save(args: SaveArgs) -> Result<(), CliError> {
             .into_inner())
     };
     let revision = client.call(Retry::Idempotent, send).await?.revision;
+    if previous > 0 && previous != revision {
+        let remote = documents::remote::Remote {
+            client: &client,
+            kind: DocumentKind::Preset,
+        };
+        // The preset is saved, so a failure of this look-up must not fail the command.
+        let earlier = remote.get(&args.name, previous).await.ok();
+        if let Some(replaced) = earlier.and_then(|earlier| earlier.revision) {
+            documents::note_replaced(&replaced, &args.client);
+        }
+    }
+
     if output.json {
         let mut document = preset_json(&args.name, revision, &preset);
         document["differences"] = json!(differences);

@@ -1,4 +1,4 @@
-//! `labkeeper preset restore`, `undo` and `cancel`: the review, the start, and the progress of each
+//! `labkeeper preset restore`, `undo` and `stop`: the review, the start, and the progress of each
 //! row.
 //!
 //! The site runs a restore. This command only follows it, so Ctrl-C does not stop it.
@@ -252,8 +252,14 @@ async fn follow(
     };
     let id = restore.id.clone();
     if restore.state == "running" {
+        let subject = if output.is_interactive() {
+            "the restore".to_owned()
+        } else {
+            format!("restore {id}")
+        };
         note(format!(
-            "restore {id} runs on the site, also after Ctrl-C; stop it with `labkeeper preset cancel`"
+            "{subject} runs on the site, also after Ctrl-C; stop it with `labkeeper preset stop {}`",
+            restore.name
         ));
     }
     let mut printed: Vec<(String, Instant)> = Vec::new();
@@ -297,7 +303,12 @@ fn finish(output: Output, restore: &v1::PresetRestore) -> Result<(), CliError> {
     if output.json {
         output.json(&restore_json(restore), JsonLayout::Document)?;
     }
-    let undo = format!("undo it with `labkeeper preset undo {}`", restore.id);
+    // Without an id, `undo` takes the latest restore, and names it before it asks.
+    let undo = if output.is_interactive() {
+        "undo it with `labkeeper preset undo`".to_owned()
+    } else {
+        format!("undo it with `labkeeper preset undo {}`", restore.id)
+    };
     if let Some(error) = &restore.error {
         let message = format!("the {} has stopped: {}", title(restore), error.message);
         return Err(CliError::from_wire(&v1::Error {
@@ -313,8 +324,8 @@ fn finish(output: Output, restore: &v1::PresetRestore) -> Result<(), CliError> {
     }
 }
 
-/// Cancels a restore, by default the only one that is running.
-pub(super) async fn cancel(
+/// Stops a restore, by default the only one that is running.
+pub(crate) async fn stop(
     restore: Option<String>,
     reason: String,
     args: &ClientArgs,
@@ -347,17 +358,24 @@ pub(super) async fn cancel(
         .rows
         .iter()
         .try_for_each(|restored| output.line(row_line(restored)))?;
+    if restore.state == "cancelled" {
+        return output.line(format!("the {} is stopped", title(&restore)));
+    }
     output.line(format!("{}: {}", title(&restore), restore.state))
+}
+
+/// Checks whether a restore is running, or still has a command in progress.
+pub(crate) fn is_under_way(restore: &v1::PresetRestore) -> bool {
+    let is_in_progress =
+        |restored: &v1::RestoredRow| !restored.command_id.is_empty() && !restored.ended;
+    restore.state == "running" || restore.rows.iter().any(is_in_progress)
 }
 
 fn only_active(
     mut restores: Vec<v1::PresetRestore>,
     name: Option<&str>,
 ) -> Result<String, CliError> {
-    let is_in_progress =
-        |restored: &v1::RestoredRow| !restored.command_id.is_empty() && !restored.ended;
-    restores
-        .retain(|restore| restore.state == "running" || restore.rows.iter().any(is_in_progress));
+    restores.retain(is_under_way);
     restores.retain(|restore| name.is_none_or(|name| restore.name == name));
     match restores.as_slice() {
         [only] => Ok(only.id.clone()),
@@ -418,6 +436,11 @@ pub(super) async fn list(client: &Client, output: Output) -> Result<(), CliError
         ]);
     }
     output.table(&table)
+}
+
+/// Returns the running and the latest restores.
+pub(crate) async fn fetch_restores(client: &Client) -> Result<Vec<v1::PresetRestore>, CliError> {
+    fetch(client, "").await
 }
 
 /// Returns one restore, or all of them if `id` is empty.

@@ -4,6 +4,7 @@ use super::start::{parse_parameters, print_state};
 use super::{fetch, fetch_programs, service};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
+use crate::commands::tags::get::fetch_wire;
 use crate::error::CliError;
 use crate::output::consent::Consent;
 use crate::output::{JsonLayout, Output, note, value};
@@ -69,6 +70,59 @@ pub(super) struct DeleteArgs {
     client: ClientArgs,
 }
 
+/// Stops a run for `labkeeper stop`.
+pub(crate) async fn stop_run(id: u64, reason: String, client: ClientArgs) -> Result<(), CliError> {
+    stop(StopArgs { id, reason, client }).await
+}
+
+/// Stops the current run of a program. The site then pauses its queue.
+pub(crate) async fn stop_program(
+    program: String,
+    reason: String,
+    args: ClientArgs,
+) -> Result<(), CliError> {
+    let client = Client::new(&args)?;
+    let found = fetch_programs(&client, program.clone()).await?.pop();
+    let info = found.unwrap_or_default();
+    if let Some(run) = info.current {
+        return stop_run(run.id, reason, args).await;
+    }
+
+    // A program with an old runtime has no records of its runs.
+    let switch = format!("{program}/running");
+    let readings = fetch_wire(&client, std::slice::from_ref(&switch), true).await?;
+    let on = v1::Value::from(&labkeeper_model::Value::Bool(true));
+    let is_on = |reading: &v1::TagReading| {
+        let sample = reading.sample.as_ref();
+        sample.is_some_and(|sample| sample.value.as_ref() == Some(&on))
+    };
+    if readings.iter().any(is_on) {
+        return Err(CliError::failed_with(
+            ErrorCode::NotStopped,
+            format!("{program} may be running, but the site has no record of that run"),
+            &format!("stop it with `labkeeper set {switch} false`"),
+        ));
+    }
+    if !info.queue.is_empty() && info.pause_cause.is_empty() {
+        return Err(CliError::failed_with(
+            ErrorCode::NotStopped,
+            format!("{program} has no run under way, but a queued run is about to start"),
+            &format!("pause the queue with `labkeeper runs pause {program}`, and stop it again"),
+        ));
+    }
+
+    let output = Output { json: args.json };
+    if output.json {
+        return output.json(
+            &json!({ "program": program, "id": null }),
+            JsonLayout::Document,
+        );
+    }
+    output.line(format!(
+        "{program}: nothing was stopped, because no run is under way"
+    ))
+}
+
 pub(super) async fn stop(args: StopArgs) -> Result<(), CliError> {
     let request = v1::StopRunRequest {
         id: args.id,
@@ -88,8 +142,8 @@ pub(super) async fn stop(args: StopArgs) -> Result<(), CliError> {
         .unwrap_or_default();
     if run.ended_unix_ns.is_none() && !args.client.json {
         return Output { json: false }.line(format!(
-            "run {0} is stopping; `labkeeper runs wait {0}` waits for its cleanup",
-            run.id
+            "run {0} is stopping ({1}/{2}); `labkeeper runs wait {0}` waits for its cleanup",
+            run.id, run.segment, run.program
         ));
     }
     print_state(&args.client, &run)
@@ -109,6 +163,8 @@ pub(super) async fn edit(args: EditArgs) -> Result<(), CliError> {
         label: args.label,
         parameters: parse_parameters(&args.parameters, &program)?,
         position: args.position.unwrap_or_default(),
+        // The request has only the values that the user has named.
+        expected_revision: None,
         request_id: new_id(),
         actor: args.client.actor(),
         reason: args.reason,

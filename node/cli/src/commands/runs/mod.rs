@@ -7,6 +7,7 @@ mod start;
 
 use crate::client::{Channel, Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
 use crate::error::CliError;
+pub(crate) use change::{stop_program, stop_run};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::run_record_service_client::RunRecordServiceClient;
 use tonic::Response;
@@ -49,7 +50,7 @@ enum RunsCommand {
     Follow(data::FollowArgs),
     /// Save the rows of a run as a Parquet or CSV file
     Download(data::DownloadArgs),
-    /// Cancel a queued run, or stop a run and execute its cleanup
+    /// Stop a run and execute its cleanup, or cancel a queued run
     #[command(alias = "cancel")]
     Stop(change::StopArgs),
     /// Change the label of a run, or the parameters or the position of a queued run
@@ -92,6 +93,30 @@ pub(crate) async fn run(args: RunsArgs) -> Result<(), CliError> {
         RunsCommand::Pause(args) => change::set_paused(args, true).await,
         RunsCommand::Resume(args) => change::set_paused(args, false).await,
         RunsCommand::Delete(args) => change::delete(args).await,
+    }
+}
+
+/// Arguments of `programs`.
+#[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct ProgramsArgs {
+    #[command(subcommand)]
+    command: Option<ProgramsCommand>,
+    #[command(flatten)]
+    list: list::QueueArgs,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum ProgramsCommand {
+    /// List the programs, with their parameters and their queues
+    Ls(list::QueueArgs),
+}
+
+/// Runs `programs`.
+pub(crate) async fn programs(args: ProgramsArgs) -> Result<(), CliError> {
+    match args.command {
+        Some(ProgramsCommand::Ls(args)) => list::queues(args).await,
+        None => list::queues(args.list).await,
     }
 }
 

@@ -4,7 +4,7 @@
 use super::csv::replace_file;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note, prompt, row};
-use labkeeper_config::{ChosenLimits, ConfigError, LabLimit, Profile, read_text};
+use labkeeper_config::{ChosenLimits, ConfigError, LabLimit, Profile, UpdatedCopy, read_text};
 use labkeeper_model::ErrorCode;
 use labkeeper_model::site::Limits;
 use serde_json::json;
@@ -14,7 +14,7 @@ use std::{fs, io};
 /// The start of a site file that `profile add` creates.
 const NEW_SITE: &str = "[site]\nname = \"My lab\"\n\n[segments.hall]\n";
 
-/// List the built-in instrument profiles, or add one to a site file
+/// The subcommands of `profile`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ProfileCommand {
     /// List the profiles and how each was tested
@@ -27,32 +27,25 @@ pub(crate) enum ProfileCommand {
     ///
     /// Creates the file if there is none. Asks for the limits that only the lab can know, or warns
     /// about them without a terminal.
-    Add {
-        /// Name of the profile
-        #[arg(value_parser = parse_profile)]
-        name: Profile,
-        /// Site file
-        #[arg(default_value = "site.toml")]
-        file: PathBuf,
-        /// Print JSON with stable keys
-        #[arg(long)]
-        json: bool,
-    },
+    Add(ProfileInFile),
     /// Replace a site file's copy of a profile with the built-in one
     ///
-    /// Keeps the copy's limits, lists the other keys that it replaces, and saves the previous file
-    /// as FILE.NAME.bak. Refuses if the copy has keys of your own, such as a ramp or an alarm.
-    Update {
-        /// Name of the profile
-        #[arg(value_parser = parse_profile)]
-        name: Profile,
-        /// Site file
-        #[arg(default_value = "site.toml")]
-        file: PathBuf,
-        /// Print JSON with stable keys
-        #[arg(long)]
-        json: bool,
-    },
+    /// Keeps the copy's limits, lists what else it changes, and saves the previous file as
+    /// FILE.NAME.bak. Refuses if the copy has keys of your own, such as a ramp or an alarm.
+    Update(ProfileInFile),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ProfileInFile {
+    /// Name of the profile
+    #[arg(value_parser = parse_profile)]
+    name: Profile,
+    /// Site file
+    #[arg(default_value = "site.toml")]
+    file: PathBuf,
+    /// Print JSON with stable keys
+    #[arg(long)]
+    json: bool,
 }
 
 fn parse_profile(name: &str) -> Result<Profile, String> {
@@ -78,8 +71,12 @@ fn parse_profile(name: &str) -> Result<Profile, String> {
 pub(crate) fn run(command: ProfileCommand) -> Result<(), CliError> {
     match command {
         ProfileCommand::List { json } => list(Output { json }),
-        ProfileCommand::Add { name, file, json } => add(name, &file, Output { json }),
-        ProfileCommand::Update { name, file, json } => update(name, &file, Output { json }),
+        ProfileCommand::Add(ProfileInFile { name, file, json }) => {
+            add(name, &file, Output { json })
+        }
+        ProfileCommand::Update(ProfileInFile { name, file, json }) => {
+            update(name, &file, Output { json })
+        }
     }
 }
 
@@ -170,22 +167,19 @@ fn update(profile: Profile, path: &Path, output: Output) -> Result<(), CliError>
         ));
     };
 
-    let backup = path.with_added_extension(format!("{name}.bak"));
+    let backup = unused_backup_path(path, name);
     fs::copy(path, &backup).map_err(|error| write_error(&backup, &error))?;
     replace_file(path, &updated.text).map_err(|error| write_error(path, &error))?;
 
-    if !updated.replaced_keys.is_empty() {
-        note(format!(
-            "warning: these keys of the old copy were changed: {}; if any was your own, add it to your devices",
-            updated.replaced_keys.join(", ")
-        ));
-    }
+    warn_of_changes(&updated, &backup);
     let open_limits = warn_of_open_limits(profile, &updated.kept_limits);
 
     if output.json {
         json["updated"] = true.into();
         json["backup"] = backup.display().to_string().into();
         json["replaced_keys"] = updated.replaced_keys.into();
+        json["added_keys"] = updated.added_keys.into();
+        json["removed_comment_lines"] = updated.removed_comment_lines.into();
         json["open_limits"] = open_limits.into();
         return output.json(&json, JsonLayout::Document);
     }
@@ -194,6 +188,44 @@ fn update(profile: Profile, path: &Path, output: Output) -> Result<(), CliError>
         backup.display()
     ))?;
     output.line("Review the changes with `labkeeper site plan`.")
+}
+
+/// An earlier backup may have the only copy of the lab's edits, so it is never overwritten.
+fn unused_backup_path(path: &Path, profile: &str) -> PathBuf {
+    let mut backup = path.with_added_extension(format!("{profile}.bak"));
+    let mut number = 1;
+
+    while backup.exists() {
+        number += 1;
+        backup = path.with_added_extension(format!("{profile}.{number}.bak"));
+    }
+    backup
+}
+
+/// Names everything that may have been an edit of the lab.
+fn warn_of_changes(updated: &UpdatedCopy, backup: &Path) {
+    if !updated.replaced_keys.is_empty() {
+        note(format!(
+            "warning: these keys of the old copy were changed: {}; if any was your own, add it to your devices",
+            updated.replaced_keys.join(", ")
+        ));
+    }
+
+    if !updated.added_keys.is_empty() {
+        note(format!(
+            "warning: these keys were added: {}; if you had deleted any, delete it again",
+            updated.added_keys.join(", ")
+        ));
+    }
+
+    if !updated.removed_comment_lines.is_empty() {
+        let lines = updated.removed_comment_lines.iter().map(usize::to_string);
+        note(format!(
+            "warning: the comments in these lines of {} were removed: {}; copy back any that was your own",
+            backup.display(),
+            lines.collect::<Vec<_>>().join(", ")
+        ));
+    }
 }
 
 fn write_error(path: &Path, error: &io::Error) -> ConfigError {
@@ -263,4 +295,25 @@ fn with_unit(setpoint: &LabLimit) -> String {
         return setpoint.tag.clone();
     }
     format!("{} ({})", setpoint.tag, setpoint.unit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn update_keeps_every_earlier_backup() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("site.toml");
+        let profile = parse_profile("scpi-supply").unwrap();
+
+        for (poll, backup) in [("7s", "scpi-supply.bak"), ("8s", "scpi-supply.2.bak")] {
+            let text = format!("[profiles.scpi-supply]\npoll = '{poll}'\n");
+            fs::write(&path, &text).unwrap();
+            update(profile, &path, Output { json: true }).unwrap();
+
+            let saved = fs::read_to_string(path.with_added_extension(backup)).unwrap();
+            assert_eq!(saved, text);
+        }
+    }
 }

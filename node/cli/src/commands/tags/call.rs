@@ -1,16 +1,18 @@
-//! `labkeeper run`: runs an action at most once, and waits until it reaches the requested wait
+//! `labkeeper call`: calls an action at most once, and waits until it reaches the requested wait
 //! level.
 //!
-//! The action gets its id before the first attempt. Repeating the command line runs a new action.
+//! The action gets its id before the first attempt. Repeating the command line calls it again.
 //! Repeating it with the same `--id` only returns the outcome of the first one.
 
 use super::outcome::{self, RequestedCommand, Wait};
 use super::select::{SelectOptions, SelectTarget};
+use super::{action_argument, typed_value};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
 use crate::output::Output;
-use labkeeper_model::{ErrorCode, WaitLevel};
+use labkeeper_model::site::ActionParameter;
+use labkeeper_model::{ErrorCode, Value, WaitLevel};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use labkeeper_proto::v1::tag_service_client::TagServiceClient;
@@ -20,25 +22,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// second.
 const WAIT_MS_MAX: u32 = 1_000;
 
-/// Run an action, at most once
+/// Call an action of a device, at most once
 ///
-/// An action is a tag whose write must not be repeated, such as starting a run. Exits with status 0
+/// An action is a tag whose write must not be repeated, such as opening a shutter. Exits with status 0
 /// only if the --wait level was reached. If it is not known whether the action was executed, it
 /// ends as `unknown` and is never sent again.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RunArgs {
     /// Tag as segment/device/tag
     tag: String,
-    /// Value to write [default: true or 1, unless the action needs a value]
+    /// Value to write [default: the default of the action's parameter, or else true or 1]
     #[arg(allow_negative_numbers = true)]
     value: Option<String>,
     /// Treat VALUE as text, even if it looks like a number or a boolean
     #[arg(long, requires = "value")]
     text: bool,
-    /// Named argument for an action of a Python driver; VALUE is JSON, or else text; may be
-    /// repeated
-    #[arg(long = "arg", value_name = "NAME=VALUE", value_parser = parse_argument, conflicts_with = "value")]
-    arguments: Vec<(String, serde_json::Value)>,
+    /// Named argument for an action of a Python driver; VALUE is read by the parameter's type, and
+    /// a list is JSON; may be repeated
+    #[arg(long = "arg", value_name = "NAME=VALUE", value_parser = split_argument, conflicts_with = "value")]
+    arguments: Vec<(String, String)>,
     /// Reason, for the audit log
     #[arg(long, default_value = "")]
     reason: String,
@@ -61,7 +63,7 @@ pub(crate) struct RunArgs {
 pub(crate) async fn run(args: RunArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let level = WaitLevel::from(args.wait);
-    let value = super::typed_value::parse_optional(&client, &args.tag, args.value, args.text).await;
+    let value = parse_value(&client, &args.tag, args.value, args.text).await;
     let arguments_json = arguments_json(&client, &args.tag, &args.arguments).await?;
     let mut request = v1::RunActionRequest {
         arguments_json,
@@ -134,44 +136,49 @@ pub(crate) async fn run(args: RunArgs) -> Result<(), CliError> {
         })
 }
 
-/// Parses `NAME=VALUE`. A value that is not valid JSON is a text.
-fn parse_argument(text: &str) -> Result<(String, serde_json::Value), String> {
+fn split_argument(text: &str) -> Result<(String, String), String> {
     let (name, value) = text
         .split_once('=')
         .filter(|(name, _)| !name.is_empty())
         .ok_or("write it as NAME=VALUE, like exposure=0.5")?;
-    Ok((
-        name.to_owned(),
-        serde_json::from_str(value).unwrap_or_else(|_| value.into()),
-    ))
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+fn bad_request(message: String, remedy: &str) -> CliError {
+    CliError::from_wire(&v1::Error {
+        code: ErrorCode::BadRequest.to_string(),
+        message,
+        remedy: remedy.to_owned(),
+    })
+}
+
+/// Parses the value of the action's tag. It stays a text if the tag is one.
+async fn parse_value(
+    client: &Client,
+    tag: &str,
+    text: Option<String>,
+    is_text: bool,
+) -> Option<Value> {
+    let text = text?;
+    let reading = typed_value::reading(client, tag).await;
+    let has_text_type = reading.is_some_and(|reading| reading.r#type.starts_with("string"));
+
+    Some(typed_value::parse(client, tag, text, is_text || has_text_type).await)
 }
 
 /// Returns the arguments as a JSON object, or an empty text if there are none.
 ///
-/// A node of version 0.2 would run the action without its arguments. Such a node lists no
-/// parameters, so the tag is read first.
+/// The tag is read first, for the types of its parameters. A node of version 0.2 lists no
+/// parameters, and would call the action without its arguments.
 async fn arguments_json(
     client: &Client,
     tag: &str,
-    arguments: &[(String, serde_json::Value)],
+    arguments: &[(String, String)],
 ) -> Result<String, CliError> {
     if arguments.is_empty() {
         return Ok(String::new());
     }
-    let bad_request = |message: String, remedy: &str| {
-        CliError::from_wire(&v1::Error {
-            code: ErrorCode::BadRequest.to_string(),
-            message,
-            remedy: remedy.to_owned(),
-        })
-    };
-    let object: serde_json::Map<String, serde_json::Value> = arguments.iter().cloned().collect();
-    if object.len() < arguments.len() {
-        return Err(bad_request(
-            "two --arg options have the same name".to_owned(),
-            "Give each argument once.",
-        ));
-    }
+
     let request = v1::GetTagsRequest {
         selectors: vec![tag.to_owned()],
         ..Default::default()
@@ -182,18 +189,33 @@ async fn arguments_json(
             .await
             .map(tonic::Response::into_inner)
     };
-    if client
-        .call(Retry::Idempotent, call)
-        .await?
-        .tags
-        .iter()
-        .any(|reading| reading.parameters.is_empty())
-    {
+    let readings = client.call(Retry::Idempotent, call).await?.tags;
+    if readings.iter().any(|reading| reading.parameters.is_empty()) {
         let remedy = "Pass a plain value, or generate the tags of the Python driver with `labkeeper driver tags`.";
         return Err(bad_request(
             format!("{tag} takes no named arguments"),
             remedy,
         ));
+    }
+
+    let signature: Vec<ActionParameter> = readings
+        .into_iter()
+        .flat_map(|reading| reading.signature)
+        .filter_map(|parameter| parameter.try_into().ok())
+        .collect();
+    let mut object = serde_json::Map::new();
+    for (name, text) in arguments {
+        let parameter = signature.iter().find(|parameter| parameter.name == *name);
+        let value = action_argument::parse(parameter, text).map_err(|problem| {
+            bad_request(format!("{tag}: {problem}"), "Correct that --arg option.")
+        })?;
+
+        if object.insert(name.clone(), value).is_some() {
+            return Err(bad_request(
+                "two --arg options have the same name".to_owned(),
+                "Give each argument once.",
+            ));
+        }
     }
     Ok(serde_json::Value::Object(object).to_string())
 }
@@ -201,18 +223,11 @@ async fn arguments_json(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
-    fn argument_is_json_or_else_text() {
-        for (text, value) in [
-            ("a=0.5", json!(0.5)),
-            ("a=[1, 2]", json!([1, 2])),
-            ("a=x=y", json!("x=y")),
-            (r#"a="1""#, json!("1")),
-        ] {
-            assert_eq!(parse_argument(text), Ok(("a".to_owned(), value)));
-        }
-        assert!(parse_argument("a").is_err() && parse_argument("=1").is_err());
+    fn argument_is_a_name_and_a_text() {
+        let expected = ("a".to_owned(), "x=y".to_owned());
+        assert_eq!(split_argument("a=x=y"), Ok(expected));
+        assert!(split_argument("a").is_err() && split_argument("=1").is_err());
     }
 }

@@ -9,10 +9,12 @@ use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use tonic::Response;
 
-/// Cancel a command that has not started yet, or ask a long action to stop
+/// Cancel a command that has not started yet
+///
+/// A long action that has started is asked to stop. `labkeeper stop` also waits until it has ended.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CancelArgs {
-    /// UUID of the command, as shown by `labkeeper run` and `labkeeper commands --json`
+    /// UUID of the command, as shown by `labkeeper commands --json`
     id: String,
     /// Reason, for the audit log
     #[arg(long, default_value = "")]

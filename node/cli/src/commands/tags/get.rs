@@ -1,5 +1,6 @@
 //! `labkeeper get`: prints the latest values of tags.
 
+use super::program_tags;
 use crate::client::{Client, ClientArgs, PAGE_SIZE, RESPONSE_BYTES_MAX, Retry};
 use crate::commands::cluster::status;
 use crate::error::CliError;
@@ -24,7 +25,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// 'cryo/*/temperature', print a list.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetArgs {
-    /// Tags as segment/device/tag, or globs ('**' matches all tags)
+    /// Tags as segment/device/tag, globs ('**' matches all tags), or the name of a device or a tag
     #[arg(default_value = "**")]
     tags: Vec<String>,
     /// Confirm with the leader that the setpoints are current, instead of relying on the responding
@@ -35,6 +36,9 @@ pub(crate) struct GetArgs {
     /// takeover, up to --timeout
     #[arg(long, conflicts_with = "linearizable")]
     fresh: bool,
+    /// On a terminal, also show the tags in which programs keep their state
+    #[arg(long)]
+    all: bool,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -46,11 +50,12 @@ pub(crate) struct GetArgs {
 pub(crate) async fn run(args: GetArgs) -> Result<(), CliError> {
     check_selectors(&args.tags)?;
     let mut client = Client::new(&args.client)?;
-    let readings = if args.fresh {
+    let globs = complete_names(&client, &args.tags).await?;
+    let mut readings = if args.fresh {
         client.hedge_delay = MEASURE_HEDGE_DELAY;
-        measure(&client, &args.tags).await?
+        measure(&client, &globs).await?
     } else {
-        fetch(&client, &args.tags, args.linearizable).await?
+        fetch(&client, &globs, args.linearizable).await?
     };
 
     // A node that is cut off blames the owners, which may be healthy.
@@ -64,6 +69,10 @@ pub(crate) async fn run(args: GetArgs) -> Result<(), CliError> {
     let output = Output {
         json: args.client.json,
     };
+    let mut hidden = 0;
+    if output.is_interactive() && !args.all {
+        hidden = program_tags::hide(&mut readings, &args.tags, |reading| reading.tag.as_str());
+    }
     match (output.json, readings.as_slice()) {
         (true, [one]) if is_one_tag(&args.tags) => output.json(&one.json(), JsonLayout::Document),
         (true, several) => output.json(
@@ -80,11 +89,45 @@ pub(crate) async fn run(args: GetArgs) -> Result<(), CliError> {
                     .collect()
             };
             output.table(&table)?;
+            program_tags::note_hidden(hidden);
             quality_reasons(several)
                 .iter()
                 .try_for_each(|line| output.line(line))
         }
     }
+}
+
+/// Lets a command that only reads take names without their segment, or also without their device.
+/// A name that matches a tag as it is, or matches none in any way, stays unchanged.
+pub(crate) async fn complete_names(
+    client: &Client,
+    names: &[String],
+) -> Result<Vec<String>, CliError> {
+    let mut completed = names.to_vec();
+    for name in &mut completed {
+        for glob in completions(name) {
+            match fetch_wire(client, std::slice::from_ref(&glob), false).await {
+                Err(error) if error.has_code(ErrorCode::UnknownTag) => {}
+                Err(error) => return Err(error),
+                Ok(_) => {
+                    *name = glob;
+                    break;
+                }
+            }
+        }
+    }
+    Ok(completed)
+}
+
+/// Returns the globs that a short name may stand for, in the order of preference.
+fn completions(name: &str) -> Vec<String> {
+    let omitted = 3usize.saturating_sub(name.split('/').count());
+    if omitted == 0 || name.contains(['*', '?', '@']) {
+        return vec![];
+    }
+    (0..=omitted)
+        .map(|count| "*/".repeat(count) + name)
+        .collect()
 }
 
 /// Validates the globs before any request is sent.
@@ -242,6 +285,13 @@ mod tests {
             error.contains("no tag matches cryo/chiller-1/temperature_setpoint"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn short_name_is_first_taken_as_typed() {
+        assert_eq!(completions("flow"), ["flow", "*/flow", "*/*/flow"]);
+        assert_eq!(completions("a/flow"), ["a/flow", "*/a/flow"]);
+        assert!(completions("cryo/a/flow").is_empty() && completions("**").is_empty());
     }
 
     #[test]

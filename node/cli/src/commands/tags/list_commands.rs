@@ -4,7 +4,7 @@ use crate::client::{Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
 use crate::error::{CliError, ErrorJson};
 use crate::output::reading::bad_response;
 use crate::output::value;
-use crate::output::{JsonLayout, Output, row};
+use crate::output::{JsonLayout, Output, note, row};
 use labkeeper_model::Timestamp;
 use labkeeper_proto::convert::{command_state, value_opt};
 use labkeeper_proto::v1;
@@ -34,6 +34,9 @@ struct ListArgs {
     /// Maximum number of commands to list
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     limit: u32,
+    /// On a terminal, also list the commands with which programs save their progress
+    #[arg(long)]
+    all: bool,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -82,15 +85,24 @@ pub(crate) async fn run(args: CommandsArgs) -> Result<(), CliError> {
         Some(CommandsCommand::Ls(args)) => args,
         None => args.list,
     };
-    let commands = fetch(&Client::new(&args.client)?, args.limit).await?;
+    let mut commands = fetch(&Client::new(&args.client)?, args.limit).await?;
     let output = Output {
         json: args.client.json,
     };
     if output.json {
-        output.json(&commands, JsonLayout::Document)
-    } else {
-        output.table(&rows(&commands))
+        return output.json(&commands, JsonLayout::Document);
     }
+
+    let count = commands.len();
+    if output.is_interactive() && !args.all {
+        commands.retain(|command| !command.is_bookkeeping());
+    }
+    output.table(&rows(&commands))?;
+    if commands.len() < count {
+        let hidden = value::count(count - commands.len(), "bookkeeping command");
+        note(format!("--all also shows {hidden} of programs"));
+    }
+    Ok(())
 }
 
 /// Fetches the most recent commands, newest first.
@@ -168,6 +180,12 @@ impl TryFrom<v1::Command> for CommandJson {
 }
 
 impl CommandJson {
+    /// Checks whether a program has saved its own progress with this command.
+    fn is_bookkeeping(&self) -> bool {
+        let program = self.tag.strip_suffix("/progress");
+        self.error.is_none() && program.is_some_and(|program| self.by.ends_with(program))
+    }
+
     /// Describes the command and its state in one line.
     pub(crate) fn describe(&self) -> String {
         let stopping = if self.state == "dispatched" && !self.stop_requested_by.is_empty() {

@@ -23,6 +23,7 @@ use labkeeper_model::{CommandState, ErrorCode, WaitLevel};
 use labkeeper_proto::convert::{command_state, value_opt};
 use labkeeper_proto::v1;
 use serde::Serialize;
+use std::io::IsTerminal as _;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
@@ -113,6 +114,37 @@ impl std::fmt::Display for CommandOutcome {
 }
 
 impl CommandOutcome {
+    /// Checks whether the wait has ended while the command is still in progress.
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.wait_error
+            .as_ref()
+            .is_some_and(|error| error.code == ErrorCode::WaitTimedOut.to_string())
+    }
+
+    /// Checks whether a node has returned the command from its log.
+    pub(crate) const fn is_in_log(&self) -> bool {
+        self.json.log_index != 0
+    }
+
+    /// Describes the outcome for a terminal, without the ids that only a script needs.
+    fn summary(&self) -> String {
+        let OutcomeJson {
+            tag,
+            value,
+            label,
+            state,
+            result,
+            ..
+        } = &self.json;
+        let value = value::label_or(label, &value::json_to_text(value));
+        let line = format!("{tag} = {value}: {}", state.unwrap_or("not sent"));
+
+        match result {
+            Some(result) => format!("{line}\nresult: {result}"),
+            None => line,
+        }
+    }
+
     /// Completes the error of a command that no leader committed in time. It names a lost quorum.
     /// If the outcome is unknown, it also explains how to retry with `--id`.
     pub(crate) async fn with_retry_advice(mut self, client: &Client) -> Self {
@@ -146,6 +178,8 @@ impl CommandOutcome {
     pub(crate) fn print(self, output: Output) -> Result<(), CliError> {
         if output.json {
             output.json(&self.json, JsonLayout::Document)?;
+        } else if self.wait_error.is_none() && output.is_interactive() {
+            output.lines(self.summary())?;
         } else if self.wait_error.is_none() {
             output.lines(self.to_string())?;
         }
@@ -194,9 +228,14 @@ pub(crate) async fn send(
         {
             if !std::mem::replace(&mut is_long_action_running, true) {
                 deadline += Duration::from_millis(command.action_timeout_ms);
+                let target = if std::io::stderr().is_terminal() {
+                    &command.tag
+                } else {
+                    &command.id
+                };
                 note(format!(
-                    "{} is running; unless it is an OPC UA method, you can stop it with `labkeeper cancel {}`",
-                    command.tag, command.id
+                    "{} is running; unless it is an OPC UA method, you can stop it with `labkeeper stop {target}`",
+                    command.tag
                 ));
             }
             if command.progress != progress {
@@ -215,10 +254,7 @@ pub(crate) async fn send(
         let outcome = outcome_from_command(command, level)?;
         // The command is still in progress: the wait of this one request ended before the overall
         // deadline.
-        let is_in_progress = outcome
-            .wait_error
-            .as_ref()
-            .is_some_and(|error| error.code == ErrorCode::WaitTimedOut.to_string());
+        let is_in_progress = outcome.has_timed_out();
         if !is_in_progress || Instant::now() + POLL_INTERVAL + RESPONSE_MARGIN >= deadline {
             return Ok(outcome);
         }

@@ -1,21 +1,29 @@
-//! `labkeeper ramp`: pauses, resumes and stops setpoint ramps. Also formats a ramp as text and as
+//! `labkeeper ramp`: lists, pauses, resumes and stops setpoint ramps. Also formats a ramp as text and as
 //! JSON for other commands.
 
+use super::get::fetch_wire;
+use super::{rate, typed_value};
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::value;
-use crate::output::{JsonLayout, Output};
+use crate::output::{JsonLayout, Output, row};
 use labkeeper_model::Value;
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
 use serde::Serialize;
+use std::time::Duration;
 
-/// Pause, resume or stop a setpoint ramp
+/// The subcommands of `ramp`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum RampCommand {
+    /// List the ramps that are moving or paused
+    Ls(ClientArgs),
     /// Pause the ramp and keep its target; does not require control of the device
+    Pause(SteerArgs),
+    /// The older name of `pause`
+    #[command(hide = true)]
     Hold(SteerArgs),
     /// Resume the ramp from the device's current reading
     Resume(SteerArgs),
@@ -24,7 +32,7 @@ pub(crate) enum RampCommand {
     Stop(SteerArgs),
 }
 
-/// Arguments of `hold`, `resume` and `stop`.
+/// Arguments of `pause`, `resume` and `stop`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SteerArgs {
     /// Tag as segment/device/tag
@@ -93,27 +101,58 @@ impl Ramp {
         }
     }
 
-    /// Describes the state, such as "ramping, 12 s to go" or "held at 20.5 by ann". Returns an
-    /// empty string once the target is reached.
-    pub(crate) fn describe(&self) -> String {
+    /// Describes the state, such as "ramping at 1 K/min, 12 s to go" or "paused at 20.5 by ann".
+    /// Returns an empty string once the target is reached.
+    pub(crate) fn describe(&self, unit: &str) -> String {
         let at = self.at.as_ref().map_or(String::new(), |at| {
-            format!(" at {}", value::to_text(Some(at)))
+            format!(" at {}", position_text(at, self.rate_per_s))
         });
         let by = self
             .by
             .as_ref()
             .map_or(String::new(), |by| format!(" by {by}"));
-        match (self.state, self.time_to_target_s) {
-            (v1::RampState::Done, _) => String::new(),
-            (v1::RampState::Ramping, Some(left)) => format!("ramping, {left:.0} s to go"),
-            (v1::RampState::Held | v1::RampState::Stopped | v1::RampState::Stopping, _) => {
-                format!("{}{at}{by}", state_keyword(self.state))
+        let left = self
+            .time_to_target_s
+            .map_or(String::new(), |left| format!(", {} to go", time_text(left)));
+
+        match self.state {
+            v1::RampState::Done => String::new(),
+            v1::RampState::Ramping => {
+                format!("ramping at {}{left}", rate::describe(self.rate_per_s, unit))
             }
-            (state, _) => state_keyword(state).to_owned(),
+            v1::RampState::Held => format!("paused{at}{by}"),
+            state => format!("{}{at}{by}", state_keyword(state)),
         }
+    }
+
+    fn target_text(&self, unit: &str) -> String {
+        let text = format!("{} {unit}", value::to_text(self.target.as_ref()));
+        text.trim_end().to_owned()
     }
 }
 
+/// Formats a position on a ramp. It omits the digits that change within a hundredth of a second,
+/// because they only tell when the ramp was stopped.
+pub(crate) fn position_text(position: &Value, rate_per_s: f64) -> String {
+    let Value::F64(number) = position else {
+        return value::to_text(Some(position));
+    };
+    let resolves_step = |decimals: &i32| 10f64.powi(-decimals) <= rate_per_s / 99.0;
+    let rounded = (0..15).find(resolves_step).map(|decimals| {
+        let factor = 10f64.powi(decimals);
+        (number * factor).round() / factor
+    });
+    value::to_text(Some(&Value::F64(rounded.unwrap_or(*number))))
+}
+
+fn time_text(seconds: f64) -> String {
+    match Duration::try_from_secs_f64(seconds) {
+        Ok(time) if seconds >= 10.0 => value::span(time),
+        _ => format!("{seconds:.0} s"),
+    }
+}
+
+/// Returns the state's name in JSON, which is stable.
 const fn state_keyword(state: v1::RampState) -> &'static str {
     match state {
         v1::RampState::Unspecified => "unknown",
@@ -132,7 +171,8 @@ const fn state_keyword(state: v1::RampState) -> &'static str {
 /// or no node responds.
 pub(crate) async fn run(command: RampCommand) -> Result<(), CliError> {
     let (how, args) = match command {
-        RampCommand::Hold(args) => (v1::RampSteer::Hold, args),
+        RampCommand::Ls(client) => return list(&client).await,
+        RampCommand::Pause(args) | RampCommand::Hold(args) => (v1::RampSteer::Hold, args),
         RampCommand::Resume(args) => (v1::RampSteer::Resume, args),
         RampCommand::Stop(args) => (v1::RampSteer::Stop, args),
     };
@@ -145,7 +185,8 @@ pub(crate) async fn run(command: RampCommand) -> Result<(), CliError> {
         wait_ms_max: 0,
         id: new_id(),
     };
-    let command = super::stop::steer(&Client::new(&args.client)?, &request)
+    let client = Client::new(&args.client)?;
+    let command = crate::commands::stop::tag::steer(&client, &request)
         .await?
         .command
         .ok_or_else(|| bad_response(&"missing command"))?;
@@ -163,8 +204,48 @@ pub(crate) async fn run(command: RampCommand) -> Result<(), CliError> {
             JsonLayout::Document,
         );
     }
-    let target = value::to_text(ramp.target.as_ref());
-    output.line(format!("{} to {target}: {}", command.tag, ramp.describe()))
+    let reading = typed_value::reading(&client, &command.tag).await;
+    let unit = reading.map(|reading| reading.unit).unwrap_or_default();
+    output.line(format!(
+        "{} to {}: {}",
+        command.tag,
+        ramp.target_text(&unit),
+        ramp.describe(&unit)
+    ))
+}
+
+async fn list(args: &ClientArgs) -> Result<(), CliError> {
+    let readings = fetch_wire(&Client::new(args)?, &["**".to_owned()], false).await?;
+    let is_active =
+        |ramp: &v1::Ramp| !matches!(ramp.state(), v1::RampState::Done | v1::RampState::Stopped);
+
+    let mut table = vec![row(["TAG", "TARGET", "STATE"])];
+    let mut documents = vec![];
+    for reading in readings {
+        let Some(wire) = reading.ramp.filter(is_active) else {
+            continue;
+        };
+        let (ramp, unit) = (Ramp::try_from(wire)?, reading.unit);
+        table.push(row([
+            &reading.tag,
+            &ramp.target_text(&unit),
+            &ramp.describe(&unit),
+        ]));
+        documents.push(RampResultJson {
+            tag: reading.tag,
+            command: reading.setpoint.unwrap_or_default().command_id,
+            ramp: ramp.json(),
+        });
+    }
+
+    let output = Output { json: args.json };
+    if output.json {
+        output.json(&documents, JsonLayout::Document)
+    } else if documents.is_empty() {
+        output.line("no ramp is under way; start one with `labkeeper set TAG VALUE --ramp 1/min`")
+    } else {
+        output.table(&table)
+    }
 }
 
 #[cfg(test)]
@@ -190,22 +271,25 @@ mod tests {
         let cases = [
             (
                 ramp(v1::RampState::Ramping, None, Some(12.0)),
-                "ramping, 12 s to go",
+                "ramping at 30 K/min, 12 s to go",
             ),
-            (ramp(v1::RampState::Ramping, None, None), "ramping"),
+            (
+                ramp(v1::RampState::Ramping, None, None),
+                "ramping at 30 K/min",
+            ),
             (
                 ramp(v1::RampState::Held, Some(20.5), None),
-                "held at 20.5 by ann",
+                "paused at 20.5 by ann",
             ),
             (ramp(v1::RampState::Stopping, None, None), "stopping by ann"),
             (
-                ramp(v1::RampState::Stopped, Some(21.0), None),
-                "stopped at 21 by ann",
+                ramp(v1::RampState::Stopped, Some(21.027_110_022), None),
+                "stopped at 21.027 by ann",
             ),
             (ramp(v1::RampState::Done, None, None), ""),
         ];
         for (ramp, expected) in cases {
-            assert_eq!(ramp.describe(), expected);
+            assert_eq!(ramp.describe("K"), expected);
         }
     }
 

@@ -25,7 +25,7 @@ use tonic::Response;
 /// Reserve a tag for a specific write (select before operate)
 ///
 /// Prints the id for the command that follows: `labkeeper set TAG VALUE --id ID` or
-/// `labkeeper run TAG --id ID`. No other client can write to the tag until the selection is used,
+/// `labkeeper call TAG --id ID`. No other client can write to the tag until the selection is used,
 /// is cancelled or expires.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SelectArgs {

@@ -5,13 +5,16 @@
 
 use super::get::fetch_wire;
 use super::outcome::{self, CommandOutcome, RequestedCommand, Wait};
+use super::ramp::Ramp;
+use super::rate::Rate;
 use super::select::{SelectOptions, SelectTarget};
+use super::slow_setpoint::{self, is_moving};
 use super::typed_value;
 use crate::client::identity::new_id;
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
 use crate::output::{Output, note};
-use labkeeper_model::{CommandState, ErrorCode, WaitLevel};
+use labkeeper_model::{CommandState, WaitLevel};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use std::io::IsTerminal as _;
@@ -45,16 +48,19 @@ pub(crate) struct SetArgs {
     /// Whether `--wait` was omitted.
     #[arg(skip)]
     pub(crate) is_wait_default: bool,
+    /// Whether `--timeout` was omitted.
+    #[arg(skip)]
+    pub(crate) is_timeout_default: bool,
     /// UUID of the command; repeat an earlier one to get its outcome [default: a new UUID]
     #[arg(long, value_name = "UUID")]
     id: Option<String>,
     /// Fail unless the current setpoint has this revision (0 means no setpoint)
     #[arg(long, value_name = "N")]
     expect_revision: Option<u64>,
-    /// Ramp to the value at this rate, in the tag's units per second; never faster than the tag's
-    /// configured rate
-    #[arg(long, value_name = "RATE")]
-    ramp: Option<f64>,
+    /// Ramp to the value at this rate, such as 1/min, 10/h or 0.5K/s; a number alone is per second.
+    /// It is never faster than the tag's configured rate
+    #[arg(long, alias = "rate", value_name = "RATE")]
+    ramp: Option<Rate>,
     #[command(flatten)]
     selection: SelectOptions,
     #[command(flatten)]
@@ -77,6 +83,11 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
     } else {
         args.wait.into()
     };
+    if let Some(rate) = args.ramp.as_ref().filter(|rate| !rate.unit.is_empty()) {
+        for reading in fetch_wire(&client, std::slice::from_ref(&args.tag), false).await? {
+            rate.check_unit(&reading.tag, &reading.unit)?;
+        }
+    }
     let value = typed_value::parse(&client, &args.tag, args.value, args.text).await;
     let mut request = v1::SetSetpointRequest {
         id: args.id.unwrap_or_else(new_id),
@@ -88,7 +99,7 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
         wait_ms_max: 0,
         actor: args.client.actor(),
         reason: args.reason,
-        ramp_per_s: args.ramp,
+        ramp_per_s: args.ramp.map(|rate| rate.per_s),
         unit: String::new(),
     };
     let target = SelectTarget {
@@ -109,9 +120,14 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
         .await?
         .with_retry_advice(&client)
         .await;
+    if args.is_timeout_default && !args.is_wait_default {
+        outcome = slow_setpoint::follow(&args.client, &client, &request, level, outcome).await?;
+    }
     if waits_for_device && is_under_way(&client, &request.tag, &outcome).await {
+        let ramp = describe_ramp(&client, &request.tag).await;
+        let ramp = ramp.map_or_else(String::new, |ramp| format!(" ({ramp})"));
         note(format!(
-            "the device has not reached the value yet; follow it with `labkeeper watch {}`",
+            "the device has not reached the value yet{ramp}; follow it with `labkeeper watch {}`",
             request.tag
         ));
         outcome.wait_error = None;
@@ -119,14 +135,19 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
     outcome.print(output)
 }
 
+/// Describes the tag's ramp, if it is moving.
+async fn describe_ramp(client: &Client, tag: &str) -> Option<String> {
+    let reading = typed_value::reading(client, tag).await?;
+    let ramp = reading
+        .ramp
+        .filter(|ramp| ramp.state() == v1::RampState::Ramping)?;
+    Some(Ramp::try_from(ramp).ok()?.describe(&reading.unit))
+}
+
 /// Checks whether the wait ended only because the tag is ramping, or because its readback is still
 /// following a confirmed write. A device that has stopped responding is not under way.
 async fn is_under_way(client: &Client, tag: &str, outcome: &CommandOutcome) -> bool {
-    if outcome
-        .wait_error
-        .as_ref()
-        .is_none_or(|error| error.code != ErrorCode::WaitTimedOut.to_string())
-    {
+    if !outcome.has_timed_out() {
         return false;
     }
     let Some((device, _)) = tag.rsplit_once('/') else {
@@ -148,10 +169,6 @@ async fn is_under_way(client: &Client, tag: &str, outcome: &CommandOutcome) -> b
         readings.iter().any(is_good)
     } else {
         is_good(own)
-    };
-    let is_moving = |ramp: &v1::Ramp| {
-        ramp.state() == v1::RampState::Ramping
-            && ramp.time_to_target_s.is_some_and(|left| left > 0.0)
     };
     responds
         && (outcome.json.state == Some(CommandState::Written.as_str())

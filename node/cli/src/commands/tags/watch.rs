@@ -1,7 +1,8 @@
 //! `labkeeper watch`: shows live values until interrupted. After a reconnect, the stream starts
 //! with a full snapshot.
 
-use super::get::check_selectors;
+use super::get::{check_selectors, complete_names};
+use super::program_tags;
 use crate::client::failure::Failure;
 use crate::client::stream::{next_message, reconnect};
 use crate::client::{Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
@@ -31,6 +32,9 @@ pub(crate) struct WatchArgs {
     /// Exit after this many stream messages
     #[arg(long, value_name = "N")]
     count: Option<u64>,
+    /// On a terminal, also show the tags in which programs keep their state
+    #[arg(long)]
+    all: bool,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -47,8 +51,9 @@ pub(crate) async fn run(args: WatchArgs) -> Result<(), CliError> {
         json: args.client.json,
     };
     let mut view = WatchView::new(output);
+    view.typed = (!args.all).then(|| args.selectors.clone());
     let request = v1::WatchTagsRequest {
-        selectors: args.selectors,
+        selectors: complete_names(&client, &args.selectors).await?,
         rate_hz_max: args.rate,
         ..Default::default()
     };
@@ -90,6 +95,8 @@ struct WatchView {
     is_interactive: bool,
     readings: BTreeMap<String, Reading>,
     skipped: u64,
+    /// The user's globs, if the table hides the bookkeeping tags that are not among them.
+    typed: Option<Vec<String>>,
 }
 
 impl WatchView {
@@ -99,6 +106,7 @@ impl WatchView {
             is_interactive: output.is_interactive(),
             readings: BTreeMap::new(),
             skipped: 0,
+            typed: None,
         }
     }
 
@@ -155,13 +163,15 @@ impl WatchView {
     }
 
     fn lines(&self) -> Vec<String> {
-        let mut lines = columns(&Reading::terminal_table(
-            &self.readings.values().collect::<Vec<_>>(),
-            clock::now(),
-        ));
+        let mut shown: Vec<&Reading> = self.readings.values().collect();
+        if let Some(typed) = &self.typed {
+            program_tags::hide(&mut shown, typed, |reading| reading.tag.as_str());
+        }
+
+        let mut lines = columns(&Reading::terminal_table(&shown, clock::now()));
         lines.push(format!(
             "{} tags, {} samples skipped; press Ctrl-C to exit",
-            self.readings.len(),
+            shown.len(),
             self.skipped
         ));
         lines
@@ -244,6 +254,7 @@ mod tests {
         first.push_watch_stream(vec![snapshot()]);
         second.push_watch_stream(vec![snapshot(), sample(13.0)]);
         let args = WatchArgs {
+            all: false,
             selectors: vec!["**".into()],
             rate: 4,
             count: Some(3),

@@ -18,7 +18,7 @@ use labkeeper_model::ErrorCode;
 use labkeeper_model::loss::Loss;
 use labkeeper_proto::convert::uuid_text;
 use labkeeper_proto::v1::SiteKeys;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Restore a backup as a new site on the stopped local node
 ///
@@ -51,12 +51,28 @@ pub(crate) struct RestoreArgs {
     client: ClientArgs,
 }
 
+/// Explains the mistake of a user who wants to restore a preset. Its name has no dot or slash.
+fn refuse_preset_name(file: &Path) -> Result<(), CliError> {
+    let name = file.to_string_lossy();
+    if name.contains(['.', '/']) || file.exists() {
+        return Ok(());
+    }
+    Err(CliError::failed_with(
+        ErrorCode::BackupFailed,
+        format!(
+            "this command restores the whole site from a backup file, and there is no file {name:?}"
+        ),
+        &format!("to restore a preset, use `labkeeper preset restore {name}`"),
+    ))
+}
+
 /// Runs the command.
 ///
 /// # Errors
 /// Fails if the backup is invalid, the node is running or already has data, or a node of the site
 /// responds.
 pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), CliError> {
+    refuse_preset_name(&args.file)?;
     let config = args.node.load()?;
     let backup = backup::read(&args.file, program)?;
     let data = (program.open)(&config)?;

@@ -23,9 +23,9 @@ use tonic::Response;
 pub(crate) struct StatusArgs {
     /// Explain for each segment why each node can or cannot own it
     #[arg(long)]
-    why: bool,
+    pub(super) why: bool,
     #[command(flatten)]
-    client: ClientArgs,
+    pub(super) client: ClientArgs,
 }
 
 /// Runs the command.

@@ -45,9 +45,11 @@ const SCHEMES: [(&str, DriverKind, Option<u16>); 10] = [
     ("secop", DriverKind::Secop, Some(10767)),
 ];
 
-/// Inspect a device before adding it to the site configuration
+/// The subcommands of `device`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum DeviceCommand {
+    /// List the devices of the site
+    Ls(crate::client::ClientArgs),
     /// Read registers, query an instrument (at most ten requests per second), subscribe to an MQTT
     /// broker, or list a server's variables
     Probe(Box<ProbeArgs>),
@@ -245,6 +247,7 @@ fn driver_error(error: &DriverError, remedy: &str) -> CliError {
 pub(crate) async fn run(command: DeviceCommand) -> Result<(), CliError> {
     let args = match command {
         DeviceCommand::Probe(args) => args,
+        DeviceCommand::Ls(client) => return crate::commands::tags::list::devices(&client).await,
         DeviceCommand::Certificate(args) => return certificate::run(&args),
     };
     match args.address.driver {

@@ -23,7 +23,7 @@ const DURATION_DEFAULT: Duration = Duration::from_secs(600);
 /// blocks others for at most this long.
 const DURATION_WITH_RENEWAL: Duration = Duration::from_secs(30);
 
-/// Take, release, request or break exclusive control of devices
+/// The subcommands of `control`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ControlCommand {
     /// List the control locks, and recently lost ones with the cause
@@ -36,6 +36,13 @@ pub(crate) enum ControlCommand {
     Ask(OperationArgs),
     /// Revoke another user's control; the reason is shown to that user and recorded
     Break(OperationArgs),
+}
+
+impl ControlCommand {
+    /// Returns the command that `control` alone stands for.
+    pub(crate) fn list(client: ClientArgs) -> Self {
+        Self::Ls(LsArgs { client })
+    }
 }
 
 /// Arguments of `ls`.
