@@ -168,6 +168,7 @@ impl NodeContext {
             elections: Arc::default(),
             serves_epics: false.into(),
             demo_address: std::env::var(labkeeper_host::DEMO_URL_ENV).unwrap_or_default(),
+            drivers_dir: crate::python::drivers_dir(&config),
         });
         let retention = config.history.keep;
         let latest = Arc::<LatestSamples>::default();

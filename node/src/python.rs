@@ -57,6 +57,15 @@ pub(crate) fn access(config: &NodeConfig, cluster: Cluster) -> PythonAccess {
     }
 }
 
+/// Returns the absolute path of the directory in which the node looks for drivers.
+pub(crate) fn drivers_dir(config: &NodeConfig) -> String {
+    let installed = InstalledDrivers::at(config.drivers.dir.clone());
+
+    std::path::absolute(installed.dir())
+        .map(|dir| dir.display().to_string())
+        .unwrap_or_default()
+}
+
 /// Keeps the site's record of this node's installed drivers in sync with the disk, until the task
 /// is cancelled.
 pub(crate) async fn report_installed_code(

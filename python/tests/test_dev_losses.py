@@ -11,6 +11,7 @@ import socket
 import subprocess
 import sys
 import sysconfig
+import tomllib
 from types import SimpleNamespace
 
 import pytest
@@ -107,10 +108,15 @@ def test_site_gets_the_protections_of_dev_or_the_deployment_is_refused(tmp_path,
         with terminal.dev(*devices, "--port", free_port()):
             terminal.expect("Ctrl-C")
             edited = terminal.run("site", "show").replace("max = 100.0", "max = 40") + INTERLOCK
+            edited += '\n[groups.rig]\ndevices = ["oven"]\n'
+            edited += f'[notify.phone]\nwebhook = "http://127.0.0.1:{free_port()}"\n'
             (tmp_path / "edited.toml").write_text(edited)
             terminal.run("site", "apply", tmp_path / "edited.toml", "--yes")
             with pytest.raises(labkeeper.Rejected, match="change them in the driver's class"):
                 labkeeper.connect(timeout=60).set("bench/oven/power", 90)
+            assert "in the driver's class" in terminal.run(
+                "set", "bench/oven/power", "90", status=1
+            )
             stop(terminal)
 
         deploy = ["driver", "deploy", "--endpoint", site.endpoints, "--timeout=30s"]
@@ -130,6 +136,13 @@ def test_site_gets_the_protections_of_dev_or_the_deployment_is_refused(tmp_path,
             stop(terminal)
 
         assert "interlock overheat" in terminal.run(*deploy, *oven_options)
+        active = tomllib.loads(site.cli("site", "show"))
+        assert active["groups"] == {"rig": {"devices": ["furnace"]}}
+        assert active["notify"]["phone"]["segments"] == ["hall"]
+        assert "in the site file" in terminal.run(
+            "set", "hall/furnace/power", "90", "--endpoint", site.endpoints, status=1
+        )
+
         lab = labkeeper.connect(site.endpoints, timeout=60)
         until(lambda: "healthy" in site.cli("interlocks"), "the interlock has a verdict")
         assert lab.set("hall/furnace/power", 90, check=False).error.code == "LAB3005"
@@ -215,6 +228,28 @@ def test_each_run_has_one_version_of_the_saved_code_and_its_files_stay(tmp_path,
             terminal.expect("those files are now in .*written.*fit.csv")
             fits = sorted(file.read_text() for file in terminal.folder.rglob("fit.csv"))
             assert fits == ["600", "700", "800", "900"]
+
+
+@pytest.mark.timeout(400)
+def test_saved_driver_that_drops_an_output_of_a_run_waits_for_that_run(tmp_path, monkeypatch):
+    heat = ANNEAL.replace("self.record(top=900)", 'self.once("on", lab.set, "bench/oven/power", 1)')
+    terminal = open_terminal(tmp_path, oven=OVEN, anneal=heat, recipe="TOP = 900")
+    monkeypatch.chdir(terminal.folder)
+
+    with serving(Line) as oven:
+        devices = ["oven.py", "--link", oven.address, "--timeout=20s", "anneal.py", "--timeout=20s"]
+        with terminal.dev(*devices, "--port", free_port()):
+            terminal.expect("Ctrl-C")
+            lab = labkeeper.connect(timeout=60)
+            good(lab, "bench/anneal/state")
+            run = lab.start_run("bench/anneal")
+            good(lab, "bench/oven/power", lambda power: power == 1)
+
+            terminal.save("oven.py", OVEN.replace("power", "heat"))
+            terminal.expect("oven.py will be loaded after the run: anneal has a run in progress")
+            lab.set("bench/oven/power", 5)
+            assert lab.wait_run(run, 120).state == "done"
+            until(lambda: "bench/oven/heat" in lab.read_all("bench/oven/*"), "the file is loaded")
 
 
 @pytest.mark.timeout(400)
@@ -322,3 +357,44 @@ def test_written_file_outlasts_a_new_project_and_a_new_installation(tmp_path):
 def test_refused_value_is_not_reported_as_the_last_setpoint(state, is_good, expected):
     reading = SimpleNamespace(value=3, unit="W", is_good=is_good)
     assert _describe_output(reading, Setpoint(9, 1, state, "ann", "", "")) == expected
+
+
+MAGNET = """\
+import time
+from labkeeper.driver import Driver, action, tag
+
+class Magnet(Driver):
+    device_timeout = "20s"
+    tesla = 0.0
+
+    @tag(stop="halt")
+    def field(self) -> float: return self.tesla
+
+    @field.write(timeout="10min")
+    def write_field(self, value):
+        time.sleep(8)
+        self.tesla = value
+
+    @action
+    def halt(self): pass
+
+    @tag(ramp=1)
+    def heater(self) -> float: return vars(self).get("watts", 0.0)
+
+    @heater.write
+    def write_heater(self, value): self.watts = value
+"""
+
+
+@pytest.mark.timeout(400)
+def test_command_line_waits_for_a_long_setter_and_a_ramp_unless_it_has_a_timeout(tmp_path):
+    terminal = open_terminal(tmp_path, magnet=MAGNET)
+    with terminal.dev("magnet.py", "--link", "own", "--port", free_port()):
+        terminal.expect("Ctrl-C")
+        assert 'timeout = "20s"' in terminal.run("site", "show")
+
+        field, wait = ["set", "bench/magnet/field"], "--wait=verified"
+        assert "= 1.0: verified" in terminal.run(*field, "1", wait)
+        assert "= 15.0: verified" in terminal.run("set", "bench/magnet/heater", "15", wait)
+        assert "LAB3018" in terminal.run(*field, "2", wait, "--timeout=5s", status=1)
+        assert "LAB3018" in terminal.run("--timeout=3s", *field, "3", wait, status=1)

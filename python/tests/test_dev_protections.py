@@ -1,6 +1,7 @@
 """What `driver deploy` carries over from `labkeeper dev` to a site, without any node."""
 
 import copy
+import dataclasses
 import random
 import tomllib
 
@@ -8,7 +9,7 @@ import pytest
 
 from labkeeper._dev import handover
 from labkeeper._dev.folder import Configured, Device, Folder
-from labkeeper._dev.protections import Placed, carry, without_device
+from labkeeper._dev.protections import Placed, Report, carry, without_device
 from labkeeper.driver._deployment._script import create_state_dir
 
 HOT = {"name": "hot", "type": "hi", "limit": 90, "priority": "high", "on_delay": "1min"}
@@ -158,7 +159,7 @@ def test_table_of_the_site_with_the_same_name_is_not_replaced(tables, expected):
 
 def test_every_other_protection_that_cannot_be_carried_is_listed():
     dev = bench(
-        '[devices.calc]\ndriver = "computed"\n[notify.phone]\n[devices.calc.tags.rise]\n'
+        '[devices.calc]\ndriver = "computed"\n[devices.calc.tags.rise]\n'
         'expr = "rate(bench/oven/temperature, 1 min)"\nalarms = [{ name = "fast" }]\n'
     )
     dev.keys.update(link="tcp://gate:1", fence={"gate": "gate:1"})
@@ -176,7 +177,74 @@ def test_every_other_protection_that_cannot_be_carried_is_listed():
         "power.safe = 0: the class now has 5",
         "the alarm calc/rise/fast: add its tag and it to the site",
     ]
-    assert report.notes == ["warning: only `labkeeper dev` has notify.phone"]
+    assert report.notes == []
+
+
+PHONE = {"webhook": "https://pager.example.org/key", "min_priority": "high"}
+
+
+def test_routes_and_groups_of_the_device_are_carried_once():
+    dev, target = bench(), site(chiller=CHILLER)
+    mail = {"server": "mail.example.org:25", "from": "lab@example.org"}
+    dev.site["mail"] = mail
+    dev.site["notify"] = {
+        "phone": PHONE,
+        "desk": {"email": ["ann@example.org"], "segments": ["bench"]},
+        "shared": PHONE,
+        "everything": PHONE,
+        "other": PHONE | {"segments": ["cellar"]},
+    }
+    dev.site["groups"] = {"rig": {"devices": ["oven", "chiller"]}, "wet": {"devices": ["chiller"]}}
+    target.site["notify"] = {"shared": PHONE | {"segments": ["yard"]}, "everything": PHONE}
+    target.site["groups"] = {"rig": {"devices": ["chiller"]}}
+
+    report = carry(dev, target, None)
+
+    assert target.site["notify"] == {
+        "phone": PHONE | {"segments": ["hall"]},
+        "desk": {"email": ["ann@example.org"], "segments": ["hall"]},
+        "shared": PHONE | {"segments": ["yard", "hall"]},
+        "everything": PHONE,
+    }
+    assert target.site["groups"] == {"rig": {"devices": ["chiller", "furnace"]}}
+    assert (target.site["mail"], report.losses) == (mail, [])
+    assert "pager.example.org" not in str(report.notes)
+    assert carry(dev, target, None) == Report()
+
+
+def test_route_group_or_outage_limit_that_cannot_be_carried_is_listed():
+    dev, target = bench(), site(chiller=CHILLER)
+    dev.site["site"] = {"resume_within": "10s"}
+    dev.site["mail"] = {"server": "mail.example.org:587", "user": "lab"}
+    dev.site["notify"] = {
+        "url": {"webhook": {"secret": "pager"}},
+        "token": PHONE | {"headers": {"Authorization": {"secret": "token"}}},
+        "desk": {"email": ["ann@example.org"]},
+        "phone": PHONE,
+    }
+    dev.site["groups"] = {"rig": {"devices": ["oven"]}}
+    target.site["notify"] = {"phone": PHONE | {"min_priority": "critical"}}
+    target.site["groups"] = {"rig": {"devices": ["chiller"]}}
+    before = copy.deepcopy(target)
+
+    losses = carry(dev, target, None).losses
+
+    assert [loss.partition(":")[0] for loss in losses] == [
+        *(f"the notification route {name}" for name in dev.site["notify"]),
+        "the group rig",
+        'resume_within = "10s"',
+    ]
+    assert target == before
+
+
+@pytest.mark.parametrize(
+    ("in_dev", "in_site", "expected"),
+    [("5s", "8s", "8s"), ("8s", "1m", "1m"), ("20s", "8s", "20s")],
+)
+def test_timeout_of_the_class_is_no_edit(in_dev, in_site, expected):
+    dev, target = bench(), dataclasses.replace(site(), class_timeout="8s")
+    dev.keys["timeout"], target.keys["timeout"] = in_dev, in_site
+    assert (carry(dev, target, None).losses, target.keys["timeout"]) == ([], expected)
 
 
 def test_removed_device_takes_only_its_own_tables_along():

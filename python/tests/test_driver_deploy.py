@@ -443,3 +443,47 @@ def test_multimeter_example_has_a_current_lock_with_hashes():
         all("--hash=sha256:" in line for line in _lock.requirements(text))
         and "\npymeasure==" in text
     )
+
+
+SWEEP = """\
+from labkeeper.program import Kept, Procedure
+
+class Sweep(Procedure):
+    points = Kept(2)
+
+    def run(self) -> None:
+        for point in range(self.points):
+            self.record(point=point)
+"""
+
+
+def test_procedure_is_deployed_only_into_the_directory_of_the_node(tmp_path):
+    (source := tmp_path / "sweep.py").write_text(SWEEP)
+    default, own = tmp_path / "default", tmp_path / "own"
+    env = {"LABKEEPER_PYTHON": sys.executable, "LABKEEPER_DRIVERS": str(default)}
+    node_toml = f'{LONG_LEASE}\n[drivers]\ndir = "{own}"\n'
+
+    with (
+        Site(tmp_path, HEAD, nodes=1, node_toml=node_toml, env=env) as site,
+        labkeeper.Lab(site.endpoints, timeout=60) as lab,
+    ):
+        with pytest.raises(AssertionError, match=f"nothing was installed.*pass --into {own}"):
+            site.cli("driver", "deploy", source, "--segment", "hall")
+
+        # Without the program `labkeeper`, the command uses the API.
+        alone = subprocess.run(
+            [sys.executable, "-m", "labkeeper.driver", "deploy", source, "--segment=hall"],
+            env=site.env | {"PATH": os.defpath},
+            capture_output=True,
+            text=True,
+        )
+        assert (alone.returncode, f"pass --into {own}" in alone.stderr) == (1, True), alone.stderr
+        assert not default.exists()
+
+        default.symlink_to(own)
+        own.mkdir()
+        assert "hall/sweep has started" in site.cli("driver", "deploy", source, "--segment", "hall")
+
+        run = lab.wait_run(lab.start_run("hall/sweep", {"points": 3}), "2min")
+        assert lab.load_run(run)["point"].tolist() == [0, 1, 2]
+        assert (run.empty_cells, run.unsettled_rows) == (0, 0)

@@ -445,6 +445,10 @@ def test_bad_reading_becomes_an_empty_cell_only_on_request(site, lab):
     assert [str(quality)[:4] for quality in data["current.quality"]] == ["bad:", "None", "bad:"]
     assert (data.units, data.empty_cells, run.empty_cells) == ({"current": "A"}, 2, 2)
 
+    for record in (data.run, lab.get_run(run.id), lab.wait_run(run.id)):
+        assert (record.empty_cells, record.unsettled_rows) == (2, 0)
+    assert [record.empty_cells for record in lab.runs() if record.id == run.id] == [None]
+
     counted = "2 cells are empty because of bad readings"
     assert (data.run.state, data.run.message, data.run.warning) == ("done", counted, counted)
     assert counted in site.cli("runs", "wait", str(run.id))

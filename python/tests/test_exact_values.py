@@ -5,10 +5,12 @@ import enum
 import numpy as np
 import pint
 import pytest
+from test_programs import program, resumed
 
 from labkeeper._formats._json import encode
 from labkeeper._programs._results import encode_result
 from labkeeper._records._row_buffer import RowBuffer, to_cells
+from labkeeper._records._run_table import RunData
 from labkeeper._records._runs import parameters_to_wire
 from labkeeper._rpc._wire import pb
 from labkeeper.driver import Pushed
@@ -139,3 +141,37 @@ def test_column_of_floats_refuses_an_integer_that_it_would_round():
     with pytest.raises(ValueError, match=r"^x: "):
         rows.add(to_cells({"x": NANOSECONDS}, 0))
     assert rows.row_count == 1
+
+
+def test_column_of_integers_refuses_a_float_that_would_round_one():
+    rows = RowBuffer()
+    rows.add(to_cells({"x": NANOSECONDS, "y": 2**60}, 0))
+    rows.close_batch()
+    with pytest.raises(ValueError, match=f"x holds the integer {NANOSECONDS}"):
+        rows.add(to_cells({"x": 0.5}, 0))
+
+    rows.add(to_cells({"y": 0.5}, 0))
+    rows.close_batch()
+    data = RunData((1, batch.columns) for batch in rows.batches)
+    assert (data["x"].tolist()[0], data["y"].tolist()) == (NANOSECONDS, [2**60, 0.5])
+    assert np.isnan(data["x"][1])
+
+
+def test_padded_array_keeps_its_integers():
+    rows = RowBuffer()
+    for length in (1, 2):
+        rows.add(to_cells({"x": np.full(length, NANOSECONDS)}, 0))
+    rows.close_batch()
+    dataset = RunData([(2, rows.batches[0].columns)]).to_xarray()
+    assert dataset.x.values.tolist()[1] == [NANOSECONDS] * 2
+
+
+def test_resumed_run_refuses_a_float_that_would_round_a_stored_integer():
+    def run(self, lab):
+        self.record(x=NANOSECONDS)
+        self.sleep("1h")
+        self.record(x=0.5)
+
+    report = resumed(program(run), "middle of")
+    assert (report.state, report.rows) == ("failed", [{"x": NANOSECONDS}])
+    assert "x holds the integer" in report.message

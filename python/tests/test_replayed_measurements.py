@@ -1,14 +1,16 @@
 """A replay of a `Program` does not measure tags that are never polled, on the simulated site."""
 
+import dataclasses
 from typing import Any
 
+import numpy as np
 import pytest
 from test_programs import program, resumed, stop, values
 
-from labkeeper._programs._run_record import ProgramRecord
+from labkeeper._inference import _replayed_measurements
 from labkeeper._rpc._wire import to_value
 from labkeeper.driver._authoring._simulation import SimulatedSite
-from labkeeper.program import Failed
+from labkeeper.program import Failed, Kept
 
 OUTPUT, CURRENT = "bench/smu/output", "bench/smu/current"
 
@@ -85,36 +87,87 @@ def average(count: int, *, sleeps: bool) -> Any:
     return program(run)
 
 
-@pytest.fixture
-def warned(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """Gives the run a record, and has its warnings."""
-    warnings: list[str] = []
-    create = ProgramRecord.__init__
-
-    def with_id(record: ProgramRecord, *arguments: Any) -> None:
-        create(record, *arguments)
-        record.id = 1
-
-    monkeypatch.setattr(ProgramRecord, "__init__", with_id)
-    monkeypatch.setattr(ProgramRecord, "warn", lambda _, text: warnings.append(text))
-    for name in ("store_start", "store_end"):
-        monkeypatch.setattr(ProgramRecord, name, lambda *_, **__: None)
-    return warnings
-
-
 @pytest.mark.parametrize("sleeps", [False, True])
+@pytest.mark.parametrize("count", [17, 1500])
 def test_replay_gets_every_value_of_an_average(
-    measured: list[Any], warned: list[str], sleeps: bool
+    measured: list[Any], count: int, sleeps: bool
 ) -> None:
-    report = resumed(average(16, sleeps=sleeps), "after*off")
-    assert (len(measured), report.rows, warned) == (16, [{"mean": 8.5}], [])
+    report = resumed(average(count, sleeps=sleeps), "after*off")
+    assert (len(measured), report.rows) == (count, [{"mean": (count + 1) / 2}])
 
 
-@pytest.mark.parametrize("sleeps", [False, True])
-def test_replay_warns_once_if_it_lacks_values(
-    measured: list[Any], warned: list[str], sleeps: bool
+def test_code_after_a_polling_loop_gets_its_own_value(measured: list[Any]) -> None:
+    def run(self: Any, lab: Any) -> None:
+        # The replay leaves this loop at once.
+        while len(measured) < 5:
+            lab.measure(CURRENT)
+        last = float(lab.measure(CURRENT))
+        self.once("off", lab.set, OUTPUT, False)
+        self.record(last=last)
+
+    assert resumed(program(run), "after*off").rows == [{"last": 6}]
+
+
+def test_values_between_commands_outside_once_are_kept(measured: list[Any]) -> None:
+    def run(self: Any, lab: Any) -> None:
+        before = float(lab.measure(CURRENT))
+        lab.set(OUTPUT, True)
+        after = float(lab.measure(CURRENT))
+        self.sleep("1h")
+        self.record(before=before, after=after)
+
+    assert resumed(program(run), "middle of").rows == [{"before": 1, "after": 2}]
+
+
+@pytest.fixture(params=["no room", "array"])
+def lacking(request: Any, measured: list[Any], monkeypatch: pytest.MonkeyPatch) -> int:
+    """Has a number of measurements whose values the journal does not keep."""
+    if request.param == "no room":
+        monkeypatch.setattr(_replayed_measurements, "OVERFLOW_STEPS_MAX", 0)
+        return 1000
+
+    encode = _replayed_measurements._encode
+    monkeypatch.setattr(
+        _replayed_measurements,
+        "_encode",
+        lambda reading: encode(dataclasses.replace(reading, value=np.ones(3))),
+    )
+    return 2
+
+
+@pytest.mark.parametrize("use", ["row", "command", "kept tag"])
+def test_replay_that_uses_a_missing_value_cleans_up_and_fails(lacking: int, use: str) -> None:
+    def run(self: Any, lab: Any) -> None:
+        # NaN would give the index 0, which looks right.
+        peak = int(np.argmax([np.max(lab.measure(CURRENT).value) for _ in range(lacking)]))
+        try:
+            self.once("on", lab.set, OUTPUT, True)
+            if use == "row":
+                self.record(peak=peak)
+            elif use == "command":
+                self.once("peak", lab.set, "bench/smu/voltage", peak)
+            else:
+                self.peak = peak
+        finally:
+            self.once("off", lab.set, OUTPUT, False)
+            self.record(peak_in_cleanup=peak)
+
+    cls = type("Peak", (program(run),), {"peak": Kept(-1)})
+    report = resumed(cls, "after*on")
+
+    assert (report.state, values(report), report.rows) == ("failed", [True, False], [])
+    assert f"a measurement of {CURRENT} that its journal does not have" in report.message
+
+
+def test_missing_value_of_a_stored_row_does_not_fail_the_replay(
+    measured: list[Any], lacking: int
 ) -> None:
-    resumed(average(100, sleeps=sleeps), "after*off")
+    def run(self: Any, lab: Any) -> None:
+        for _ in range(lacking):
+            self.record(current=lab.measure(CURRENT))
+        self.once("off", lab.set, OUTPUT, False)
+        self.record(current=lab.measure(CURRENT))
 
-    [warning] = warned
-    assert (len(measured), f"repeated a value of {CURRENT}" in warning) == (100, True)
+    report = resumed(program(run), "after*off")
+    assert (report.state, len(measured)) == ("done", lacking + 1)
+    assert [row["current"] for row in report.rows] == list(range(1, lacking + 2))

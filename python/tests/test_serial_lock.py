@@ -3,15 +3,17 @@
 import contextlib
 import os
 import signal
+import subprocess
 import sysconfig
 
 import pytest
 import serial
 from adapters import Line, serial_port
 from conftest import LONG_LEASE
-from harness import Site
-from rigging import HEAD, good, seen, tool
+from harness import PROGRAM, Site, free_port, until
+from rigging import HEAD, good, running, seen, tool
 from test_actions_site import add_device
+from test_driver_links import CODE
 
 import labkeeper
 from labkeeper.driver import SerialLink
@@ -55,6 +57,35 @@ def test_port_is_shared_only_within_one_node_and_under_one_name(tmp_path, monkey
 
         own.close()
         connect("b", path).disconnect()
+
+
+def test_gate_and_driver_do_not_share_a_port(tmp_path):
+    def connect():
+        link = TRANSPORTS["serial"](_address.parse(str(path)), 1000, is_exclusive=False)
+        link.connect()
+        return link
+
+    def is_relayed():
+        return "volts  12.0" in tool(*run, "--count=1", "--timeout=20s", "--gate")
+
+    address = f"127.0.0.1:{free_port()}"
+    run = ["run", CODE.folder, "--class=Supply", f"--link={address}"]
+    with serial_port(Line(V=12)) as path:
+        gate = [PROGRAM, "gate", "--listen", address, "--serial", path, "--line=300,8N1"]
+        gate += ["--state", tmp_path / "state"]
+
+        link = connect()
+        refused = subprocess.run(gate, capture_output=True, text=True, timeout=60)
+        assert (refused.returncode, str(path) in refused.stderr) == (1, True), refused.stderr
+        assert link.ask("V?") == "12"
+        link.disconnect()
+
+        with running(*gate):
+            until(is_relayed, "the gate relays")
+            with pytest.raises(OSError, match="is using it"):
+                connect()
+            assert is_relayed()
+        connect().disconnect()
 
 
 @pytest.mark.timeout(400)

@@ -13,7 +13,7 @@ import pytest
 import pyvisa
 from adapters import GpibAdapter, Line, Vxi11Server, serial_port
 from pymeasure.instruments import Instrument
-from rigging import serving
+from rigging import HEAD, serving, tool
 
 from labkeeper.driver import Link, Twin
 from labkeeper.driver._authoring._new import write_project
@@ -60,6 +60,23 @@ class Asking(Instrument):
         self.adapter.connection.clear()
         assert self.values("V?") == [12]
     volts = Instrument.measurement("V?", "The voltage")
+
+class Slow(Instrument):
+    def __init__(self, adapter):
+        super().__init__(adapter, "slow", includeSCPI=False, timeout=4000)
+    def _set(self, value):
+        self.write(f"GAIN {value}")
+        self.ask("*OPC?")
+        self.ask("ERR?")
+    def _integrate(self):
+        self.adapter.connection.timeout = 60_000
+        try:
+            return float(self.ask("INT?"))
+        finally:
+            self.adapter.connection.timeout = 4000
+    volts = Instrument.measurement("V?", "The voltage")
+    gain = property(lambda self: float(self.ask("GAIN?")), _set)
+    charge = property(_integrate)
 
 class Old(Instrument):
     def __init__(self, adapter):
@@ -303,8 +320,42 @@ def test_wrap_gives_time_to_the_sleeps_of_a_class_without_waiting_for_them(tmp_p
     assert driver.open_timeout == "30s"
     assert tags(driver)["gain"]["stop"] == "stop_gain"
     driver().stop_gain()  # It must not fail, because the setter only pauses.
-    assert 'reading average sleeps for up to 2.5 s; give the device timeout = "4s"' in report
+    assert driver.device_timeout == "6s"  # The sleep, one response, and the transfer.
     assert "baudrate=300 has no effect" in report
+
+
+@pytest.mark.parametrize(
+    ("writable", "read_only", "timeout"),
+    [([], ["volts"], "5s"), (["gain"], [], "9s"), ([], ["volts", "charge"], "61s")],
+)
+def test_device_waits_as_long_as_the_class(tmp_path, our_classes, writable, read_only, timeout):
+    report, driver = wrapped(tmp_path, "our_classes.Slow", writable, read_only)
+    assert (driver.device_timeout, "silent instrument" in report) == (timeout, timeout == "61s")
+
+
+def test_slow_response_arrives_without_a_timeout_option(tmp_path, our_classes):
+    class Integrating(Twin):
+        def answer(self, sent):
+            time.sleep(2.5)
+            return b"12\n"
+
+    folder = tmp_path / "slow_meter"
+    wrap("pymeasure:our_classes.Slow", folder, None, [], ["volts"], {}, "")
+    (folder / "our_classes.py").write_text(OUR_CLASSES)
+    with (
+        serving(Integrating) as meter,
+        Bench(folder, link=f"tcp://{meter.address}") as bench,
+    ):
+        assert bench.read("volts") == 12
+
+    (site := tmp_path / "site.toml").write_text(HEAD)
+    update = ["tags", folder, "--site", site, "--device=meter"]
+    tool(*update, "--segment=hall", f"--link={meter.address}")
+    assert 'timeout = "5s"' in site.read_text()
+
+    site.write_text(site.read_text().replace('"5s"', '"20s"'))
+    tool(*update)
+    assert 'timeout = "20s"' in site.read_text()
 
 
 def test_wrap_names_its_guesses_and_a_value_of_another_type_is_bad(tmp_path, our_classes):

@@ -30,6 +30,7 @@ from unittest import mock
 import pytest
 from recorded_instrument import ADDRESSES, Endless, Recorder, RecordingVisa, link_to
 
+from labkeeper._formats._time import seconds
 from labkeeper.driver._declarations._class import long_setters, members, setters
 from labkeeper.driver._execution._port import ConfigError
 from labkeeper.driver._site_file import tags
@@ -42,8 +43,6 @@ TITLES = {"pymeasure": "PyMeasure", "qcodes": "QCoDeS"}
 REMEDIES = ("pass --link", "--arg NAME=VALUE", "`labkeeper driver new`")
 # The responses to the getters on each interface: an integer, a fraction, a text and an echo.
 RESPONSES = {"socket": ["1"], "serial": ["0"], "gpib": ["2.5", "ON", "{letter}+2.5"]}
-# The device's default timeout. A setter that sleeps so long must be a long setter.
-DEVICE_TIMEOUT_S = 1
 # A getter or setter with more events waits for something that the model never does.
 CALL_EVENTS_MAX = 40
 
@@ -176,6 +175,7 @@ class Comparison:
         self._module = runpy.run_path(str(file))
         self._driver_class = self._module["Wrapped"]
         self._keys = tags(self._driver_class)
+        self._timeout_s = seconds(self._driver_class.device_timeout)
         self._paths = paths_of_tags(self._source)
         self.differences = []
         self.calls = 0
@@ -238,8 +238,8 @@ class Comparison:
 
         if problem := self._wrong_value(tag, alone.value, wrapped):
             self.differences.append(f"{place}: {problem}")
-        if alone.slept_s >= DEVICE_TIMEOUT_S and "sleeps for up to" not in self._report:
-            self.differences.append(f"{place}: no warning of its sleep of {alone.slept_s} s")
+        if alone.slept_s >= self._timeout_s:
+            self.differences.append(f"{place}: no time for its sleep of {alone.slept_s} s")
         return True
 
     def _wrong_value(self, tag, value, wrapped):
@@ -291,7 +291,7 @@ class Comparison:
         )
 
         has_time = tag in long_setters(self._driver_class) or f"of {tag} waits" in self._report
-        if not alone.error and alone.slept_s >= DEVICE_TIMEOUT_S and not has_time:
+        if not alone.error and alone.slept_s >= self._timeout_s and not has_time:
             self.differences.append(f"{place}: it sleeps for {alone.slept_s} s, but is not long")
         return self._agree(place, alone, wrapped)
 

@@ -54,6 +54,11 @@ impl InstalledDrivers {
         )
     }
 
+    /// Returns the directory's path.
+    pub fn dir(&self) -> &std::path::Path {
+        &self.0
+    }
+
     /// Lists the digests of all installed code. Reads the disk.
     ///
     /// # Errors

@@ -116,6 +116,10 @@ pub async fn explain(
     let quarantine_remedy = tags
         .cluster
         .read(|machine| machine.quarantine_remedy(tag.device()));
+    let remedy_of = |code| {
+        tags.cluster
+            .read(|machine| crate::remedy::for_site(machine, code).to_owned())
+    };
     let to_wire = |reason: Explanation| match quarantine_remedy
         .clone()
         .filter(|_| (reason.topic, reason.impact) == ("device", Impact::Delays))
@@ -124,7 +128,10 @@ pub async fn explain(
             remedy,
             ..reason_to_wire(reason)
         },
-        None => reason_to_wire(reason),
+        None => v1::ExplainReason {
+            remedy: reason.code.map_or_else(String::new, remedy_of),
+            ..reason_to_wire(reason)
+        },
     };
     let stop_action = tags
         .cluster
@@ -219,8 +226,6 @@ fn reason_to_wire(reason: Explanation) -> v1::ExplainReason {
             .code
             .map_or_else(String::new, |code| code.to_string()),
         message: reason.message,
-        remedy: reason
-            .code
-            .map_or_else(String::new, |code| code.remedy().to_owned()),
+        remedy: String::new(),
     }
 }

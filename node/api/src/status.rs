@@ -67,6 +67,8 @@ pub struct StatusSource {
     pub serves_epics: AtomicBool,
     /// The control address of the demo that started this node. Empty outside a demo.
     pub demo_address: String,
+    /// The directory in which this node looks for Python drivers.
+    pub drivers_dir: String,
 }
 
 impl StatusSource {
@@ -246,6 +248,7 @@ impl StatusSource {
             samples_from_day: self.recorder.oldest_day(Tier::Samples),
             kept_history: Some(v1::KeptHistory::from(&self.recorder.placement().local)),
             serves_epics: self.serves_epics.load(Ordering::Relaxed),
+            drivers_dir: self.drivers_dir.clone(),
         }
     }
 

@@ -211,10 +211,11 @@ fn refusals(machine: &Machine, rows: &[Row], actor: &str) -> Vec<Vec<v1::Error>>
                 .err()
                 .map(|rejection| (rejection.code, rejection.message)),
         );
-        by_tag.insert(
-            &row.tag,
-            refusals.iter().map(v1::Error::from).collect::<Vec<_>>(),
-        );
+        let errors = refusals.iter().map(|refusal| v1::Error {
+            remedy: crate::remedy::for_site(machine, refusal.0).to_owned(),
+            ..v1::Error::from(refusal)
+        });
+        by_tag.insert(&row.tag, errors.collect::<Vec<_>>());
     }
     let unknown = |row: &Row| {
         vec![convert::error(

@@ -108,6 +108,7 @@ fn status(
         election: state_or_default.election,
         drivers: why.then(|| v1::DriverDigests {
             digests: node.driver_digests.iter().cloned().collect(),
+            dir: state_or_default.drivers_dir,
         }),
     })
 }

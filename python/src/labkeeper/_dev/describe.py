@@ -36,6 +36,7 @@ def describe(
         "is_program": is_program(cls),
         "resumes": getattr(cls, "resume_after_code_change", True),
         "open_timeout": cls.open_timeout,
+        "device_timeout": cls.device_timeout,
         "tags": _site_file.tags(cls),
     }
 

@@ -48,11 +48,16 @@ _GENERATED = ("bin/python", "source", "tags.json", "enabled", "code/pyproject.to
 class RunInProgress(ConfigError):
     """The change would end the run of a program."""
 
+    def __init__(self, program: str, message: str) -> None:
+        super().__init__(message)
+        self.program = program
+
 
 def _run_in_progress(name: str, keys: dict[str, Any]) -> RunInProgress:
     return RunInProgress(
+        name,
         f"{name} has a run in progress; to end it, run `labkeeper set "
-        f"{keys['segment']}/{name}/running false`"
+        f"{keys['segment']}/{name}/running false`",
     )
 
 
@@ -80,6 +85,24 @@ class Loader:
         version = self._cli.save_site(self._site_file, "Labkeeper dev")
         text = self._site_file.read_text("utf-8")
         return version, text, tomllib.loads(text).get("devices", {})
+
+    def _check_other_runs(self, name: str, text: str, devices: dict[str, Any]) -> None:
+        """Refuses a change of the device `name` that would stop another device's run, because
+        nobody reviews the change.
+        """
+        others = [keys for other, keys in devices.items() if other != name]
+        if name not in devices or not any("progress" in keys.get("tags", {}) for keys in others):
+            return
+
+        self._site_file.write_text(text, "utf-8")
+        try:
+            plan = json.loads(self._cli.query("site", "plan", self._site_file, "--json"))
+        except _deploy.DeployFailed:
+            # Applying the file reports its errors.
+            return
+        for program in plan.get("stopped_programs", []):
+            if program != name:
+                raise _run_in_progress(program, devices[program])
 
     def _apply(self, version: str, text: str, reason: str) -> None:
         self._site_file.write_text(text, "utf-8")
@@ -142,7 +165,9 @@ class Loader:
             "class": described["class"],
             "link": device.link or "none",
             "settings": device.settings or None,
-            "timeout": device.timeout or active.get("timeout"),
+            "timeout": _site_file.device_timeout(
+                device.timeout or active.get("timeout"), described["device_timeout"]
+            ),
             "open_timeout": described["open_timeout"] or active.get("open_timeout"),
         }
         text = _site_file.add_segment(text, str(keys["segment"]))
@@ -152,6 +177,7 @@ class Loader:
         if isinstance(code, Script) and (warning := code.unlisted_data()):
             notes.append(warning)
         (copy / "tags.json").write_text(json.dumps(described["tags"]), "utf-8")
+        self._check_other_runs(name, text, devices)
         self._apply(version, text, f"load {device.path}")
         self._enable_copy(copy)
         self._folder.save_load(name, Load(saved, copy.name))
@@ -169,7 +195,9 @@ class Loader:
 
         site = tomllib.loads(text)
         rest, interlocks = protections.without_device(site, name)
-        self._apply(version, _site_file.rewritten(text, rest), f"remove {name}")
+        text = _site_file.rewritten(text, rest)
+        self._check_other_runs(name, text, devices)
+        self._apply(version, text, f"remove {name}")
         if device := self._folder.devices().get(name):
             self._store_configured(name, device, site, is_final=True)
 

@@ -1,5 +1,6 @@
 """Carries what a user has configured for a device under `labkeeper dev` over to a site: its edited
-keys, its alarms and its interlocks. It works on parsed site files, and does no I/O.
+keys, alarms, interlocks, notification routes and groups. It works on parsed site files, and does no
+I/O.
 
 An edit is a key whose value under `dev` differs from that of the class. An edit never replaces one
 that was made in the site, and never widens a limit.
@@ -13,8 +14,15 @@ import re
 from dataclasses import dataclass, field
 from typing import Any
 
+from .._formats._time import seconds
 from .._formats._toml_values import value_text
-from ..driver._site_file import Keys, declared_alive, is_equivalent
+from ..driver._site_file import (
+    Keys,
+    declared_alive,
+    declared_description,
+    device_timeout,
+    is_equivalent,
+)
 
 # These keys come from the class and the command line.
 _DEPLOYED_DEVICE_KEYS = {
@@ -30,6 +38,7 @@ _SHOWN_DEFAULTS: dict[str, tuple[object, ...]] = {
     "deadband": (0,),
     "settle": ("2s",),
 }
+_RESUME_WITHIN_DEFAULT = "5m"
 _ALARM_EXPRESSIONS = ("expr", "suppress_when", "from")
 # A quoted text or a unit in brackets, which stay as they are; a tag; or a condition.
 _REFERENCE = re.compile(
@@ -46,6 +55,8 @@ class Placed:
     site: Keys
     name: str
     class_tags: dict[str, Keys]
+    class_timeout: str | None = None
+    """The class's `device_timeout`."""
 
     @property
     def keys(self) -> Keys:
@@ -76,7 +87,9 @@ def carry(dev: Placed, target: Placed, timeout_option: str | None) -> Report:
     carrier.carry_tags()
     carrier.carry_interlocks()
     carrier.check_other_devices()
-    carrier.note_the_rest()
+    carrier.carry_routes()
+    carrier.carry_groups()
+    carrier.check_outage_limit()
     return carrier.report
 
 
@@ -92,6 +105,12 @@ def _is_same(first: Any, second: Any) -> bool:
         elif (first | second)[key] not in _SHOWN_DEFAULTS.get(key, ()):
             return False
     return True
+
+
+def _has_secret(route: Keys) -> bool:
+    """Secrets are tables, and their values never leave a site."""
+    texts = [route.get("webhook"), *route.get("headers", {}).values()]
+    return any(isinstance(text, dict) for text in texts)
 
 
 def _alarms_by_name(keys: Keys) -> dict[str, Keys]:
@@ -126,13 +145,19 @@ class _Carrier:
 
     def carry_device_keys(self, timeout_option: str | None) -> None:
         old_class, new_class = (
-            _SHOWN_DEVICE_DEFAULTS | {"alive": declared_alive(placed.class_tags)}
+            _SHOWN_DEVICE_DEFAULTS
+            | {
+                "alive": declared_alive(placed.class_tags),
+                "description": declared_description(placed.class_tags),
+            }
             for placed in (self._dev, self._target)
         )
-        if timeout_option:
-            old_class["timeout"] = new_class["timeout"] = timeout_option
+        if timeout := device_timeout(timeout_option, self._target.class_timeout):
+            old_class["timeout"] = new_class["timeout"] = timeout
 
         for key, value in self._dev.keys.items():
+            if key == "timeout":
+                value = device_timeout(value, self._target.class_timeout)
             if key in _DEPLOYED_DEVICE_KEYS or _is_same(value, old_class.get(key)):
                 continue
 
@@ -279,20 +304,77 @@ class _Carrier:
                 for alarm in sorted(missing):
                     self._lose(f"the alarm {name}/{tag}/{alarm}", "add its tag and it to the site")
 
-    def note_the_rest(self) -> None:
-        """Names the routes and groups, which belong to a site and not to a device."""
-        dev, site = self._dev.site, self._target.site
-        names = [
-            f"notify.{name}" for name in dev.get("notify", {}) if name not in site.get("notify", {})
-        ]
-        names += [
-            f"groups.{name}"
-            for name, group in dev.get("groups", {}).items()
-            if self._dev.name in group["devices"]
-            and self._target.name not in site.get("groups", {}).get(name, {}).get("devices", ())
-        ]
-        if names:
-            self.report.notes.append(f"warning: only `labkeeper dev` has {', '.join(names)}")
+    def carry_routes(self) -> None:
+        """Carries the notification routes that send the device's alarms."""
+        segment = self._dev.keys["segment"]
+        for name, route in self._dev.site.get("notify", {}).items():
+            if segment not in (route.get("segments") or [segment]):
+                continue
+
+            try:
+                self._carry_route(name, route)
+            except _NotCarried as reason:
+                self._lose(f"the notification route {name}", reason)
+
+    def _carry_route(self, name: str, in_dev: Keys) -> None:
+        site, segment = self._target.site, self._target.keys["segment"]
+        before = site.get("notify", {}).get(name)
+        ignored: Keys = {"segments": []}
+
+        if before is None:
+            if _has_secret(in_dev):
+                raise _NotCarried("it has a secret; set that on the site, and add the route there")
+            if in_dev.get("email") and "mail" not in site:
+                self._carry_mail_server()
+            # Its recipients have not asked for the alarms of the whole site.
+            route = in_dev | {"segments": [segment]}
+        elif not _is_same(before | ignored, in_dev | ignored):
+            raise _NotCarried("the site has a different route of this name")
+        elif segment in (before.get("segments") or [segment]):
+            return
+        else:
+            route = before | {"segments": [*before["segments"], segment]}
+
+        site.setdefault("notify", {})[name] = route
+        self._note(f"the notification route {name}, for all alarms of the segment {segment}")
+
+    def _carry_mail_server(self) -> None:
+        mail = self._dev.site["mail"]
+        if "user" in mail:
+            raise _NotCarried("its mail server needs a password; add [mail] to the site")
+
+        self._target.site["mail"] = mail
+        self._note("the mail server")
+
+    def carry_groups(self) -> None:
+        """Adds the device to its groups, because a control lock can cover a group."""
+        for name, group in self._dev.site.get("groups", {}).items():
+            members = self._target.site.get("groups", {}).get(name, {}).get("devices", [])
+            if self._dev.name not in group["devices"] or self._target.name in members:
+                continue
+
+            # The grants of an unrelated group must not extend to this device.
+            if others := [device for device in members if device not in group["devices"]]:
+                reason = f"the site's group of this name has {others[0]}; add the device yourself"
+                self._lose(f"the group {name}", reason)
+                continue
+
+            groups = self._target.site.setdefault("groups", {})
+            groups[name] = {"devices": [*members, self._target.name]}
+            self._note(f"the group {name}")
+
+    def check_outage_limit(self) -> None:
+        """Reports a shortened `resume_within`. It applies to a whole site, so it is not copied."""
+        in_dev, in_site = (placed.site.get("site", {}) for placed in (self._dev, self._target))
+        limit = in_dev.get("resume_within", _RESUME_WITHIN_DEFAULT)
+        if in_dev.get("resume_unattended") or seconds(limit) >= seconds(_RESUME_WITHIN_DEFAULT):
+            return
+
+        site_limit = in_site.get("resume_within", _RESUME_WITHIN_DEFAULT)
+        if in_site.get("resume_unattended") or seconds(site_limit) > seconds(limit):
+            self._lose(
+                f"resume_within = {value_text(limit)}", "the site resumes after longer outages"
+            )
 
     def _translated(self, expression: str, needs: dict[tuple[str, str], Keys]) -> str:
         """Returns an expression with the site's tag names. Adds its conditions to `needs`."""

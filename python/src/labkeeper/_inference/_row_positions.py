@@ -18,13 +18,13 @@ from .._programs._run_outputs import Delay
 from .._records._row_buffer import RowBuffer
 from . import _call_stack
 from ._replay import NAMED, WAITS
-from ._run_journaling import JournaledRun
+from ._replayed_measurements import ReplayedMeasurements
 
 if TYPE_CHECKING:
     from ..program import Program
 
 
-class RowPositions(JournaledRun):
+class RowPositions(ReplayedMeasurements):
     def __init__(
         self, program: Program, lab: ProgramLab, id: str, *, is_resumed: bool, outermost: CodeType
     ) -> None:
@@ -56,6 +56,10 @@ class RowPositions(JournaledRun):
             self._calls = calls
             return
         cells = self._to_cells(row, unsettled)
+        if self._has_used_placeholder:
+            # The row may depend on that value. A cleanup goes on without its rows.
+            self._check_stop()
+            return
 
         delay = self._await_outputs_of_row()
         if delay is Delay.PAUSED:

@@ -20,7 +20,6 @@ from .._formats._time import seconds
 from .._programs._base_run import CLEANUP_IN_DOUBT, describe_failure, reject_unexecuted
 from .._programs._journal import POLL_EVERY_S, ProgramLab
 from .._programs._run_state import _CleanupTimeout, _describe, _Stopped
-from ._replayed_measurements import ReplayedMeasurements
 from ._row_positions import RowPositions
 from ._run_commands import RunCommands
 from ._run_steps import RunSteps
@@ -29,7 +28,7 @@ if TYPE_CHECKING:
     from ..program import Program
 
 
-class Run(RowPositions, ReplayedMeasurements, RunCommands, RunSteps):
+class Run(RowPositions, RunCommands, RunSteps):
     def __init__(self, program: Program, lab: ProgramLab, id: str, *, is_resumed: bool) -> None:
         super().__init__(program, lab, id, is_resumed=is_resumed, outermost=Run.execute.__code__)
         self._run: Callable[[ProgramLab], object] = program.run

@@ -13,12 +13,12 @@ from functools import partial
 
 from .._programs._journal import Step, retry
 from .._rpc._wire import Message, from_value
-from ._run_journaling import JournaledRun
+from ._replayed_measurements import ReplayedMeasurements
 from ._step_calls import describe_request
 from ._tasks import Task
 
 
-class DirectWrites(JournaledRun):
+class DirectWrites(ReplayedMeasurements):
     def _before_direct_write(self, task: Task, method: str, request: Message) -> str:
         """Returns the id with which the command must be sent. The function of an unfinished `step`
         may repeat its writes.
@@ -90,7 +90,8 @@ class DirectWrites(JournaledRun):
             "count": task.command_count,
             "open": self._commands.record(),
         }
-        task.store_measured(step)
+        # The task keeps the values, because its next command overwrites this step.
+        self._store_measured(task, step)
         self.journal.write(step)
 
     def _replay_last_command(self, step: Step, method: str, request: Message) -> str:

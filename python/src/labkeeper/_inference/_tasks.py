@@ -14,12 +14,12 @@ from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from types import CodeType, FrameType
-from typing import Any
 
 from .._programs._journal import Step
 from .._rpc._wire import Message
 from ..types import Value
 from . import _call_stack
+from ._measured_values import MeasuredValues
 from ._replay import NAMED, WAITS, LegacyReplay, Replay
 from ._step_calls import DryRun
 
@@ -71,15 +71,10 @@ class Task:
     polls_until: float | None = None
     error: str = ""
     """The error of its last failed step."""
-    measured: dict[str, list[Any]] = field(default_factory=dict)
+    measured: MeasuredValues = field(default_factory=MeasuredValues)
     """Its values of unpolled tags since its last step. See `_replayed_measurements`."""
-    last_measured: dict[str, list[Any]] = field(default_factory=dict)
+    last_measured: MeasuredValues = field(default_factory=MeasuredValues)
     """The values that its last step has stored."""
-
-    def store_measured(self, step: Step) -> None:
-        self.last_measured = self.measured
-        if self.measured:
-            step.replay["measured"], self.measured = self.measured, {}
 
 
 class Tasks:

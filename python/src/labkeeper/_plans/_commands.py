@@ -18,7 +18,7 @@ from .. import errors
 from .._formats._json import encode
 from .._formats._time import Duration, from_ns, seconds
 from .._rpc import _legacy_text
-from .._rpc._core import UNKNOWN_TAG, Plan, is_dev
+from .._rpc._core import UNKNOWN_TAG, Plan
 from .._rpc._open_setpoints import OpenSetpoint
 from .._rpc._session import Sender, Session, make_id
 from .._rpc._wire import Message, Value, enum_name, from_value, to_value
@@ -47,7 +47,6 @@ _ERRORS: dict[str, type[LabError]] = {
 }
 _EXPIRED, UNKNOWN_COMMAND = "LAB3008", "LAB3014"
 _BAD_REQUEST, _NOT_STOPPED = "LAB5001", "LAB3032"
-_OUT_OF_LIMITS = "LAB3005"
 _DEADLOCK = "LAB3033"
 _DEADLOCK_REMEDY = (
     'Send it with wait="committed". To use the actor\'s own action or kept tag, call the method or '
@@ -124,7 +123,8 @@ def run(
     timeout: Duration | None = None,
     check: bool = True,
 ) -> Plan[Outcome]:
-    """Runs an action at most once, and returns the command's `Outcome`.
+    """Calls an action at most once, and returns the command's `Outcome`. `run` is an older name of
+    `call`.
 
     Args:
         tag: The action.
@@ -134,8 +134,8 @@ def run(
         wait: The state to wait for: "committed", "written" or "verified". With "committed", a
             message to or from an actor raises an alarm if it fails.
         reason: The reason for the audit log.
-        key: An idempotency key. All calls with the same key run the action once, and give the same
-            result.
+        key: An idempotency key. All calls with the same key execute the action once, and give the
+            same result.
         expires: The action never starts after this time. The default is the lab's timeout. A
             message to an actor waits until `timeout`, or for an hour with `wait="committed"`.
         timeout: The longest wait. By default, the call waits as `set` does, and also for the
@@ -143,8 +143,10 @@ def run(
         check: If false, an error is returned in the `Outcome` instead of being raised.
 
     Examples:
-        >>> first = lab.run("vacuum/wheel-1/step", key="sample 7")
-        >>> lab.run("vacuum/wheel-1/step", key="sample 7").replayed
+        >>> first = lab.call("vacuum/wheel-1/step", key="sample 7")
+        >>> lab.call("vacuum/wheel-1/step", key="sample 7").replayed
+        True
+        >>> lab.run == lab.call
         True
     """
     fields = _action_fields(tag, value, arguments, reason)
@@ -663,14 +665,6 @@ def _seen(session: Session, status: Message) -> Outcome:
     return _outcome(session, status)
 
 
-def _remedy(session: Session, status: Message) -> str:
-    """The node's remedy for a limit names the site file, which `labkeeper dev` does not have."""
-    cluster = session.nodes.status
-    if status.error.code == _OUT_OF_LIMITS and cluster and is_dev(cluster):
-        return "Give a value within the limits, or change them in the driver's class or the web UI."
-    return str(status.error.remedy)
-
-
 def _outcome(session: Session, status: Message, error: LabError | None = None) -> Outcome:
     state, value = (
         cast(CommandState, enum_name("CommandState", status.state)),
@@ -682,7 +676,7 @@ def _outcome(session: Session, status: Message, error: LabError | None = None) -
         error = kind(
             message if status.tag in message else f"{status.tag}: {message}",
             status.error.code,
-            _remedy(session, status),
+            status.error.remedy,
         )
         _add_facts(error, status)
     steps = {

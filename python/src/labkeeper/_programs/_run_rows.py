@@ -11,12 +11,13 @@ import math
 import threading
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from .._formats._time import Duration
 from .._records._row_buffer import Cell, RowBatch, RowBuffer, to_cells
 from .._records._row_marks import RowCounts, check_on_bad_reading
-from .._records._run_data import append_rows, count_stored_rows, read_rows
+from .._records._run_data import append_rows, count_stored_rows, read_column, read_rows
 from .._records._run_recording import SEND_EVERY_S
 from .._rpc._core import Plan
 from .._rpc._wire import Message
@@ -87,6 +88,10 @@ class RunRows(RunOutputs):
 
     def _add_row(self, buffer: RowBuffer, cells: dict[str, Cell], position: object) -> None:
         with self._rows_lock:
+            for name in buffer.columns_to_read(cells):
+                read = partial(read_column, self._lab._session, self.record.id, name)
+                buffer.note_integers(name, self._persist(read))
+
             buffer.add(cells)
             buffer.position = json.dumps(position)
 

@@ -33,6 +33,7 @@ ABSENT = -1
 _ELEMENTS = {dtype: element for element, dtype in DTYPES.items()} | {"bool": "bool"}
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _pack_float, _pack_int = struct.Struct("<d").pack, struct.Struct("<q").pack
+_unpack_int = struct.Struct("<q").unpack
 
 # The element type, and for an array the lengths of its dimensions after the first.
 Kind = tuple[str, tuple[int, ...] | None]
@@ -266,12 +267,29 @@ class RowBuffer:
             )
             for each in columns
         }
+        self._unread = {name for name, column in self._columns.items() if column.kind == _INTEGER}
+        """The columns of integers whose earlier rows this buffer has not seen."""
+        self._unroundable: dict[str, int] = {}
+        """For each column that has one, an integer that no float equals."""
         self.batches: deque[RowBatch] = deque()
         self.row_count = self.acknowledged = row_count
         self.counts = counts or RowCounts()
         self.position = ""
         """The position that is stored with the next batch."""
         self._open_rows = self._open_bytes = 0
+
+    def columns_to_read(self, cells: Mapping[str, Cell]) -> list[str]:
+        """Returns the columns whose stored integers must be passed to `note_integers` before this
+        row is added, because it would turn them into floats.
+        """
+        return [name for name in self._unread if name in cells and cells[name][0] == _FLOAT]
+
+    def note_integers(self, name: str, values: Iterable[int | None]) -> None:
+        """Notes values that a column of integers has."""
+        self._unread.discard(name)
+        for value in values:
+            if value is not None and float(value) != value:
+                self._unroundable[name] = value
 
     def add(self, cells: Mapping[str, Cell]) -> None:
         """Adds a row. If it does not fit the columns, or Ctrl-C interrupts the call, the earlier
@@ -313,8 +331,12 @@ class RowBuffer:
         if is_unusual:
             cells = self._adapt(cells)
         try:
-            for name, (_, _, length, data) in cells.items():
+            for name, (kind, _, length, data) in cells.items():
                 column = columns[name]
+                if kind == _INTEGER and data:
+                    [integer] = _unpack_int(data)
+                    if float(integer) != integer:
+                        self._unroundable[name] = integer
                 if len(column.lengths) < rows:
                     column.lengths += [ABSENT] * (rows - len(column.lengths))
                 column.lengths.append(length)
@@ -382,6 +404,11 @@ class RowBuffer:
                 )
             elif (column.kind, kind) == (_FLOAT, _INTEGER):
                 _check_floats(name, int.from_bytes(data, "little", signed=True))
+            elif kind == _FLOAT and name in self._unroundable:
+                raise ValueError(
+                    f"the column {name} holds the integer {self._unroundable[name]}, which a float "
+                    "in this column would round; convert the value with int(), or use a new name"
+                )
         if len(self._columns.keys() | cells.keys()) > _COLUMNS_MAX:
             raise ValueError(f"a run can have {_COLUMNS_MAX} columns; record an array instead")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from .._plans._history import _collect
@@ -54,17 +55,22 @@ def count_stored_rows(session: Session, run: int, columns: Iterable[Message]) ->
     """
     counts = RowCounts()
     for name in [column.name for column in columns if is_mark(column.name, column.element)]:
-        done = 0
-        while True:
-            page = yield from read_rows(session, run, first_row=done, column=name)
-            for column in page.columns:
-                if column.name == name:
-                    counts = counts.plus(name, to_plain_values(column))
-
-            done += page.page_rows
-            if done >= page.row_count or not page.page_rows:
-                break
+        counts = counts.plus(name, (yield from read_column(session, run, name)))
     return counts
+
+
+def read_column(session: Session, run: int, name: str) -> Plan[list[Any]]:
+    """Returns the stored values of one column, without NumPy."""
+    values, done = [], 0
+    while True:
+        page = yield from read_rows(session, run, first_row=done, column=name)
+        for column in page.columns:
+            if column.name == name:
+                values += to_plain_values(column)
+
+        done += page.page_rows
+        if done >= page.row_count or not page.page_rows:
+            return values
 
 
 def load_run(
@@ -89,7 +95,7 @@ def load_run(
         >>> data["trace"], data.units
         (array([[1., 2., 3.]]), {'bias': 'V'})
     """
-    record = yield from _runs.get_run(session, run)
+    record = _runs.record_from_wire((yield from _runs.read_record(session, run)))
     pages, done = [], 0
     total: int | None = None
     while total is None or done < total:
@@ -107,7 +113,11 @@ def load_run(
         )
         if progress:
             progress(done, total)
-    return RunData(pages, run=record)
+
+    data = RunData(pages, run=record)
+    if record.ended:
+        data.run = replace(record, empty_cells=data.empty_cells, unsettled_rows=data.unsettled_rows)
+    return data
 
 
 def follow_run(

@@ -36,7 +36,7 @@ class RunData:
 
     A missing number is NaN, and a missing text or boolean is `None`. A column of equal arrays is
     one array whose first index is the row. Arrays of different lengths are the items of an array of
-    objects.
+    objects. So are integers beside a missing number, if a float would round one of them.
     """
 
     def __init__(
@@ -103,7 +103,7 @@ class RunData:
         missing = {"bool": None, "time": numpy.datetime64("NaT", "ns")}.get(
             column.element, numpy.nan
         )
-        values = numpy.full(len(lengths), missing)
+        values = numpy.full(len(lengths), missing, object if _would_round(elements) else None)
         values[is_present] = elements
         return values
 
@@ -288,6 +288,15 @@ def _attributes(run: RunRecord) -> dict[str, Any]:
     return attributes | own
 
 
+def _would_round(elements: Any) -> bool:
+    """Whether an array has an integer that no float equals."""
+    if elements.dtype.kind not in "iu" or elements.dtype.itemsize < 8:
+        return False
+
+    large = elements[abs(elements.astype("float64")) >= 2.0**53]
+    return any(float(value) != value for value in large.tolist())
+
+
 def _objects(items: Sequence[Any]) -> Any:
     return _import("numpy").fromiter(items, object, len(items))
 
@@ -311,6 +320,7 @@ def _padded(arrays: Any, inner_shape: Sequence[int]) -> Any:
             *inner_shape,
         ),
         numpy.nan,
+        object if any(_would_round(array) for array in arrays if array is not None) else None,
     )
     for row, array in enumerate(arrays):
         if array is not None:

@@ -22,7 +22,8 @@ from pathlib import Path
 from .._access._settings import parse_endpoints
 from .._dev import handover, protections
 from .._dev.folder import Device
-from .._formats._output import escape_unencodable_output
+from .._formats._command_line import Parser
+from .._formats._output import echo, escape_unencodable_output
 from .._formats._time import seconds
 from ..errors import LabError
 from . import _site_file, _wrap
@@ -47,7 +48,7 @@ InstalledTags = Callable[[str, str], dict[str, _site_file.Keys] | None]
 
 def new(args: argparse.Namespace) -> None:
     """Create a directory with a driver class, its twin (simulator) and tests"""
-    print(
+    echo(
         *_new.new(args.dir, args.class_name),
         f"next: labkeeper driver run {args.dir} --sim",
         sep="\n",
@@ -67,12 +68,12 @@ def wrap(args: argparse.Namespace) -> None:
         args.link,
         is_gate=args.gate,
     )
-    print(*report, f"next: labkeeper driver run {args.dir} --link {link}", sep="\n")
+    echo(*report, f"next: labkeeper driver run {args.dir} --link {link}", sep="\n")
 
 
 def _warn_about_left_out_files(code: Code) -> None:
     if names := code.left_out():
-        print(
+        echo(
             f"warning: not installed with the driver: {', '.join(names)}; {_data_remedy(names)}",
             file=sys.stderr,
         )
@@ -152,7 +153,9 @@ def _with_device(
         else old.get("link"),
         "open_timeout": cls.open_timeout or old.get("open_timeout"),
         "settings": old.get("settings", {}) | dict(args.set or from_dev.settings) or None,
-        "timeout": old.get("timeout") or from_dev.timeout,
+        "timeout": _site_file.device_timeout(
+            old.get("timeout") or from_dev.timeout, cls.device_timeout
+        ),
     }
     if missing := [f"--{key}" for key in ("segment", "link") if not device[key]]:
         raise ConfigError(f"{name} has no device {args.device} yet; give {' and '.join(missing)}")
@@ -218,7 +221,7 @@ def _with_protections(
     link = site["devices"][args.device]["link"]
     report = handover.carry(
         handover.origins(args.original, args.device, cls.__name__, link),
-        protections.Placed(site, args.device, _site_file.tags(cls)),
+        protections.Placed(site, args.device, _site_file.tags(cls), cls.device_timeout),
     )
 
     # `driver tags` changes only a file, which the user can complete before applying it.
@@ -255,7 +258,7 @@ def _update_file(
     content, report = _with_device(args, code, file.read_bytes(), installed_tags)
     with _new_version(file, content) as temporary:
         temporary.replace(file)
-    print(*report, sep="\n", flush=True)
+    echo(*report, sep="\n", flush=True)
 
 
 def tags(args: argparse.Namespace) -> None:
@@ -321,7 +324,7 @@ def _with_link_packages(code: Code, link: str) -> Code:
     added = _link_packages.add_to_project(code.folder, _link_packages.needed(code, link))
     if not added:
         return code
-    print(f"the link needs {' and '.join(added)}, so the driver now depends on that", flush=True)
+    echo(f"the link needs {' and '.join(added)}, so the driver now depends on that", flush=True)
     return Code(code.folder)
 
 
@@ -372,11 +375,12 @@ def deploy(args: argparse.Namespace) -> None:
         if paired:
             paired.install(code, cls.__name__, args.wheels, again=args.again)
         else:
-            _deploy.install_everywhere(code, targets, options, args.wheels)
+            node_dirs = _deploy.driver_dirs(site.nodes(), digest)
+            _deploy.install_everywhere(code, targets, options, args.wheels, node_dirs)
         if code.digest() != digest:
             raise ConfigError(f"{code.folder} changed during the installation; run this again")
         _deploy.await_reports(site, list(targets), digest)
-        print(
+        echo(
             "the driver host has it" if paired else ", ".join(f"{name} has it" for name in targets),
             flush=True,
         )
@@ -402,12 +406,12 @@ def deploy(args: argparse.Namespace) -> None:
         return
 
     if link.startswith("host://") and not paired:
-        print(
+        echo(
             "warning: the driver host is not paired, so it did not get the code; copy the code "
             "there, and restart it",
             file=sys.stderr,
         )
-        print(
+        echo(
             "while the host has other code, the device is not controlled, and its outputs keep "
             "their values",
             file=sys.stderr,
@@ -417,9 +421,9 @@ def deploy(args: argparse.Namespace) -> None:
 
     origins = handover.origins(args.original, args.device, cls.__name__, link)
     for note in handover.forget(args.original, link, origins):
-        print(note)
+        echo(note)
     if not args.site:
-        print(
+        echo(
             "if you keep a site.toml, update it with `labkeeper driver tags`, or pass it with "
             "--site next time"
         )
@@ -427,9 +431,12 @@ def deploy(args: argparse.Namespace) -> None:
 
 def install(args: argparse.Namespace) -> None:
     """Install the driver's environment on this host, where the node finds it"""
+    for node_dir in args.node_dir:
+        _install.check_is_node_dir(args.into, node_dir)
+
     code = Code(args.dir)
     _warn_about_left_out_files(code)
-    print(f"{code.title} is in {_install.install(code, args.into, args.wheels, again=args.again)}")
+    echo(f"{code.title} is in {_install.install(code, args.into, args.wheels, again=args.again)}")
 
 
 def host(args: argparse.Namespace) -> None:
@@ -457,7 +464,7 @@ def host(args: argparse.Namespace) -> None:
                 server.address,
                 "paired" if files.read_pairing() else "not paired",
             )
-            print(
+            echo(
                 f"{f'{code.title} ({code.digest()})' if code else 'the paired host'} is at "
                 f"host://{server.address}",
                 flush=True,
@@ -471,7 +478,7 @@ def host(args: argparse.Namespace) -> None:
         *(word for word in args.words if word != "--at-boot"),
     ]
     undo = _boot.register(f"labkeeper-host-{server.server_address[1]}", command, files.folder)
-    print(
+    echo(
         f"the host starts now and at each boot, and logs to {files.log}; to undo this, run:\n"
         f"  {undo}"
     )
@@ -479,7 +486,7 @@ def host(args: argparse.Namespace) -> None:
 
 def invite(args: argparse.Namespace) -> None:
     """Create a code with which one driver host can pair with the site"""
-    print(_paired_hosts.invite(_site_api(args), _host_address(args.address), args.lifetime))
+    echo(_paired_hosts.invite(_site_api(args), _host_address(args.address), args.lifetime))
 
 
 def join(args: argparse.Namespace) -> None:
@@ -489,13 +496,13 @@ def join(args: argparse.Namespace) -> None:
     except ValueError as error:
         raise ConfigError(str(error)) from None
     address = _host_pairing.join(HostFiles(args.state), args.code, endpoints)
-    print(f"paired; the site expects `driver host --state {args.state}` at {address}")
+    echo(f"paired; the site expects `driver host --state {args.state}` at {address}")
 
 
 def unpair(args: argparse.Namespace) -> None:
     """End the site's pairing with a driver host"""
     _paired_hosts.unpair(_site_api(args), _host_address(args.address), force=args.force)
-    print(
+    echo(
         "unpaired; the host refuses this site until it is paired again, or until `driver reset` is "
         "run on its computer"
     )
@@ -509,7 +516,7 @@ def reset(args: argparse.Namespace) -> None:
         raise ConfigError(f"{args.state} does not exist; pass the --state of the driver host")
     files.pairing.unlink(missing_ok=True)
     files.write_claim(Claim())
-    print("reset; the host will stay with the next site that uses it")
+    echo("reset; the host will stay with the next site that uses it")
 
 
 def _host_address(text: str) -> str:
@@ -518,7 +525,7 @@ def _host_address(text: str) -> str:
 
 def twin(args: argparse.Namespace) -> None:
     """Serve the twin in place of the instrument"""
-    print(
+    echo(
         "the twin is at "
         f"tcp://{TwinServer(Code(args.dir).load(args.class_name), args.listen).address}",
         flush=True,
@@ -682,7 +689,7 @@ def _add_host_options(parsers: dict[Callable[..., None], argparse.ArgumentParser
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
+    parser = Parser(
         prog="labkeeper driver", description="Create, test, configure and install Python drivers"
     )
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
@@ -792,6 +799,10 @@ def _parser() -> argparse.ArgumentParser:
             action="store_true",
             help="replace the site's limits and other keys with the class's",
         )
+    # `deploy` passes this.
+    parsers[install].add_argument(
+        "--node-dir", type=Path, action="append", default=[], help=argparse.SUPPRESS
+    )
     parsers[install].add_argument(
         "--into",
         type=Path,
@@ -821,7 +832,7 @@ def _project_of(file: Path) -> Path:
     if not isinstance(code := open_code(file), Script):
         return code.folder
     if warning := code.unlisted_data():
-        print(warning, file=sys.stderr)
+        echo(warning, file=sys.stderr)
     return code.write_project()
 
 
@@ -841,10 +852,10 @@ def main(words: list[str] | None = None) -> None:
     except KeyboardInterrupt:
         sys.exit(130)
     except (ConfigError, OSError, Crashed, _deploy.DeployFailed, LabError) as error:
-        print(f"labkeeper driver {args.command.__name__}: {error}", file=sys.stderr)
+        echo(f"labkeeper driver {args.command.__name__}: {error}", file=sys.stderr)
         sys.exit(1 if isinstance(error, Crashed | _deploy.DeployFailed | LabError) else 2)
     except ModuleNotFoundError as error:
-        print(
+        echo(
             f"labkeeper driver {args.command.__name__}: {error}; install the driver's dependencies "
             f"for {sys.executable}",
             file=sys.stderr,

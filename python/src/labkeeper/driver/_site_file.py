@@ -15,14 +15,20 @@ from typing import Any
 
 from .._formats._time import seconds
 from .._formats._toml_values import value_text as _value
+from ._code import is_program
 from ._declarations._class import TYPES, Action, Driver, Pushed, long_setters, members, setters
+from ._declarations._docstring import paragraphs
 from ._execution._port import ConfigError
 
-CLASS_KEYS = {"type", "unit", "pushed", "action"}
+CLASS_KEYS = {"type", "unit", "pushed", "action", "duration"}
 # The segment of `labkeeper dev`, and of a site that has none. The tags thus keep their names when a
 # driver moves from one to the other.
 SEGMENT_DEFAULT = "bench"
+# The `timeout` of a device that has none.
+TIMEOUT_DEFAULT = "1s"
 Keys = dict[str, Any]
+# Like `alive`, this key of the device is carried by a tag. It has a program's docstring.
+_DEVICE_DESCRIPTION = "device_description"
 _OPEN = {"min": -math.inf, "max": math.inf}
 
 
@@ -65,6 +71,10 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
                 action_keys["parameters"] = member.parameters.names
             if _needs_value(member) and "safe" not in action_keys:
                 action_keys["needs_value"] = True
+            if member.signature:
+                action_keys["signature"] = member.signature
+            if member.help:
+                action_keys["help"] = member.help
             keys |= {"access": "w", "action": action_keys or True}
         elif isinstance(member, Pushed):
             keys["pushed"] = True
@@ -75,6 +85,9 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
         if name in long_setters(cls):
             keys["done"] = f"{name}_done"
         tables[name] = json.loads(json.dumps(keys))
+
+    if is_program(cls) and "running" in tables and (prose := paragraphs(cls.__doc__)):
+        tables["running"][_DEVICE_DESCRIPTION] = prose[0]
     return tables
 
 
@@ -83,6 +96,15 @@ def _needs_value(action: Action) -> bool:
     if not action.takes_value or action.kind is bool:
         return False
     return action.parameters.default(action.parameters.names[0]) != 1
+
+
+def device_timeout(configured: str | None, declared: str | None) -> str | None:
+    """Returns the device's `timeout`, which is at least the `device_timeout` of its class."""
+    try:
+        is_short = declared and seconds(configured or TIMEOUT_DEFAULT) < seconds(declared)
+    except (TypeError, ValueError):
+        return configured  # The site explains what is wrong with it.
+    return declared if is_short else configured
 
 
 def declared_alive(class_tags: dict[str, Keys]) -> str | Keys | None:
@@ -100,6 +122,12 @@ def declared_alive(class_tags: dict[str, Keys]) -> str | Keys | None:
     return None
 
 
+def declared_description(class_tags: dict[str, Keys]) -> str | None:
+    """Returns the device's `description`, which is the first paragraph of a program's docstring."""
+    description: str | None = class_tags.get("running", {}).get(_DEVICE_DESCRIPTION)
+    return description
+
+
 def value_actions(cls: type[Driver]) -> list[str]:
     """Returns the actions whose only parameter is the value of their tag. They also work without
     the key `parameters`.
@@ -109,6 +137,18 @@ def value_actions(cls: type[Driver]) -> list[str]:
         for name, member in members(cls).items()
         if isinstance(member, Action) and member.takes_value
     ]
+
+
+def without_level_5_keys(text: str) -> str:
+    """Returns a site file without the generated keys that a site below feature level 5 refuses."""
+    site = tomllib.loads(text)
+    for device in site.get("devices", {}).values():
+        for keys in device.get("tags", {}).values():
+            keys.pop("duration", None)
+            if isinstance(action := keys.get("action"), dict):
+                kept = {key: action[key] for key in action if key not in ("signature", "help")}
+                keys["action"] = kept or True
+    return rewritten(text, site)
 
 
 def _has_header(path: tuple[str, ...]) -> bool:
@@ -261,8 +301,15 @@ def update_site(
         for tables in (class_tags, previous)
     )
     change(["devices", name], merge("", intended["devices"][name], alive, alive_before))
+
+    # A description that a user has written stays.
+    if intended["devices"][name].get("description") in (None, declared_description(previous)):
+        change(["devices", name], {"description": declared_description(class_tags)})
+
     class_tags = {
-        tag: {key: value for key, value in keys.items() if key != "alive"}
+        tag: {
+            key: value for key, value in keys.items() if key not in ("alive", _DEVICE_DESCRIPTION)
+        }
         for tag, keys in class_tags.items()
     }
     configured = dict(intended["devices"][name].get("tags", {}))
@@ -306,7 +353,7 @@ def update_site(
         change(
             ["devices", name, "tags", tag],
             merge(f"{tag}.", old, keys, old_class)
-            | {key: None for key in ("pushed", "action") if key not in keys},
+            | {key: None for key in ("pushed", "action", "duration") if key not in keys},
         )
     for tag in configured:
         if tag in previous:

@@ -61,7 +61,7 @@ class Bench:
         link: "tcp://HOST:PORT", a VISA address, a serial port, or "own". `{twin}` stands for the
             address of the class's twin.
         settings: The arguments of the driver's `__init__`. They can contain `{twin}` too.
-        timeout: The device's timeout, in seconds.
+        timeout: The device's timeout, in seconds, unless the class's `device_timeout` is longer.
         gate: Whether a TCP address belongs to a `labkeeper gate`. The bench then disconnects a node
             that uses the gate.
 
@@ -85,7 +85,7 @@ class Bench:
     ) -> None:
         self._code = Code(Path(folder))
         self.cls = self._code.load(class_name)
-        self.timeout = timeout
+        self.timeout = max(timeout, seconds(self.cls.device_timeout or 0))
         self.longest_silence = 0.0
         """The longest gap between messages of the process, in seconds. It is up to 0.5 s more than
         the longest hold of the GIL.
@@ -190,7 +190,7 @@ class Bench:
     def run(
         self, tag: str, value: Value = True, *, arguments: Mapping[str, object] | None = None
     ) -> Any:
-        """Runs an action to its end, and returns its result.
+        """Calls an action to its end, and returns its result.
 
         Args:
             tag: The name of the action in the class.
@@ -211,7 +211,7 @@ class Bench:
     def steps(
         self, tag: str, value: Value = True, *, arguments: Mapping[str, object] | None = None
     ) -> Generator[str, None, Any]:
-        """Runs an action step by step, and yields its progress. Closing the generator stops the
+        """Calls an action step by step, and yields its progress. Closing the generator stops the
         action.
 
         An action that ends without a result, or exceeds its timeout, raises `OSError`. In a site,

@@ -76,7 +76,9 @@
 
 <Panel
   title={record ? 'Steps' : 'Run'}
-  subtitle={query.data?.run && !record ? (query.data.run.end?.state ?? 'not finished') : ''}
+  subtitle={query.data?.run && !record
+    ? (query.data.run.end?.state ?? (query.data.paused ? 'paused' : 'running'))
+    : ''}
 >
   <QueryResult {query} subject="The run">
     {#snippet children({ run, stepCount })}

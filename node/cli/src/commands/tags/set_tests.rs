@@ -2,7 +2,7 @@ use super::*;
 use crate::client::fake::{FakeNode, unused_endpoint};
 use crate::client::identity::whoami;
 use labkeeper_api::error::ApiError;
-use labkeeper_model::Value;
+use labkeeper_model::{ErrorCode, Value};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -22,13 +22,15 @@ from typing import (
 )
 
 from ..._formats._scalars import has_masked, reject_times
-from ..._formats._time import seconds
+from ..._formats._time import is_duration, seconds
 from .._execution._block_times import to_monotonic
 from .._links._link import DeviceError, Link
 from ._arguments import Parameters
 from ._array import element_of
+from ._docstring import paragraphs, shortened
 from ._keys import ActionKeys, TagKeys, check_keys
 from ._loop_variables import Definition, find_shared_variable
+from ._signature import signature
 
 Value = bool | int | float | str
 P = ParamSpec("P")
@@ -313,7 +315,12 @@ class Action(Member):
         if len(self.parameters.names) == 1:
             with contextlib.suppress(TypeError):
                 value_type = _annotated_type(method, self.parameters.names[0])
-        super().__init__(value_type or bool, keys, method.__doc__)
+        summary, *details = paragraphs(method.__doc__) or [""]
+        super().__init__(value_type or bool, keys, summary)
+        self.help = shortened("\n\n".join(details))
+        """The docstring after its first paragraph, for the action's form."""
+        self.signature = signature(method)
+        """The type, unit, default and choices of each parameter, for the action's form."""
         self.takes_value = value_type is not None
         """Whether its only parameter is the value of its tag, to which the tag's limits and labels
         apply.
@@ -368,7 +375,8 @@ class Kept(Member, Generic[T]):
     an attribute.
 
     Args:
-        default: The value until the tag is first set. Its type is the tag's type.
+        default: The value until the tag is first set. Its type is the tag's type. A text such as
+            "8h" makes the tag a duration, unless the keyword `duration` is False.
         **keys: The tag's keys in site.toml, as for `tag`.
 
     Examples:
@@ -383,6 +391,8 @@ class Kept(Member, Generic[T]):
 
     def __init__(self, default: T, **keys: Unpack[TagKeys]) -> None:
         super().__init__(type(default), dict(keys))
+        if self.keys.pop("duration", isinstance(default, str) and is_duration(default)):
+            self.keys["duration"] = True
         self.default = default
 
     def __get__(self, program: object, owner: type) -> T:
@@ -538,6 +548,10 @@ class Driver:
     """How long `open` may take, such as "1min". The default is 10 s more than the device's
     timeout.
     """
+    device_timeout: ClassVar[str | None] = None
+    """How long a getter or an ordinary setter may take, such as "6s". The device gets at least this
+    `timeout`.
+    """
     _push: Callable[[str, Value | None], None]
     _push_timed_columns: Callable[[list[float], dict[str, list[Value | None]]], None]
 
@@ -630,13 +644,12 @@ def complete(cls: type[Driver]) -> None:
                 f"{cls.__name__}.{name} would hide an inherited attribute; give the tag another "
                 "name"
             )
-    if (
-        not isinstance(cls.open_timeout, str | None)
-        or not 0 < seconds(cls.open_timeout or 1) <= TIMEOUT_S_MAX
-    ):
-        raise TypeError(
-            f'{cls.__name__}.open_timeout is not a time of at most 1h; write it like "30s"'
-        )
+    for name in ("open_timeout", "device_timeout"):
+        timeout = getattr(cls, name)
+        if not isinstance(timeout, str | None) or not 0 < seconds(timeout or 1) <= TIMEOUT_S_MAX:
+            raise TypeError(
+                f'{cls.__name__}.{name} is not a time of at most 1h; write it like "30s"'
+            )
     _reject_loop_variables(cls)
 
     _add_missing_setters(cls)

@@ -21,6 +21,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import Any
 
+from ..._formats._output import echo
 from .._code import Code
 from .._declarations._keys import suggestion
 from .._execution._port import ConfigError
@@ -245,21 +246,40 @@ def check_no_run_fails(site: Site, device: str, cls: type, digest: str) -> None:
         )
 
 
+def driver_dirs(nodes: dict[str, Any], digest: str) -> dict[str, str]:
+    """Returns where each node that lacks the code looks for it. Version 0.4 does not say that."""
+    return {
+        name: node["drivers_dir"]
+        for name, node in nodes.items()
+        if node.get("drivers_dir") and digest not in node["drivers"]
+    }
+
+
 def install_everywhere(
-    code: Code, targets: dict[str, str | None], options: _remote.Options, wheels: Path | None
+    code: Code,
+    targets: dict[str, str | None],
+    options: _remote.Options,
+    wheels: Path | None,
+    node_dirs: dict[str, str],
 ) -> None:
     """Installs on all hosts at the same time, once on each."""
+
+    def dirs_on(host: str | None) -> list[str]:
+        return [node_dirs[name] for name in targets if name in node_dirs and targets[name] == host]
+
     hosts = {
         ", ".join(name for name in targets if targets[name] == host): host
         for host in dict.fromkeys(targets.values())
     }
-    commands = {names: _remote.command(host, options) for names, host in hosts.items()}
+    commands = {
+        names: _remote.command(host, options, dirs_on(host)) for names, host in hosts.items()
+    }
     printing = threading.Lock()
 
     def printer(names: str) -> Callable[[str], None]:
         def show(line: str) -> None:
             with printing:
-                print(f"{names}: {line}", flush=True)
+                echo(f"{names}: {line}", flush=True)
 
         return show
 

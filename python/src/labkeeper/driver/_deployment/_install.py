@@ -23,6 +23,7 @@ import venv
 from collections.abc import Mapping
 from pathlib import Path
 
+from ..._formats._output import echo
 from .._code import LOCK, Code, copy_file
 from .._execution._port import ConfigError
 from . import _copies, _lock
@@ -32,6 +33,17 @@ DIR_DEFAULT = "/opt/labkeeper/drivers"
 
 def default_dir() -> Path:
     return Path(os.environ.get("LABKEEPER_DRIVERS", DIR_DEFAULT))
+
+
+def check_is_node_dir(into: Path, node_dir: Path) -> None:
+    """The node's directory is only compared. The installation may run as root, so it does not go
+    wherever a node says.
+    """
+    if os.path.realpath(into) != os.path.realpath(node_dir):
+        raise ConfigError(
+            f"nothing was installed, because the node looks for drivers in {node_dir}, and not in "
+            f"{into}; pass --into {shlex.quote(str(node_dir))}"
+        )
 
 
 def install(code: Code, into: Path, wheels: Path | None, *, again: bool) -> Path:
@@ -60,7 +72,7 @@ def install(code: Code, into: Path, wheels: Path | None, *, again: bool) -> Path
         # start.
         for part in ("code", "runtime"):
             compileall.compile_dir(staging / part, quiet=2)
-        print(f"importing {code.module}", file=sys.stderr)
+        echo(f"importing {code.module}", file=sys.stderr)
         load = (
             "import sys, labkeeper.driver._runtime; sys.path.insert(0, sys.argv[1]); import "
             f"{code.module}"
@@ -71,7 +83,7 @@ def install(code: Code, into: Path, wheels: Path | None, *, again: bool) -> Path
         )
         old_code = _replace(destination, staging) / "code"
         if note := _copies.discard(old_code, into.absolute() / _copies.WRITTEN_DIR, copied=copied):
-            print(note, file=sys.stderr)
+            echo(note, file=sys.stderr)
     return destination
 
 
@@ -122,7 +134,7 @@ def _link_packages(staging: Path, into: Path, wheels: Path | None, *, again: boo
     ).hexdigest()[:16]
     shared = into / f"packages-{key}"
     if shared.exists() and not again:
-        print(f"sharing the packages in {shared}", file=sys.stderr)
+        echo(f"sharing the packages in {shared}", file=sys.stderr)
     else:
         _add_packages(fresh := staging.with_name("packages"), lines, staging / "code", wheels)
         if again or not shared.exists():  # Another installation may have finished meanwhile.
@@ -201,7 +213,7 @@ def _install_locked(
     command: list[str | Path], lines: list[str], code: Path, scratch: Path, wheels: Path | None
 ) -> None:
     hashed, from_git = _lock.split(lines)
-    print(f"installing the packages in {LOCK}", file=sys.stderr)
+    echo(f"installing the packages in {LOCK}", file=sys.stderr)
     if wheels:
         command += ["--no-index", "--find-links", wheels]
     lock = code / LOCK

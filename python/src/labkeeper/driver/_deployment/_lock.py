@@ -14,6 +14,7 @@ import tempfile
 from pathlib import Path
 
 from ..._access._settings import read_text
+from ..._formats._output import echo
 from .._code import LOCK, Code
 from .._execution._port import ConfigError
 
@@ -89,7 +90,7 @@ def lock(code: Code, wheels: Path | None, *, upgrade: bool) -> None:
         raise ConfigError(
             f"uv is needed to write {LOCK}; run `{Path(sys.executable).name} -m pip install uv`"
         )
-    print(f"locking {', '.join(wanted) or 'no dependencies'}", flush=True)
+    echo(f"locking {', '.join(wanted) or 'no dependencies'}", flush=True)
     with tempfile.TemporaryDirectory() as scratch:
         source, target = Path(scratch, "requirements.in"), Path(scratch, LOCK)
         source.write_text("\n".join(wanted), "utf-8")

@@ -17,7 +17,7 @@ import socket
 import subprocess
 import sys
 import tarfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -110,9 +110,15 @@ def is_this_host(host: str) -> bool:
     return True
 
 
-def command(destination: str | None, options: Options) -> list[str]:
-    """Returns the command for an SSH destination, or for this host if it is None."""
-    arguments = [f"--into={options.into}"] if options.into else []
+def command(destination: str | None, options: Options, node_dirs: Iterable[str] = ()) -> list[str]:
+    """Returns the command for an SSH destination, or for this host if it is None. Without `--into`,
+    it installs only if the host's default is the directory that its nodes use.
+    """
+    # With `--into`, a node may see the directory under another path, as in a container.
+    if options.into:
+        arguments = [f"--into={options.into}"]
+    else:
+        arguments = [f"--node-dir={node_dir}" for node_dir in node_dirs]
     arguments += ["--again"] if options.again else []
     return _python_command(destination, options, _UNPACK_AND_INSTALL, *arguments)
 

@@ -19,6 +19,7 @@ import warnings
 from pathlib import Path
 
 from ..._access._dev_port import STATE_DIR
+from ..._formats._output import echo
 from .._code import LOCK, Code, texts
 from .._execution._port import ConfigError
 from . import _copies
@@ -175,7 +176,7 @@ class Script(Code):
         lock = (folder / LOCK).read_bytes() if (folder / LOCK).exists() else b""
         generated = ("pyproject.toml", LOCK)
         if note := _copies.discard(folder, state / _copies.WRITTEN_DIR, generated=generated):
-            print(note, file=sys.stderr)
+            echo(note, file=sys.stderr)
 
         if not self._has_dependencies:
             self.dependencies = self._imported_packages()

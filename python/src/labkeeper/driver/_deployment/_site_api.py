@@ -9,16 +9,21 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from ..._client._sync import Lab
+from ..._formats._output import echo
 from ..._rpc._core import Plan
 from ..._rpc._session import make_id
 from ..._rpc._wire import Message, enum_name, from_value
 from .._execution._port import ConfigError
+from .._site_file import without_level_5_keys
 from ._deploy import DeployFailed, Site, decode_site_file
 
 T = TypeVar("T")
 
 # A node may take 15 s to commit a configuration, and as long to wait for others.
 APPLY_S = 30.0
+# The feature level of the keys `signature`, `help` and `duration`.
+_LEVEL_DECLARED_TYPES = 5
+RUN_STOPPING = "LAB2011"
 
 
 class SiteApi(Site):
@@ -51,12 +56,12 @@ class SiteApi(Site):
 
     def nodes(self) -> dict[str, Any]:
         def describe(node: Message) -> dict[str, Any]:
-            drivers = {"drivers": list(node.drivers.digests)} if node.HasField("drivers") else {}
+            drivers = {"drivers": list(node.drivers.digests), "drivers_dir": node.drivers.dir}
             return {
                 "grpc": node.grpc,
                 "role": enum_name("NodeRole", node.role),
                 "level": node.level,
-                **drivers,
+                **(drivers if node.HasField("drivers") else {}),
             }
 
         return {
@@ -88,10 +93,17 @@ class SiteApi(Site):
         return [task.last_exit.reason for task in tasks if task.last_exit.abnormal]
 
     def check(self, file: Path) -> None:
-        self._plan(_text(file))
+        self._plan(self._text(file))
 
     def undoes_browser_edits(self, file: Path) -> bool:
-        return bool(self._plan(_text(file)).undone_edits)
+        return bool(self._plan(self._text(file)).undone_edits)
+
+    def _text(self, file: Path) -> str:
+        """Returns the file's text, adapted to the site's feature level as `site apply` does it."""
+        text = decode_site_file(file.read_bytes())[0]
+        if self.call("ClusterService/GetClusterStatus").level < _LEVEL_DECLARED_TYPES:
+            return without_level_5_keys(text)
+        return text
 
     def _plan(self, text: str) -> Message:
         plan = self.call(
@@ -104,21 +116,28 @@ class SiteApi(Site):
     def apply(
         self, file: Path, reason: str, base_version: str | None, *, yes: bool, overwrite: bool
     ) -> None:
-        plan = self._plan(text := _text(file))
+        plan = self._plan(text := self._text(file))
         if base_version not in (None, str(plan.base_version)):
             raise DeployFailed(
                 f"the site configuration has version {plan.base_version}, not {base_version}; "
                 "repeat this command"
             )
         for problem in plan.problems:
-            print(_describe(problem), file=sys.stderr)
+            echo(_describe(problem), file=sys.stderr)
         if not plan.changes:
-            return print(f"no changes: the file matches version {plan.base_version}")
-        print(
+            return echo(f"no changes: the file matches version {plan.base_version}")
+        echo(
             *plan.changes,
             *(f"interrupts {entry.device}: {entry.description}" for entry in plan.interruptions),
             sep="\n",
         )
+        for edit in plan.replaced_edits:
+            if edit.actor != self._session.actor and edit not in plan.undone_edits:
+                echo(
+                    f"note: this replaces a change by {edit.actor} (version {edit.version}): "
+                    f"{edit.change}",
+                    file=sys.stderr,
+                )
         if plan.undone_edits and not overwrite:
             edits = [
                 f"  {edit.change} (version {edit.version} by {edit.actor})"
@@ -140,16 +159,20 @@ class SiteApi(Site):
             and sys.stdin.isatty()
             and input("apply? [y/N] ").strip().lower() not in ("y", "yes")
         ):
-            return print("nothing was applied")
+            return echo("nothing was applied")
+        if plan.interruptions and (
+            set(self._plan(text).stopped_programs) - set(plan.stopped_programs)
+        ):
+            raise DeployFailed(
+                "the change would now stop a run that the plan did not show; repeat this command"
+            )
         fields = {
             "text": text,
             "base_version": plan.base_version,
             "actor": self._session.actor,
             "reason": reason,
         }
-        applied = self.call(
-            "SiteEditService/ApplySiteText", waits=APPLY_S, is_write=True, **fields
-        ).applied
+        applied = self._apply_after_cleanup(fields)
         # A retry at another node conflicts with its own first attempt, if that was applied.
         if applied.HasField("error") and self._plan(text).changes:
             raise DeployFailed(
@@ -160,11 +183,23 @@ class SiteApi(Site):
                     ]
                 )
             )
-        print(f"applied as version {applied.version}")
+        echo(f"applied as version {applied.version}")
 
+    def _apply_after_cleanup(self, fields: dict[str, Any]) -> Message:
+        """Repeats the request while the runs that it has stopped are cleaning up. The node waits
+        for them during each request, so no pause is needed here.
+        """
+        shown = ""
+        while True:
+            applied = self.call(
+                "SiteEditService/ApplySiteText", waits=APPLY_S, is_write=True, **fields
+            ).applied
+            if applied.error.code != RUN_STOPPING:
+                return applied
 
-def _text(file: Path) -> str:
-    return decode_site_file(file.read_bytes())[0]
+            if applied.error.message != shown:
+                shown = applied.error.message
+                echo(f"{shown}; Ctrl-C leaves the configuration unchanged", file=sys.stderr)
 
 
 def _describe(problem: Message) -> str:

@@ -10,6 +10,7 @@ import sys
 import time
 from typing import Any
 
+from ..._formats._output import echo
 from ._deploy import PROGRESS_S, DeployFailed, Site
 
 # The longest wait for the first values. It covers the start of Python and the default time of
@@ -44,7 +45,7 @@ def await_start(site: Site, name: str, devices: dict[str, Any]) -> None:
         waited_s = time.monotonic() - began
         qualities = site.qualities(path)
         if polled and not any(qualities[tag][0] in _NOT_STARTED for tag in polled):
-            print(f"{path} has started", flush=True)
+            echo(f"{path} has started", flush=True)
             _warn_about_bad_tags(path, {tag: qualities[tag] for tag in polled})
             return
 
@@ -54,7 +55,7 @@ def await_start(site: Site, name: str, devices: dict[str, Any]) -> None:
         if waited_s > (FAILURE_S if errors or not polled else START_S):
             break
         if waited_s > next_reminder_s:
-            print(f"waiting for the first values of {path}", flush=True)
+            echo(f"waiting for the first values of {path}", flush=True)
             next_reminder_s += PROGRESS_S
 
     if not errors and not polled:
@@ -66,7 +67,7 @@ def await_start(site: Site, name: str, devices: dict[str, Any]) -> None:
         raise DeployFailed(_failure(path, broken))
     if keys["link"] == "none":  # A program has no instrument that could be off.
         raise DeployFailed(_failure(path, cause))
-    print(
+    echo(
         f"warning: {path} is configured, but not all of its tags have a value: {cause}; check the "
         f"instrument and the link, and see `labkeeper get '{path}/*'`",
         file=sys.stderr,
@@ -77,7 +78,7 @@ def _warn_about_bad_tags(path: str, qualities: dict[str, tuple[str, str]]) -> No
     """An exception in a getter does not end the process, and makes only that tag bad."""
     for tag, (quality, why) in qualities.items():
         if quality.startswith("bad:"):
-            print(f"warning: {path}/{tag} is {quality}: {why}".rstrip(": "), file=sys.stderr)
+            echo(f"warning: {path}/{tag} is {quality}: {why}".rstrip(": "), file=sys.stderr)
 
 
 def _is_polled(tag: dict[str, Any]) -> bool:

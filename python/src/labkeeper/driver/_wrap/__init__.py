@@ -26,7 +26,7 @@ from typing import Any
 
 from .._authoring._effects import first_effect
 from .._authoring._new import names, write_project
-from .._declarations._class import Value
+from .._declarations._class import TIMEOUT_S_MAX, Value
 from .._declarations._keys import suggestion
 from .._execution._port import ConfigError
 from .._links._address import requirements as link_requirements
@@ -35,13 +35,15 @@ from .._links._link import GPIB_NAME, SERIAL_NAME, SOCKET_NAME
 from ..bench import OPEN_S
 from . import _notes, _responses, _source
 from ._model import Library, Quantity, Unsupported
-from ._stand_in import StandIn, TooSlow
+from ._stand_in import VISA_TIMEOUT_S, StandIn, TooSlow
 from ._waiting import LONG_SLEEP_S, Wait
 
 # The package of each library that contains its instrument classes.
 PACKAGES = {"pymeasure": "pymeasure.instruments", "qcodes": "qcodes.instrument_drivers"}
 # The interfaces that are tried without a link. A few classes insist on one of them.
 INTERFACES = (SOCKET_NAME, SERIAL_NAME, GPIB_NAME.format(address=1))
+# A method also needs time to send its messages. This is enough for 900 bytes at 9,600 baud.
+_TRANSFER_S = 1
 
 
 def wrap(
@@ -66,7 +68,7 @@ def wrap(
         startup = stand_in.commands()
         constructor_notes = _notes.about_constructor(name, stand_in, startup, has_link=bool(link))
         open_timeout = _open_timeout(stand_in.slept_s)
-        timeout_ms = 0 if stand_in.is_adapter else stand_in.resource.timeout
+        response_s = VISA_TIMEOUT_S if stand_in.is_adapter else stand_in.resource.timeout / 1000
 
         with stand_in.measuring_sleeps():
             try:
@@ -85,8 +87,10 @@ def wrap(
         opening = _source.opening_with_adapter(arguments)
     else:
         opening = _source.opening(library, arguments, stand_in.socket_options)
+    timeout_s = _device_timeout_s(quantities, response_s)
+    timeouts = {"open_timeout": open_timeout, "device_timeout": f"{timeout_s}s"}
     code = _source.driver(
-        class_name, library, f"{path}.{name}", opening, startup, quantities, open_timeout
+        class_name, library, f"{path}.{name}", opening, startup, quantities, timeouts
     )
     requirements = dict.fromkeys(
         _requirement(package) for package in (library.NAME, path.partition(".")[0])
@@ -97,11 +101,11 @@ def wrap(
     notes += [
         _notes.about_wait(quantity)
         for quantity in quantities
-        if quantity.is_writable and quantity.wait != Wait.NONE
+        if quantity.is_long or (quantity.is_writable and quantity.wait > Wait.PAUSE)
     ]
     notes += constructor_notes
     notes += [f"warning: {message}" for message in dict.fromkeys(ignored_settings)]
-    notes += _notes.about_timing(quantities, timeout_ms)
+    notes += _notes.about_timeout(timeout_s)
     notes += _notes.about_types(quantities)
     if not link and library.DEPENDS_ON_RESPONSES:
         notes.append(
@@ -329,19 +333,31 @@ def _describe(library: Library, name: str, path: str, member: Any, stand_in: Sta
     except Exception as error:
         # A class can define its members in any way. One of them must not prevent the others.
         raise Unsupported(f"it cannot be inspected ({type(error).__name__}: {error})") from error
-    quantity.getter_sleep_s = stand_in.slept_s
+    quantity.allowed_s = stand_in.allowed_s
     return quantity
 
 
 def _time_setters(quantities: list[Quantity], stand_in: StandIn) -> None:
-    """Finds the pauses whose length is not in a setter's source code. The setters change the
-    instance, so this follows all descriptions.
+    """Finds the pauses whose length is not in a setter's source code, and the time that each
+    ordinary setter needs. The setters change the instance, so this follows all descriptions.
     """
     for quantity in quantities:
-        if quantity.write and quantity.is_writable and quantity.wait == Wait.NONE:
-            slept_s = stand_in.sleep_of(functools.partial(quantity.write, quantity.example()))
-            if slept_s >= LONG_SLEEP_S:
-                quantity.wait = Wait.PAUSE
+        if not quantity.write or not quantity.is_writable or quantity.is_long:
+            continue
+
+        slept_s = stand_in.sleep_of(functools.partial(quantity.write, quantity.example()))
+        if slept_s >= LONG_SLEEP_S:
+            quantity.wait = max(quantity.wait, Wait.PAUSE)
+        if not quantity.is_long:
+            quantity.allowed_s = max(quantity.allowed_s, stand_in.allowed_s)
+
+
+def _device_timeout_s(quantities: list[Quantity], response_s: float) -> int:
+    """Returns a timeout that ends no method before the class would. `response_s` is how long the
+    class waits for one response.
+    """
+    longest_s = max(response_s, *(quantity.allowed_s for quantity in quantities))
+    return math.ceil(min(longest_s + _TRANSFER_S, TIMEOUT_S_MAX))
 
 
 def _requirement(package: str) -> str | None:

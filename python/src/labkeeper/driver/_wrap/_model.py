@@ -54,7 +54,8 @@ class Quantity:
     """Whether neither the class nor a simulated response has shown the type."""
     may_be_number: bool = False
     """Whether the class can return a number for this text."""
-    getter_sleep_s: float = 0.0
+    allowed_s: float = 0.0
+    """How long the class lets its getter or its ordinary setter take."""
     write: Callable[[Any], object] | None = None
     """Calls the setter of the inspected instance."""
     wait: Wait = Wait.NONE

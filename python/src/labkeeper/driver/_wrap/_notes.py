@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import math
-
 from .._links._link import SOCKET_NAME
 from . import _source
 from ._model import Quantity
 from ._stand_in import StandIn
-from ._waiting import LONG_SLEEP_S, Wait
+from ._waiting import Wait
 
 # A longer list of tags would hide the remedy after it.
 NAMES_SHOWN_MAX = 8
+# This covers two responses with the default timeout of QCoDeS.
+USUAL_TIMEOUT_S_MAX = 11
 
 
 def about_constructor(
@@ -41,24 +41,13 @@ def about_constructor(
     return notes
 
 
-def about_timing(quantities: list[Quantity], timeout_ms: float) -> list[str]:
-    """`timeout_ms` is that of the class's resource."""
-    notes = []
-    if slow := [quantity for quantity in quantities if quantity.getter_sleep_s >= LONG_SLEEP_S]:
-        longest_s = max(quantity.getter_sleep_s for quantity in slow)
-        notes.append(
-            f"warning: reading {_names(slow)} sleeps for up to {longest_s:.2g} s; give the device "
-            f'timeout = "{math.ceil(longest_s) + 1}s" or more'
-        )
-
-    limit = "without a limit" if math.isinf(timeout_ms) else f"up to {timeout_ms / 1000:g} s"
-    if timeout_ms > 2000:  # The class has chosen more than VISA's default.
-        notes.append(
-            f"the class waits {limit} for a response, but a getter or setter has only the device's "
-            "timeout, which is 1 s by default; for slow measurements, pass --timeout to "
-            "`labkeeper dev`, or set timeout in site.toml"
-        )
-    return notes
+def about_timeout(timeout_s: int) -> list[str]:
+    if timeout_s <= USUAL_TIMEOUT_S_MAX:
+        return []
+    return [
+        f"warning: the class lets one call take about {timeout_s} s, so a silent instrument is "
+        "noticed only after that time; lower the driver's device_timeout if yours needs less"
+    ]
 
 
 def about_types(quantities: list[Quantity]) -> list[str]:
@@ -75,7 +64,7 @@ def about_wait(quantity: Quantity) -> str:
     if not quantity.is_long:
         return (
             f"warning: the setter of {quantity.name} waits, and the tag has no readback; increase "
-            "the device's timeout to cover it"
+            "the driver's device_timeout to cover it"
         )
     if quantity.wait == Wait.PAUSE and not quantity.stop:
         return (

@@ -9,6 +9,7 @@ import math
 import re
 import textwrap
 
+from ..._formats._foreign_name import name_from_text
 from .._declarations._class import Driver, Value
 from ._model import Library, Quantity
 from ._waiting import Wait
@@ -137,6 +138,16 @@ def _tag_keys(quantity: Quantity, labels: str) -> list[str]:
     return keys
 
 
+def _tag_name(attribute: str) -> str:
+    """An attribute in ASCII keeps its spelling, such as `R` or `V_dc`, because the library's users
+    know it.
+    """
+    is_valid = re.fullmatch("[A-Za-z0-9_]+", attribute)
+    name = attribute if is_valid else name_from_text(attribute)
+
+    return name[-NAME_CHARS_MAX:].lstrip("_0123456789") or "value"
+
+
 def _methods(quantity: Quantity, name: str, labels: str, library: Library) -> list[str]:
     assert quantity.kind
     kind = "int" if quantity.has_labels else quantity.kind.__name__
@@ -221,10 +232,10 @@ def driver(
     opening: list[str],
     startup: list[str],
     quantities: list[Quantity],
-    open_timeout: str | None = None,
+    timeouts: dict[str, str | None],
 ) -> str:
     """Returns the module. `wrapped` is the full name of the instrument class, and `startup` has the
-    commands of its constructor.
+    commands of its constructor. `timeouts` has the values of class attributes.
     """
     module, _, imported = wrapped.rpartition(".")
     alias = "Instrument" if imported == class_name else imported
@@ -242,7 +253,7 @@ def driver(
             "running."
         ),
         "expected = (ValueError, LookupError, TypeError)",
-        *([f"open_timeout = {literal(open_timeout)}"] if open_timeout else []),
+        *(f"{name} = {literal(timeout)}" for name, timeout in timeouts.items() if timeout),
         "",
         "def open(self) -> None:",
         *_indented([*warning, *(line.replace("= CLASS(", f"= {alias}(", 1) for line in opening)]),
@@ -250,10 +261,7 @@ def driver(
     ]
     constants, taken = [], {name.lower() for name in _RESERVED}
     for quantity in quantities:
-        name = (
-            re.sub(r"[^A-Za-z0-9_]", "_", quantity.name)[-NAME_CHARS_MAX:].lstrip("_0123456789")
-            or "value"
-        )
+        name = _tag_name(quantity.name)
         forms = [
             "{}",
             "write_{}",

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 # These end a loop that waits for a certain response. The constructors with the most channels
 # exchange a few hundred messages, and a getter or setter a few dozen.
 CONSTRUCTOR_MESSAGES_MAX, METHOD_MESSAGES_MAX = 5_000, 200
+# How long a class waits for a response if it has chosen no timeout.
+VISA_TIMEOUT_S = 2.0
 _KINDS = ((bool, bool), (numbers.Integral, int), (numbers.Real, float), (str, str))
 
 
@@ -45,6 +47,7 @@ class StandIn(Link):
         """Whether the class has asked for a device clear."""
         self.slept_s = 0.0
         """How long the class has slept since `restart_clock`."""
+        self._read_timeouts_s: list[float] = []
         self.socket_options: dict[str, Any] = {}
         """The arguments of the driver's `visa_address`."""
         self.is_adapter = False
@@ -110,6 +113,19 @@ class StandIn(Link):
         self._deadline = time.monotonic() + OPEN_S
         self._messages, self._messages_max = 0, messages_max
         self.slept_s = 0.0
+        self._read_timeouts_s = []
+
+    @property
+    def allowed_s(self) -> float:
+        """How long the class would have taken since `restart_clock`, if each response had arrived
+        just before the class gives up on it.
+        """
+        return self.slept_s + sum(self._read_timeouts_s)
+
+    def _forget_failed_call(self) -> None:
+        """The sleeps and reads of a failed call may be those of its retries. One read counts."""
+        self.slept_s = 0.0
+        self._read_timeouts_s = [max(self._read_timeouts_s, default=0.0)]
 
     def has_communicated(self) -> bool:
         return self.has_responded or bool(self._sent)
@@ -151,7 +167,7 @@ class StandIn(Link):
             if value is not None:
                 raise Unsupported(f"its value has the type {type(value).__name__}")
 
-        self.slept_s = 0.0  # The sleeps of a failed call may be those of its retries.
+        self._forget_failed_call()
         return None
 
     def sleep_of(self, setter: Callable[[], object]) -> float:
@@ -164,6 +180,8 @@ class StandIn(Link):
             with contextlib.suppress(Exception, TooSlow):
                 setter()
                 return self.slept_s
+
+        self._forget_failed_call()
         return 0.0
 
     def _begin_call(self, responses: Responses) -> None:
@@ -210,9 +228,14 @@ class StandIn(Link):
         self._real.send(data)
 
     def _receive(self) -> bytes:
-        return self._receive_within(round(OPEN_S * 1000))
+        self._read_timeouts_s.append(VISA_TIMEOUT_S)
+        return self._respond(round(OPEN_S * 1000))
 
     def _receive_within(self, timeout_ms: int) -> bytes:
+        self._read_timeouts_s.append(timeout_ms / 1000)
+        return self._respond(timeout_ms)
+
+    def _respond(self, timeout_ms: int) -> bytes:
         self._count_message()
         self.has_responded = True
         last = len(self._sent) - 1

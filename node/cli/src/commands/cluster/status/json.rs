@@ -55,6 +55,9 @@ struct NodeJson {
     /// The digests of the installed Python drivers. Present only with `--why`.
     #[serde(skip_serializing_if = "Option::is_none")]
     drivers: Option<Vec<String>>,
+    /// The directory of those drivers. Present only with `--why`, if the node reports it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    drivers_dir: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -221,6 +224,11 @@ impl From<v1::NodeStatus> for NodeJson {
             draining: node.draining,
             level: (node.level != 0).then_some(node.level),
             stall: node.stall,
+            drivers_dir: node
+                .drivers
+                .as_ref()
+                .map(|drivers| drivers.dir.clone())
+                .filter(|dir| !dir.is_empty()),
             drivers: node.drivers.map(|drivers| drivers.digests),
         }
     }
