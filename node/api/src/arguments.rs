@@ -28,6 +28,10 @@ pub(crate) fn normalize(
     };
     let json = std::mem::take(&mut request.arguments);
     if json.is_empty() {
+        // A default such as None is no value of the tag. The driver applies it to empty arguments.
+        if request.value.is_none() && tag.is_some_and(has_default_in_driver) {
+            request.arguments = "{}".to_owned();
+        }
         return Ok(());
     }
     if json.len() > ACTION_JSON_BYTES_MAX {
@@ -61,6 +65,12 @@ pub(crate) fn normalize(
             serde_json::to_string(&arguments).map_err(|error| bad_request(error.to_string()))?;
     }
     Ok(())
+}
+
+fn has_default_in_driver(tag: &TagSpec) -> bool {
+    // A stop and a safe action are recognized by their value, and have no `needs_value`.
+    let needs_value = tag.action.as_ref().is_some_and(|action| action.needs_value);
+    needs_value && tag.value_parameter().is_some_and(|only| only.optional)
 }
 
 fn scalar(json: &serde_json::Value) -> Option<Value> {

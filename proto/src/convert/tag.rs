@@ -6,9 +6,9 @@ use super::{ConvertError, driver, name, unknown_number, value_opt};
 use crate::{map_enum, v1};
 use labkeeper_model::TagPath;
 use labkeeper_model::site::{
-    Access, ActionSpec, AlarmSpec, ArraySpec, Done, ElementType, FormerName, Labels, Limits,
-    NoValueCodes, RangeBound, Recording, SafeRamp, TagDisplay, TagSpec, Takeover, Verify,
-    WordOrder,
+    Access, ActionParameter, ActionSpec, AlarmSpec, ArraySpec, Done, ElementType, FormerName,
+    Labels, Limits, NoValueCodes, ParameterType, RangeBound, Recording, SafeRamp, TagDisplay,
+    TagSpec, Takeover, Verify, WordOrder,
 };
 use std::time::Duration;
 
@@ -52,6 +52,7 @@ impl From<&TagSpec> for v1::Tag {
             invalid_words,
             over_range,
             under_range,
+            is_duration,
         } = tag;
         Self {
             description: description.clone(),
@@ -83,6 +84,8 @@ impl From<&TagSpec> for v1::Tag {
                      parameters,
                      needs_value,
                      safe,
+                     signature: _,
+                     help,
                  }| v1::Action {
                     probe: text_or_empty(probe.as_ref()),
                     within_ms: within.map(millis),
@@ -90,6 +93,7 @@ impl From<&TagSpec> for v1::Tag {
                     parameters: parameters.clone(),
                     needs_value: *needs_value,
                     safe: *safe,
+                    help: help.clone(),
                 },
             ),
             select_ms: select.map(millis),
@@ -107,6 +111,13 @@ impl From<&TagSpec> for v1::Tag {
                 .collect(),
             poll_ms: poll.map(millis),
             on_request: *on_request,
+            is_duration: *is_duration,
+            // `v1::Action` implements `Eq` and `Hash`, so it cannot hold the numbers of a signature.
+            signature: action
+                .iter()
+                .flat_map(|action| &action.signature)
+                .map(Into::into)
+                .collect(),
             max_age_ms: max_age.map(millis),
             array: array.as_ref().map(array_to_wire),
             labels: labels.0.clone(),
@@ -171,6 +182,13 @@ impl TryFrom<v1::Tag> for TagSpec {
                         parameters: action.parameters,
                         needs_value: action.needs_value,
                         safe: action.safe,
+                        signature: tag
+                            .signature
+                            .into_iter()
+                            .map(ActionParameter::try_from)
+                            .collect::<Result<_, _>>()
+                            .map_err(|e| e.within("signature"))?,
+                        help: action.help,
                     })
                 })
                 .transpose()?,
@@ -191,6 +209,7 @@ impl TryFrom<v1::Tag> for TagSpec {
                 .collect::<Result<_, _>>()?,
             poll: tag.poll_ms.map(Duration::from_millis),
             on_request: tag.on_request,
+            is_duration: tag.is_duration,
             max_age: tag.max_age_ms.map(Duration::from_millis),
             array: tag.array.as_ref().map(array_from_wire).transpose()?,
             labels: Labels(tag.labels),
@@ -364,6 +383,38 @@ impl From<v1::Limits> for Limits {
             min: limits.min,
             max: limits.max,
         }
+    }
+}
+
+impl From<&ActionParameter> for v1::ActionParameter {
+    fn from(parameter: &ActionParameter) -> Self {
+        Self {
+            name: parameter.name.clone(),
+            r#type: parameter.kind.as_str().to_owned(),
+            unit: parameter.unit.clone(),
+            default_value: parameter.default.as_ref().map(Into::into),
+            optional: parameter.optional,
+            choices: parameter.choices.iter().map(Into::into).collect(),
+            description: parameter.description.clone(),
+        }
+    }
+}
+
+impl TryFrom<v1::ActionParameter> for ActionParameter {
+    type Error = ConvertError;
+
+    fn try_from(wire: v1::ActionParameter) -> Result<Self, ConvertError> {
+        let choices = wire.choices.into_iter().map(TryInto::try_into);
+        Ok(Self {
+            name: wire.name,
+            // Every type can be entered as JSON, including one of a later version.
+            kind: ParameterType::from_keyword(&wire.r#type).unwrap_or_default(),
+            unit: wire.unit,
+            default: value_opt(wire.default_value)?,
+            optional: wire.optional,
+            choices: choices.collect::<Result<_, _>>()?,
+            description: wire.description,
+        })
     }
 }
 

@@ -52,9 +52,11 @@ EXCLUSIONS = {
     "It changes the quality of all readings, which the conformance suite tests for each driver": {
         "devices": "alive",
     },
+    "The model's programs take no duration": {"devices.tags": "duration"},
     "It writes a tag that can have no interlock and no hold": {"devices": "heartbeat"},
     "The model's actions end at once, and take no arguments": {
-        "devices.tags.action": "probe within timeout parameters needs_value",
+        "devices.tags.action": "probe within timeout parameters needs_value signature help",
+        "devices.tags.action.signature": "name type unit default optional choices description",
     },
     "It concerns the rights of several users, and a scenario has one operator": {
         "": "groups",

@@ -216,7 +216,8 @@ impl Admin {
 
         let stored = self.data.release.folder().join("expected").join(file);
         ensure!(
-            std::fs::read(path)? == std::fs::read(stored)?,
+            without_parameters_entry(std::fs::read(path)?)
+                == without_parameters_entry(std::fs::read(stored)?),
             "{file} differs"
         );
         Ok(())
@@ -228,6 +229,30 @@ impl Admin {
             .with_code(0)?
             .json()
     }
+}
+
+/// Removes the footer entry `labkeeper.parameters` from a Parquet file, because version 0.4 has no
+/// such entry. The footer is in Thrift's compact encoding. Any other file stays as it is.
+fn without_parameters_entry(mut file: Vec<u8>) -> Vec<u8> {
+    // An entry begins with a field header and the length of its key, and ends with a zero.
+    let entry_start = |key: &[u8]| Some(file.windows(key.len()).rposition(|at| at == key)? - 2);
+    let (Some(first), Some(start)) = (
+        entry_start(b"labkeeper.run"),
+        entry_start(b"labkeeper.parameters"),
+    ) else {
+        return file;
+    };
+    let length = file[start..].iter().take_while(|byte| **byte != 0).count() + 1;
+    file.drain(start..start + length);
+
+    // The upper half of the byte before the first entry counts the entries.
+    file[first - 1] -= 0x10;
+
+    // The file ends with the footer's length and "PAR1".
+    let at = file.len() - 8;
+    let footer_length = u32::from_le_bytes(std::array::from_fn(|index| file[at + index]));
+    file[at..at + 4].copy_from_slice(&(footer_length - length as u32).to_le_bytes());
+    file
 }
 
 /// Waits until the site has the given feature level, and shows the state and the history that the

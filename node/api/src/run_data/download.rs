@@ -7,11 +7,13 @@ use crate::error::ApiError;
 use crate::services::Services;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use labkeeper_history::runs::csv;
+use labkeeper_history::runs::csv::{self, ParameterColumn};
 use labkeeper_history::runs::table::Table;
-use labkeeper_model::ErrorCode;
+use labkeeper_machine::run_records::Parameters;
+use labkeeper_model::{ErrorCode, Value};
 use labkeeper_proto::v1;
 use labkeeper_recorder::RunWriter;
+use serde_json::json;
 use std::io;
 
 /// Bytes per message, below the 4 MB that gRPC clients accept.
@@ -23,6 +25,8 @@ struct Download {
     header: Table,
     /// `None` for CSV.
     parquet: Option<RunWriter>,
+    /// Empty unless a CSV file was requested with them.
+    parameters: Vec<ParameterColumn>,
     rows_done: u64,
 }
 
@@ -45,19 +49,29 @@ pub async fn start(
     let overview = run.overview().await.map_err(|error| run.error(&error))?;
     let header = overview.header.clone();
     let id = request.run.to_string();
+    let parameters_json = parameters_json(&run.record.parameters);
     let entries = [
         ("labkeeper.run", id.as_str()),
         ("labkeeper.label", run.record.label.as_str()),
+        ("labkeeper.parameters", parameters_json.as_str()),
     ];
     let parquet = (request.format != "csv")
         .then(|| RunWriter::new(&header, &entries))
         .transpose()
         .map_err(|error| run.error(&error))?;
+    let parameters = run
+        .record
+        .parameters
+        .iter()
+        .filter(|_| request.with_parameters)
+        .map(|(name, parameter)| ParameterColumn::new(name, &parameter.value, &parameter.unit))
+        .collect();
     let download = Download {
         run,
         overview,
         header,
         parquet,
+        parameters,
         rows_done: 0,
     };
     let pages = stream::try_unfold(Some(download), |download| async move {
@@ -85,6 +99,24 @@ pub async fn start(
     Ok(pages.try_flatten().boxed())
 }
 
+/// Returns a JSON object with the value and the unit of each parameter.
+fn parameters_json(parameters: &Parameters) -> String {
+    let members = parameters.iter().map(|(name, parameter)| {
+        let value = match &parameter.value {
+            Value::Bool(flag) => json!(flag),
+            Value::I64(number) => json!(number),
+            Value::U64(number) => json!(number),
+            Value::F64(number) => json!(number),
+            Value::Text(text) => json!(text),
+        };
+        (
+            name.clone(),
+            json!({ "value": value, "unit": parameter.unit }),
+        )
+    });
+    serde_json::Value::Object(members.collect()).to_string()
+}
+
 impl Download {
     async fn next_page(&mut self) -> io::Result<Vec<u8>> {
         let (first, row_count) = (self.rows_done, self.overview.row_count);
@@ -94,16 +126,17 @@ impl Download {
             .await?;
         self.rows_done += u64::from(count);
         let (is_last, parquet) = (self.rows_done == row_count, self.parquet.take());
+        let parameters = self.parameters.clone();
         let encoded = self.run.files.with_store(move |_| {
             let Some(mut writer) = parquet else {
                 return Ok((
                     [
                         if first == 0 {
-                            csv::header(&page)
+                            csv::header(&page, &parameters)
                         } else {
                             vec![]
                         },
-                        csv::rows(&page),
+                        csv::rows(&page, &parameters),
                     ]
                     .concat(),
                     None,

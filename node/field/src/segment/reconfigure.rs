@@ -136,6 +136,9 @@ fn control_config(mut device: DeviceSpec) -> DeviceSpec {
         tag.measure_needs_operate = false;
         tag.record = None;
         tag.was.clear();
+        if let Some(action) = &mut tag.action {
+            action.help.clear();
+        }
     }
     descriptor(&device).omit_defaults(&mut device);
     DeviceSpec {

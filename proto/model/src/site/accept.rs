@@ -47,6 +47,8 @@ pub enum TagValueError {
     /// The string contains a separator of the line protocol, so the device would execute the rest
     /// as another command.
     CommandSeparator,
+    /// The tag has the key `duration`, and the string is not one.
+    NotDuration,
 }
 
 impl fmt::Display for TagValueError {
@@ -67,6 +69,7 @@ impl Argument for TagValueError {
             Self::TooLong { max } => msg!(value_too_long, max),
             Self::UnknownLabel { known } => msg!(value_unknown_label, known),
             Self::CommandSeparator => msg!(value_has_separator),
+            Self::NotDuration => msg!(value_not_duration),
         }
     }
 }
@@ -83,12 +86,16 @@ impl TagSpec {
                 .is_none_or(|register| register.exponent.is_none())
     }
 
-    /// Returns whether the tag is an action that can be run without a value.
+    /// Returns whether the tag is an action that can be called without a value.
     #[must_use]
     pub fn has_default_value(&self) -> bool {
+        let has_declared_default = self
+            .value_parameter()
+            .is_some_and(|only| only.default.is_some());
+
         self.action
             .as_ref()
-            .is_some_and(|action| !action.needs_value)
+            .is_some_and(|action| has_declared_default || !action.needs_value)
     }
 
     /// Returns whether the tag is an action whose value is not known to be an argument.
@@ -177,6 +184,11 @@ impl TagSpec {
         }
         match (self.value_type, value) {
             (ValueType::Bool, Value::Bool(_)) => Ok(value.clone()),
+            (ValueType::Text(_), Value::Text(text))
+                if self.is_duration && !super::is_duration_text(text) =>
+            {
+                Err(TagValueError::NotDuration)
+            }
             (ValueType::Text(max), Value::Text(text)) if text.len() <= usize::from(max) => {
                 Ok(value.clone())
             }

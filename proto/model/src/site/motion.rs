@@ -2,7 +2,7 @@
 //! shows its end.
 
 use super::keys::kinds::*;
-use super::{DeviceSpec, SiteSpec, TagSpec, ValueType};
+use super::{DeviceSpec, SiteSpec, TagSpec};
 use crate::{Name, TagPath, Value};
 use std::time::Duration;
 
@@ -38,6 +38,10 @@ impl TagSpec {
     /// hour for its whole range.
     pub const MOVE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(3_600);
 
+    /// The longest verify timeout of a tag with `done`. A furnace that grows a crystal ramps for
+    /// days.
+    pub const MOVE_TIMEOUT_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
+
     #[must_use]
     pub const fn default_verify_timeout(has_done: bool) -> Duration {
         if has_done {
@@ -47,19 +51,14 @@ impl TagSpec {
         }
     }
 
-    /// Returns the value that this tag writes as a stop action: true, or 1. Returns `None` if the
-    /// tag cannot be a stop action.
+    /// Returns the value that this tag writes as a stop action, which is that of a call without a
+    /// value. Returns `None` if the tag cannot be a stop action.
     #[must_use]
     pub fn stop_value(&self) -> Option<Value> {
         self.action.as_ref().filter(|action| {
             action.timeout.is_none() && !action.needs_value && self.select.is_none()
         })?;
-        self.accept_within_limits(&if self.value_type == ValueType::Bool {
-            Value::Bool(true)
-        } else {
-            Value::U64(1)
-        })
-        .ok()
+        self.accept_within_limits(&self.default_action_value()).ok()
     }
 
     /// Returns the value that a trip sends, if this tag is a safe action.

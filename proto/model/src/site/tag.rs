@@ -1,6 +1,7 @@
 //! The configuration of a tag: one readable or writable quantity of a device.
 
 use super::keys::kinds::*;
+use super::signature::{ACTION_PARAMETER, ActionParameter};
 use super::{
     AlarmSpec, ArraySpec, Done, Labels, NoValueCodes, RangeBound, Register, SafeRamp, Source,
     Sparse, TagDisplay, ValueType, alarm, array, check, codes, display, motion, ramp, range_bound,
@@ -61,9 +62,9 @@ keys! {
         /// The largest absolute difference that counts as equal, in the tag's unit.
         pub tolerance: f64 => "tolerance": number().not_negative().required("0.05"),
         /// How long to wait for the `readback` tag to match the written value. With `done`, the
-        /// default is 1 h.
+        /// default is 1 h. More than 1 h needs `done`.
         pub timeout: Duration = TagSpec::VERIFY_TIMEOUT_DEFAULT
-            => "timeout": duration().between(MILLISECOND, INTERVAL_MAX).always_written(),
+            => "timeout": duration().between(MILLISECOND, TagSpec::MOVE_TIMEOUT_MAX).always_written(),
         /// The tolerance as a fraction of the setpoint, for a tag that spans several decades. The
         /// larger of the two tolerances applies.
         pub relative: f64 => "relative": number().not_negative().omitted_if_zero(),
@@ -97,7 +98,7 @@ impl Takeover {
 keys! {
     /// Marks a tag as an action: a write triggers something that must not be repeated, such as a
     /// pulse or a start. An action has no desired value.
-    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(Clone, Debug, PartialEq)]
     pub struct ActionSpec in ACTION {
         /// Another tag of the device that counts the executions. It must be a readable, unscaled
         /// integer.
@@ -112,11 +113,16 @@ keys! {
         /// For a Python driver: the names of the method's parameters, in order, at most 64.
         /// `driver tags` writes them.
         pub parameters: Vec<String> => "parameters": list(text()),
-        /// Rejects a run without a value, which otherwise writes true or 1. An import sets it for a
-        /// method or a command that has an argument.
+        /// Rejects a call without a value, which otherwise writes true or 1. An import sets it for
+        /// a method or a command that has an argument. A `default` in `signature` counts as a value.
         pub needs_value: bool => "needs_value": flag(),
         /// Makes this a [safe action](tags.md#safe-actions), which a trip sends.
         pub safe: bool => "safe": flag(),
+        /// For a Python driver: the [types of the parameters](tags.md#signature-of-an-action), in
+        /// order. `driver tags` writes them.
+        pub signature: Vec<ActionParameter> => "signature": list(table(&ACTION_PARAMETER)),
+        /// The text above the action's form. `driver tags` takes it from the method's docstring.
+        pub help: String => "help": text(),
     }
 }
 
@@ -265,6 +271,9 @@ keys! {
         pub over_range: Option<Box<RangeBound>> => "over_range": range_bound::bound(),
         /// How the instrument reports a quantity below its range.
         pub under_range: Option<Box<RangeBound>> => "under_range": range_bound::bound(),
+        /// If true, the tag's text must be a [duration](../../guides/runs.md#durations), such as
+        /// `"1h 30min"`. Only for a Python driver.
+        pub is_duration: bool => "duration": flag().drivers(|driver| driver == super::DriverKind::Python),
         /// Whether the tag is never polled, and is read only when a client measures it.
         pub on_request: bool,
         /// The words that the key `invalid` lists.

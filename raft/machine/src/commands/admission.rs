@@ -90,6 +90,7 @@ pub(crate) fn invalid_value_error(
         TagValueError::WrongType { .. }
         | TagValueError::NotInteger
         | TagValueError::UnknownLabel { .. }
+        | TagValueError::NotDuration
         | TagValueError::CommandSeparator => ErrorCode::WrongType,
         TagValueError::NotFinite => ErrorCode::NotFinite,
         TagValueError::OutOfLimits { .. } => ErrorCode::OutOfLimits,

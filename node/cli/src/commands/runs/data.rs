@@ -39,9 +39,13 @@ pub(super) struct FollowArgs {
 pub(super) struct DownloadArgs {
     /// Id of the run
     id: u64,
-    /// New file whose name ends in .parquet or .csv; the default is run-ID.parquet
+    /// New file whose name ends in .parquet or .csv, or a folder, which gets run-ID-LABEL.parquet;
+    /// the default is run-ID.parquet
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Add a column for each parameter to a CSV file; a Parquet file always has the parameters
+    #[arg(long)]
+    parameters: bool,
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -79,14 +83,14 @@ pub(super) async fn follow(args: FollowArgs) -> Result<(), CliError> {
         if output.json {
             print_json(output, &table, request.first_row)?;
         } else {
-            let header = csv::header(&table);
+            let header = csv::header(&table, &[]);
             let lines = [
                 if header == printed_header {
                     vec![]
                 } else {
                     header.clone()
                 },
-                csv::rows(&table),
+                csv::rows(&table, &[]),
             ]
             .concat();
             output.text(&String::from_utf8_lossy(&lines))?;
@@ -131,9 +135,14 @@ fn to_json(column: &Column, cell: &[u8]) -> Value {
 
 /// Saves the rows. The file gets its name only when it is complete.
 pub(super) async fn download(args: DownloadArgs) -> Result<(), CliError> {
-    let path = args
-        .out
-        .unwrap_or_else(|| format!("run-{}.parquet", args.id).into());
+    let path = match args.out {
+        None => file_name(args.id, "").into(),
+        Some(folder) if folder.is_dir() => {
+            let run = super::fetch(&Client::new(&args.client)?, args.id).await?;
+            folder.join(file_name(run.id, &run.label))
+        }
+        Some(file) => file,
+    };
     let format = path
         .extension()
         .unwrap_or_default()
@@ -155,6 +164,7 @@ pub(super) async fn download(args: DownloadArgs) -> Result<(), CliError> {
     let request = v1::DownloadRunRequest {
         run: args.id,
         format,
+        with_parameters: args.parameters,
     };
     let call = async |channel, _| {
         service(channel)
@@ -173,6 +183,19 @@ pub(super) async fn download(args: DownloadArgs) -> Result<(), CliError> {
     } else {
         output.line(format!("{file}: {rows} rows"))
     }
+}
+
+/// Returns a name such as `run-12-wafer-A7.parquet`, as the web UI does.
+fn file_name(id: u64, label: &str) -> String {
+    /// At four bytes each, these characters stay within the 255 bytes of a file's name.
+    const LABEL_CHARS_MAX: usize = 50;
+
+    let start: String = label.chars().take(LABEL_CHARS_MAX).collect();
+    let words = start
+        .split(|c: char| !c.is_alphanumeric())
+        .filter(|word| !word.is_empty());
+    let suffix: String = words.flat_map(|word| ["-", word]).collect();
+    format!("run-{id}{suffix}.parquet")
 }
 
 /// Returns the number of rows.

@@ -30,7 +30,7 @@ pub(super) fn check_level_5_keys(site: &SiteSpec, level: u32) -> Result<(), CliE
         if device
             .alive
             .as_ref()
-            .is_some_and(|alive| alive.also.is_some())
+            .is_some_and(|alive| !alive.also.is_empty())
         {
             let message =
                 format!("alive.also of {name} requires feature level {LEVEL_SAFE_OUTPUTS}");
@@ -57,6 +57,36 @@ pub(super) fn check_level_5_keys(site: &SiteSpec, level: u32) -> Result<(), CliE
         return Err(CliError::failed(ErrorCode::LevelNeeded, message));
     }
     Ok(())
+}
+
+/// Removes the types that `driver tags` generates, which need level 5. Returns a warning for each
+/// changed device.
+pub(super) fn remove_declared_types(site: &mut SiteSpec, level: u32) -> Vec<v1::SiteProblem> {
+    if level >= LEVEL_SAFE_OUTPUTS {
+        return Vec::new();
+    }
+
+    let mut warnings = Vec::new();
+    for (name, device) in &mut site.devices {
+        let mut has_changed = false;
+        for tag in device.tags.values_mut() {
+            has_changed |= std::mem::take(&mut tag.is_duration);
+            if let Some(action) = &mut tag.action {
+                has_changed |= !std::mem::take(&mut action.signature).is_empty();
+                has_changed |= !std::mem::take(&mut action.help).is_empty();
+            }
+        }
+
+        if has_changed {
+            warnings.push(v1::SiteProblem {
+                is_error: false,
+                path: vec!["devices".into(), name.to_string()],
+                what: "below feature level 5, `signature`, `help` and `duration` are left out, so only the driver checks the types".into(),
+                remedy: "run `labkeeper cluster level raise`, and apply the file again".into(),
+            });
+        }
+    }
+    warnings
 }
 
 /// Returns a key of level 5 that says how a tag is read or written. Without it, an older node would
@@ -250,4 +280,40 @@ fn remaining_key(device: &DeviceSpec) -> Option<String> {
             Some(format!("tags.{name}.{}", first(&keys)?))
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use labkeeper_config::SiteFile;
+
+    fn site_with(alive: &str) -> SiteSpec {
+        let text = format!(
+            r#"[site]
+name = "Lab"
+[segments.hall]
+[devices.plc]
+segment = "hall"
+driver = "modbus-tcp"
+address = "127.0.0.1:502"
+alive = {alive}
+tags.running = {{ register = "coil:0", type = "bool" }}
+tags.ready = {{ register = "coil:1", type = "bool" }}
+"#
+        );
+        SiteFile::parse(&text, "site.toml").unwrap().site
+    }
+
+    #[test]
+    fn further_alive_tag_is_refused_below_level_5() {
+        let site = site_with(r#"{ tag = "running", also = { tag = "ready" } }"#);
+
+        let message = check_level_5_keys(&site, 4).unwrap_err().to_string();
+        assert!(
+            message.contains("alive.also of plc requires feature level 5"),
+            "{message}"
+        );
+        assert!(check_level_5_keys(&site, 5).is_ok());
+        assert!(check_level_5_keys(&site_with(r#""running""#), 4).is_ok());
+    }
 }

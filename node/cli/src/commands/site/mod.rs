@@ -96,6 +96,9 @@ pub(crate) struct ApplyArgs {
     /// Apply the file even if it undoes changes that were made in the browser
     #[arg(long)]
     overwrite: bool,
+    /// Apply the file even if a run that it stops has not finished its cleanup after a few seconds
+    #[arg(long)]
+    accept_loss: bool,
 }
 
 /// Runs the command.
@@ -192,7 +195,7 @@ async fn plan(args: &FileArgs) -> Result<(), CliError> {
     if output.json {
         return output.json(&PlanJson::from(plan), JsonLayout::Document);
     }
-    print_plan(output, &plan)
+    print_plan(output, &plan, &args.client.actor())
 }
 
 async fn apply(args: ApplyArgs) -> Result<(), CliError> {
@@ -219,7 +222,7 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
         ));
     }
     if !output.json {
-        print_plan(output, &plan)?;
+        print_plan(output, &plan, &args.file.client.actor())?;
     }
     if plan.base_version > 0 && plan.changes.is_empty() {
         let response = v1::ApplySiteResponse {
@@ -240,13 +243,25 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
     if should_prompt && !crate::output::prompt::ask_yes_no("apply?")? {
         return output.line("nothing was applied");
     }
+    if should_prompt {
+        check_no_new_runs(&args.file.client, &file.site, &plan).await?;
+    }
     let request = v1::ApplySiteRequest {
         site: Some((&file.site).into()),
         expected_version: Some(plan.base_version),
         actor: args.file.client.actor(),
         reason: args.reason,
+        accept_loss: args.accept_loss,
     };
-    let mut response = send(&args.file.client, request).await?;
+    let mut response = send_until_runs_have_ended(&args.file.client, request).await?;
+    if args.accept_loss && !output.json {
+        let unseen = |problem: &&v1::SiteProblem| !plan.problems.contains(problem);
+        response
+            .problems
+            .iter()
+            .filter(unseen)
+            .for_each(note_problem);
+    }
     response.problems.extend(warnings);
     let rejection = response.error.clone();
     let version = response.version;
@@ -258,9 +273,55 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
     rejection.map_or(Ok(()), |error| Err(CliError::from_wire(&error)))
 }
 
-async fn send(
+/// Refuses to stop a run that has started while the user was reading the plan.
+async fn check_no_new_runs(
+    args: &ClientArgs,
+    site: &SiteSpec,
+    confirmed: &v1::PlanSiteResponse,
+) -> Result<(), CliError> {
+    for program in fetch_plan(args, site).await?.stopped_programs {
+        if !confirmed.stopped_programs.contains(&program) {
+            return Err(CliError::failed_with(
+                ErrorCode::SiteConflict,
+                format!(
+                    "the change would now stop a run of {program}, which the plan did not show"
+                ),
+                "repeat the command, and read the new plan",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Repeats the request while the runs that it has stopped are cleaning up. The node waits for them
+/// during each request, so no pause is needed here.
+async fn send_until_runs_have_ended(
     args: &ClientArgs,
     request: v1::ApplySiteRequest,
+) -> Result<v1::ApplySiteResponse, CliError> {
+    let mut shown = String::new();
+    loop {
+        let response = send(args, &request).await?;
+        let Some(error) = &response.error else {
+            return Ok(response);
+        };
+        if error.code != ErrorCode::RunStopping.to_string() {
+            return Ok(response);
+        }
+
+        if error.message != shown {
+            note(format!(
+                "{}; Ctrl-C leaves the configuration unchanged",
+                error.message
+            ));
+            shown.clone_from(&error.message);
+        }
+    }
+}
+
+async fn send(
+    args: &ClientArgs,
+    request: &v1::ApplySiteRequest,
 ) -> Result<v1::ApplySiteResponse, CliError> {
     /// Long enough for several elections, and for every node to store the configuration before it
     /// is committed.
@@ -281,7 +342,7 @@ async fn send(
         .await;
     match response {
         Err(failure) if failure.kind == FailureKind::InDoubt => {
-            match applied_version(args, &request).await {
+            match applied_version(args, request).await {
                 Some(version) => Ok(v1::ApplySiteResponse {
                     version,
                     ..Default::default()
@@ -310,11 +371,10 @@ async fn plan_for_level(
     let mut plan = fetch_plan(args, site).await?;
     level::check_level_5_keys(site, plan.level)?;
 
-    let warnings = if plan.level < level::LEVEL_UNCHANGED {
-        level::adapt(site)?
-    } else {
-        vec![]
-    };
+    let mut warnings = level::remove_declared_types(site, plan.level);
+    if plan.level < level::LEVEL_UNCHANGED {
+        warnings.extend(level::adapt(site)?);
+    }
     if !warnings.is_empty() {
         plan = fetch_plan(args, site).await?;
         plan.problems.extend_from_slice(&warnings);
@@ -341,17 +401,20 @@ async fn fetch_plan(args: &ClientArgs, site: &SiteSpec) -> Result<v1::PlanSiteRe
     Ok(response.await?)
 }
 
-fn print_plan(output: Output, plan: &v1::PlanSiteResponse) -> Result<(), CliError> {
-    for problem in &plan.problems {
-        let severity = if problem.is_error { "error" } else { "warning" };
-        note(format!(
-            "{severity}: {}: {}; {}",
-            problem.path.join("."),
-            problem.what,
-            problem.remedy
-        ));
-    }
+fn note_problem(problem: &v1::SiteProblem) {
+    let severity = if problem.is_error { "error" } else { "warning" };
+    note(format!(
+        "{severity}: {}: {}; {}",
+        problem.path.join("."),
+        problem.what,
+        problem.remedy
+    ));
+}
+
+fn print_plan(output: Output, plan: &v1::PlanSiteResponse, own_name: &str) -> Result<(), CliError> {
+    plan.problems.iter().for_each(note_problem);
     pull::warn_of_undone_edits(plan);
+    pull::warn_of_replaced_edits(plan, own_name);
     match plan.changes.len() {
         0 if plan.base_version > 0 => output.line(format!(
             "no changes: the file matches version {}",

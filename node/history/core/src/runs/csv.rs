@@ -4,36 +4,67 @@
 use super::table::{Column, Table, cells, element_bytes};
 use crate::csv::write_row;
 use csv::Writer;
+use labkeeper_model::Value;
 use labkeeper_model::csv_escape::escape_cell;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// Returns the line with the names and units of the columns, such as `voltage [V]`.
-#[must_use]
-pub fn header(table: &Table) -> Vec<u8> {
-    let title = |Column { name, unit, .. }: &Column| {
-        if unit.is_empty() {
-            escape_cell(name)
-        } else {
-            escape_cell(&format!("{name} [{unit}]"))
+/// A column that has one of the run's parameters in every row. Unlike a comment line, it needs no
+/// option in the program that reads the file.
+#[derive(Clone, Debug)]
+pub struct ParameterColumn {
+    title: String,
+    cell: String,
+}
+
+impl ParameterColumn {
+    pub fn new(name: &str, value: &Value, unit: &str) -> Self {
+        let cell = match value {
+            Value::Text(text) => escape_cell(text),
+            Value::F64(number) => format!("{number:?}"),
+            other => other.to_string(),
+        };
+        Self {
+            title: title(&format!("parameter.{name}"), unit),
+            cell,
         }
-    };
+    }
+}
+
+fn title(name: &str, unit: &str) -> String {
+    if unit.is_empty() {
+        escape_cell(name)
+    } else {
+        escape_cell(&format!("{name} [{unit}]"))
+    }
+}
+
+/// Returns the line with the names and units of the columns, such as `voltage [V]`.
+pub fn header(table: &Table, parameters: &[ParameterColumn]) -> Vec<u8> {
+    let columns = table.columns().iter();
+    let titles: Vec<String> = columns
+        .map(|column| title(&column.name, &column.unit))
+        .chain(parameters.iter().map(|parameter| parameter.title.clone()))
+        .collect();
+
     let mut lines = Writer::from_writer(vec![]);
-    if !table.columns().is_empty() {
-        write_row(&mut lines, table.columns().iter().map(title));
+    if !titles.is_empty() {
+        write_row(&mut lines, titles);
     }
     lines.into_inner().unwrap_or_default()
 }
 
-/// Returns one line for each row.
-#[must_use]
-pub fn rows(table: &Table) -> Vec<u8> {
+/// Returns one line for each row. A run without columns gets one line with its parameters.
+pub fn rows(table: &Table, parameters: &[ParameterColumn]) -> Vec<u8> {
+    let has_only_parameters = table.columns().is_empty() && !parameters.is_empty();
+    let row_count = if has_only_parameters { 1 } else { table.rows() };
+
     let mut columns: Vec<_> = table
         .columns()
         .iter()
         .map(|column| (column, cells(column)))
         .collect();
     let mut lines = Writer::from_writer(vec![]);
-    for _ in 0..table.rows() {
+    for _ in 0..row_count {
         let row = columns.iter_mut().map(|(column, cells)| {
             cells
                 .next()
@@ -41,7 +72,8 @@ pub fn rows(table: &Table) -> Vec<u8> {
                 .map(|cell| format_cell(column, cell))
                 .unwrap_or_default()
         });
-        write_row(&mut lines, row);
+        let constants = parameters.iter().map(|parameter| parameter.cell.clone());
+        write_row(&mut lines, row.chain(constants));
     }
     lines.into_inner().unwrap_or_default()
 }
@@ -117,10 +149,40 @@ mod tests {
             data: vec![1, 2, 3, 0xff],
         };
         let table = Table::new(vec![note, image]).expect("a table");
-        let text = String::from_utf8([header(&table), rows(&table)].concat()).expect("text");
+        let text =
+            String::from_utf8([header(&table, &[]), rows(&table, &[])].concat()).expect("text");
         assert_eq!(
             text,
             "'=note,image [V]\n\"'=1,2\",\"[[1,2],[3,-1]]\"\n,[]\n"
+        );
+    }
+
+    #[test]
+    fn parameters_follow_the_columns_in_every_row() {
+        let count = Column {
+            name: "count".into(),
+            element: "u8".into(),
+            lengths: vec![1, 1],
+            data: vec![7, 8],
+            ..Column::default()
+        };
+        let parameters = [
+            ParameterColumn::new("sample", &Value::Text("=A7".into()), ""),
+            ParameterColumn::new("top", &Value::F64(450.0), "K"),
+        ];
+        let text = |columns| {
+            let table = Table::new(columns).expect("a table");
+            let lines = [header(&table, &parameters), rows(&table, &parameters)];
+            String::from_utf8(lines.concat()).expect("text")
+        };
+
+        assert_eq!(
+            text(vec![count]),
+            "count,parameter.sample,parameter.top [K]\n7,'=A7,450.0\n8,'=A7,450.0\n"
+        );
+        assert_eq!(
+            text(vec![]),
+            "parameter.sample,parameter.top [K]\n'=A7,450.0\n"
         );
     }
 }

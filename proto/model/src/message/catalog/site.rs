@@ -10,6 +10,7 @@ messages! {
     value_out_of_range(min, max) "the device's registers hold {min} to {max}";
     value_too_long(max) "the tag takes at most {max} bytes of text";
     value_unknown_label(known) "the tag takes a number or one of {known}";
+    value_not_duration() "it is not a duration; write it like 90s, 1.5h or 1h 30min";
     value_has_separator() "a semicolon or a control character would begin another command";
 
     // alarm
@@ -508,6 +509,8 @@ messages! {
     timeout_needs_python() "only the actions of Python drivers have a timeout or parameters";
     remove_these_keys() "remove these keys";
     not_between_1ms_and_24h(timeout) "{timeout} is not between 1ms and 24h";
+    signature_differs() "it must list the names in `parameters`, in the same order";
+    duration_needs_text() "only a tag of the type string can be a duration";
     invalid_parameters(max) "an action has at most {max} parameters, with distinct names of 1 to {max} bytes";
     regenerate_tags() "generate the tags with `labkeeper driver tags`";
 

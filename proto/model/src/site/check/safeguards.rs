@@ -3,7 +3,7 @@
 
 use super::Findings;
 use crate::site::{ActionSpec, DriverKind, Fencing, InterlockSpec, SiteSpec, TagSpec};
-use crate::{Name, TagPath, msg};
+use crate::{Name, TagPath, Value, msg};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -162,9 +162,13 @@ pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag
             );
         }
         check_method(findings, device, tag, action);
+        check_signature(findings, device, action);
         if action.safe {
             check_safe_action(findings, tag);
         }
+    }
+    if tag.is_duration && !matches!(tag.value_type, crate::site::ValueType::Text(_)) {
+        findings.error(&["duration"], msg!(duration_needs_text), msg!(remove_it));
     }
     if tag.two_person && tag.select.is_none() {
         findings.error(
@@ -213,6 +217,41 @@ fn check_safe_action(findings: &mut Findings, tag: &TagSpec) {
             msg!(safe_action_with_safe_value),
             msg!(remove_it),
         );
+    }
+}
+
+/// Validates the types of a Python action's parameters, and its help.
+fn check_signature(findings: &mut Findings, device: &super::DeviceSpec, action: &ActionSpec) {
+    findings.check_text_len("action", "help", &action.help);
+    if action.signature.is_empty() {
+        return;
+    }
+
+    let path = ["action", "signature"];
+    if device.driver != DriverKind::Python {
+        findings.error(&path, msg!(timeout_needs_python), msg!(remove_it));
+    }
+
+    // An action that takes only the value of its tag needs no `parameters`.
+    let takes_only_value = action.parameters.is_empty() && action.signature.len() == 1;
+    let names = action.signature.iter().map(|parameter| &parameter.name);
+    if !takes_only_value && !names.eq(&action.parameters) {
+        findings.error(&path, msg!(signature_differs), msg!(regenerate_tags));
+    }
+
+    for parameter in &action.signature {
+        for text in [&parameter.name, &parameter.unit, &parameter.description] {
+            findings.check_text_len("action", "signature", text);
+        }
+        for value in parameter.choices.iter().chain(&parameter.default) {
+            match value {
+                Value::Text(text) => findings.check_text_len("action", "signature", text),
+                Value::F64(number) if !number.is_finite() => {
+                    findings.error(&path, msg!(value_not_finite), msg!(regenerate_tags));
+                }
+                _ => {}
+            }
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{ActionCall, CommandKind, TagCommand};
 use crate::text::{self, ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, VALUE_LEN_MAX};
 use crate::{ActionSender, Machine, RequestOrigin};
-use labkeeper_model::site::{SiteSpec, ValueType};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{
     CommandId, CommandState, ErrorCode, Revision, TagPath, Timestamp, Value, msg,
 };
@@ -38,7 +38,7 @@ pub struct ActionRequest {
     pub id: CommandId,
     /// Checked against the site configuration when the request is applied.
     pub tag: TagPath,
-    /// The value to write; `None` means true, or 1, unless the action needs a value.
+    /// The value to write; `None` means the action's default, unless it needs a value.
     pub value: Option<Value>,
     /// The owner never starts the action after this time.
     pub deadline: Timestamp,
@@ -261,17 +261,11 @@ impl Machine {
         })
     }
 
-    /// Returns the value that an action writes if the request has none: true, or 1.
+    /// Returns the value that an action writes if the request has none.
     pub(super) fn default_action_value(&self, tag: &TagPath) -> Value {
-        let is_bool = self
-            .site
+        self.site
             .tag(tag)
-            .is_none_or(|(_, spec)| spec.value_type == ValueType::Bool);
-        if is_bool {
-            Value::Bool(true)
-        } else {
-            Value::U64(1)
-        }
+            .map_or(Value::Bool(true), |(_, spec)| spec.default_action_value())
     }
 
     /// Ends the outstanding actions of removed tags. An action that was started may have been
