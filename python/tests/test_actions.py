@@ -17,7 +17,7 @@ from labkeeper.driver import DeviceError, Driver, action, on
 from labkeeper.driver._code import Code
 from labkeeper.driver._declarations._arguments import Parameters
 from labkeeper.driver._execution._events import BACKLOG_MAX, Events
-from labkeeper.driver._site_file import tags, update_site, value_actions
+from labkeeper.driver._site_file import tags, update_site, value_actions, without_level_5_keys
 from labkeeper.driver.bench import Bench, Crashed
 
 ACTORS = Code(Path(__file__).parent / "actors")
@@ -115,6 +115,7 @@ def test_unsupported_methods_are_rejected_when_the_class_is_defined():
 def test_site_file_lists_parameters_and_keeps_a_timeout_that_the_user_added():
     def actions(text):
         text, _ = update_site(text, "stage", {}, tags(ACTORS.load("Stage")))
+        text = without_level_5_keys(text)
         return text, {
             name: keys.get("action")
             for name, keys in tomllib.loads(text)["devices"]["stage"]["tags"].items()
@@ -139,7 +140,8 @@ def test_existing_action_with_one_value_does_not_gain_a_key_of_level_3():
         text, _ = update_site(
             old, "stage", {}, tags(cls), value_actions=value_actions(cls), **options
         )
-        return tomllib.loads(text)["devices"]["stage"]["tags"][name]["action"]
+        site = tomllib.loads(without_level_5_keys(text))
+        return site["devices"]["stage"]["tags"][name]["action"]
 
     assert action_after("move") is True
     assert action_after("move", overwrite=True) == {"parameters": ["position"], "needs_value": True}

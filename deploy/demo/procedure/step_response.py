@@ -1,4 +1,4 @@
-"""The procedure of the demo."""
+"""The program of the demo."""
 
 import time
 
@@ -22,7 +22,7 @@ class StepResponse(Procedure):
         self.set(SETPOINT, self.before + self.rise)
         began = self.call(time.time)
 
-        for _ in range(self.points):
+        for _ in self.with_progress(range(self.points)):
             self.sleep("1s")
             elapsed = self.call(time.time) - began
             temperature = self.measure(f"{CHILLER}/outlet_temperature")

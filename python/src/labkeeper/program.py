@@ -11,7 +11,7 @@ import tempfile
 import threading
 import time
 import uuid
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sized
 from functools import partial
 from typing import Any, ParamSpec, Protocol, TypeVar, cast, overload
 
@@ -224,7 +224,7 @@ def own_tag(actor: Actor, name: str) -> str:
         ...     @on("furnace/furnace-1/door_closed")
         ...     def watch(self, reading: labkeeper.Reading) -> None:
         ...         if not reading:
-        ...             self.lab.run(own_tag(self, "count"), wait="committed")
+        ...             self.lab.call(own_tag(self, "count"), wait="committed")
     """
     return actor._tag_path(name)
 
@@ -651,7 +651,7 @@ class _Runnable(Computed):
 class Procedure(_Runnable):
     """A measurement or a recipe that the site runs. `lab.start_run` starts or queues a run.
 
-    Each call of `set`, `measure`, `record`, `run_action`, `sleep`, `until` and `call` is a step.
+    Each call of `set`, `measure`, `record`, `call_action`, `sleep`, `until` and `call` is a step.
     After a crash or a takeover, `run` is called again from the start. Each finished step then
     returns its first result at once, and touches no instrument. A run that differs from its journal
     is cleaned up, and fails.
@@ -663,8 +663,19 @@ class Procedure(_Runnable):
     _replaced_attributes: dict[str, object]
     """The earlier values of the attributes that the last run has assigned."""
 
+    @tag(record=False)
+    def run_progress(self) -> str:
+        """How far the current run has come, as JSON"""
+        run = cast("ProcedureRun | None", self._active_run)
+        if run is None:
+            return ""
+
+        if run.journal.is_suspended or run.forced_output or run.unconfirmed_output:
+            run.progress.forget_speed()
+        return run.progress.describe()
+
     def run(self) -> None:
-        """The procedure. It reaches the site only through steps.
+        """The steps of a run. It reaches the site only through steps.
 
         Examples:
             >>> class Anneal(Procedure):
@@ -755,7 +766,7 @@ class Procedure(_Runnable):
         """
         return self._current_run().measure(tags, timeout)
 
-    def run_action(
+    def call_action(
         self,
         tag: str,
         value: Any = None,
@@ -765,7 +776,8 @@ class Procedure(_Runnable):
         reason: str = "",
         expires: Duration | None = None,
     ) -> Any:
-        """Runs an action at most once, waits for its end, and returns its result.
+        """Calls an action at most once, waits for its end, and returns its result. `run_action` is
+        an older name of `call_action`.
 
         Args:
             tag: The action.
@@ -779,13 +791,17 @@ class Procedure(_Runnable):
         Examples:
             >>> class NextSample(Procedure):
             ...     def run(self):
-            ...         self.run_action("vacuum/wheel-1/step")
+            ...         self.call_action("vacuum/wheel-1/step")
             >>> len(run_program(NextSample, kill_at="each step").writes)
             1
+            >>> Procedure.run_action is Procedure.call_action
+            True
         """
         return self._current_run().run_action(
             str(tag), value, arguments=arguments, wait=wait, reason=reason, expires=expires
         )
+
+    run_action = call_action
 
     def call(self, function: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs) -> T:
         """Calls a function as one step, and returns its result as JSON gives it back.
@@ -812,6 +828,27 @@ class Procedure(_Runnable):
         name = getattr(function, "__name__", type(function).__name__)
         return cast(T, self._current_run().call(name, partial(function, *arguments, **keywords)))
 
+    def with_progress(self, items: Iterable[T], total: int | None = None) -> Iterator[T]:
+        """Yields the items of a loop. The web UI then shows a bar and the time left.
+
+        It is not a step, and changes nothing in the run. Nested loops share one bar.
+
+        Args:
+            items: What the loop iterates over.
+            total: The number of items, if `items` has no length. Without it, they are only counted.
+
+        Examples:
+            >>> class Sweep(Procedure):
+            ...     def run(self):
+            ...         for volts in self.with_progress([1, 2, 3]):
+            ...             self.set("furnace/psu-1/voltage_setpoint", volts)
+            >>> len(run_program(Sweep, kill_at="each step").writes)
+            3
+        """
+        if total is None and isinstance(items, Sized):
+            total = len(items)
+        return self._current_run().progress.follow(items, None if total is None else int(total))
+
     @property
     def lab(self) -> Lab:
         """The client for getters, actions and the functions of `call`."""
@@ -828,7 +865,7 @@ class Procedure(_Runnable):
         for name, member in vars(cls).items():
             if isinstance(member, Kept) and _is_reserved(name) and name not in _CONTROL_TAGS:
                 raise TypeError(
-                    f"{cls.__name__}.{name}: every procedure has this name; choose another name"
+                    f"{cls.__name__}.{name}: every Procedure has this name; choose another name"
                 )
         super().__init_subclass__()
 
@@ -837,7 +874,7 @@ class Procedure(_Runnable):
         is_kept = isinstance(inspect.getattr_static(type(self), name, None), Kept)
         if run and run.is_in_own_code():
             if _is_reserved(name):
-                raise AttributeError(f"every procedure has its own {name}; choose another name")
+                raise AttributeError(f"every Procedure has its own {name}; choose another name")
             if not is_kept:
                 self._replaced_attributes.setdefault(name, vars(self).get(name, _ABSENT))
         super().__setattr__(name, value)
@@ -880,8 +917,8 @@ class Program(_Runnable):
     step = _StepTag(_Runnable._describe_step, {})
 
     def run(self, lab: Lab) -> None:
-        """The procedure. It must send commands through `once`, measure through `step`, and wait
-        through `until` and `sleep`.
+        """The steps of a run. It must send commands through `once`, measure through `step`, and
+        wait through `until` and `sleep`.
 
         Args:
             lab: The client for this run.

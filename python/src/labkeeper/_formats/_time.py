@@ -37,6 +37,14 @@ def seconds(duration: Duration) -> float:
     return result
 
 
+def is_duration(text: str) -> bool:
+    try:
+        seconds(text)
+    except ValueError:
+        return False
+    return True
+
+
 def unix_ms(when: When, now: float) -> int:
     """Converts a time to milliseconds since 1970.
 

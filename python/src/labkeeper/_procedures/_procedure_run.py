@@ -16,6 +16,7 @@ from ..types import Outcome, Value
 from ._command_steps import CommandSteps
 from ._data_steps import DataSteps
 from ._other_steps import OtherSteps
+from ._progress import Progress
 
 if TYPE_CHECKING:
     from ..program import Procedure
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 # The calls that a replay must not repeat, each with what to use instead.
 _STEP_OF_CALL = {
     "SetSetpoint": "self.set()",
-    "RunAction": "self.run_action()",
+    "RunAction": "self.call_action()",
     "MeasureTags": "self.measure()",
     "SteerRamp": "self.call()",
     "CancelCommand": "self.call()",
@@ -50,6 +51,10 @@ class ProcedureRun(CommandSteps, DataSteps, OtherSteps):
         self._earlier_threads = set(threading.enumerate()) - {self._thread}
         self._sent_in_call: set[str] = set()
         """The ids of the commands that a function is sending."""
+        self.progress = Progress(lab._monotonic, self._is_replaying)
+
+    def _is_replaying(self) -> bool:
+        return self._log.expected is not None or self._has_missed_rows()
 
     def execute(self) -> tuple[str, str]:
         """Returns the run's final state and message."""

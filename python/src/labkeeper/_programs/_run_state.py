@@ -10,9 +10,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from .._client._shell import TIMEOUT_DEFAULT_S
-from .._formats._time import seconds
+from .._formats._time import is_duration, seconds
 from .._plans._commands import GRACE_S, UNKNOWN_COMMAND
 from .._rpc import _legacy_text
+from ..driver._declarations._class import members
 from ..errors import LabError, Rejected
 from ..types import Outcome, Value
 from ._journal import MESSAGE_BYTES_MAX, NAME_BYTES_MAX, Journal, ProgramLab, Step, retry, truncate
@@ -117,6 +118,12 @@ class RunState(ABC):
         self.record.store_start(self._kept)
         if unknown := sorted(self.record.parameters.keys() - parameters.keys()):
             self._fail(f"{unknown[0]} is not a kept tag, so it cannot be a parameter of a start")
+
+        # The site refuses such a start, unless its configuration lacks the key `duration`.
+        for name, member in members(type(self._program)).items():
+            value = self._kept.get(name)
+            if member.keys.get("duration") and isinstance(value, str) and not is_duration(value):
+                self._fail(f"{name} is {value!r}, which is not a duration such as 90s or 1.5h")
 
     def _check_commands(self) -> list[OpenCommand]:
         """Fails the run if a command has failed unseen. Returns the commands that have not

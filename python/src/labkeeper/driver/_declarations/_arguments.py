@@ -11,7 +11,10 @@ import reprlib
 import types
 import typing
 from collections.abc import Callable, Mapping, Sequence
+from datetime import timedelta
 from typing import Any, Literal
+
+from ..._formats._time import seconds
 
 Converter = Callable[[Any], Any]
 
@@ -36,8 +39,8 @@ class Parameters:
                 )
             if name not in hints or (convert := _converter(hints[name])) is None:
                 allowed = (
-                    "bool, int, float, str, an enum, a Literal, a dataclass, a list, tuple, dict "
-                    "or union of these, or Any"
+                    "bool, int, float, str, timedelta, an enum, a Literal, a dataclass, a list, "
+                    "tuple, dict or union of these, or Any"
                 )
                 raise TypeError(f"{function.__qualname__}: annotate {name} as {allowed}")
             self._converters[name] = (
@@ -128,6 +131,8 @@ def _converter(hint: Any) -> Converter | None:
         return _to_int
     if hint is float:
         return lambda value: float(_require(value, int, float))
+    if hint is timedelta:
+        return lambda value: timedelta(seconds=seconds(_require(value, str, int, float)))
     if origin is Literal:
         return _one_of([(choice, choice) for choice in inner])
     if isinstance(hint, type) and issubclass(hint, enum.Enum):

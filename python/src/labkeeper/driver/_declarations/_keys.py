@@ -27,6 +27,7 @@ class TagKeys(TypedDict, total=False):
     display: Mapping[str, float | bool]
     access: str
     unit: str
+    duration: bool
     deadband: float
     poll: str | None
     max_age: str
