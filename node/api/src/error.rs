@@ -163,6 +163,7 @@ fn statuses(code: ErrorCode) -> (Code, u16) {
         E::AlreadyInitialised
         | E::DuplicateNodeName
         | E::SiteConflict
+        | E::RunStopping
         | E::DocumentConflict
         | E::DocumentLimit
         | E::RevisionConflict

@@ -1,10 +1,11 @@
 //! Describes how a new site configuration interrupts devices, for `site plan`. It uses the same
 //! decision as the owners. Does no I/O.
 
+use crate::run_interruptions::{RunEffects, list, setpoint_text};
 use labkeeper_field::capabilities;
 use labkeeper_field::segment::reconfigure::SegmentEdit;
 use labkeeper_machine::{CommandKind, Machine, TagCommand};
-use labkeeper_model::site::{DeviceSpec, SiteSpec, Takeover};
+use labkeeper_model::site::{DeviceSpec, Renames, SiteSpec, Takeover};
 use labkeeper_model::{CommandState, Name, TagPath};
 use labkeeper_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +45,8 @@ impl<'a> SiteEdit<'a> {
             .is_some_and(|edit| edit.keeps_connection(&device.address))
     }
 
-    /// Returns one entry for each device that stops or restarts.
+    /// Returns one entry for each device that stops or restarts, and for each program whose run
+    /// uses such a device.
     pub(crate) fn interruptions(&self, machine: &Machine) -> Vec<v1::Interruption> {
         let ended = machine.commands_ended_by(self.new);
         let mut commands: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
@@ -71,22 +73,79 @@ impl<'a> SiteEdit<'a> {
             .keys()
             .filter_map(|segment| Some((segment, machine.successor_under(self.new, segment)?)))
             .collect();
-        let describe = |(name, device): (&Name, &DeviceSpec)| {
+
+        let mut of_devices: BTreeMap<&str, String> = BTreeMap::new();
+        for (name, device) in &self.old.devices {
             let handover = || {
                 Some(format!(
                     "it restarts when its segment moves to {}",
                     machine.node_name(*successors.get(&device.segment)?)
                 ))
             };
-            let mut effects = vec![self.effect_on_device(name, device).or_else(handover)?];
-            effects.extend(commands.remove(name.as_str()).unwrap_or_default());
-            effects.extend(self.policies(machine, name));
-            Some(v1::Interruption {
-                device: name.to_string(),
-                description: effects.join("; "),
-            })
-        };
-        self.old.devices.iter().filter_map(describe).collect()
+            if let Some(effect) = self.effect_on_device(name, device).or_else(handover) {
+                of_devices.insert(name.as_str(), effect);
+            }
+        }
+
+        let runs = RunEffects::new(machine, self.new, of_devices.keys().copied().collect());
+        let renames = self.new.renames();
+        let mut interruptions = Vec::new();
+        for (name, device) in &self.old.devices {
+            let mut effects = Vec::new();
+            if let Some(effect) = of_devices.remove(name.as_str()) {
+                effects.push(effect);
+                effects.extend(commands.remove(name.as_str()).unwrap_or_default());
+                effects.extend(self.policies(machine, name));
+                effects.extend(self.abandoned_outputs(machine, (name, device), &renames, &runs));
+            }
+            effects.extend(runs.describe(name));
+
+            if !effects.is_empty() {
+                interruptions.push(v1::Interruption {
+                    device: name.to_string(),
+                    description: effects.join("; "),
+                });
+            }
+        }
+        interruptions
+    }
+
+    /// Names the outputs of an instrument that the site stops controlling while their setpoint is
+    /// not the safe value.
+    fn abandoned_outputs(
+        &self,
+        machine: &Machine,
+        (name, device): (&Name, &DeviceSpec),
+        renames: &Renames,
+        runs: &RunEffects<'_>,
+    ) -> Option<String> {
+        if !capabilities(device).has_instrument {
+            return None;
+        }
+
+        let successor = self.new.devices.get(name);
+        let mut outputs = Vec::new();
+        for (tag, spec) in device.tags.iter() {
+            let path = TagPath::new(&device.segment, name, tag);
+            let stays_writable = successor
+                .and_then(|device| device.tags.get(tag))
+                .is_some_and(|spec| spec.access.is_writable());
+            if stays_writable || renames.contains_key(&path) || runs.is_cleaned_up(&path) {
+                continue;
+            }
+
+            // An open command has a sentence of its own.
+            let is_left_on = machine.setpoint(&path).is_some_and(|setpoint| {
+                !spec.is_safe(&setpoint.value)
+                    && !machine
+                        .outstanding(device.segment.as_str())
+                        .any(|command| command.id == setpoint.command_id)
+            });
+            if is_left_on && let Some(value) = setpoint_text(machine, &path) {
+                outputs.push(format!("{tag} (set to {value})"));
+            }
+        }
+        (!outputs.is_empty()).then(|| format!("nothing switches off {}", list(outputs)))
     }
 
     fn effect_on_device(&self, name: &Name, old: &DeviceSpec) -> Option<String> {

@@ -13,12 +13,14 @@ use crate::formula_preview;
 use crate::interruptions::SiteEdit;
 use crate::site_edit::SiteHistory;
 use crate::site_request::SiteRequest;
+use crate::site_review::replaced_edits;
+use crate::site_runs;
 use crate::tags::Tags;
 use crate::trip_warnings::SiteChange;
 use labkeeper_machine::reply::Reply;
 use labkeeper_machine::{FeatureLevel, Machine, Operation, RequestOrigin, undone_edits};
 use labkeeper_model::access::Permission;
-use labkeeper_model::site::{Problem, Severity, SiteSpec};
+use labkeeper_model::site::{DeviceSpec, Problem, Severity, SiteSpec};
 use labkeeper_model::time::max_transfer_time;
 use labkeeper_model::{ErrorCode, LeaseTerms, TagPath};
 use labkeeper_proto::v1;
@@ -143,6 +145,7 @@ pub(crate) async fn plan_parsed(
     }
     let _guard = lock_with_timeout(&PLAN_LOCK).await?;
     let may_see_secrets = caller().has_permission(Permission::Configure);
+    let own_name = caller().name("");
     run_blocking(|| {
         let site = parse()?;
         let sample = |path: &TagPath| {
@@ -179,6 +182,9 @@ pub(crate) async fn plan_parsed(
         let broken = document_warnings(cluster, &site);
         let of_safety = labkeeper_config::safety_warnings(&site);
         let (mut plan, active, versions) = cluster.read(|machine| {
+            let stopped = machine.runs_stopped_by(&site);
+            let stopped_programs = stopped.iter().map(|run| run.program.to_string()).collect();
+
             let mut plan = machine.plan_site(&site);
             plan.problems.extend(trips);
             plan.problems.extend(needs_level);
@@ -203,6 +209,8 @@ pub(crate) async fn plan_parsed(
                 formulas,
                 level: machine.feature_level().number(),
                 undone_edits: vec![],
+                stopped_programs,
+                replaced_edits: vec![],
             };
             (
                 plan,
@@ -210,6 +218,8 @@ pub(crate) async fn plan_parsed(
                 machine.site_versions().clone(),
             )
         });
+        plan.replaced_edits = replaced_edits(&versions, &plan.changes);
+        plan.replaced_edits.retain(|edit| edit.actor != own_name);
         if versions.iter().any(|version| version.is_from_browser) {
             for (change, edit) in
                 undone_edits((plan.base_version, &active), &versions, &plan.changes)
@@ -249,25 +259,32 @@ pub async fn apply(
         || parse(request.site, encoded_site),
         request.expected_version,
         origin,
+        request.accept_loss,
     )
     .await
 }
 
-/// Applies the configuration that `parse` returns. `bytes` is its encoded size.
+/// Applies the configuration that `parse` returns, after the runs that it would cut off have ended.
+/// `bytes` is its encoded size.
 pub(crate) async fn apply_parsed(
     cluster: &Proposals,
     bytes: usize,
     parse: impl FnOnce() -> Result<SiteSpec, ApiError>,
     expected_version: Option<u64>,
     origin: RequestOrigin,
+    accept_loss: bool,
 ) -> Result<v1::ApplySiteResponse, ApiError> {
     let _slot = cluster.admit()?;
     wait_for_lease_terms(cluster).await;
-    let _guard = lock_with_timeout(&APPLY_LOCK).await?;
+    if cluster.read(has_programs) {
+        // Another node may just have accepted a run. Without a leader, the proposal fails below.
+        let _ = crate::presets::try_catch_up(cluster).await;
+    }
+    let mut guard = lock_with_timeout(&APPLY_LOCK).await?;
     let replication = REPLICATION_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
     // The entry is transferred twice: to the leader, and from there to the followers.
     let commit_timeout = APPLY_TIMEOUT + max_transfer_time(bytes) * 2;
-    let (site, warnings) = run_blocking(|| {
+    let (site, mut warnings) = run_blocking(|| {
         let started = thread_cpu_time();
         let site = parse()?;
         cluster.read(|machine| {
@@ -287,7 +304,7 @@ pub(crate) async fn apply_parsed(
         });
         let broken = document_warnings(cluster, &site);
         let of_safety = labkeeper_config::safety_warnings(&site);
-        let warnings = labkeeper_model::site::check(&site)
+        let warnings: Vec<v1::SiteProblem> = labkeeper_model::site::check(&site)
             .iter()
             .chain(&of_state)
             .chain(&broken)
@@ -296,6 +313,26 @@ pub(crate) async fn apply_parsed(
             .collect();
         Ok::<_, ApiError>((site, warnings))
     })?;
+
+    let runs = cluster.read(|machine| machine.runs_stopped_by(&site));
+    if !runs.is_empty() {
+        // No run is stopped for a configuration that would be refused anyway.
+        let checked = run_blocking(|| {
+            cluster.read(|machine| machine.check_site_request(&site, expected_version, &origin))
+        });
+        if let Err(rejection) = checked {
+            let problems = rejection.problems.iter().map(Into::into).collect();
+            return Ok(not_proposed(cluster, &rejection.into(), problems));
+        }
+
+        drop(guard);
+        match site_runs::stop_in_order(cluster, &runs, &origin, accept_loss).await {
+            Ok(lost) => warnings.extend(lost.iter().map(v1::SiteProblem::from)),
+            Err(error) => return Ok(not_proposed(cluster, &error, vec![])),
+        }
+        guard = lock_with_timeout(&APPLY_LOCK).await?;
+    }
+
     let command = Operation::ApplySite {
         site,
         expected_version,
@@ -306,6 +343,8 @@ pub(crate) async fn apply_parsed(
         .propose(command, Instant::now() + commit_timeout)
         .await
         .map_err(wire::propose_error)?;
+    drop(guard);
+
     let log_index = proposed.log_index;
     Ok(match proposed.reply {
         Ok(Reply::SiteVersion(version)) => v1::ApplySiteResponse {
@@ -327,6 +366,24 @@ pub(crate) async fn apply_parsed(
             error: Some(ApiError::from(rejection).to_wire()),
         },
     })
+}
+
+fn has_programs(machine: &Machine) -> bool {
+    let mut devices = machine.site().devices.values();
+    devices.any(DeviceSpec::has_program_tags)
+}
+
+fn not_proposed(
+    cluster: &Cluster,
+    error: &ApiError,
+    problems: Vec<v1::SiteProblem>,
+) -> v1::ApplySiteResponse {
+    v1::ApplySiteResponse {
+        version: cluster.read(Machine::site_version),
+        log_index: 0,
+        error: Some(error.to_wire()),
+        problems,
+    }
 }
 
 /// Warns of the screens and presets that do not fit a new configuration.

@@ -9,6 +9,7 @@ use crate::error::ApiError;
 use crate::presets::try_catch_up;
 use crate::services::Services;
 use crate::site;
+use crate::site_review::changed_items;
 use labkeeper_config::{Finding, KeyEdit, SiteFile, edit_site, keys_at, site_schema};
 use labkeeper_machine::{
     BROWSER, FeatureLevel, Machine, RequestOrigin, SiteVersion, SiteVersions, site_at,
@@ -238,7 +239,7 @@ pub async fn edit(
         }
     };
     if request.dry_run {
-        let mut plan = site::plan_parsed(&services.tags, || Ok(site)).await?;
+        let mut plan = site::plan_parsed(&services.tags, || Ok(site.clone())).await?;
         let is_edited = |finding: &&Finding| {
             request
                 .edits
@@ -258,8 +259,10 @@ pub async fn edit(
         plan.problems
             .retain(|problem| problem.is_error || !known.contains(problem));
         plan.undone_edits.clear();
+        let items = run_blocking(|| changed_items(&history.site, &site, &plan.changes));
         return Ok(v1::EditSiteResponse {
             plan: Some(plan),
+            items,
             ..Default::default()
         });
     }
@@ -281,6 +284,7 @@ async fn apply(
         || Ok(site),
         Some(request.base_version),
         origin,
+        request.accept_loss,
     )
     .await?;
     let Some(error) = applied.error else {
@@ -305,8 +309,8 @@ fn refused(error: v1::Error, problems: Vec<v1::SiteProblem>) -> v1::EditSiteResp
             problems,
             ..Default::default()
         }),
-        version: 0,
         error: Some(error),
+        ..Default::default()
     }
 }
 

@@ -81,6 +81,7 @@ pub async fn apply(
         || Ok(site),
         Some(request.base_version),
         origin,
+        request.accept_loss,
     )
     .await?;
     Ok(v1::ApplySiteTextResponse {

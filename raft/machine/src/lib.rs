@@ -102,7 +102,8 @@ pub use reply::{ApplyResult, Effect, Rejection, Reply};
 pub use request::{ClientRequest, Operation, RequestOrigin};
 pub use site::SitePlan;
 pub use site::diff::diff;
-pub use site::versions::{BROWSER, SiteVersion, SiteVersions, site_at, undone_edits};
+pub use site::stopped_runs::StoppedRun;
+pub use site::versions::{BROWSER, SiteVersion, SiteVersions, key_of, site_at, undone_edits};
 pub use state::{
     ActionCall, AuditEntry, CommandKind, Cooldown, Drift, Hold, HoldReason, Ownership, Quarantine,
     ReachReport, ReconcileOutcome, Session, Setpoint, TagCommand, TakeoverCause, TakeoverRecord,

@@ -24,6 +24,7 @@ pub async fn reconfigure(
         expected_version: Some(response.version),
         actor: "tests".into(),
         reason: String::new(),
+        accept_loss: false,
     };
     client.site().apply_site(request).await?;
     Ok(())

@@ -50,7 +50,7 @@ fn pause_cause(machine: &Machine, program: &Name) -> String {
         .unwrap_or_default()
 }
 
-/// Encodes a record, with its place in the queue.
+/// Encodes a record, with its place in the queue or the cause of its pause.
 pub(crate) fn describe(machine: &Machine, record: &RunRecord) -> v1::RunRecord {
     let Some(program) = record
         .program
@@ -296,11 +296,10 @@ fn page(cluster: &Proposals, search: &Search, mut before: u64, limit: u32) -> v1
             search.add_parameter_names(&batch, &mut names);
         }
         for record in batch.iter().filter(|record| search.matches(record)) {
-            let is_queued = record.state == RunState::Queued;
-            let run = if is_queued {
-                cluster.read(|machine| describe(machine, record))
-            } else {
+            let run = if record.state.has_ended() {
                 record_to_wire(record)
+            } else {
+                cluster.read(|machine| describe(machine, record))
             };
             if !budget.try_add(run.encoded_len()) {
                 return v1::ListRunsResponse {

@@ -172,6 +172,7 @@ async fn apply_if_none(lab: &Lab, planned: &[NodePlan]) -> Result<Option<Client>
         expected_version: Some(0),
         actor: "demo".to_owned(),
         reason: "the demonstration's site".to_owned(),
+        accept_loss: false,
     };
     let response = client
         .call(Retry::AtMostOnce, async |channel, _| {

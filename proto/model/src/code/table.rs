@@ -113,6 +113,9 @@ error_codes! {
     BrowserEditingOff = 2010, "browser_editing_off",
         "The site does not accept changes of its configuration from the web UI.",
         "Change site.toml and run `labkeeper site apply FILE`, or set `browser_editing = true` under [site].";
+    RunStopping = 2011, "run_stopping",
+        "The change removes a program or an output that a run is using. The run must end first, so the configuration is unchanged.",
+        "Apply the change again. It goes through once the run has finished its cleanup.";
 
     UnknownTag = 3001, "unknown_tag",
         "The site has no tag with that name.",

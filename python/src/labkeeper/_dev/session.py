@@ -87,7 +87,8 @@ class Session:
         )
         self._watches: dict[str, tuple[Device, Watch]] = {}
         self._errors: dict[str, str] = {}
-        self._waiting_for_run: set[str] = set()
+        # The program for whose run each device's new version waits.
+        self._waiting_for_run: dict[str, str] = {}
         self._paused: set[str] = set()
         self._values = report.Values()
         self._stored_version: int | None = None
@@ -160,7 +161,7 @@ class Session:
         listed = self._folder.devices()
         for name in self._watches.keys() - listed.keys():
             del self._watches[name]
-            self._waiting_for_run.discard(name)
+            self._waiting_for_run.pop(name, None)
             if name in self._loader.unlisted(listed):
                 self._remove_unlisted(name)
             else:
@@ -176,13 +177,13 @@ class Session:
         watch = Watch(self._folder.root / device.path)
         self._watches[name] = device, watch
         was_waiting = name in self._waiting_for_run
-        self._waiting_for_run.discard(name)
+        self._waiting_for_run.pop(name, None)
         saved = saved_code.saved_digest(self._folder.root / device.path)
         try:
             loaded = self._loader.load(name, device)
         except RunInProgress as reason:
             self._loader.enable(name)
-            self._waiting_for_run.add(name)
+            self._waiting_for_run[name] = reason.program
             if not was_waiting:
                 say(f"{device.path} will be loaded after the run: {reason}")
         except (ConfigError, DeployFailed, OSError) as error:
@@ -216,15 +217,14 @@ class Session:
         for line in self._values.changes(readings.values()):
             say(line)
         for tag, reading in readings.items():
-            _, name, last = tag.split("/")
-            if (
-                name in self._waiting_for_run
-                and last == "state"
-                and reading.is_good
-                and reading.value != "running"
-            ):
-                with self._folder.editing():
-                    self._reload(name, self._watches[name][0], is_first=False)
+            _, program, last = tag.split("/")
+            if last != "state" or not reading.is_good or reading.value == "running":
+                continue
+
+            for name, awaited in list(self._waiting_for_run.items()):
+                if awaited == program:
+                    with self._folder.editing():
+                        self._reload(name, self._watches[name][0], is_first=False)
 
     def _report_paused_work(self) -> None:
         listed = self._lab._execute(self._lab._session.call("OutageService/ListSuspendedWork")).work

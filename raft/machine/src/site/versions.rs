@@ -192,7 +192,7 @@ fn undone_edit<'v>(versions: &'v SiteVersions, planned: &str) -> Option<&'v Site
 }
 
 /// Returns the key of a line such as `+ devices.oven` or `~ devices.oven.poll: 1s -> 2s`.
-fn key_of(line: &str) -> &str {
+pub fn key_of(line: &str) -> &str {
     line.split(':')
         .next()
         .and_then(|start| start.get(2..))

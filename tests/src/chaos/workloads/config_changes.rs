@@ -73,6 +73,7 @@ pub async fn run(
             expected_version: Some(version),
             actor: "eve".into(),
             reason: marker.clone(),
+            accept_loss: false,
         };
         let outcome = match timeout(RESPONSE_TIMEOUT, node.site().apply_site(request)).await {
             Ok(Ok(outcome)) => match outcome.into_inner() {

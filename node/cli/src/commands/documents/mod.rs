@@ -11,7 +11,7 @@ mod warnings;
 
 use crate::client::{Client, ClientArgs};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, row, value};
+use crate::output::{JsonLayout, Output, note, row, value};
 use labkeeper_machine::documents::DocumentKind;
 use labkeeper_model::{ErrorCode, Timestamp};
 use labkeeper_proto::v1;
@@ -211,6 +211,16 @@ pub(crate) async fn remove(kind: DocumentKind, args: &RemoveArgs) -> Result<(), 
     output.line(format!("deleted {kind} {}", args.name))
 }
 
+/// Names the author of a revision that a command has replaced, unless it is the command's user.
+pub(crate) fn note_replaced(replaced: &v1::DocumentRevision, client: &ClientArgs) {
+    if replaced.author != client.actor() {
+        note(format!(
+            "note: this replaces revision {} by {}",
+            replaced.revision, replaced.author
+        ));
+    }
+}
+
 /// Saves an earlier revision of a document as its newest revision.
 ///
 /// # Errors
@@ -251,6 +261,12 @@ pub(crate) async fn revert(kind: DocumentKind, args: &RevertArgs) -> Result<(), 
         ..Default::default()
     };
     let revision = remote.save(request).await?.revision;
+    for undone in &earlier.revisions {
+        if undone.revision > args.revision {
+            note_replaced(undone, &args.client);
+        }
+    }
+
     let output = Output {
         json: args.client.json,
     };

@@ -108,6 +108,9 @@ pub(crate) struct PlanJson {
     /// The changes that would undo edits in the browser.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     undone_edits: Vec<String>,
+    /// The programs whose runs are stopped first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    stopped_programs: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -143,6 +146,7 @@ impl From<v1::PlanSiteResponse> for PlanJson {
     fn from(plan: v1::PlanSiteResponse) -> Self {
         Self {
             base_version: plan.base_version,
+            stopped_programs: plan.stopped_programs,
             undone_edits: plan
                 .undone_edits
                 .into_iter()

@@ -192,6 +192,21 @@ pub(super) fn warn_of_undone_edits(plan: &v1::PlanSiteResponse) {
     }
 }
 
+/// Names the other users whose changes a plan would replace, unless they already have a warning.
+pub(super) fn warn_of_replaced_edits(plan: &v1::PlanSiteResponse, own_name: &str) {
+    for edit in &plan.replaced_edits {
+        if edit.actor == own_name || plan.undone_edits.contains(edit) {
+            continue;
+        }
+
+        let time = value::to_milliseconds(&value::time(Timestamp(edit.time_unix_ns)));
+        note(format!(
+            "note: this replaces a change by {} (version {}, {time}): {}",
+            edit.actor, edit.version, edit.change
+        ));
+    }
+}
+
 /// Returns the refusal of a file that would undo edits in the browser.
 pub(super) fn undo_refusal(plan: &v1::PlanSiteResponse, file: &Path) -> CliError {
     let message = format!(

@@ -32,6 +32,7 @@ messages! {
     edit_wait_until_safe() "wait until the output is safe";
     edit_ends_defeat(interlock, new) "the defeat of {interlock} ends, so {new} can trip at once";
     edit_rename_later() "rename the interlock after its defeat";
+    edit_needs_stop(program) "a run of {program} has started in the meantime, and must be stopped before this change";
     edit_more_warnings(count) "{count} more warnings about latches, holds and setpoints are omitted";
     edit_in_parts() "apply the change in smaller parts";
 }
