@@ -1,4 +1,4 @@
-// Actions and procedures on a site with authentication: their forms, refusals, bad input, Stop on a
+// Actions and programs on a site with authentication: their forms, refusals, bad input, Stop on a
 // phone, and a leader that dies.
 
 import { readFile } from 'node:fs/promises';
@@ -65,13 +65,16 @@ async function checkLayout(lab: LabPage, name: string): Promise<void> {
   await page.setViewportSize(before);
 }
 
-/** Fills the open form of a procedure, and opens its confirmation. */
+/** Fills the open form of a program, and opens its confirmation. */
 async function reviewRun({ page }: LabPage, fields: Record<string, string>): Promise<Locator> {
   const dialog = page.getByRole('dialog');
   for (const [label, text] of Object.entries(fields)) {
     const field = dialog.getByLabel(label);
     await (label === 'Dwell' ? field.selectOption(text) : field.fill(text));
   }
+  // A browser closes a dialog at the second Escape, unless the key itself is refused.
+  if (Object.keys(fields).length > 0)
+    for (let count = 0; count < 2; count++) await page.keyboard.press('Escape');
   await button(dialog, 'Review').click();
   return dialog;
 }
@@ -89,25 +92,19 @@ test('an action refuses bad arguments, and runs once with good ones although the
   await logIn(lab, 'olga', 'devices?of=cryo/stage');
   await expect(region(lab, 'Connection: good')).toBeVisible();
   const card = region(lab, 'Acquire');
-  await button(card, 'Run …').click();
+  await button(card, 'Call …').click();
   await card.getByLabel('averages').fill('1,000');
   await button(card, 'Review').click();
-  await expect(card.getByRole('alert')).toHaveText('averages: Type 1000 or 1.000.');
+  await expect(card.getByRole('alert')).toHaveText(['Type a value.', 'Type 1000 or 1.000.']);
   await card.getByLabel('averages').fill('4');
   await card.getByLabel('sample').fill(MARKUP);
-  await button(card, 'Review').click();
-  await button(card, /^Confirm/).click();
-  await expect(card).toContainText('the argument exposure is missing');
-
-  await button(card, 'Run …').click();
-  await expect(card.getByLabel('averages')).toHaveValue('4');
   await card.getByLabel('exposure').fill('0,25');
   await checkLayout(lab, 'action-form');
   await button(card, 'Review').click();
   await expect(card.getByRole('group', { name: 'Arguments' }).locator('dd')).toHaveText([
     '0.25',
     '4',
-    `"${MARKUP}"`,
+    MARKUP,
   ]);
   // The device must keep its process, because that process counts the calls.
   await makeLeader('lab-b');
@@ -118,20 +115,20 @@ test('an action refuses bad arguments, and runs once with good ones although the
   await expect.poll(() => readingOf('cryo/stage/acquired')).toBe('1');
 });
 
-test('a procedure starts once from its form although the leader dies, and its queue can be changed', async ({
+test('a program starts once from its form although the leader dies, and its queue can be changed', async ({
   lab,
 }) => {
   const { page } = lab;
   await logIn(lab, 'olga', 'runs');
-  const program = region(lab, 'Procedure sweep');
+  const program = region(lab, 'Program sweep');
   await button(program, 'Start …').click();
   const dialog = await reviewRun(lab, { Label: MARKUP, Top: '31', Points: '2,5', Dwell: 'on' });
   await expect(dialog.getByRole('alert')).toHaveText(['Type a whole number.', 'Type 10 to 30.']);
   await checkLayout(lab, 'run-form');
   await reviewRun(lab, { Top: '21,5', Points: '4' });
-  await expect(dialog.locator('dd')).toHaveText([MARKUP, 'on', '4', '21.50 °C']);
+  await expect(dialog.locator('dd')).toHaveText([MARKUP, 'on', '4', '21.5 °C']);
   await checkLayout(lab, 'run-review');
-  // This node also owns the procedure.
+  // This node also owns the program.
   await makeLeader('lab-a');
   await killLeaderDuring(lab, 'runs/start', 'response');
   await button(dialog, 'Start sweep').click();
@@ -146,7 +143,7 @@ test('a procedure starts once from its form although the leader dies, and its qu
   const queue = program.getByRole('list', { name: 'Queue' }).getByRole('listitem');
   for (const [Label, Top] of Object.entries({ unlucky: '13', warm: '24', spare: '20' })) {
     await button(program, 'Queue …').click();
-    // The defaults arrive once the procedure has started on its new owner.
+    // The defaults arrive once the program has started on its new owner.
     await expect(dialog.getByLabel('Points')).toHaveValue('3');
     await button(await reviewRun(lab, { Label, Top }), 'Queue sweep').click();
     await queue.getByText(Label).click();
@@ -156,7 +153,7 @@ test('a procedure starts once from its form although the leader dies, and its qu
   await expect(queue).toContainText(['warm', 'unlucky', 'spare']);
   await button(queued('warm'), 'Edit …').click();
   await button(await reviewRun(lab, { Top: '25' }), 'Save run 3').click();
-  await expect(queued('warm')).toContainText('Top 25.00 °C');
+  await expect(queued('warm')).toContainText('Top 25 °C');
   await checkLayout(lab, 'runs');
   await button(queued('spare'), 'Remove …').click();
   await button(dialog, 'Remove run 4').click();
@@ -176,10 +173,10 @@ test('an operator of another area can start and stop nothing, and the site refus
   lab,
 }) => {
   await logIn(lab, 'felix', 'devices?of=cryo/stage');
-  await expect(button(region(lab, 'Home'), 'Run')).toBeDisabled();
+  await expect(button(region(lab, 'Home'), 'Call')).toBeDisabled();
   await expect(button(region(lab, 'Home'), 'Stop')).toBeDisabled();
   await lab.goTo('Runs');
-  const program = region(lab, 'Procedure sweep');
+  const program = region(lab, 'Program sweep');
   await expect(program.getByTestId('lack')).toContainText('Needs the role operator for sweep');
   for (const name of ['Queue …', 'Stop …', 'Resume …'])
     await expect(button(program, name)).toBeDisabled();
@@ -204,7 +201,7 @@ test('the overview shows what is running, and a phone stops it but starts nothin
 }) => {
   const { page } = lab;
   await logIn(lab, 'olga', 'devices?of=cryo/stage');
-  await button(region(lab, 'Home'), 'Run').click();
+  await button(region(lab, 'Home'), 'Call').click();
   await button(region(lab, 'Home'), /^Confirm/).click();
   await expect(region(lab, 'Home')).toContainText('seeking the <b>end switch</b>');
   await expect.poll(() => readingOf('cryo/stage/moving')).toBe(true);
@@ -235,7 +232,7 @@ test('past runs are searched, overlaid and downloaded, and a failed run pauses t
   const { page } = lab;
   await logIn(lab, 'olga', 'runs');
   const [program, list, chosen] = [
-    region(lab, 'Procedure sweep'),
+    region(lab, 'Program sweep'),
     region(lab, 'All runs'),
     region(lab, 'Chosen run'),
   ];
@@ -257,9 +254,11 @@ test('past runs are searched, overlaid and downloaded, and a failed run pauses t
   await expect(list.getByRole('link')).toContainText(['warm', MARKUP]);
   await list.getByRole('link', { name: /warm/ }).click();
   await expect(region(lab, 'Steps')).toContainText('cool');
-  await page.getByText('Settings at the start').click();
+  await page.getByText('Code and settings at the start').click();
   await expect(page.getByRole('group', { name: 'Settings' })).toContainText(WRITABLE_TAG);
   expect(await lab.saved('CSV')).toMatch(/,3(\.0)?,75(\.0)?[,\r\n]/);
+  await chosen.getByLabel('File format').selectOption('comma');
+  expect(await lab.saved('CSV')).toMatch(/;parameter\.top[^]*;3(,0)?;75(,0)?;/);
   const [file] = await Promise.all([
     page.waitForEvent('download'),
     button(chosen, 'Parquet').click(),
@@ -267,7 +266,7 @@ test('past runs are searched, overlaid and downloaded, and a failed run pauses t
   expect([
     file.suggestedFilename(),
     (await readFile(await file.path())).toString('latin1', 0, 4),
-  ]).toEqual(['run-3.parquet', 'PAR1']);
+  ]).toEqual(['run-3-warm.parquet', 'PAR1']);
   await list.getByLabel('Overlay run 1').check();
   await expect(chosen.getByRole('img', { name: /^current \(mA\).*: 7 points$/ })).toBeVisible();
   await checkLayout(lab, 'run-overlay');
@@ -277,7 +276,7 @@ test('past runs are searched, overlaid and downloaded, and a failed run pauses t
   ).toBeVisible();
 });
 
-test('a procedure that needs a selection is selected in its confirmation', async ({ lab }) => {
+test('a program that needs a selection is selected in its confirmation', async ({ lab }) => {
   await withSite(
     (site) => Object.assign(site.devices['sweep']?.tags['running'] ?? {}, { selectMs: '60000' }),
     async () => {
@@ -291,4 +290,50 @@ test('a procedure that needs a selection is selected in its confirmation', async
       await expect.poll(() => recordsOf('selected')).toMatchObject([{ state: 'done' }]);
     },
   );
+});
+
+test('an edit of a queued run shows what another user has changed, and keeps it', async ({
+  lab,
+}) => {
+  const { page } = lab;
+  const top = (number: number) => ({ name: 'top', value: { number } });
+  const dwell = { name: 'dwell', value: { boolean: true } };
+  await post('runs/start', { program: 'sweep', label: 'heating', parameters: [top(28), dwell] });
+  await post('runs/start', { program: 'sweep', label: 'A8', parameters: [top(27)], queue: true });
+  const [queued] = await recordsOf('A8');
+
+  await logIn(lab, 'olga', 'runs');
+  const queue = page.getByRole('list', { name: 'Queue' });
+  await queue.getByText('A8').click();
+  await button(queue, 'Edit …').click();
+  await post('runs/edit', { id: queued?.id, parameters: [top(12)] });
+  const dialog = await reviewRun(lab, { Label: 'A8, rotated' });
+  await expect(dialog.getByTestId('conflict')).toContainText(/ann has changed.*27 °C → 12 °C/);
+  await expect(button(dialog, /^Save run/)).toBeDisabled();
+  expect(await violations(lab)).toEqual([]);
+
+  await button(dialog, 'Take these values').click();
+  await button(await reviewRun(lab, {}), /^Save run/).click();
+  await expect(queue).toContainText('A8, rotated');
+  await expect(queue).toContainText('Top 12 °C');
+});
+
+test('the removal of a program names its runs, and stops the current one with its cleanup', async ({
+  lab,
+}) => {
+  const { page } = lab;
+  await expect.poll(() => readingOf(WRITABLE_TAG)).toBe(28);
+  await logIn(lab, 'ada', 'configure?tab=device&of=sweep');
+  await button(page, 'Remove').click();
+  const review = region(lab, 'Review');
+  await expect(review).toContainText(/run \d+ "heating" of ann is stopped first, with its cleanup/);
+  await expect(review).toContainText(`${WRITABLE_TAG} at 28 °C`);
+  await expect(review).toContainText(/its queue is cancelled: run \d+ "A8, rotated" of olga/);
+  await expect(review.getByTestId('replaced').first()).toContainText('This replaces a change by');
+  expect(await violations(lab)).toEqual([]);
+
+  await button(review, 'Stop and apply').click();
+  await expect(review).toContainText('Saved as version');
+  expect(await recordsOf('heating')).toMatchObject([{ state: 'stopped' }]);
+  await expect.poll(() => readingOf(WRITABLE_TAG)).toBe(15);
 });

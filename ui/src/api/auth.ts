@@ -46,6 +46,13 @@ export class AuthApi {
     (await this.client.get(oidc.GetOidcResponseSchema, 'api/v1/oidc')).groups;
   setGroup = this.operation('oidc/group', oidc.SetOidcGroupRequestSchema);
 
+  /** Returns the users who have changed a target of the audit log since a time (UTC, ms). */
+  authorsOf = async (action: string, target: string, sinceMs: number) => {
+    const filter = { actions: [action], targets: [target], since: Math.floor(sinceMs) };
+    const { entries } = await this.client.listAudit(0n, 0, filter);
+    return [...new Set(entries.map(({ actor }) => actor))];
+  };
+
   listUsers = async () =>
     (await this.client.get(pb.ListPeopleResponseSchema, 'api/v1/people')).people;
   addUser = this.operation('people', pb.AddPersonRequestSchema, LOGIN_MS_MAX);

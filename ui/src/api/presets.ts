@@ -55,7 +55,13 @@ export const presetsApi = (client: Client) => ({
   save: (request: MessageInitShape<typeof SavePresetRequestSchema>) =>
     client.post(SavePresetRequestSchema, SavePresetResponseSchema, 'api/v1/presets/save', request),
 
-  remove: (request: { id: string; name: string; actor: string; reason: string }) =>
+  remove: (request: {
+    id: string;
+    name: string;
+    expectedRevision: bigint;
+    actor: string;
+    reason: string;
+  }) =>
     client.post(
       DeleteDocumentRequestSchema,
       DeleteDocumentResponseSchema,

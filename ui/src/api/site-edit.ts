@@ -21,6 +21,8 @@ export type EditRequest = MessageInitShape<typeof EditSiteRequestSchema>;
  * a few seconds.
  */
 const SITE_MS_MAX = 8_000;
+/** How long a node waits for the cleanup of the runs that a change stops, in ms. */
+const CLEANUP_MS_MAX = 5_000;
 /** How long a probe may take, in ms. A node waits eight seconds for the owner of the segment. */
 const PROBE_MS_MAX = 10_000;
 
@@ -51,7 +53,7 @@ export class SiteEditApi {
   /** It is idempotent on any node, because it names the version that it changes. */
   edit = (request: EditRequest) =>
     this.client.post(EditSiteRequestSchema, EditSiteResponseSchema, 'api/v1/site/edit', request, {
-      waitMs: SITE_MS_MAX,
+      waitMs: request.dryRun ? SITE_MS_MAX : SITE_MS_MAX + CLEANUP_MS_MAX,
     });
 
   /** It goes to one node only, because an instrument may treat a query as a command. */

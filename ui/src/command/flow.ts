@@ -27,7 +27,15 @@ import {
 import { Access, type Tag } from '../gen/labkeeper/v1/site_pb.js';
 import type { TagReading } from '../gen/labkeeper/v1/tag_pb.js';
 import type { Value } from '../gen/labkeeper/v1/value_pb.js';
-import { argumentsJson, type ArgumentTexts, namedParameters, parseArguments } from './arguments';
+import { defaultText } from './argument-types';
+import {
+  argumentsJson,
+  type ArgumentTexts,
+  namedParameters,
+  parseArguments,
+  type Signature,
+  valueParameter,
+} from './arguments';
 import { formatSetpoint, type Labels, parseEntry, takesSetpoint } from './entry';
 import { isFinished, later } from './progress';
 import { isRampActive, RATE_UNITS, type RateUnit } from './ramp';
@@ -65,13 +73,15 @@ interface Draft {
   text: string;
   /** Empty unless the tag is an action with named arguments. */
   argumentTexts: ArgumentTexts;
+  /** The types of the arguments. Empty if the site knows only their names. */
+  signature: Signature;
   reason: string;
   /** The typed ramp rate, or an empty string for the tag's own. */
   rate: string;
   rateUnit: RateUnit;
   /**
-   * The setpoint (or else the readback) that the operator saw at the start. A different revision
-   * later is a conflict.
+   * The device's value (or else the setpoint) and the setpoint's revision at the start. A different
+   * revision later is a conflict.
    */
   seen: { value: Value | undefined; revision: bigint };
 }
@@ -145,10 +155,7 @@ export function canStartSafe(reading: TagReading, flow: Flow | undefined): boole
   return !flow || (flow.stage === 'sent' && (flow.finished || isRampActive(reading.ramp)));
 }
 
-/**
- * Starts a draft from the current setpoint. Without a setpoint, the difference is computed from the
- * readback.
- */
+/** Starts a draft, whose field has the current setpoint. `readback` is the device's value. */
 export function begin(
   reading: TagReading,
   readback?: Value,
@@ -156,11 +163,15 @@ export function begin(
   previous?: Flow,
 ): Flow {
   const { tag, type, labels, setpoint } = reading;
+  const { signature } = reading;
   const argumentTexts = new Map(
-    namedParameters(reading).map((name) => [name, previous?.argumentTexts.get(name) ?? '']),
+    namedParameters(reading).map((name, index) => {
+      const initial = signature[index] ? defaultText(signature[index]) : '';
+      return [name, previous?.argumentTexts.get(name) ?? initial];
+    }),
   );
-  const kind = reading.parameters.length > 0 ? 'action' : kindOf(type, config);
-  const seen = { value: setpoint?.value ?? readback, revision: setpoint?.revision ?? 0n };
+  const kind = reading.parameters.length + signature.length > 0 ? 'action' : kindOf(type, config);
+  const seen = { value: readback ?? setpoint?.value, revision: setpoint?.revision ?? 0n };
   const needsValue =
     argumentTexts.size === 0 && (config?.action?.needsValue || reading.parameters.length > 0);
   const actionText = needsValue ? '' : defaultActionValue(type);
@@ -175,6 +186,7 @@ export function begin(
     config,
     text,
     argumentTexts,
+    signature,
     reason: '',
     rate: '',
     rateUnit: 'min',
@@ -204,14 +216,23 @@ export function edit(
 export function review(flow: Flow): Flow {
   if (flow.stage !== 'editing') return flow;
   const { problem: _, ...draft } = flow;
-  const { problem } = parseArguments(flow.argumentTexts);
+  const { problem } = parseArguments(flow.argumentTexts, flow.signature);
   if (problem) return { ...flow, problem };
-  const entry = parseEntry(flow.text, flow.type, flow.labels);
+  const entry = parseEntry(valueText(flow) ?? flow.text, flow.type, flow.labels);
   if (entry.value && Number.isNaN(requestedRate(flow)))
     return { ...flow, problem: 'Type a rate above 0, or leave it empty.' };
   return entry.value
     ? { ...draft, stage: 'review', value: entry.value }
     : { ...flow, problem: entry.problem };
+}
+
+/** Returns the text of an argument that is sent as the value of the action's tag. */
+function valueText(draft: Draft): string | undefined {
+  const parameter = valueParameter(draft);
+  if (!parameter) return undefined;
+
+  const text = draft.argumentTexts.get(parameter.name) ?? '';
+  return parameter.optional && text.trim() === '' ? undefined : text;
 }
 
 /**
@@ -282,10 +303,11 @@ export function confirm(flow: Flow, context: RequestContext): Flow {
   if (flow.stage !== 'review' || (needsSelection(flow) && selectedMs(flow, context.siteMs) === 0))
     return flow;
   const { tag, kind, config, value, seen, reason, argumentTexts } = flow;
+  const isNamed = argumentTexts.size > 0 && valueText(flow) === undefined;
   const fields = {
     id: flow.selection?.id ?? context.id,
     tag,
-    ...(argumentTexts.size > 0 ? { argumentsJson: argumentsJson(argumentTexts) } : { value }),
+    ...(isNamed ? { argumentsJson: argumentsJson(argumentTexts, flow.signature) } : { value }),
     deadlineUnixMs: BigInt(Math.round(context.siteMs) + DEADLINE_MS),
     wait: WaitLevel.COMMITTED,
     waitMsMax: COMMIT_MS_MAX,

@@ -10,7 +10,7 @@
   import type { AppState } from '../../state/page.svelte';
   import GuardedButton from '../parts/GuardedButton.svelte';
   import Tabs from '../parts/Tabs.svelte';
-  import { formatMinute, maxShelveMs } from './describe';
+  import { formatMinute, maxShelveMs, msOf } from './describe';
 
   interface Props {
     page: AppState;
@@ -59,6 +59,14 @@
   }
 </script>
 
+{#if alarm.shelf}
+  <p data-testid="shelf">
+    <b>{alarm.shelf.by}</b> has shelved it until {formatMinute(
+      msOf(alarm.shelf.untilUnixNs),
+      page.site.ms,
+    )}: {alarm.shelf.reason}. Shelving it again replaces that.
+  </p>
+{/if}
 <div>
   {#if maxMs > 0}
     <span>Shelve for</span>

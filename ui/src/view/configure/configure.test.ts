@@ -15,6 +15,7 @@ import { describeChange, editsOf, toWire } from './edits';
 import { Probe } from './probe.svelte';
 import { fieldOf, freeName, parseField, type Schema, textOf, type Value } from './schema';
 
+const versions = async () => [];
 const timer = { after: (_: number, run: () => void) => (queueMicrotask(run), () => {}) };
 const parse = (schema: Schema, text: string, key = 'key') =>
   parseField(key, fieldOf(schema, undefined), text);
@@ -103,7 +104,7 @@ test('a save without a response is repeated unchanged, and is never shown as don
     saves.push(request);
     throw failure;
   };
-  const change = new SiteChange({ keys, edit }, timer);
+  const change = new SiteChange({ keys, edit, versions }, timer);
   await change.review({ revertTo: 6n });
   await change.apply('ann', '');
   expect([change.phase, saves.length > 1, new Set(saves).size]).toEqual(['reviewing', true, 1]);
@@ -155,7 +156,7 @@ test('a taken name is reported instead of the problems that replacing its item w
   const problems = [{ isError: true, what: 'there is no tag bench/meter/volts' }];
   const edit = async () =>
     create(EditSiteResponseSchema, { error: { message: 'invalid' }, plan: { problems } });
-  const change = new SiteChange({ keys, edit }, timer);
+  const change = new SiteChange({ keys, edit, versions }, timer);
   await change.review({ edits: [{ path: ['devices', 'meter'], value: {}, isNew: true }] });
   expect([change.error, change.problems.length]).toEqual([
     'The name meter is taken. Choose another one.',
@@ -169,7 +170,7 @@ test('the review of a new device lists its tags', async () => {
   const keys = async () => create(GetSiteKeysResponseSchema);
   const changes = ['+ devices.meter', '+ devices.oven.tags.power'];
   const change = new SiteChange(
-    { keys, edit: async () => create(EditSiteResponseSchema, { plan: { changes } }) },
+    { keys, versions, edit: async () => create(EditSiteResponseSchema, { plan: { changes } }) },
     timer,
   );
   const edits = ['devices.meter', 'devices.meter.tags.volts', 'devices.oven.tags.power'].map(

@@ -52,11 +52,18 @@
   $effect(() => (provider && !form ? groups.start() : undefined));
   $effect(() => (form ? undefined : tokens.start()));
 
+  /** A time before the lists were read that have filled the form: UTC, ms. */
+  let readMs = 0;
+
+  function open(chosen: FormSpec) {
+    // The lists are not refreshed while a form is open.
+    if (!form) readMs = timer.siteMs() - 2 * EVERY_MS;
+    form = chosen;
+  }
+
   async function send(field: (name: string) => string) {
-    const response = await form?.send(client.auth, field, {
-      id: uuidV7(timer.siteMs()),
-      reason: field('reason'),
-    });
+    const common = { id: uuidV7(timer.siteMs()), reason: field('reason') };
+    const response = await form?.send(client.auth, field, common, readMs);
     newToken = response && 'token' in response ? String(response.token) : '';
     form = undefined;
   }
@@ -66,7 +73,7 @@
 
 {#snippet buttons(forms: (FormSpec | false)[])}
   <div class="buttons">
-    {#each forms.filter((each) => !!each) as each}<button onclick={() => (form = each)}
+    {#each forms.filter((each) => !!each) as each}<button onclick={() => open(each)}
         >{each.verb}</button
       >{/each}
   </div>

@@ -7,6 +7,7 @@ import type { PersonStatus, TokenStatus } from '../../gen/labkeeper/v1/access_pb
 import type { OidcGroup } from '../../gen/labkeeper/v1/oidc_pb.js';
 import { type Field, NAME, PASSWORD } from '../access/Form.svelte';
 import { DAY } from '../windows';
+import { grantsCheck } from './grants';
 
 export interface FormSpec {
   /** The button's label, and the rest of the heading. */
@@ -19,6 +20,8 @@ export interface FormSpec {
     auth: AuthApi,
     field: (name: string) => string,
     common: { id: string; reason: string },
+    /** A time before the form's values were read: UTC, ms. */
+    readMs: number,
   ): Promise<object>;
 }
 
@@ -80,6 +83,32 @@ export const OWN_PASSWORD = form(
     auth.setPassword({ ...common, oldPassword: field('password'), password: passwordOf(field) }),
 );
 
+function changeUserGrants(name: string, shown: readonly string[]): FormSpec['send'] {
+  const check = grantsCheck(shown);
+  return async (auth, field, common, readMs) => {
+    const grants = grantsOf(field);
+    await check(grants, {
+      current: async () =>
+        (await auth.listUsers()).find((user) => user.name === name)?.grants ?? [],
+      authors: () => auth.authorsOf('person', name, readMs),
+    });
+    return auth.changeUser({ ...common, name, grants });
+  };
+}
+
+function changeGroupGrants(group: string, shown: readonly string[]): FormSpec['send'] {
+  const check = grantsCheck(shown);
+  return async (auth, field, common, readMs) => {
+    const grants = grantsOf(field);
+    await check(grants, {
+      current: async () =>
+        (await auth.listGroups()).find(({ name }) => name === group)?.grants ?? [],
+      authors: () => auth.authorsOf('access', 'oidc', readMs),
+    });
+    return auth.setGroup({ ...common, group, grants });
+  };
+}
+
 export function userForms(
   { name, grants, disabled, source }: PersonStatus,
   isOwnSession: boolean,
@@ -91,7 +120,7 @@ export function userForms(
       `of ${name}`,
       ROLES_NOTE,
       [{ ...GRANTS, value: grants.join(', ') }],
-      (auth, field, common) => auth.changeUser({ ...common, name, grants: grantsOf(field) }),
+      changeUserGrants(name, grants),
     ),
     form(
       'Set password',
@@ -130,8 +159,13 @@ export const ADD_GROUP = form(
   '',
   `Write the group exactly as the provider does. Its members get the grants at their next login. ${ROLES_NOTE}`,
   [{ name: 'group', label: 'Group' }, GRANTS],
-  (auth, field, common) =>
-    auth.setGroup({ ...common, group: field('group').trim(), grants: grantsOf(field) }),
+  async (auth, field, common) => {
+    const [group, grants] = [field('group').trim(), grantsOf(field)];
+    const existing = (await auth.listGroups()).find(({ name }) => name === group);
+    if (existing && existing.grants.join() !== grants.join())
+      invalid(`This group already has ${existing.grants.join(', ')}. Use Change grants.`);
+    return auth.setGroup({ ...common, group, grants });
+  },
 );
 
 export function groupForms({ name: group, grants }: OidcGroup): FormSpec[] {
@@ -141,7 +175,7 @@ export function groupForms({ name: group, grants }: OidcGroup): FormSpec[] {
       `of ${group}`,
       ROLES_NOTE,
       [{ ...GRANTS, value: grants.join(', ') }],
-      (auth, field, common) => auth.setGroup({ ...common, group, grants: grantsOf(field) }),
+      changeGroupGrants(group, grants),
     ),
     form('Remove', group, 'Its members lose these grants at once.', [], (auth, _, common) =>
       auth.setGroup({ ...common, group }),

@@ -47,7 +47,14 @@
     {on}
     name="{text} {run.id}"
     disabled={position === run.position || position < 1 || position > queue.length}
-    send={(requestId) => api.edit({ id: run.id, position, requestId, actor: page.operator.actor })}
+    send={(requestId) =>
+      api.edit({
+        id: run.id,
+        position,
+        expectedRevision: run.revision,
+        requestId,
+        actor: page.operator.actor,
+      })}
     ondone={onchange}><Icon name={icon} />{text}</OperationButton
   >
 {/snippet}

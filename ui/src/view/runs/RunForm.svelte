@@ -5,15 +5,18 @@
 <script lang="ts">
   import { Refusal } from '../../api/nodes';
   import { runsApi } from '../../api/runs';
+  import { syntaxOf } from '../../command/argument-types';
   import { uuidV7 } from '../../command/uuid';
-  import { formatUnit } from '../../format/number';
   import type { ProgramInfo, RunRecord } from '../../gen/labkeeper/v1/run_record_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import PinnedNotes from '../logbook/PinnedNotes.svelte';
   import Check from '../parts/Check.svelte';
   import Facts from '../parts/Facts.svelte';
+  import ParameterField from '../parts/ParameterField.svelte';
   import Review from '../parts/Review.svelte';
   import Dialog from './Dialog.svelte';
+  import { runDifferences } from './run-conflict';
+  import RunConflict from './RunConflict.svelte';
   import { describeLimits, describeParameters, fieldsOf, parseField, pathOf } from './runs';
   import StartSelection from './StartSelection.svelte';
 
@@ -29,7 +32,6 @@
   }
   let { page, program, run, isEdit = false, onclose }: Props = $props();
 
-  const idPrefix = $props.id();
   const newId = () => uuidV7(page.timer.siteMs());
 
   // svelte-ignore state_referenced_locally (a refresh must not replace the user's input)
@@ -77,6 +79,30 @@
   const needsSelection = $derived(program.needsSelection && verb === 'Start');
   const title = $derived(isEdit ? `Edit run ${run?.id}` : `New run of ${program.program}`);
 
+  /** The state of the edited run that the form is based on. The site refuses to save over another. */
+  // svelte-ignore state_referenced_locally
+  let seen = $state.raw(isEdit ? run : undefined);
+  const latest = $derived(program.queue.find(({ id }) => id === seen?.id));
+  const differences = $derived(
+    seen && latest ? runDifferences(seen, latest, page.config.site) : [],
+  );
+  // A move in the queue is a new revision too, but it changes nothing that the form sends.
+  $effect(() => {
+    if (latest && differences.length === 0) seen = latest;
+  });
+
+  function acceptDifferences() {
+    const theirs = fieldsOf(program, latest, page.config.site);
+    for (const { name } of differences) {
+      const [own, their] = [draft.fields, theirs].map((fields) =>
+        fields.find(({ parameter }) => parameter.name === name),
+      );
+      if (own && their) Object.assign(own, their);
+      if (name === '') draft.label = latest?.label ?? '';
+    }
+    [seen, verb] = [latest, undefined];
+  }
+
   function review(event: SubmitEvent) {
     event.preventDefault();
     hasTried = true;
@@ -103,7 +129,7 @@
     try {
       const sent =
         run && isEdit
-          ? api.edit({ ...request, id: run.id })
+          ? api.edit({ ...request, id: run.id, expectedRevision: seen?.revision ?? 0n })
           : api.start({ ...request, program: path, queue: verb === 'Queue' });
       saved = (await sent).run;
     } catch (error) {
@@ -114,13 +140,16 @@
 </script>
 
 <Dialog label={title} onclose={() => onclose()}>
+  {#if latest && differences.length > 0}
+    <RunConflict user={latest.editedBy} {differences} onaccept={acceptDifferences} />
+  {/if}
   {#if verb}
     <Review
       {page}
       title={verb === 'Save' ? `Save run ${run?.id}` : `${verb} ${program.program}`}
       call={isEdit ? 'EditRun' : 'StartRun'}
       on={path}
-      canConfirm={!needsSelection || isSelected}
+      canConfirm={(!needsSelection || isSelected) && differences.length === 0}
       cancelText="Back"
       {send}
       onclose={() => (saved ? onclose(saved) : (verb = undefined))}
@@ -159,38 +188,20 @@
       >
       {#each draft.fields as field, index (field.parameter.name)}
         {@const { parameter, choices, isFixed } = field}
-        {@const id = `${idPrefix}-${index}`}
-        {@const problem = hasTried && !isFixed ? entries[index]?.problem : ''}
         {@const limits = choices.length > 0 ? '' : describeLimits(parameter)}
-        <div class="form-field">
-          <label for={id}>{field.title}{parameter.unit && ` (${formatUnit(parameter.unit)})`}</label
-          >
-          {#if choices.length > 0}
-            <select
-              {id}
-              bind:value={field.text}
-              disabled={isFixed}
-              aria-invalid={!!problem}
-              aria-describedby="{id}-hint"
-            >
-              {#each choices as choice (choice)}<option>{choice}</option>{/each}
-            </select>
-          {:else}
-            <input
-              {id}
-              bind:value={field.text}
-              disabled={isFixed}
-              spellcheck="false"
-              aria-invalid={!!problem}
-              aria-describedby="{id}-hint"
-            />
-          {/if}
-          <span id="{id}-hint" class="hint">
-            {#if problem}<span class="error-text" role="alert">{problem}</span>
-            {:else if isFixed}This tag needs a selection. Set it on the device’s page.
-            {:else}<span>{parameter.description}</span><span class="limits">{limits}</span>{/if}
-          </span>
-        </div>
+        <ParameterField
+          title={field.title}
+          unit={parameter.unit}
+          text={field.text}
+          {choices}
+          description={isFixed
+            ? 'This tag needs a selection. Set it on the device’s page.'
+            : parameter.description}
+          hint={parameter.isDuration ? syntaxOf('duration') : limits}
+          problem={(hasTried && !isFixed && entries[index]?.problem) || ''}
+          disabled={isFixed}
+          oninput={(text) => (field.text = text)}
+        />
       {/each}
       {#if !isEdit && !program.current && program.pauseCause && program.queue.length > 0}
         <Check
@@ -212,13 +223,5 @@
     display: grid;
     grid-template-columns: minmax(0, 1fr);
     gap: 8px;
-  }
-  .hint {
-    display: flex;
-    justify-content: space-between;
-    gap: 12px;
-  }
-  .limits {
-    white-space: nowrap;
   }
 </style>

@@ -17,16 +17,19 @@
   } from '../../command/flow';
   import { isPending } from '../../command/progress';
   import { isRampActive } from '../../command/ramp';
+  import { readbackTagOf } from '../../command/step';
   import { formatUnit } from '../../format/number';
   import { Query } from '../../state/query.svelte';
   import type { AppState } from '../../state/page.svelte';
   import { actionOf, SETPOINT } from '../keys';
   import PinnedNotes from '../logbook/PinnedNotes.svelte';
   import { canOperate, phone } from '../parts/phone';
+  import { noticesOfTag } from '../tags/reading';
   import ActionStatus from './ActionStatus.svelte';
   import ArgumentsForm from './ArgumentsForm.svelte';
   import Countersign from './Countersign.svelte';
   import Blockers from './Blockers.svelte';
+  import { measuredValue } from './live-step';
   import RampProgress from './RampProgress.svelte';
   import Review from './Review.svelte';
   import SetpointForm from './SetpointForm.svelte';
@@ -60,7 +63,9 @@
   const config = $derived(page.config.tagOf(tag));
   const kind = $derived(kindOf(reading?.type ?? '', config));
   const hasArguments = $derived(
-    reading?.type !== 'bool' || !!config?.action?.needsValue || reading.parameters.length > 0,
+    reading?.type !== 'bool' ||
+      !!config?.action?.needsValue ||
+      reading.parameters.length + reading.signature.length > 0,
   );
   /** Whether the value is typed. Otherwise it is chosen with a button, or fixed. */
   const needsInput = $derived(kind === 'setpoint' || (kind === 'action' && hasArguments));
@@ -144,15 +149,14 @@
       : 'on',
   );
 
-  /** Returns the device's value, from the readback tag if the tag itself cannot be read. */
-  function readback() {
-    const { store } = page.tags;
-    const readbackTag = config?.verify?.readback;
-    return (
-      store.goodValueOf(tag) ??
-      (readbackTag ? store.goodValueOf(tag.replace(/[^/]+$/, readbackTag)) : undefined)
-    );
-  }
+  const readback = () => measuredValue(page, tag);
+  const readbackTag = $derived(readbackTagOf(tag, config));
+  $effect(() => (hasDraft && readbackTag !== tag ? page.tags.subscribe([readbackTag]) : undefined));
+
+  const hasBlockers = $derived(
+    (reading !== undefined && noticesOfTag(reading).length > 0) ||
+      (explanation.data?.reasons ?? []).some(({ weight }) => weight !== 'tells'),
+  );
 
   /** Focuses the input or the default button, once it is rendered. */
   export async function focusEntry(): Promise<void> {
@@ -232,15 +236,16 @@
         onchoose={propose}
       />
     {:else if !needsInput}
-      <button class="primary" disabled={!isEnabled} data-entry onclick={() => propose()}>Run</button
+      <button class="primary" disabled={!isEnabled} data-entry onclick={() => propose()}
+        >Call</button
       >
     {:else}
       <button class="primary" disabled={!isEnabled} onclick={start}>
-        {kind === 'action' ? 'Run …' : isRamping ? 'New target …' : flow ? 'Set again' : 'Set …'}
+        {kind === 'action' ? 'Call …' : isRamping ? 'New target …' : flow ? 'Set again' : 'Set …'}
       </button>
     {/if}
     {#if offersSafe && config?.action?.safe && !page.access.denial('RunAction', ANYWHERE)}
-      <button onclick={() => proposeSafe()}>Run the safe action</button>
+      <button onclick={() => proposeSafe()}>Call the safe action</button>
     {/if}
     {#if safe && !page.access.denial('SetSetpoint', ANYWHERE)}
       <button onclick={() => proposeSafe(editable(safe))}
@@ -271,7 +276,7 @@
     {#if flow?.stage !== 'review'}{@render blockers()}{/if}
     {#if isRamping}<RampProgress {page} {reading} beside={hasDraft ? undefined : choices} />{/if}
     {#if flow?.stage === 'editing' && flow.argumentTexts.size > 0}
-      <ArgumentsForm {page} {flow} {keepFocus} />
+      <ArgumentsForm {page} {reading} {flow} {keepFocus} />
     {:else if flow?.stage === 'editing'}
       <SetpointForm {page} {reading} {flow} {focusEntry} {keepFocus} />
     {:else if flow?.stage === 'review'}
@@ -281,6 +286,8 @@
         {flow}
         needsCountersign={explanation.data?.twoPerson === true &&
           !twoPersonSelection?.countersignedBy}
+        {blockers}
+        {hasBlockers}
         onconfirm={confirm}
         onback={onBack}
         {focusEntry}
@@ -302,8 +309,6 @@
         selection={twoPersonSelection}
         ondone={explanation.start}
       />{/if}
-    <!-- A takeover adds blockers. Above the review, they would move Confirm. -->
-    {#if flow?.stage === 'review'}{@render blockers()}{/if}
   {:else if reading && isWritable(reading) && !isCheckpoint && phone.current && page.isOperable}
     {#if call}<ActionStatus {page} command={call} />{/if}
     {#if isRamping}<RampProgress {page} {reading} />

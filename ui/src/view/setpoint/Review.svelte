@@ -1,7 +1,8 @@
 <!-- The review of a value before it is written. Only Confirm writes. -->
 <script lang="ts">
-  import { parseArguments } from '../../command/arguments';
-  import { deltaOf, formatSetpoint, warningOf, describeOrigin } from '../../command/entry';
+  import { type Snippet, untrack } from 'svelte';
+  import { argumentFields } from '../../command/argument-fields';
+  import { formatSetpoint, warningOf, describeOrigin } from '../../command/entry';
   import {
     begin,
     edit,
@@ -24,6 +25,7 @@
   import PinnedNotes from '../logbook/PinnedNotes.svelte';
   import Facts from '../parts/Facts.svelte';
   import Link from '../parts/Link.svelte';
+  import { liveStep, measuredValue } from './live-step';
   import ReasonFields from './ReasonFields.svelte';
 
   interface Props {
@@ -32,16 +34,35 @@
     flow: Extract<Flow, { stage: 'review' }>;
     /** Whether a countersignature is still missing. */
     needsCountersign: boolean;
+    /** The tag's notices, and the conditions that block or delay the write. */
+    blockers: Snippet;
+    hasBlockers: boolean;
     onconfirm: () => void;
     onback: () => void;
     focusEntry: () => Promise<void>;
   }
-  let { page, reading, flow, needsCountersign, onconfirm, onback, focusEntry }: Props = $props();
+  let {
+    page,
+    reading,
+    flow,
+    needsCountersign,
+    blockers,
+    hasBlockers,
+    onconfirm,
+    onback,
+    focusEntry,
+  }: Props = $props();
 
   let fields = $state<ReasonFields>();
 
   const unit = $derived(formatUnit(reading.unit));
-  const delta = $derived(deltaOf(flow.seen.value, flow.value));
+  const step = $derived(liveStep(page, reading.tag, flow.value));
+  /**
+   * A takeover adds blockers at any moment, which must not move Confirm. A lost setpoint changes
+   * what Confirm does, so it always stands above.
+   */
+  const hadBlockers = untrack(() => hasBlockers);
+  const areBlockersAbove = $derived(hadBlockers || !!reading.setpoint?.lost);
   const isToSafe = $derived(isSafe(flow.value, flow.config));
   const warning = $derived(isToSafe ? '' : warningOf(flow.value, reading.limits, reading.unit));
   const isConflict = $derived(flow.kind !== 'action' && hasConflict(flow, reading));
@@ -57,7 +78,7 @@
     requested === undefined ? rateMax : Math.min(requested, rateMax ?? Infinity),
   );
   const origin = $derived(reading.setpoint ? describeOrigin(reading.setpoint, page.site.ms) : '');
-  const from = $derived(numberOf(page.tags.store.goodValueOf(reading.tag) ?? flow.seen.value));
+  const from = $derived(numberOf(step.from));
   const durationMs = $derived(
     rate === undefined ? NaN : rampDurationMs(from, numberOf(flow.value), rate),
   );
@@ -84,7 +105,7 @@
   }
 
   async function restart() {
-    const fresh = begin(reading, page.tags.store.goodValueOf(reading.tag), flow.config);
+    const fresh = begin(reading, measuredValue(page, reading.tag), flow.config);
     const draft = edit(fresh, {
       text: flow.text,
       reason: flow.reason,
@@ -100,20 +121,27 @@
   <p class="change">
     <span data-testid="review">
       {#if flow.kind === 'action'}
-        Run <b>{reading.display?.title || name}</b>{reading.type === 'bool' &&
-        !flow.config?.action?.needsValue
+        Call <b>{reading.display?.title || name}</b>{flow.argumentTexts.size > 0 ||
+        (reading.type === 'bool' && !flow.config?.action?.needsValue)
           ? ''
           : ` with ${formatSetpoint(flow.value, reading.labels)} ${unit}`.trimEnd()}
       {:else}
-        {formatSetpoint(flow.seen.value, reading.labels)} →
-        <b>{`${formatSetpoint(flow.value, reading.labels)} ${unit}`.trim()}</b>{#if delta}{' '}<span
-            class="quiet">({delta})</span
-          >{/if}
+        {step.fromText} →
+        <b>{`${formatSetpoint(flow.value, reading.labels)} ${unit}`.trim()}</b
+        >{#if step.delta}{' '}<span class="quiet">({step.delta})</span>{/if}
       {/if}
     </span>
     <span class="quiet owner">{segment} on {reading.owner || 'its next owner'}</span>
   </p>
-  <Facts label="Arguments" rows={parseArguments(flow.argumentTexts).values} />
+  <Facts
+    label="Arguments"
+    rows={argumentFields(reading, flow).flatMap(({ title, sent }) =>
+      sent ? [[title, sent] as const] : [],
+    )}
+  />
+  {#if step.isAssumed && flow.kind !== 'action'}
+    <p class="quiet">This tag cannot be read, so the step starts from its last setpoint.</p>
+  {/if}
   {#if rate !== undefined}
     <p class="quiet">
       Ramps at {formatRate(rate, reading.unit, requested ? flow.rateUnit : undefined)}{Number.isNaN(
@@ -145,6 +173,16 @@
   {/if}
   <PinnedNotes {page} tag={reading.tag} />
   {#if warning}<p class="warning">{warning}</p>{/if}
+  {#if areBlockersAbove}{@render blockers()}{/if}
+  {#if isConflict}
+    <p class="warning">
+      The setpoint changed while you were typing: it is {formatSetpoint(
+        reading.setpoint?.value,
+        reading.labels,
+      )}
+      {unit}{origin && `, set ${origin}`}. The site will refuse this.
+    </p>
+  {/if}
   {#if needsSelection(flow)}
     <p data-testid="selection">
       {#if mustSelect}Select it first: this blocks other writers and announces the value to the
@@ -165,15 +203,7 @@
   <!--
     These can appear at any moment. They are below the buttons, so that they do not move them.
   -->
-  {#if isConflict}
-    <p class="warning">
-      The setpoint changed while you were typing: it is {formatSetpoint(
-        reading.setpoint?.value,
-        reading.labels,
-      )}
-      {unit}{origin && `, set ${origin}`}. The site will refuse this.
-    </p>
-  {/if}
+  {#if !areBlockersAbove}{@render blockers()}{/if}
   {#if flow.error}<p class="warning" role="alert">
       {flow.error.code}
       {flow.error.message}

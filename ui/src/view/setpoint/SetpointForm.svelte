@@ -1,11 +1,12 @@
 <!-- The form for typing a value. Enter never writes; it only opens the review. -->
 <script lang="ts">
-  import { deltaOf, parseEntry, warningOf } from '../../command/entry';
+  import { parseEntry, warningOf } from '../../command/entry';
   import { edit, type Flow, isSafe, review } from '../../command/flow';
   import { RATE_UNITS, type RateUnit } from '../../command/ramp';
   import { formatUnit } from '../../format/number';
   import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
   import type { AppState } from '../../state/page.svelte';
+  import { liveStep } from './live-step';
   import ReasonFields from './ReasonFields.svelte';
 
   interface Props {
@@ -28,7 +29,7 @@
   );
   const entry = $derived(parseEntry(flow.text, flow.type, flow.labels));
   const step = $derived(
-    entry.value && flow.kind !== 'action' ? deltaOf(flow.seen.value, entry.value) : '',
+    entry.value && flow.kind !== 'action' ? liveStep(page, reading.tag, entry.value).delta : '',
   );
   const warning = $derived(
     entry.value && !isSafe(entry.value, flow.config)
