@@ -7,8 +7,8 @@
 //! | unknown | the tag has no good reading, or its first change has not been seen yet | are stale |
 //! | stopped | the tag has another value, has not changed in time, or stays unreadable | are uncertain, and no earlier value counts |
 //!
-//! Only a sign of life ends the verdict "stopped". No verdict forbids a write. With a second tag,
-//! the worse of the two verdicts counts.
+//! Only a sign of life ends the verdict "stopped". No verdict forbids a write. With further tags,
+//! the worst verdict counts.
 
 use labkeeper_model::site::{Alive, DeviceSpec};
 use labkeeper_model::{Name, Value};
@@ -68,7 +68,7 @@ impl Unchanged {
 #[derive(Clone)]
 pub(super) struct Liveness {
     first: Sign,
-    second: Option<Sign>,
+    further: Vec<Sign>,
 }
 
 impl Liveness {
@@ -77,24 +77,29 @@ impl Liveness {
         let alive = device.alive.as_ref()?;
         Some(Self {
             first: Sign::of(device, alive)?,
-            second: alive.second().and_then(|second| Sign::of(device, &second)),
+            further: alive
+                .further()
+                .filter_map(|further| Sign::of(device, &further))
+                .collect(),
         })
     }
 
-    pub(super) const fn verdict(&self) -> &Verdict {
-        let Some(second) = &self.second else {
-            return &self.first.verdict;
-        };
+    pub(super) fn verdict(&self) -> &Verdict {
+        let mut worst = &self.first.verdict;
 
-        match (&self.first.verdict, &second.verdict) {
-            (Verdict::Alive, other) | (Verdict::Unknown(_), other @ Verdict::Stopped(_)) => other,
-            (first, _) => first,
+        for sign in &self.further {
+            if let (Verdict::Alive, _) | (Verdict::Unknown(_), Verdict::Stopped(_)) =
+                (worst, &sign.verdict)
+            {
+                worst = &sign.verdict;
+            }
         }
+        worst
     }
 
     /// Returns whether the tag with this index is one of those that decide.
     pub(super) fn watches(&self, tag: usize) -> bool {
-        self.first.tag == tag || self.second.as_ref().is_some_and(|sign| sign.tag == tag)
+        self.first.tag == tag || self.further.iter().any(|sign| sign.tag == tag)
     }
 
     /// Handles a sample of a watched tag. `value` is `None` unless the sample is good.
@@ -115,7 +120,7 @@ impl Liveness {
     }
 
     fn signs(&mut self) -> impl Iterator<Item = &mut Sign> {
-        std::iter::once(&mut self.first).chain(&mut self.second)
+        std::iter::once(&mut self.first).chain(&mut self.further)
     }
 }
 
@@ -228,7 +233,7 @@ mod tests {
             tag: tag.clone(),
             equals: equals.map(Value::I64),
             changes_within: within_s.map(Duration::from_secs),
-            also: None,
+            also: vec![],
         });
         let mut liveness = Liveness::of(&DeviceSpec {
             alive,
@@ -262,10 +267,10 @@ mod tests {
             tag: mode.clone(),
             equals: Some(Value::I64(1)),
             changes_within: None,
-            also: Some(AliveState {
+            also: vec![AliveState {
                 tag: unit.clone(),
                 equals: Some(Value::I64(0)),
-            }),
+            }],
         });
         let mut liveness = Liveness::of(&DeviceSpec {
             alive,

@@ -52,7 +52,7 @@ async fn stopped_counter_spoils_the_other_tags_but_forbids_no_write() {
             tag: name("life"),
             equals: None,
             changes_within: Some(Duration::from_secs(1)),
-            also: None,
+            also: vec![],
         })
     });
     assert_eq!(after(&rig, 1, 500).await, [STALE, Quality::Good, STALE]);

@@ -309,10 +309,7 @@ impl From<&DeviceSpec> for v1::Device {
                     tag: tag.to_string(),
                     equals: equals.as_ref().map(Into::into),
                     changes_within_ms: changes_within.map(millis),
-                    also: also.as_ref().map(|state| v1::DeviceState {
-                        tag: state.tag.to_string(),
-                        equals: state.equals.as_ref().map(Into::into),
-                    }),
+                    also: also.iter().map(alive_state_to_wire).collect(),
                 },
             ),
             modbus: (*modbus != ModbusOptions::default()).then(|| modbus.into()),
@@ -384,8 +381,19 @@ fn alive(wire: v1::DeviceAlive) -> Result<Alive, ConvertError> {
         tag: name("alive.tag", &wire.tag)?,
         equals: value_opt(wire.equals).map_err(|e| e.within("alive.equals"))?,
         changes_within: wire.changes_within_ms.map(Duration::from_millis),
-        also: wire.also.map(alive_state).transpose()?,
+        also: wire
+            .also
+            .into_iter()
+            .map(alive_state)
+            .collect::<Result<_, _>>()?,
     })
+}
+
+fn alive_state_to_wire(state: &AliveState) -> v1::DeviceState {
+    v1::DeviceState {
+        tag: state.tag.to_string(),
+        equals: state.equals.as_ref().map(Into::into),
+    }
 }
 
 fn alive_state(wire: v1::DeviceState) -> Result<AliveState, ConvertError> {

@@ -134,6 +134,22 @@ fn only_the_safe_value_and_steps_pass_the_limits() {
 }
 
 #[test]
+fn move_of_more_than_an_hour_needs_done_and_level_5() {
+    let keys =
+        format!("{NUMBER}, verify = {{ readback = 'level', tolerance = 1, timeout = '2d' }}");
+    assert_refused(&keys, "", "is not between 1ms and 3600s");
+
+    let idle = "tags.idle = { register = 'coil:0', type = 'bool' }";
+    let site = site(&format!("{keys}, done = 'idle'"), idle);
+    let at_level_4 = check_with(&site, UnitSharing::Shared, true, SafeLimits::Enforced);
+    assert_eq!(at_level_4.len(), 1);
+    assert_eq!(
+        at_level_4[0].path.join("."),
+        "devices.psu.tags.out.verify.timeout"
+    );
+}
+
+#[test]
 fn safe_action_is_safe_only_with_its_default_value() {
     let site = site(
         "type = 'u16', access = 'w', action = { safe = true }",

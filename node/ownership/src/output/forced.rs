@@ -18,6 +18,7 @@ use crate::job::{Event, WRITES_MAX};
 use crate::ramp::RampProfile;
 use crate::safe_check::{SafeCheck, Safety, doubt};
 use crate::safe_write::{OutputState, SafeWriteOutcome, SafeWriteSchedule, shown_value};
+use labkeeper_model::site::TagSpec;
 use labkeeper_model::{Quality, Sample, UncertainReason, Value};
 use std::time::Duration;
 
@@ -286,11 +287,12 @@ impl Forced {
             return true;
         }
 
-        // A takeover is no emergency, so it waits for as long as a setpoint would.
+        // A takeover is no emergency, so it waits for as long as a setpoint would, up to an hour.
         let verify = self.spec.verification(&self.safe);
         self.cause == Cause::Takeover
             && !self.is_set_elsewhere(state, self.tolerance)
-            && verify.is_some_and(|verify| elapsed < verify.timeout)
+            && verify
+                .is_some_and(|verify| elapsed < verify.timeout.min(TagSpec::MOVE_TIMEOUT_DEFAULT))
     }
 
     fn update_doubt(&mut self, state: &OutputState, facts: &Facts, turn: &Turn) {

@@ -126,6 +126,8 @@ pub fn check_with(
         findings.allows_shared_links,
     ) = (has_stops, has_stops);
     findings.safe_limits = safe_limits;
+    // Both rules came with level 5.
+    findings.allows_long_moves = safe_limits == SafeLimits::Exempt;
     findings.check_text_len("site", "name", &site.name);
     display::check_timezone(&mut findings, &site.timezone);
     if let Some(failback) = site

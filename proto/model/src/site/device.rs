@@ -130,8 +130,8 @@ keys! {
         pub equals: Option<Value> => "equals": value(),
         /// Instead of `equals`: the longest time without a change. It must cover two polls.
         pub changes_within: Option<Duration> => "changes_within": duration().between(POLL_MIN, check::driver::AGE_MAX),
-        /// A second tag that must have a value, such as the instrument's unit.
-        pub also: Option<AliveState> => "also": table(&ALIVE_ALSO),
+        /// Further tags that must have a value, such as the instrument's units.
+        pub also: Vec<AliveState> => "also": one_or_more(|| table(&ALIVE_ALSO)),
     }
 }
 
@@ -152,15 +152,13 @@ impl Alive {
             tag,
             equals: None,
             changes_within: None,
-            also: None,
+            also: Vec::new(),
         }
     }
 
-    /// Returns the second condition in the form of the first.
-    #[must_use]
-    pub fn second(&self) -> Option<Self> {
-        let also = self.also.clone()?;
-        Some(Self {
+    /// Returns the conditions of `also` in the form of the first.
+    pub fn further(&self) -> impl Iterator<Item = Self> {
+        self.also.iter().cloned().map(|also| Self {
             equals: also.equals,
             ..Self::of(also.tag)
         })

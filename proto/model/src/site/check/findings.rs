@@ -19,6 +19,8 @@ pub(super) struct Findings {
     /// Whether Python drivers may share a link.
     pub(super) allows_shared_links: bool,
     pub(super) safe_limits: SafeLimits,
+    /// Whether the verify timeout of a tag with `done` may exceed an hour.
+    pub(super) allows_long_moves: bool,
 }
 
 impl Findings {

@@ -17,9 +17,9 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
     if let Some(alive) = &device.alive {
         findings.within(&["alive"], |findings| check_alive(findings, device, alive));
 
-        if let Some(second) = alive.second() {
+        for further in alive.further() {
             let key = ["alive", "also"];
-            findings.within(&key, |findings| check_alive(findings, device, &second));
+            findings.within(&key, |findings| check_alive(findings, device, &further));
         }
     }
 }

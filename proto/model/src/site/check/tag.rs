@@ -97,10 +97,17 @@ fn check_verify(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, ver
             msg!(example_fraction),
         );
     }
-    if verify.timeout.is_zero() || verify.timeout > INTERVAL_MAX {
+
+    // Only `done` ends the wait for a device that has ignored the write.
+    let timeout_max = if tag.done.is_some() && findings.allows_long_moves {
+        TagSpec::MOVE_TIMEOUT_MAX
+    } else {
+        INTERVAL_MAX
+    };
+    if verify.timeout.is_zero() || verify.timeout > timeout_max {
         findings.error(
             &["verify", "timeout"],
-            msg!(not_between_1ms_and, verify.timeout, INTERVAL_MAX),
+            msg!(not_between_1ms_and, verify.timeout, timeout_max),
             msg!(choose_timeout_in_that_range),
         );
     }
