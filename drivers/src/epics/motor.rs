@@ -5,6 +5,7 @@ use super::browse::describe;
 use crate::driver::{DriverError, Reading};
 use crate::variable::{BrowseRequest, Catalog, Variable};
 use labkeeper_model::Name;
+use labkeeper_model::foreign_name::name_from_text;
 use labkeeper_model::site::{Access, ActionSpec, Done, TagSpec, ValueType, Verify};
 
 /// The fields that become tags. Only a motor record has `DMOV`.
@@ -124,8 +125,7 @@ pub(super) fn add(
         .variables
         .retain(|other| other.tag.source != variable.tag.source);
     // The import drops the underscores at the end, and keeps the end of a long name.
-    let mut suggestion =
-        format!("{stem}_{field}").replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+    let mut suggestion = name_from_text(&format!("{stem}_{field}"), "_");
     let name = loop {
         let name = (0..suggestion.len()).find_map(|start| Name::new(&suggestion[start..]).ok())?;
         if catalog
@@ -142,4 +142,23 @@ pub(super) fn add(
         ..variable
     });
     Some(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn field_is_named_like_any_imported_variable() {
+        for (stem, expected) in [("{Mono}m1", "mono_m1_rbv"), ("Höhe", "hoehe_rbv")] {
+            let variable = Variable {
+                name: format!("{stem}.RBV"),
+                tag: TagSpec::default(),
+                reading: None,
+            };
+
+            let name = add(&mut Catalog::default(), variable, stem, "RBV").unwrap();
+            assert_eq!(name.as_str(), expected);
+        }
+    }
 }

@@ -13,6 +13,7 @@ mod alarm_title;
 pub mod code;
 pub mod command;
 pub mod csv_escape;
+pub mod foreign_name;
 mod id;
 pub mod lease;
 pub mod legacy_text;

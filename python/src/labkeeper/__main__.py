@@ -9,12 +9,13 @@ import sys
 
 from ._access import _login
 from ._access._settings import parse_endpoints
-from ._formats._output import escape_unencodable_output
+from ._formats._command_line import Parser
+from ._formats._output import echo, escape_unencodable_output
 from .errors import LabError
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
+    parser = Parser(
         prog="python -m labkeeper", description="Log in to a site, and work with Python drivers"
     )
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
@@ -59,7 +60,7 @@ def main() -> None:
     try:
         endpoints = parse_endpoints(args.endpoint)
         if args.command == "login":
-            print(
+            echo(
                 _login.log_in(
                     endpoints,
                     args.name,
@@ -69,11 +70,11 @@ def main() -> None:
                 )
             )
         else:
-            print(_login.log_out(endpoints))
+            echo(_login.log_out(endpoints))
     except (KeyboardInterrupt, EOFError):
         sys.exit(130)
     except (LabError, ValueError, OSError) as error:
-        print(f"labkeeper {args.command}: {error}", file=sys.stderr)
+        echo(f"labkeeper {args.command}: {error}", file=sys.stderr)
         sys.exit(1 if isinstance(error, LabError) else 2)
 
 

@@ -3,8 +3,8 @@
 //! Images are not sanitized. A node delivers them only as data in JSON, and the web UI shows them
 //! only in `<img>`, where no script runs.
 
-use crate::names::name_from_text;
 use labkeeper_model::Name;
+use labkeeper_model::foreign_name::name_from_text;
 
 /// The message for bytes that [`ImageType::of`] does not recognize. It follows the file's name.
 pub const UNKNOWN_TYPE: &str =

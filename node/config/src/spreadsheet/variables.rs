@@ -3,9 +3,9 @@
 
 use super::document;
 use super::import::{ImportResult, parse_site_file};
-use crate::names::name_from_text;
 use crate::site::write::tag_table;
 use crate::{ConfigError, SiteFile};
+use labkeeper_model::foreign_name::name_from_text;
 use labkeeper_model::site::{TagSpec, VariableSource};
 use labkeeper_model::{NAME_LEN_MAX, Name, TagPath};
 use std::collections::{BTreeMap, BTreeSet};

@@ -7,6 +7,7 @@ from __future__ import annotations
 import sys
 import time
 
+from .._formats._output import echo
 from .._rpc._wire import Message
 from ..errors import Rejected, Unreachable
 from ._first_contact import Contact
@@ -35,8 +36,8 @@ def sign_in(node: Contact, endpoints: list[str]) -> Message:
                 "Log in with a password or a token.",
             ) from None
         raise
-    print(f"open {login.url} in a browser, log in, and type the code {login.code}", file=sys.stderr)
-    print(f"waiting for up to {WAIT_S / 60:g} minutes", file=sys.stderr, flush=True)
+    echo(f"open {login.url} in a browser, log in, and type the code {login.code}", file=sys.stderr)
+    echo(f"waiting for up to {WAIT_S / 60:g} minutes", file=sys.stderr, flush=True)
     until, is_interrupted = time.monotonic() + WAIT_S, False
     while time.monotonic() < until:
         time.sleep(POLL_S)
@@ -47,7 +48,7 @@ def sign_in(node: Contact, endpoints: list[str]) -> Message:
                 raise
             # No node keeps anything about the login, so the code outlasts a restart.
             if not is_interrupted:
-                print(
+                echo(
                     f"{error.message}; still waiting, and the web UI of any node accepts the code",
                     file=sys.stderr,
                     flush=True,

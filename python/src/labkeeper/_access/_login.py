@@ -11,6 +11,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from .._formats._output import echo
 from ..errors import Rejected
 from ._browser_login import sign_in
 from ._first_contact import Contact, find_node, fingerprint
@@ -67,7 +68,7 @@ def log_in(
         ]
     _save([*others, entry])
     if os.environ.get("LABKEEPER_TOKEN") or os.environ.get("LABKEEPER_TOKEN_FILE"):
-        print(
+        echo(
             "LABKEEPER_TOKEN or LABKEEPER_TOKEN_FILE is set, and takes precedence over this login",
             file=sys.stderr,
         )

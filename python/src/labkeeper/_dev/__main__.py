@@ -13,6 +13,8 @@ from pathlib import Path
 
 from .._access._dev_port import running_port
 from .._access._settings import PORT_DEFAULT
+from .._formats._command_line import Parser, is_text
+from .._formats._output import echo
 from ..driver._declarations._keys import parse_setting, suggestion
 from ..driver._deployment._deploy import DeployFailed
 from ..driver._deployment._script import create_state_dir, open_code
@@ -46,7 +48,7 @@ def _port(text: str) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
+    parser = Parser(
         prog="labkeeper dev",
         usage="%(prog)s [FILE [options of the file]]... [options]",
         description=(
@@ -118,12 +120,12 @@ def split_by_file(words: list[str]) -> list[list[str]]:
     groups: list[list[str]] = [[]]
     has_file = is_value = False
     for word in words:
-        if not is_value and not word.startswith("-"):
+        if not is_value and is_text(word):
             if has_file:
                 groups.append([])
             has_file = True
         groups[-1].append(word)
-        is_value = not is_value and word.startswith("-") and "=" not in word and word not in _FLAGS
+        is_value = not is_value and not is_text(word) and "=" not in word and word not in _FLAGS
     return groups
 
 
@@ -273,7 +275,7 @@ def main() -> None:
     except KeyboardInterrupt:
         sys.exit(130)
     except (ConfigError, OSError, DeployFailed) as error:
-        print(f"labkeeper dev: {error}", file=sys.stderr)
+        echo(f"labkeeper dev: {error}", file=sys.stderr)
         sys.exit(1 if isinstance(error, DeployFailed) else 2)
 
 

@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from datetime import datetime
 from pathlib import Path
 
+from .._formats._output import printable, printable_lines
 from .._rpc import _legacy_text
 from ..types import Reading
 
@@ -23,11 +24,10 @@ _NO_PROBLEM = ("bad:not_yet_read", "uncertain:stale")
 
 def say(text: str) -> None:
     """Prints a message. A terminal that has been closed must not interrupt the shutdown."""
+    line = f"{time.strftime('%H:%M:%S')} {printable_lines(text.rstrip())}\n"
+
     with contextlib.suppress(OSError):
-        os.write(
-            sys.stdout.fileno(),
-            f"{time.strftime('%H:%M:%S')} {text.rstrip()}\n".encode(errors="replace"),
-        )
+        os.write(sys.stdout.fileno(), line.encode(errors="replace"))
 
 
 class Log:
@@ -84,7 +84,7 @@ class Values:
                 if not reading.time or reading.time < self._awaited[reading.tag]:
                     continue
                 del self._awaited[reading.tag]
-                lines.append(str(reading))
+                lines.append(printable(str(reading)))
             elif problem != self._problems.get(reading.tag, ""):
                 tags_by_news.setdefault(problem or "good again", []).append(reading.tag)
             self._problems[reading.tag] = problem

@@ -1,11 +1,11 @@
 //! Translates the names, types, tables, access modes, units, scale factors and labels used in
 //! manuals into the terms of a site file.
 
-use crate::names::name_from_text;
 use crate::site::read::format::code;
 use crate::spreadsheet::cell::{DecimalSeparator, UNICODE_MINUS, flag, number};
 use crate::values::InvalidValue;
 use labkeeper_model::Name;
+use labkeeper_model::foreign_name::name_from_text;
 use labkeeper_model::name::NAME_LEN_MAX;
 use labkeeper_model::site::{Table, ValueType};
 use toml_edit::InlineTable;

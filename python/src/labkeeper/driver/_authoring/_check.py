@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 
+from ..._formats._output import echo, printable
 from ..._formats._time import seconds
 from .._declarations._array import describe
 from .._declarations._class import Action, members, setters
@@ -61,13 +62,11 @@ def watch(bench: Bench, count: int | None) -> None:
                     texts[name] = f"{_formatted(bench, name)} (read once)"
             except (OSError, DeviceError) as error:
                 texts[name] = f"bad: {error}"
-            rows.append(f"{name:{max(map(len, names))}}  {texts[name]}")
-        print(
-            f"\x1b[{len(rows)}F\x1b[J" if refresh and sys.stdout.isatty() else "",
-            "\n".join(rows),
-            sep="",
-            flush=True,
-        )
+            rows.append(f"{name:{max(map(len, names))}}  {printable(texts[name])}")
+
+        if refresh and sys.stdout.isatty():
+            sys.stdout.write(f"\x1b[{len(rows)}F\x1b[J")
+        echo("\n".join(rows), flush=True)
 
 
 def _check_open(bench: Bench) -> str:
@@ -216,14 +215,14 @@ def check(bench: Bench, *, may_write: bool, is_own: bool) -> bool:
     has_passed = True
     for label, run_check in _list_checks(bench, may_write, is_own):
         try:
-            print(
+            echo(
                 f"skipped {label}: {run_check}"
                 if isinstance(run_check, str)
                 else f"ok      {label}: {run_check()}",
                 flush=True,
             )
         except (CheckFailed, Crashed, OSError, DeviceError) as error:
-            print(f"FAILED  {label}: {error}", flush=True)
+            echo(f"FAILED  {label}: {error}", flush=True)
             has_passed = False
             if label == "open":
                 break

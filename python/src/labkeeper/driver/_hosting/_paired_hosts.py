@@ -13,6 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from ..._formats._output import echo
 from ..._rpc import _wire
 from ..._rpc._core import OpenStream, Plan, read_stream
 from ..._rpc._web import Refusal, TransportError
@@ -120,11 +121,11 @@ class PairedHost:
             "archive": _archive(code, wheels),
             "again": again,
         }
-        print(f"{self._address}: sending {code.title} through {self._endpoint}", flush=True)
+        echo(f"{self._address}: sending {code.title} through {self._endpoint}", flush=True)
         try:
             self._request(
                 fields,
-                lambda line: print(
+                lambda line: echo(
                     f"{self._address}: {''.join(filter(str.isprintable, line))}", flush=True
                 ),
             )

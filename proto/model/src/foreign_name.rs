@@ -1,5 +1,7 @@
 //! Makes names from the texts of other systems, such as a manual's table, a PLC's variables or an
 //! uploaded file.
+//!
+//! The Python package has the same rules. `tests/foreign_text.json` has the examples for both.
 
 /// Lower-case letters, and their spelling in ASCII.
 const TRANSLITERATIONS: &[(&str, &str)] = &[
@@ -47,7 +49,7 @@ const COMBINING_DIAERESIS: char = '\u{308}';
 
 /// Returns the words of a text in lower-case ASCII, joined by `separator`. `Kühlwasser (T1)`
 /// becomes `kuehlwasser_t1`. The result may be empty, or too long for a name.
-pub(crate) fn name_from_text(text: &str, separator: &str) -> String {
+pub fn name_from_text(text: &str, separator: &str) -> String {
     let ascii = transliterate(&text.to_lowercase());
     let words: Vec<&str> = ascii
         .split(|c: char| !c.is_ascii_alphanumeric())
