@@ -312,6 +312,20 @@ fn graphtec_file_may_have_its_units_only_above_the_table() {
 }
 
 #[test]
+fn wrong_date_order_is_named_as_the_cause() {
+    let log = "Scan,Time,101 (C)\n1,12/04/2023 23:59:52:190,21\n2,13/04/2023 00:00:02:190,22\n";
+    let mut import = import("101", "degC");
+    assert_eq!(
+        import.read(log).samples[0],
+        "2023-04-12T23:59:52.19Z 21 good"
+    );
+
+    import.format.dates = Some(DayMonthOrder::MonthFirst);
+    let error = import.try_read(log).unwrap_err();
+    assert!(error.contains("check the date order: --dates"), "{error}");
+}
+
+#[test]
 fn keysight_files_have_milliseconds_and_overload_values() {
     let channels: String = (101..=160)
         .map(|n| format!("{n},,Temp (Type K),None,C\r\n"))

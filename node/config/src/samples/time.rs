@@ -261,6 +261,10 @@ impl TimeParser {
 
     fn not_a_time(&self, text: &str) -> InvalidValue {
         let remedy = match (parse_number(text), self.epoch) {
+            (None, _) if self.fits_swapped_order(text) => format!(
+                "day and month may be swapped, also in the other rows, so check the date order: {}",
+                self.hints.dates
+            ),
             (None, _) => "write it like 2025-12-31 23:59:59".to_owned(),
             (Some(_), Some(_)) => {
                 "it is outside the range of the epoch, so the clock may have been reset".to_owned()
@@ -271,6 +275,16 @@ impl TimeParser {
             ),
         };
         InvalidValue::new(format!("{text:?} is not a valid time"), remedy)
+    }
+
+    /// Checks whether a timestamp is valid with day and month in the other order.
+    fn fits_swapped_order(&self, text: &str) -> bool {
+        let swapped = match self.dates {
+            Some(DayMonthOrder::DayFirst) => DayMonthOrder::MonthFirst,
+            Some(DayMonthOrder::MonthFirst) => DayMonthOrder::DayFirst,
+            Some(DayMonthOrder::YearFirst) | None => return false,
+        };
+        matches!(Self::new(None, Some(swapped)).civil(text), Ok(Some(_)))
     }
 
     /// Returns the origin of a counter in Unix milliseconds.

@@ -52,6 +52,10 @@ impl Diagnostics {
         });
     }
 
+    pub(crate) fn has_errors(&self) -> bool {
+        self.findings.iter().any(Finding::is_error)
+    }
+
     /// Converts all findings into the error that rejects the file.
     pub(crate) fn into_error(self) -> ConfigError {
         ConfigError {
@@ -65,7 +69,7 @@ impl Diagnostics {
     /// # Errors
     /// Returns all findings if at least one is an error.
     pub(crate) fn finish(self) -> Result<Vec<Finding>, ConfigError> {
-        if self.findings.iter().any(Finding::is_error) {
+        if self.has_errors() {
             return Err(self.into_error());
         }
         Ok(self.findings)

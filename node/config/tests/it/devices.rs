@@ -457,6 +457,10 @@ fn register_table_errors_are_reported_by_row() {
         "{foreign:?}"
     );
     assert_eq!(
+        import_errors("Addr,Name,Type\n40001.0,A,INT"),
+        ["2 Addr: \"40001.0\" may be the register or its bit 0"]
+    );
+    assert_eq!(
         import_errors("Addr,Name"),
         ["1 : no row below the header describes a tag"]
     );

@@ -329,7 +329,9 @@ impl RegisterMapReader<'_> {
                 }
             }
         }
-        if rows.is_empty() {
+
+        // If every row is invalid, their own errors give the cause.
+        if rows.is_empty() && !diagnostics.has_errors() {
             diagnostics.error(
                 header_row,
                 "",
