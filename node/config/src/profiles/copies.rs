@@ -8,6 +8,7 @@ use super::{ChosenLimits, Profile, parse};
 use crate::{ConfigError, Finding};
 use labkeeper_model::ErrorCode;
 use labkeeper_model::site::{Limits, Severity};
+use std::collections::BTreeSet;
 use toml_edit::{DocumentMut, Item, Value};
 
 /// The keys of a device or a tag whose value an update never changes, because they protect the
@@ -33,6 +34,10 @@ pub struct UpdatedCopy {
     pub kept_limits: ChosenLimits,
     /// The keys of the old copy that are gone or have another value.
     pub replaced_keys: Vec<String>,
+    /// The keys that the old copy lacked. The lab may have deleted them.
+    pub added_keys: Vec<String>,
+    /// The lines of the old file whose comments are gone, counted from 1.
+    pub removed_comment_lines: Vec<usize>,
 }
 
 impl Profile {
@@ -105,9 +110,9 @@ impl Profile {
             rest = rest.replace('\n', "\r\n");
         }
         let kept_limits = self.limits_to_keep(&copy);
-        let text = self.append_with_limits(&rest, file, &kept_limits)?;
+        let new_text = self.append_with_limits(&rest, file, &kept_limits)?;
 
-        let updated = parse(&text, file)?;
+        let updated = parse(&new_text, file)?;
         let new_copy = &updated["profiles"][self.name];
         let replaced_keys = differing_keys(&copy, new_copy);
 
@@ -120,10 +125,15 @@ impl Profile {
             return Err(self.would_lose(&lost_keys, file));
         }
 
+        let mut added_keys = differing_keys(new_copy, &copy);
+        added_keys.retain(|key| !replaced_keys.contains(key));
+
         Ok(Some(UpdatedCopy {
-            text,
+            removed_comment_lines: removed_comment_lines(text, &new_text),
+            text: new_text,
             kept_limits,
             replaced_keys,
+            added_keys,
         }))
     }
 
@@ -206,6 +216,23 @@ fn is_loss(key: &str, new_copy: &Item) -> bool {
     let name = key.rsplit('.').next().unwrap_or(key);
 
     new_item.is_none() || PROTECTIVE_KEYS.contains(&name)
+}
+
+/// Returns the numbers of the lines whose comment is not in the new text. A `#` in a string counts
+/// as a comment too, which at worst names a line whose key was replaced.
+fn removed_comment_lines(old: &str, new: &str) -> Vec<usize> {
+    let kept: BTreeSet<&str> = new.lines().filter_map(comment_of).collect();
+
+    (1..)
+        .zip(old.lines())
+        .filter(|(_, line)| comment_of(line).is_some_and(|comment| !kept.contains(comment)))
+        .map(|(number, _)| number)
+        .collect()
+}
+
+fn comment_of(line: &str) -> Option<&str> {
+    let (_, comment) = line.split_once('#')?;
+    Some(comment.trim())
 }
 
 /// Returns the keys of `table` that `other` lacks, or for which it has another value.
@@ -341,6 +368,24 @@ power = { ask = "P?", unit = "%", access = "rw" }
             assert!(NEW.update_in(&updated.text, "site.toml").unwrap().is_none());
         }
         assert!(NEW.update_in(SITE, "site.toml").is_err());
+    }
+
+    #[test]
+    fn update_names_each_edit_that_it_undoes() {
+        let old = r#"[site]
+name = 'Lab' # stays
+# Ann has changed the query
+[profiles.oven]
+tags.target = { ask = "TEMP?", unit = "K", access = "rw", safe = 0 } # firmware 2
+"#;
+        let updated = NEW.update_in(old, "site.toml").unwrap().unwrap();
+
+        assert_eq!(updated.replaced_keys, ["tags.target.ask"]);
+        assert_eq!(
+            updated.added_keys,
+            ["poll", "tags.target.limits", "tags.power"]
+        );
+        assert_eq!(updated.removed_comment_lines, [3, 5]);
     }
 
     #[test]
