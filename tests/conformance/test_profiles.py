@@ -9,7 +9,9 @@ from profiles import SUBJECTS, bench, rules
 from profiles.model import Model
 from profiles.subject import PROFILES, Case, Subject
 
-CASES = [case for subject in SUBJECTS for case in (*rules.cases(subject), *subject.checks)]
+CASES = [
+    case for subject in SUBJECTS for case in (*rules.cases(subject), *subject.checks)
+]
 # An unoptimized node polls this many devices in time, on one slow core.
 CASES_PER_NODE_MAX = 45
 # The tags of the profiles in version 0.4. Sites and programs use these names.
@@ -34,18 +36,28 @@ MODELLED = [subject for subject in SUBJECTS if issubclass(subject.model, Model)]
 def test_every_profile_has_a_model() -> None:
     bundled = {path.stem for path in PROFILES.iterdir()}
     checked = {subject.profile for subject in SUBJECTS if subject.checks}
-    assert bundled == checked, "each profile needs a model and checks in tests/conformance/profiles"
+    assert bundled == checked, (
+        "each profile needs a model and checks in tests/conformance/profiles"
+    )
 
 
 @pytest.mark.parametrize("subject", MODELLED, ids=lambda subject: subject.profile)
 def test_checks_cover_every_tag(subject: Subject) -> None:
     tags = subject.keys["tags"]
     readable = {name for name, keys in tags.items() if keys.get("access") != "w"}
-    setpoints = {name for name, keys in tags.items() if "access" in keys and "action" not in keys}
+    setpoints = {
+        name for name, keys in tags.items() if "access" in keys and "action" not in keys
+    }
+    # Such a tag takes only its safe value, so the profile's own checks cover it.
+    setpoints -= {
+        name for name in setpoints if tags[name].get("limits") == {"min": 0, "max": 0}
+    }
 
     assert set(subject.readings) == readable
     assert {setpoint.tag for setpoint in subject.setpoints} == setpoints
-    assert bool(subject.safe) == bool(setpoints), "an instrument with outputs needs a safe state"
+    assert bool(subject.safe) == bool(setpoints), (
+        "an instrument with outputs needs a safe state"
+    )
 
 
 @pytest.mark.parametrize("subject", MODELLED, ids=lambda subject: subject.profile)
@@ -53,6 +65,13 @@ def test_profile_names_its_sources(subject: Subject) -> None:
     _, tested, sources, *_ = subject.text.splitlines()
     assert tested.startswith(("# Tried", "# Not tried on a real instrument"))
     assert sources.startswith("# Sources: ")
+
+
+@pytest.mark.parametrize("subject", MODELLED, ids=lambda subject: subject.profile)
+def test_own_ramp_may_take_days(subject: Subject) -> None:
+    for name, keys in subject.keys["tags"].items():
+        if "done" in keys:
+            assert keys["verify"]["timeout"] == "7d", name
 
 
 def test_released_tags_keep_their_names() -> None:
@@ -72,7 +91,9 @@ def failures(
 
     results = {}
     for number in range(rounds):
-        results |= bench.run(selected[number::rounds], tmp_path_factory.mktemp("profiles"))
+        results |= bench.run(
+            selected[number::rounds], tmp_path_factory.mktemp("profiles")
+        )
 
     return results
 

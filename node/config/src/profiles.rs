@@ -35,6 +35,7 @@ impl Profile {
         "eurotherm-3200",
         "huber-pilot-one",
         "julabo",
+        "julabo-one-setpoint",
         "keithley-2400",
         "korad-ka3005p",
         "lakeshore-336",

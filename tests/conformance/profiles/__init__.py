@@ -24,6 +24,7 @@ SUBJECTS = [
     eurotherm.SUBJECT,
     huber.SUBJECT,
     julabo.SUBJECT,
+    julabo.ONE_SETPOINT,
     keithley.SUBJECT,
     korad.SUBJECT,
     lakeshore.SUBJECT,

@@ -18,12 +18,23 @@ class Alicat(LineModel):
     has_analog_source = False
     codes = ""
 
+    def __init__(self) -> None:
+        super().__init__()
+        # The full scale and the unit of the pressure, the temperature and the flow.
+        self.scales = {
+            "2": "+160.00 10 PSIA",
+            "3": "+060.00 2 `C",
+            "5": "+500.00 12 SCCM",
+        }
+
     def power_on(self) -> None:
         self.setpoint = self.working_setpoint = self.flow = 0.0
         self.is_held = False
 
     def advance(self, seconds: float) -> None:
-        self.working_setpoint = approach(self.working_setpoint, self.setpoint, self.rate * seconds)
+        self.working_setpoint = approach(
+            self.working_setpoint, self.setpoint, self.rate * seconds
+        )
         if not self.is_held:
             self.flow = self.working_setpoint
 
@@ -35,6 +46,8 @@ class Alicat(LineModel):
                 if values and not self.has_analog_source:
                     self.store(setpoint=min(max(float(values[0]), 0), FULL_SCALE))
                 return f"A {self.working_setpoint:+07.2f} {self.setpoint:+07.2f} {self.unit}"
+            case ["AFPF", statistic] if statistic in self.scales:
+                return f"A {self.scales[statistic]}"
             case ["AHC"]:
                 self.store(is_held=True, flow=0.0)
             case ["AC"]:
@@ -45,7 +58,13 @@ class Alicat(LineModel):
                 return "?"
 
         # The sensor's offset tells the flow from the setpoint.
-        numbers = (14.62, 21.89, self.flow * 0.9, self.flow + 0.25, self.working_setpoint)
+        numbers = (
+            14.62,
+            21.89,
+            self.flow * 0.9,
+            self.flow + 0.25,
+            self.working_setpoint,
+        )
         frame = " ".join(f"{number:+07.2f}" for number in numbers)
         return f"A {frame}     N2{self.codes}{' HLD' if self.is_held else ''}"
 
@@ -60,6 +79,9 @@ SUBJECT = Subject(
         "setpoint": 80,
         "working_setpoint": 80,
         "setpoint_unit": "SCCM",
+        "flow_unit": "SCCM",
+        "pressure_unit": "PSIA",
+        "temperature_unit": 2,
         "gas": "N2",
         "status": "",
     },
@@ -98,7 +120,9 @@ def status_codes(device: Device, model: Alicat) -> None:
     device.set("setpoint", 80)
     model.codes = " MOV LCK"
     device.expect_quality("flow", "bad_over_range")
-    device.expect_readings(pressure=14.62, working_setpoint=80, gas="N2", status="MOV LCK")
+    device.expect_readings(
+        pressure=14.62, working_setpoint=80, gas="N2", status="MOV LCK"
+    )
 
     model.codes = " POV TOV"
     device.expect_quality("pressure", "bad_over_range")
@@ -113,6 +137,22 @@ def other_unit(device: Device, model: Alicat) -> None:
     device.expect_quality("flow", "uncertain_source")
     device.send("setpoint", 5).expect("failed")
     assert model.writes == []
+
+
+@SUBJECT.check()
+def units_of_readings(device: Device, model: Alicat) -> None:
+    """No reading is good in another unit, or if its unit is unknown."""
+    factory = dict(model.scales)
+    for tag, scales in (
+        ("pressure", factory | {"2": "+011.03 6 barA"}),
+        ("temperature", factory | {"3": "+140.00 3 `F"}),
+        ("flow", factory | {"5": "+000.50 7 SLPM"}),
+        ("pressure", {}),
+    ):
+        device.expect_quality(tag, "good")
+        model.scales = scales
+        device.expect_quality(tag, "uncertain")
+        model.scales = factory
 
 
 @SUBJECT.check()

@@ -35,9 +35,23 @@ class Simulator(Emulator):
     profile: str
 
     def arguments(self, directory: Path) -> list[object]:
-        device = {"segment": "a", "profile": self.profile, "address": f"127.0.0.1:{self.port}"}
-        site = {"site": {"name": "Simulator"}, "segments": {"a": {}}, "devices": {"one": device}}
+        device = {
+            "segment": "a",
+            "profile": self.profile,
+            "address": f"127.0.0.1:{self.port}",
+        }
+        site = {
+            "site": {"name": "Simulator"},
+            "segments": {"a": {}},
+            "devices": {"one": device},
+        }
         profile = (PROFILES / f"{self.profile}.toml").read_text()
 
         (directory / "site.toml").write_text(to_toml(site) + profile)
-        return ["sim", "--site", directory / "site.toml", "--control", f"127.0.0.1:{free_port()}"]
+        return [
+            "sim",
+            "--site",
+            directory / "site.toml",
+            "--control",
+            f"127.0.0.1:{free_port()}",
+        ]

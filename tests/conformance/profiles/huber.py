@@ -33,7 +33,9 @@ class Huber(LineModel):
             return f"{{S{address:02X}{NOT_AVAILABLE:04X}"
 
         if request[2] != "****":
-            self._write(address, int.from_bytes(bytes.fromhex(request[2]), "big", signed=True))
+            self._write(
+                address, int.from_bytes(bytes.fromhex(request[2]), "big", signed=True)
+            )
 
         variables = {
             0x00: self.setpoint * 100,
@@ -64,7 +66,10 @@ SUBJECT = Subject(
         "error": 0,
         "warning": 0,
     },
-    setpoints=(Setpoint("setpoint", -12.34, "setpoint"), Setpoint("running", 1, "running")),
+    setpoints=(
+        Setpoint("setpoint", -12.34, "setpoint"),
+        Setpoint("running", 1, "running"),
+    ),
     safe={"running": 0},
     after_power_cut={"setpoint": 20, "running": 0},
     ramped="setpoint",

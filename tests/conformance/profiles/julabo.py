@@ -1,5 +1,6 @@
 """A Julabo bath, as a model with its manual mode and as the emulator of lewis."""
 
+from dataclasses import replace
 from pathlib import Path
 
 from harness import ROOT
@@ -18,6 +19,8 @@ class Julabo(LineModel):
     is_remote = True
     setpoint = 20.0
     alarm = ""
+    # It counts from 0. A bath with only one setpoint does not know the query.
+    selected_setpoint: int | None = 0
 
     def power_on(self) -> None:
         self.running = 0
@@ -33,6 +36,8 @@ class Julabo(LineModel):
                 return f"{self.setpoint:.1f}"
             case ["IN_MODE_05"]:
                 return str(self.running)
+            case ["IN_MODE_01"] if self.selected_setpoint is not None:
+                return str(self.selected_setpoint)
             case ["STATUS"]:
                 return self._status()
             case [command, _] if command.startswith("OUT_") and not self.is_remote:
@@ -50,20 +55,33 @@ class Julabo(LineModel):
 
     def _status(self) -> str:
         refusal, self.refusal = self.refusal, ""
-        states = ["00 MANUAL STOP", "01 MANUAL START", "02 REMOTE STOP", "03 REMOTE START"]
+        states = [
+            "00 MANUAL STOP",
+            "01 MANUAL START",
+            "02 REMOTE STOP",
+            "03 REMOTE START",
+        ]
         return self.alarm or refusal or states[2 * self.is_remote + self.running]
+
+
+class WithOneSetpoint(Julabo):
+    selected_setpoint = None
 
 
 class Lewis(Emulator):
     program = str(ROOT / "tests/.venv/bin/lewis")
 
     def arguments(self, directory: Path) -> list[object]:
-        return ["julabo", "-p", f"julabo-version-1: {{bind_address: 127.0.0.1, port: {self.port}}}"]
+        return [
+            "julabo",
+            "-p",
+            f"julabo-version-1: {{bind_address: 127.0.0.1, port: {self.port}}}",
+        ]
 
 
-SUBJECT = Subject(
-    "julabo",
-    Julabo,
+ONE_SETPOINT = Subject(
+    "julabo-one-setpoint",
+    WithOneSetpoint,
     readings={
         "temperature": 21.35,
         "setpoint": -10.5,
@@ -71,14 +89,40 @@ SUBJECT = Subject(
         "status": "03 REMOTE START",
         "status_code": 3,
     },
-    setpoints=(Setpoint("setpoint", -10.5, "setpoint"), Setpoint("running", 1, "running")),
+    setpoints=(
+        Setpoint("setpoint", -10.5, "setpoint"),
+        Setpoint("running", 1, "running"),
+    ),
     safe={"running": 0},
     after_power_cut={"running": 0},
     ramped="setpoint",
 )
+SUBJECT = replace(
+    ONE_SETPOINT,
+    profile="julabo",
+    model=Julabo,
+    readings=ONE_SETPOINT.readings | {"selected_setpoint": 1},
+    checks=[],
+)
 
 
 @SUBJECT.check()
+def other_setpoint(device: Device, model: Julabo) -> None:
+    """An unused setpoint is neither good nor written. The bath is not started, but it is stopped."""
+    device.set("running", 1)
+    model.selected_setpoint = 1
+    device.expect_quality("setpoint", "uncertain_source")
+
+    device.send("setpoint", 30).expect("failed")
+    device.send("running", 1).expect("failed")
+    assert [write.name for write in model.writes] == ["running"]
+
+    device.trip()
+    device.expect_state(running=0)
+
+
+@SUBJECT.check()
+@ONE_SETPOINT.check()
 def fewer_digits(device: Device, model: Julabo) -> None:
     device.set("setpoint", 25.37)
     assert model.setpoint == 25.37
@@ -90,6 +134,7 @@ def setpoint_limit(device: Device, model: Julabo) -> None:
 
 
 @SUBJECT.check()
+@ONE_SETPOINT.check()
 def manual_mode(device: Device, model: Julabo) -> None:
     """A setpoint fails. A trip raises an alarm, and arrives when the bath is remote again."""
     model.is_remote, model.running = False, 1
@@ -103,6 +148,7 @@ def manual_mode(device: Device, model: Julabo) -> None:
 
 
 @SUBJECT.check()
+@ONE_SETPOINT.check()
 def low_level(device: Device, model: Julabo) -> None:
     device.set("running", 1)
     model.alarm, model.running = "-01 LOW LEVEL ALARM", 0
@@ -112,12 +158,16 @@ def low_level(device: Device, model: Julabo) -> None:
 
 
 # The emulator's status is a greeting without a code.
-@SUBJECT.check(Lewis, keys={"without": ["status_code"]})
+@ONE_SETPOINT.check(Lewis, keys={"without": ["status_code"]})
 def lewis(device: Device, model: Lewis) -> None:
     device.expect_readings(temperature=24, running=0)
     device.set("setpoint", 30.5)
     device.set("running", 1)
-    expect("the bath heats", lambda: device.reading("temperature"), lambda seen: seen.value > 24)
+    expect(
+        "the bath heats",
+        lambda: device.reading("temperature"),
+        lambda seen: seen.value > 24,
+    )
 
     # Its limit is 100 degC.
     device.send("setpoint", 120).expect("verify_failed")

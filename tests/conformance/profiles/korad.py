@@ -7,7 +7,9 @@ from .model import Model
 from .subject import Setpoint, Subject
 
 LOAD_OHM = 10
-COMMAND = re.compile(rb"\*IDN\?|[VI](?:SET|OUT)1\?|VSET1:\d\d\.\d\d|ISET1:\d\.\d{3}|OUT[01]")
+COMMAND = re.compile(
+    rb"\*IDN\?|[VI](?:SET|OUT)1\?|VSET1:\d\d\.\d\d|ISET1:\d\.\d{3}|OUT[01]"
+)
 
 
 class Korad(Model):
@@ -54,7 +56,12 @@ class Korad(Model):
 SUBJECT = Subject(
     "korad-ka3005p",
     Korad,
-    readings={"voltage": 12.5, "current": 1.25, "voltage_setpoint": 12.5, "current_limit": 2},
+    readings={
+        "voltage": 12.5,
+        "current": 1.25,
+        "voltage_setpoint": 12.5,
+        "current_limit": 2,
+    },
     setpoints=(
         Setpoint("voltage_setpoint", 12.5, "voltage_setpoint"),
         Setpoint("current_limit", 2, "current_limit"),

@@ -63,7 +63,12 @@ class LakeShore(LineModel):
                 name = "setpoint" if self.reports_target else "working_setpoint"
                 return f"{self._get(name, loop):+.3f}"
             case ["RAMPST?", loop]:
-                return str(int(self._get("setpoint", loop) != self._get("working_setpoint", loop)))
+                return str(
+                    int(
+                        self._get("setpoint", loop)
+                        != self._get("working_setpoint", loop)
+                    )
+                )
             case ["RAMP?", loop]:
                 return f"{self._get('ramp_enabled', loop)},{self._get('ramp_rate', loop):+.1f}"
             case ["RANGE?", loop]:
@@ -72,7 +77,10 @@ class LakeShore(LineModel):
                 self.store(**{f"setpoint_{loop}": float(value)})
             case ["RAMP", loop, enabled, rate]:
                 self.store(
-                    **{f"ramp_enabled_{loop}": int(enabled), f"ramp_rate_{loop}": float(rate)}
+                    **{
+                        f"ramp_enabled_{loop}": int(enabled),
+                        f"ramp_rate_{loop}": float(rate),
+                    }
                 )
             case ["RANGE", loop, value]:
                 self.store(**{f"range_{loop}": int(value)})
@@ -146,7 +154,12 @@ def no_false_stop(device: Device, model: LakeShore) -> None:
 
 @SUBJECT.check()
 def input_status(device: Device, model: LakeShore) -> None:
-    model.statuses = {"A": OVER_RANGE, "B": UNDER_RANGE, "C": INVALID, "D": SENSOR_OVER_RANGE}
+    model.statuses = {
+        "A": OVER_RANGE,
+        "B": UNDER_RANGE,
+        "C": INVALID,
+        "D": SENSOR_OVER_RANGE,
+    }
     device.expect_quality("input_a", "bad_over_range")
     device.expect_quality("input_b", "bad_under_range")
     device.expect_quality("input_c", "bad_no_value")

@@ -78,6 +78,7 @@ SUBJECT = Subject(
         "field_rate": 15,
         "activity": CLMP,
         "activity_readback": CLMP,
+        "sweeping": 0,
         "switch_heater": 1,
     },
     setpoints=(
@@ -140,6 +141,52 @@ def ignored_activity(device: Device, model: Mercury) -> None:
 
 
 @SUBJECT.check()
+def ignored_start(device: Device, model: Mercury) -> None:
+    """A target fails if the supply stores it and does not sweep."""
+    with model.lock:
+        model.target_field, model.ignores_writes = 4, True
+
+    device.send("target_field", 4).expect("verify_failed")
+
+
+@SUBJECT.check(keys={"tags": {"activity": {"verify": {"readback": "activity"}}}})
+def strict_activity(device: Device, model: Mercury) -> None:
+    """With the key from the profile's comment, only a running sweep verifies RTOS."""
+    with model.lock:
+        model.target_field, model.ignores_writes = 4, True
+    device.send("activity", RTOS).expect("verify_failed")
+
+    model.ignores_writes = False
+    device.set("activity", RTOS)
+
+
+@SUBJECT.check(protects=("sweeping",))
+def trip_keeps_clamp(device: Device, model: Mercury) -> None:
+    device.set("activity", CLMP)
+    device.trip()
+    device.await_polls(8)
+
+    assert model.written("activity") == [CLMP]
+    device.expect_alarm("system/not-safe", active=False)
+
+
+@SUBJECT.check(protects=("sweeping",))
+def trip_of_sweeping(device: Device, model: Mercury) -> None:
+    """The trip stops a sweep, and also one that starts at the panel. An ignored HOLD is not safe."""
+    command = _start_sweep(device, model)
+    device.trip()
+    device.expect_state(activity=HOLD)
+    assert command.outcome() != "verified"
+
+    with model.lock:
+        model.activity, model.ignores_writes = RTOS, True
+    device.expect_alarm("system/not-safe")
+
+    model.ignores_writes = False
+    device.expect_state(activity=HOLD)
+
+
+@SUBJECT.check()
 def stop(device: Device, model: Mercury) -> None:
     command = _start_sweep(device, model)
     device.site.must("stop", device.path("target_field"))
@@ -179,7 +226,7 @@ def held_at_panel(device: Device, model: Mercury) -> None:
 
 @SUBJECT.check()
 def clamped(device: Device, model: Mercury) -> None:
-    """A clamped supply, as after power-on, fails a target until the user has released it."""
+    """A clamped supply fails a target until the user has released it."""
     model.activity = CLMP
     device.send("target_field", 0.001).expect("failed")
     assert model.written("activity") == []

@@ -1,6 +1,9 @@
 """The rules of the conformance suite whose result depends on a profile's keys.
 
 Moves, stops and bounds differ too much between instruments, so their modules check them.
+
+Few sources give power-on values, and many instruments let their user choose them. The rules therefore
+try both extremes: an instrument that starts with its defaults, and one that keeps every value.
 """
 
 from itertools import pairwise
@@ -8,7 +11,7 @@ from itertools import pairwise
 from rig.waiting import expect
 
 from .bench import Device
-from .model import Model
+from .model import Model, Write
 from .subject import Case, Subject
 
 # A ramp takes this long, so that it has several steps.
@@ -87,14 +90,53 @@ def power_cut(device: Device, model: Model) -> None:
         device.expect_lost(tag)
 
     device.await_polls()
+    assert _setpoint_writes(device, model) == []
+
+
+def _setpoint_writes(device: Device, model: Model) -> list[Write]:
     attributes = {setpoint.attribute for setpoint in device.subject.setpoints}
-    assert not [write for write in model.writes if write.name in attributes]
+    return [write for write in model.writes if write.name in attributes]
+
+
+def power_cut_with_memory(device: Device, model: Model) -> None:
+    """An instrument that returns with all of its values gets no write, and shows them again."""
+    readings = device.subject.readings
+    device.set_all()
+    model.disconnect()
+    device.expect_quality(next(iter(readings)), "bad")
+
+    model.writes.clear()
+    model.reconnect()
+    device.expect_readings(**readings)
+    device.await_polls()
+    assert _setpoint_writes(device, model) == []
+
+
+def power_on_during_trip(device: Device, model: Model) -> None:
+    """The safe values arrive again, whether the instrument starts with its outputs off or on."""
+    device.set_all()
+    running = {name: getattr(model, name) for _, _, name in device.subject.setpoints}
+    device.trip()
+    device.expect_state(**device.subject.safe)
+
+    for stored in ({}, running):
+        model.disconnect()
+        device.expect_quality(next(iter(device.subject.readings)), "bad")
+        with model.lock:
+            model.power_on()
+            vars(model).update(stored)
+            model.reconnect()
+
+        device.await_polls()
+        device.expect_state(**device.subject.safe)
 
 
 def ramp(device: Device, model: Model) -> None:
     """A ramp keeps its rate, and ends at its target."""
     tag = device.subject.ramped
-    [(_, target, attribute)] = [entry for entry in device.subject.setpoints if entry.tag == tag]
+    [(_, target, attribute)] = [
+        entry for entry in device.subject.setpoints if entry.tag == tag
+    ]
     start = getattr(model, attribute)
     rate = abs(target - start) / RAMP_S
 
@@ -109,7 +151,9 @@ def ramp(device: Device, model: Model) -> None:
         assert abs(step.value - start) <= rate * (step.time - command.sent + 1), steps
 
     distances = [abs(target - step.value) for step in steps]
-    assert len(steps) >= 2 and all(near <= far for far, near in pairwise(distances)), steps
+    assert len(steps) >= 2 and all(near <= far for far, near in pairwise(distances)), (
+        steps
+    )
 
 
 def cases(subject: Subject) -> list[Case]:
@@ -125,6 +169,10 @@ def cases(subject: Subject) -> list[Case]:
         trip: subject.safe,
         offline_trip: subject.safe,
         power_cut: subject.after_power_cut,
+        power_cut_with_memory: subject.setpoints,
+        power_on_during_trip: subject.safe,
         ramp: subject.ramped,
     }
-    return [Case(subject, rule, subject.model) for rule, reason in applies.items() if reason]
+    return [
+        Case(subject, rule, subject.model) for rule, reason in applies.items() if reason
+    ]
