@@ -6,6 +6,7 @@ import { loadFonts } from './fonts';
 import { AppState } from './state/page.svelte';
 import './style.css';
 import App from './view/App.svelte';
+import { guardFilledDialogs } from './view/parts/filled-dialogs';
 
 // The icon's URL is relative. Resolve it before the address bar shows a screen, which is one level
 // deeper.
@@ -29,6 +30,7 @@ async function start() {
   window.addEventListener('popstate', page.address.follow);
   for (const event of ['pointerdown', 'keydown', 'wheel'])
     window.addEventListener(event, page.access.touch, { capture: true, passive: true });
+  guardFilledDialogs(document);
   page.start();
 
   const target = document.getElementById('app');

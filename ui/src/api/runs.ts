@@ -68,5 +68,7 @@ export const runsApi = (client: Client) => ({
     ).json,
 
   download: (id: bigint, format: FileFormat) =>
-    client.getFile(query('runs/download', { run: `${id}`, format }, READ_MS_MAX)),
+    client.getFile(
+      query('runs/download', { run: `${id}`, format, with_parameters: 'true' }, READ_MS_MAX),
+    ),
 });

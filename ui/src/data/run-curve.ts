@@ -48,6 +48,33 @@ export function numbersOf({ element, lengths, data }: RunColumn): number[] {
   return numbers;
 }
 
+/** The number of rows that decide the first axes. Each line of a map has at least this many. */
+export const AXES_ROWS = 3;
+
+/**
+ * Chooses the axes from the first rows. A sweep records the swept value before what it measures. A
+ * column before that is constant, like the outer loop of a map. Without a sweep, `x` is undefined.
+ */
+export function defaultAxes(columns: readonly RunColumn[]): {
+  x: RunColumn | undefined;
+  y: RunColumn | undefined;
+} {
+  const measured = columns.filter(({ element }) => element !== 'time');
+  const numbers = measured.filter(({ array, element }) => !array && element !== 'bool');
+
+  const swept = numbers.slice(0, -1).findIndex(isSwept);
+  if (swept >= 0) return { x: numbers[swept], y: numbers[swept + 1] };
+
+  const changing = numbers.find((column) => new Set(numbersOf(column)).size > 1);
+  return { x: undefined, y: changing ?? numbers.at(-1) ?? measured.at(-1) };
+}
+
+function isSwept(column: RunColumn): boolean {
+  const values = numbersOf(column);
+  const steps = values.slice(1).map((value, index) => value - (values[index] ?? NaN));
+  return steps.every((step) => step > 0) || steps.every((step) => step < 0);
+}
+
 type Point = readonly [index: number, x: number, y: number];
 /**
  * The points of a bucket with the lowest and the highest y. A bucket without a valid point is

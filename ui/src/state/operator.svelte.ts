@@ -1,5 +1,6 @@
 // The operator's name and preferences. They are stored only in this browser.
 
+import { type CsvDialect, isCsvDialect } from '../format/csv-dialect';
 import type { Browser } from '../browser';
 import { toggled } from '../data/toggled';
 import { zone, ZONE_CHOICES, type ZoneChoice } from '../format/zone.svelte';
@@ -22,6 +23,7 @@ export class Operator {
   hasAlarmLine = $state.raw(true);
   /** Whether terms, epochs, fencing levels and log indexes are shown. */
   hasInternals = $state.raw(false);
+  csvDialect = $state.raw<CsvDialect>('plain');
   /** Tags pinned to the top of the tag table, and that table's hidden columns. */
   pinned = $state.raw<readonly string[]>([]);
   hidden = $state.raw<readonly string[]>([]);
@@ -36,6 +38,8 @@ export class Operator {
     this.hasSound = browser.load('sound') !== 'off';
     this.hasAlarmLine = browser.load('line') !== 'off';
     this.hasInternals = browser.load('internals') === 'on';
+    const csvDialect = browser.load('csv');
+    if (isCsvDialect(csvDialect)) this.csvDialect = csvDialect;
     zone.choice = ZONE_CHOICES.find((choice) => choice === browser.load('zone')) ?? 'site';
     for (const list of ['pinned', 'hidden'] as const)
       this[list] = browser.load(list)?.match(/\S+/g) ?? [];
@@ -74,6 +78,11 @@ export class Operator {
   setInternals(hasInternals: boolean): void {
     this.hasInternals = hasInternals;
     this.browser.save('internals', hasInternals ? 'on' : 'off');
+  }
+
+  setCsvDialect(dialect: CsvDialect): void {
+    this.csvDialect = dialect;
+    this.browser.save('csv', dialect);
   }
 
   setZone(choice: ZoneChoice): void {

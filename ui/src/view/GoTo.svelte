@@ -29,7 +29,7 @@
   }
 </script>
 
-<dialog class="card" aria-label="Go to a segment" bind:this={dialog} {onkeydown}>
+<dialog data-keeps-input class="card" aria-label="Go to a segment" bind:this={dialog} {onkeydown}>
   <h2>Go to a segment</h2>
   {#each names as name (name)}
     <button onclick={() => go(name)}>{name} <b>{letters.get(name)}</b></button>

@@ -35,7 +35,7 @@
   }
 </script>
 
-<dialog aria-label="You" bind:this={dialog}>
+<dialog data-keeps-input aria-label="You" bind:this={dialog}>
   <form method="dialog" onsubmit={saveName} autocomplete="off">
     {#if name}
       <p class="both">

@@ -166,7 +166,7 @@
         >{/if}
       {#if log.older.error}<span class="error">Could not load older entries. Retrying.</span>{/if}
       {#if ofLab.length < matching.length}<Check
-          text="Bookkeeping of programs"
+          text="Programs’ bookkeeping"
           checked={showsBookkeeping}
           onchange={(isOn) => (showsBookkeeping = isOn)}
         />{/if}
@@ -306,7 +306,7 @@
     }
     .choices,
     .gap,
-    .gap ~ button {
+    .gap ~ :global(*) {
       display: none;
     }
   }

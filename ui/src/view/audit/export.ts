@@ -18,6 +18,9 @@ export function toJsonl(rows: readonly Row[]): string {
   return rows.map((row) => `${JSON.stringify(fieldsOf(row))}\n`).join('');
 }
 
+/** Checks whether a column of the CSV file holds the values of tags. */
+export const isValueColumn = (title: string) => title === 'before' || title === 'after';
+
 export function toCsv(rows: readonly Row[]): string {
   const hasCredentialColumns = rows.some(({ entry }) => entry.proof || entry.from);
   return csvOf(rows.map((row) => fieldsOf(row, hasCredentialColumns)));

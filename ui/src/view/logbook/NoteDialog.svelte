@@ -133,7 +133,7 @@
   }
 </script>
 
-<dialog aria-labelledby={id} bind:this={dialog} {onclose} {onkeydown}>
+<dialog data-keeps-input aria-labelledby={id} bind:this={dialog} {onclose} {onkeydown}>
   <h2 {id} class="page-title">{note ? `Edit note ${number}` : 'New note'}</h2>
   <fieldset disabled={isPending}>
     <label class="form-field">

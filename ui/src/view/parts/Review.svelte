@@ -70,7 +70,8 @@
     if (!key) return;
     event.preventDefault();
     if (key === 'confirm') void button?.run();
-    else if (!isPending) onclose();
+    // Only the button discards a typed reason.
+    else if (!isPending && reason.trim() === '') onclose();
   }
 </script>
 

@@ -1,4 +1,4 @@
-<!-- The procedure of a device page. -->
+<!-- The program of a device page. -->
 <script lang="ts">
   import { runsApi } from '../../api/runs';
   import type { AppState } from '../../state/page.svelte';
@@ -14,7 +14,7 @@
   $effect(query.start);
 </script>
 
-<QueryResult {query} subject="The procedure">
+<QueryResult {query} subject="The program">
   {#snippet children([program])}
     {#if program}<Program {page} {program} onchange={query.start} />{/if}
   {/snippet}

@@ -32,7 +32,7 @@
   }
 </script>
 
-<section class="card" aria-label="Procedure {program.program}">
+<section class="card" aria-label="Program {program.program}">
   <header>
     <div>
       <h2>

@@ -5,7 +5,7 @@
 <script lang="ts">
   import { untrack } from 'svelte';
   import { runsApi } from '../../api/runs';
-  import { isPlottable } from '../../data/run-curve';
+  import { AXES_ROWS, defaultAxes, isPlottable } from '../../data/run-curve';
   import { formatInteger, formatUnit } from '../../format/number';
   import type { RunColumn } from '../../gen/labkeeper/v1/run_data_pb.js';
   import type { RunRecord } from '../../gen/labkeeper/v1/run_record_pb.js';
@@ -33,22 +33,23 @@
 
   const layout = $derived.by(() => {
     const id = firstId;
-    return new Query(() => api.rows(id, { limit: '0' }), page.timer, REFRESH_MS);
+    return new Query(
+      () => api.rows(id, { limit: `${AXES_ROWS}`, without_arrays: 'true' }),
+      page.timer,
+      REFRESH_MS,
+    );
   });
   const isLayoutFinal = $derived(layout.data?.ended === true);
   $effect(() => (isLayoutFinal ? undefined : layout.start()));
 
   const columns = $derived(layout.data?.columns.filter(isPlottable) ?? []);
   const measured = $derived(columns.filter(({ element }) => element !== 'time'));
-  /** A sweep usually records the swept value first, and then what it measures. */
-  const scalars = $derived(measured.filter(({ array }) => !array));
-  const y = $derived(
-    measured.find(({ name }) => name === chosen.y) ?? scalars[1] ?? scalars[0] ?? measured.at(-1),
-  );
+  const suggested = $derived(defaultAxes(columns));
+  const y = $derived(measured.find(({ name }) => name === chosen.y) ?? suggested.y);
   const xChoices = $derived(columns.filter((column) => column.array === y?.array && column !== y));
   const x = $derived.by(() => {
     if (chosen.x === '') return undefined;
-    const swept = xChoices.find((column) => column === scalars[0]);
+    const swept = xChoices.find((column) => column === suggested.x);
     return (
       xChoices.find(({ name }) => name === chosen.x) ??
       swept ??
@@ -86,6 +87,7 @@
   const drawn = $derived(
     (curves.data ?? []).map((curve, index) => ({
       ...curve,
+      isLine: true,
       name: runs[index] ? titleOfRun(runs[index]) : '',
     })),
   );
@@ -151,7 +153,7 @@
     title={layout.data.rowCount > 0n ? 'No numbers to plot' : isOver ? 'No rows' : 'No rows yet'}
   >
     {#if layout.data.rowCount === 0n}<span
-        >A procedure adds a row with <code>self.record(…)</code>.</span
+        >A program adds a row with <code>self.record(…)</code>.</span
       >{/if}
   </Empty>
 {:else if !error}<p class="quiet">Loading …</p>{/if}

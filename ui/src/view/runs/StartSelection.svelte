@@ -56,7 +56,7 @@
     />{/if}
 {:else}
   <div class="toolbar">
-    This procedure must be selected first.
+    This program must be selected first.
     <OperationButton
       {page}
       call="SelectTag"

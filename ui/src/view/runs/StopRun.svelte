@@ -54,8 +54,8 @@
       <p>{titleOfRun(asked)} <span class="quiet">{program}</span></p>
       <p class="quiet">
         {#if state === 'queued'}It leaves the queue. If it has just started, it is stopped.
-        {:else if program}The procedure runs its cleanup, and the recorded rows are kept. Queued
-          runs wait until you resume the queue.
+        {:else if program}The program runs its cleanup, and the recorded rows are kept. Queued runs
+          wait until you resume the queue.
         {:else}Its script is stopped when it next records a row. The recorded rows are kept.{/if}
       </p>
     </Review>

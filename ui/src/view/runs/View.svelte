@@ -1,5 +1,5 @@
 <!--
-  The procedures with their queues, all runs, and the chosen ones. The URL holds the chosen runs
+  The programs with their queues, all runs, and the chosen ones. The URL holds the chosen runs
   (`of`) and the search.
 -->
 <script lang="ts" module>
@@ -78,13 +78,13 @@
   }
 </script>
 
-<QueryResult query={lab} subject="The list of procedures">
+<QueryResult query={lab} subject="The list of programs">
   {#snippet children({ programs, newest })}
     {#if programs.length === 0 && !newest}
       <div class="card">
         <Empty icon="play" title="No runs yet">
-          A run is one execution of a procedure, with its parameters and its data. Write a procedure
-          as a Python program, or record a sweep from a script.
+          A run is one execution of a program, with its parameters and its data. Write a program as
+          a Python program, or record a sweep from a script.
           {#if (page.site.cluster?.level || RUNS_LEVEL) < RUNS_LEVEL}The site keeps runs from
             feature level {RUNS_LEVEL}.{/if}
         </Empty>
@@ -109,7 +109,7 @@
           {:else}
             <div class="card">
               <Empty icon="play" title="No runs yet"
-                >Start a procedure to see its steps and its data here.</Empty
+                >Start a program to see its steps and its data here.</Empty
               >
             </div>
           {/if}

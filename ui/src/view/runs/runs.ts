@@ -1,4 +1,4 @@
-// Describes runs, checks the form of a procedure, and turns a search into a request. This module
+// Describes runs, checks the form of a program, and turns a search into a request. This module
 // does no I/O.
 
 import { formatSetpoint, type Labels, parseEntry } from '../../command/entry';
@@ -6,6 +6,7 @@ import { editable } from '../../command/flow';
 import { numberOf } from '../../data/store';
 import { nameOfTag } from '../../format/alarm';
 import { formatBound, formatUnit } from '../../format/number';
+import { durationProblem } from '../../format/parse-duration';
 import type {
   ProgramInfo,
   ProgramParameter,
@@ -34,6 +35,7 @@ const BUILT_IN_TAGS = new Set([
   'failed',
   'journal_full',
   'run_record',
+  'run_progress',
 ]);
 
 export const isBuiltInTag = (path: string) => BUILT_IN_TAGS.has(path.split('/')[2] ?? '');
@@ -51,6 +53,14 @@ export function pathOf({ segment, program }: Pick<ProgramInfo, 'segment' | 'prog
 
 export function titleOfRun({ id, label }: RunRecord): string {
   return label ? `Run ${id}: ${label}` : `Run ${id}`;
+}
+
+/** Returns a name such as "run-12-wafer-A7.csv". */
+export function fileNameOf({ id, label }: RunRecord, extension: string): string {
+  // At four bytes each, 50 characters stay within the 255 bytes of a file's name.
+  const start = [...label].slice(0, 50).join('');
+  const words = start.match(/[\p{L}\p{M}\p{N}]+/gu) ?? [];
+  return `${['run', id, ...words].join('-')}.${extension}`;
 }
 
 const labelsOf = (site: Site | undefined, program: string, name: string): Labels =>
@@ -80,7 +90,7 @@ export function summarizeParameters(run: RunRecord, site: Site | undefined): str
     .join(' · ');
 }
 
-/** One field of a procedure's form. */
+/** One field of a program's form. */
 export interface Field {
   parameter: ProgramParameter;
   title: string;
@@ -134,6 +144,9 @@ export function parseField({ parameter, labels, text }: Field): {
   value: Value | undefined;
   problem: string;
 } {
+  const problem = parameter.isDuration ? durationProblem(text) : '';
+  if (problem) return { value: undefined, problem };
+
   const entry = parseEntry(text, parameter.type, labels);
   const number = numberOf(entry.value);
   if (/^[iu]\d/.test(parameter.type) && entry.value && !Number.isInteger(number))

@@ -23,7 +23,7 @@
   <div>
     <Facts label="Result" rows={resultRows(command.resultJson)} />
     <span class="quiet small"
-      >Run by {command.actor} at {formatMoment(startOf(command), page.site.ms)}</span
+      >Called by {command.actor} at {formatMoment(startOf(command), page.site.ms)}</span
     >
   </div>
 {/if}

@@ -2,9 +2,11 @@
 <script lang="ts">
   import { untrack } from 'svelte';
   import type { Span } from '../../data/series';
+  import { isTitleOf } from '../../format/csv-dialect';
   import type { AppState } from '../../state/page.svelte';
+  import CsvFormat from '../parts/CsvFormat.svelte';
   import OperationButton from '../parts/OperationButton.svelte';
-  import { save } from '../parts/save';
+  import { save, saveCsv } from '../parts/save';
   import { fileNameOf, renderImage } from './export';
   import FormDialog from './FormDialog.svelte';
   import { windowOfLength } from './period';
@@ -48,16 +50,16 @@
     ),
   );
 
-  async function saveCsv() {
+  /** A row of a sample begins with its tag. The other table has a tag in each title. */
+  function isNumber(title: string, [first]: readonly string[]): boolean {
+    const tag = tags.find((each) => (everyMs > 0 ? isTitleOf(title, each) : first === each));
+    return !page.config.tagOf(tag ?? '')?.type.startsWith('string');
+  }
+
+  async function saveData() {
     const name = `${fileNameOf(tags, span)}.csv`;
-    save(
-      name,
-      await page.client.getCsv(
-        tags,
-        span,
-        everyMs > 0 ? { every: everyMs } : { points: SAMPLE_ROWS_MAX },
-      ),
-    );
+    const rows = everyMs > 0 ? { every: everyMs } : { points: SAMPLE_ROWS_MAX };
+    saveCsv(name, await page.client.getCsv(tags, span, rows), page.operator.csvDialect, isNumber);
   }
   const savePng = async () =>
     save(
@@ -77,6 +79,7 @@
         <option value={0}>One for each sample, with its quality</option>
       </select>
     </label>
+    <div><CsvFormat {page} /></div>
     <p class="quiet small">
       {everyMs > 0
         ? `${rowsAt(everyMs)} rows. A cell has the tag's latest value, and is empty in a gap.`
@@ -89,7 +92,7 @@
         {page}
         call="QueryHistory"
         name="csv"
-        send={saveCsv}
+        send={saveData}
         needsLeader={false}
         noRetry
         primary>Save CSV</OperationButton

@@ -24,7 +24,7 @@
   }
 </script>
 
-<dialog aria-label={title} bind:this={dialog} {onclose}>
+<dialog data-keeps-input={onapply ? undefined : ''} aria-label={title} bind:this={dialog} {onclose}>
   <form {onsubmit}>
     <h2>{title}</h2>
     {@render children()}

@@ -15,6 +15,8 @@ export interface XyCurve {
   /** A point with NaN breaks the line, and so does one that a logarithmic axis cannot show. */
   x: readonly number[];
   y: readonly number[];
+  /** Whether the points follow each other, as in a sweep. Otherwise they are a cloud. */
+  isLine?: boolean;
   /** Describes a point under the pointer, for example with its time. */
   describe?: (point: number) => string;
 }
@@ -33,6 +35,10 @@ const LINE = 16;
 const CHARACTER_WIDTH = 7;
 const RIGHT_MARGIN = 24;
 const DOT_RADIUS = 1.5;
+const LINE_WIDTH = 2;
+const MARKER_RADIUS = 3;
+/** More markers than this would merge into a thick line. */
+const MARKERS_MAX = 200;
 /**
  * `valueTicks` leaves a line of text for each label. A label on the horizontal axis needs this many
  * times as much.
@@ -118,7 +124,8 @@ export function paintXy(
   context.textAlign = 'left';
   layout.points.forEach((pixels, i) => {
     context.strokeStyle = context.fillStyle = resolveColour(hueOf(i));
-    paintCurve(context, pixels);
+    if (curves[i]?.isLine) paintLine(context, pixels);
+    else paintCurve(context, pixels);
     if (curves.length === 1) return;
     // Each curve is numbered at its last point, so that colour is not the only sign.
     context.fillText(`${i + 1}: ${curves[i]?.name}`, layout.area.left, LINE * (i + 0.5));
@@ -155,6 +162,22 @@ function paintAxes(
   context.rotate(-Math.PI / 2);
   context.fillText(titleOf(y), -(top + height / 2), LINE / 2, height);
   context.restore();
+}
+
+/** Paints a line with a marker at each point. A long line marks only its last and lone points. */
+function paintLine(context: CanvasRenderingContext2D, pixels: XyLayout['points'][number]): void {
+  context.lineWidth = LINE_WIDTH;
+  context.beginPath();
+  pixels.forEach((pixel, i) => pixel && context[pixels[i - 1] ? 'lineTo' : 'moveTo'](...pixel));
+  context.stroke();
+
+  for (const [i, pixel] of pixels.entries()) {
+    if (!pixel || (pixels.length > MARKERS_MAX && pixels[i + 1])) continue;
+
+    context.beginPath();
+    context.arc(...pixel, MARKER_RADIUS, 0, 2 * Math.PI);
+    context.fill();
+  }
 }
 
 /** Paints the points, and a faint line that shows their order. */
