@@ -66,5 +66,5 @@ def test_demo_starts_without_python_and_says_so(tmp_path, port):  # noqa: F811
         lab.until(SETPOINT, lambda value: value > 0, timeout=60)
         assert not [tag for tag in lab.read_all("cryo/**") if "step-response" in tag]
     log = (tmp_path / "log").read_text()
-    assert "hint: the demo starts without its Python procedure" in log
+    assert "hint: the demo starts without its Python program" in log
     assert "LAB5001" not in log

@@ -338,7 +338,7 @@ def in_thread(self: Any) -> None:
     ("run", "remedy"),
     [
         (lambda self: self.lab.set(BIAS, 1), "use self.set()"),
-        (lambda self: self.lab.run(SHUTTER), "use self.run_action()"),
+        (lambda self: self.lab.run(SHUTTER), "use self.call_action()"),
         (lambda self: self.lab.measure(CURRENT), "use self.measure()"),
         (lambda self: self.call(self.set, BIAS, 1), "use self.lab there"),
         (lambda self: self.call(time.time()), "as in self.call(time.time)"),

@@ -391,16 +391,21 @@ class Ramp:
     tag: str
     _via: Via = field(repr=False, compare=False)
 
-    def hold(self, reason: str = "") -> Any:
-        """Pauses the ramp at its current value, and keeps its target.
+    def pause(self, reason: str = "") -> Any:
+        """Pauses the ramp at its current value, and keeps its target. `hold` is an older name of
+        `pause`.
 
         Args:
             reason: The reason for the audit log.
 
         Examples:
-            >>> outcome = ramp.hold("checking the helium level")
+            >>> outcome = ramp.pause("checking the helium level")
+            >>> ramp.hold == ramp.pause
+            True
         """
         return self._via.lab._steer(self.tag, "HOLD", reason)
+
+    hold = pause
 
     def resume(self, reason: str = "") -> Any:
         """Resumes the ramp from the device's current reading.
@@ -409,7 +414,7 @@ class Ramp:
             reason: The reason for the audit log.
 
         Examples:
-            >>> outcome = ramp.hold()
+            >>> outcome = ramp.pause()
             >>> outcome = ramp.resume("the level is fine")
         """
         return self._via.lab._steer(self.tag, "RESUME", reason)

@@ -46,7 +46,7 @@ pub(super) async fn add(dir: &DemoDir) {
     // Most first demos have no Python package. That is no error.
     if check_python_package().is_err() {
         note(
-            "hint: the demo starts without its Python procedure. To add it, install the Python \
+            "hint: the demo starts without its Python program. To add it, install the Python \
              package (docs/start/python.md) and pass --fresh.",
         );
         return;
@@ -56,7 +56,7 @@ pub(super) async fn add(dir: &DemoDir) {
         // Without these files, a resumed demo does not look for the procedure.
         let _ = std::fs::remove_dir_all(dir.file(PROCEDURE_DIR));
         note(format!(
-            "the demo starts without its Python procedure: {reason}"
+            "the demo starts without its Python program: {reason}"
         ));
     }
 }
@@ -68,7 +68,7 @@ pub(super) async fn reinstall(dir: &DemoDir) {
         && let Err(reason) = run_driver_command(dir, &["install"]).await
     {
         note(format!(
-            "warning: the procedure was not installed again; if the segment cryo gets no owner, pass --fresh: {reason}"
+            "warning: the program was not installed again; if the segment cryo gets no owner, pass --fresh: {reason}"
         ));
     }
 }

@@ -644,7 +644,7 @@ system_alarms! {
         priority: High,
         level: 4,
         title: "Work is paused after an outage",
-        remedy: "Check the devices. Then resume or end each item that `labkeeper outage` lists.",
+        remedy: "Check the devices. Then resume or stop each item that `labkeeper outage` lists.",
     }
 
     /// A tag is [held instead of

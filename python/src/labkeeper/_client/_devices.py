@@ -64,7 +64,7 @@ class TagName(str):
         return str, (str(self),)
 
     def _run_with(self, positional: tuple[Any, ...], named: dict[str, Any]) -> Any:
-        """Runs the action with the arguments of a call."""
+        """Calls the action with the arguments of a call."""
         names = self._parameters
         if not names:
             if named or len(positional) > 1:
@@ -107,7 +107,7 @@ class Tag(TagName):
     """
 
     set = _blocking(_commands.set)
-    run = _blocking(_commands.run)
+    call = run = _blocking(_commands.run)
     stop = _blocking(_commands.stop)
     select = _blocking(_commands.select)
     until = _blocking(_until.until)
@@ -143,7 +143,7 @@ class AsyncTag(TagName):
     """Like `labkeeper.Tag`, but its methods must be awaited."""
 
     set = _awaitable(_commands.set)
-    run = _awaitable(_commands.run)
+    call = run = _awaitable(_commands.run)
     stop = _awaitable(_commands.stop)
     select = _awaitable(_commands.select)
     until = _awaitable(_until.until)
@@ -179,13 +179,13 @@ class AsyncTag(TagName):
 # `frame[psu.voltage]`.
 class _Action(Tag):
     def __call__(self, /, *positional: Any, **named: Any) -> Any:
-        """Runs the action, and returns its result."""
+        """Calls the action, and returns its result."""
         return _result(self._run_with(positional, named))
 
 
 class _AsyncAction(AsyncTag):
     async def __call__(self, /, *positional: Any, **named: Any) -> Any:
-        """Runs the action, and returns its result."""
+        """Calls the action, and returns its result."""
         return _result(await self._run_with(positional, named))
 
 

@@ -388,8 +388,8 @@ def wait_for_restore(
 
 
 def cancel_restore(session: Session, restore: Restore | str, *, reason: str = "") -> Plan[Restore]:
-    """Cancels a restore: no further row is started, its ramps stop at their current values, and its
-    moves get their stop actions.
+    """Stops a restore: no further row is started, its ramps stop at their current values, and its
+    moves get their stop actions. `cancel_restore` is an older name of `stop_restore`.
 
     Args:
         restore: The restore or its id.
@@ -398,7 +398,9 @@ def cancel_restore(session: Session, restore: Restore | str, *, reason: str = ""
     Examples:
         >>> preset = lab.save_preset("field", rows={"cryo/magnet-1/current_setpoint": 100})
         >>> restore = lab.restore_preset("field", wait=False)
-        >>> restore = lab.cancel_restore(restore, reason="wrong sample")
+        >>> restore = lab.stop_restore(restore, reason="wrong sample")
+        >>> lab.cancel_restore == lab.stop_restore
+        True
     """
     if isinstance(restore, Restore) and not restore.rows:
         return restore

@@ -62,7 +62,7 @@ class CommandSteps(SequencedRun):
         options: dict[str, Any] = {"arguments": arguments, "expires": expires}
         send = partial(self._lab.run, tag, value, wait=wait, reason=reason, **options)
 
-        with self._entering("self.run_action()"):
+        with self._entering("self.call_action()"):
             _level(wait)
             entry = self._reach("action", tag, [tag, to_plain(value), to_plain(arguments)])
             return self._complete(entry, send, wait)

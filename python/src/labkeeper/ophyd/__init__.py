@@ -258,7 +258,7 @@ def signal_w(
 
 
 def action(lab: Lab, tag: str, name: str = "", timeout: float = TIMEOUT_S) -> TriggerableCommand:
-    """Returns a command for an action. Each trigger runs the action at most once.
+    """Returns a command for an action. Each trigger calls the action at most once.
 
     Args:
         lab: The asyncio client.

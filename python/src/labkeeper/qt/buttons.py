@@ -193,7 +193,7 @@ class Choice(_StateControl):
 
 
 class ActionButton(CommandWidget):
-    """Runs an action, and shows its progress. The button is disabled until the action ends.
+    """Calls an action, and shows its progress. The button is disabled until the action ends.
 
     `stop_button` appears meanwhile. It withdraws an action that has not started, and stops a long
     action at its next step.

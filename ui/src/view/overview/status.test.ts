@@ -160,7 +160,7 @@ describe('an alarm', () => {
     const control = [create(ControlSchema, { scope: 'segment/magnet', holder: 'ben' })];
     expect(status({ alarms: listOf(WARM), control })).toMatchObject({
       kind: 'alarm',
-      title: 'Cold head too warm: 5.620 K, above 5 K, for 4 min.',
+      title: 'Cold head is too warm: 5.620 K, above 5 K, for 4 min.',
       advice: 'Ramp magnet-1 to zero. 11 min left.',
       context: 'cryostat-1 and magnet-1 are owned by lab-b. ben has control of magnet-1.',
       priority: 1,
@@ -201,7 +201,7 @@ describe('an alarm', () => {
   it('that has cleared is shown until it is acknowledged', () => {
     const cleared = { ...WARM, state: 'returned', active: false, sinceUnixNs: ago(1) };
     expect(status({ alarms: listOf(cleared) })).toMatchObject({
-      title: 'Cold head too warm: normal since 16:23, not acknowledged.',
+      title: 'Cold head is too warm: normal since 16:23, not acknowledged.',
       advice: 'Ramp magnet-1 to zero.',
     });
   });
@@ -238,7 +238,7 @@ it('a flood is reported with its count, area and first alarm', () => {
   });
   expect(status({ alarms })).toMatchObject({
     title: 'Flood: 31 alarms in 6 min, 21 of them in cryo.',
-    advice: 'Begin with the first: Cold head too warm, cryostat-1. Ramp magnet-1 to zero.',
+    advice: 'Begin with the first: Cold head is too warm, cryostat-1. Ramp magnet-1 to zero.',
     alarm: { alarm: TOO_WARM },
   });
 });
@@ -286,7 +286,7 @@ describe('no leader', () => {
       alarms: listOf(WARM),
       alarmsAsOfMs: NOW - 700,
     });
-    expect(result.title).toContain('Cold head too warm');
+    expect(result.title).toContain('Cold head is too warm');
     expect(result.context).toContain('As of 16:24:06 UTC.');
   });
 });

@@ -80,6 +80,7 @@ export interface Status {
 }
 
 const MINUTE_MS = 60_000;
+const PAUSED_ADVICE = 'Check the devices. Then resume or stop the paused work.';
 
 /**
  * A rehearsal never has segment owners, and its alarms do not describe the real lab, so neither is
@@ -123,7 +124,7 @@ function withOutage(status: Status, alarms: readonly AlarmStatus[], input: Statu
   if (!alarm?.active) return status;
 
   const paused = describePausedWork(input.pausedWork, input.site);
-  if (isOutageAlarm(alarm)) return { ...status, title: paused, advice: guidanceOf(alarm) };
+  if (isOutageAlarm(alarm)) return { ...status, title: paused, advice: PAUSED_ADVICE };
 
   const isAboutHolds = systemAlarmOf(alarm.alarm)?.kind === 'OutageHolds';
   const title = isAboutHolds ? 'Setpoints are held after an outage.' : status.title;

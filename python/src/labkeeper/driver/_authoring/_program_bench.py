@@ -419,7 +419,7 @@ def run_program(
         >>> from labkeeper.program import Procedure
         >>> class Step(Procedure):
         ...     def run(self):
-        ...         self.run_action("vacuum/wheel-1/step")
+        ...         self.call_action("vacuum/wheel-1/step")
         >>> report = run_program(Step, kill_at="each step")
         >>> report.state, len(report.writes)
         ('done', 1)
