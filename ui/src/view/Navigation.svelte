@@ -17,6 +17,9 @@
   }
   let { page, sections, current }: Props = $props();
 
+  /** The pages on which an item replaces the list. Their entry leads back to the list. */
+  const OPENING_LISTS = ['configure', 'devices'];
+
   /** Number of tabs that fit on a phone. */
   const TABS_MAX = 5;
 
@@ -42,7 +45,7 @@
     {#if section.startsGroup}<hr />{/if}
     <Link
       {page}
-      to={{ page: first.name, ...(first.name === 'configure' && { tab: '', subject: '' }) }}
+      to={{ page: first.name, ...(OPENING_LISTS.includes(first.name) && { tab: '', subject: '' }) }}
       class={isHidden(section) ? 'hidden' : ''}
       aria-current={section.title === current?.title ? 'page' : undefined}
       aria-keyshortcuts={first.digit?.toString()}

@@ -89,7 +89,7 @@
           {page}
           alarms={shelved}
           {isReadOnly}
-          none="Nothing is shelved."
+          none="Nothing is shelved. To shelve an alarm, open it under Active."
         />
       {:else if tab === 'out'}<Suppressed
           {page}
