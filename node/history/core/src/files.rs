@@ -110,23 +110,33 @@ pub const fn is_day_closed(day: i64, now_ms: i64) -> bool {
     now_ms >= (day + 1) * DAY_MS + MERGE_DELAY_MS
 }
 
-/// Returns the next group of small files to merge, all of one segment and period. A group is due
-/// when the period is closed and no import into it is in progress, or when the files add up to the
-/// target size.
-#[must_use]
+/// Returns the first of [`groups_to_merge`].
 pub fn files_to_merge(
     files: &Files,
     tier: Tier,
     now_ms: i64,
     importing: &SegmentDays,
 ) -> Option<Vec<FileName>> {
+    groups_to_merge(files, tier, now_ms, importing).next()
+}
+
+/// Returns the next group of small files to merge, for each segment and period. A group is due
+/// when the period is closed and no import into it is in progress, or when the files add up to the
+/// target size.
+pub fn groups_to_merge(
+    files: &Files,
+    tier: Tier,
+    now_ms: i64,
+    importing: &SegmentDays,
+) -> impl Iterator<Item = Vec<FileName>> {
     let mut days: BTreeMap<(&str, i64), Vec<(&FileName, u64)>> = BTreeMap::new();
     for (name, bytes) in files.iter().filter(|(_, bytes)| **bytes < FULL_BYTES / 2) {
         days.entry((&name.segment, name.day))
             .or_default()
             .push((name, *bytes));
     }
-    days.into_iter().find_map(|((segment, day), small)| {
+
+    days.into_iter().filter_map(move |((segment, day), small)| {
         let is_closed = is_day_closed(day + tier.days() - 1, now_ms)
             && !importing.contains(&(segment.to_owned(), day));
         let mut bytes = 0;

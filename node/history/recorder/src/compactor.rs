@@ -1,18 +1,18 @@
 //! Flushes finished chunks to Parquet, merges small files, builds hourly rollups and applies
 //! retention.
 
-use crate::file_store::FileStore;
+use crate::file_store::{ALL_DAYS, FileStore};
 use crate::recorder::Recorder;
 use labkeeper_disk::Folder;
 use labkeeper_history::exchange::{ChunkEnds, StoredFile, has_new_records, merge_longest};
 use labkeeper_history::files::{
-    FileName, SegmentDays, Tier, day_of, files_to_delete, files_to_merge, is_day_closed,
-    oldest_retained_day,
+    FileName, SegmentDays, Tier, day_of, files_to_delete, files_to_merge, groups_to_merge,
+    is_day_closed, oldest_retained_day,
 };
 use labkeeper_history::head;
 use labkeeper_parquet::{HistoryFile, build_hourly_rollups, merge, write_chunk};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,6 +25,13 @@ pub struct Retention {
     pub period: Duration,
     /// The disk space limit for samples and rollups together.
     pub bytes_max: u64,
+}
+
+/// One step of compaction. A merge is named by the first file of its group.
+enum Step {
+    MergeSamples(FileName),
+    MergeHours(FileName),
+    RollUp(FileName),
 }
 
 /// Writes, merges and deletes history files.
@@ -62,22 +69,19 @@ impl Compactor {
         // After a power cut, the input files of a merge may still exist. Also, the head (the chunks
         // in memory) does not know which chunks are already flushed or exist only in files.
         for store in [&samples, &hours] {
-            let files = store.files();
-            let days: BTreeSet<(String, i64)> = files
-                .keys()
-                .map(|name| (name.segment.clone(), name.day))
-                .collect();
-            for (segment, day) in days {
-                let has_several_files = files
-                    .keys()
-                    .filter(|name| name.segment == segment && name.day == day)
-                    .nth(1)
-                    .is_some();
-                if has_several_files || in_memory.get(&segment).is_some_and(|first| *first <= day) {
+            let mut file_counts: BTreeMap<(String, i64), usize> = BTreeMap::new();
+            for name in store.files().into_keys() {
+                *file_counts.entry((name.segment, name.day)).or_default() += 1;
+            }
+
+            for ((segment, day), count) in file_counts {
+                let may_be_in_memory = in_memory.get(&segment).is_some_and(|first| *first <= day);
+                if count > 1 || may_be_in_memory {
                     recorder.reconcile_day(store, &segment, day)?;
                 }
             }
         }
+
         Ok(Self {
             recorder,
             samples,
@@ -99,8 +103,10 @@ impl Compactor {
         if self.samples.has_lost_file.swap(false, Ordering::Relaxed) {
             self.requeue_lost_chunks()?;
         }
-        // Flushing comes before merging, because imports wait for it.
-        while has_space && (self.flush_one(now_ms)? || self.compact_one(now_ms)?) {}
+        if has_space {
+            self.flush_and_compact(now_ms)?;
+        }
+
         // Hourly rollups are small and are never deleted.
         self.recorder
             .bytes_max
@@ -136,21 +142,52 @@ impl Compactor {
             .segments()
             .map(|(segment, _)| segment.to_owned())
             .collect();
-        let files = self
-            .recorder
-            .stored_files(Tier::Samples, i64::MIN..i64::MAX)?;
+
         for segment in segments {
             let mut in_files = ChunkEnds::new();
-            files
-                .iter()
-                .filter(|file| file.name.segment == segment)
-                .for_each(|file| merge_longest(&mut in_files, &file.chunks));
+            for file in self
+                .recorder
+                .stored_files_of(Tier::Samples, &segment, ALL_DAYS)?
+            {
+                merge_longest(&mut in_files, &file.chunks);
+            }
+
             self.recorder
                 .head
                 .write()
                 .reset_flushed(&segment, &in_files);
         }
         Ok(())
+    }
+
+    /// Flushes, merges and builds rollups until nothing is due.
+    fn flush_and_compact(&self, now_ms: i64) -> io::Result<()> {
+        // The steps are listed together, because each listing visits every file.
+        let mut steps = VecDeque::new();
+        loop {
+            // Flushing comes first, because imports wait for it.
+            if self.flush_one(now_ms)? {
+                continue;
+            }
+
+            // A day that is being imported is skipped until it is complete, or it would be
+            // rewritten after every batch.
+            let importing = self.recorder.head.read().days_being_imported();
+            if steps.is_empty() {
+                steps = self.due_steps(now_ms, &importing);
+            }
+
+            match steps.pop_front() {
+                Some(Step::MergeSamples(first)) => {
+                    Self::merge(&self.samples, &first, now_ms, &importing)?;
+                }
+                Some(Step::MergeHours(first)) => {
+                    Self::merge(&self.hours, &first, now_ms, &SegmentDays::new())?;
+                }
+                Some(Step::RollUp(name)) => self.roll_up(name, now_ms, &importing)?,
+                None => return Ok(()),
+            }
+        }
     }
 
     /// Flushes one finished chunk. Returns `false` if there is none.
@@ -179,29 +216,44 @@ impl Compactor {
         Ok(true)
     }
 
-    /// Performs one merge or builds one file of rollups. Returns `false` if there is nothing to do.
-    /// A day that is being imported is skipped until it is complete, or it would be rewritten after
-    /// every batch.
-    fn compact_one(&self, now_ms: i64) -> io::Result<bool> {
-        let importing = self.recorder.head.read().days_being_imported();
-        Ok(self.merge_one(&self.samples, now_ms, &importing)?
-            || self.merge_one(&self.hours, now_ms, &SegmentDays::new())?
-            || self.roll_up_one(now_ms, &importing)?)
+    /// Lists the merges that are due, or else the rollups. A merge replaces the files that a rollup
+    /// would read.
+    fn due_steps(&self, now_ms: i64, importing: &SegmentDays) -> VecDeque<Step> {
+        let samples = self.samples.files();
+        let hours = self.hours.files();
+
+        let mut steps = VecDeque::new();
+        for group in groups_to_merge(&samples, Tier::Samples, now_ms, importing) {
+            steps.extend(group.into_iter().next().map(Step::MergeSamples));
+        }
+        for group in groups_to_merge(&hours, Tier::Hours, now_ms, &SegmentDays::new()) {
+            steps.extend(group.into_iter().next().map(Step::MergeHours));
+        }
+        if !steps.is_empty() {
+            return steps;
+        }
+
+        let rolled_up = self.rolled_up.lock();
+        samples
+            .into_keys()
+            .filter(|name| !rolled_up.contains(name) && is_day_complete(name, now_ms, importing))
+            .map(Step::RollUp)
+            .collect()
     }
 
-    /// Merges one group of files. Returns `false` if no merge is due.
-    fn merge_one(
-        &self,
+    /// Merges a group of files in the segment and period of `first`, if that is still due.
+    fn merge(
         store: &FileStore,
+        first: &FileName,
         now_ms: i64,
         importing: &SegmentDays,
-    ) -> io::Result<bool> {
-        let Some(names) = files_to_merge(&store.files(), store.tier, now_ms, importing) else {
-            return Ok(false);
+    ) -> io::Result<()> {
+        let FileName { segment, day, .. } = first;
+        let same_period = store.files_of(segment, *day..*day + 1);
+        let Some(names) = files_to_merge(&same_period, store.tier, now_ms, importing) else {
+            return Ok(());
         };
-        let Some(FileName { segment, day, .. }) = names.first() else {
-            return Ok(false);
-        };
+
         let mut files = vec![];
         for name in &names {
             files.extend(store.read(name)?.map(|file| (name, file)));
@@ -223,32 +275,28 @@ impl Compactor {
             }
             Err(error) => return Err(error),
         }
-        Ok(true)
+        Ok(())
     }
 
-    /// Builds the hourly rollups of one sample file whose day is closed. Returns `false` if there
-    /// is no such file.
-    fn roll_up_one(&self, now_ms: i64, importing: &SegmentDays) -> io::Result<bool> {
-        let is_complete = |name: &FileName| {
-            is_day_closed(name.day, now_ms)
-                && !importing.contains(&(name.segment.clone(), name.day))
-        };
-        let is_due = |name: &FileName| is_complete(name) && !self.rolled_up.lock().contains(name);
-        let Some(name) = self.samples.files().into_keys().find(is_due) else {
-            return Ok(false);
-        };
-        let mut already_rolled_up = ChunkEnds::new();
+    /// Builds the hourly rollups of a sample file, unless they exist.
+    fn roll_up(&self, name: FileName, now_ms: i64, importing: &SegmentDays) -> io::Result<()> {
+        // An import may have begun since this step was listed.
+        if !is_day_complete(&name, now_ms, importing) {
+            return Ok(());
+        }
+
         let period = Tier::Hours.period_start(name.day);
-        let hours = self
-            .recorder
-            .stored_files(Tier::Hours, period..period + 1)?;
-        hours
-            .iter()
-            .filter(|hours| hours.name.segment == name.segment)
-            .for_each(|hours| merge_longest(&mut already_rolled_up, &hours.chunks));
-        let samples = self
-            .recorder
-            .stored_files(Tier::Samples, name.day..name.day + 1)?;
+        let hours =
+            self.recorder
+                .stored_files_of(Tier::Hours, &name.segment, period..period + 1)?;
+        let mut already_rolled_up = ChunkEnds::new();
+        for file in &hours {
+            merge_longest(&mut already_rolled_up, &file.chunks);
+        }
+
+        let samples =
+            self.recorder
+                .stored_files_of(Tier::Samples, &name.segment, name.day..name.day + 1)?;
         if let Some(samples) = samples
             .iter()
             .find(|samples| samples.name == name && has_new_records(samples, &already_rolled_up))
@@ -256,11 +304,10 @@ impl Compactor {
         {
             let rollups = build_hourly_rollups(&name.segment, &file)?;
             let shares_chunks = |hours: &&StoredFile| {
-                hours.name.segment == name.segment
-                    && hours
-                        .chunks
-                        .keys()
-                        .any(|key| samples.chunks.contains_key(key))
+                hours
+                    .chunks
+                    .keys()
+                    .any(|key| samples.chunks.contains_key(key))
             };
             let outdated: Vec<FileName> = hours
                 .iter()
@@ -269,8 +316,9 @@ impl Compactor {
                 .collect();
             self.store_rollups(&name, rollups, &outdated)?;
         }
+
         self.rolled_up.lock().insert(name);
-        Ok(true)
+        Ok(())
     }
 
     /// Stores the hourly rollups of a day. `outdated` lists files with earlier rollups of the same
@@ -296,6 +344,12 @@ impl Compactor {
             outdated,
         )
     }
+}
+
+/// Returns whether no more samples are expected for the day of a file.
+fn is_day_complete(name: &FileName, now_ms: i64, importing: &SegmentDays) -> bool {
+    let is_importing = importing.contains(&(name.segment.clone(), name.day));
+    is_day_closed(name.day, now_ms) && !is_importing
 }
 
 #[cfg(test)]

@@ -427,3 +427,32 @@ fn long_absent_node_fetches_evicted_data_as_files() {
     );
     assert_eq!(differing_files(local_files, &day_digests(&peer_files)), []);
 }
+
+/// Restarts a node that has a file for each of `days`. Returns how often its first round copies the
+/// whole list of sample files.
+fn listings_after_a_restart(days: u64) -> usize {
+    let samples = SimulatedDisk::default();
+    let hours = SimulatedDisk::default();
+    let mut node = TestNode::start(&samples, 0).expect("disk space");
+    for day in 0..=days {
+        let start = day * DAY;
+        let recording = node.record(day + 1, start);
+        record_seconds(&mut node, &recording, start..start + 3);
+        drop(recording);
+        node.round(start + 4);
+    }
+    let now = days * DAY + 4_000;
+    node.compact_with_retention(&samples, &hours, now, 400)
+        .expect("disk space");
+    assert!(names(&samples).len() as u64 >= days);
+
+    node.compact_with_retention(&samples, &hours, now, 400)
+        .expect("disk space");
+    let store = node.recorder.store(Tier::Samples).expect("an open store");
+    store.listings.load(Ordering::Relaxed)
+}
+
+#[test]
+fn start_lists_all_files_equally_often_for_a_short_and_a_long_history() {
+    assert_eq!(listings_after_a_restart(3), listings_after_a_restart(40));
+}

@@ -21,12 +21,27 @@ impl Recorder {
         let Some(store) = self.store(tier) else {
             return Ok(vec![]);
         };
+
         let mut files = vec![];
-        for (name, bytes) in store
-            .files()
-            .into_iter()
-            .filter(|(name, _)| days.contains(&name.day))
-        {
+        for segment in store.segments() {
+            files.extend(self.stored_files_of(tier, &segment, days.clone())?);
+        }
+        Ok(files)
+    }
+
+    /// Returns those of [`Self::stored_files`] that belong to one segment.
+    pub(crate) fn stored_files_of(
+        &self,
+        tier: Tier,
+        segment: &str,
+        days: Range<i64>,
+    ) -> io::Result<Vec<StoredFile>> {
+        let Some(store) = self.store(tier) else {
+            return Ok(vec![]);
+        };
+
+        let mut files = vec![];
+        for (name, bytes) in store.files_of(segment, days) {
             if let Some(spans) = store.spans(&name)? {
                 let chunks = spans.iter().map(|span| (span.key(), span.next)).collect();
                 files.push(StoredFile {
@@ -40,13 +55,12 @@ impl Recorder {
     }
 
     /// Returns the newest day before `day` that has files.
-    #[must_use]
     pub fn day_before(&self, tier: Tier, day: i64) -> Option<i64> {
-        self.store(tier)?
-            .files()
-            .keys()
-            .map(|name| name.day)
-            .filter(|other| *other < day)
+        let store = self.store(tier)?;
+        let segments = store.segments();
+        segments
+            .iter()
+            .filter_map(|segment| store.day_before(segment, day))
             .max()
     }
 
@@ -65,11 +79,9 @@ impl Recorder {
             .into_iter()
             .filter_map(|tier| self.store(tier))
             .filter_map(|store| {
-                let files = store.files();
-                files
-                    .keys()
-                    .filter(|name| storage_names.contains(&name.segment))
-                    .map(|name| name.day)
+                storage_names
+                    .iter()
+                    .filter_map(|name| store.first_day(name))
                     .min()
             });
         in_files.chain(in_memory).min().unwrap_or(i64::MAX)
@@ -91,14 +103,13 @@ impl Recorder {
         let mut local = ChunkEnds::new();
         // Local samples count too, because this node builds their hourly rollups itself.
         let local_files = [
-            self.stored_files(tier, *day..*day + 1)?,
-            self.stored_files(Tier::Samples, tier.period(*day))?,
-        ]
-        .concat();
-        local_files
-            .iter()
-            .filter(|stored| stored.name.segment == *segment)
-            .for_each(|stored| merge_longest(&mut local, &stored.chunks));
+            self.stored_files_of(tier, segment, *day..*day + 1)?,
+            self.stored_files_of(Tier::Samples, segment, tier.period(*day))?,
+        ];
+        for stored in local_files.iter().flatten() {
+            merge_longest(&mut local, &stored.chunks);
+        }
+
         let in_memory = self
             .head
             .read()

@@ -12,8 +12,9 @@ use labkeeper_history::files::{FileName, Files, Tier};
 use labkeeper_history::span::{ChunkSpan, select_copies};
 use labkeeper_parquet::HistoryFile;
 use parking_lot::{Mutex, RwLock};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::thread::sleep;
@@ -31,6 +32,8 @@ const OPEN_MAX: usize = 16;
 const TEMP_SUFFIX: &str = ".tmp";
 /// Suffix of a quarantined, corrupt file.
 const CORRUPT_SUFFIX: &str = ".damaged";
+/// Selects the files of every day.
+pub(crate) const ALL_DAYS: Range<i64> = i64::MIN..i64::MAX;
 
 /// The files of one tier.
 pub(crate) struct FileStore {
@@ -42,8 +45,12 @@ pub(crate) struct FileStore {
     spans: Mutex<BTreeMap<FileName, Arc<Vec<ChunkSpan>>>>,
     /// A cache of open files, most recently used first.
     open: Mutex<VecDeque<(FileName, Arc<HistoryFile>)>>,
-    /// Serializes writes. This keeps file numbers unique and limits the load on the disk.
-    writing: Mutex<()>,
+    /// The highest number of a file. Its lock also serializes writes, which limits the load on the
+    /// disk.
+    newest_number: Mutex<u64>,
+    /// Counts the copies of the whole list.
+    #[cfg(test)]
+    pub(crate) listings: std::sync::atomic::AtomicUsize,
     /// The oldest day that is retained.
     pub(crate) oldest_day: AtomicI64,
     /// Notified when a file is lost.
@@ -71,22 +78,75 @@ impl FileStore {
                 files.insert(parsed, file.size()?);
             }
         }
+        let newest_number = files.keys().map(|name| name.number).max().unwrap_or(0);
+
         Ok(Self {
             tier,
             folder,
             files: RwLock::new(files),
             spans: Mutex::default(),
             open: Mutex::default(),
-            writing: Mutex::default(),
+            newest_number: Mutex::new(newest_number),
+            #[cfg(test)]
+            listings: Default::default(),
             oldest_day: AtomicI64::new(i64::MIN),
             missing,
             has_lost_file: AtomicBool::new(false),
         })
     }
 
-    /// Returns a snapshot of the file list.
+    /// Returns a copy of the whole list. Work that is done for each file, day or query must use
+    /// [`Self::files_of`], or its cost grows with the square of the history.
     pub(crate) fn files(&self) -> Files {
+        #[cfg(test)]
+        self.listings.fetch_add(1, Ordering::Relaxed);
+
         self.files.read().clone()
+    }
+
+    /// Returns the files of a segment whose period starts on one of these days.
+    pub(crate) fn files_of(&self, segment: &str, days: Range<i64>) -> Files {
+        if days.is_empty() {
+            return Files::new();
+        }
+
+        let files = self.files.read();
+        files
+            .range(names_of(segment, days))
+            .map(|(name, bytes)| (name.clone(), *bytes))
+            .collect()
+    }
+
+    /// Returns the segments that have files.
+    pub(crate) fn segments(&self) -> BTreeSet<String> {
+        let files = self.files.read();
+        let mut segments = BTreeSet::new();
+
+        let mut next = files.keys().next();
+        while let Some(name) = next {
+            segments.insert(name.segment.clone());
+
+            let end = names_of(&name.segment, ALL_DAYS).end;
+            next = files
+                .range(end..)
+                .map(|(name, _)| name)
+                .find(|later| later.segment != name.segment);
+        }
+        segments
+    }
+
+    /// Returns the first day with a file of a segment.
+    pub(crate) fn first_day(&self, segment: &str) -> Option<i64> {
+        let files = self.files.read();
+        let (name, _) = files.range(names_of(segment, ALL_DAYS)).next()?;
+        Some(name.day)
+    }
+
+    /// Returns the newest day before `day` with a file of a segment.
+    pub(crate) fn day_before(&self, segment: &str, day: i64) -> Option<i64> {
+        let files = self.files.read();
+        let (name, _) = files.range(names_of(segment, i64::MIN..day)).next_back()?;
+        Some(name.day)
     }
 
     /// Returns the files of a segment that cover these days. The result includes the latest earlier
@@ -97,23 +157,13 @@ impl FileStore {
         from_day: i64,
         to_day: i64,
     ) -> Vec<FileName> {
-        let files = self.files.read();
-        let name = |day| FileName {
-            segment: segment.to_owned(),
-            day,
-            number: 0,
-        };
-        let before = files
-            .range(name(i64::MIN)..name(self.tier.period_start(from_day)))
-            .next_back()
-            .map(|(name, _)| name.day);
-        files
-            .range(
-                name(before.unwrap_or(self.tier.period_start(from_day)))
-                    ..name(to_day.saturating_add(1)),
-            )
-            .map(|(name, _)| name.clone())
-            .collect()
+        let first_period = self.tier.period_start(from_day);
+        let first_day = self
+            .day_before(segment, first_period)
+            .unwrap_or(first_period);
+
+        let files = self.files_of(segment, first_day..to_day.saturating_add(1));
+        files.into_keys().collect()
     }
 
     /// Opens a file. Returns `None` if it has been merged into another file, has expired, or is
@@ -245,18 +295,11 @@ impl FileStore {
         bytes: &[u8],
         replaced: &[FileName],
     ) -> io::Result<()> {
-        let _writing = self.writing.lock();
-        let number = self
-            .files
-            .read()
-            .keys()
-            .map(|name| name.number)
-            .max()
-            .map_or(1, |newest| newest + 1);
+        let mut newest_number = self.newest_number.lock();
         let mut name = FileName {
             segment: segment.to_owned(),
             day: self.tier.period_start(day),
-            number,
+            number: *newest_number + 1,
         };
         // Never reuse the name of a quarantined file. A reader that still has that file open would
         // quarantine the new one in its place.
@@ -274,9 +317,13 @@ impl FileStore {
             return Err(error);
         }
         self.folder.sync_names()?;
+        *newest_number = name.number;
+
         {
             let mut files = self.files.write();
-            files.retain(|name, _| !replaced.contains(name));
+            for old in replaced {
+                files.remove(old);
+            }
             files.insert(name, bytes.len() as u64);
         }
         self.remove(replaced)
@@ -302,13 +349,21 @@ impl FileStore {
     /// # Errors
     /// Returns an I/O error.
     pub(crate) fn delete(&self, names: &[FileName]) -> io::Result<()> {
-        self.files.write().retain(|name, _| !names.contains(name));
+        {
+            let mut files = self.files.write();
+            for name in names {
+                files.remove(name);
+            }
+        }
         self.remove(names)
     }
 
     fn remove(&self, names: &[FileName]) -> io::Result<()> {
-        self.spans.lock().retain(|name, _| !names.contains(name));
+        for name in names {
+            self.spans.lock().remove(name);
+        }
         self.open.lock().retain(|(name, _)| !names.contains(name));
+
         names
             .iter()
             .try_for_each(|name| match self.folder.remove(&name.to_string()) {
@@ -325,12 +380,8 @@ impl FileStore {
     pub(crate) fn remove_redundant(&self, segment: &str, day: i64) -> io::Result<Vec<ChunkSpan>> {
         let mut files = vec![];
         // Copy the names first, because reading a corrupt file changes the file list.
-        let names: Vec<FileName> = self
-            .files()
-            .into_keys()
-            .filter(|name| name.segment == segment && name.day == self.tier.period_start(day))
-            .collect();
-        for name in names {
+        let period = self.tier.period_start(day);
+        for name in self.files_of(segment, period..period + 1).into_keys() {
             if let Some(spans) = self.spans(&name)? {
                 files.push((name, spans));
             }
@@ -354,6 +405,16 @@ impl FileStore {
         self.delete(&redundant)?;
         Ok(retained)
     }
+}
+
+/// Returns the range of the names that a segment's files have on these days.
+fn names_of(segment: &str, days: Range<i64>) -> Range<FileName> {
+    let first_name = |day| FileName {
+        segment: segment.to_owned(),
+        day,
+        number: 0,
+    };
+    first_name(days.start)..first_name(days.end)
 }
 
 #[cfg(test)]

@@ -95,11 +95,11 @@ impl Recorder {
             let head = self.head.read();
             let in_files = self
                 .store(Tier::Samples)
-                .map(|store| store.files())
+                .map(|store| store.segments())
                 .unwrap_or_default();
             head.segments()
                 .map(|(segment, _)| segment.to_owned())
-                .chain(in_files.into_keys().map(|name| name.segment))
+                .chain(in_files)
                 .collect()
         };
         let mut batches = vec![];

@@ -63,9 +63,7 @@ impl Recorder {
         let stores = [Tier::Samples, Tier::Hours]
             .into_iter()
             .filter_map(|tier| self.store(tier));
-        let in_files = stores
-            .flat_map(|store| store.files().into_keys())
-            .map(|name| name.segment);
+        let in_files = stores.flat_map(|store| store.segments());
         let in_memory = self
             .available_positions()
             .into_keys()

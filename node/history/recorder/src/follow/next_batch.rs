@@ -1,7 +1,7 @@
 //! Chooses the next batch of a segment's history for a consumer.
 
 use super::{BatchSource, FollowBatch, consecutive_prefix, enclosing_range};
-use crate::file_store::FileStore;
+use crate::file_store::{ALL_DAYS, FileStore};
 use crate::query::SourceSet;
 use crate::recorder::Recorder;
 use labkeeper_history::StreamId;
@@ -138,10 +138,7 @@ impl Recorder {
             (head.holes().clone(), tables)
         };
         if let Some(store) = self.store(Tier::Samples) {
-            let names = store
-                .files()
-                .into_keys()
-                .filter(|name| name.segment == segment);
+            let names = store.files_of(segment, ALL_DAYS).into_keys();
             // If a file was merged after the listing, give up for this call, because sending later
             // chunks without that file would leave a hole. A chunk that is both in memory and in a
             // file is read from memory.
