@@ -215,7 +215,9 @@ test('a Modbus device is probed and added, and a later probe uses its owner’s 
     await row('holding:0').getByLabel('Unit').fill('degC');
     await button(page, 'Review').click();
     await expect(review(page)).toContainText('Choose how holding:0 is read.');
-    await expect(review(page)).toContainText(/“Bad 2” is not a name[^]*“Température” is not a name/);
+    await expect(review(page)).toContainText(
+      /“Bad 2” is not a name[^]*“Température” is not a name/,
+    );
     await button(page, 'Use temperature').click();
     await field(page, 'Read holding:0 as').selectOption({ label: 'f32: 21.5' });
     // A refused review does not end the probe.
@@ -338,7 +340,11 @@ test('an alarm on a switch offers its states, and a click on a row opens a devic
 
   await link(page, 'Devices').click();
   await button(page, 'Discard').click();
-  await page.getByRole('row', { name: /chiller-1/ }).getByRole('gridcell').first().click();
+  await page
+    .getByRole('row', { name: /chiller-1/ })
+    .getByRole('gridcell')
+    .first()
+    .click();
   await expect(page).toHaveURL(/devices\?of=cryo(\/|%2F)chiller-1/);
 });
 

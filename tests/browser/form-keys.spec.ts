@@ -1,5 +1,6 @@
 // Goes through every key of the nodes' schema, and checks how the configuration forms present it.
 
+import { isDeepStrictEqual } from 'node:util';
 import { expect, test } from '@playwright/test';
 import { groupsOf, keysOf, type Layout } from '../../ui/src/view/configure/keys';
 import * as layouts from '../../ui/src/view/configure/layouts';
@@ -76,20 +77,28 @@ test('every key has a field, a label and a place in its form', async () => {
 });
 
 test('every example is accepted by its field, and no hint is written for site.toml', async () => {
+  const faults = new Set<string>();
+  let tried = 0;
+
   for (const { path, schema, texts } of await shownKeys()) {
     const [label, hint = '', example] = texts ?? [''];
-    expect.soft(`${label} ${hint}`, path).not.toMatch(/`|toml|"|\[|\{ /i);
+    if (/`|toml|"|\[|\{ /i.test(`${label} ${hint}`)) faults.add(`${path}: the hint has markup`);
     if (example === undefined) continue;
 
     // Only a field for typing shows the example.
     const key = path.split('.').at(-1) ?? '';
     const typed = notationsOf(schema).filter(({ kind }) => /^(text|list|map|secret)$/.test(kind));
     for (const field of typed) {
+      tried += 1;
       const { value, problem } = parseField(key, field, example);
-      expect.soft(problem, path).toBeUndefined();
-      expect.soft(value, path).toBeDefined();
-      if (field.kind !== 'secret')
-        expect.soft(parseField(key, field, textOf(key, value)).value, path).toEqual(value);
+      if (value === undefined) faults.add(`${path}: ${problem}`);
+
+      const readBack = parseField(key, field, textOf(key, value)).value;
+      if (field.kind !== 'secret' && !isDeepStrictEqual(readBack, value))
+        faults.add(`${path}: the field shows the value as another one`);
     }
   }
+
+  expect(tried).toBeGreaterThan(300);
+  expect([...faults]).toEqual([]);
 });

@@ -1,14 +1,13 @@
 // Tests that the UI derives the same names as the nodes.
+// @vitest-environment node
 
+import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { nameFromText, nameProblem, stemFromText, TRANSLITERATIONS } from './name';
 
-const [RUST = ''] = Object.values(
-  import.meta.glob<string>('../../../proto/model/src/foreign_name.rs', {
-    query: '?raw',
-    import: 'default',
-    eager: true,
-  }),
+const RUST = readFileSync(
+  new URL('../../../proto/model/src/foreign_name.rs', import.meta.url),
+  'utf8',
 );
 const pairsIn = (source = '') =>
   [...source.matchAll(/^ +\("(.+)", "(\w*)"\),$/gm)].map(([, from = '', to]) => ({

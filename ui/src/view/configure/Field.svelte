@@ -76,7 +76,7 @@
   function switchTo({ kind }: Field) {
     const first: Table = {
       off: false,
-      table: hasFlag ? {} : items[0],
+      table: hasFlag ? {} : undefined,
       tables: isTable(value) ? [value] : undefined,
       flag: value === undefined || defaultOf(schema) === true ? undefined : true,
     };
@@ -97,7 +97,9 @@
 </script>
 
 {#snippet otherNotation()}
-  {#if next && next.kind !== field.kind && field.kind !== 'fixed'}
+  <!-- A list of tables can also hold a single one. -->
+  {@const isNeedless = field.kind === 'tables' && next?.kind === 'table'}
+  {#if next && next.kind !== field.kind && field.kind !== 'fixed' && !isNeedless}
     {@const usual = field.kind === 'off' ? 'Switch on' : USUAL_NOTATIONS[next.kind]}
     {@const text = NOTATIONS[path]?.[next.kind] ?? usual ?? 'Fewer options'}
     <button class="link small" onclick={() => switchTo(next)}>{text}</button>

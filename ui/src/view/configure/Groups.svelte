@@ -5,6 +5,7 @@
 <script lang="ts">
   import Fields, { type Edited } from './Fields.svelte';
   import { groupsOf, isUnder, type Key, type Layout, valueAt } from './keys';
+  import { defaultOf } from './schema';
   import { pathInForm, textsOf } from './texts';
 
   let { layout, ...edited }: Edited & { layout: Layout } = $props();
@@ -22,6 +23,7 @@
   const summarize = (keys: Key[]) =>
     keys
       .filter((key) => isSet(key) && key.name !== 'access')
+      .filter(({ name, schema }) => valueAt(table, name) !== defaultOf(schema))
       .map(({ name }) => textsOf(`${path}.${name}`)[0])
       .join(', ');
 
