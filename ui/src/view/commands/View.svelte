@@ -77,7 +77,7 @@
   <Panel title="Recent commands">
     {#snippet side()}
       {#if hasBookkeeping}<Check
-          text="Bookkeeping of programs"
+          text="Programs’ bookkeeping"
           checked={showsBookkeeping}
           onchange={(isOn) => (showsBookkeeping = isOn)}
         />{/if}
