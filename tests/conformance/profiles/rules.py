@@ -115,7 +115,11 @@ def power_cut_with_memory(device: Device, model: Model) -> None:
 def power_on_during_trip(device: Device, model: Model) -> None:
     """The safe values arrive again, whether the instrument starts with its outputs off or on."""
     device.set_all()
-    running = {name: getattr(model, name) for _, _, name in device.subject.setpoints}
+    # Labkeeper cannot see that a write-only output is on again. The profile's own checks cover it.
+    tags = device.subject.keys["tags"]
+    readable = [entry for entry in device.subject.setpoints if tags[entry.tag]["access"] == "rw"]
+    running = {name: getattr(model, name) for _, _, name in readable}
+
     device.trip()
     device.expect_state(**device.subject.safe)
 

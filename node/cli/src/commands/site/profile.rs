@@ -307,8 +307,8 @@ mod tests {
         let path = folder.path().join("site.toml");
         let profile = parse_profile("scpi-supply").unwrap();
 
-        for (poll, backup) in [("7s", "scpi-supply.bak"), ("8s", "scpi-supply.2.bak")] {
-            let text = format!("[profiles.scpi-supply]\npoll = '{poll}'\n");
+        for (driver, backup) in [("line", "scpi-supply.bak"), ("scpi", "scpi-supply.2.bak")] {
+            let text = format!("[profiles.scpi-supply]\ndriver = '{driver}'\n");
             fs::write(&path, &text).unwrap();
             update(profile, &path, Output { json: true }).unwrap();
 
