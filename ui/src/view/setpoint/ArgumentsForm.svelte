@@ -16,7 +16,7 @@
   let { page, reading, flow, keepFocus }: Props = $props();
 
   const fields = $derived(argumentFields(reading, flow));
-  const help = $derived(flow.config?.action?.help);
+  const help = $derived(`${reading.description}\n${flow.config?.action?.help ?? ''}`.trim());
 
   const set = (next: Flow | undefined) => page.commands.setFlow(flow.tag, next);
 
