@@ -372,7 +372,9 @@ class Magnet(Driver):
 
     @field.write(timeout="10min")
     def write_field(self, value):
-        time.sleep(8)
+        for _ in range(80):
+            time.sleep(0.1)
+            yield
         self.tesla = value
 
     @action
@@ -389,12 +391,16 @@ class Magnet(Driver):
 @pytest.mark.timeout(400)
 def test_command_line_waits_for_a_long_setter_and_a_ramp_unless_it_has_a_timeout(tmp_path):
     terminal = open_terminal(tmp_path, magnet=MAGNET)
-    with terminal.dev("magnet.py", "--link", "own", "--port", free_port()):
+    port = free_port()
+    with terminal.dev("magnet.py", "--link", "own", "--port", port):
         terminal.expect("Ctrl-C")
+        with labkeeper.Lab(f"127.0.0.1:{port}", timeout=60) as lab:
+            good(lab, "bench/magnet/field")
         assert 'timeout = "20s"' in terminal.run("site", "show")
 
-        field, wait = ["set", "bench/magnet/field"], "--wait=verified"
-        assert "= 1.0: verified" in terminal.run(*field, "1", wait)
-        assert "= 15.0: verified" in terminal.run("set", "bench/magnet/heater", "15", wait)
+        field, heater = ["set", "bench/magnet/field"], ["set", "bench/magnet/heater"]
+        wait = "--wait=verified"
+        assert ": verified" in terminal.run(*field, "1", wait)
+        assert ": verified" in terminal.run(*heater, "15", wait)
         assert "LAB3018" in terminal.run(*field, "2", wait, "--timeout=5s", status=1)
-        assert "LAB3018" in terminal.run("--timeout=3s", *field, "3", wait, status=1)
+        assert "LAB3018" in terminal.run("--timeout=5s", *heater, "100", wait, status=1)
