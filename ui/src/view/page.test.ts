@@ -230,7 +230,7 @@ describe('the live table', () => {
     await tick();
     expect(cells(SETPOINT)[0]).toBe('20');
     await browser.advance(16);
-    expect(cells(SETPOINT)[0]).toBe('20.50');
+    expect(cells(SETPOINT)[0]).toBe('20.5');
   });
 
   it('keeps its values when the leader dies, disables writing, and continues with the next leader', async () => {
@@ -247,7 +247,7 @@ describe('the live table', () => {
     browser.emit(N2, snapshot(4n));
     browser.emit(N2, frame(4n, 21));
     await browser.advance(500);
-    expect(cells(SETPOINT)[0]).toBe('21.00');
+    expect(cells(SETPOINT)[0]).toBe('21');
     expect(document.querySelector('[data-testid=notice-switched]')?.textContent).toContain(
       'Now on n2',
     );
