@@ -119,7 +119,7 @@ error_codes! {
 
     UnknownTag = 3001, "unknown_tag",
         "The site has no tag with that name.",
-        "List the tags with `labkeeper get '**'`.";
+        "List the tags with `labkeeper tags`.";
     ReadOnlyTag = 3002, "read_only_tag",
         "The tag is read-only.",
         "Configure it with access = \"rw\" on a writable register, if the device allows it.";

@@ -18,16 +18,22 @@ pub(super) fn readable(id: &str, parameter: &str, argument: &str) -> String {
         return argument.to_owned();
     }
 
-    rounded(argument).unwrap_or_else(|| argument.to_owned())
+    // The position at which a move stopped is never a typed number.
+    let digits_max = if id == "at_position" {
+        ROUNDED_DIGITS
+    } else {
+        EXACT_DIGITS_MAX
+    };
+    rounded(argument, digits_max).unwrap_or_else(|| argument.to_owned())
 }
 
 /// Returns `None` for a text that is not a number with too many digits. The digits before the point
 /// are always kept.
-fn rounded(text: &str) -> Option<String> {
+fn rounded(text: &str, digits_max: usize) -> Option<String> {
     let number: f64 = text.parse().ok()?;
     let (whole, fraction) = text.trim_start_matches('-').split_once('.')?;
     let digits = format!("{whole}{fraction}");
-    if digits.trim_start_matches('0').len() <= EXACT_DIGITS_MAX {
+    if digits.trim_start_matches('0').len() <= digits_max {
         return None;
     }
 
@@ -47,7 +53,7 @@ mod tests {
             ("12.027110021999999", "12.02711"),
             ("-0.30000000000000004", "-0.3"),
             ("10000000123.456789", "10000000123"),
-            ("10000000.125", "10000000.125"),
+            ("6.08279415", "6.082794"),
             ("18446744073709551615", "18446744073709551615"),
             ("true", "true"),
         ] {
