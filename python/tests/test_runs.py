@@ -70,6 +70,19 @@ def test_command_line_stops_a_run_by_its_number_or_its_program(start):
         until(lambda run=run: lab.get_run(run.id).state == "stopped", "the run has stopped")
 
 
+def test_run_and_logbook_have_both_values_of_an_edit(start):
+    site, lab = start()
+    lab.pause_queue(TIDY)
+    run = lab.start_run(TIDY, {"off": 3}, queue=True)
+
+    (change,) = lab.edit_run(run, {"off": 5}, reason="safer").changes
+
+    assert (change.parameter, change.before, change.after) == ("off", "3", "5")
+    assert (change.user, change.reason) == ("ann", "safer")
+    (entry,) = site.json("logbook", "--kind", "change")
+    assert (entry["detail"], entry["text"]) == (f"run {run.id}: off: 3 -> 5", "safer")
+
+
 def test_queue_pauses_after_a_failure_and_each_run_keeps_its_own_record(start, instrument):
     site, lab = start()
     lab.set("hall/valve/level", 4, wait="verified")
