@@ -60,6 +60,15 @@ impl Stage {
     }
 }
 
+/// What a bus has achieved with one device.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    pub is_connected: bool,
+    pub is_claimed: bool,
+    /// Whether it has the readings that the takeover policies need.
+    pub is_read: bool,
+}
+
 /// An action for the caller to execute.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
@@ -83,6 +92,8 @@ pub enum Event {
 #[derive(Clone, Debug)]
 pub struct Takeover {
     devices: BTreeMap<Name, Device>,
+    /// The number of devices that are not enabled. It saves a scan whenever one is enabled.
+    waiting: usize,
     /// When to report without the missing devices; `None` once the takeover has been reported.
     report_at: Option<Moment>,
     /// When the first device was connected, and when a device was most recently read and enabled.
@@ -101,6 +112,16 @@ struct Device {
     /// The decisions whose write has no result yet, each with its value.
     writing: BTreeMap<TagPath, (ReconcileOutcome, Value)>,
     settled: Vec<(TagPath, ReconcileOutcome)>,
+}
+
+impl Device {
+    /// Read the stage only through this method, so that a test can count the visits of devices.
+    fn stage(&self) -> Stage {
+        #[cfg(test)]
+        tests::count_visit();
+
+        self.stage
+    }
 }
 
 impl Takeover {
@@ -124,7 +145,7 @@ impl Takeover {
             writing: BTreeMap::new(),
             settled: vec![],
         };
-        let devices = segment_devices
+        let devices: BTreeMap<Name, Device> = segment_devices
             .map(|(name, device)| {
                 (
                     name.clone(),
@@ -134,6 +155,7 @@ impl Takeover {
             .collect();
         let report_at = Some(now.saturating_add(REPORT_AFTER));
         let mut takeover = Self {
+            waiting: devices.len(),
             devices,
             report_at,
             connected: None,
@@ -160,11 +182,12 @@ impl Takeover {
             self.read.or(next.read),
             self.enabled.or(next.enabled),
         );
-        if self
-            .devices
-            .values()
-            .all(|device| device.stage == Stage::Enabled)
-        {
+
+        self.waiting = self
+            .stages()
+            .filter(|(_, stage)| *stage != Stage::Enabled)
+            .count();
+        if self.waiting == 0 {
             self.report();
         }
     }
@@ -172,14 +195,14 @@ impl Takeover {
     /// Returns a device's stage, or `None` if the device does not belong to the segment.
     #[must_use]
     pub fn stage(&self, device: &str) -> Option<Stage> {
-        self.devices.get(device).map(|device| device.stage)
+        self.devices.get(device).map(Device::stage)
     }
 
     /// Returns the stage of each device.
     pub fn stages(&self) -> impl Iterator<Item = (&Name, Stage)> {
         self.devices
             .iter()
-            .map(|(name, device)| (name, device.stage))
+            .map(|(name, device)| (name, device.stage()))
     }
 
     /// Returns whether a device's commands may be executed.
@@ -188,12 +211,44 @@ impl Takeover {
         self.stage(device) == Some(Stage::Enabled)
     }
 
+    /// Records the progress of some devices, and returns those that are ready for
+    /// [`Takeover::handle_read`]. Every device causes a call, so the work of a call must not grow
+    /// with the segment.
+    pub fn handle_progress<'d>(
+        &mut self,
+        devices: impl Iterator<Item = &'d Name>,
+        progress_of: impl Fn(&Name) -> Option<Progress>,
+        at: Timestamp,
+    ) -> Vec<&'d Name> {
+        let mut read = vec![];
+        for device in devices {
+            let stage = self.stage(device.as_str());
+            if stage.is_none_or(|stage| stage >= Stage::Reconciling) {
+                continue;
+            }
+            let Some(progress) = progress_of(device) else {
+                continue;
+            };
+
+            if progress.is_connected {
+                self.handle_connected(device, at);
+            }
+            if progress.is_claimed {
+                self.handle_claimed(device, at);
+            }
+            if progress.is_read {
+                read.push(device);
+            }
+        }
+        read
+    }
+
     /// Records that a device has been connected.
     pub fn handle_connected(&mut self, device: &Name, at: Timestamp) {
         let Some(device) = self
             .devices
             .get_mut(device)
-            .filter(|device| device.stage == Stage::Connecting)
+            .filter(|device| device.stage() == Stage::Connecting)
         else {
             return;
         };
@@ -211,7 +266,7 @@ impl Takeover {
         if let Some(device) = self
             .devices
             .get_mut(device)
-            .filter(|device| device.stage == Stage::Claiming)
+            .filter(|device| device.stage() == Stage::Claiming)
         {
             device.stage = Stage::Reading;
         }
@@ -229,7 +284,7 @@ impl Takeover {
         let Some(state) = self
             .devices
             .get_mut(device)
-            .filter(|device| device.stage == Stage::Reading)
+            .filter(|device| device.stage() == Stage::Reading)
         else {
             return;
         };
@@ -314,7 +369,7 @@ impl Takeover {
         let Some(device) = self.devices.get_mut(name) else {
             return;
         };
-        if device.stage != Stage::Reconciling || !device.writing.is_empty() {
+        if device.stage() != Stage::Reconciling || !device.writing.is_empty() {
             return;
         }
         device.stage = Stage::Enabled;
@@ -326,11 +381,9 @@ impl Takeover {
         self.events.push_back(Event::Enabled {
             device: name.clone(),
         });
-        if self
-            .devices
-            .values()
-            .all(|device| device.stage == Stage::Enabled)
-        {
+
+        self.waiting -= 1;
+        if self.waiting == 0 {
             self.report();
         }
     }
@@ -349,7 +402,7 @@ impl Takeover {
         let reached = self
             .devices
             .values()
-            .filter(|device| device.stage == Stage::Enabled)
+            .filter(|device| device.stage() == Stage::Enabled)
             .count();
         let (devices_reached, devices) = (count(reached), count(self.devices.len()));
         self.events.push_back(Event::Completed(TakeoverReport {

@@ -1,5 +1,15 @@
 use super::*;
 use labkeeper_model::site::{DeviceSpec, Fencing, Register, Table};
+use std::cell::Cell;
+
+thread_local! {
+    /// How often this test has looked at a device, in the takeover or at its bus.
+    static VISITS: Cell<usize> = const { Cell::new(0) };
+}
+
+pub(super) fn count_visit() {
+    VISITS.set(VISITS.get() + 1);
+}
 
 fn name(text: &str) -> Name {
     Name::new(text).expect("a name")
@@ -250,4 +260,56 @@ fn a_segment_without_devices_is_taken_over_at_once() {
         devices: 0,
     };
     assert_eq!(events(&mut empty), [Event::Completed(report)]);
+}
+
+/// Takes over devices that each have their own bus, and returns the number of visits. They respond
+/// in the order of their names, which is the worst case for a search of one that is not enabled.
+fn visits_of_takeover(count: u32) -> usize {
+    let devices = (0..count).map(|n| (name(&format!("d{n:04}")), device(Fencing::LeaseOnly)));
+    let site = SiteSpec {
+        devices: devices.collect(),
+        ..SiteSpec::default()
+    };
+
+    VISITS.set(0);
+    let mut takeover = Takeover::new(&site, "cryo", |_| true, at(0), Moment(0));
+    for (is_claimed, is_read) in [(false, false), (true, false), (true, true)] {
+        let progress_of = |_: &Name| {
+            count_visit();
+            Some(Progress {
+                is_connected: true,
+                is_claimed,
+                is_read,
+            })
+        };
+
+        for changed in site.devices.keys() {
+            for read in takeover.handle_progress(std::iter::once(changed), progress_of, at(1)) {
+                takeover.handle_read(read, vec![], at(1));
+            }
+            takeover.handle_timeout(Moment(0));
+        }
+    }
+
+    let report = TakeoverReport {
+        connected: at(1),
+        read: at(1),
+        enabled: at(1),
+        devices_reached: count,
+        devices: count,
+    };
+    assert_eq!(events(&mut takeover).pop(), Some(Event::Completed(report)));
+    VISITS.get()
+}
+
+#[test]
+fn the_work_of_a_takeover_is_linear_in_its_devices() {
+    let small = visits_of_takeover(100);
+    let large = visits_of_takeover(1_000);
+
+    assert!(small >= 100, "only {small} visits were counted");
+    assert!(
+        large <= 10 * small,
+        "{small} visits for 100 devices, and {large} for 1,000"
+    );
 }

@@ -28,7 +28,7 @@ use labkeeper_ownership::assignment;
 use labkeeper_ownership::earlier_trips::EarlierTrips;
 use labkeeper_ownership::output::Override;
 use labkeeper_ownership::reconcile::{Decision, reconcile_device};
-use labkeeper_ownership::takeover::{Event, Stage, Takeover};
+use labkeeper_ownership::takeover::{Event, Progress, Stage, Takeover};
 use labkeeper_supervision::{ChildError, Context};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -116,6 +116,28 @@ fn milestone_changes(segment: &Segment) -> SelectAll<BoxStream<'static, BusHandl
         changes.push(bus_changes.boxed());
     }
     changes
+}
+
+/// Returns what its bus has achieved with a device, unless the device is stopping.
+fn progress_of(segment: &Segment, device: &Name) -> Option<Progress> {
+    if segment.is_stopping(device) {
+        return None;
+    }
+
+    let bus = segment.bus_of(device)?;
+    let milestones = bus
+        .watch_milestones()
+        .borrow()
+        .get(device)
+        .copied()
+        .unwrap_or_default();
+
+    Some(Progress {
+        is_connected: milestones.connected_at.is_some(),
+        is_claimed: milestones.claimed_at.is_some(),
+        // Takeover policies need good readings, so they wait for the `alive` tag.
+        is_read: milestones.first_reading_at.is_some() && !bus.is_liveness_unknown(device),
+    })
 }
 
 fn good_value(segment: &Segment, tag: &TagPath) -> Option<Value> {
@@ -227,38 +249,13 @@ impl Control {
     fn update_takeover_of<'d>(&mut self, devices: impl Iterator<Item = &'d Name>) {
         let now = clock::now();
         let segment = Arc::clone(&self.segment);
-        for device in devices {
-            if self
-                .takeover
-                .stage(device.as_str())
-                .is_none_or(|stage| stage >= Stage::Reconciling)
-                || segment.is_stopping(device)
-            {
-                continue;
+        let progress = |device: &Name| progress_of(&segment, device);
+        for device in self.takeover.handle_progress(devices, progress, now) {
+            let decisions = self.reconcile(device);
+            for policy in Policy::behind_commands(&segment, device, &decisions) {
+                self.policies.spawn(policy.run().in_current_span());
             }
-            let Some(bus) = segment.bus_of(device) else {
-                continue;
-            };
-            let milestones = bus
-                .watch_milestones()
-                .borrow()
-                .get(device)
-                .copied()
-                .unwrap_or_default();
-            if milestones.connected_at.is_some() {
-                self.takeover.handle_connected(device, now);
-            }
-            if milestones.claimed_at.is_some() {
-                self.takeover.handle_claimed(device, now);
-            }
-            // Takeover policies need good readings, so they wait for the `alive` tag.
-            if milestones.first_reading_at.is_some() && !bus.is_liveness_unknown(device) {
-                let decisions = self.reconcile(device);
-                for policy in Policy::behind_commands(&segment, device, &decisions) {
-                    self.policies.spawn(policy.run().in_current_span());
-                }
-                self.takeover.handle_read(device, decisions, now);
-            }
+            self.takeover.handle_read(device, decisions, now);
         }
         for (interlock, reason) in self.earlier_trips.take_trips(
             &segment.site,
