@@ -1,8 +1,8 @@
-//! Compiles the part of etcd's protos that the comparison uses, without protoc.
+//! Compiles the parts of other protos that the comparison with etcd uses, without protoc.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    println!("cargo:rerun-if-changed=proto/etcd.proto");
-    let descriptors = protox::compile(["proto/etcd.proto"], ["proto"])?;
+    println!("cargo:rerun-if-changed=proto");
+    let descriptors = protox::compile(["proto/etcd.proto", "proto/health.proto"], ["proto"])?;
     tonic_prost_build::configure()
         .build_server(false)
         .compile_fds(descriptors)?;

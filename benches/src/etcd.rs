@@ -195,6 +195,24 @@ impl Etcd {
         self.connect(&followers, count).await
     }
 
+    /// Opens `count` connections to the leader, for any service.
+    pub(crate) async fn channels_to_leader(&self, count: usize) -> anyhow::Result<Vec<Channel>> {
+        let mut channels = Vec::new();
+        for _ in 0..count {
+            channels.push(self.endpoint(self.leader)?.connect().await?);
+        }
+        Ok(channels)
+    }
+
+    /// Returns the process id of each running member.
+    pub(crate) fn process_ids(&self) -> Vec<u32> {
+        self.members
+            .iter()
+            .filter_map(|member| member.process.as_ref())
+            .map(Process::id)
+            .collect()
+    }
+
     /// Returns the sum of a metric over the members.
     ///
     /// # Errors

@@ -1,9 +1,17 @@
 //! A closed-loop load generator. For a fixed time, each client sends its next request as soon as
 //! the previous one has a response.
 
+mod generated {
+    #![allow(clippy::all, missing_docs, unreachable_pub, reason = "generated code")]
+    tonic::include_proto!("grpc.health.v1");
+}
+
+pub(crate) use generated::health_client::HealthClient;
+
 use crate::etcd::{KvClient, PutRequest, RangeRequest};
 use crate::labkeeper::{COMMITTED_ONLY, CONTROLLED};
 use futures::{StreamExt as _, TryStreamExt as _};
+use generated::HealthCheckRequest;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::command_service_client::CommandServiceClient;
 use labkeeper_proto::v1::tag_service_client::TagServiceClient;
@@ -39,6 +47,10 @@ pub(crate) enum Client {
     LabkeeperReader(TagServiceClient<labkeeper_tests::harness::client::Channel>),
     /// Makes linearizable reads of the keys that [`Client::Etcd`] puts.
     EtcdReader(KvClient<Channel>),
+    /// Makes empty calls to Labkeeper.
+    LabkeeperHealth(HealthClient<labkeeper_tests::harness::client::Channel>),
+    /// Makes empty calls to etcd.
+    EtcdHealth(HealthClient<Channel>),
 }
 
 impl Client {
@@ -99,6 +111,12 @@ impl Client {
                     "the key was not found"
                 );
             }
+            Self::LabkeeperHealth(client) => {
+                client.check(HealthCheckRequest {}).await?;
+            }
+            Self::EtcdHealth(client) => {
+                client.check(HealthCheckRequest {}).await?;
+            }
         }
         Ok(())
     }
@@ -135,6 +153,8 @@ pub(crate) struct LoadResult {
     pub p99: Duration,
     /// The number of requests that were rejected or got no response.
     pub failed: usize,
+    /// The number of successful requests, including those of the warm-up.
+    pub succeeded: usize,
 }
 
 /// Returns the number of connections for this number of clients.
@@ -170,10 +190,12 @@ pub(crate) async fn run(
         .collect();
     let mut times = Vec::new();
     let mut failed = 0;
+    let mut succeeded = 0;
     for task in tasks {
-        let (latencies, failures) = task.await?;
+        let (latencies, failures, successes) = task.await?;
         times.extend(latencies);
         failed += failures;
+        succeeded += successes;
     }
     times.sort_unstable();
     let quantile = |per_mille: usize| {
@@ -187,6 +209,7 @@ pub(crate) async fn run(
         p50: quantile(500),
         p99: quantile(990),
         failed,
+        succeeded,
     })
 }
 
@@ -210,14 +233,16 @@ fn request_numbers(client: usize, clients: usize) -> impl Iterator<Item = u64> {
     })
 }
 
+/// Returns the latencies, and the numbers of failed and of successful requests.
 async fn run_client(
     mut client: Client,
     numbers: impl Iterator<Item = u64>,
     from: Instant,
     until: Instant,
-) -> (Vec<Duration>, usize) {
+) -> (Vec<Duration>, usize, usize) {
     let mut times = Vec::new();
     let mut failed = 0;
+    let mut succeeded = 0;
     for n in numbers {
         let sent = Instant::now();
         if sent >= until {
@@ -225,6 +250,7 @@ async fn run_client(
         }
         let result = client.send(n).await;
         let finished = Instant::now();
+        succeeded += usize::from(result.is_ok());
         if result.is_err() {
             failed += 1;
         } else if (from..=until).contains(&finished) {
@@ -233,7 +259,7 @@ async fn run_client(
             times.push(finished - sent);
         }
     }
-    (times, failed)
+    (times, failed, succeeded)
 }
 
 #[cfg(test)]

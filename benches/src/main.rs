@@ -7,6 +7,7 @@
 //! - `failover`: the outage after the leader or an owner is killed or frozen.
 //! - `false-takeovers`: takeovers and elections without a fault, with the fast timing preset.
 //! - `writes`: the latency of one write, compared with EPICS.
+//! - `interlock`: the time from a changed input to the safe value, compared with EPICS.
 //! - `alarms`: the delivery of a burst of alarms.
 //! - `fanout`: live values for many subscribers, compared with NATS and EPICS.
 //! - `day`: one day of samples, compared with time series databases.
@@ -24,6 +25,7 @@
 mod alarms;
 mod auth;
 mod backup;
+mod commit_cost;
 mod costs;
 mod counters;
 mod day;
@@ -35,6 +37,7 @@ mod fanout;
 mod fast_timing;
 mod growth;
 mod history;
+mod interlock;
 mod labkeeper;
 mod load;
 mod polling;
@@ -68,6 +71,8 @@ enum Arguments {
     FalseTakeovers(false_takeovers::FalseTakeoversArgs),
     /// Measure the latency of one register write, compared with EPICS and a direct Modbus write
     Writes(WritesArgs),
+    /// Measure the time from a changed input to the safe value at the device, compared with EPICS
+    Interlock(interlock::InterlockArgs),
     /// Measure how long 10,000 simultaneous alarms take to reach a subscriber
     Alarms(AlarmsArgs),
     /// Measure the effect of a backup on write latency
@@ -239,6 +244,7 @@ async fn main() -> anyhow::Result<()> {
         Arguments::Failover(arguments) => failover::run(&arguments).await,
         Arguments::FalseTakeovers(arguments) => false_takeovers::run(&arguments).await,
         Arguments::Writes(arguments) => writes::run(&arguments).await,
+        Arguments::Interlock(arguments) => interlock::run(&arguments).await,
         Arguments::Alarms(arguments) => alarms::run(&arguments).await,
         Arguments::Backup(arguments) => backup::run(&arguments).await,
         Arguments::Fanout(arguments) => fanout::run(&arguments).await,

@@ -91,7 +91,7 @@ pub(crate) fn section(
     let failed: usize = results.values().flatten().map(|result| result.failed).sum();
     let _ = write!(
         text,
-        "\nFailed or rejected writes and reads in all runs: {failed}.\n"
+        "\nFailed or rejected requests in all runs: {failed}.\n"
     );
     text
 }
@@ -182,6 +182,7 @@ mod tests {
             p50: Duration::from_millis(1),
             p99: Duration::from_millis(9),
             failed: 0,
+            succeeded: 0,
         }
     }
 

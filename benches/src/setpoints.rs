@@ -1,8 +1,9 @@
 //! Compares committed setpoints and linearizable reads per second with etcd's. Each row of a table
 //! has new clusters, because a commit costs more as the command table fills.
 
+use crate::commit_cost::{Costs, Counters};
 use crate::etcd::Etcd;
-use crate::load::{self, Client, LoadResult};
+use crate::load::{self, Client, HealthClient, LoadResult};
 use crate::{SetpointsArgs, host_info, labkeeper, report};
 use labkeeper_tests::Cluster;
 use std::collections::BTreeMap;
@@ -29,6 +30,23 @@ pub(crate) enum Contestant {
     EtcdFollowerReads,
     /// Requests go to Labkeeper's leader, and setpoints are written to a device and verified.
     LabkeeperControlled,
+    /// Health checks go to Labkeeper's leader.
+    LabkeeperHealth,
+    /// Health checks go to etcd's leader.
+    EtcdHealth,
+}
+
+impl Contestant {
+    const fn is_etcd(self) -> bool {
+        matches!(
+            self,
+            Self::EtcdLeader
+                | Self::EtcdFollowers
+                | Self::EtcdLeaderReads
+                | Self::EtcdFollowerReads
+                | Self::EtcdHealth
+        )
+    }
 }
 
 /// The contestants of each table of writes. They take turns in every round.
@@ -37,12 +55,15 @@ const WRITE_TABLES: [&[Contestant]; 3] = [
     &[Contestant::LabkeeperFollowers, Contestant::EtcdFollowers],
     &[Contestant::LabkeeperControlled],
 ];
-/// The contestants of both tables of reads. They share their clusters, which reads do not change.
+/// The contestants of the tables of reads and of empty calls. They share their clusters, which they
+/// do not change.
 const READ_TABLES: &[Contestant] = &[
     Contestant::LabkeeperLeaderReads,
     Contestant::EtcdLeaderReads,
     Contestant::LabkeeperFollowerReads,
     Contestant::EtcdFollowerReads,
+    Contestant::LabkeeperHealth,
+    Contestant::EtcdHealth,
 ];
 
 /// All results, by number of clients and contestant, in the order of the rounds.
@@ -56,12 +77,14 @@ pub(crate) type Results = BTreeMap<(usize, Contestant), Vec<LoadResult>>;
 pub(crate) async fn run(arguments: &SetpointsArgs) -> anyhow::Result<()> {
     let environment = environment(&arguments.disk)?;
     let mut results = Results::new();
+    let mut costs = Costs::default();
     for clients in &arguments.clients {
         for contestants in WRITE_TABLES.into_iter().chain([READ_TABLES]) {
-            results.extend(measure_row(arguments, *clients, contestants).await?);
+            results.extend(measure_row(arguments, *clients, contestants, &mut costs).await?);
         }
     }
-    let section = report::section(arguments, &results, &environment);
+    let mut section = report::section(arguments, &results, &environment);
+    section.push_str(&costs.section());
     println!("{section}");
     arguments.write.as_ref().map_or(Ok(()), |path| {
         labkeeper_tests::doc_section::write_section(path, "setpoints", &section)
@@ -73,19 +96,26 @@ async fn measure_row(
     arguments: &SetpointsArgs,
     clients: usize,
     contestants: &[Contestant],
+    costs: &mut Costs,
 ) -> anyhow::Result<Results> {
     let dir = tempfile::Builder::new()
         .prefix("labkeeper-bench-")
         .tempdir_in(arguments.disk.canonicalize()?)?;
     let etcd = Etcd::start(dir.path(), &[]).await?;
-    let cluster = labkeeper::start_in(dir.path()).await?;
+    let mut cluster = labkeeper::start_in(dir.path()).await?;
+    let processes = labkeeper::process_ids(&mut cluster)?;
     write_every_name(&cluster, &etcd).await?;
     let mut results = Results::new();
     for round in 1..=arguments.rounds {
         for &contestant in contestants {
             let connections =
                 connections(contestant, &cluster, &etcd, load::connections(clients)).await?;
+
+            let before = read_counters(contestant, &cluster, &processes, &etcd).await?;
             let result = load::run(&connections, clients, arguments.duration()).await?;
+            let after = read_counters(contestant, &cluster, &processes, &etcd).await?;
+            costs.add(contestant, clients, [before, after], result.succeeded);
+
             eprintln!(
                 "{clients} clients, round {round}: {contestant:?} {:.0}/s, {} failed",
                 result.per_s, result.failed
@@ -98,6 +128,19 @@ async fn measure_row(
     }
     cluster.finish()?;
     Ok(results)
+}
+
+async fn read_counters(
+    contestant: Contestant,
+    cluster: &Cluster,
+    processes: &[u32],
+    etcd: &Etcd,
+) -> anyhow::Result<Counters> {
+    if contestant.is_etcd() {
+        Counters::of_etcd(etcd).await
+    } else {
+        Counters::of_labkeeper(cluster, processes).await
+    }
 }
 
 /// Writes each tag and each key once, so that every read finds a value.
@@ -175,6 +218,17 @@ async fn connections(
             .await?
             .into_iter()
             .map(Client::EtcdReader)
+            .collect(),
+        Contestant::LabkeeperHealth => labkeeper::connect_to_leader(cluster, count)
+            .await?
+            .iter()
+            .map(|client| Client::LabkeeperHealth(HealthClient::new(client.channel())))
+            .collect(),
+        Contestant::EtcdHealth => etcd
+            .channels_to_leader(count)
+            .await?
+            .into_iter()
+            .map(|channel| Client::EtcdHealth(HealthClient::new(channel)))
             .collect(),
     })
 }

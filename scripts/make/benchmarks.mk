@@ -28,6 +28,7 @@ bench: bench-build ## run all benchmarks and rewrite the results in benches/resu
 	@$(STEP) "failover" $(BENCH) failover --write benches/results.md
 	@$(STEP) "authentication" $(BENCH) closed --write benches/results.md
 	@$(STEP) "writes" $(BENCH) writes --write benches/results.md
+	@$(STEP) "interlock" $(BENCH) interlock --write benches/results.md
 	@$(STEP) "alarms" $(BENCH) alarms --write benches/results.md
 	@$(STEP) "backup" $(BENCH) backup --write benches/results.md
 	@$(STEP) "history" $(MEASURED)-bench history --write benches/results.md
@@ -38,18 +39,22 @@ bench: bench-build ## run all benchmarks and rewrite the results in benches/resu
 	@$(STEP) "one day of history" $(BENCH) day --write benches/results.md
 	@$(MAKE) python-bench WRITE=benches/results.md
 	@$(MAKE) measure-bench WRITE=benches/results.md LABKEEPER_BIN=$(MEASURED)
+	@$(MAKE) age-bench WRITE=benches/results.md LABKEEPER_BIN=$(MEASURED)
 	@$(STEP) "fan-out" $(BENCH) fanout --write benches/results.md
 	@$(MAKE) chaos WRITE=benches/results.md
 
 # The arguments of each part of cost-bench. The sizing table has its own page.
 COST_costs = $(if $(WRITE),--write $(WRITE))
 COST_setpoints = --rounds 3 --seconds 1.5 $(COST_costs)
+# This part runs only if ONLY names it, because it needs EPICS.
+COST_interlock = --rounds 5 $(COST_costs)
 COST_growth = $(COST_costs)
 COST_sizing = $(if $(WRITE),--write docs/guides/sizing.md)
-cost-bench: ui ## measure commits, memory and scaling in a short run: make cost-bench [ONLY='costs setpoints growth sizing'] [LABKEEPER_BIN=PATH] [WRITE=benches/results.md]
+cost-bench: ui ## measure commits, memory and scaling in a short run: make cost-bench [ONLY='costs setpoints growth sizing interlock'] [LABKEEPER_BIN=PATH] [WRITE=benches/results.md]
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
 	@$(STEP) "build the benchmarks" $(BUILD_BENCHMARKS)
 	@$(STEP) "etcd" scripts/setup-server.sh etcd etcd-server ss iproute2
+	$(if $(filter interlock,$(ONLY)),@$(STEP) "EPICS" scripts/setup-epics.sh)
 	@set -e; $(foreach part,$(or $(ONLY),costs setpoints growth sizing),$(STEP) "$(part)" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(MEASURED))) $(MEASURED)-bench $(part) $(COST_$(part));)
 
 false-takeovers: MINUTES = 60
@@ -60,6 +65,10 @@ measure-bench: ui python-package ## compare set-and-measure from Python with p4p
 	@$(STEP) "EPICS" scripts/setup-epics.sh
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
 	@$(STEP) "set and measure" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(MEASURED))) PYTHONPATH=tests $(IN_PYTHON) ../benches/measure/run.py $(if $(WRITE),--write $(abspath $(WRITE)))
+
+age-bench: ui python-package ## compare the costs of a site with one year of records and with ten: make age-bench [WRITE=benches/results.md] [LABKEEPER_BIN=PATH]
+	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
+	@$(STEP) "an old site" env LABKEEPER_BIN=$(abspath $(or $(LABKEEPER_BIN),$(MEASURED))) PYTHONPATH=tests $(IN_PYTHON) ../benches/measure/age.py $(if $(WRITE),--write $(abspath $(WRITE)))
 
 runs-bench: ui python-package ## record and load 100,000 rows beside QCoDeS, and list 10,000 runs: make runs-bench [LABKEEPER_BIN=PATH]
 	$(if $(LABKEEPER_BIN),,@$(STEP) "release build" $(RELEASE))
@@ -98,5 +107,5 @@ budgets: ui browser-setup ## check the web UI's resource and latency budgets wit
 	@$(STEP) "release build" $(RELEASE)
 	@$(STEP) "web UI budgets" env LABKEEPER_BIN=$(MEASURED) LABKEEPER_MINUTES=$(MINUTES) $(if $(WRITE),LABKEEPER_WRITE=$(abspath $(WRITE))) $(LONG_TEST) --test browser -- --ignored --nocapture
 
-.PHONY: bench-build bench cost-bench false-takeovers measure-bench runs-bench blocks-bench
+.PHONY: bench-build bench cost-bench false-takeovers measure-bench age-bench runs-bench blocks-bench
 .PHONY: computed-bench python-bench interop-bench timing budgets

@@ -14,27 +14,68 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::time::sleep;
 
+const SUPPLY: &str = "driven/supply/s00";
+
+/// A heater and its interlock, which always permits it.
+const OVEN: &str = r#"
+door = { register = "holding:10", type = "u16" }
+heater = { register = "holding:0", type = "u32", access = "rw", safe = 0 }
+
+[interlocks.door]
+stage = "interlock"
+require = "driven/oven/door == 0"
+tags = ["driven/oven/heater"]
+"#;
+
+/// A stage that arrives at once.
+const STAGE: &str = r#"
+moving = { register = "coil:0", type = "bool" }
+halt = { register = "coil:1", type = "bool", access = "w", action = true }
+
+[devices.stage.tags.position]
+register = "holding:0"
+type = "u32"
+access = "rw"
+verify = { readback = "position", tolerance = 0 }
+stop = "halt"
+done = { tag = "moving", equals = false }
+"#;
+
+/// One client waits for each setpoint, and the leader syncs its log one batch at a time. The
+/// counted syncs are therefore in series.
 pub(super) async fn entries(dir: &Path) -> anyhow::Result<String> {
-    let (cluster, leader) = start(
-        Setup::new(3, labkeeper::lab()?.bank("driven", "supply")?),
-        dir,
-    )
-    .await?;
+    let mut lab = labkeeper::lab()?
+        .bank("driven", "supply")?
+        .device("driven", "oven", "bank", OVEN)?;
+    let mut tags = vec![
+        ("", SUPPLY),
+        (" of a tag with an interlock", "driven/oven/heater"),
+    ];
+
+    // Version 0.3 does not have these keys.
+    if !labkeeper::version()?.starts_with("0.3.") {
+        lab = lab.device("driven", "stage", "bank", STAGE)?;
+        tags.push((" of a tag with `stop` and `done`", "driven/stage/position"));
+    }
+
+    let (cluster, leader) = start(Setup::new(3, lab), dir).await?;
     let mut rows = String::new();
-    for (label, name) in [
-        ("log entries", "labkeeper_raft_last_log_index"),
-        ("log syncs", "labkeeper_log_sync_seconds_count"),
-    ] {
-        let count = cost_per_request(
-            async || metric(&leader, name).await,
-            async |n| set_supply(&leader, n).await,
-        )
-        .await?;
-        rows += &row(
-            &format!("{label} for a verified setpoint, at the leader"),
-            &format!("{count:.2}"),
-            "2",
-        );
+    for (kind, tag) in tags {
+        for (label, name) in [
+            ("log entries", "labkeeper_raft_last_log_index"),
+            ("log syncs in series", "labkeeper_log_sync_seconds_count"),
+        ] {
+            let count = cost_per_request(
+                async || metric(&leader, name).await,
+                async |n| set_verified(&leader, tag, n).await,
+            )
+            .await?;
+            rows += &row(
+                &format!("{label} for a verified setpoint{kind}, at the leader"),
+                &format!("{count:.2}"),
+                "2",
+            );
+        }
     }
     cluster.finish()?;
     Ok(rows)
@@ -47,10 +88,10 @@ pub(super) async fn beside_ramps(dir: &Path) -> anyhow::Result<String> {
     )
     .await?;
     let node = cluster.nodes[0].process()?.id();
-    let alone = cpu_ms(node, async |n| set_supply(&client, n).await).await?;
+    let alone = cpu_ms(node, async |n| set_verified(&client, SUPPLY, n).await).await?;
     let ramps = start_ramps(&client).await?;
     sleep(PERIOD).await;
-    let beside = cpu_ms(node, async |n| set_supply(&client, n).await).await?;
+    let beside = cpu_ms(node, async |n| set_verified(&client, SUPPLY, n).await).await?;
     // A ramp that has failed or never started costs nothing, so the row states how many were
     // running.
     let mut running = 0;
@@ -102,10 +143,10 @@ async fn cpu_ms(
     .await
 }
 
-async fn set_supply(client: &Client, value: u64) -> anyhow::Result<()> {
+async fn set_verified(client: &Client, tag: &str, value: u64) -> anyhow::Result<()> {
     let request = v1::SetSetpointRequest {
         wait: v1::WaitLevel::Verified.into(),
-        ..setpoint("driven/supply/s00", Kind::Unsigned(value))
+        ..setpoint(tag, Kind::Unsigned(value))
     };
     let command = client.set(request).await?;
     ensure!(
