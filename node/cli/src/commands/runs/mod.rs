@@ -142,7 +142,7 @@ async fn fetch(client: &Client, id: u64) -> Result<v1::RunRecord, CliError> {
         .unwrap_or_default())
 }
 
-async fn fetch_programs(
+pub(crate) async fn fetch_programs(
     client: &Client,
     program: String,
 ) -> Result<Vec<v1::ProgramInfo>, CliError> {
