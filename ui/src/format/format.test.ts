@@ -54,6 +54,8 @@ describe('numbers', () => {
       '2.5 100 0 −4.2 1e−9 12.345678 12.02711 0.3 10000000000.125',
     );
 
+    expect(formatExact(193.41448900000002)).toBe('193.414489');
+
     const setting = { type: 'f64', access: Access.READ_WRITE };
     expect([2.5, 2.50004].map((value) => formatTagValue(value, setting))).toEqual(['2.5', '2.500']);
   });

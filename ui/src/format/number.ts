@@ -17,6 +17,8 @@ const WHOLE_MAX = 1e12;
 /** The reliable digits of a 32-bit and a 64-bit float. */
 const F32_DIGITS = 7;
 const F64_DIGITS = 15;
+/** The digits that a computed setpoint keeps. A ramp's position, timed in nanoseconds, has more. */
+const SWEEP_DIGITS_MAX = 10;
 /** A number with at most this many digits was typed or sent as text. Arithmetic leaves more. */
 const DECIMAL_DIGITS_MAX = 12;
 /**
@@ -69,8 +71,11 @@ export function formatExact(value: number): string {
 function digitsOfLong(value: number): number {
   if (Math.fround(value) === value) return F32_DIGITS;
 
-  const wasTyped = Number(value.toPrecision(F64_DIGITS)) === value;
-  return wasTyped || Math.abs(value) >= PLAIN_MAX ? F64_DIGITS : F32_DIGITS;
+  // A script's sweep leaves noise in the last digit, as in 193.41448900000002.
+  const cleaned = Number(value.toPrecision(F64_DIGITS));
+  const isShort = Number(value.toPrecision(SWEEP_DIGITS_MAX)) === cleaned;
+  const wasTyped = cleaned === value;
+  return wasTyped || isShort || Math.abs(value) >= PLAIN_MAX ? F64_DIGITS : F32_DIGITS;
 }
 
 /** "2.500" becomes "2.5", and "1.000e−9" becomes "1e−9". */
