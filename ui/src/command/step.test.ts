@@ -31,6 +31,12 @@ test('the noise of a 32-bit register is no step', () => {
   );
 });
 
+test('a fine step of a 64-bit tag is a change', () => {
+  const frequency = create(TagReadingSchema, { type: 'f64' });
+  expect(stepTo(number(10_000_000.5), number(10_000_000), frequency, READABLE).delta).toBe('+0.5');
+  expect(stepTo(number(0.3), number(0.1 + 0.2), frequency, READABLE).delta).toBe('no change');
+});
+
 test('without a good reading, the setpoint is not taken for the value of the device', () => {
   expect(stepTo(number(48), undefined, setTo(48), READABLE)).toMatchObject({
     fromText: 'unknown',

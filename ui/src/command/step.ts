@@ -9,6 +9,8 @@ import { deltaOf, formatMeasured, formatSetpoint } from './entry';
 
 /** The relative error of a number that has passed through a 32-bit register. */
 const F32_NOISE = 2 ** -23;
+/** The relative error of any other number, after its scale and offset. */
+const F64_NOISE = 2 ** -48;
 
 export interface Step {
   /** The value at the start, or undefined if it is not known. */
@@ -34,10 +36,11 @@ export function stepTo(
   config: Pick<Tag, 'access' | 'verify'> | undefined,
 ): Step {
   const setpoint = reading?.setpoint?.value;
+  const noise = reading?.type === 'f32' ? F32_NOISE : F64_NOISE;
 
   if (measured) {
     // A typed value has the digits that the user knows.
-    const typed = [target, setpoint].find((value) => value && isSameNumber(value, measured));
+    const typed = [target, setpoint].find((value) => value && isSameNumber(value, measured, noise));
     const from = typed ?? measured;
     const fromText = typed
       ? formatSetpoint(typed, reading?.labels)
@@ -50,7 +53,7 @@ export function stepTo(
     return { from: undefined, fromText: 'unknown', delta: '', isAssumed: false };
 
   // Nothing shows that the device still has this value, so the step is never called "no change".
-  const delta = isSameNumber(setpoint, target) ? '' : deltaOf(setpoint, target);
+  const delta = isSameNumber(setpoint, target, noise) ? '' : deltaOf(setpoint, target);
   return {
     from: setpoint,
     fromText: formatSetpoint(setpoint, reading?.labels),
@@ -59,9 +62,9 @@ export function stepTo(
   };
 }
 
-function isSameNumber(typed: Value, measured: Value): boolean {
+function isSameNumber(typed: Value, measured: Value, noise: number): boolean {
   const [a, b] = [numberOf(typed), numberOf(measured)];
   // Large counters differ by less than the noise.
   if (Number.isInteger(a) && Number.isInteger(b)) return a === b;
-  return Math.abs(a - b) <= Math.abs(a) * F32_NOISE;
+  return Math.abs(a - b) <= Math.abs(a) * noise;
 }
