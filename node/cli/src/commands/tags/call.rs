@@ -63,7 +63,7 @@ pub(crate) struct RunArgs {
 pub(crate) async fn run(args: RunArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let level = WaitLevel::from(args.wait);
-    let value = parse_value(&client, &args.tag, args.value, args.text).await;
+    let value = parse_value(&client, &args.tag, args.value, args.text).await?;
     let arguments_json = arguments_json(&client, &args.tag, &args.arguments).await?;
     let mut request = v1::RunActionRequest {
         arguments_json,
@@ -158,12 +158,39 @@ async fn parse_value(
     tag: &str,
     text: Option<String>,
     is_text: bool,
-) -> Option<Value> {
-    let text = text?;
+) -> Result<Option<Value>, CliError> {
+    let Some(text) = text else {
+        return Ok(None);
+    };
     let reading = typed_value::reading(client, tag).await;
+
+    // A 1 would be read as true, and the method would get its defaults instead of that number.
+    let names = reading.as_ref().map(named_parameters).unwrap_or_default();
+    if !names.is_empty() && text != "true" {
+        return Err(bad_request(
+            format!("{tag} takes only named arguments: {}", names.join(", ")),
+            "Pass each one as --arg NAME=VALUE.",
+        ));
+    }
+
     let has_text_type = reading.is_some_and(|reading| reading.r#type.starts_with("string"));
 
-    Some(typed_value::parse(client, tag, text, is_text || has_text_type).await)
+    let value = typed_value::parse(client, tag, text, is_text || has_text_type).await;
+    Ok(Some(value))
+}
+
+/// Returns the parameters of a Python action whose tag passes no value to its method.
+fn named_parameters(reading: &v1::TagReading) -> Vec<String> {
+    let is_flag = match reading.signature.as_slice() {
+        [only] => only.r#type == "bool" && only.choices.is_empty(),
+        _ => false,
+    };
+    if is_flag || reading.r#type != "bool" {
+        return Vec::new();
+    }
+
+    let parameters = reading.signature.iter();
+    parameters.map(|parameter| parameter.name.clone()).collect()
 }
 
 /// Returns the arguments as a JSON object, or an empty text if there are none.
@@ -223,6 +250,26 @@ async fn arguments_json(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn plain_value_reaches_only_a_parameter_of_the_tags_type() {
+        let names = |tag_type: &str, parameter_type: &str| {
+            let parameter = v1::ActionParameter {
+                name: "x".to_owned(),
+                r#type: parameter_type.to_owned(),
+                ..Default::default()
+            };
+            named_parameters(&v1::TagReading {
+                r#type: tag_type.to_owned(),
+                signature: vec![parameter],
+                ..Default::default()
+            })
+        };
+
+        assert_eq!(names("bool", "duration"), ["x"]);
+        assert!(names("bool", "bool").is_empty());
+        assert!(names("f64", "f64").is_empty());
+    }
 
     #[test]
     fn argument_is_a_name_and_a_text() {
