@@ -86,6 +86,14 @@ def test_default_of_the_only_parameter_has_the_type_of_the_tag() -> None:
     }
 
 
+def test_switch_that_defaults_to_none_is_not_called_with_true() -> None:
+    class Magnet(Driver):
+        @action
+        def sweep(self, heater: bool | None = None) -> None: ...
+
+    assert _site_file.tags(Magnet)["sweep"]["action"]["needs_value"]
+
+
 def test_duration_argument_becomes_a_timedelta() -> None:
     parameters = vars(Stage)["scan"].parameters
 

@@ -93,8 +93,11 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
 
 def _needs_value(action: Action) -> bool:
     """Returns whether 1, which a node sends for a run without a value, is a wrong argument."""
-    if not action.takes_value or action.kind is bool:
+    if not action.takes_value:
         return False
+    if action.kind is bool:
+        # The site knows a default of true or false. Only the driver can apply None.
+        return "optional" in action.signature[0]
     return action.parameters.default(action.parameters.names[0]) != 1
 
 
