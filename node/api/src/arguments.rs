@@ -51,8 +51,15 @@ pub(crate) fn normalize(
         .and_then(|tag| tag.action.as_ref())
         .map(|action| action.parameters.as_slice())
         .unwrap_or_default();
+    // Only the signature tells a switch from a parameter whose type no tag can have.
+    let is_switch =
+        tag.is_some_and(|tag| tag.value_type == ValueType::Bool && tag.value_parameter().is_some());
     request.value = match parameters {
         [] if arguments.is_empty() => return Ok(()),
+        [only] if arguments.len() == 1 && is_switch => {
+            let state = arguments.get(only).and_then(serde_json::Value::as_bool);
+            state.map(Value::Bool)
+        }
         [only]
             if arguments.len() == 1 && tag.is_some_and(|tag| tag.value_type != ValueType::Bool) =>
         {
@@ -88,7 +95,7 @@ fn scalar(json: &serde_json::Value) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use labkeeper_model::site::ActionSpec;
+    use labkeeper_model::site::{ActionParameter, ActionSpec, ParameterType};
     use labkeeper_model::{CommandId, TagPath, Timestamp};
 
     fn normalized(
@@ -100,6 +107,14 @@ mod tests {
             parameters: parameters.iter().map(|&name| name.to_owned()).collect(),
             ..ActionSpec::default()
         };
+        normalized_for(value_type, action, json)
+    }
+
+    fn normalized_for(
+        value_type: ValueType,
+        action: ActionSpec,
+        json: &str,
+    ) -> Result<(Option<Value>, String), ErrorCode> {
         let spec = TagSpec {
             value_type,
             action: Some(action),
@@ -140,6 +155,26 @@ mod tests {
         assert_eq!(
             normalized(ValueType::Bool, &[], "{}"),
             Ok((None, String::new()))
+        );
+    }
+
+    #[test]
+    fn argument_for_a_switch_is_recorded_instead_of_its_default() {
+        let parameter = ActionParameter {
+            name: "on".to_owned(),
+            kind: ParameterType::Bool,
+            default: Some(Value::Bool(false)),
+            ..ActionParameter::default()
+        };
+        let action = ActionSpec {
+            parameters: vec!["on".to_owned()],
+            signature: vec![parameter],
+            ..ActionSpec::default()
+        };
+
+        assert_eq!(
+            normalized_for(ValueType::Bool, action, r#"{"on":true}"#),
+            Ok((Some(Value::Bool(true)), String::new()))
         );
     }
 
