@@ -4,6 +4,7 @@
 //! command can pass any text.
 
 pub(crate) mod consent;
+pub(crate) mod ids;
 pub(crate) mod loss;
 mod printable;
 pub(crate) mod prompt;

@@ -5,6 +5,7 @@
 //! check, lint, schema, import: no cluster    export: file or cluster    plan: file and cluster    apply: plan, confirm, commit
 //! ```
 
+mod added_values;
 pub(crate) mod csv;
 pub(crate) mod driver;
 pub(crate) mod json;
@@ -21,6 +22,7 @@ use crate::client::{Client, ClientArgs, PAGE_SIZE, RESPONSE_BYTES_MAX, Retry};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::{JsonLayout, Output, note, value};
+use added_values::AddedValues;
 use csv::{ExportArgs, ImportArgs};
 use json::{ApplyJson, CheckJson, PlanJson, ShowJson};
 use labkeeper_config::{Finding, Profile, SiteFile, site_schema, to_toml};
@@ -195,7 +197,7 @@ async fn plan(args: &FileArgs) -> Result<(), CliError> {
     if output.json {
         return output.json(&PlanJson::from(plan), JsonLayout::Document);
     }
-    print_plan(output, &plan, &args.client.actor())
+    print_plan(output, &plan, &file.site, &args.client.actor())
 }
 
 async fn apply(args: ApplyArgs) -> Result<(), CliError> {
@@ -222,7 +224,7 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
         ));
     }
     if !output.json {
-        print_plan(output, &plan, &args.file.client.actor())?;
+        print_plan(output, &plan, &file.site, &args.file.client.actor())?;
     }
     if plan.base_version > 0 && plan.changes.is_empty() {
         let response = v1::ApplySiteResponse {
@@ -411,7 +413,12 @@ fn note_problem(problem: &v1::SiteProblem) {
     ));
 }
 
-fn print_plan(output: Output, plan: &v1::PlanSiteResponse, own_name: &str) -> Result<(), CliError> {
+fn print_plan(
+    output: Output,
+    plan: &v1::PlanSiteResponse,
+    site: &SiteSpec,
+    own_name: &str,
+) -> Result<(), CliError> {
     plan.problems.iter().for_each(note_problem);
     pull::warn_of_undone_edits(plan);
     pull::warn_of_replaced_edits(plan, own_name);
@@ -422,9 +429,7 @@ fn print_plan(output: Output, plan: &v1::PlanSiteResponse, own_name: &str) -> Re
         )),
         0 => output.line("this would apply an empty site configuration"),
         count => {
-            plan.changes
-                .iter()
-                .try_for_each(|change| output.line(change))?;
+            print_changes(output, &plan.changes, site)?;
             for v1::FormulaPreview {
                 tag,
                 value,
@@ -458,6 +463,23 @@ fn print_plan(output: Output, plan: &v1::PlanSiteResponse, own_name: &str) -> Re
             ))
         }
     }
+}
+
+fn print_changes(output: Output, changes: &[String], site: &SiteSpec) -> Result<(), CliError> {
+    // Scripts expect one line for each change.
+    let added = if output.is_interactive() {
+        AddedValues::of(site)
+    } else {
+        AddedValues::default()
+    };
+
+    for change in changes {
+        output.line(change)?;
+        for line in added.lines_after(change) {
+            output.line(line)?;
+        }
+    }
+    Ok(())
 }
 
 async fn show(args: &ClientArgs) -> Result<(), CliError> {

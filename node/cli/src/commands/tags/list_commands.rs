@@ -2,6 +2,7 @@
 
 use crate::client::{Client, ClientArgs, RESPONSE_BYTES_MAX, Retry};
 use crate::error::{CliError, ErrorJson};
+use crate::output::ids::shorten_ids;
 use crate::output::reading::bad_response;
 use crate::output::value;
 use crate::output::{JsonLayout, Output, note, row};
@@ -97,7 +98,14 @@ pub(crate) async fn run(args: CommandsArgs) -> Result<(), CliError> {
     if output.is_interactive() && !args.all {
         commands.retain(|command| !command.is_bookkeeping());
     }
-    output.table(&rows(&commands))?;
+
+    let mut table = rows(&commands);
+    if output.is_interactive() {
+        for cell in table.iter_mut().flatten() {
+            *cell = shorten_ids(cell);
+        }
+    }
+    output.table(&table)?;
     if commands.len() < count {
         let hidden = value::count(count - commands.len(), "bookkeeping command");
         note(format!("--all also shows {hidden} of programs"));
@@ -238,6 +246,24 @@ impl CommandJson {
 mod tests {
     use super::*;
     use labkeeper_model::Value;
+
+    #[test]
+    fn only_the_progress_that_a_program_saves_is_bookkeeping() {
+        let is_bookkeeping = |tag: &str, actor: &str| {
+            let wire = v1::Command {
+                tag: tag.into(),
+                actor: actor.into(),
+                state: v1::CommandState::Verified.into(),
+                ..v1::Command::default()
+            };
+            let command = CommandJson::try_from(wire).expect("a command");
+            command.is_bookkeeping()
+        };
+
+        assert!(is_bookkeeping("a/anneal/progress", "driver:a/anneal"));
+        assert!(!is_bookkeeping("a/oven/power", "driver:a/anneal"));
+        assert!(!is_bookkeeping("a/anneal/progress", "ann"));
+    }
 
     #[test]
     fn command_json_keys_are_stable() {

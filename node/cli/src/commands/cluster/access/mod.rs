@@ -5,6 +5,7 @@ pub(crate) mod authentication;
 mod browser_login;
 pub(crate) mod login;
 pub(crate) mod oidc;
+mod replaced;
 pub(crate) mod secret;
 pub(crate) mod token;
 pub(crate) mod user;

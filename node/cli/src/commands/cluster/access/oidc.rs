@@ -1,5 +1,6 @@
 //! `labkeeper oidc`: sets the OpenID Connect provider and the grants of its groups.
 
+use super::replaced::{Holder, Replaced};
 use super::{parse_grant, prepare_confidential, print_result};
 use crate::client::failure::Failure;
 use crate::client::identity::new_id;
@@ -219,6 +220,14 @@ async fn set_group(
     GroupArgs { group, reason }: GroupArgs,
     grants: Vec<String>,
 ) -> Result<(), Failure> {
+    let previous = get_settings(client)
+        .await?
+        .groups
+        .into_iter()
+        .find(|known| known.name == group)
+        .unwrap_or_default();
+    let replaced = Replaced::look_up(client, Holder::Group(&group), previous.grants).await;
+
     let request = v1::SetOidcGroupRequest {
         group,
         grants,
@@ -228,8 +237,10 @@ async fn set_group(
     call(client, Retry::Idempotent, async |mut node| {
         node.set_oidc_group(request.clone()).await
     })
-    .await
-    .map(drop)
+    .await?;
+
+    replaced.report(&request.grants);
+    Ok(())
 }
 
 fn print_settings(output: Output, settings: &v1::GetOidcResponse) -> Result<(), CliError> {

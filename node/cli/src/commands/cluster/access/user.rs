@@ -1,5 +1,6 @@
 //! `labkeeper user`: manages the users of a site, their grants and their passwords.
 
+use super::replaced::{Holder, Replaced};
 use super::{
     call_at_most_once, call_idempotent, parse_grant, parse_name, prepare_confidential, print_result,
 };
@@ -92,7 +93,7 @@ pub(crate) async fn run(args: UserArgs) -> Result<(), CliError> {
             set_password(&mut client, output, name, reason).await
         }
         UserCommand::Grant(GrantArgs { user, grants }) => {
-            change(&client, output, user, grants, None).await
+            replace_grants(&client, output, user, grants).await
         }
         UserCommand::Disable(user) => change(&client, output, user, vec![], Some(true)).await,
         UserCommand::Enable(user) => change(&client, output, user, vec![], Some(false)).await,
@@ -175,6 +176,28 @@ async fn add(
         &json!({ "name": name, "grants": grants }),
         format!("added user {name}: {}", grants.join(" ")),
     )
+}
+
+async fn replace_grants(
+    client: &Client,
+    output: Output,
+    user: UserNameArgs,
+    grants: Vec<String>,
+) -> Result<(), CliError> {
+    let listed = call_idempotent(client, async |mut node| {
+        node.list_people(v1::ListPeopleRequest {}).await
+    })
+    .await?;
+    let previous = listed
+        .people
+        .into_iter()
+        .find(|person| person.name == user.name)
+        .unwrap_or_default();
+    let replaced = Replaced::look_up(client, Holder::User(&user.name), previous.grants).await;
+
+    change(client, output, user, grants.clone(), None).await?;
+    replaced.report(&grants);
+    Ok(())
 }
 
 async fn change(

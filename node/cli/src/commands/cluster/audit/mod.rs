@@ -114,10 +114,14 @@ async fn ls(args: &LsArgs) -> Result<(), CliError> {
             page.next_from
         ));
     }
-    let rows = chain_rows(page);
+    let mut rows = chain_rows(page);
     let output = Output {
         json: args.client.json,
     };
+    if output.is_interactive() {
+        rows = rows.into_iter().map(AuditRow::with_short_ids).collect();
+    }
+
     if output.json {
         output.json(&rows, JsonLayout::Document)
     } else {

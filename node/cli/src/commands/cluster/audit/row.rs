@@ -3,6 +3,7 @@
 //! its own.
 
 use crate::error::CliError;
+use crate::output::ids::shorten_ids;
 use crate::output::row;
 use crate::output::value;
 use hex::FromHex as _;
@@ -74,6 +75,12 @@ impl AuditRow {
             from: non_empty(wire.from),
             reworded_detail: non_empty(wire.reworded_detail),
         }
+    }
+
+    /// Prepares the row for a terminal. Its hash cannot be verified afterwards.
+    pub(super) fn with_short_ids(mut self) -> Self {
+        self.reworded_detail = self.reworded_detail.as_deref().map(shorten_ids);
+        self.map_texts(shorten_ids)
     }
 
     fn has_auth_details(&self) -> bool {
