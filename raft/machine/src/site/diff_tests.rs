@@ -319,6 +319,9 @@ fn diff_covers_all_fields_of_devices_and_tags() {
                 })
             },
         ),
+        ("tags.setpoint.duration: false -> true", |_, t| {
+            t.is_duration = true
+        }),
         ("tags.setpoint.select: none -> 10s", |_, t| {
             t.select = Some(TagSpec::SELECT_DEFAULT)
         }),
@@ -357,6 +360,39 @@ fn diff_covers_all_fields_of_devices_and_tags() {
             &[&format!("~ devices.chiller-1.{line}")],
         );
     }
+}
+
+#[test]
+fn help_and_signature_of_an_action_have_a_line() {
+    use labkeeper_model::site::{ActionParameter, ParameterType};
+
+    let with_action = |help: &str, default: f64| {
+        let speed = ActionParameter {
+            name: "speed".into(),
+            kind: ParameterType::Float,
+            default: Some(Value::F64(default)),
+            ..ActionParameter::default()
+        };
+        let action = ActionSpec {
+            help: help.into(),
+            signature: vec![speed],
+            ..ActionSpec::default()
+        };
+        site(|_, _, tag| tag.action = Some(action))
+    };
+    let path = "~ devices.chiller-1.tags.setpoint.action";
+    let old = with_action("", 1.5);
+
+    assert_eq!(
+        diff(&old, &with_action("Scans.", 1.5)),
+        [format!("{path}.help: \"\" -> \"Scans.\"")]
+    );
+
+    let lines = diff(&old, &with_action("", 2.5));
+    assert_eq!(lines.len(), 1, "{lines:?}");
+    let (before, after) = lines[0].split_once(" -> ").expect("two values");
+    assert!(before.starts_with(&format!("{path}.signature: ")));
+    assert!(before.contains("1.5") && after.contains("2.5"), "{lines:?}");
 }
 
 #[test]

@@ -321,6 +321,49 @@ fn recording_rule_round_trips_and_is_validated() {
 }
 
 #[test]
+fn declared_types_of_a_python_driver_round_trip() {
+    let driver = r#"
+[devices.oven]
+segment = "cryo"
+driver = "python"
+code = "oven 1.2.0"
+digest = "0123456789abcdef0123456789abcdef"
+class = "Oven"
+link = "none"
+
+[devices.oven.tags.dwell]
+type = "string(64)"
+access = "rw"
+duration = true
+
+[devices.oven.tags.move]
+type = "bool"
+access = "w"
+
+[devices.oven.tags.move.action]
+parameters = ["x", "mode"]
+help = "Moves the tray."
+signature = [
+  { name = "x", type = "f64", unit = "mm", default = 1.5, description = "The target" },
+  { name = "mode", type = "string", optional = true, choices = ["fast", "slow"] },
+]
+"#;
+    let site = SiteFile::parse(&format!("{PRINTED}{driver}"), "site.toml")
+        .expect("a valid file")
+        .site;
+
+    let tags = &site.devices["oven"].tags;
+    let action = tags["move"].action.as_ref().expect("an action");
+    assert!(tags["dwell"].is_duration);
+    assert_eq!(action.help, "Moves the tray.");
+    assert_eq!(action.signature[0].default, Some(Value::F64(1.5)));
+    assert_eq!(action.signature[1].choices.len(), 2);
+
+    let reparsed = SiteFile::parse(&to_toml(&site), "site.toml").expect("the output is valid");
+    assert_eq!(reparsed.site, site);
+}
+
+#[test]
 fn empty_site_round_trips() {
     let site = SiteSpec {
         name: "a \"lab\"\nwith two lines".into(),
