@@ -7,10 +7,10 @@ const PARAMETERS: [(&str, &str); 4] = [
     ("adopted", "after"),
     ("reconciled_tag", "actual"),
 ];
-/// A number with at most this many digits was typed or sent as text. Arithmetic leaves more.
-const EXACT_DIGITS_MAX: usize = 12;
-/// The reliable digits of a 32-bit float, which most instruments use.
-const ROUNDED_DIGITS: usize = 7;
+/// Arithmetic leaves noise beyond this many digits.
+const READING_DIGITS: usize = 12;
+/// A move stops at an arbitrary point, so its position needs only the digits of a 32-bit float.
+const POSITION_DIGITS: usize = 7;
 
 /// Returns the argument of a parameter as users read it.
 pub(super) fn readable(id: &str, parameter: &str, argument: &str) -> String {
@@ -18,11 +18,10 @@ pub(super) fn readable(id: &str, parameter: &str, argument: &str) -> String {
         return argument.to_owned();
     }
 
-    // The position at which a move stopped is never a typed number.
     let digits_max = if id == "at_position" {
-        ROUNDED_DIGITS
+        POSITION_DIGITS
     } else {
-        EXACT_DIGITS_MAX
+        READING_DIGITS
     };
     rounded(argument, digits_max).unwrap_or_else(|| argument.to_owned())
 }
@@ -37,7 +36,14 @@ fn rounded(text: &str, digits_max: usize) -> Option<String> {
         return None;
     }
 
-    let precision = ROUNDED_DIGITS.max(whole.len()) - 1;
+    // Most instruments send 32-bit floats, which gain digits when they are widened.
+    let narrow: f32 = text.parse().ok()?;
+    let was_widened = f64::from(narrow) == number;
+    if was_widened && digits_max == READING_DIGITS {
+        return Some(narrow.to_string());
+    }
+
+    let precision = digits_max.max(whole.len()) - 1;
     let rounded: f64 = format!("{number:.precision$e}").parse().ok()?;
     Some(rounded.to_string())
 }
@@ -46,6 +52,17 @@ fn rounded(text: &str, digits_max: usize) -> Option<String> {
 mod tests {
     use crate::message::Wording;
     use crate::{Message, msg};
+
+    #[test]
+    fn reading_loses_its_noise_and_keeps_its_digits() {
+        for (reading, expected) in [
+            ("193.41448900000002", "193.414489"),
+            ("0.10000000149011612", "0.1"),
+            ("10000000.125", "10000000.125"),
+        ] {
+            assert_eq!(super::readable("reading", "actual", reading), expected);
+        }
+    }
 
     #[test]
     fn position_is_read_rounded_and_stored_whole() {

@@ -49,7 +49,7 @@ impl ParameterType {
 keys! {
     /// One parameter of a Python action.
     #[derive(Clone, Debug, PartialEq)]
-    pub struct ActionParameter in pub ACTION_PARAMETER {
+    pub struct ActionParameter in pub(super) ACTION_PARAMETER {
         /// The parameter's name in the method.
         pub name: String => "name": text().required("\"speed\""),
         /// Its type. A value of the type `json` is entered as JSON.
