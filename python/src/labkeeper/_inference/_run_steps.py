@@ -12,10 +12,11 @@ from .._plans._until import Condition, hold_seconds
 from .._programs._journal import Step
 from .._programs._results import decode_result, encode_result
 from ..types import Value
-from ._run_journaling import JournaledRun, _label
+from ._replayed_measurements import ReplayedMeasurements
+from ._run_journaling import _label
 
 
-class RunSteps(JournaledRun):
+class RunSteps(ReplayedMeasurements):
     def step(self, name: str, function: Callable[[], object]) -> Any:
         step = self._named("step", name)
         if step.is_finished:
@@ -84,7 +85,10 @@ class RunSteps(JournaledRun):
             if stored is task.replay.steps[-1]:
                 store(self._kept[name])
             return
-        if legacy or self._failure or not task.replay.expected():
+        if self._is_computed_from_placeholder():
+            # The next run could send a stored value to a device.
+            self._check_stop()
+        elif legacy or self._failure or not task.replay.expected():
             if not legacy:
                 self._leave_journal(task)
             encode_result(value)  # Rejects a value that is too large for the journal.
