@@ -7,6 +7,7 @@ import re
 import socket
 import struct
 import subprocess
+import warnings
 from datetime import UTC, datetime
 
 import pytest
@@ -27,6 +28,19 @@ def run(site, *arguments):
     return subprocess.run(
         command, env=site.env, capture_output=True, text=True, stdin=subprocess.DEVNULL
     )
+
+
+def test_save_names_the_other_user_whose_preset_it_replaces(site, lab):
+    with labkeeper.connect(site.endpoints, actor="bob") as bob:
+        bob.save_preset("shared", rows={LEVEL: 1})
+
+    with warnings.catch_warnings(action="error", category=labkeeper.PresetWarning):
+        assert lab.save_preset("shared", rows={LEVEL: 1}).revision == 1
+    with pytest.warns(labkeeper.PresetWarning, match="shared: this has replaced revision 1 by bob"):
+        assert lab.save_preset("shared", rows={LEVEL: 2}).revision == 2
+    with warnings.catch_warnings(action="error", category=labkeeper.PresetWarning):
+        assert lab.save_preset("shared", rows={LEVEL: 3}).revision == 3
+    lab.delete_preset("shared")
 
 
 def test_save_takes_setpoints_or_readings_and_lists_what_it_omits(site, lab):
@@ -247,7 +261,10 @@ def test_review_names_missing_permissions_and_another_users_control(tmp_path):
             lambda: viewer.get(CHILLER).is_good and viewer.get(LEVEL).is_good, "the tags are read"
         )
         furnace.save_preset("both", rows={LEVEL: 3})
-        cryo.save_preset("both", rows=[PresetRow(CHILLER, 14), PresetRow(LEVEL, 3)])
+        with warnings.catch_warnings(action="error", category=labkeeper.PresetWarning):
+            furnace.save_preset("both", rows={LEVEL: 3}, description="its own change")
+        with pytest.warns(labkeeper.PresetWarning, match=r"replaced revision 2 by \S*f$"):
+            cryo.save_preset("both", rows=[PresetRow(CHILLER, 14), PresetRow(LEVEL, 3)])
         with pytest.raises(labkeeper.Rejected, match=f"changes the row of {LEVEL}"):
             cryo.save_preset("both", rows={CHILLER: 14, LEVEL: 900})
         with pytest.raises(labkeeper.Rejected, match=f"changes the row of {LEVEL}"):

@@ -132,7 +132,9 @@ class NoMatchWarning(UserWarning):
 
 
 class PresetWarning(UserWarning):
-    """A saved value differs from its setpoint, or the review of a restore has found a risk."""
+    """A saved value differs from its setpoint, a save has replaced another user's preset, or the
+    review of a restore has found a risk.
+    """
 
 
 class SetpointWarning(UserWarning):

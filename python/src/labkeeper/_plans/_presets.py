@@ -173,7 +173,7 @@ def save_preset(
     """Saves the current values of some setpoints as a preset. An existing preset is replaced.
 
     A row with an unknown tag issues a `NoMatchWarning`. A device whose value differs from its
-    setpoint issues a `PresetWarning`.
+    setpoint issues a `PresetWarning`. So does replacing another user's preset.
 
     Args:
         name: The preset's name.
@@ -227,10 +227,30 @@ def save_preset(
         {"tag": row.tag, "value": to_value(row.value), "unit": row.unit, "no_wait": not row.wait}
         for row in rows
     ]
+    foreign = yield from _foreign_revision(session, name)
     saved = yield from session.mutate(
         "PresetService/SavePreset", preset={"description": description, "rows": wire}, **request
     )
+
+    # Saving an unchanged preset creates no revision, and replaces nothing.
+    if foreign and saved.revision != foreign.revision:
+        warn_of_preset(
+            [f"{name}: this has replaced revision {foreign.revision} by {foreign.author}"]
+        )
     return Preset(name, saved.revision, description or "", rows, omitted, differences)
+
+
+def _foreign_revision(session: Session, name: str) -> Plan[Message | None]:
+    """Returns the current revision of a preset, if another user has saved it."""
+    try:
+        current = yield from session.read_local("PresetService/GetPreset", name=name)
+    except Rejected:
+        # The preset is new, or the save itself reports what is wrong.
+        return None
+
+    identity = yield from session.call("AccessService/WhoAmI")
+    is_own = current.revision.author == (identity.name or session.actor)
+    return None if is_own else current.revision
 
 
 def delete_preset(session: Session, name: str, *, reason: str = "") -> Plan[None]:
