@@ -172,7 +172,8 @@ class Tidy(Program):
     """
 
     off = Kept(0.0)
-    dwell = Kept("1h")
+    # Unchecked, so that a test can make the run fail in its sleep.
+    dwell = Kept("1h", duration=False)
     pause = Kept(False)
 
     def __init__(self, cleanup_timeout="1min"):
@@ -198,7 +199,8 @@ class Anneal(Program):
     chosen level.
     """
 
-    dwell = Kept("300ms")
+    # Unchecked, so that a test can make the run fail in its sleep.
+    dwell = Kept("300ms", duration=False)
     limit = Kept(0)
 
     @tag
