@@ -9,9 +9,7 @@ from profiles import SUBJECTS, bench, rules
 from profiles.model import Model
 from profiles.subject import PROFILES, Case, Subject
 
-CASES = [
-    case for subject in SUBJECTS for case in (*rules.cases(subject), *subject.checks)
-]
+CASES = [case for subject in SUBJECTS for case in (*rules.cases(subject), *subject.checks)]
 # An unoptimized node polls this many devices in time, on one slow core.
 CASES_PER_NODE_MAX = 45
 # The tags of the profiles in version 0.4. Sites and programs use these names.
@@ -36,28 +34,20 @@ MODELLED = [subject for subject in SUBJECTS if issubclass(subject.model, Model)]
 def test_every_profile_has_a_model() -> None:
     bundled = {path.stem for path in PROFILES.iterdir()}
     checked = {subject.profile for subject in SUBJECTS if subject.checks}
-    assert bundled == checked, (
-        "each profile needs a model and checks in tests/conformance/profiles"
-    )
+    assert bundled == checked, "each profile needs a model and checks in tests/conformance/profiles"
 
 
 @pytest.mark.parametrize("subject", MODELLED, ids=lambda subject: subject.profile)
 def test_checks_cover_every_tag(subject: Subject) -> None:
     tags = subject.keys["tags"]
     readable = {name for name, keys in tags.items() if keys.get("access") != "w"}
-    setpoints = {
-        name for name, keys in tags.items() if "access" in keys and "action" not in keys
-    }
+    setpoints = {name for name, keys in tags.items() if "access" in keys and "action" not in keys}
     # Such a tag takes only its safe value, so the profile's own checks cover it.
-    setpoints -= {
-        name for name in setpoints if tags[name].get("limits") == {"min": 0, "max": 0}
-    }
+    setpoints -= {name for name in setpoints if tags[name].get("limits") == {"min": 0, "max": 0}}
 
     assert set(subject.readings) == readable
     assert {setpoint.tag for setpoint in subject.setpoints} == setpoints
-    assert bool(subject.safe) == bool(setpoints), (
-        "an instrument with outputs needs a safe state"
-    )
+    assert bool(subject.safe) == bool(setpoints), "an instrument with outputs needs a safe state"
 
 
 @pytest.mark.parametrize("subject", MODELLED, ids=lambda subject: subject.profile)
@@ -91,9 +81,7 @@ def failures(
 
     results = {}
     for number in range(rounds):
-        results |= bench.run(
-            selected[number::rounds], tmp_path_factory.mktemp("profiles")
-        )
+        results |= bench.run(selected[number::rounds], tmp_path_factory.mktemp("profiles"))
 
     return results
 

@@ -32,9 +32,7 @@ class Alicat(LineModel):
         self.is_held = False
 
     def advance(self, seconds: float) -> None:
-        self.working_setpoint = approach(
-            self.working_setpoint, self.setpoint, self.rate * seconds
-        )
+        self.working_setpoint = approach(self.working_setpoint, self.setpoint, self.rate * seconds)
         if not self.is_held:
             self.flow = self.working_setpoint
 
@@ -120,9 +118,7 @@ def status_codes(device: Device, model: Alicat) -> None:
     device.set("setpoint", 80)
     model.codes = " MOV LCK"
     device.expect_quality("flow", "bad_over_range")
-    device.expect_readings(
-        pressure=14.62, working_setpoint=80, gas="N2", status="MOV LCK"
-    )
+    device.expect_readings(pressure=14.62, working_setpoint=80, gas="N2", status="MOV LCK")
 
     model.codes = " POV TOV"
     device.expect_quality("pressure", "bad_over_range")

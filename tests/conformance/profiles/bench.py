@@ -46,9 +46,7 @@ def _reading(status: Keys) -> Reading:
         value = int(value)
 
     quality = sample.get("refinedQuality") or sample.get("quality", "")
-    return Reading(
-        value, quality.removeprefix("QUALITY_").lower(), status.get("why", "")
-    )
+    return Reading(value, quality.removeprefix("QUALITY_").lower(), status.get("why", ""))
 
 
 class Device:
@@ -79,9 +77,7 @@ class Device:
                 continue
 
             command.expect("verified")
-            assert getattr(self.model, attribute) == pytest.approx(value), (
-                f"{tag} is verified"
-            )
+            assert getattr(self.model, attribute) == pytest.approx(value), f"{tag} is verified"
 
     def trip(self) -> None:
         self._doors.is_open[self._number] = True
@@ -108,8 +104,7 @@ class Device:
             return {
                 tag: reading
                 for tag, reading in readings.items()
-                if reading.quality != "good"
-                or reading.value != pytest.approx(values[tag])
+                if reading.quality != "good" or reading.value != pytest.approx(values[tag])
             }
 
         expect(f"the tags read {values}", wrong_readings, lambda wrong: not wrong)
@@ -166,9 +161,7 @@ class Device:
 
     def protected_tags(self) -> list[str]:
         tags = self.subject.keys["tags"]
-        declared = [
-            name for name, keys in tags.items() if "safe" in keys or "stop" in keys
-        ]
+        declared = [name for name, keys in tags.items() if "safe" in keys or "stop" in keys]
         return list(self.case.protects) or declared
 
 
@@ -244,9 +237,7 @@ def run(cases: list[Case], directory: Path) -> dict[str, str]:
     with contextlib.ExitStack() as stack:
         site = stack.enter_context(_node(directory))
         doors = Doors(len(cases))
-        devices = [
-            Device(site, case, doors, number) for number, case in enumerate(cases)
-        ]
+        devices = [Device(site, case, doors, number) for number, case in enumerate(cases)]
 
         for model in (doors, *(device.model for device in devices)):
             model.start(directory / f"model-{model.port}")

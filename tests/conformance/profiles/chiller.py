@@ -21,9 +21,7 @@ def setpoint_and_trip(device: Device, model: Chiller) -> None:
 
     device.set("temperature_setpoint", 12)
     device.send("temperature_setpoint", 41).expect("rejected")
-    expect(
-        "the water flows", lambda: device.reading("flow"), lambda flow: flow.value > 3
-    )
+    expect("the water flows", lambda: device.reading("flow"), lambda flow: flow.value > 3)
 
     device.trip()
     device.expect_readings(run=False)

@@ -13,15 +13,9 @@ class Meter(RtuModel):
 
     def registers(self) -> dict[int, int]:
         voltages = (229, 230, 231)
-        powers = [
-            self.direction * u * i for u, i in zip(voltages, self.currents, strict=True)
-        ]
-        phases = dict(
-            zip(range(0, 18, 2), [*voltages, *self.currents, *powers], strict=True)
-        )
-        return float_registers(
-            phases | {0x34: sum(powers), 0x46: 49.5, 0x48: 1234.5, 0x4A: 6.25}
-        )
+        powers = [self.direction * u * i for u, i in zip(voltages, self.currents, strict=True)]
+        phases = dict(zip(range(0, 18, 2), [*voltages, *self.currents, *powers], strict=True))
+        return float_registers(phases | {0x34: sum(powers), 0x46: 49.5, 0x48: 1234.5, 0x4A: 6.25})
 
 
 SUBJECT = Subject(

@@ -47,9 +47,7 @@ class Eurotherm(RtuModel):
 
     def advance(self, seconds: float) -> None:
         step = self.ramp_rate / 60 * seconds if self.ramp_rate else float("inf")
-        self.working_setpoint = approach(
-            self.working_setpoint, self.active_setpoint, step
-        )
+        self.working_setpoint = approach(self.working_setpoint, self.active_setpoint, step)
 
     def registers(self) -> dict[int, int]:
         floats = {
@@ -66,9 +64,7 @@ class Eurotherm(RtuModel):
             516: self.display_unit,
             531: self.ramp_unit,
         }
-        return integers | float_registers(
-            {float_address(n): value for n, value in floats.items()}
-        )
+        return integers | float_registers({float_address(n): value for n, value in floats.items()})
 
     def write_registers(self, address: int, data: bytes) -> None:
         if address == 199:

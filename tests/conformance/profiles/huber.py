@@ -33,9 +33,7 @@ class Huber(LineModel):
             return f"{{S{address:02X}{NOT_AVAILABLE:04X}"
 
         if request[2] != "****":
-            self._write(
-                address, int.from_bytes(bytes.fromhex(request[2]), "big", signed=True)
-            )
+            self._write(address, int.from_bytes(bytes.fromhex(request[2]), "big", signed=True))
 
         variables = {
             0x00: self.setpoint * 100,

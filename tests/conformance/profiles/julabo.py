@@ -108,7 +108,7 @@ SUBJECT = replace(
 
 @SUBJECT.check()
 def other_setpoint(device: Device, model: Julabo) -> None:
-    """An unused setpoint is neither good nor written. The bath is not started, but it is stopped."""
+    """An unused setpoint is neither good nor written. The bath is stopped, but not started."""
     device.set("running", 1)
     model.selected_setpoint = 1
     device.expect_quality("setpoint", "uncertain_source")

@@ -38,9 +38,7 @@ class Keithley(ScpiModel):
             return self.current_setpoint
 
         voltage = self.voltage_setpoint if self.source_mode == "FIX" else SWEEP_END_V
-        return math.copysign(
-            min(abs(voltage) / SAMPLE_OHM, self.current_limit), voltage
-        )
+        return math.copysign(min(abs(voltage) / SAMPLE_OHM, self.current_limit), voltage)
 
     def execute(self, header: str, argument: str) -> str | None:
         if header.endswith("?"):
@@ -78,9 +76,7 @@ class Keithley(ScpiModel):
         if header == "READ?":
             return self._read()
 
-        is_limited = (
-            self.output and abs(self.voltage_setpoint) / SAMPLE_OHM > self.current_limit
-        )
+        is_limited = self.output and abs(self.voltage_setpoint) / SAMPLE_OHM > self.current_limit
         responses = {
             "*IDN?": "KEITHLEY INSTRUMENTS INC.,MODEL 2400,1234567,C30",
             "SOUR:FUNC?": self.source,
@@ -103,9 +99,7 @@ class Keithley(ScpiModel):
         self.output = was_on
         self.current_max = max(self.current_max, abs(current))
 
-        voltage = (
-            current * SAMPLE_OHM if self.measures_voltage else self.voltage_setpoint
-        )
+        voltage = current * SAMPLE_OHM if self.measures_voltage else self.voltage_setpoint
         reading = f"{voltage:+E},{OVERFLOW if self.overflows else current:+E}"
         return ",".join([reading] * self.trigger_count)
 

@@ -7,9 +7,7 @@ from .model import Model
 from .subject import Setpoint, Subject
 
 LOAD_OHM = 10
-COMMAND = re.compile(
-    rb"\*IDN\?|[VI](?:SET|OUT)1\?|VSET1:\d\d\.\d\d|ISET1:\d\.\d{3}|OUT[01]"
-)
+COMMAND = re.compile(rb"\*IDN\?|[VI](?:SET|OUT)1\?|VSET1:\d\d\.\d\d|ISET1:\d\.\d{3}|OUT[01]")
 
 
 class Korad(Model):

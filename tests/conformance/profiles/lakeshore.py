@@ -63,12 +63,7 @@ class LakeShore(LineModel):
                 name = "setpoint" if self.reports_target else "working_setpoint"
                 return f"{self._get(name, loop):+.3f}"
             case ["RAMPST?", loop]:
-                return str(
-                    int(
-                        self._get("setpoint", loop)
-                        != self._get("working_setpoint", loop)
-                    )
-                )
+                return str(int(self._get("setpoint", loop) != self._get("working_setpoint", loop)))
             case ["RAMP?", loop]:
                 return f"{self._get('ramp_enabled', loop)},{self._get('ramp_rate', loop):+.1f}"
             case ["RANGE?", loop]:

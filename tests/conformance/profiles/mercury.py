@@ -172,7 +172,7 @@ def trip_keeps_clamp(device: Device, model: Mercury) -> None:
 
 @SUBJECT.check(protects=("sweeping",))
 def trip_of_sweeping(device: Device, model: Mercury) -> None:
-    """The trip stops a sweep, and also one that starts at the panel. An ignored HOLD is not safe."""
+    """The trip stops a sweep, also one that starts at the panel. An ignored HOLD is not safe."""
     command = _start_sweep(device, model)
     device.trip()
     device.expect_state(activity=HOLD)

@@ -38,9 +38,7 @@ class Tpg262(LineModel):
         if self._query == "UNI":
             return str(self.mbar_code + self.is_in_torr)
 
-        pressure = self.pressures[self._query] * (
-            TORR_PER_MBAR if self.is_in_torr else 1
-        )
+        pressure = self.pressures[self._query] * (TORR_PER_MBAR if self.is_in_torr else 1)
         return f"{self.status}{self.separator}{pressure:.4E}"
 
 
@@ -68,9 +66,7 @@ TPG_300 = Subject(
         "display_unit": 1,
     },
 )
-ALARM = {
-    "alarms": [{"name": "high", "type": "hi", "limit": 1e-5, "priority": "critical"}]
-}
+ALARM = {"alarms": [{"name": "high", "type": "hi", "limit": 1e-5, "priority": "critical"}]}
 
 
 def _gauges(subject: Subject) -> list[str]:

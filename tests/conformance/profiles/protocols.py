@@ -63,9 +63,7 @@ def float_registers(values: dict[int, float]) -> dict[int, int]:
     """Returns two registers for each float, with the most significant one first."""
     registers = {}
     for address, value in values.items():
-        registers[address], registers[address + 1] = struct.unpack(
-            ">HH", struct.pack(">f", value)
-        )
+        registers[address], registers[address + 1] = struct.unpack(">HH", struct.pack(">f", value))
 
     return registers
 

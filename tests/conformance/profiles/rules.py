@@ -2,8 +2,9 @@
 
 Moves, stops and bounds differ too much between instruments, so their modules check them.
 
-Few sources give power-on values, and many instruments let their user choose them. The rules therefore
-try both extremes: an instrument that starts with its defaults, and one that keeps every value.
+Few sources give power-on values, and many instruments let their user choose them. The rules
+therefore try both extremes: an instrument that starts with its defaults, and one that keeps every
+value.
 """
 
 from itertools import pairwise
@@ -138,9 +139,7 @@ def power_on_during_trip(device: Device, model: Model) -> None:
 def ramp(device: Device, model: Model) -> None:
     """A ramp keeps its rate, and ends at its target."""
     tag = device.subject.ramped
-    [(_, target, attribute)] = [
-        entry for entry in device.subject.setpoints if entry.tag == tag
-    ]
+    [(_, target, attribute)] = [entry for entry in device.subject.setpoints if entry.tag == tag]
     start = getattr(model, attribute)
     rate = abs(target - start) / RAMP_S
 
@@ -155,9 +154,7 @@ def ramp(device: Device, model: Model) -> None:
         assert abs(step.value - start) <= rate * (step.time - command.sent + 1), steps
 
     distances = [abs(target - step.value) for step in steps]
-    assert len(steps) >= 2 and all(near <= far for far, near in pairwise(distances)), (
-        steps
-    )
+    assert len(steps) >= 2 and all(near <= far for far, near in pairwise(distances)), steps
 
 
 def cases(subject: Subject) -> list[Case]:
@@ -177,6 +174,4 @@ def cases(subject: Subject) -> list[Case]:
         power_on_during_trip: subject.safe,
         ramp: subject.ramped,
     }
-    return [
-        Case(subject, rule, subject.model) for rule, reason in applies.items() if reason
-    ]
+    return [Case(subject, rule, subject.model) for rule, reason in applies.items() if reason]

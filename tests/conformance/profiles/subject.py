@@ -75,9 +75,7 @@ class Subject:
         """Declares a check of this profile alone."""
 
         def declare(body: Body) -> Body:
-            self.checks.append(
-                Case(self, body, model or self.model, keys or {}, protects)
-            )
+            self.checks.append(Case(self, body, model or self.model, keys or {}, protects))
             return body
 
         return declare
