@@ -121,9 +121,9 @@ class RunState(ABC):
 
         # The site refuses such a start, unless its configuration lacks the key `duration`.
         for name, member in members(type(self._program)).items():
-            value = self._kept.get(name)
-            if member.keys.get("duration") and isinstance(value, str) and not is_duration(value):
-                self._fail(f"{name} is {value!r}, which is not a duration such as 90s or 1.5h")
+            text = self._kept.get(name)
+            if member.keys.get("duration") and isinstance(text, str) and not is_duration(text):
+                self._fail(f"{name} is {text!r}, which is not a duration such as 90s or 1.5h")
 
     def _check_commands(self) -> list[OpenCommand]:
         """Fails the run if a command has failed unseen. Returns the commands that have not
