@@ -88,6 +88,19 @@ export function formatSetpoint(value: Value | undefined, labels?: Labels): strin
   return formatValue(value, labels, formatExact);
 }
 
+/**
+ * Formats the setpoint that a tag has now. Nobody has typed the value at which a ramp was paused or
+ * stopped, so it gets the digits of a reading.
+ */
+export function formatPresentSetpoint(reading: TagReading): string {
+  const value = reading.setpoint?.value;
+  const isRampPosition = numberOf(value) === numberOf(reading.ramp?.at);
+  const isTarget = numberOf(value) === numberOf(reading.ramp?.target);
+  if (isRampPosition && !isTarget) return formatMeasured(value, reading);
+
+  return formatSetpoint(value, reading.labels);
+}
+
 /** Formats a reading with its tag's labels, digits or decimals. */
 export function formatMeasured(value: Value | undefined, tag: TagFormat | undefined): string {
   return formatValue(value, tag?.labels, (number) => formatTagValue(number, tag));

@@ -31,11 +31,16 @@ it('words a start and a stop, whichever version stored them', () => {
   });
 });
 
-it('drops ids and hashes, but keeps numbers and the texts of users', () => {
+it('drops the noise of a computed number', () => {
+  expect(readable('15.258793566850002 -> 18 degC')).toBe('15.25879 → 18 °C');
+  expect(readable('193.414489 -> "15.258793566850002"')).toBe('193.414489 → "15.258793566850002"');
+});
+
+it('drops ids and hashes, but keeps integers and the texts of users', () => {
   expect(readable(`restore ${UUID}: 3 rows`)).toBe('restore: 3 rows');
   expect(readable('session 9f86d081884c7d65')).toBe('session');
   expect(readable('12.027110021999999 -> 1234567890123456789 degC')).toBe(
-    '12.027110021999999 → 1234567890123456789 °C',
+    '12.02711 → 1234567890123456789 °C',
   );
   expect(readable(`"a -> b" -> "${UUID}"`)).toBe(`"a -> b" → "${UUID}"`);
   expect(readableTarget('a/anneal/running', SITE)).toBe('a/anneal');

@@ -1,7 +1,7 @@
 // Words audit entries and commands for people in the lab: no ids, no bookkeeping of programs, and
 // the symbols of the pages. The stored texts stay in the details. This module does no I/O.
 
-import { formatUnit } from '../format/number';
+import { formatExact, formatUnit } from '../format/number';
 import type { AuditEntry } from '../gen/labkeeper/v1/audit_pb.js';
 import type { Site } from '../gen/labkeeper/v1/site_pb.js';
 import { isBookkeeping, isProgram } from './bookkeeping';
@@ -20,12 +20,15 @@ const PIECES = /"(?:[^"\\]|\\.)*"|[^"]+|"/g;
 /** A UUID, or a hash or an id of at least 16 hexadecimal digits, with the space before it. */
 const ID =
   /\s*(?<![\w./-])(?:[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|(?:sha256:)?(?=\d*[a-f])[\da-f]{16,})(?![\w/-])/g;
+/** A number with more decimals than anybody types, such as the position of a stopped ramp. */
+const LONG_NUMBER = /(?<![\w.:/])\d+\.\d{13,}(?![\w.])/g;
 
 /** Returns a node's sentence as the pages show it. Texts in quotation marks stay as they are. */
 export function readable(text: string): string {
   const convert = (piece: string) =>
     piece
       .replace(ID, '')
+      .replace(LONG_NUMBER, (number) => formatExact(Number(number)))
       .replaceAll(' -> ', ' → ')
       .replace(/(?<=\d )(degC|degF|ohm)\b/g, (unit) => formatUnit(unit));
 

@@ -1,6 +1,6 @@
 <!-- One writable tag of a device: its value, its setpoint and its controls. -->
 <script lang="ts">
-  import { formatSetpoint, describeOrigin } from '../../command/entry';
+  import { formatPresentSetpoint, describeOrigin } from '../../command/entry';
   import { remarkOnSetpoint } from '../../command/progress';
   import { isRampActive } from '../../command/ramp';
   import { formatUnit } from '../../format/number';
@@ -48,7 +48,7 @@
         {/if}
         {#if reading.setpoint}
           <span class="quiet set">
-            set to {formatSetpoint(reading.setpoint.value, reading.labels)}
+            set to {formatPresentSetpoint(reading)}
             {formatUnit(reading.unit)}
             {remarkOnSetpoint(reading.setpoint)}
             {describeOrigin(reading.setpoint, page.site.ms)}

@@ -1,6 +1,11 @@
 <!-- The selected tag's value, limits, controls and history. -->
 <script lang="ts">
-  import { formatRange, formatSetpoint, isWritable, describeOrigin } from '../../command/entry';
+  import {
+    formatRange,
+    formatPresentSetpoint,
+    isWritable,
+    describeOrigin,
+  } from '../../command/entry';
   import { nameOfSetpoint } from '../../command/progress';
   import { scaleOf } from '../../data/bands';
   import { numberOf } from '../../data/store';
@@ -97,7 +102,7 @@
             <dt>Setpoint</dt>
             <dd data-testid="setpoint">
               {#if reading.setpoint}
-                {formatSetpoint(reading.setpoint.value, reading.labels)}
+                {formatPresentSetpoint(reading)}
                 {formatUnit(reading.unit)}{reading.setpoint.state
                   ? ` · ${nameOfSetpoint(reading.setpoint)}`
                   : ''}

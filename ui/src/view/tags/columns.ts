@@ -1,7 +1,7 @@
 // Computes the tag table's column widths, so that no value of these tags is truncated. This module
 // does no I/O.
 
-import { formatSetpoint } from '../../command/entry';
+import { formatPresentSetpoint } from '../../command/entry';
 import { type Column, MARK_DIGITS, NAME_LETTER_WIDTH } from '../../data/columns';
 import { formatTagValue, formatUnit, REAL_WIDTH } from '../../format/number';
 import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
@@ -36,8 +36,8 @@ export function columnsOf(readings: readonly TagReading[]): Column<TagColumn>[] 
     readings.reduce((max, reading) => Math.max(max, of(reading)), 0);
   const widest = (min: number, of: (reading: TagReading) => number) =>
     Math.min(TEXT_DIGITS_MAX, Math.max(min, longest(of)));
-  const setpointDigits = widest(SETPOINT_DIGITS, ({ setpoint, labels }) =>
-    setpoint ? formatSetpoint(setpoint.value, labels).length : 0,
+  const setpointDigits = widest(SETPOINT_DIGITS, (reading) =>
+    reading.setpoint ? formatPresentSetpoint(reading).length : 0,
   );
   const titleDigits = longest(({ display }) => display?.title.length ?? 0) * NAME_LETTER_WIDTH;
   return [

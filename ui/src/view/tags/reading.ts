@@ -2,7 +2,7 @@
 // module does no I/O.
 
 import { type Flow } from '../../command/flow';
-import { formatSetpoint, formatValue, isWritable } from '../../command/entry';
+import { formatPresentSetpoint, formatValue, isWritable } from '../../command/entry';
 import { isFailure, isFinal, nameOf } from '../../command/progress';
 import type { TagStore } from '../../data/store';
 import { formatLive, formatUnit } from '../../format/number';
@@ -79,7 +79,7 @@ export function formatSetpointCell(
   if (config?.action) return { value: '', state: 'action', kind: 'none' };
   if (flow?.stage === 'editing' || flow?.stage === 'review')
     return { value: flow.text, state: 'draft', kind: 'moving' };
-  const value = setpoint ? formatSetpoint(setpoint.value, reading.labels) : '';
+  const value = setpoint ? formatPresentSetpoint(reading) : '';
   if (reading.hold) return { value, state: 'held', kind: 'held' };
   if (setpoint?.lost) return { value, state: 'lost', kind: 'drifting' };
   if (reading.drift) return { value, state: 'drifts', kind: 'drifting' };

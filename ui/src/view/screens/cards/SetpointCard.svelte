@@ -1,11 +1,12 @@
 <!-- A writable tag: its readback, its setpoint and its controls. -->
 <script lang="ts">
-  import { describeOrigin, formatSetpoint, isWritable } from '../../../command/entry';
+  import { describeOrigin, formatPresentSetpoint, isWritable } from '../../../command/entry';
   import { remarkOnSetpoint } from '../../../command/progress';
   import { numberOf } from '../../../data/store';
   import { titleOf } from '../../../format/alarm';
   import { formatUnit } from '../../../format/number';
   import type { Card } from '../../../gen/labkeeper/v1/screen_pb.js';
+  import { Access } from '../../../gen/labkeeper/v1/site_pb.js';
   import type { AppState } from '../../../state/page.svelte';
   import Indicator from '../../parts/Indicator.svelte';
   import { LiveTag } from '../../parts/live.svelte';
@@ -58,10 +59,12 @@
       {:else if reading && !config?.action}
         <p class="quiet" data-testid="card-setpoint">
           {#if setpoint}
-            Set to <b>{formatSetpoint(setpoint.value, reading.labels)} {formatUnit(reading.unit)}</b
-            >
+            Set to <b>{formatPresentSetpoint(reading)} {formatUnit(reading.unit)}</b>
             {remarkOnSetpoint(setpoint)}
             <span class="small">{describeOrigin(setpoint, page.site.ms)}</span>
+          {:else if readback !== tag && reading.access === Access.READ_WRITE}
+            <!-- The large value is another tag's, so the device's own setting would be missing. -->
+            The device is set to <Reading live={own} />
           {:else}Never set{/if}
         </p>
       {/if}
