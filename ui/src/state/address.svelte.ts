@@ -3,6 +3,19 @@
 import type { Browser } from '../browser';
 import { applyChange, baseOf, pathOf, type Route, routeOf, screenOf } from '../view/route';
 
+/**
+ * Checks whether Back should return from `next` to `route`: after a change of the page, and after
+ * entering or leaving a replay or a zoom. Further zooming does not count, because one turn of the
+ * wheel would add many entries. Nor does a change of the selection.
+ */
+function isNewView(route: Route, next: Route): boolean {
+  const isOtherPage = next.page !== route.page || next.screen !== route.screen;
+  const togglesReplay = (next.past === '') !== (route.past === '');
+  const togglesZoom = next.subject === route.subject && Boolean(next.from) !== Boolean(route.from);
+
+  return isOtherPage || togglesReplay || togglesZoom;
+}
+
 export class Address {
   route = $state.raw<Route>() as Route;
   /** Set by a form while it has unsaved changes. Leaving it then needs the user's answer. */
@@ -34,13 +47,12 @@ export class Address {
   }
 
   /**
-   * Navigates. Changing the page, or entering or leaving replay, adds an entry to the browser's
-   * history. Changing a selection does not, nor does a kiosk's page rotation.
+   * Navigates. A new view adds an entry to the browser's history, except in a kiosk, which rotates
+   * its pages.
    */
   go(change: Partial<Route>): void {
     const next = applyChange(this.route, change);
-    const isOtherPage = next.page !== this.route.page || next.screen !== this.route.screen;
-    const isPush = !next.kiosk && (isOtherPage || (next.past === '') !== (this.route.past === ''));
+    const isPush = !next.kiosk && isNewView(this.route, next);
     if (!this.hold(next, isPush)) this.show(next, isPush);
   }
 

@@ -106,7 +106,7 @@
             aria-label="Read {source.name} as"
             aria-invalid={problem !== undefined}
             data-problem={problem}
-            bind:value={source.chosen}
+            bind:value={() => source.chosen, (json) => probe.choose(source, json, takenNames)}
           >
             {#if !source.chosen}<option value="" disabled>Choose the value …</option>{/if}
             {#each source.readings as option (option.json)}

@@ -38,6 +38,19 @@ test('a probe takes several ranges, and reads each', async () => {
   expect(probe.sources.map(({ name }) => name)).toEqual(['input:0', 'holding:10']);
 });
 
+test('choosing the encoding of a register picks it, and a second choice keeps its name', async () => {
+  const encodings = ['u16', 'f32'].map((type) => JSON.stringify({ register: 'input:0', type }));
+  const tags = encodings.map((json) => ({ source: 'input:0', json }));
+  const explore = async () => create(ExploreDeviceResponseSchema, { tags });
+  const probe = new Probe({ explore }, { after: () => () => {} });
+  await probe.start({}, 'input:0');
+  expect(probe.picked).toEqual([]);
+
+  for (const json of encodings) probe.choose(probe.sources[0]!, json, []);
+
+  expect(probe.picked).toEqual([['input_0', { register: 'input:0', type: 'f32' }]]);
+});
+
 test('the lines of a map keep their types, and take the words that pages show', () => {
   const labels: Schema = { type: 'object', additionalProperties: { type: 'string' } };
   expect(parse(labels, 'off = "closed"\non = open', 'labels').value).toEqual({

@@ -95,6 +95,12 @@ export class Probe {
     source.pick = source.pick ? undefined : { name, keys: { unit, scale } };
   }
 
+  /** Sets how a source is read. That also picks it, because the user evidently wants its value. */
+  choose(source: Source, json: string, takenNames: readonly string[]): void {
+    source.chosen = json;
+    if (!source.pick) this.toggle(source, takenNames);
+  }
+
   /**
    * Probes once, and goes on if the query cannot change the device. It ends at the first failure.
    * Several queries are sent in turn.

@@ -101,7 +101,7 @@
           >
             <option value="">the lab</option>
             {#each all.filter((preset) => preset !== summary) as preset (preset.name)}<option
-                >{preset.name}</option
+                value={preset.name}>{splitTitle(preset.name, preset.description).title}</option
               >{/each}
           </select>
         </label>

@@ -149,7 +149,7 @@
     >
     {#if bookkeepingCount > 0}
       <Check
-        text="Bookkeeping of programs"
+        text="Programs’ bookkeeping"
         checked={showsBookkeeping}
         onchange={(isOn) => (showsBookkeeping = isOn)}
       />
