@@ -4,14 +4,12 @@ import enum
 import json
 import tomllib
 from datetime import timedelta
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 import pytest
 
 from labkeeper._procedures._progress import Progress
-from labkeeper.driver import Driver, _site_file, action, tag
-from labkeeper.driver._declarations._class import Action, members
-from labkeeper.driver._execution._actions import Actions
+from labkeeper.driver import Driver, _site_file, action
 from labkeeper.driver.bench import run_program
 from labkeeper.program import Kept, Procedure
 
@@ -94,51 +92,6 @@ def test_switch_that_defaults_to_none_is_not_called_with_true() -> None:
         def sweep(self, heater: bool | None = None) -> None: ...
 
     assert _site_file.tags(Magnet)["sweep"]["action"]["needs_value"]
-
-
-class Motor(Driver):
-    @action
-    def halt(self, speed: float | None = None) -> str:
-        return repr(speed)
-
-    @action(action={"safe": True})
-    def vent(self, heater: bool | None = None) -> str:
-        return repr(heater)
-
-
-class Axis(Motor):
-    @tag(stop="halt")
-    def position(self) -> float:
-        return 0.0
-
-
-@pytest.mark.parametrize(("name", "named"), [("halt", {"speed": 1.0}), ("vent", {"heater": True})])
-def test_stop_and_safe_actions_get_their_default_of_none(name: str, named: dict[str, Any]) -> None:
-    keys = _site_file.tags(Axis)[name]
-    assert (keys["type"], keys["action"]["parameters"]) == ("bool", list(named))
-    assert "needs_value" not in keys["action"]
-
-    member = members(Axis)[name]
-    assert isinstance(member, Action)
-    actions = Actions.__new__(Actions)
-
-    # A node sends true without arguments for a stop or a trip.
-    for arguments, expected in (("", None), (json.dumps(named), *named.values())):
-        bound = actions._bind(member, True, arguments)
-        assert member._method(None, *bound.args, **bound.kwargs) == repr(expected)
-
-
-def test_action_keeps_its_value_where_it_is_no_stop() -> None:
-    assert _site_file.tags(Motor)["halt"]["type"] == "f64"
-
-
-def test_safe_action_with_limits_is_not_sent_1_for_none() -> None:
-    class Valve(Driver):
-        @action(action={"safe": True}, limits=(0, 5))
-        def vent(self, flow: float | None = None) -> None: ...
-
-    # The site refuses a safe action with this key.
-    assert _site_file.tags(Valve)["vent"]["action"]["needs_value"]
 
 
 def test_duration_argument_becomes_a_timedelta() -> None:

@@ -159,65 +159,6 @@ def test_replay_that_uses_a_missing_value_cleans_up_and_fails(lacking: int, use:
     assert f"a measurement of {CURRENT} that its journal does not have" in report.message
 
 
-VOLTAGE, RANGE = "bench/smu/voltage", "bench/smu/range"
-
-
-def peak_of(lab: Any, count: int) -> int:
-    return int(np.argmax([np.max(lab.measure(CURRENT).value) for _ in range(count)]))
-
-
-def set_level(lab: Any, tag: str, level: float) -> None:
-    lab.set(tag, level)
-
-
-@pytest.mark.parametrize(
-    "way", ["once", "direct", "function", "helper", "condition", "list", "attribute", "kept tag"]
-)
-def test_cleanup_withholds_only_commands_from_a_missing_value(lacking: int, way: str) -> None:
-    def run(self: Any, lab: Any) -> None:
-        before = {RANGE: 7}
-        peak = peak_of(lab, lacking)
-
-        level = 1
-        if peak == 0:
-            level = 2
-        peaks = []
-        peaks.append(peak + 3)
-        self.best = peak + 4
-
-        try:
-            self.once("on", lab.set, OUTPUT, True)
-        finally:
-            if way == "once":
-                assert self.once("park", lab.set, VOLTAGE, peak, wait="verified").tag == VOLTAGE
-            elif way == "direct":
-                lab.set(VOLTAGE, max(peak, 0))
-            elif way == "function":
-                self.once("park", lambda **keys: lab.set(VOLTAGE, peak, **keys))
-            elif way == "helper":
-                set_level(lab, VOLTAGE, peak)
-            elif way == "condition":
-                lab.set(VOLTAGE, level)
-            elif way == "list":
-                lab.set(VOLTAGE, peaks[0])
-            elif way == "attribute":
-                lab.set(VOLTAGE, self.best)
-            else:
-                self.last = peak
-                lab.set(VOLTAGE, self.last)
-
-            for tag, value in before.items():
-                set_level(lab, tag, value)
-            self.once(f"off after {peak}", lab.set, OUTPUT, self.off, reason=f"peak {peak}")
-
-    cls = type("Peak", (program(run),), {"off": Kept(False), "last": Kept(-1)})
-    report = resumed(cls, "after*'on'*")
-
-    assert (report.state, values(report)) == ("failed", [True, 7, False])
-    assert f"a command to {VOLTAGE} was not sent" in report.message
-    assert report.kept["last"] == -1
-
-
 def test_missing_value_of_a_stored_row_does_not_fail_the_replay(
     measured: list[Any], lacking: int
 ) -> None:

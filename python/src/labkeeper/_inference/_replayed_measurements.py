@@ -7,7 +7,6 @@ the same.
 The journal has no arrays, and its room for values ends. A reading without its value can still be
 passed to a row that is stored already. Any use of the value fails the run. The replay goes on to
 its last step, so that it reaches every `finally` block, but adds no row and no command of `run`.
-The cleanup sends its commands, except those that are computed from that value.
 """
 
 from __future__ import annotations
@@ -24,7 +23,6 @@ from .._programs._journal import Measurer, Step, retry
 from ..tables import Readings
 from ..types import Reading
 from . import _call_stack
-from ._dependent_values import DependentValues
 from ._measured_values import OVERFLOW, OVERFLOW_STEPS_MAX, MeasuredValues, stored_values
 from ._run_journaling import JournaledRun
 from ._tasks import Task
@@ -101,7 +99,6 @@ class ReplayedMeasurements(JournaledRun):
     _overflow_steps = 0
     """How many overflow steps this process has written."""
     _has_used_placeholder = False
-    _dependent_values: DependentValues | None = None
 
     def measure_or_replay(self, tags: str | list[str], measure: Measurer) -> Any:
         if self._has_returned or not self._tasks.is_in_run():
@@ -189,16 +186,10 @@ class ReplayedMeasurements(JournaledRun):
             return  # A getter gets NaN, which makes its tag bad.
 
         self._has_used_placeholder = True
-        self._dependent_values = self._dependent_values or DependentValues(self._outermost)
-        self._dependent_values.note_use()
         self._fail(
             f"the run cannot be resumed: it uses a measurement of {tag} that its journal does not "
             "have; measure and compute inside step(), or pass the reading itself to record()"
         )
-
-    def _is_computed_from_placeholder(self) -> bool:
-        """Whether the caller's command or assignment has a value that the replay cannot know."""
-        return self._dependent_values is not None and self._dependent_values.is_dependent()
 
     def _store_measured(self, task: Task, step: Step) -> None:
         task.measured.store(step, self._write_overflow)

@@ -15,19 +15,12 @@ from .._programs._results import decode_outcome, encode_outcome, encode_result
 from .._programs._run_state import SURELY_RETAINED_S, UNINTERRUPTED_COMMAND_S, _describe
 from .._rpc._core import Call
 from .._rpc._session import make_id
-from .._rpc._wire import Message, _types
+from .._rpc._wire import _types
 from ..errors import LabError, Rejected
 from ..types import Outcome
 from ._run_direct_writes import DirectWrites
 from ._run_journaling import _label
-from ._step_calls import (
-    DryRun,
-    DryRunEnd,
-    StepCall,
-    describe_request,
-    join_commands,
-    successful_response,
-)
+from ._step_calls import DryRun, DryRunEnd, StepCall, describe_request, join_commands
 from ._step_inputs import digest_inputs
 from ._tasks import Task
 
@@ -85,16 +78,10 @@ class RunCommands(DirectWrites):
                     was_begun and abs(self._lab._monotonic() - step.started) > SURELY_RETAINED_S
                 ):
                     self._check_not_dropped()
-                task = self._tasks.current()
-                task.is_withheld = False
                 outcome = self._send(
                     step, partial(call, key=key, check=True), check=keywords.get("check", True)
                 )
-                if task.is_withheld:
-                    step.result = encode_result("not sent: it depends on a missing measurement")
-                    if isinstance(outcome, Outcome):
-                        step.replay["outcome"] = encode_outcome(outcome)
-                elif isinstance(outcome, Outcome):
+                if isinstance(outcome, Outcome):
                     if keywords.get("check", True) and outcome.state != "verified":
                         self._commands.add(
                             outcome.id, outcome.tag, "cleanup" if is_cleanup else "once"
@@ -240,8 +227,6 @@ class RunCommands(DirectWrites):
             return call  # This command changes no device.
         if dry_run:
             return dry_run.respond(method, request)
-        if self._is_computed_from_placeholder():
-            return self._withhold(method, request)
         if task.is_sending:
             task.sent[request.id] = method, request
         elif self._tasks.is_started_by_run(task) and (method != "StartRestore" or request.rows):
@@ -254,17 +239,6 @@ class RunCommands(DirectWrites):
             call = call._replace(request=request.SerializeToString())
         self._commands.note_request(method, request)
         return call
-
-    def _withhold(self, method: str, request: Message) -> bytes:
-        """Responds in place of the site. An error would skip the rest of the cleanup, so the
-        response is a success, and the run's failure names the command.
-        """
-        self._check_stop()
-
-        target = getattr(request, "tag", "a preset")
-        self._fail(f"a command to {target} was not sent, because it depends on that measurement")
-        self._tasks.current().is_withheld = True
-        return successful_response(method, request)
 
     def _is_long_wait(self, task: Task, call: Call) -> bool:
         """Whether a `GetCommand` continues a wait that a stop must end, as for a long setter."""

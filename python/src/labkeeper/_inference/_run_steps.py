@@ -12,11 +12,10 @@ from .._plans._until import Condition, hold_seconds
 from .._programs._journal import Step
 from .._programs._results import decode_result, encode_result
 from ..types import Value
-from ._replayed_measurements import ReplayedMeasurements
-from ._run_journaling import _label
+from ._run_journaling import JournaledRun, _label
 
 
-class RunSteps(ReplayedMeasurements):
+class RunSteps(JournaledRun):
     def step(self, name: str, function: Callable[[], object]) -> Any:
         step = self._named("step", name)
         if step.is_finished:
@@ -85,10 +84,7 @@ class RunSteps(ReplayedMeasurements):
             if stored is task.replay.steps[-1]:
                 store(self._kept[name])
             return
-        if self._is_computed_from_placeholder():
-            # The next run could send a stored value to a device.
-            self._check_stop()
-        elif legacy or self._failure or not task.replay.expected():
+        if legacy or self._failure or not task.replay.expected():
             if not legacy:
                 self._leave_journal(task)
             encode_result(value)  # Rejects a value that is too large for the journal.

@@ -138,17 +138,12 @@ class DryRun:
                 self._has_ended, self.is_same = True, request.tag == sent.tag and has_same_values
         if self._has_ended:
             raise DryRunEnd
-        return successful_response(method, request)
-
-
-def successful_response(method: str, request: Message) -> bytes:
-    """Returns the response to a write that is not sent to the site."""
-    if method == "StartRestore":
-        return b""
-    command = {
-        "id": request.id,
-        "tag": request.tag,
-        "value": getattr(request, "value", None),
-        "state": "COMMAND_STATE_VERIFIED",
-    }
-    return bytes(getattr(pb, f"{method}Response")(command=command).SerializeToString())
+        if method == "StartRestore":
+            return b""
+        command = {
+            "id": request.id,
+            "tag": request.tag,
+            "value": getattr(request, "value", None),
+            "state": "COMMAND_STATE_VERIFIED",
+        }
+        return bytes(getattr(pb, f"{method}Response")(command=command).SerializeToString())

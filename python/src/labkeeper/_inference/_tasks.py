@@ -44,8 +44,6 @@ class Task:
     """The number of `step` functions that the task is in."""
     is_sending: bool = False
     """Whether it is in a `once`, or stores a kept tag."""
-    is_withheld: bool = False
-    """Whether a command of its current `once` was not sent, because a value is missing."""
     has_repeated_a_command: bool = False
     """Whether it has sent a repeatable command since its last named step. Its waits then belong to
     the new command.

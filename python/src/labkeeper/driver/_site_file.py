@@ -69,7 +69,7 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
                 member.takes_value and member.kind is bool and keys.keys() & {"select", "safe"}
             ):
                 action_keys["parameters"] = member.parameters.names
-            if member._has_optional_value or (_needs_value(member) and "safe" not in action_keys):
+            if _needs_value(member) and "safe" not in action_keys:
                 action_keys["needs_value"] = True
             if member.signature:
                 action_keys["signature"] = member.signature
@@ -93,8 +93,11 @@ def tags(cls: type[Driver]) -> dict[str, Keys]:
 
 def _needs_value(action: Action) -> bool:
     """Returns whether 1, which a node sends for a run without a value, is a wrong argument."""
-    if not action.takes_value or action.kind is bool:
+    if not action.takes_value:
         return False
+    if action.kind is bool:
+        # The site knows a default of true or false. Only the driver can apply None.
+        return "optional" in action.signature[0]
     return action.parameters.default(action.parameters.names[0]) != 1
 
 
@@ -332,16 +335,7 @@ def update_site(
             } | action or True
         # A node runs a stop and a safe action without a value.
         if isinstance(action := keys.get("action"), dict) and (tag in stops or action.get("safe")):
-            if action.get("needs_value") and "optional" in action.get("signature", [{}])[0]:
-                # The key stays, so that the site refuses the action instead of sending it 1.
-                notes.append(
-                    f"{tag} cannot get its default of None as a stop or a safe action; give it "
-                    "another default, or declare that role in the class, without limits or labels"
-                )
-            else:
-                keys["action"] = {
-                    key: action[key] for key in action if key != "needs_value"
-                } or True
+            keys["action"] = {key: action[key] for key in action if key != "needs_value"} or True
         if (
             tag in value_actions
             and before

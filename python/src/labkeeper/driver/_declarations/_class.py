@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import copy
 import inspect
 import reprlib
 import typing
@@ -335,22 +334,6 @@ class Action(Member):
         self._method = _reject_async(method)
         self._definitions.append(Definition(method))
 
-    @property
-    def _has_optional_value(self) -> bool:
-        """Whether the value of its tag has a default that a node cannot send, such as None."""
-        return self.takes_value and "optional" in self.signature[0]
-
-    def _with_named_argument(self) -> Action:
-        """Returns a copy, because a base class may share this action."""
-        named = copy.copy(self)
-        named.kind, named.takes_value, named._enum = bool, False, None
-        named.keys = {key: value for key, value in self.keys.items() if key != "labels"}
-
-        # A node takes a switch without choices for the value of the tag.
-        if self.signature[0]["type"] == "bool":
-            named.signature = [self.signature[0] | {"choices": [False, True]}]
-        return named
-
     def __get__(self, driver: object, owner: type) -> Callable[..., Any]:
         return partial(self._method, driver)
 
@@ -674,25 +657,6 @@ def complete(cls: type[Driver]) -> None:
         _add_subscription_tags(cls)
     for name in long_setters(cls):
         _add_setter_tags(cls, name)
-    _name_optional_arguments(cls)
-
-
-def _name_optional_arguments(cls: type[Driver]) -> None:
-    """Lets a stop or a safe action get its default of None. A node calls these with the value 1 of
-    their tag, so their parameter must be a named argument instead.
-    """
-    stops = [member.keys.get("stop") for member in members(cls).values()]
-
-    for name, member in members(cls).items():
-        if not isinstance(member, Action) or not member._has_optional_value:
-            continue
-
-        declared = member.keys.get("action")
-        is_safe = isinstance(declared, dict) and declared.get("safe")
-        # The node checks limits and labels only for the value of a tag.
-        is_checked = "limits" in member.keys or ("labels" in member.keys and not member._enum)
-        if (name in stops or is_safe) and not is_checked:
-            setattr(cls, name, member._with_named_argument())
 
 
 def _name_members(cls: type[Driver]) -> None:
