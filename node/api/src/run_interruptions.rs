@@ -91,7 +91,7 @@ impl<'a> RunEffects<'a> {
         let run = self.current_run(program);
         let mut effects = Vec::new();
 
-        if self.has_new_code(program) {
+        if self.machine.changes_code_of(program, self.new) {
             effects.push(format!(
                 "{run} fails, unless the new code allows it to continue"
             ));
@@ -106,14 +106,6 @@ impl<'a> RunEffects<'a> {
             effects.push(format!("{run} uses {outputs}, whose driver restarts"));
         }
         effects
-    }
-
-    fn has_new_code(&self, program: &Name) -> bool {
-        let [old, new] = [&**self.machine.site(), self.new].map(|site| {
-            let python = site.devices.get(program)?.python.as_ref()?;
-            Some((&python.digest, &python.class))
-        });
-        old != new
     }
 
     fn outputs_of(&self, program: &Name) -> Vec<TagPath> {

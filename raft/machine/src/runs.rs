@@ -213,6 +213,15 @@ pub(crate) fn is_program(site: &SiteSpec, device: &Name) -> bool {
 }
 
 impl Machine {
+    /// Returns whether a new configuration gives a program other code.
+    pub fn changes_code_of(&self, program: &Name, new: &SiteSpec) -> bool {
+        let [old_code, new_code] = [&**self.site(), new].map(|site| {
+            let python = site.devices.get(program)?.python.as_ref()?;
+            Some((&python.digest, &python.class))
+        });
+        old_code != new_code
+    }
+
     /// Returns the current or last run of a program.
     #[must_use]
     pub fn program_run(&self, device: &Name) -> Option<&Run> {

@@ -7,7 +7,7 @@ const tags = { running: {}, progress: {}, step: {}, failed: {}, peak: {} };
 const SITE = create(SiteSchema, {
   devices: {
     anneal: { driver: 'python', tags },
-    plc: { driver: 'modbus-tcp', tags },
+    plc: { driver: 'modbus-tcp', address: 'plc.lab:502', tags },
     pump: { driver: 'python', tags: { running: {}, failed: {} } },
   },
 });

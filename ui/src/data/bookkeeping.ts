@@ -3,7 +3,7 @@
 
 import type { Site } from '../gen/labkeeper/v1/site_pb.js';
 
-/** A Python device with these tags is a program. The nodes have the same rule. */
+/** A device with these tags and without an instrument is a program. */
 const PROGRAM_TAGS = ['running', 'progress', 'step'];
 /** The tags that the Python package adds to a program. Older versions add fewer. */
 const BOOKKEEPING_TAGS = new Set([
@@ -18,7 +18,7 @@ const BOOKKEEPING_TAGS = new Set([
 /** `path` is that of a device, "segment/device", or of one of its tags. */
 export function isProgram(path: string, site: Pick<Site, 'devices'> | undefined): boolean {
   const device = site?.devices[path.split('/')[1] ?? ''];
-  if (device?.driver !== 'python') return false;
+  if (!device || device.address) return false;
 
   return PROGRAM_TAGS.every((name) => name in device.tags);
 }
