@@ -26,6 +26,14 @@ function withBoolLabels(response: GetSiteResponse): GetSiteResponse {
   return response;
 }
 
+/** Removes the placeholder address of each device without an instrument. */
+function withRealAddresses(response: GetSiteResponse): GetSiteResponse {
+  for (const [name, device] of Object.entries(response.site?.devices ?? {})) {
+    if (response.capabilities[name]?.isVirtual) device.address = '';
+  }
+  return response;
+}
+
 export class SiteConfig implements StatePart {
   readonly query: Query<GetSiteResponse>;
   private version = 0n;
@@ -37,7 +45,8 @@ export class SiteConfig implements StatePart {
   private hasTags = false;
 
   constructor(client: Client, timer: Timer, onLoaded: () => void) {
-    this.query = new Query(() => client.getSite().then(withBoolLabels), timer, undefined, onLoaded);
+    const load = () => client.getSite().then(withBoolLabels).then(withRealAddresses);
+    this.query = new Query(load, timer, undefined, onLoaded);
   }
 
   /** Undefined until it is loaded. */
