@@ -361,7 +361,7 @@ class _Runnable(Computed):
                 "type": "equals",
                 "value": True,
                 "priority": "high",
-                "guidance": "Read the program's tag step.",
+                "guidance": "Open the run on the Runs page to see why it failed.",
             }
         ]
     )

@@ -55,3 +55,11 @@ it('counts only what a program stores for itself as bookkeeping', () => {
   expect(isHidden('a/anneal/running', 'ann')).toBe(false);
   expect(isHidden('a/pump/running', 'program a/anneal')).toBe(false);
 });
+
+it('shows only the levels of an alarm that change', () => {
+  expect(readable('limit: hi 30 hihi 35 -> hi 10 hihi 35')).toBe('limit: hi 30 → 10');
+  expect(readable('lo -1.5 hi 30 -> hi 30 hihi 1e-3; x')).toBe(
+    'lo -1.5 → not set, hihi not set → 1e-3; x',
+  );
+  expect(readable('"hi 1 hihi 3 -> hi 2 hihi 3"')).toBe('"hi 1 hihi 3 -> hi 2 hihi 3"');
+});

@@ -22,6 +22,23 @@ const ID =
   /\s*(?<![\w./-])(?:[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|(?:sha256:)?(?=\d*[a-f])[\da-f]{16,})(?![\w/-])/g;
 /** A number with more decimals than anybody types, such as the position of a stopped ramp. */
 const LONG_NUMBER = /(?<![\w.:/])\d+\.\d{13,}(?![\w.])/g;
+/** One level of an alarm, such as `hi 30`. */
+const LEVEL = /\b(?:lolo|lo|hihi|hi) -?[\d.]*\d(?:e-?\d+)?/.source;
+/** An alarm's levels before and after a change: `hi 30 hihi 35 -> hi 10 hihi 35`. */
+const LEVEL_CHANGE = new RegExp(`(${LEVEL}(?: ${LEVEL})*) -> (${LEVEL}(?: ${LEVEL})*)`, 'g');
+
+/** Returns only the levels that differ, such as "hi 30 → 10". */
+function changedLevels(whole: string, beforeText: string, afterText: string): string {
+  const levelsOf = (text: string) =>
+    new Map([...text.matchAll(/(\w+) (\S+)/g)].map(([, name, limit]) => [name, limit]));
+  const before = levelsOf(beforeText);
+  const after = levelsOf(afterText);
+
+  const changes = ['lolo', 'lo', 'hi', 'hihi']
+    .filter((name) => before.get(name) !== after.get(name))
+    .map((name) => `${name} ${before.get(name) ?? 'not set'} → ${after.get(name) ?? 'not set'}`);
+  return changes.join(', ') || whole;
+}
 
 /** Returns a node's sentence as the pages show it. Texts in quotation marks stay as they are. */
 export function readable(text: string): string {
@@ -29,6 +46,7 @@ export function readable(text: string): string {
     piece
       .replace(ID, '')
       .replace(LONG_NUMBER, (number) => formatExact(Number(number)))
+      .replace(LEVEL_CHANGE, changedLevels)
       .replaceAll(' -> ', ' → ')
       .replace(/(?<=\d )(degC|degF|ohm)\b/g, (unit) => formatUnit(unit));
 

@@ -222,10 +222,9 @@
   }
   @media (max-width: 1199px) {
     .frame:not(.kiosk) {
-      grid-template: 'top' auto 'strip' auto 'rail' auto 'tabs' auto 'main' minmax(
-          0,
-          1fr
-        ) 'line' auto / minmax(0, 1fr);
+      grid-template:
+        'top' auto 'strip' auto 'rail' auto 'tabs' auto 'main' minmax(0, 1fr)
+        'line' auto / minmax(0, 1fr);
     }
   }
   @media (max-width: 699px) {

@@ -11,7 +11,7 @@
   import PriorityMark from '../parts/PriorityMark.svelte';
   import Table from '../parts/Table.svelte';
   import { trustNow } from '../tags/reading';
-  import { type Device, devicesOf } from './devices';
+  import { type Device, devicesOf, NO_TAGS } from './devices';
 
   interface Props {
     page: AppState;
@@ -48,6 +48,7 @@
       (id) => trustNow(page.tags.store, id, now),
       page.alarms.all,
       quarantined,
+      page.config.site?.devices,
     );
   });
   const { filter } = $derived(page.address.route);
@@ -76,6 +77,10 @@
     focus();
     event.preventDefault();
   }
+
+  /** A device without tags has no reading that names its owner. */
+  const segmentOwner = (segment = '') =>
+    page.site.cluster?.segments.find(({ name }) => name === segment)?.owner;
 
   const alarmNameOf = ({ alarm }: Device) =>
     alarm ? describeAlarm(alarm.alarm, page.config.site).displayName : '';
@@ -151,7 +156,8 @@
             />{describeAlarm(alarm.alarm, page.config.site).displayName}{/if}
         </span>
       {/if}
-      {#if visibleColumns.has('owner')}<span role="gridcell" class="quiet">{owner || 'none'}</span
+      {#if visibleColumns.has('owner')}<span role="gridcell" class="quiet"
+          >{(health === NO_TAGS ? segmentOwner(segment) : owner) || 'none'}</span
         >{/if}
       {#if visibleColumns.has('about')}<span role="gridcell" class="quiet cut" data-prose
           >{descriptionOf(path)}</span

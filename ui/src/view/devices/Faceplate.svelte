@@ -141,7 +141,9 @@
     {#if readings.length > 0}<AddNote {page} about={[path]} />{/if}
   </span>
 </div>
-{#if readings.length === 0}
+{#if readings.length === 0 && config && Object.keys(config.tags).length === 0}
+  <p class="quiet">This device has no tags. Add them under Configure.</p>
+{:else if readings.length === 0}
   <p class="quiet">{page.tags.loaded ? 'The site has no such device.' : 'Not received yet.'}</p>
 {:else}
   <PinnedNotes {page} device={path} />

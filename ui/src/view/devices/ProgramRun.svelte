@@ -99,49 +99,53 @@
             waits.
           </p>
         {/if}
-        <div>
-          <Check text="Show results" checked={hasResults} onchange={(on) => (hasResults = on)} />
-        </div>
-        <ol aria-label="Steps">
-          <!-- A record shows its parameters itself. -->
-          {#each run.steps.filter(({ kind }) => !record || kind !== 'parameter') as step (step.number)}
-            {@const startedMs = toMs(step.startedUnixNs)}
-            <li>
-              <time class="quiet" title={formatDate(startedMs)}>{formatDay(startedMs)}</time>
-              <span>
-                {#if step.kind === 'resume'}{describeResume(step)}
-                {:else}<span class="quiet">{step.kind}</span>
-                  {step.name}{repetitions(step)}{/if}
-                {#if step.result && isResultShown(step)}<code class="quiet">{step.result}</code
-                  >{/if}
-              </span>
-              <span>
-                {#if step.kind !== 'resume'}<span
-                    class:failed={step.state === 'failed'}
-                    class:moving={step.state === 'running'}>{step.state}</span
-                  >{/if}
-                <span class="quiet">{timing(step)}</span>
-              </span>
-            </li>
-          {:else}<li class="quiet">No steps.</li>{/each}
-        </ol>
-        {#if run.steps.length < stepCount}
-          <p class="pages">
-            <span class="quiet">Steps {first + 1} to {next} of {stepCount}</span>
-            <button
-              disabled={first === 0}
-              onclick={() => (turned = { run: run.id, from: Math.max(0, first - PAGE_STEPS) })}
-              >Earlier</button
-            >
-            <button
-              disabled={next >= stepCount}
-              onclick={() => (turned = { run: run.id, from: next })}>Later</button
-            >
-            <button disabled={turned?.run !== run.id} onclick={() => (turned = undefined)}
-              >Latest</button
-            >
-          </p>
-        {/if}
+        {#snippet steps()}
+          <div>
+            <Check text="Show results" checked={hasResults} onchange={(on) => (hasResults = on)} />
+          </div>
+          <ol aria-label="Steps">
+            <!-- A record shows its parameters itself. -->
+            {#each run.steps.filter(({ kind }) => !record || kind !== 'parameter') as step (step.number)}
+              {@const startedMs = toMs(step.startedUnixNs)}
+              <li>
+                <time class="quiet" title={formatDate(startedMs)}>{formatDay(startedMs)}</time>
+                <span>
+                  {#if step.kind === 'resume'}{describeResume(step)}
+                  {:else}<span class="quiet">{step.kind}</span>
+                    {step.name}{repetitions(step)}{/if}
+                  {#if step.result && isResultShown(step)}<code class="quiet">{step.result}</code
+                    >{/if}
+                </span>
+                <span>
+                  {#if step.kind !== 'resume'}<span
+                      class:failed={step.state === 'failed'}
+                      class:moving={step.state === 'running'}>{step.state}</span
+                    >{/if}
+                  <span class="quiet">{timing(step)}</span>
+                </span>
+              </li>
+            {:else}<li class="quiet">No steps.</li>{/each}
+          </ol>
+          {#if run.steps.length < stepCount}
+            <p class="pages">
+              <span class="quiet">Steps {first + 1} to {next} of {stepCount}</span>
+              <button
+                disabled={first === 0}
+                onclick={() => (turned = { run: run.id, from: Math.max(0, first - PAGE_STEPS) })}
+                >Earlier</button
+              >
+              <button
+                disabled={next >= stepCount}
+                onclick={() => (turned = { run: run.id, from: next })}>Later</button
+              >
+              <button disabled={turned?.run !== run.id} onclick={() => (turned = undefined)}
+                >Latest</button
+              >
+            </p>
+          {/if}
+        {/snippet}
+        {#if record}{@render steps()}
+        {:else}<details><summary>Details of the steps</summary>{@render steps()}</details>{/if}
         {#if run.end?.traceback}<pre class="small" aria-label="Traceback">{run.end
               .traceback}</pre>{/if}
       {:else}

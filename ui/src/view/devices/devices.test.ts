@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
 import { scaleOf } from '../../data/bands';
 import { AlarmStatusSchema } from '../../gen/labkeeper/v1/alarm_pb.js';
-import { AlarmSchema } from '../../gen/labkeeper/v1/site_pb.js';
+import { AlarmSchema, SiteSchema } from '../../gen/labkeeper/v1/site_pb.js';
 import { TagReadingSchema } from '../../gen/labkeeper/v1/tag_pb.js';
 import { devicesOf, type Health, healthOf, describeNormalRange } from './devices';
 
@@ -26,6 +26,17 @@ describe('the devices', () => {
     expect(devices.map(({ path, health, alarm }) => [path, health.text, alarm?.alarm])).toEqual([
       ['cryo/chiller-1', 'Good', 'cryo/chiller-1/comm-fault'],
       ['vacuum/stand-1', 'No answer', undefined],
+    ]);
+  });
+  it('include a device without tags', () => {
+    const site = create(SiteSchema, {
+      devices: { empty: { segment: 'gas' }, 'stand-1': { segment: 'vacuum', tags: { gauge: {} } } },
+    });
+    const devices = devicesOf(readings, () => GOOD, [], new Map(), site.devices);
+    expect(devices.map(({ path, health }) => [path, health.text])).toEqual([
+      ['cryo/chiller-1', 'Good'],
+      ['gas/empty', 'No tags'],
+      ['vacuum/stand-1', 'Good'],
     ]);
   });
   it('ignore tags that are read on request, unless they have no others', () => {

@@ -5,7 +5,7 @@ import type { Scale } from '../../data/bands';
 import { formatBound } from '../../format/number';
 import type { Trust } from '../../format/quality';
 import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
-import { Access } from '../../gen/labkeeper/v1/site_pb.js';
+import { Access, type Site } from '../../gen/labkeeper/v1/site_pb.js';
 import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
 
 export interface Health {
@@ -23,6 +23,9 @@ export interface Device {
   alarm: AlarmStatus | undefined;
 }
 
+/** Nothing is read from a device without tags, so its connection is unknown. */
+export const NO_TAGS: Health = { trust: 'uncertain', text: 'No tags' };
+
 /** Returns the "segment/device" part of a path. A bare device name is returned unchanged. */
 export function deviceOf(path: string): string {
   return path.split('/').slice(0, 2).join('/');
@@ -38,13 +41,14 @@ export function isPolled({ access, onRequest }: Pick<TagReading, 'access' | 'onR
 
 /**
  * Returns all devices, sorted by segment and name. `trustOf` returns the current health of the tag
- * with that id.
+ * with that id. `configured` also has the devices without tags, which have no readings.
  */
 export function devicesOf(
   readings: readonly TagReading[],
   trustOf: (id: number) => Health,
   alarms: readonly AlarmStatus[],
   quarantined: ReadonlyMap<string, string>,
+  configured: Site['devices'] = {},
 ): Device[] {
   const worst = new Map(
     [...alarms]
@@ -59,6 +63,13 @@ export function devicesOf(
     (isPolled(reading) ? device.tags : device.otherTags).push(trustOf(id));
     byPath.set(path, device);
   });
+
+  for (const [name, { segment, tags }] of Object.entries(configured)) {
+    const path = `${segment}/${name}`;
+    if (Object.keys(tags).length === 0 && !byPath.has(path))
+      byPath.set(path, { owner: '', tags: [], otherTags: [NO_TAGS] });
+  }
+
   return [...byPath]
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([path, { owner, tags, otherTags }]) => ({

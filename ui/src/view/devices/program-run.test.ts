@@ -56,6 +56,13 @@ describe('the run of a program', () => {
       run: { id: 'a', steps, end: { state: 'failed', message: 'KeyError', traceback } },
     }));
     expect(texts('h2')).toEqual(['Run failed']);
+    expect(document.querySelector('ol')?.closest('details')?.open).toBe(false);
+    expect(document.querySelector('pre')?.closest('details')).toBeNull();
+    expect(texts('li')[0]).toBe('11-22 16:00 until furnace/oven/t done 3.0 s');
+
+    // "Show results" adds the raw result of each step.
+    document.querySelector<HTMLInputElement>('input[type=checkbox]')?.click();
+    await settle();
     expect(texts('li')).toEqual([
       '11-22 16:00 until furnace/oven/t 200.5 done 3.0 s',
       '11-22 16:00 sleep 8h (3 times) running until 2026-11-22 16:00:30 UTC',

@@ -164,10 +164,9 @@
   .below {
     flex: 1 0 auto;
     display: grid;
-    grid-template: 'alarms alarms side' auto 'trends trends side' 1fr / minmax(0, 1fr) minmax(
-        0,
-        1fr
-      ) minmax(0, 1fr);
+    grid-template:
+      'alarms alarms side' auto 'trends trends side' 1fr / minmax(0, 1fr) minmax(0, 1fr)
+      minmax(0, 1fr);
     column-gap: 10px;
     min-height: 240px;
   }

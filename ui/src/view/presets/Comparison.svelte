@@ -6,6 +6,7 @@
   import type { AppState } from '../../state/page.svelte';
   import Icon from '../parts/Icon.svelte';
   import InfoTable from '../parts/InfoTable.svelte';
+  import CurrentValue from './CurrentValue.svelte';
   import RowHead from './RowHead.svelte';
   import { countRows, difference, formatRampTime, quantity, tagOf } from './rows';
 
@@ -50,7 +51,7 @@
         ><b>{quantity(row.saved?.value, row.saved?.unit || page.config.tagOf(tag)?.unit, labels)}</b
         ></td
       >
-      <td data-head={current} class="value">{quantity(row.current, row.currentUnit, labels)}</td>
+      <td data-head={current} class="value"><CurrentValue {page} {row} /></td>
       <td data-head="Difference">
         <div>
           {difference(row)}

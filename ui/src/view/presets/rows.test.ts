@@ -2,7 +2,15 @@ import { create } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
 import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
 import { ComparedRowSchema, RestoredRowSchema } from '../../gen/labkeeper/v1/preset_pb.js';
-import { describeRow, difference, formatRampTime, rampMs, selectorOf } from './rows';
+import { TagReadingSchema } from '../../gen/labkeeper/v1/tag_pb.js';
+import {
+  currentQuantity,
+  describeRow,
+  difference,
+  formatRampTime,
+  rampMs,
+  selectorOf,
+} from './rows';
 
 test('ramps without waiting overlap the following rows', () => {
   const row = (ms: bigint, noWait: boolean) =>
@@ -40,4 +48,19 @@ test('selects tags by a segment, a device, a part of their name or a glob', () =
     selectorOf(word, site),
   );
   expect(globs).toEqual(['cryo/**', '*/stand-1/*', '*/*/*valve*', 'cryo/*/run', '**']);
+});
+
+test('the position of a stopped ramp is rounded, and a typed value is not', () => {
+  const number = (value: number) => ({ kind: { case: 'number', value } }) as const;
+  const current = number(15.258794);
+  const row = create(ComparedRowSchema, { current, currentUnit: 'degC' });
+  const typed = create(TagReadingSchema, { type: 'f32', setpoint: { value: current } });
+  const stopped = create(TagReadingSchema, {
+    type: 'f32',
+    setpoint: { value: current },
+    ramp: { at: current, target: number(18) },
+  });
+
+  expect(currentQuantity(row, undefined, stopped)).toBe('15.26 °C');
+  expect(currentQuantity(row, undefined, typed)).toBe('15.258794 °C');
 });

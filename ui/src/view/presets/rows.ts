@@ -1,9 +1,11 @@
 // Describes the rows of a preset and of its restores. This module does no I/O.
 
-import { deltaOf, formatSetpoint, type Labels } from '../../command/entry';
+import { deltaOf, formatPresentSetpoint, formatSetpoint, type Labels } from '../../command/entry';
+import { numberOf } from '../../data/store';
 import { formatUnit } from '../../format/number';
 import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
 import type { ComparedRow, PresetRestore, RestoredRow } from '../../gen/labkeeper/v1/preset_pb.js';
+import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
 import type { Value } from '../../gen/labkeeper/v1/value_pb.js';
 
 export const tagOf = ({ saved }: ComparedRow) => saved?.tag ?? '';
@@ -13,6 +15,27 @@ export const countRows = (count: number) => `${count} ${count === 1 ? 'row' : 'r
 /** Formats a value with all its digits and its unit. */
 export function quantity(value: Value | undefined, unit = '', labels?: Labels): string {
   return `${formatSetpoint(value, labels)} ${value ? formatUnit(unit) : ''}`.trim();
+}
+
+/** A reading has this many digits by default. */
+const READING_DIGITS = 4;
+
+/** Checks whether a number has more digits than a reading, as the position of a ramp does. */
+export function hasManyDigits(value: Value | undefined): boolean {
+  if (value?.kind.case !== 'number') return false;
+  return Number(value.kind.value.toPrecision(READING_DIGITS)) !== value.kind.value;
+}
+
+/** Formats a row's current value. The position of a stopped ramp is rounded, as on other pages. */
+export function currentQuantity(
+  { current, currentUnit }: ComparedRow,
+  labels: Labels | undefined,
+  reading: TagReading | undefined,
+): string {
+  const isPresentSetpoint = numberOf(reading?.setpoint?.value) === numberOf(current);
+  if (!reading || !isPresentSetpoint) return quantity(current, currentUnit, labels);
+
+  return `${formatPresentSetpoint(reading)} ${formatUnit(currentUnit)}`.trim();
 }
 
 /**

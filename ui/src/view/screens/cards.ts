@@ -164,3 +164,13 @@ export function cardsOfDevice(name: string, site: Site): Card[] {
 export function freeName(title: string, isTaken: (name: string) => boolean): string {
   return unusedName(stemFromText(title, '-') || 'screen', '-', isTaken);
 }
+
+/** A longer title takes more than two lines of the navigation. */
+const TITLE_LENGTH_MAX = 30;
+
+/** Suggests a screen's title: the first phrase of the device's description, or else its name. */
+export function titleOfDevice(name: string, site: Site): string {
+  const description = site.devices[name]?.description ?? '';
+  const phrase = description.split(/[;:,.](?:\s|$)|\s[(–—-]|\n/, 1)[0]?.trim() ?? '';
+  return phrase !== '' && phrase.length <= TITLE_LENGTH_MAX ? phrase : name;
+}

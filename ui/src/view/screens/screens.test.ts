@@ -6,7 +6,7 @@ import { Access, SiteSchema } from '../../gen/labkeeper/v1/site_pb.js';
 import type { Screens } from '../../state/screens.svelte';
 import { nextPage } from '../kiosk';
 import type { PageEntry } from '../pages';
-import { cardsOfDevice, freeName, missingIn, newCard } from './cards';
+import { cardsOfDevice, freeName, missingIn, newCard, titleOfDevice } from './cards';
 import { Draft, storedDraft } from './editor/draft.svelte';
 import { selects, unknownTags } from './selectors';
 
@@ -208,4 +208,14 @@ describe('a draft', () => {
     draft.change({ title: 'Changed' });
     expect(draft.isStored).toBe(false);
   });
+});
+
+it.each([
+  ['Gas panel; holds the written values', 'Gas panel'],
+  ['1.5 K cryostat (room 12)', '1.5 K cryostat'],
+  ['The chiller that cools the magnet and both turbo pumps', 'gas-1'],
+  ['', 'gas-1'],
+])('a screen from a device with the description "%s" has the title "%s"', (description, title) => {
+  const site = create(SiteSchema, { devices: { 'gas-1': { description } } });
+  expect(titleOfDevice('gas-1', site)).toBe(title);
 });

@@ -50,7 +50,7 @@
   import PeriodBar from './PeriodBar.svelte';
   import Plot from './Plot.svelte';
   import Presets from './Presets.svelte';
-  import { formatTraces, inLanes, parseTraces, type TraceSettings } from './settings';
+  import { fitted, formatTraces, inLanes, parseTraces, type TraceSettings } from './settings';
   import Statistics from './Statistics.svelte';
   import { tagOptions, suggested } from './tag-options';
   import { tagInfo, traceOf } from './trace';
@@ -138,7 +138,7 @@
         ...zoomRoute(zoom),
       };
     else if (!trends.lastRoute && suggestion === undefined && site && page.alarms.query.data)
-      suggestion = formatTraces(inLanes(suggested(site, page.alarms.all)));
+      suggestion = formatTraces(fitted(inLanes(suggested(site, page.alarms.all))));
   });
   untrack(() => {
     if (route.subject === '' && trends.lastRoute) page.address.go(trends.lastRoute);

@@ -8,6 +8,7 @@ import { type Box, claim, gapLabels } from './gap-labels';
 import { Gesture } from './gesture';
 import { limited, parseWindow, zoomOf, zoomRoute } from './period';
 import {
+  fitted,
   formatTraces,
   parseTraces,
   rangeError,
@@ -336,4 +337,12 @@ it('an exported file is named after its tags and its period', () => {
   expect(fileNameOf(Array<string>(10).fill(`a/${'b'.repeat(64)}/${'c'.repeat(64)}`), span)).toMatch(
     /^.{100,200}$/,
   );
+});
+
+it('a suggested trace fits its data, whatever range its tag displays', () => {
+  const display = { min: 0, max: 40, log: false };
+  expect(ends(axisOf('t', [15, 18], { display }))).toEqual([0, 40]);
+  expect(ends(axisOf(formatTraces(fitted([{ tag: 't' }])), [15, 18], { display }))).toEqual([
+    15, 18,
+  ]);
 });

@@ -54,6 +54,11 @@ export function inLanes(groups: readonly (readonly string[])[]): TraceSettings[]
   return groups.flatMap((tags, i) => tags.map((tag) => ({ tag, lane: i + 1 })));
 }
 
+/** Returns traces whose axes follow the data instead of the tags' `display` range. */
+export function fitted(traces: readonly TraceSettings[]): TraceSettings[] {
+  return traces.map((trace) => ({ ...trace, range: {} }));
+}
+
 /** Formats traces for a URL. */
 export function formatTraces(traces: readonly TraceSettings[]): string {
   const formatTrace = ({ tag, lane, isRight, isLog, range, isHidden }: TraceSettings) => [

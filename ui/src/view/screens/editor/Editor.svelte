@@ -12,7 +12,7 @@
   import Empty from '../../parts/Empty.svelte';
   import GuardedButton from '../../parts/GuardedButton.svelte';
   import Icon from '../../parts/Icon.svelte';
-  import { CARD_TYPES, cardsOfDevice, missingIn, newCard } from '../cards';
+  import { CARD_TYPES, cardsOfDevice, missingIn, newCard, titleOfDevice } from '../cards';
   import CardForm from './CardForm.svelte';
   import Cards from './Cards.svelte';
   import { Draft } from './draft.svelte';
@@ -56,7 +56,7 @@
   function addDevice(device: string) {
     if (!site) return;
     draft.add(cardsOfDevice(device, site));
-    if (!title) draft.change({ title: site.devices[device]?.description || device });
+    if (!title) draft.change({ title: titleOfDevice(device, site) });
   }
 
   const leave = (screen: string) =>
