@@ -78,6 +78,14 @@ function digitsOfLong(value: number): number {
   return wasTyped || isShort || Math.abs(value) >= PLAIN_MAX ? F64_DIGITS : F32_DIGITS;
 }
 
+/** Checks whether a number has more digits than a user or a sweep gives it, like a ramp's position. */
+export function isLikeRampPosition(value: number): boolean {
+  const cleaned = Number(value.toPrecision(F64_DIGITS));
+  const isShort = Number(value.toPrecision(SWEEP_DIGITS_MAX)) === cleaned;
+  const isFromF32 = Math.fround(value) === value;
+  return !isShort && !isFromF32 && Math.abs(value) < PLAIN_MAX;
+}
+
 /** "2.500" becomes "2.5", and "1.000e−9" becomes "1e−9". */
 export function withoutAddedZeros(text: string): string {
   return text.replace(/(\.\d*?)0+(?=e|$)/, '$1').replace(/\.(?=e|$)/, '');

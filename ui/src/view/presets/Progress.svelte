@@ -11,7 +11,7 @@
   import OperationButton from '../parts/OperationButton.svelte';
   import { canOperate } from '../parts/phone';
   import RowHead from './RowHead.svelte';
-  import { countRows, describeRow, hasSucceeded, isActive, quantity } from './rows';
+  import { countRows, describeRow, hasSucceeded, isActive, quantity, quantityBefore } from './rows';
 
   interface Props {
     page: AppState;
@@ -74,10 +74,10 @@
     >
       {#snippet cells(restored)}
         {@const { tag = '', value, unit } = restored.row ?? {}}
-        {@const labels = page.config.tagOf(tag)?.labels}
+        {@const config = page.config.tagOf(tag)}
         <RowHead {page} {tag} />
-        <td data-head="Before">{quantity(restored.before, unit, labels)}</td>
-        <td data-head="Target"><b>{quantity(value, unit, labels)}</b></td>
+        <td data-head="Before">{quantityBefore(restored, config)}</td>
+        <td data-head="Target"><b>{quantity(value, unit, config?.labels)}</b></td>
         <td data-head="Result" class:quiet={!restored.commandId}>
           <div>
             {#if hasSucceeded(restored)}<Icon name="check" />{/if}

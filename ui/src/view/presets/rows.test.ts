@@ -8,6 +8,8 @@ import {
   describeRow,
   difference,
   formatRampTime,
+  quantity,
+  quantityBefore,
   rampMs,
   selectorOf,
 } from './rows';
@@ -63,4 +65,16 @@ test('the position of a stopped ramp is rounded, and a typed value is not', () =
 
   expect(currentQuantity(row, undefined, stopped)).toBe('15.26 °C');
   expect(currentQuantity(row, undefined, typed)).toBe('15.258794 °C');
+});
+
+test('the value before a restore is rounded only if a ramp has left it', () => {
+  const shown = (value: number) => {
+    const before = { kind: { case: 'number', value } } as const;
+    const restored = create(RestoredRowSchema, { before, row: { unit: 'degC' } });
+    return quantityBefore(restored, { type: 'f64' });
+  };
+
+  expect([15.258793566850002, 614.1234567885].map(shown)).toEqual(['15.26 °C', '614.1 °C']);
+  expect([15.258794, Math.fround(1234.56)].map(shown)).toEqual(['15.258794 °C', '1234.56 °C']);
+  expect(quantityBefore(create(RestoredRowSchema), undefined)).toBe(quantity(undefined));
 });

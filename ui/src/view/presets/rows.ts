@@ -1,8 +1,14 @@
 // Describes the rows of a preset and of its restores. This module does no I/O.
 
-import { deltaOf, formatPresentSetpoint, formatSetpoint, type Labels } from '../../command/entry';
+import {
+  deltaOf,
+  formatMeasured,
+  formatPresentSetpoint,
+  formatSetpoint,
+  type Labels,
+} from '../../command/entry';
 import { numberOf } from '../../data/store';
-import { formatUnit } from '../../format/number';
+import { formatUnit, isLikeRampPosition, type TagFormat } from '../../format/number';
 import { CommandState } from '../../gen/labkeeper/v1/command_pb.js';
 import type { ComparedRow, PresetRestore, RestoredRow } from '../../gen/labkeeper/v1/preset_pb.js';
 import type { TagReading } from '../../gen/labkeeper/v1/tag_pb.js';
@@ -36,6 +42,17 @@ export function currentQuantity(
   if (!reading || !isPresentSetpoint) return quantity(current, currentUnit, labels);
 
   return `${formatPresentSetpoint(reading)} ${formatUnit(currentUnit)}`.trim();
+}
+
+/**
+ * Formats the value that a tag had before a restore. The position of a stopped ramp is rounded. The
+ * restore has replaced that ramp, so only the number's digits tell.
+ */
+export function quantityBefore({ before, row }: RestoredRow, tag: TagFormat | undefined): string {
+  const unit = row?.unit ?? '';
+  if (!isLikeRampPosition(numberOf(before))) return quantity(before, unit, tag?.labels);
+
+  return `${formatMeasured(before, tag)} ${formatUnit(unit)}`.trim();
 }
 
 /**
