@@ -64,14 +64,14 @@ test('a switch marks the device’s state, and offers the other', async ({ lab }
   await expect(card.getByRole('listitem')).toHaveCount(4);
 });
 
-test('an action is run once, and counted by its probe', async ({ lab }) => {
+test('an action is called once, and counted by its probe', async ({ lab }) => {
   const card = await openControl(lab, 'furnace-1', 'Start run');
   const count = async () => Number.parseInt((await card.getByTestId('count').textContent()) ?? '');
   await expect.poll(count).not.toBeNaN();
   const before = await count();
   const { keyboard } = lab.page;
   await keyboard.press('Enter');
-  await expect(card.getByRole('button', { name: 'Run' })).toBeFocused();
+  await expect(card.getByRole('button', { name: 'Call' })).toBeFocused();
   await keyboard.press('Enter');
   await keyboard.press('Control+Enter');
   await keyboard.press('Control+Enter');
@@ -96,7 +96,7 @@ test('a select-before-operate tag shows the selection’s remaining time, and is
   await expect(card).toContainText('set to −100 A');
 });
 
-test('a ramp shows its progress, and can be held, resumed and stopped', async ({ lab }) => {
+test('a ramp shows its progress, and can be paused, resumed and stopped', async ({ lab }) => {
   const card = await openControl(lab, 'furnace-1', 'Temperature setpoint');
   const { keyboard } = lab.page;
   await keyboard.press('Enter');
@@ -121,7 +121,7 @@ test('a ramp shows its progress, and can be held, resumed and stopped', async ({
   await expect(runningRamps).toHaveCount(0);
 });
 
-test('Stop runs the stop action, and reports a device that does not come to rest', async ({
+test('Stop calls the stop action, and reports a device that does not come to rest', async ({
   lab,
 }) => {
   test.skip(isMock, 'the mock has one site configuration');
@@ -336,7 +336,7 @@ test.describe('on a phone', () => {
     await expect(card.getByRole('button')).toHaveCount(0);
   });
 
-  test('with phone_writes a ramp is started at a typed rate, and without it the ramp can only be held or stopped', async ({
+  test('with phone_writes a ramp is started at a typed rate, and without it the ramp can only be paused or stopped', async ({
     lab,
   }) => {
     test.skip(isMock, 'the mock has one site configuration');

@@ -123,7 +123,7 @@ async function showNormalOperation(lab) {
   );
 }
 
-/** The demo has its procedure only if LABKEEPER_PYTHON has the package. */
+/** The demo has its program only if LABKEEPER_PYTHON has the package. */
 async function showRuns(lab) {
   const start = (label, rise, points) =>
     lab.post('runs/start', {
@@ -232,8 +232,8 @@ async function showEditing(lab) {
   const { site, version } = await (await fetch(`${lab.address}/api/v1/site`)).json();
   await lab.picture('add-device', 'configure?tab=device', 720, async (page) => {
     await page.getByLabel('Name', { exact: true }).fill('chiller-3');
-    await page.getByLabel('Address').fill(site.devices['chiller-1'].address);
-    await page.getByLabel('Registers').fill('input:0..7');
+    await page.getByLabel('Address', { exact: true }).fill(site.devices['chiller-1'].address);
+    await page.getByLabel('Registers', { exact: true }).fill('input:0..7');
     await button(page, 'Probe').click();
     await page.getByRole('checkbox', { name: 'input:0' }).check();
     await page.getByLabel('Read input:0 as').selectOption({ index: 3 });
