@@ -40,7 +40,7 @@ test('every page shows the chosen time and is read-only', async ({ lab }) => {
     await lab.goTo(title);
     await expect(strip).toBeVisible();
     const buttons = page.locator('main').getByRole('button', {
-      name: /^(Acknowledge|Set|On|Off|Run|Confirm|Shelve|Take control|Drain|Restart)\b/,
+      name: /^(Acknowledge|Set|On|Off|Call|Run|Confirm|Shelve|Take control|Drain|Restart)\b/,
     });
     await expect(buttons, title).toHaveCount(0);
   }

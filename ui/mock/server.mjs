@@ -46,6 +46,7 @@ import {
 } from '../src/gen/labkeeper/v1/command_pb.js';
 import { QueryHistoryResponseSchema } from '../src/gen/labkeeper/v1/history_pb.js';
 import { LiveRequestSchema } from '../src/gen/labkeeper/v1/live_pb.js';
+import { ListSiteVersionsResponseSchema } from '../src/gen/labkeeper/v1/site_edit_pb.js';
 import { GetSiteResponseSchema } from '../src/gen/labkeeper/v1/site_pb.js';
 import { GetTagsResponseSchema } from '../src/gen/labkeeper/v1/tag_pb.js';
 import {
@@ -182,6 +183,28 @@ setInterval(() => {
   if (cluster.operate.isRamping()) for (const client of clients) sendSnapshots(client);
 }, 1000);
 
+const hoursAgoNs = (hours) => BigInt(Date.now() - hours * 3_600_000) * 1_000_000n;
+/** The versions of the site configuration, newest first. */
+const VERSIONS = [
+  {
+    number: 3n,
+    timeUnixNs: hoursAgoNs(2),
+    actor: 'ann',
+    reason: 'the magnet needs a margin',
+    fromBrowser: true,
+    changes: ['~ devices.cryostat-1.tags.cold_head.alarms.too_warm.limit: 5.5 -> 5'],
+    changeCount: 1n,
+  },
+  {
+    number: 2n,
+    timeUnixNs: hoursAgoNs(50),
+    actor: 'ben',
+    changes: ['+ devices.gas-1'],
+    changeCount: 1n,
+  },
+  { number: 1n },
+];
+
 const toJsonMessage = (schema, more) => toJson(schema, create(schema, more));
 const QUERIES = {
   '/api/v1/access/me': (node) => ({ node: node.name }),
@@ -189,6 +212,11 @@ const QUERIES = {
   '/api/v1/presets': () => ({}),
   '/api/v1/programs': () => ({}),
   '/api/v1/runs/list': () => ({}),
+  // The mock's configuration cannot be edited. Its forms are read-only, and need no schema.
+  '/api/v1/site/schema': () => ({ json: '{}' }),
+  '/api/v1/site/keys': () => ({ readOnlyReason: 'the mock has one site configuration' }),
+  '/api/v1/site/versions': () =>
+    toJsonMessage(ListSiteVersionsResponseSchema, { versions: VERSIONS }),
   '/api/v1/alarms': (_, params) =>
     toJsonMessage(ListAlarmsResponseSchema, {
       alarms: alarms.list(params.get('all') === 'true'),
