@@ -17,6 +17,7 @@ import labkeeper
 from labkeeper._programs._timers import TimerThread
 from labkeeper._rpc._wire import pb, to_value
 from labkeeper.driver._code import Code
+from labkeeper.driver._site_file import without_level_5_keys
 from labkeeper.program import Actor, Computed, Kept, Program, timer
 
 BLOCKS = re.findall(
@@ -297,7 +298,7 @@ def test_timer_reports_that_it_needs_level_4(tmp_path, project):
     code, env = project
     site = Site(
         tmp_path,
-        site_with(code, session="Session"),
+        without_level_5_keys(site_with(code, session="Session")),
         nodes=1,
         node_toml=LONG_LEASE,
         env=env,

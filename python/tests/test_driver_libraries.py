@@ -317,7 +317,7 @@ def test_setting_whose_query_has_an_effect_is_write_only():
         Quantity("volt", "x", "", "", True, float, (0, 5), is_writable=True, effect=":READ?"),
         {"__name__": "generated"},
     )
-    exec(_source.driver("Source", library, "pathlib.Path", ["pass"], [], [quantity]), namespace)
+    exec(_source.driver("Source", library, "pathlib.Path", ["pass"], [], [quantity], {}), namespace)
     assert tags(namespace["Source"])["volt"] == {
         "type": "f64",
         "access": "w",
@@ -371,7 +371,8 @@ def test_any_names_and_texts_of_a_class_give_a_valid_driver():
         quantities[0].set_choices(texts[2:], is_mapped=True)
         namespace = {"__name__": "generated"}
         exec(
-            _source.driver("Path", library, "pathlib.Path", ["pass"], texts, quantities), namespace
+            _source.driver("Path", library, "pathlib.Path", ["pass"], texts, quantities, {}),
+            namespace,
         )
         found = tags(namespace["Path"])
         assert len(found) == 4 and all(
@@ -387,7 +388,7 @@ def test_wrapped_flag_is_not_true_for_every_text():
         [Quantity("output", "x", "", "", has_setter=False, kind=bool)],
         {"__name__": "generated"},
     )
-    exec(_source.driver("Source", library, "pathlib.Path", ["pass"], [], quantities), namespace)
+    exec(_source.driver("Source", library, "pathlib.Path", ["pass"], [], quantities, {}), namespace)
     driver = namespace["Source"]()
 
     def read(response):
@@ -405,7 +406,7 @@ def test_wrapped_number_has_no_value_when_the_instrument_reports_an_overflow():
         [Quantity("current", "x", "", "", has_setter=False, kind=float)],
         {"__name__": "generated"},
     )
-    exec(_source.driver("Source", library, "pathlib.Path", ["pass"], [], quantities), namespace)
+    exec(_source.driver("Source", library, "pathlib.Path", ["pass"], [], quantities, {}), namespace)
     driver = namespace["Source"]()
 
     def read(response):
