@@ -166,14 +166,22 @@ class Steps(Program):
         self.rounds += 1
 
 
+def unchecked_duration(default):
+    """Lets a test make a run fail in its sleep. Released packages load this file too, and do not
+    know `duration=False`.
+    """
+    kept = Kept(default)
+    kept.keys.pop("duration", None)
+    return kept
+
+
 class Tidy(Program):
     """Switches on, waits, and sets `off` in a `finally`. With `pause`, the cleanup first waits for
     the level to fall below 9.
     """
 
     off = Kept(0.0)
-    # Unchecked, so that a test can make the run fail in its sleep.
-    dwell = Kept("1h", duration=False)
+    dwell = unchecked_duration("1h")
     pause = Kept(False)
 
     def __init__(self, cleanup_timeout="1min"):
@@ -199,8 +207,7 @@ class Anneal(Program):
     chosen level.
     """
 
-    # Unchecked, so that a test can make the run fail in its sleep.
-    dwell = Kept("300ms", duration=False)
+    dwell = unchecked_duration("300ms")
     limit = Kept(0)
 
     @tag
