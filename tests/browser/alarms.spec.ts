@@ -43,7 +43,8 @@ test('the alarm line shows the live value, also on a page without that tag, and 
   await expect(line).toHaveCount(0);
   await lab.goTo('Audit');
   await inject('clear', BOTTLE);
-  await expect(line).toContainText(/gas-1\s+164\.0 bar/);
+  // A normal value beside the alarm's title would read as the cause of the alarm.
+  await expect(line).toContainText(/gas-1\s+[\d.]+\s(s|min) ago, now normal/);
   await button(line, 'Acknowledge').click();
   await expect(line).toHaveCount(0);
 });
@@ -188,6 +189,29 @@ test('Acknowledge asks for the comment that an alarm’s class needs', async ({ 
       await lab.page.keyboard.press('Enter');
       await expect.poll(() => stateOf(GAUGE)).toBe('acknowledged');
       await inject('clear', GAUGE);
+    },
+  );
+});
+
+test('the value in the alarm line follows its tag while the alarm is active', async ({ lab }) => {
+  test.skip(isMock, 'the mock has one site configuration');
+  const line = lab.page.locator('footer');
+  const seconds = async () => {
+    const [, digits = ''] = /chiller-1\s+([\d\s]+)/.exec(await line.innerText()) ?? [];
+    return Number.parseInt(digits.replace(/\s/g, ''));
+  };
+
+  await withSite(
+    ({ devices }) => {
+      // The running time is above the cold head's limit, and rises each second.
+      const { alarms = [] } = devices['cryostat-1']!.tags['cold_head']!;
+      const tooWarm = alarms.filter(({ name }) => name === 'too_warm');
+      devices['chiller-1']!.tags['running_time']!.alarms = tooWarm;
+    },
+    async () => {
+      await lab.open(NODE, 'audit');
+      await expect.poll(seconds).toBeGreaterThan(0);
+      await expect.poll(seconds).toBeGreaterThan(await seconds());
     },
   );
 });

@@ -234,7 +234,7 @@ export interface SiteConfig {
   classes?: Record<string, object>;
   devices: Record<
     string,
-    { tags: Record<string, { display?: object; alarms?: { class?: string }[] }> }
+    { tags: Record<string, { display?: object; alarms?: { name: string; class?: string }[] }> }
   >;
 }
 
