@@ -202,7 +202,7 @@ async function showAlarm(lab) {
   await lab.picture('alarms', `alarms?of=${ALARM}`, 620, (page) =>
     page.locator(`tr[data-alarm="${ALARM}"]`).waitFor({ timeout: WARM_UP_MS_MAX }),
   );
-  await lab.picture('overview', 'overview', 720, (page) =>
+  await lab.picture('overview', 'overview', 860, (page) =>
     page.getByText('Look whether the chiller runs').first().waitFor(),
   );
   await lab.post('alarms/comment', {
@@ -224,13 +224,13 @@ async function showAlarm(lab) {
 
 /** Edits the demo's configuration, so it comes last. */
 async function showEditing(lab) {
-  await lab.picture('edit-alarm', `configure?tab=alarm&of=${ALARM}`, 720, async (page) => {
+  await lab.picture('edit-alarm', `configure?tab=alarm&of=${ALARM}`, 840, async (page) => {
     await page.getByLabel(/^High/).fill('28');
     await button(page, 'Review').click();
     await page.getByLabel('Reason').fill('warmer water in summer');
   });
   const { site, version } = await (await fetch(`${lab.address}/api/v1/site`)).json();
-  await lab.picture('add-device', 'configure?tab=device', 720, async (page) => {
+  await lab.picture('add-device', 'configure?tab=device', 780, async (page) => {
     await page.getByLabel('Name', { exact: true }).fill('chiller-3');
     await page.getByLabel('Address', { exact: true }).fill(site.devices['chiller-1'].address);
     await page.getByLabel('Registers', { exact: true }).fill('input:0..7');
