@@ -617,7 +617,7 @@ async fn history_queries_work_in_every_format_and_reject_bad_input() -> anyhow::
             "LAB3001 unknown_tag",
         ),
         (
-            ["history", TAG, "--from", "yesterday"],
+            ["history", TAG, "--from", "someday"],
             2,
             "expected a time such as -1h",
         ),

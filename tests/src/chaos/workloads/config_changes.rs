@@ -121,6 +121,8 @@ pub fn find_violations(entries: &[v1::AuditEntry], sent: &[ConfigChangeRecord]) 
         entries
             .iter()
             .filter(|entry| entry.reason == marker && entry.refused.is_empty())
+            // Each changed limit has an entry of its own, with the same reason.
+            .filter(|entry| entry.action != "limit")
             .count()
     };
     let mismatched = sent.iter().filter(|sent| {
