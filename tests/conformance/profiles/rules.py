@@ -103,6 +103,8 @@ def power_cut_with_memory(device: Device, model: Model) -> None:
     """An instrument that returns with all of its values gets no write, and shows them again."""
     readings = device.subject.readings
     device.set_all()
+    # A write without a readback may still be in progress, and would rightly be sent again.
+    device.await_polls()
     model.disconnect()
     device.expect_quality(next(iter(readings)), "bad")
 
