@@ -30,6 +30,10 @@ def add_code(site: Keys) -> None:
             keys["digest"] = CODE.digest()
             keys["tags"] = _site_file.tags(CODE.load(keys["class"]))
 
+            # A program's tag `running` carries this key of its device.
+            if description := keys["tags"].get("running", {}).pop("device_description", None):
+                keys["description"] = description
+
 
 async def serve(device: Device, port: int) -> None:
     async def respond(reader: asyncio.StreamReader) -> bytes:
