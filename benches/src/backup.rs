@@ -72,11 +72,9 @@ async fn rows(arguments: &BackupArgs, nodes: usize) -> anyhow::Result<String> {
     for _ in 0..(COMMANDS_MAX as u64).div_ceil(u64::from(rate) * RUN_DURATION.as_secs()) {
         run_fixed_rate(&connections, rate).await?;
     }
-    let (mut without_backup, mut during_backup, mut backup_times) = (
-        Distribution::default(),
-        Distribution::default(),
-        Distribution::default(),
-    );
+    let mut without_backup = Distribution::default();
+    let mut during_backup = Distribution::default();
+    let mut backup_times = Distribution::default();
     for round in 1..=rounds {
         eprintln!("round {round} of {rounds}");
         without_backup.add(run_fixed_rate(&connections, rate).await?);

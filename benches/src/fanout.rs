@@ -111,13 +111,11 @@ async fn measure_labkeeper(
     let _writer = AbortOnDropHandle::new(tokio::spawn(keep_changing_register(device)));
     let server = cluster.nodes[0].process()?.id();
     let ownership = cluster.owner_and_epoch("hall").await?;
-    let (grpc, live) = (
-        cluster.nodes[0].grpc.address(),
-        cluster.nodes[0]
-            .client
-            .url("/api/v1/live")
-            .replace("http://", "ws://"),
-    );
+    let grpc = cluster.nodes[0].grpc.address();
+    let live = cluster.nodes[0]
+        .client
+        .url("/api/v1/live")
+        .replace("http://", "ws://");
     let mut rows = Rows::new("Labkeeper, gRPC clients (`WatchTags`), in columns");
     for count in SUBSCRIBERS {
         rows.add(

@@ -50,7 +50,8 @@ pub(crate) struct GrowthArgs {
     reason = "a program that prints a report, row by row"
 )]
 pub(crate) async fn run(arguments: &GrowthArgs) -> anyhow::Result<()> {
-    let (version, machine) = (labkeeper::version()?, host_info::describe());
+    let version = labkeeper::version()?;
+    let machine = host_info::describe();
     let mut report = format!(
         "{INTRO}\n- Machine: {machine}.\n- Labkeeper {version}; {} s per measurement.\n\n{TABLE}",
         arguments.seconds

@@ -109,8 +109,8 @@ pub(crate) async fn run(arguments: &HistoryArgs) -> anyhow::Result<()> {
         ("1 tag, 1-hour intervals", 1, 170),
         ("100 tags, 1-hour intervals", TAGS, 170),
     ] {
-        let (mut labkeeper_time, mut duckdb_time) =
-            (Distribution::default(), Distribution::default());
+        let mut labkeeper_time = Distribution::default();
+        let mut duckdb_time = Distribution::default();
         for _ in 0..arguments.rounds {
             labkeeper_time.add(time_labkeeper_query(recorder, tags, span, points)?);
             duckdb_time.add(time_duckdb_query(
@@ -145,7 +145,8 @@ pub(crate) async fn run(arguments: &HistoryArgs) -> anyhow::Result<()> {
 /// Measures the time from a recorder's start until it answers a query about the last day, with a
 /// year of files on disk. These files are hard links to the files of the benchmark's week.
 async fn measure_startup(dir: &Path, last_day: i64) -> anyhow::Result<Duration> {
-    let (week, year) = (dir.join("history"), dir.join("year"));
+    let week = dir.join("history");
+    let year = dir.join("year");
     for tier in ["samples", "hours"] {
         std::fs::create_dir_all(year.join(tier))?;
         let files = std::fs::read_dir(week.join(tier))?
@@ -205,7 +206,8 @@ impl RunningRecorder {
         let recorder = Arc::new(Recorder::default());
         let stop = CancellationToken::new();
         let task = tokio::spawn({
-            let (recorder, stop) = (recorder.clone(), stop.clone());
+            let recorder = recorder.clone();
+            let stop = stop.clone();
             async move { labkeeper_recorder::run(recorder, config, &stop).await }
         });
         Ok(Self {

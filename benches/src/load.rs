@@ -158,7 +158,6 @@ pub(crate) struct LoadResult {
 }
 
 /// Returns the number of connections for this number of clients.
-#[must_use]
 pub(crate) fn connections(clients: usize) -> usize {
     (clients / CLIENTS_PER_CONNECTION).clamp(1, CONNECTIONS_MAX)
 }

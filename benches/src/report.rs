@@ -23,7 +23,6 @@ pub(crate) struct Environment {
 }
 
 /// Returns the report section.
-#[must_use]
 pub(crate) fn section(
     arguments: &SetpointsArgs,
     results: &Results,
@@ -138,10 +137,8 @@ fn comparison_row(clients: usize, labkeeper: &[LoadResult], etcd: &[LoadResult])
         .map(|(a, b)| a.per_s / b.per_s)
         .collect();
     ratios.sort_by(f64::total_cmp);
-    let (min, max) = (
-        ratios.first().copied().unwrap_or(f64::NAN),
-        ratios.last().copied().unwrap_or(f64::NAN),
-    );
+    let min = ratios.first().copied().unwrap_or(f64::NAN);
+    let max = ratios.last().copied().unwrap_or(f64::NAN);
     let median = ratios.get(ratios.len() / 2).copied().unwrap_or(f64::NAN);
     format!(
         "| {clients} | {} | {} | {median:.2} ({min:.2} to {max:.2}) |\n",

@@ -173,7 +173,8 @@ async fn measure_labkeeper(
         EndEvent::Committed => (WaitLevel::Committed, CommandState::Committed),
         EndEvent::Register | EndEvent::Written => (WaitLevel::Written, CommandState::Written),
     };
-    let (mut times, mut start_times) = (Vec::with_capacity(count), Vec::with_capacity(count));
+    let mut times = Vec::with_capacity(count);
+    let mut start_times = Vec::with_capacity(count);
     for n in 0..count {
         let request = v1::SetSetpointRequest {
             wait: wait.into(),
@@ -288,7 +289,8 @@ fn report(results: &BTreeMap<usize, Distribution>, arguments: &WritesArgs) -> St
         );
     }
     let describe_offset = |committed: usize, written: usize| {
-        let (committed, written) = (quantile_us(committed, 0.5), quantile_us(written, 0.5));
+        let committed = quantile_us(committed, 0.5);
+        let written = quantile_us(written, 0.5);
         let when = if written < committed {
             "before"
         } else {

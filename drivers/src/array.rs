@@ -50,24 +50,20 @@ impl Array {
         })
     }
 
-    #[must_use]
     pub const fn element(&self) -> ElementType {
         self.element
     }
 
     /// Returns the length of each dimension, outermost first.
-    #[must_use]
     pub fn shape(&self) -> &[u32] {
         &self.shape
     }
 
-    #[must_use]
     pub fn data(&self) -> &[u8] {
         &self.data
     }
 
     /// Returns the element type, the shape and the CRC-32 of the data: `u16[480x640] crc 1a2b3c4d`.
-    #[must_use]
     pub fn summary(&self) -> String {
         let shape: Vec<String> = self.shape.iter().map(u32::to_string).collect();
         format!(

@@ -161,13 +161,11 @@ pub(crate) fn of_kind(kind: DriverKind) -> &'static dyn Descriptor {
 }
 
 /// Returns the descriptor of a device's driver.
-#[must_use]
 pub fn descriptor(device: &DeviceSpec) -> &'static dyn Descriptor {
     of_kind(device.driver)
 }
 
 /// Returns the capabilities of a device.
-#[must_use]
 pub fn capabilities(device: &DeviceSpec) -> Capabilities {
     descriptor(device).capabilities(device)
 }

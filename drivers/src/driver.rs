@@ -426,7 +426,6 @@ pub struct WriteRequest {
 
 impl WriteRequest {
     /// Returns the value by which rules judge this write: the target of its ramp, or else its own.
-    #[must_use]
     pub fn target(&self) -> &Value {
         self.ramp_target.as_ref().unwrap_or(&self.value)
     }
@@ -563,7 +562,6 @@ impl DriverError {
     }
 
     /// Creates the error for a request while there is no connection.
-    #[must_use]
     pub fn not_connected() -> Self {
         Self::unreachable("there is no connection")
     }
@@ -583,7 +581,6 @@ impl DriverError {
     }
 
     /// Returns the reason for the bad quality that this error gives to readings.
-    #[must_use]
     pub const fn reason(&self) -> BadReason {
         match self {
             Self::Transient {
@@ -606,7 +603,6 @@ impl DriverError {
     }
 
     /// Returns the stable error code that users see.
-    #[must_use]
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::Transient {
@@ -630,7 +626,6 @@ impl DriverError {
 
     /// Returns whether the device responded. If it did, only this request failed and the device is
     /// still reachable.
-    #[must_use]
     pub const fn device_responded(&self) -> bool {
         matches!(
             self,
@@ -684,7 +679,6 @@ pub enum WriteError {
 impl WriteError {
     /// Classifies the failure of a write whose frame was passed to the socket. Only a response
     /// proves that the write had no effect.
-    #[must_use]
     pub const fn after_sending(error: DriverError) -> Self {
         if error.device_responded() {
             Self::Refused(error)
@@ -694,7 +688,6 @@ impl WriteError {
     }
 
     /// Classifies a write that ended without a response, by whether its frame had been sent.
-    #[must_use]
     pub fn interrupted(error: DriverError, permit: &SendPermit) -> Self {
         if permit.was_sent() {
             Self::MayHaveReached(error)
@@ -705,7 +698,6 @@ impl WriteError {
 
     /// Returns whether the connection is in a known state after this failure, so that it can be
     /// used further.
-    #[must_use]
     pub const fn keeps_connection(&self) -> bool {
         !matches!(
             self,
@@ -714,7 +706,6 @@ impl WriteError {
     }
 
     /// Returns the stable error code that users see.
-    #[must_use]
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::NotSent(NotSentReason::Busy) => ErrorCode::Overloaded,
@@ -728,7 +719,6 @@ impl WriteError {
     }
 
     /// Returns whether the device may have applied the value although the write failed.
-    #[must_use]
     pub const fn may_have_reached(&self) -> bool {
         matches!(self, Self::MayHaveReached(_))
     }

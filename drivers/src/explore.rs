@@ -69,7 +69,6 @@ impl Exploration {
     }
 
     /// Returns whether the query cannot change the device.
-    #[must_use]
     pub fn is_repeatable(&self) -> bool {
         descriptor(&self.device).is_repeatable(&self.device, &self.query)
     }

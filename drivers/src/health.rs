@@ -42,7 +42,6 @@ pub enum HealthState {
 
 impl HealthState {
     /// Returns the stable name that logs and JSON use.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Connecting => "connecting",
@@ -62,19 +61,16 @@ pub struct Health {
 }
 
 impl Health {
-    #[must_use]
     pub const fn state(&self) -> HealthState {
         self.state
     }
 
     /// Returns whether the last attempt failed.
-    #[must_use]
     pub const fn is_failing(&self) -> bool {
         self.failures > 0
     }
 
     /// Returns when to retry, or `None` if the last attempt got a response.
-    #[must_use]
     pub const fn retry_at(&self) -> Option<Instant> {
         self.retry_at
     }
@@ -117,7 +113,6 @@ impl Health {
 /// Returns the delay after `failures` consecutive failures. The base delay doubles from 0.2 s up to
 /// 10 s. `jitter` scales it to between 50% and 100%, so that devices that failed together do not
 /// retry together.
-#[must_use]
 pub fn backoff(failures: u32, jitter: f64) -> Duration {
     let doublings = failures.saturating_sub(1).min(16);
     let base = BACKOFF_MIN.saturating_mul(1 << doublings).min(BACKOFF_MAX);

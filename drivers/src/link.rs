@@ -46,7 +46,6 @@ pub struct Link {
 
 impl Link {
     /// Returns the address to connect to: the gate's if there is one, otherwise the device's.
-    #[must_use]
     pub fn peer(&self) -> &str {
         self.gate
             .as_ref()

@@ -37,7 +37,6 @@ impl BusParts {
 impl BusHandle {
     /// Creates a bus with the driver that its devices are configured with. The bus does nothing
     /// until a task from the factory runs.
-    #[must_use]
     pub fn open(
         spec: BusSpec,
         options: BusOptions,

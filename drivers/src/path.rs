@@ -37,7 +37,6 @@ const ATTEMPT_EVERY: Duration = Duration::from_millis(200);
 ///
 /// Blocks the thread for 0.6 s at most, plus the time to find the addresses and 0.2 s for a ping.
 /// It uses its own runtime, so that no other task delays a reset.
-#[must_use]
 pub fn check(
     devices: &[&DeviceSpec],
     source: Option<IpAddr>,
@@ -179,7 +178,8 @@ mod tests {
 
     #[test]
     fn closed_port_refuses_and_a_gate_answers_for_its_device() {
-        let (closed, gate) = (bound(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let closed = bound();
+        let gate = TcpListener::bind("127.0.0.1:0").unwrap();
         let direct = device(closed.local_addr().unwrap());
         let gated = DeviceSpec {
             fencing: Fencing::Gate {

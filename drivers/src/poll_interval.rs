@@ -114,7 +114,8 @@ impl AdaptiveInterval {
     }
 
     const fn reset_short_polls(&mut self) {
-        (self.short_polls, self.longest_short_poll) = (0, Duration::ZERO);
+        self.short_polls = 0;
+        self.longest_short_poll = Duration::ZERO;
     }
 
     fn set_multiplier(&mut self, multiplier: u32) -> Option<Duration> {

@@ -20,7 +20,6 @@ pub struct Scale {
 
 impl Scale {
     /// Creates the conversion value = raw x `factor` + `offset`.
-    #[must_use]
     pub const fn new(factor: f64, offset: f64) -> Self {
         // Round to the nearest integer. An `f64` represents every integer up to 2^53 exactly.
         let n = ((1.0 / factor.abs() + 0.5) as u64 as f64).copysign(factor);
@@ -33,20 +32,17 @@ impl Scale {
     }
 
     /// Returns the scale of a tag.
-    #[must_use]
     pub const fn of(tag: &TagSpec) -> Self {
         Self::new(tag.scale, tag.offset)
     }
 
     /// Returns whether the conversion leaves values unchanged.
-    #[must_use]
     pub const fn is_identity(&self) -> bool {
         self.factor == 1.0 && self.offset == 0.0
     }
 
     /// Converts a raw value to the tag's unit. Returns `None` if the result is not finite. Booleans
     /// and strings are unchanged.
-    #[must_use]
     pub fn apply(&self, raw: Value) -> Option<Value> {
         let Some(number) = raw.as_f64() else {
             return Some(raw);
@@ -60,13 +56,11 @@ impl Scale {
     }
 
     /// Converts a raw number to the tag's unit.
-    #[must_use]
     pub fn value(&self, raw: f64) -> f64 {
         self.divisor.map_or(raw * self.factor, |n| raw / n) + self.offset
     }
 
     /// Converts a value in the tag's unit to the raw number, without rounding.
-    #[must_use]
     pub fn raw(&self, value: f64) -> f64 {
         let value = value - self.offset;
         self.divisor.map_or(value / self.factor, |n| value * n)

@@ -45,7 +45,6 @@ pub struct Schedule {
 
 impl Schedule {
     /// Creates a schedule whose first tick is at `first`.
-    #[must_use]
     pub fn new(period: Duration, first: Instant) -> Self {
         Self {
             period: period.max(PERIOD_MIN),
@@ -54,7 +53,6 @@ impl Schedule {
     }
 
     /// Returns the oldest tick that has not been served yet.
-    #[must_use]
     pub const fn due(&self) -> Instant {
         self.due
     }
@@ -72,13 +70,11 @@ impl Schedule {
 
     /// Returns whether a poll counts as late. The threshold is a tenth of the period, at which the
     /// points of a trend become visibly uneven.
-    #[must_use]
     pub fn is_late(&self, tick: Tick) -> bool {
         tick.late > self.period / 10
     }
 
     /// Returns the time between two ticks.
-    #[must_use]
     pub const fn period(&self) -> Duration {
         self.period
     }
@@ -177,7 +173,8 @@ mod tests {
     fn begun_and_skipped_polls_add_up_to_all_ticks() {
         let start = Instant::now();
         let mut schedule = Schedule::new(ms(10), start);
-        let (mut begun, mut skipped) = (0, 0);
+        let mut begun = 0;
+        let mut skipped = 0;
         for at in (0..10_000).step_by(7).chain((10_000..50_000).step_by(43)) {
             if let Some(tick) = schedule.begin(start + ms(at)) {
                 begun += 1;

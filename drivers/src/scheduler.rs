@@ -112,7 +112,8 @@ impl GroupState {
     /// Aborts the current poll, and schedules the next one for `until`.
     const fn postpone(&mut self, until: Instant) {
         self.schedule.postpone_until(until);
-        (self.current_due, self.cursor) = (None, 0);
+        self.current_due = None;
+        self.cursor = 0;
     }
 }
 
@@ -151,7 +152,8 @@ impl Scheduler {
         plans: impl IntoIterator<Item = impl IntoIterator<Item = (Duration, usize)>>,
         now: Instant,
     ) -> Self {
-        let (mut devices, mut groups) = (vec![], vec![]);
+        let mut devices = vec![];
+        let mut groups = vec![];
         for (device, plans) in plans.into_iter().enumerate() {
             let first = groups.len();
             groups.extend(
@@ -333,7 +335,9 @@ impl Scheduler {
         }
         let due = group.schedule.due();
         let tick = group.schedule.begin(now)?;
-        (group.current_due, group.cursor, group.refused) = (Some(due), 0, false);
+        group.current_due = Some(due);
+        group.cursor = 0;
+        group.refused = false;
         Some((tick, group.schedule.is_late(tick)))
     }
 
@@ -393,8 +397,9 @@ impl Scheduler {
     /// other groups of the device have requests.
     pub(crate) fn end_poll_without_health(&mut self, group: usize, now: Instant) {
         let group = &mut self.groups[group];
-        (group.current_due, group.cursor, group.last_completed) =
-            (None, 0, Some((now, group.refused)));
+        group.current_due = None;
+        group.cursor = 0;
+        group.last_completed = Some((now, group.refused));
         group.aborted = 0;
     }
 

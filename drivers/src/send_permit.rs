@@ -59,7 +59,6 @@ pub struct SendPermit {
 
 impl SendPermit {
     /// Creates the permit for an unsent write. `guard` decides whether it may be sent.
-    #[must_use]
     pub fn new(guard: WriteGuard, clock: Arc<dyn Clock>) -> Self {
         Self {
             guard: Mutex::new(guard),
@@ -143,7 +142,8 @@ impl SendPermit {
         let conditions = check(&self.each_send).and_then(|()| check(&self.start));
         // The site time has a lock too, so the rest of the time until the deadline is measured on
         // the boot clock.
-        let (since_ns, time_left) = (self.clock.boot_ns(), self.time_left());
+        let since_ns = self.clock.boot_ns();
+        let time_left = self.time_left();
         (self.guard.lock())()?;
         conditions?;
         let elapsed = Duration::from_nanos(self.clock.boot_ns().saturating_sub(since_ns));
@@ -155,7 +155,6 @@ impl SendPermit {
     }
 
     /// Checks whether the frame may be passed to the socket right now. A refusal is final.
-    #[must_use]
     pub fn check(&self) -> bool {
         if self.refusal.get().is_some() {
             return false;
@@ -204,25 +203,21 @@ impl SendPermit {
     }
 
     /// Returns whether the device may have received the write.
-    #[must_use]
     pub fn was_sent(&self) -> bool {
         self.sent_ns().is_some()
     }
 
     /// Returns the guard's reason, if it refused the write.
-    #[must_use]
     pub fn refusal(&self) -> Option<&str> {
         self.refusal.get().map(String::as_str)
     }
 
     /// Returns the time of the last check, in ns of the boot clock.
-    #[must_use]
     pub fn checked_ns(&self) -> Option<u64> {
         Some(self.checked_ns.load(Ordering::Acquire)).filter(|at| *at != NOT_SET)
     }
 
     /// Returns when the socket accepted the frame, in ns of the boot clock.
-    #[must_use]
     pub fn sent_ns(&self) -> Option<u64> {
         Some(self.sent_ns.load(Ordering::Acquire)).filter(|at| *at != NOT_SET)
     }
@@ -281,7 +276,8 @@ mod tests {
     #[test]
     fn conditions_of_the_start_end_with_it_and_the_others_stay() {
         let blocked = || -> Option<WriteGuard> { Some(Box::new(|| Err("blocked".to_owned()))) };
-        let (permit, past) = (|| permit_with(|| Ok(())), Some(Timestamp(1)));
+        let permit = || permit_with(|| Ok(()));
+        let past = Some(Timestamp(1));
         for is_started in [false, true] {
             let permits = [
                 permit().for_start(blocked(), None),

@@ -90,7 +90,8 @@ pub(crate) async fn run(
     ctx: Context,
 ) -> Result<(), ChildError> {
     ctx.ready();
-    let (dir, interval) = (config.backup.dir.display(), config.backup.every);
+    let dir = config.backup.dir.display();
+    let interval = config.backup.every;
     let backup_loop = async {
         let _ = timeout(CHECK_INTERVAL, refresh_backups(&config, &status)).await;
         let mut last_complete = Instant::now();
@@ -198,7 +199,8 @@ async fn copy_audit(
 ) -> io::Result<()> {
     let newest = *status.last_backup.lock();
     if newest != *copied_for {
-        let (cluster, config) = (status.cluster.clone(), config.clone());
+        let cluster = status.cluster.clone();
+        let config = config.clone();
         spawn_blocking(move || crate::audit::back_up(&cluster, &config)).await??;
         *copied_for = newest;
     }
@@ -240,7 +242,8 @@ async fn refresh_backups(
     config: &NodeConfig,
     status: &StatusSource,
 ) -> io::Result<Vec<(Timestamp, PathBuf)>> {
-    let (dir, node) = (config.backup.dir.clone(), config.name.clone());
+    let dir = config.backup.dir.clone();
+    let node = config.name.clone();
     let backups =
         spawn_blocking(move || BACKUP_DISK.call(|| list_backups(&dir, &node, clock::now())))
             .await??;

@@ -112,11 +112,9 @@ mod tests {
 
     #[test]
     fn own_name_is_saved_but_raises_no_alarm() {
-        let (name, grpc, http) = (
-            Name::new("a").unwrap(),
-            "a:7600".into(),
-            "http://a:7680".into(),
-        );
+        let name = Name::new("a").unwrap();
+        let grpc = "a:7600".into();
+        let http = "http://a:7680".into();
         let node = NodeInfo {
             name,
             instance: [1; 16],

@@ -22,10 +22,8 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Returns the node's settings for Python drivers. `lease_remaining` is a placeholder that is
 /// replaced for each ownership.
 pub(crate) fn access(config: &NodeConfig, cluster: Cluster) -> PythonAccess {
-    let (endpoint, token_file) = (
-        config.advertise_grpc.clone(),
-        config.drivers.token_file.clone(),
-    );
+    let endpoint = config.advertise_grpc.clone();
+    let token_file = config.drivers.token_file.clone();
     let state = cluster.clone();
     PythonAccess {
         host_login: Arc::new(move |address| labkeeper_api::driver_hosts::login(&state, address)),

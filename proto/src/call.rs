@@ -15,19 +15,16 @@ macro_rules! calls {
             pub const ALL: &[Self] = &[$(Self::$method),*];
 
             /// Returns the method's name.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$method => stringify!($method)),* }
             }
 
             /// Returns the method's gRPC request path.
-            #[must_use]
             pub const fn path(self) -> &'static str {
                 match self { $(Self::$method => concat!("/labkeeper.v1.", stringify!($service), "/", stringify!($method))),* }
             }
 
             /// Returns the method with this gRPC request path.
-            #[must_use]
             pub fn at(path: &str) -> Option<Self> {
                 match path {
                     $(concat!("/labkeeper.v1.", stringify!($service), "/", stringify!($method)) => Some(Self::$method),)*
@@ -36,7 +33,6 @@ macro_rules! calls {
             }
 
             /// Returns whether the method has a streaming response.
-            #[must_use]
             pub const fn streams(self) -> bool {
                 match self { $(Self::$method => $streams),* }
             }

@@ -37,7 +37,6 @@ pub struct ConvertError {
 
 impl ConvertError {
     /// Creates an error for a field.
-    #[must_use]
     pub fn new(field: impl Into<String>, what: impl Into<String>) -> Self {
         Self {
             field: field.into(),
@@ -98,7 +97,6 @@ pub fn command_id(field: &str, bytes: &[u8]) -> Result<CommandId, ConvertError> 
 }
 
 /// Formats a UUID as `xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx`.
-#[must_use]
 pub fn uuid_text(bytes: [u8; 16]) -> String {
     CommandId(bytes).to_string()
 }

@@ -28,7 +28,6 @@ impl AnyMessage {
     /// # Panics
     /// Panics if the message is not an `M`. To rule that out, choose the code that erases a message
     /// and the code that restores it in one generic function.
-    #[must_use]
     pub fn into_typed<M: 'static>(self) -> M {
         let message = self.0.downcast();
         *message.expect("both sides of the erasure have the same type parameter")
@@ -44,7 +43,6 @@ pub struct ErasedCodec {
 
 impl ErasedCodec {
     /// Returns a codec that encodes `Sent` and decodes `Received`.
-    #[must_use]
     pub fn new<Sent, Received>() -> Self
     where
         Sent: Message + 'static,

@@ -19,7 +19,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Cluster {
     /// Returns this node's audit archive.
-    #[must_use]
     pub fn audit_archive(&self) -> Arc<Archive> {
         self.shared.replica.audit_archive()
     }

@@ -47,7 +47,6 @@ pub enum BackupError {
 }
 
 /// Encodes a backup as the contents of a file, in the buffer of its state.
-#[must_use]
 pub fn encode(mut record: v1::BackupRecord) -> Vec<u8> {
     run_low_priority(|| {
         let mut file = std::mem::take(&mut record.state);

@@ -173,7 +173,8 @@ impl Cluster {
             options.snapshot_every,
             options.snapshot_keep,
         )?;
-        let (path, name) = (options.data_dir.clone(), options.name.clone());
+        let path = options.data_dir.clone();
+        let name = options.name.clone();
         let dir = tokio::task::spawn_blocking(move || DataDir::open(&path, &name)).await;
         let dir = dir.map_err(|e| OpenError::NotStarted(e.to_string()))??;
         let keyring = Keyring::open(dir.path(), options.names.clone())?;
@@ -226,13 +227,11 @@ impl Cluster {
     }
 
     /// Returns the node's identity, or `None` if it does not belong to a site.
-    #[must_use]
     pub fn identity(&self) -> Option<Identity> {
         self.shared.dir.identity()
     }
 
     /// Returns the random id that the data directory was given when it was created.
-    #[must_use]
     pub fn instance(&self) -> [u8; 16] {
         self.shared.dir.instance()
     }
@@ -240,7 +239,6 @@ impl Cluster {
     /// Returns the Raft gRPC service for the node's tonic server, which should run on
     /// [`Cluster::runtime`]. The service responds with `NotInitialised` until the node belongs to a
     /// site.
-    #[must_use]
     pub fn service(&self) -> RaftServiceServer<RaftRpc> {
         let Shared {
             core,
@@ -260,7 +258,6 @@ impl Cluster {
     }
 
     /// Returns the runtime that consensus runs on.
-    #[must_use]
     pub fn runtime(&self) -> Handle {
         self.shared.handle.clone()
     }
@@ -272,7 +269,6 @@ impl Cluster {
     }
 
     /// Subscribes to the index of the last applied entry.
-    #[must_use]
     pub fn applied(&self) -> watch::Receiver<LogIndex> {
         self.shared.replica.applied()
     }
@@ -293,20 +289,17 @@ impl Cluster {
     }
 
     /// Returns a rate-limited change signal, for loops that read the whole state.
-    #[must_use]
     pub fn state_watch(&self) -> StateWatch {
         StateWatch::new(self.applied())
     }
 
     /// Subscribes to effects, which are hints that something changed. Hints may be lost or
     /// repeated; the state is authoritative.
-    #[must_use]
     pub fn effects(&self) -> broadcast::Receiver<(LogIndex, Effect)> {
         self.shared.replica.effects()
     }
 
     /// Returns the current Raft status.
-    #[must_use]
     pub fn status(&self) -> RaftStatus {
         self.shared
             .member
@@ -318,14 +311,12 @@ impl Cluster {
 
     /// Subscribes to the Raft status. It is updated when the role, term, leader or membership
     /// changes. Use [`Cluster::status`] for current indexes.
-    #[must_use]
     pub fn status_changes(&self) -> watch::Receiver<RaftStatus> {
         self.shared.status.subscribe()
     }
 
     /// Returns whether the node has applied at least as much of the log as before its last
     /// shutdown. It should not serve clients until then.
-    #[must_use]
     pub fn is_recovered(&self) -> bool {
         *self.shared.recovered.borrow()
     }
@@ -340,7 +331,6 @@ impl Cluster {
     /// Returns whether this node is the leader and a quorum has acknowledged it within the leader
     /// lease. Another node may have been elected since then, so no safety rule may depend on the
     /// result.
-    #[must_use]
     pub fn is_leader(&self) -> bool {
         let status = self.status();
         let is_only_voter = status.node_id.is_some_and(|me| status.voters == [me]);
@@ -352,7 +342,6 @@ impl Cluster {
 
     /// Returns a node's gRPC address. In order of preference, this is the address in its last RPC,
     /// the address in the replicated state, or the address with which it joined.
-    #[must_use]
     pub fn address_of(&self, id: NodeId) -> Option<String> {
         let replicated = || self.shared.replica.address_of(id);
         let joined = || {
@@ -441,13 +430,11 @@ impl Cluster {
 
     /// Converts an error to a gRPC status. The calling node recovers the code and message with
     /// [`Cluster::from_status`].
-    #[must_use]
     pub fn to_status(error: &ClusterError) -> Status {
         errors::to_status(error.code(), &error.to_string())
     }
 
     /// Converts a gRPC status from another node to an error.
-    #[must_use]
     pub fn from_status(address: &str, status: &Status) -> ClusterError {
         match errors::from_status(status) {
             Some((ErrorCode::NoLeader, _)) => ClusterError::NotLeader { leader: None },
@@ -556,7 +543,6 @@ impl Cluster {
     }
 
     /// Returns the index up to which this node has stored the log durably.
-    #[must_use]
     pub fn durable_index(&self) -> LogIndex {
         let flushed = self
             .shared

@@ -62,7 +62,8 @@ mod tests {
     /// Returns the duration of a wait that needs a number of checks. `change` runs at the end of
     /// each check.
     async fn time_to_finish(mut checks: u32, change: impl Fn(&CommandSignals)) -> Duration {
-        let (signals, started) = (CommandSignals::default(), Instant::now());
+        let signals = CommandSignals::default();
+        let started = Instant::now();
         let is_done = || {
             checks -= 1;
             change(&signals);

@@ -157,14 +157,12 @@ impl Cluster {
     }
 
     /// Returns the result of the last state comparison.
-    #[must_use]
     pub fn agreement(&self) -> StateAgreement {
         self.shared.agreement.lock().clone()
     }
 
     /// Returns the site clock, which follows the clocks of a majority. Use it for any time that is
     /// compared with timestamps from other nodes.
-    #[must_use]
     pub fn site_clock(&self) -> crate::SiteClock {
         self.shared.clock.clone()
     }

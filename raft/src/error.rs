@@ -92,7 +92,6 @@ impl OpenError {
         }
     }
 
-    #[must_use]
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::InUse { .. } => ErrorCode::DataDirInUse,
@@ -163,7 +162,6 @@ pub enum ProposeError {
 }
 
 impl ProposeError {
-    #[must_use]
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::NotInitialised => ErrorCode::NotInitialised,
@@ -179,7 +177,6 @@ impl ProposeError {
 
     /// Returns whether the command may still be committed. If so, a retry must use the same command
     /// id.
-    #[must_use]
     pub const fn in_doubt(&self) -> bool {
         matches!(self, Self::TimedOut { in_doubt: true } | Self::Stopped(_))
     }
@@ -255,7 +252,6 @@ impl From<KeyError> for ClusterError {
 }
 
 impl ClusterError {
-    #[must_use]
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::NotInitialised => ErrorCode::NotInitialised,

@@ -25,7 +25,6 @@ pub struct HealthFindings {
 
 impl Cluster {
     /// Samples this node's progress.
-    #[must_use]
     pub fn progress(&self) -> Progress {
         let committed = self
             .shared
@@ -42,7 +41,6 @@ impl Cluster {
 
     /// Returns the other voters that respond and are up to date. The list is empty unless this node
     /// is the leader and has a quorum.
-    #[must_use]
     pub fn transfer_candidates(&self) -> Vec<NodeId> {
         let Some(member) = self.shared.member.get().filter(|_| self.is_leader()) else {
             return vec![];
@@ -76,14 +74,12 @@ impl Cluster {
 
     /// Returns how long a segment has been uncontrolled, if the cluster has failed to commit the
     /// alarm for that outage.
-    #[must_use]
     pub fn unreported_outage(&self) -> Option<Duration> {
         *self.shared.unreported_outage.lock()
     }
 
     /// Returns why this node is not keeping up with the log. The text follows the node's name in a
     /// message. While a reason is set, the node's replicated state is out of date.
-    #[must_use]
     pub fn blocked(&self) -> Option<String> {
         self.shared.findings.lock().blocked.clone()
     }

@@ -80,7 +80,6 @@ impl ConsensusMetrics {
     }
 
     /// Returns the duration of each round of the log writer since the last call.
-    #[must_use]
     pub fn take_syncs(&self) -> Vec<Duration> {
         std::mem::take(&mut self.syncs.lock())
     }
@@ -93,7 +92,6 @@ fn latency_histogram() -> Histogram {
 }
 
 impl Cluster {
-    #[must_use]
     pub fn metrics(&self) -> ConsensusMetrics {
         self.shared.metrics.clone()
     }

@@ -49,7 +49,6 @@ pub struct Options {
 
 impl Options {
     /// Returns options with the default tuning.
-    #[must_use]
     pub fn new(data_dir: impl Into<PathBuf>, name: Name) -> Self {
         Self {
             data_dir: data_dir.into(),

@@ -458,7 +458,8 @@ mod tests {
 
     /// Puts each proposal into its queue.
     fn enqueue_all(proposals: impl IntoIterator<Item = Proposal>) -> ([Queue; 2], QueueReceivers) {
-        let ((for_commands, commands), (for_renewals, renewals)) = (Queue::new(), Queue::new());
+        let (for_commands, commands) = Queue::new();
+        let (for_renewals, renewals) = Queue::new();
         let queues = [for_commands, for_renewals];
         proposals.into_iter().for_each(|next| {
             queues[usize::from(next.is_renewal)]
@@ -490,7 +491,8 @@ mod tests {
             .iter()
             .map(|proposal| proposal.command.len())
             .sum();
-        let (followers, bytes_per_ms) = (2, 250);
+        let followers = 2;
+        let bytes_per_ms = 250;
         assert!(
             bytes * (IN_FLIGHT_MAX + 1) * followers / bytes_per_ms < 900,
             "an entry has {bytes} bytes"

@@ -127,7 +127,8 @@ pub async fn initialize_recovered_site(
 ) -> Result<Option<PathBuf>, OpenError> {
     let draft = dir.create_draft(&recovery.node.name)?;
     recovery.node.instance = draft.instance();
-    let (node_id, term) = (NodeId(machine.applied() + 1), machine.dump().term + 1);
+    let node_id = NodeId(machine.applied() + 1);
+    let term = machine.dump().term + 1;
     let identity = Identity {
         node_id,
         site_id: recovery.site_id,

@@ -86,7 +86,8 @@ impl HashHistory {
     fn push(&mut self, index: LogIndex, hash: u64) {
         // The indexes are not contiguous after a snapshot, so the history restarts.
         if self.first.checked_add(self.hashes.len() as u64) != Some(index) {
-            (self.first, self.hashes) = (index, VecDeque::new());
+            self.first = index;
+            self.hashes = VecDeque::new();
         }
         self.hashes.push_back(hash);
         if self.hashes.len() > HASH_HISTORY_MAX {
@@ -147,7 +148,6 @@ impl Replica {
     }
 
     /// Subscribes to the index of the last applied entry.
-    #[must_use]
     pub fn applied(&self) -> watch::Receiver<LogIndex> {
         self.applied.subscribe()
     }
@@ -159,7 +159,6 @@ impl Replica {
 
     /// Subscribes to effects. Each is a hint that something changed, with the index of the entry
     /// that changed it.
-    #[must_use]
     pub fn effects(&self) -> broadcast::Receiver<(LogIndex, Effect)> {
         self.effects.subscribe()
     }
@@ -221,7 +220,6 @@ impl Replica {
 
     /// Returns the index up to which a node is known to have stored the log durably, or 0 if it is
     /// unknown.
-    #[must_use]
     pub fn durable_index_of(&self, node: NodeId) -> LogIndex {
         self.durable_indexes.lock().get(node)
     }
@@ -251,7 +249,8 @@ impl Replica {
     /// # Errors
     /// Returns [`CodecError`] if the entry cannot be decoded. Nothing is applied in that case.
     pub(crate) fn apply(&self, log_id: &LogId, payload: &Payload) -> Result<Replies, CodecError> {
-        let (index, term) = (log_id.index, log_id.leader_id.term);
+        let index = log_id.index;
+        let term = log_id.leader_id.term;
         let Payload::Normal(batch) = payload else {
             self.machine.change(|machine| {
                 let time = machine.time();
@@ -317,7 +316,8 @@ impl Replica {
         commands: Vec<LogCommand>,
         entry: &[u8],
     ) -> Replies {
-        let (index, term) = (log_id.index, log_id.leader_id.term);
+        let index = log_id.index;
+        let term = log_id.leader_id.term;
         // An entry may be timestamped before a time correction and applied after it. Using its
         // timestamp would undo the correction.
         let stamp = |machine: &Machine| {

@@ -89,7 +89,6 @@ pub struct ClockJump {
 impl ClockJump {
     /// Returns how far the clocks are ahead of the site time, in milliseconds. Negative if they are
     /// behind.
-    #[must_use]
     pub const fn ahead_ms(&self) -> i64 {
         self.clocks.as_millis() - self.site.as_millis()
     }
@@ -150,8 +149,9 @@ impl SiteTimeTracker {
             self.clocks = self
                 .clocks
                 .map(|clocks| ClockReading(now, clocks.at(now).max(log.time)));
-            (self.site, self.jump_since, self.is_confirmed) =
-                (self.clocks, None, self.clocks.is_some());
+            self.site = self.clocks;
+            self.jump_since = None;
+            self.is_confirmed = self.clocks.is_some();
         } else if is_skip {
             self.recent_skip = skipped;
         }
@@ -200,15 +200,14 @@ impl SiteTimeTracker {
             self.start_window_end
                 .get_or_insert(now.saturating_add(comparison.start_window.min(START_WINDOW)));
             if peer.corrections > self.log.corrections {
-                (self.log, self.recent_skip) = (
-                    SiteTime {
-                        time: Timestamp(0),
-                        ..peer
-                    },
-                    None,
-                );
+                self.log = SiteTime {
+                    time: Timestamp(0),
+                    ..peer
+                };
+                self.recent_skip = None;
             }
-            (self.site, self.is_confirmed) = (Some(ClockReading(now, peer.time)), true);
+            self.site = Some(ClockReading(now, peer.time));
+            self.is_confirmed = true;
             self.keep_up_with_log(now);
         }
         match (comparison.majority, comparison.median) {
@@ -216,12 +215,10 @@ impl SiteTimeTracker {
                 self.follow(now, majority, median)
             }
             (MajorityTime::Unreported, _) => {
-                (
-                    self.uses_own_clock,
-                    self.site,
-                    self.jump_since,
-                    self.is_confirmed,
-                ) = (true, None, None, false)
+                self.uses_own_clock = true;
+                self.site = None;
+                self.jump_since = None;
+                self.is_confirmed = false;
             }
             // Keep extrapolating the last result with the boot clock, which drifts by about a
             // second over several hours.
@@ -250,8 +247,9 @@ impl SiteTimeTracker {
             .find(is_near)
             .or(after_start.filter(|_| self.jump_since.is_none()))
         {
-            (self.site, self.is_confirmed, self.jump_since) =
-                (Some(ClockReading(now, time)), true, None);
+            self.site = Some(ClockReading(now, time));
+            self.is_confirmed = true;
+            self.jump_since = None;
             return;
         }
         let same_jump = previous_clocks.filter(|previous| {
@@ -330,7 +328,6 @@ pub struct SiteClock(Arc<Mutex<SiteTimeTracker>>);
 impl SiteClock {
     /// Returns the site time, given this node's wall clock. Returns `own_clock` until other nodes
     /// have responded.
-    #[must_use]
     pub fn now(&self, own_clock: Timestamp) -> Timestamp {
         self.0
             .lock()
@@ -339,7 +336,6 @@ impl SiteClock {
     }
 
     /// Returns the disagreement between the majority's clocks and the site time, if there is one.
-    #[must_use]
     pub fn jump(&self) -> Option<ClockJump> {
         self.0.lock().jump(boot_clock())
     }
@@ -357,7 +353,8 @@ impl SiteClock {
             .jump(boot_clock())
             .is_some_and(|jump| jump.clocks > jump.site)
         {
-            (tracker.is_confirmed, tracker.jump_since) = (false, None);
+            tracker.is_confirmed = false;
+            tracker.jump_since = None;
         }
     }
 
@@ -368,9 +365,9 @@ impl SiteClock {
     }
 
     /// Returns whether the whole site has restarted recently, or may have.
-    #[must_use]
     pub fn follows_site_restart(&self) -> bool {
-        let (tracker, now) = (self.0.lock(), boot_clock());
+        let tracker = self.0.lock();
+        let now = boot_clock();
         tracker.is_restart && (tracker.site.is_none() || tracker.is_starting(now))
     }
 
@@ -415,7 +412,8 @@ impl SiteClock {
     /// entries in between are missing.
     pub(crate) fn on_snapshot(&self, log: SiteTime) {
         let mut tracker = self.0.lock();
-        (tracker.log.time, tracker.recent_skip) = (Timestamp(0), None);
+        tracker.log.time = Timestamp(0);
+        tracker.recent_skip = None;
         tracker.on_applied(boot_clock(), log);
     }
 }

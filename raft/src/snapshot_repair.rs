@@ -46,7 +46,6 @@ pub(crate) async fn repair(snapshots: &Snapshots, raft: &Raft) {
 
 impl Cluster {
     /// Returns why this node's snapshot could not be read, if that happened within the last hour.
-    #[must_use]
     pub fn snapshot_damage(&self) -> Option<String> {
         let damage = self.shared.member.get()?.snapshots.damage()?;
         (damage.found.elapsed() < REPORT_DURATION).then_some(damage.cause)

@@ -60,7 +60,8 @@ async fn start_unboxed(shared: &Arc<Shared>, identity: Identity) -> Result<(), O
         .spawn(async move { open(&shared_for_task, identity).await })
         .await;
     let member = member.map_err(|e| OpenError::NotStarted(e.to_string()))??;
-    let (raft, snapshots) = (member.raft.clone(), member.snapshots.clone());
+    let raft = member.raft.clone();
+    let snapshots = member.snapshots.clone();
     if shared.member.set(member).is_err() {
         return Err(OpenError::NotStarted("consensus was started twice".into()));
     }
@@ -72,7 +73,8 @@ async fn start_unboxed(shared: &Arc<Shared>, identity: Identity) -> Result<(), O
     handle.spawn(watch_status(Arc::downgrade(shared), raft.clone()).boxed());
     let enable_elections =
         lone_voter::enable_elections(Arc::downgrade(shared), raft.clone(), identity.node_id);
-    let (replica, me) = (shared.replica.clone(), identity.node_id);
+    let replica = shared.replica.clone();
+    let me = identity.node_id;
     let is_unsuitable = move || {
         replica.read(|machine| {
             let is_witness_or_slow = machine

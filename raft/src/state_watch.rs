@@ -58,7 +58,8 @@ mod tests {
                 std::thread::sleep(Duration::from_micros(50));
             }
         });
-        let (mut wakeups, mut seen) = (0, 0);
+        let mut wakeups = 0;
+        let mut seen = 0;
         while state_watch.changed().await.is_ok() {
             wakeups += 1;
             seen = *receiver.borrow();

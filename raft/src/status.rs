@@ -23,7 +23,6 @@ pub enum Role {
 
 impl Role {
     /// Returns the stable name: "leader", "follower", "learner", "candidate" or "none".
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::None => "none",

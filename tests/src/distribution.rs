@@ -17,20 +17,17 @@ impl Distribution {
     }
 
     /// Returns the number of durations.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.durations.len()
     }
 
     /// Returns whether there are no durations.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.durations.is_empty()
     }
 
     /// Returns the quantile for `fraction` (0 to 1) by the nearest-rank method, so the result is a
     /// measured value.
-    #[must_use]
     pub fn quantile(&self, fraction: f64) -> Duration {
         // The count is small, so these casts lose no precision.
         let rank = (self.durations.len() as f64 * fraction).ceil() as usize;
@@ -42,13 +39,11 @@ impl Distribution {
 
     /// Returns Markdown table cells such as `| 12 | 1501 | 1803 | 2011 | 2240 |`: count, minimum,
     /// median, p90 and maximum. Times are in milliseconds, with two decimals below 10 ms.
-    #[must_use]
     pub fn row(&self) -> String {
         self.row_of(&[0.0, 0.5, 0.9, 1.0])
     }
 
     /// Like [`Distribution::row`], with the count and the quantiles for `fractions`.
-    #[must_use]
     pub fn row_of(&self, fractions: &[f64]) -> String {
         let ms = |fraction: &f64| match self.quantile(*fraction) {
             short if short.as_millis() < 10 && !short.is_zero() => {

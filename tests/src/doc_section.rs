@@ -24,7 +24,8 @@ pub fn write_section(path: &Path, name: &str, text: &str) -> anyhow::Result<()> 
 
 /// Returns `page` with the content of section `name` replaced, or `None` if it has no such section.
 fn with_section(page: &str, name: &str, text: &str) -> Option<String> {
-    let (open, close) = (format!("<!-- {name}: "), format!("<!-- end of {name} -->"));
+    let open = format!("<!-- {name}: ");
+    let close = format!("<!-- end of {name} -->");
     let begin = page.find(&open)?;
     let begin = begin + page[begin..].find("-->\n")? + "-->\n".len();
     let end = begin + page[begin..].find(&close)?;

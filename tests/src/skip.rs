@@ -16,7 +16,6 @@ pub fn missing(reason: impl Display) {
 }
 
 /// Returns whether a program is installed, and reports the current test as skipped if it is not.
-#[must_use]
 pub fn has_program(name: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let is_installed = std::env::split_paths(&path)

@@ -6,7 +6,6 @@ use std::fmt::Display;
 use std::time::Duration;
 
 /// Returns whether this run checks the bounds on wall time.
-#[must_use]
 pub fn is_checked() -> bool {
     std::env::var_os("LABKEEPER_TIMED").is_some_and(|value| value == "1")
 }

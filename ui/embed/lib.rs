@@ -30,7 +30,6 @@ pub struct Asset {
 include!(concat!(env!("OUT_DIR"), "/assets.rs"));
 
 /// Returns the file at a path, which may have a leading slash. `index.html` always exists.
-#[must_use]
 pub fn asset(path: &str) -> Option<&'static Asset> {
     let path = path.strip_prefix('/').unwrap_or(path);
     let position = ASSETS.binary_search_by(|asset| asset.path.cmp(path)).ok()?;

@@ -38,7 +38,8 @@ pub(crate) fn table(present: bool, files: &[AssetFile]) -> io::Result<String> {
     );
     for (path, file) in files {
         let etag = format!("\"{:016x}\"", fingerprint(&fs::read(file)?));
-        let (kind, immutable) = (content_type(path), is_immutable(path));
+        let kind = content_type(path);
+        let immutable = is_immutable(path);
         let _ = writeln!(
             text,
             "    Asset {{ path: {path:?}, bytes: include_bytes!({file:?}), content_type: {kind:?}, etag: {etag:?}, immutable: {immutable} }},"

@@ -236,7 +236,9 @@ fn ms(time: Duration) -> f64 {
 fn row(label: &str, pair: &Pair, digits: usize, target: &str) -> String {
     let [(without_auth, without_text), (with_auth, with_text)] = pair.clone().map(|mut all| {
         all.sort_by(f64::total_cmp);
-        let (min, median, max) = (all[0], all[all.len() / 2], all[all.len() - 1]);
+        let min = all[0];
+        let median = all[all.len() / 2];
+        let max = all[all.len() - 1];
         (
             median,
             format!("{median:.digits$} ({min:.digits$} to {max:.digits$})"),

@@ -44,7 +44,8 @@ pub(super) async fn measure(dir: &Path) -> anyhow::Result<String> {
     cluster.apply().await?;
     let started_ms = now_ms()?;
     sleep(WARM_UP).await;
-    let (copy, from_ms) = (&cluster.nodes[1].client, now_ms()?);
+    let copy = &cluster.nodes[1].client;
+    let from_ms = now_ms()?;
     let mut lags = Distribution::default();
     while now_ms()? < from_ms + SECONDS * 1_000 {
         lags.add(lag(copy, started_ms).await?);
@@ -157,7 +158,8 @@ async fn answer_with_noise(mut connection: TcpStream) -> anyhow::Result<()> {
     loop {
         connection.read_exact(&mut request).await?;
         let [id_high, id_low, .., unit, function, _, _, _, registers] = request;
-        let (bytes, random) = (2 * registers, RandomState::new());
+        let bytes = 2 * registers;
+        let random = RandomState::new();
         let mut response = vec![id_high, id_low, 0, 0, 0, 3 + bytes, unit, function, bytes];
         response.extend((0..bytes).map(|n| random.hash_one(n).to_le_bytes()[0]));
         connection.write_all(&response).await?;

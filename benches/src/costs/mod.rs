@@ -77,7 +77,8 @@ impl Job {
 )]
 pub(crate) async fn run(arguments: &CostsArgs) -> anyhow::Result<()> {
     let dir = arguments.disk.canonicalize()?;
-    let (version, machine) = (labkeeper::version()?, host_info::describe());
+    let version = labkeeper::version()?;
+    let machine = host_info::describe();
     let mut report = format!(
         "Labkeeper {version}, on {machine}.\n\n| measurement | result | target |\n|---|---|---|\n"
     );
@@ -142,9 +143,11 @@ async fn cost_per_request(
     counter: impl AsyncFn() -> anyhow::Result<f64>,
     mut request: impl AsyncFnMut(u64) -> anyhow::Result<()>,
 ) -> anyhow::Result<f64> {
-    let (at_start, idle_since) = (counter().await?, Instant::now());
+    let at_start = counter().await?;
+    let idle_since = Instant::now();
     sleep(PERIOD).await;
-    let (after_idle, busy_since) = (counter().await?, Instant::now());
+    let after_idle = counter().await?;
+    let busy_since = Instant::now();
     let idle_per_s = (after_idle - at_start) / (busy_since - idle_since).as_secs_f64();
     let mut requests = 0_u64;
     while busy_since.elapsed() < PERIOD {

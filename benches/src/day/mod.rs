@@ -98,11 +98,13 @@ pub(crate) async fn run(arguments: &DayArgs) -> anyhow::Result<()> {
     let from_ms = (now_ms / DAY_MS - 1) * DAY_MS;
     let mut generator = SampleGenerator::new(from_ms);
     let batches: Vec<Batch> = (0..BATCHES).map(|_| generator.next_batch()).collect();
-    let (mut stores, mut results) = (vec![], vec![]);
+    let mut stores = vec![];
+    let mut results = vec![];
     for kind in [Kind::Labkeeper, Kind::Victoria, Kind::Influx, Kind::DuckDb] {
         let (mut store, took) = import_repeatedly(kind, dir.path(), &batches).await?;
         // Compact now, so that the next database has the host to itself.
-        let (name, bytes) = (store.name(), store.compact().await?);
+        let name = store.name();
+        let bytes = store.compact().await?;
         eprintln!("{name}: {took}, {bytes} bytes");
         results.push(StoreResults {
             name,

@@ -72,7 +72,8 @@ impl Server {
         let request = self.client.request(method, url).body(body).build()?;
         let started = Instant::now();
         let response = self.client.execute(request).await?;
-        let (status, text) = (response.status(), response.bytes().await?.to_vec());
+        let status = response.status();
+        let text = response.bytes().await?.to_vec();
         let took = started.elapsed();
         ensure!(
             status.is_success(),

@@ -88,7 +88,8 @@ pub(super) async fn publish(server: SocketAddr, is_batched: bool) -> anyhow::Res
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     for number in 0.. {
         ticks.tick().await;
-        let (mut messages, mut values) = (vec![], vec![]);
+        let mut messages = vec![];
+        let mut values = vec![];
         for tag in 0..TAGS {
             encode_value(tag, number, &mut values);
             if !is_batched || tag + 1 == TAGS {

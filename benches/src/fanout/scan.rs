@@ -66,7 +66,8 @@ impl SampleCounter {
                     continue;
                 }
                 ParseState::Key => {
-                    (self.field, self.length) = (byte >> 3, 0);
+                    self.field = byte >> 3;
+                    self.length = 0;
                     if byte & 7 == 0 {
                         ParseState::Varint
                     } else {

@@ -52,7 +52,8 @@ pub(crate) struct SizingArgs {
     reason = "a program that prints a report, row by row"
 )]
 pub(crate) async fn run(arguments: &SizingArgs) -> anyhow::Result<()> {
-    let (version, machine) = (labkeeper::version()?, host_info::describe());
+    let version = labkeeper::version()?;
+    let machine = host_info::describe();
     let mut report = format!(
         "Labkeeper {version}, with all nodes on {machine}; {} s per row.\n\n{TABLE}",
         arguments.seconds
@@ -122,13 +123,13 @@ async fn measure(cluster: &mut Cluster, duration: Duration) -> anyhow::Result<Fi
         ])
     };
     let status_before = cluster.nodes[0].client.status().await?;
-    let (traffic_before, before, started) = (Traffic::read(&nodes)?, totals()?, Instant::now());
+    let traffic_before = Traffic::read(&nodes)?;
+    let before = totals()?;
+    let started = Instant::now();
     sleep(duration).await;
-    let (traffic, after, seconds) = (
-        Traffic::read(&nodes)?,
-        totals()?,
-        started.elapsed().as_secs_f64(),
-    );
+    let traffic = Traffic::read(&nodes)?;
+    let after = totals()?;
+    let seconds = started.elapsed().as_secs_f64();
     let status = cluster.nodes[0].client.status().await?;
     let same_owners = status
         .segments

@@ -120,10 +120,8 @@ pub(crate) async fn run(arguments: &SupervisionArgs) -> anyhow::Result<()> {
                 String::from_utf8_lossy(&output.stderr)
             );
             let result = ProbeResult::parse(&String::from_utf8(output.stdout)?)?;
-            let (isolated, back_to_back) = (
-                quantile_us(&result.isolated_ns, 500),
-                quantile_us(&result.back_to_back_ns, 500),
-            );
+            let isolated = quantile_us(&result.isolated_ns, 500);
+            let back_to_back = quantile_us(&result.back_to_back_ns, 500);
             eprintln!(
                 "round {}: {contestant:?} {} B, isolated {isolated:.1} us, back-to-back {back_to_back:.1} us",
                 round + 1,
@@ -241,10 +239,8 @@ fn section(
         )
     };
     let memory = ratio(|result| result.resident_bytes as f64);
-    let (isolated, back_to_back) = (
-        ratio(|result| quantile_us(&result.isolated_ns, 500)),
-        ratio(|result| quantile_us(&result.back_to_back_ns, 500)),
-    );
+    let isolated = ratio(|result| quantile_us(&result.isolated_ns, 500));
+    let back_to_back = ratio(|result| quantile_us(&result.back_to_back_ns, 500));
     let _ = writeln!(
         section,
         "\nLabkeeper's results divided by Erlang's, per round: memory {memory}, isolated crashes {isolated}, back-to-back crashes {back_to_back}."
@@ -278,11 +274,9 @@ fn median_with_range(values: impl Iterator<Item = f64>, decimals: usize) -> Stri
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
     let at = |index: usize| values.get(index).copied().unwrap_or(f64::NAN);
-    let (median, min, max) = (
-        at(values.len() / 2),
-        at(0),
-        at(values.len().saturating_sub(1)),
-    );
+    let median = at(values.len() / 2);
+    let min = at(0);
+    let max = at(values.len().saturating_sub(1));
     format!("{median:.decimals$} ({min:.decimals$} to {max:.decimals$})")
 }
 

@@ -187,7 +187,8 @@ async fn supervised_child(
 async fn run_bare(registry: Arc<ChildRegistry>) {
     // Silence panics, because the supervisor's hook prints nothing for its children either.
     std::panic::set_hook(Box::new(|_| {}));
-    let (mut tasks, mut child_by_task) = (JoinSet::new(), BTreeMap::new());
+    let mut tasks = JoinSet::new();
+    let mut child_by_task = BTreeMap::new();
     for n in 0..registry.mailboxes.len() {
         child_by_task.insert(tasks.spawn(bare_child(n, Arc::clone(&registry))).id(), n);
     }

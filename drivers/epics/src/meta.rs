@@ -93,7 +93,6 @@ pub struct Meta {
 
 impl Meta {
     /// Returns the properties of a tag's reading and of its setpoint.
-    #[must_use]
     pub fn of(tag: &TagSpec) -> Self {
         let kind = match (&tag.array, tag.value_type) {
             (Some(array), _) => Kind::Array(array.element.unwrap_or(ElementType::F64), 1),
@@ -137,7 +136,6 @@ impl Meta {
     }
 
     /// Returns the properties of a PV that has only a type.
-    #[must_use]
     pub fn plain(kind: Kind) -> Self {
         Self {
             kind,
@@ -146,7 +144,6 @@ impl Meta {
     }
 
     /// Returns an alarm limit and its severity. NaN means that there is none.
-    #[must_use]
     pub fn alarm_limit(&self, limit: AlarmLimit) -> (f64, Severity) {
         self.alarm_limits[limit as usize].unwrap_or((f64::NAN, Severity::None))
     }
@@ -184,7 +181,6 @@ impl Meta {
     }
 
     /// Returns the value that is served while there is none.
-    #[must_use]
     pub const fn zero(&self) -> Value {
         match self.kind {
             Kind::Bool => Value::Bool(false),
@@ -197,7 +193,6 @@ impl Meta {
     /// Converts the value of a put to this type. `caput` and `pvput` send even numbers as text. A
     /// value that cannot be converted stays as it is, so that the command is rejected and audited
     /// like any other.
-    #[must_use]
     pub fn convert_put(&self, value: Value) -> Value {
         if matches!(self.kind, Kind::Text | Kind::LongText(_)) {
             return if matches!(value, Value::Text(_)) {

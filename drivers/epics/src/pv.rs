@@ -57,7 +57,6 @@ pub struct Alarm {
 }
 
 impl Alarm {
-    #[must_use]
     pub const fn invalid(status: Status, message: String) -> Self {
         Self {
             severity: Severity::Invalid,
@@ -67,7 +66,6 @@ impl Alarm {
     }
 
     /// Returns the alarm for a quality other than good. `explanation` may be empty.
-    #[must_use]
     pub fn of_quality(quality: Quality, explanation: &str) -> Self {
         let status = match quality {
             Quality::Bad(BadReason::NotYetRead) => Status::Undefined,
@@ -93,7 +91,6 @@ impl Alarm {
     }
 
     /// Returns the alarm for an active alarm of the tag.
-    #[must_use]
     pub fn of_priority(priority: Priority, name: &str) -> Self {
         Self {
             severity: Severity::of(priority),
@@ -112,7 +109,6 @@ pub struct Elements {
 }
 
 impl Elements {
-    #[must_use]
     pub const fn count(&self) -> usize {
         self.bytes.len() / self.element.size()
     }
@@ -188,7 +184,6 @@ pub struct Pv {
 }
 
 impl Pv {
-    #[must_use]
     pub const fn new(name: String, accepts_puts: bool, snapshot: Snapshot) -> Self {
         let state = Mutex::new(State {
             snapshot,
@@ -250,12 +245,10 @@ impl Pv {
         self.is_closed.store(true, Ordering::Release);
     }
 
-    #[must_use]
     pub fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Acquire)
     }
 
-    #[must_use]
     pub fn snapshot(&self) -> Snapshot {
         self.state.lock().snapshot.clone()
     }
@@ -312,7 +305,8 @@ mod tests {
 
     #[test]
     fn new_unit_is_a_change_and_new_type_closes_the_pv() {
-        let (pv, mut seen) = (Pv::new("a".into(), false, snapshot(1.0, 1)), 0);
+        let pv = Pv::new("a".into(), false, snapshot(1.0, 1));
+        let mut seen = 0;
         assert_eq!(
             pv.changes_since(&mut seen).map(|(changes, _)| changes),
             Some(Changes::ALL)

@@ -92,7 +92,9 @@ impl BusLoop {
     /// Sends one heartbeat. A failure shows in the device's health and last error.
     pub(super) async fn send_heartbeat(&mut self, index: usize) {
         let heartbeat = &self.heartbeats[index];
-        let (device, tag, name) = (heartbeat.device, heartbeat.tag, heartbeat.name.clone());
+        let device = heartbeat.device;
+        let tag = heartbeat.tag;
+        let name = heartbeat.name.clone();
         let next = heartbeat.next(
             self.shared
                 .last_values
@@ -144,13 +146,15 @@ impl BusLoop {
         let device = request.device;
         let pending = self.begin_write_trace(device, Some(tag), permit);
         self.count_request(device);
-        let (shared, timeout) = (Arc::clone(&self.shared), self.devices[device].timeout);
+        let shared = Arc::clone(&self.shared);
+        let timeout = self.devices[device].timeout;
         let report = |Change {
                           device,
                           tag,
                           reading,
                       }: Change| {
-            let (mut last_values, at) = (shared.last_values.lock(), now());
+            let mut last_values = shared.last_values.lock();
+            let at = now();
             last_values.store_pushed(device, tag, reading, at);
             last_values.report_pushed(device, &[tag], at);
         };
@@ -280,10 +284,8 @@ impl BusLoop {
             let started = self.line_free_at();
             let permit = self.shared.lease_only_permit();
             // The repeated safe values of a dead device must not keep another one from starting.
-            let (scheduler, may_give_way) = (
-                &self.scheduler,
-                is_requested && !self.is_serving_priority_job,
-            );
+            let scheduler = &self.scheduler;
+            let may_give_way = is_requested && !self.is_serving_priority_job;
             let outcome = tokio::select! {
                 biased;
                 outcome = self.driver.handshake(device, &permit) => outcome,

@@ -42,7 +42,8 @@ impl BusLoop {
         step: usize,
         readings: Vec<Reading>,
     ) -> bool {
-        let (device, time) = (self.groups[group].device, self.shared.clock.now());
+        let device = self.groups[group].device;
+        let time = self.shared.clock.now();
         let Some(request) = self.groups[group].request(step) else {
             return false;
         };

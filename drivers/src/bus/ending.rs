@@ -68,7 +68,8 @@ impl BusHandle {
     /// `within`. It returns whether the driver has sent something during its shutdown that may
     /// still change a device.
     pub fn shut_down(&self, within: Duration) -> impl Future<Output = bool> + use<> {
-        let (permit, (done, ended)) = (self.shared.lease_only_permit(), oneshot::channel());
+        let permit = self.shared.lease_only_permit();
+        let (done, ended) = oneshot::channel();
         self.shared
             .end(EndRequest::ShutDown(Arc::clone(&permit), done));
         async move {
@@ -82,7 +83,8 @@ impl BusHandle {
     /// session and epoch. The future returns the connection after the current request, or `None` if
     /// the bus is not running.
     pub fn replace_with(&self, next: &Self) -> impl Future<Output = Option<KeptBus>> + use<> {
-        let (old, new) = (&self.shared, &next.shared);
+        let old = &self.shared;
+        let new = &next.shared;
         let remaining = old
             .spec
             .devices
@@ -246,7 +248,8 @@ impl BusLoop {
                     .iter()
                     .find(|heartbeat| heartbeat.device == from),
             ) {
-                (new.due, new.last) = (old.due, old.last.clone());
+                new.due = old.due;
+                new.last = old.last.clone();
             }
         }
         self.shared.queues.adopt_measure_jobs(

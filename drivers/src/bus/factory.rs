@@ -91,7 +91,8 @@ impl BusFactory {
                     .lock()
                     .take()
                     .unwrap_or_else(|| new_driver(&shared.spec));
-                let (interrupter, new_driver) = (driver.interrupter(), Arc::clone(&new_driver));
+                let interrupter = driver.interrupter();
+                let new_driver = Arc::clone(&new_driver);
                 let bus = BusLoop::new(driver, Arc::clone(&shared), phase);
                 match kind {
                     RunKind::Full {
@@ -140,14 +141,12 @@ impl BusFactory {
     /// Creates a task for the bus. Commands are accepted from this point on. If an earlier task is
     /// still running, it ends before its next command. `progress` is called at each step; see
     /// [`Self::longest_step`].
-    #[must_use]
     pub fn task(&self, progress: ProgressCallback) -> BusTask {
         self.task_after(None, progress)
     }
 
     /// Like [`Self::task`]. If `kept` is from a bus that this one replaces, the task continues on
     /// its connection.
-    #[must_use]
     pub fn task_after(&self, kept: Option<KeptBus>, progress: ProgressCallback) -> BusTask {
         let generation = self.shared.queues.open();
         let _open = OpenQueues {
@@ -171,7 +170,6 @@ impl BusFactory {
     /// Returns a run that serves only the priority lane, if a job waits there while the bus is
     /// restarting or quarantined. The run has a new driver and polls nothing, so a poll that
     /// crashes the driver cannot prevent a safe value. It ends by itself.
-    #[must_use]
     pub fn priority_run(&self) -> Option<BoxFuture<'static, ()>> {
         if !self.shared.priority.has_job(JobKind::ALL)
             || self.shared.queues.is_open()
@@ -204,7 +202,6 @@ impl BusFactory {
     /// command finds the connection down, connects, claims the device, reads the reason if the
     /// claim is refused, and then runs. A supervisor with a shorter timeout would mistake a slow
     /// device for a hung bus.
-    #[must_use]
     pub fn longest_step(&self) -> Duration {
         let timeout = self
             .shared

@@ -119,12 +119,10 @@ impl BusShared {
             .devices
             .get(device)
             .and_then(|spec| spec.tags.get(tag)?.action.as_ref()?.timeout);
-        let (rules, device, tag, value) = (
-            Arc::clone(&self.options.rules),
-            device.clone(),
-            tag.clone(),
-            request.target().clone(),
-        );
+        let rules = Arc::clone(&self.options.rules);
+        let device = device.clone();
+        let tag = tag.clone();
+        let value = request.target().clone();
         let rules: WriteGuard = Box::new(move || {
             rules.check_owner()?;
             rules.check_tag(&device, &tag, &value)?;

@@ -140,7 +140,6 @@ impl Drop for AbandonOnDrop {
 
 impl BusHandle {
     /// Creates a bus with a custom driver. `driver` is called once for each start of the bus task.
-    #[must_use]
     pub fn open_with<D: Driver + 'static>(
         driver: impl Fn(&BusSpec) -> D + Send + Sync + 'static,
         spec: BusSpec,
@@ -202,7 +201,6 @@ impl BusHandle {
     }
 
     /// Creates a bus and runs it on the current runtime, without supervision.
-    #[must_use]
     pub fn spawn(
         spec: BusSpec,
         options: BusOptions,
@@ -218,7 +216,6 @@ impl BusHandle {
     }
 
     /// Returns a handle whose writes do not start after `deadline`.
-    #[must_use]
     pub fn with_deadline(&self, deadline: Option<Timestamp>) -> Self {
         Self {
             deadline,
@@ -232,7 +229,6 @@ impl BusHandle {
     /// step by the target. [`Self::read`] and [`Self::read_priority`] give a good reading even
     /// while the device is settling. In the priority lane, all requests but the write of the target
     /// itself take turns with the bus's other work.
-    #[must_use]
     pub fn towards(&self, target: Option<Value>) -> Self {
         Self {
             ramp_target: target,
@@ -241,7 +237,6 @@ impl BusHandle {
     }
 
     /// Returns the configuration of the bus.
-    #[must_use]
     pub fn spec(&self) -> &BusSpec {
         &self.shared.spec
     }
@@ -479,8 +474,8 @@ impl BusHandle {
         while let bus = self.serving(device.as_str())
             && let Some((device, tag)) = bus.find_readable(device.as_str(), tag.as_str())
         {
-            let ((reply, response), (sender, mut shortfall)) =
-                (oneshot::channel(), oneshot::channel());
+            let (reply, response) = oneshot::channel();
+            let (sender, mut shortfall) = oneshot::channel();
             if bus.shared.queues.push_read(ReadJob {
                 device,
                 tag,
@@ -540,7 +535,6 @@ impl BusHandle {
 
     /// Returns the last sample of a readable tag, and whether the tag or a tag that it verifies has
     /// been written since.
-    #[must_use]
     pub fn last_reading(&self, device: &str, tag: &str) -> Option<(Measured, bool)> {
         let bus = self.serving(device);
         let (device, tag) = bus.find_readable(device, tag)?;
@@ -553,14 +547,12 @@ impl BusHandle {
 
     /// Returns whether the bus polls its devices, which it does not while it is restarting or
     /// quarantined.
-    #[must_use]
     pub fn is_running(&self) -> bool {
         self.shared.queues.is_open()
     }
 
     /// Returns whether the bus was opened without a lease session, which is the case for read-only
     /// polling.
-    #[must_use]
     pub fn is_read_only(&self) -> bool {
         self.shared.options.session == SessionId(0)
     }
@@ -606,28 +598,24 @@ impl BusHandle {
     }
 
     /// Returns whether each device delivers usable values, in the order of the devices' names.
-    #[must_use]
     pub fn value_statuses(&self) -> Vec<ValueStatus> {
         self.shared.last_values.lock().statuses()
     }
 
     /// Returns whether the device has an `alive` tag that has not shown yet whether it runs. Its
     /// readings are stale until then.
-    #[must_use]
     pub fn is_liveness_unknown(&self, device: &Name) -> bool {
         self.shared.last_values.lock().is_liveness_unknown(device)
     }
 
     /// Returns why some changes of each device do not reach interlocks and alarms, in the order of
     /// the devices' names.
-    #[must_use]
     pub fn missed_changes(&self) -> Vec<Option<super::MissedChanges>> {
         self.shared.last_values.lock().missed_changes()
     }
 
     /// Counts the moments at which a device may have restarted: its new connections, and its
     /// requests without a response.
-    #[must_use]
     pub fn interruptions(&self, device: &Name) -> u64 {
         let bus = self.serving(device.as_str());
         let stats = bus.shared.stats.lock();
@@ -644,19 +632,18 @@ impl BusHandle {
     }
 
     /// Returns a snapshot of the bus's statistics.
-    #[must_use]
     pub fn stats(&self) -> BusStats {
         let mut stats = self.shared.stats.lock().clone();
         for (device, (writes, reads)) in stats.devices.values_mut().zip(self.shared.queues.depths())
         {
-            (device.queues.writes, device.queues.reads) = (writes, reads);
+            device.queues.writes = writes;
+            device.queues.reads = reads;
         }
         stats
     }
 
     /// Returns the number of queued commands, the total queue capacity, and the number of commands
     /// refused because a queue was full. The supervision tree shows them.
-    #[must_use]
     pub fn mailbox(&self) -> (usize, usize, u64) {
         let queues = self.stats().queues();
         // Each device has one queue for writes and one for reads.
@@ -668,20 +655,17 @@ impl BusHandle {
     }
 
     /// Returns the startup milestones of each device.
-    #[must_use]
     pub fn milestones(&self) -> BTreeMap<Name, Milestones> {
         self.watch_milestones().borrow().clone()
     }
 
     /// Returns a receiver that is notified of each new milestone.
-    #[must_use]
     pub fn watch_milestones(&self) -> watch::Receiver<BTreeMap<Name, Milestones>> {
         self.shared.milestones.watch()
     }
 
     /// Returns the most recent writes and claims, oldest first. There are at most
     /// [`super::ENTRIES_MAX`].
-    #[must_use]
     pub fn write_records(&self) -> Vec<WriteEntry> {
         self.shared.write_trace.entries()
     }

@@ -389,7 +389,8 @@ impl LastValues {
     ) {
         self.count_if_retired(device, tag, &reading);
         let tag = &mut self.devices[device].tags[tag];
-        (tag.pushed, tag.is_superseded) = (Some(Box::new((reading, at))), false);
+        tag.pushed = Some(Box::new((reading, at)));
+        tag.is_superseded = false;
         tag.is_outdated = false;
     }
 
@@ -400,7 +401,9 @@ impl LastValues {
         readings: impl IntoIterator<Item = (Change, Instant)>,
         is_block: bool,
     ) {
-        let (at, boot, now) = (timer::now(), Moment(self.clock.boot_ns()), self.clock.now());
+        let at = timer::now();
+        let boot = Moment(self.clock.boot_ns());
+        let now = self.clock.now();
         for (
             Change {
                 device,
@@ -411,16 +414,15 @@ impl LastValues {
         ) in readings
         {
             self.store_pushed(device, tag, reading.clone(), taken_at);
-            let (device, age) = (
-                &mut self.devices[device],
-                at.saturating_duration_since(taken_at),
-            );
+            let device = &mut self.devices[device];
+            let age = at.saturating_duration_since(taken_at);
             if device
                 .written_at
                 .get(&tag)
                 .is_some_and(|written_at| taken_at < *written_at)
             {
-                (device.tags[tag].is_superseded, device.tags[tag].is_outdated) = (true, true);
+                device.tags[tag].is_superseded = true;
+                device.tags[tag].is_outdated = true;
             }
             self.sink.block_reading = is_block.then(|| (tag, boot.saturating_sub(age)));
             device.report_reading(&*self.sink, tag, reading, age, now);

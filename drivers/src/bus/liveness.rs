@@ -228,7 +228,8 @@ mod tests {
     /// Reads one character a second: a digit, `?` for an unreadable tag, or `-` for an outage.
     /// Returns the initials of the verdicts.
     fn verdicts(equals: Option<i64>, within_s: Option<u64>, readings: &str) -> String {
-        let (tag, start) = (Name::new("life").unwrap(), Instant::now());
+        let tag = Name::new("life").unwrap();
+        let start = Instant::now();
         let alive = Some(Alive {
             tag: tag.clone(),
             equals: equals.map(Value::I64),

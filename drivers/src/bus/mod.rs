@@ -152,7 +152,6 @@ pub struct BusSpec {
 impl BusSpec {
     /// Returns the segment and the gate address, if the devices are behind a gate. Devices at one
     /// address all have the same gate, or none.
-    #[must_use]
     pub fn gate(&self) -> Option<(&Name, &str)> {
         self.devices
             .values()
@@ -165,7 +164,6 @@ impl BusSpec {
 
 /// Groups devices into buses. Devices with the same driver and address share a bus. The result is
 /// sorted by driver and address.
-#[must_use]
 pub fn buses(devices: impl Iterator<Item = (Name, DeviceSpec)>) -> Vec<BusSpec> {
     let mut by_address: BTreeMap<(DriverKind, String), Vec<(Name, DeviceSpec)>> = BTreeMap::new();
     for (name, device) in devices {

@@ -155,7 +155,8 @@ impl BusLoop {
     /// Finishes a step. After the last step of a poll, the interval and the plan may change.
     fn finish_step(&mut self, group: usize, at: Instant) {
         let poll_group = &mut self.groups[group];
-        let (device, configured_interval) = (poll_group.device, poll_group.interval);
+        let device = poll_group.device;
+        let configured_interval = poll_group.interval;
         let Some(PollTiming { overrun, changed }) = self.scheduler.complete_poll(group, at) else {
             return self.update_stats(device, |_| {});
         };
@@ -261,7 +262,8 @@ impl BusLoop {
     /// Processes the pushed updates that have already arrived. A backlog is left while a priority
     /// job runs or waits.
     pub(super) fn drain_pushed(&mut self) -> Result<(), DriverError> {
-        let (mut batches, mut samples) = (0, 0);
+        let mut batches = 0;
+        let mut samples = 0;
         let samples_max = self.driver.samples_before_request_max();
         while batches < PUSH_BATCHES_MAX && samples < samples_max {
             let has_backlog = self.driver.has_backlog();

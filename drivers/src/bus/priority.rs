@@ -247,7 +247,8 @@ impl BusLoop {
             matches!(job, PriorityJob::Write(_)).then(|| shared.priority.writing.try_lock());
         // A failure has already been reported for the device.
         drop(self.confirm_held().await);
-        let (device, started) = (job.device(), now());
+        let device = job.device();
+        let started = now();
         self.is_serving_priority_job = true;
         let ready = match self.prepare(device).await {
             Err(_)

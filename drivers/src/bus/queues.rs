@@ -311,7 +311,8 @@ impl CommandQueues {
         if inner.generation != generation {
             return Err(Superseded);
         }
-        let (first, count) = (inner.next, inner.devices.len());
+        let first = inner.next;
+        let count = inner.devices.len();
         for device in (0..count).map(|i| (first + i) % count) {
             let device_queue = &mut inner.devices[device];
             let job = device_queue

@@ -50,7 +50,6 @@ impl ErrorCounts {
     }
 
     /// Returns the sum of all counters.
-    #[must_use]
     pub const fn total(&self) -> u64 {
         self.timeout
             + self.unreachable
@@ -148,7 +147,6 @@ pub struct BusStats {
 
 impl BusStats {
     /// Returns the failed requests of all devices, by kind.
-    #[must_use]
     pub fn errors(&self) -> ErrorCounts {
         self.devices.values().map(|device| device.errors).fold(
             ErrorCounts::default(),
@@ -165,7 +163,6 @@ impl BusStats {
     }
 
     /// Returns the sum of the queue statistics of all devices.
-    #[must_use]
     pub fn queues(&self) -> QueueStats {
         self.devices.values().map(|device| device.queues).fold(
             QueueStats::default(),
@@ -179,13 +176,11 @@ impl BusStats {
     }
 
     /// Returns the number of late polls of all devices.
-    #[must_use]
     pub fn late(&self) -> u64 {
         self.devices.values().map(|device| device.late).sum()
     }
 
     /// Returns the number of polls of all devices that were skipped because the bus was busy.
-    #[must_use]
     pub fn skipped(&self) -> u64 {
         self.devices.values().map(|device| device.skipped).sum()
     }

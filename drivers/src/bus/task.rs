@@ -384,18 +384,17 @@ impl BusLoop {
         self.scheduler.record_connect(now());
         self.shared.stats.lock().link = self.scheduler.link_health();
         for (i, device) in self.devices.iter_mut().enumerate() {
-            (
-                device.is_handshake_done,
-                device.is_fence_claimed,
-                device.offline,
-            ) = (false, false, None);
+            device.is_handshake_done = false;
+            device.is_fence_claimed = false;
+            device.offline = None;
             self.shared.last_values.lock().mark_pushed_stale(i);
         }
         self.mark_connected();
     }
 
     pub(super) fn mark_connected(&self) {
-        let (at, has_gate) = (self.shared.clock.now(), self.shared.spec.gate().is_some());
+        let at = self.shared.clock.now();
+        let has_gate = self.shared.spec.gate().is_some();
         for device in &self.devices {
             self.shared
                 .milestones
@@ -513,10 +512,8 @@ impl BusLoop {
             self.scheduler.health(index)
         };
         if device.health != health {
-            let (previous, last_error) = (
-                device.health.as_str(),
-                device.last_error.as_deref().unwrap_or("none"),
-            );
+            let previous = device.health.as_str();
+            let last_error = device.last_error.as_deref().unwrap_or("none");
             tracing::info!(device = %name, was = previous, health = health.as_str(), last_error, "health changed");
             device.health = health;
         }

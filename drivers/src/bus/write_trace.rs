@@ -119,10 +119,9 @@ impl PendingWrite {
     /// Ends the write at the given time, in ns of the boot clock.
     pub(super) fn end(mut self, status: WriteStatus, at_boot_ns: u64) {
         if let Some(entry) = &mut self.entry {
-            (entry.status, entry.acknowledged_boot_ns) = (
-                status,
-                (status == WriteStatus::Acknowledged).then_some(at_boot_ns),
-            );
+            entry.status = status;
+            entry.acknowledged_boot_ns =
+                (status == WriteStatus::Acknowledged).then_some(at_boot_ns);
         }
     }
 }
@@ -132,8 +131,8 @@ impl Drop for PendingWrite {
         let Some(mut entry) = self.entry.take() else {
             return;
         };
-        (entry.checked_boot_ns, entry.sent_boot_ns) =
-            (self.permit.checked_ns(), self.permit.sent_ns());
+        entry.checked_boot_ns = self.permit.checked_ns();
+        entry.sent_boot_ns = self.permit.sent_ns();
         if entry.status == WriteStatus::Unknown && entry.sent_boot_ns.is_none() {
             entry.status = WriteStatus::NotSent;
         }

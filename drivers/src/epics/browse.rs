@@ -70,7 +70,8 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
         if let Some(variable) = texts.get_mut(&name).filter(
             |_| matches!(tag.value_type, ValueType::Text(len) if usize::from(len) >= STRING_BYTES),
         ) {
-            (variable.tag, variable.reading) = (tag, reading);
+            variable.tag = tag;
+            variable.reading = reading;
         }
     }
     super::readback::pair(&mut catalog, prefix);
@@ -87,7 +88,8 @@ pub(super) async fn describe(
     request: &BrowseRequest,
     names: &[String],
 ) -> Result<Catalog, DriverError> {
-    let (link, wait) = (&request.link, request.wait);
+    let link = &request.link;
+    let wait = request.wait;
     let mut pvs = names.to_vec();
     for field in ["DESC", "RTYP", "FTVL"] {
         pvs.extend(

@@ -137,7 +137,8 @@ impl Circuit {
         channels: Vec<Channel>,
         wait: Duration,
     ) -> Result<Self, DriverError> {
-        let (mut link, mut searcher) = (link.clone(), None);
+        let mut link = link.clone();
+        let mut searcher = None;
         if link.gate.is_none() {
             let names: Vec<&str> = channels
                 .iter()
@@ -153,7 +154,8 @@ impl Circuit {
         Header::version().put(&mut stream.output);
         Header::new(command::CLIENT_NAME, 0, 0).put_text(USER, &mut stream.output);
         Header::new(command::HOST_NAME, 0, 0).put_text(&driver_host_name(site), &mut stream.output);
-        let (events, retry_at) = (VecDeque::new(), Instant::now());
+        let events = VecDeque::new();
+        let retry_at = Instant::now();
         let mut circuit = Self {
             stream,
             searcher,
@@ -378,7 +380,8 @@ impl Circuit {
     /// Requests the value of a channel under the next id. Returns the result at once if no answer
     /// is to be awaited.
     fn request_read(&mut self, position: usize, form: Form, wait: Duration) -> Option<Response> {
-        let (id, channel) = (self.next_request, &self.channels[position]);
+        let id = self.next_request;
+        let channel = &self.channels[position];
         self.next_request = id.wrapping_add(1);
         let Some(connected) = channel.connected else {
             return Some(Err((BadReason::Configuration, channel.missing())));
@@ -458,7 +461,8 @@ impl Circuit {
         elements: &[u8],
         permit: &SendPermit,
     ) -> Result<Response, WriteError> {
-        let (id, mut frame) = (self.next_request, vec![]);
+        let id = self.next_request;
+        let mut frame = vec![];
         self.next_request = id.wrapping_add(1);
         let write = Header {
             count: (elements.len() / channel.native.size()) as u32,
@@ -513,7 +517,9 @@ impl Circuit {
         else {
             return self.stream.transfer().await.map(|()| None);
         };
-        let (header, size, length) = (message.header, message.payload.len(), message.length);
+        let header = message.header;
+        let size = message.payload.len();
+        let length = message.length;
         self.stream.input.advance(length - size);
         let payload = self.stream.input.split_to(size).freeze();
         let value = || {

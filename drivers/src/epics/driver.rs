@@ -28,7 +28,6 @@ pub struct EpicsDriver {
 
 impl EpicsDriver {
     /// Creates a disconnected driver. `site` identifies this site to its own servers.
-    #[must_use]
     pub fn new(spec: &BusSpec, link: Link, site: u32) -> Self {
         let tags = BusTags::of(spec);
         Self {
@@ -172,7 +171,8 @@ impl Driver for EpicsDriver {
             .err()
             .is_none_or(WriteError::keeps_connection)
             .then_some(circuit);
-        let (tag, response) = (&self.tags.all[position].0, outcome?);
+        let tag = &self.tags.all[position].0;
+        let response = outcome?;
         // The alarm may be from before the put, so a readback decides if there is one.
         let is_read_back =
             tag.action.is_none() && (tag.access.is_readable() || tag.verify.is_some());

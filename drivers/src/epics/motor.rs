@@ -90,13 +90,11 @@ fn link(catalog: &mut Catalog, motor: &str, stem: &str, fields: &mut Vec<Variabl
         relative: RELATIVE_TOLERANCE,
         timeout,
     });
-    (target.tag.stop, target.tag.done) = (
-        stop,
-        done.map(|tag| Done {
-            tag,
-            equals: vec![],
-        }),
-    );
+    target.tag.stop = stop;
+    target.tag.done = done.map(|tag| Done {
+        tag,
+        equals: vec![],
+    });
 }
 
 /// Adds a field, or replaces it if the user has listed it. Returns its suggested name, which is
@@ -112,11 +110,9 @@ pub(super) fn add(
         return None;
     }
     let tag = &mut variable.tag;
-    (tag.access, tag.action, tag.limits) = (
-        if is_stop { Access::Write } else { Access::Read },
-        is_stop.then(ActionSpec::default),
-        None,
-    );
+    tag.access = if is_stop { Access::Write } else { Access::Read };
+    tag.action = is_stop.then(ActionSpec::default);
+    tag.limits = None;
     // `done` would need `equals` for a flag with labels.
     if field != "RBV" {
         tag.labels.0.clear();

@@ -48,7 +48,8 @@ pub(super) async fn find(request: &BrowseRequest, catalog: &mut Catalog) {
         Ok(found) => {
             catalog.warnings.extend(found.warnings);
             for mut variable in found.variables {
-                (variable.tag.access, variable.tag.limits) = (Access::Read, None);
+                variable.tag.access = Access::Read;
+                variable.tag.limits = None;
                 catalog.variables.push(variable);
             }
         }

@@ -20,7 +20,6 @@ const PATTERN_BYTES_MAX: usize = 2 << 20;
 
 /// Compiles the patterns and templates of a site's instruments, and tests them against the examples
 /// of their tags.
-#[must_use]
 pub fn check(site: &SiteSpec) -> Vec<Problem> {
     let instruments = site
         .devices

@@ -61,7 +61,6 @@ impl LineConnection {
     }
 
     /// Returns whether the peer has closed the connection. Does not block.
-    #[must_use]
     pub fn is_closed_by_peer(&self) -> bool {
         socket::is_closed_or_readable(&self.stream)
     }

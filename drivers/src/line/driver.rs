@@ -91,7 +91,8 @@ async fn decode(tag: &TagLines, query: &str, response: &Arc<Vec<u8>>) -> Reading
     let Some(spec) = tag.spec.array.clone() else {
         return tag.decode(String::from_utf8_lossy(response).trim());
     };
-    let (query, response) = (query.to_owned(), Arc::clone(response));
+    let query = query.to_owned();
+    let response = Arc::clone(response);
     let decoded = spawn_blocking(move || array::decode(&spec, &query, &response)).await;
     decoded.unwrap_or_else(|error| Reading::Bad(BadReason::Protocol, error.to_string()))
 }
@@ -129,7 +130,6 @@ async fn write_tag(
 
 impl LineDriver {
     /// Creates a disconnected driver for the devices of a bus.
-    #[must_use]
     pub fn new(spec: &BusSpec, link: Link) -> Self {
         let (command_sets, states): (Vec<CommandSet>, _) = spec
             .devices
@@ -587,8 +587,8 @@ impl Driver for LineDriver {
         old: &mut Self,
         unchanged: &UnchangedDevices,
     ) -> Result<(), DriverError> {
-        (self.session, self.is_response_outstanding) =
-            (old.session.take(), old.is_response_outstanding);
+        self.session = old.session.take();
+        self.is_response_outstanding = old.is_response_outstanding;
         self.failed_at = old.failed_at;
         for (&from, &to) in unchanged {
             self.states[to] = std::mem::take(&mut old.states[from]);

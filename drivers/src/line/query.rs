@@ -11,7 +11,6 @@ fn header(line: &str) -> &str {
 
 /// Returns whether a line is a single query and nothing else. Its first word must end in a question
 /// mark.
-#[must_use]
 pub fn is_query(line: &str) -> bool {
     let is_plain = line
         .chars()

@@ -494,7 +494,8 @@ mod tests {
 
         #[test]
         fn exponential_format_round_trips_within_its_precision(digits in -1e3..1e3_f64, exponent in -30..30_i32, decimals in 0..=9_i32) {
-            let (tag, real) = (tag(F64, None), digits * 10_f64.powi(exponent));
+            let tag = tag(F64, None);
+            let real = digits * 10_f64.powi(exponent);
             let line = Template::parse(&format!("{{value:.{decimals}e}}")).unwrap().fill(&tag, &Value::F64(real), 1, "");
             prop_assert_eq!(line.split_once('E').map(|(_, signed_exponent)| signed_exponent.len()), Some(3));
             let tolerance = real.abs() * (0.5 * 10_f64.powi(-decimals) + 1e-13);

@@ -328,7 +328,8 @@ impl LineSession {
         query: &str,
         is_array: bool,
     ) -> Result<Vec<u8>, DriverError> {
-        let (started, awaits_silence) = (Instant::now(), self.may_respond_late);
+        let started = Instant::now();
+        let awaits_silence = self.may_respond_late;
         let response = if is_array {
             self.query_array(device, query).await?
         } else {

@@ -78,7 +78,6 @@ struct Connection {
 
 impl ModbusClient {
     /// Creates a disconnected client.
-    #[must_use]
     pub fn new(link: Link, options: impl Into<LinkOptions>) -> Self {
         Self {
             link,
@@ -113,13 +112,11 @@ impl ModbusClient {
     }
 
     /// Returns whether there is a usable connection.
-    #[must_use]
     pub const fn is_connected(&self) -> bool {
         self.connection.is_some()
     }
 
     /// Returns whether the peer has closed the connection. Does not block.
-    #[must_use]
     pub fn is_closed_by_peer(&self) -> bool {
         self.connection
             .as_ref()
@@ -128,11 +125,9 @@ impl ModbusClient {
 
     /// Takes over the connection of another client with the same address and framing.
     pub(super) fn inherit(&mut self, old: &mut Self) {
-        (self.connection, self.quiet_until, self.echo) = (
-            old.connection.take(),
-            old.quiet_until,
-            std::mem::take(&mut old.echo),
-        );
+        self.connection = old.connection.take();
+        self.quiet_until = old.quiet_until;
+        self.echo = std::mem::take(&mut old.echo);
         self.unanswered = std::mem::take(&mut old.unanswered);
     }
 
@@ -220,7 +215,8 @@ impl ModbusClient {
         target: UnitTarget,
         span: Span,
     ) -> Result<RawData, DriverError> {
-        let (address, count) = (span.first.address, span.count);
+        let address = span.first.address;
+        let count = span.count;
         let describe_request = || {
             format!(
                 "read {} of unit {}, count {count}",

@@ -44,13 +44,11 @@ fn encode(tag: &TagSpec, value: Value) -> Result<EncodedWrite, TagValueError> {
 
 #[test]
 fn strings_can_be_latin_1_and_padded() {
-    let (latin1, padded) = (
-        RegisterSource {
-            is_latin1: true,
-            ..HOLDING_10
-        },
-        [0x2032, 0x30b0, 0x4320],
-    );
+    let latin1 = RegisterSource {
+        is_latin1: true,
+        ..HOLDING_10
+    };
+    let padded = [0x2032, 0x30b0, 0x4320];
     assert_eq!(
         read(&tag(Text(6), HOLDING_10), &padded),
         Err(BadReason::Protocol)

@@ -85,7 +85,6 @@ fn frames_max(device: &DeviceSpec) -> u32 {
 
 impl ModbusDriver {
     /// Creates a disconnected driver for the devices of a bus.
-    #[must_use]
     pub fn new(spec: &BusSpec, link: Link) -> Self {
         let devices = spec.devices.values();
         let options = LinkOptions::of(Framing::of(spec.driver), devices.clone());

@@ -69,7 +69,8 @@ impl EchoFilter {
         else {
             return Ok(());
         };
-        (self.echo, self.is_removed) = (Echo::Present, true);
+        self.echo = Echo::Present;
+        self.is_removed = true;
         if self.consumed > 0 {
             return Err("the line echoes requests; the echo is removed from the next request on");
         }

@@ -34,7 +34,6 @@ pub enum Exception {
 
 impl Exception {
     /// Returns the exception with this numeric code.
-    #[must_use]
     pub const fn from_code(code: u8) -> Self {
         match code {
             1 => Self::IllegalFunction,
@@ -52,7 +51,6 @@ impl Exception {
     }
 
     /// Returns the numeric code.
-    #[must_use]
     pub const fn code(self) -> u8 {
         match self {
             Self::IllegalFunction => 1,
@@ -70,7 +68,6 @@ impl Exception {
     }
 
     /// Returns the name that the specification uses.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::IllegalFunction => "illegal function",
@@ -93,7 +90,6 @@ impl Exception {
     /// A gateway's exceptions do not come from the device. Code 11 is a timeout at the gateway, so
     /// a write may have reached the device. For a read, code 5 means "not ready yet". The standard
     /// reports too large a quantity with code 3, but many devices use 2 or 4.
-    #[must_use]
     pub fn into_error(self, request: &str) -> DriverError {
         let message = format!("{request}: {self}");
         match self {

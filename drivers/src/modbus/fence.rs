@@ -23,7 +23,6 @@ use labkeeper_model::Epoch;
 use labkeeper_model::site::Register;
 
 /// Returns the two registers of the fence.
-#[must_use]
 pub const fn span(register: Register) -> Span {
     Span {
         first: register,
@@ -49,7 +48,6 @@ pub fn claim(epoch: Epoch) -> Result<RawData, DriverError> {
 
 /// Decodes the epoch in the fence registers. Returns `None` if the data is not at least two
 /// registers.
-#[must_use]
 pub fn decode_epoch(data: &RawData) -> Option<Epoch> {
     match data.words(0, 2)? {
         [high, low] => Some(Epoch(u64::from(*high) << 16 | u64::from(*low))),
@@ -59,7 +57,6 @@ pub fn decode_epoch(data: &RawData) -> Option<Epoch> {
 
 /// Interprets a refused claim of `epoch`. `stored` is the epoch in the register afterwards, if it
 /// could be read.
-#[must_use]
 pub fn classify_refusal(
     device: &str,
     epoch: Epoch,

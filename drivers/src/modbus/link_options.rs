@@ -25,7 +25,6 @@ pub enum Framing {
 
 impl Framing {
     /// Returns the framing that a driver uses.
-    #[must_use]
     pub fn of(driver: DriverKind) -> Self {
         if driver == DriverKind::ModbusRtu {
             Self::Rtu

@@ -28,7 +28,6 @@ pub struct Header {
 
 impl Header {
     /// Parses a header. Returns `None` if it is invalid.
-    #[must_use]
     pub fn parse(bytes: &[u8; HEADER_LEN]) -> Option<Self> {
         let length = usize::from(u16::from_be_bytes([bytes[4], bytes[5]]));
         let plausible = bytes[2] == 0 && bytes[3] == 0 && (2..=PDU_LEN_MAX + 1).contains(&length);
@@ -40,7 +39,6 @@ impl Header {
     }
 
     /// Serializes the header.
-    #[must_use]
     pub fn to_bytes(self) -> [u8; HEADER_LEN] {
         let [t0, t1] = self.transaction.to_be_bytes();
         let [l0, l1] = u16::try_from(self.pdu_len + 1)

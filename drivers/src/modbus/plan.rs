@@ -45,7 +45,6 @@ impl Span {
 
 /// Returns the maximum number of bits or registers in one read. They fill 250 of the 253 bytes of a
 /// protocol data unit (Modbus V1.1b3, 6.1 to 6.4).
-#[must_use]
 pub const fn read_count_max(table: Table) -> u16 {
     if table.is_bits() {
         ModbusOptions::BITS_MAX

@@ -17,7 +17,6 @@ pub enum RawData {
 
 impl RawData {
     /// Returns the number of bits or registers.
-    #[must_use]
     pub const fn len(&self) -> usize {
         match self {
             Self::Bits(bits) => bits.len(),
@@ -25,19 +24,16 @@ impl RawData {
         }
     }
 
-    #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// Returns whether `table` holds this kind of data.
-    #[must_use]
     pub const fn fits(&self, table: Table) -> bool {
         matches!(self, Self::Bits(_)) == table.is_bits()
     }
 
     /// Returns the bit at `offset`, or `None` if the data is not bits or is too short.
-    #[must_use]
     pub fn bit(&self, offset: usize) -> Option<bool> {
         match self {
             Self::Bits(bits) => bits.get(offset).copied(),
@@ -46,7 +42,6 @@ impl RawData {
     }
 
     /// Returns `count` words from `offset`, or `None` if the data is not words or is too short.
-    #[must_use]
     pub fn words(&self, offset: usize, count: usize) -> Option<&[u16]> {
         match self {
             Self::Words(words) => words.get(offset..offset.checked_add(count)?),

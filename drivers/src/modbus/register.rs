@@ -58,7 +58,6 @@ pub enum RegisterValueError {
 
 impl RegisterValueError {
     /// Returns the reason for the bad quality that this error gives to the reading.
-    #[must_use]
     pub const fn reason(self) -> BadReason {
         match self {
             Self::WrongShape | Self::NotText | Self::InvalidBcd(_) | Self::InvalidFlags(_) => {
@@ -174,7 +173,8 @@ impl Layout {
 
     /// Returns the error for a value whose raw number is not between `low` and `high`.
     pub(super) fn range_error(&self, low: f64, high: f64) -> TagValueError {
-        let (a, b) = (self.scale.value(low), self.scale.value(high));
+        let a = self.scale.value(low);
+        let b = self.scale.value(high);
         TagValueError::OutOfRange {
             min: a.min(b),
             max: a.max(b),

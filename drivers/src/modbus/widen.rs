@@ -79,7 +79,8 @@ mod tests {
     use super::*;
 
     fn assert_same_as_printed(single: f32) {
-        let (widened, printed) = (widen(single), print_and_parse(single));
+        let widened = widen(single);
+        let printed = print_and_parse(single);
         assert!(
             widened.to_bits() == printed.to_bits() || single.is_nan(),
             "{single:e} became {widened:e}, not {printed:e}"

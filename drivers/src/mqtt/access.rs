@@ -27,7 +27,6 @@ pub struct BrokerAccess {
 
 impl BrokerAccess {
     /// Creates settings with a fixed password.
-    #[must_use]
     pub fn with_password(password: String) -> Self {
         Self {
             password: Some(Arc::new(move |_| Box::pin(ready(Ok(password.clone()))))),

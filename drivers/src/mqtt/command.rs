@@ -35,7 +35,8 @@ pub(super) fn payload(
 
     let mut message = String::new();
     let mut rest = template;
-    let (mut in_quotes, mut is_escaped) = (false, false);
+    let mut in_quotes = false;
+    let mut is_escaped = false;
     while let Some(character) = rest.chars().next() {
         if let Some((name, field)) = fields.iter().find(|(name, _)| rest.starts_with(name)) {
             let json = field.to_string();

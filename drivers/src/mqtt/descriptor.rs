@@ -15,7 +15,8 @@ pub(crate) struct Mqtt;
 
 impl Descriptor for Mqtt {
     fn open(&self, parts: BusParts) -> (BusHandle, BusFactory) {
-        let (options, clock) = (parts.options.clone(), Arc::clone(&parts.clock));
+        let options = parts.options.clone();
+        let clock = Arc::clone(&parts.clock);
         parts.open(move |spec, link| {
             MqttDriver::new(spec, link, options.clone(), Arc::clone(&clock))
         })

@@ -73,7 +73,6 @@ struct SentCommand<'s> {
 
 impl MqttDriver {
     /// Creates a disconnected driver.
-    #[must_use]
     pub fn new(spec: &BusSpec, link: Link, options: BusOptions, clock: Arc<dyn Clock>) -> Self {
         Self {
             devices: spec.devices.clone().into_iter().collect(),

@@ -248,7 +248,8 @@ mod tests {
             let mut bytes: Vec<u8> = (0..rng.random_range(2..24))
                 .map(|_| rng.random::<u8>() >> rng.random_range(0..8))
                 .collect();
-            (bytes[0], bytes[1]) = (rng.random(), rng.random_range(0..24));
+            bytes[0] = rng.random();
+            bytes[1] = rng.random_range(0..24);
             let mut incoming = BytesMut::from(&bytes[..]);
             match take(&mut incoming) {
                 Ok(None) => assert_eq!(incoming, bytes, "seed {seed}"),

@@ -87,7 +87,8 @@ impl RetainedPublisher {
     /// # Errors
     /// Fails if the broker refuses a topic, or the connection has ended.
     pub async fn retain(&mut self, messages: &[(String, String)]) -> Result<(), DriverError> {
-        let (mut first_messages, mut frames) = (vec![], vec![]);
+        let mut first_messages = vec![];
+        let mut frames = vec![];
         for (topic, payload) in messages {
             if payload.is_empty() {
                 self.accepted.remove(topic);
@@ -197,7 +198,8 @@ mod tests {
     /// Simulates a broker that refuses the topic `denied`. Returns the topic and QoS of each
     /// message when the client disconnects.
     async fn serve(mut stream: DuplexStream) -> Vec<String> {
-        let (mut incoming, mut received) = (BytesMut::new(), vec![]);
+        let mut incoming = BytesMut::new();
+        let mut received = vec![];
         while stream.read_buf(&mut incoming).await.unwrap() > 0 {
             let mut responses = BytesMut::new();
             while let Some(request) = packet::take(&mut incoming).unwrap() {

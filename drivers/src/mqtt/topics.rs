@@ -240,7 +240,8 @@ impl TopicRouter {
                     if message.is_retained && state.availability[index].is_some() {
                         continue;
                     }
-                    let (text, online) = (message.text(), &state.spec.mqtt.online[index].is);
+                    let text = message.text();
+                    let online = &state.spec.mqtt.online[index].is;
                     let report = if text == online {
                         Ok(())
                     } else {
@@ -371,8 +372,9 @@ impl TopicRouter {
     }
 
     fn keep_latest(&mut self) {
-        let (mut read, mut offline, mut online) =
-            (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut read = BTreeSet::new();
+        let mut offline = BTreeSet::new();
+        let mut online = BTreeSet::new();
         self.updates.reverse();
         let mut dropped: BTreeMap<(usize, usize), u64> = BTreeMap::new();
         self.updates.retain(|update| match *update {
@@ -477,7 +479,8 @@ impl TagState {
         message: &Message<'_>,
         now: Timestamp,
     ) -> Option<Reading> {
-        let (source, received) = (self.spec.source.mqtt()?, &mut self.received);
+        let source = self.spec.source.mqtt()?;
+        let received = &mut self.received;
         if message.is_retained && received.last.is_some() {
             return None;
         }

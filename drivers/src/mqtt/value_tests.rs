@@ -269,7 +269,8 @@ fn non_finite_numbers_become_null_and_all_other_json_is_unchanged() {
     ];
     for seed in 0..2_000 {
         let mut rng = StdRng::seed_from_u64(seed);
-        let (mut words, mut expected) = (vec![], vec![]);
+        let mut words = vec![];
+        let mut expected = vec![];
         for _ in 0..rng.random_range(1..8) {
             let text: String = (0..rng.random_range(0..6))
                 .map(|_| pieces[rng.random_range(0..pieces.len())])

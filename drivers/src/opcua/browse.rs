@@ -248,13 +248,11 @@ impl Walk<'_> {
                     "it is an array of texts; add a tag with index for each".into(),
                 ));
             };
-            (tag.value_type, tag.array) = (
-                ArraySpec::SUMMARY_TYPE,
-                Some(ArraySpec {
-                    element: Some(element),
-                    ..ArraySpec::default()
-                }),
-            );
+            tag.value_type = ArraySpec::SUMMARY_TYPE;
+            tag.array = Some(ArraySpec {
+                element: Some(element),
+                ..ArraySpec::default()
+            });
         } else if matches!(access, Some(Value::I64(level)) if level & MAY_WRITE != 0)
             && !matches!(builtin, Builtin::DateTime | Builtin::LocalizedText)
         {

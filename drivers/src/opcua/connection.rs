@@ -246,10 +246,8 @@ impl Connection {
         &mut self,
         attributes: &[ReadValueId],
     ) -> Result<Vec<DataValue>, DriverError> {
-        let (session, mut values) = (
-            Arc::clone(&self.session),
-            Vec::with_capacity(attributes.len()),
-        );
+        let session = Arc::clone(&self.session);
+        let mut values = Vec::with_capacity(attributes.len());
         let mut batches: Vec<_> = attributes.chunks(self.nodes_per_request).rev().collect();
         while let Some(batch) = batches.pop() {
             let (first, second) = batch.split_at(batch.len() / 2);
@@ -324,7 +322,8 @@ impl Connection {
             node_class_mask: 0,
             result_mask: BrowseResultMask::All as u32,
         };
-        let (session, mut children) = (Arc::clone(&self.session), vec![]);
+        let session = Arc::clone(&self.session);
+        let mut children = vec![];
         let mut results = self
             .request(session.browse(&[description], 0, None))
             .await?

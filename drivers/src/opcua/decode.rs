@@ -93,7 +93,8 @@ mod tests {
                     .collect(),
             )
         };
-        let (context, mut body) = (ContextOwned::default(), vec![]);
+        let context = ContextOwned::default();
+        let mut body = vec![];
         let context = context.context();
         NodeId::from(ObjectId::ReadResponse_Encoding_DefaultBinary)
             .encode(&mut body, &context)
@@ -117,11 +118,9 @@ mod tests {
     #[test]
     fn date_is_not_shifted_by_the_error_of_the_servers_clock() {
         let noon = DateTime::ymd_hms(2030, 5, 1, 12, 0, 0);
-        let (mut context, mut body, results) = (
-            ContextOwned::default(),
-            vec![],
-            Some(vec![DataValue::value_only(Variant::from(noon))]),
-        );
+        let mut context = ContextOwned::default();
+        let mut body = vec![];
+        let results = Some(vec![DataValue::value_only(Variant::from(noon))]);
         NodeId::from(ObjectId::ReadResponse_Encoding_DefaultBinary)
             .encode(&mut body, &context.context())
             .unwrap();

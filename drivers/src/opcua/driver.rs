@@ -58,14 +58,13 @@ struct OpenSession {
 
 impl OpcUaDriver {
     pub(crate) fn new(spec: &BusSpec, link: Link, protocols: ProtocolSettings) -> Self {
-        let (tags, options) = (
-            BusTags::of(spec),
-            spec.devices
-                .values()
-                .next()
-                .map(|device| (*device.server).clone())
-                .unwrap_or_default(),
-        );
+        let tags = BusTags::of(spec);
+        let options = spec
+            .devices
+            .values()
+            .next()
+            .map(|device| (*device.server).clone())
+            .unwrap_or_default();
         Self {
             link,
             options,

@@ -32,10 +32,8 @@ impl MethodCall {
         let result = connection
             .guarded(session.call_one(self.request), permit)
             .await?;
-        let (status, values) = (
-            result.status_code,
-            result.output_arguments.unwrap_or_default(),
-        );
+        let status = result.status_code;
+        let values = result.output_arguments.unwrap_or_default();
         if let Some(failure) =
             outputs::failure(&self.output_names, &values).filter(|_| !status.is_bad())
         {
@@ -58,7 +56,8 @@ impl MethodCall {
         timeout: Duration,
         permit: &Arc<SendPermit>,
     ) -> Result<Delivery, WriteError> {
-        let (stream, call_permit) = (connection.stream.clone(), Arc::clone(permit));
+        let stream = connection.stream.clone();
+        let call_permit = Arc::clone(permit);
         let call = async move {
             let wait = std::mem::replace(&mut connection.wait, timeout);
             let result = self.run(&mut connection, &call_permit).await.flatten();

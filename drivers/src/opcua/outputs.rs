@@ -129,10 +129,8 @@ mod tests {
 
     #[test]
     fn outputs_become_a_value_an_object_or_a_list() {
-        let (names, outputs) = (
-            ["Mass", "Unit"].map(str::to_owned),
-            [Variant::from(0.1_f32), Variant::from("g")],
-        );
+        let names = ["Mass", "Unit"].map(str::to_owned);
+        let outputs = [Variant::from(0.1_f32), Variant::from("g")];
         assert_eq!(
             [0, 1, 2].map(|count| to_json(&names[..count], &outputs[..count])),
             ["", "0.1", r#"{"Mass":0.1,"Unit":"g"}"#]

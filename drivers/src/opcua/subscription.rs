@@ -170,7 +170,8 @@ impl Subscription {
         if self.missing.is_empty() || Instant::now() < self.retry_at {
             return Ok(());
         }
-        (self.retry_at, self.is_missing_reported) = (Instant::now() + RETRY_PAUSE, false);
+        self.retry_at = Instant::now() + RETRY_PAUSE;
+        self.is_missing_reported = false;
         if self.active.is_none() {
             self.create(connection).await?;
         }
@@ -225,8 +226,8 @@ impl Subscription {
     }
 
     async fn create(&mut self, connection: &mut Connection) -> Result<(), DriverError> {
-        let (session, (sender, messages)) =
-            (Arc::clone(&connection.session), mpsc::channel(MESSAGES_MAX));
+        let session = Arc::clone(&connection.session);
+        let (sender, messages) = mpsc::channel(MESSAGES_MAX);
         let create = session.create_subscription(
             PUBLISH_INTERVAL,
             3 * KEEP_ALIVE_INTERVALS,

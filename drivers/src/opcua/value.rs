@@ -170,7 +170,8 @@ pub(super) fn in_state(reading: Reading, state: Option<&str>) -> Reading {
 }
 
 pub(super) fn reading(tag: &TagSpec, value: &DataValue) -> Reading {
-    let (status, time) = (value.status(), time(value));
+    let status = value.status();
+    let time = time(value);
     let reported = |remedy: &str| {
         format!(
             "the server reports {} for {}{remedy}",

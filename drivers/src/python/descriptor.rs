@@ -11,7 +11,8 @@ pub(crate) struct Python;
 
 impl Descriptor for Python {
     fn open(&self, parts: BusParts) -> (BusHandle, BusFactory) {
-        let (options, timeouts) = (parts.options.clone(), Arc::default());
+        let options = parts.options.clone();
+        let timeouts = Arc::default();
         parts.open(move |spec, link| PythonBus::new(spec, &link, &options, &timeouts))
     }
 

@@ -91,11 +91,9 @@ mod tests {
 
     #[test]
     fn getter_is_suspended_only_if_the_instrument_responded_between_its_failures() {
-        let (mut getters, now, second) = (
-            FailedGetters::default(),
-            Instant::now(),
-            Duration::from_secs(1),
-        );
+        let mut getters = FailedGetters::default();
+        let now = Instant::now();
+        let second = Duration::from_secs(1);
         let error = DriverError::timeout("silence");
         for _ in 0..3 {
             assert_eq!(getters.record_failure(0, &error, now), None);

@@ -239,7 +239,8 @@ impl HostDeployment {
     /// connection is lost.
     pub async fn progress(&mut self) -> Result<HostProgress, DriverError> {
         let Self { address, stream } = self;
-        let (mut limited, mut line) = (stream.take(LINE_BYTES_MAX), String::new());
+        let mut limited = stream.take(LINE_BYTES_MAX);
+        let mut line = String::new();
         let read = timeout(DEPLOY_SILENCE_MAX, limited.read_line(&mut line)).await;
         read.map_err(|_| silent(address, DEPLOY_SILENCE_MAX))?
             .map_err(|error| lost(address, error))?;

@@ -46,7 +46,6 @@ pub struct InstalledDrivers(PathBuf);
 
 impl InstalledDrivers {
     /// Uses `dir` if it is given, then `LABKEEPER_DRIVERS`, and then the default directory.
-    #[must_use]
     pub fn at(dir: Option<PathBuf>) -> Self {
         Self(
             dir.or_else(|| std::env::var_os("LABKEEPER_DRIVERS").map(PathBuf::from))
@@ -143,7 +142,9 @@ pub async fn run_driver_process(installed: InstalledDrivers, digest: String, por
 async fn run(installed: &InstalledDrivers, digest: &str, port: &OwnedFd) -> io::Result<String> {
     // This socket never carries priority data, so this task wakes only when the socket is closed.
     let watched = AsyncFd::with_interest(port.try_clone()?, Interest::PRIORITY)?;
-    let (installed, code, stdin) = (installed.clone(), digest.to_owned(), port.try_clone()?);
+    let installed = installed.clone();
+    let code = digest.to_owned();
+    let stdin = port.try_clone()?;
     let start = STARTS.run(move || {
         let mut command = installed.command(&code, "labkeeper.driver._runtime")?;
         command
@@ -195,7 +196,8 @@ async fn log_output(output: Option<ChildStderr>, pid: Option<u32>) -> String {
             .trim_end()
             .to_owned();
         if window_start.elapsed() >= Duration::from_secs(1) {
-            (window_start, lines_in_window) = (Instant::now(), 0);
+            window_start = Instant::now();
+            lines_in_window = 0;
         }
         lines_in_window += 1;
         if lines_in_window < LINES_PER_S_MAX {

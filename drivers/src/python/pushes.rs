@@ -84,7 +84,8 @@ impl PushQueue {
     /// Takes the oldest updates. Also returns their credit, which includes the samples of tags that
     /// are not configured.
     pub(super) fn take(&mut self, tags: &Tags) -> (Vec<Pushed>, usize) {
-        let (mut updates, mut count) = (vec![], 0);
+        let mut updates = vec![];
+        let mut count = 0;
         while count < BATCH_SAMPLES
             && let Some((push, sent_at)) = self.messages.pop_front()
         {
@@ -267,7 +268,8 @@ mod tests {
 
     #[test]
     fn delayed_block_keeps_its_times_and_is_reported_row_by_row() {
-        let (mut queue, start) = (PushQueue::default(), Instant::now());
+        let mut queue = PushQueue::default();
+        let start = Instant::now();
         queue
             .add(
                 Push {
@@ -336,7 +338,8 @@ mod tests {
             }],
             ..Push::default()
         };
-        let (mut queue, start) = (PushQueue::default(), Instant::now());
+        let mut queue = PushQueue::default();
+        let start = Instant::now();
         queue.add(push(100.0), start).unwrap();
         queue.mark_overtaken(start + Duration::from_secs(2));
         for sent_s in [101.0, 103.0] {

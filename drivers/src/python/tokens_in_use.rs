@@ -22,7 +22,6 @@ impl TokensInUse {
     }
 
     /// Returns the token of a device's process, or `None` if no such client runs on this node.
-    #[must_use]
     pub fn of(&self, device: &Name) -> Option<Arc<str>> {
         self.0.lock().get(device)?.upgrade()
     }

@@ -236,7 +236,8 @@ impl Accessible<'_> {
             is_writable && self.name == "target" && self.parameters.is_drivable(self.module);
         if is_driven || (is_writable && tag.value_type == ValueType::F64) {
             // The node may round the value, and reports the one that it uses.
-            let (tolerance, relative) = (info.absolute_resolution(), info.relative_resolution());
+            let tolerance = info.absolute_resolution();
+            let relative = info.relative_resolution();
             let timeout = TagSpec::default_verify_timeout(is_driven);
             tag.verify = self.tag_name(self.name).map(|readback| Verify {
                 readback,

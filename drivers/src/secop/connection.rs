@@ -42,10 +42,8 @@ impl Connection {
         equipment_id: Option<&str>,
         wait: Duration,
     ) -> Result<Self, DriverError> {
-        let (stream, wait) = (
-            BufferedStream::new(link.open().await?),
-            wait.max(HANDSHAKE_TIMEOUT),
-        );
+        let stream = BufferedStream::new(link.open().await?);
+        let wait = wait.max(HANDSHAKE_TIMEOUT);
         let mut connection = Self {
             stream,
             scanned: 0,

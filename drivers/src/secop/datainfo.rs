@@ -126,7 +126,8 @@ impl<'j> DataInfo<'j> {
             return (!is_defined)
                 .then(|| format!("the node defines no state {number}; use one of its states"));
         }
-        let (Limits { min, max }, number) = (self.range()?, self.scale(number));
+        let Limits { min, max } = self.range()?;
+        let number = self.scale(number);
         if number < min {
             return Some(format!("the node's minimum is {min}; use a larger value"));
         }

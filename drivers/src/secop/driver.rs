@@ -64,7 +64,8 @@ pub(crate) struct SecopDriver {
 
 impl SecopDriver {
     pub(crate) fn new(spec: &BusSpec, link: Link, sink: &dyn SampleSink) -> Self {
-        let (tags, mut readers) = (BusTags::of(spec), BTreeMap::<_, Vec<_>>::new());
+        let tags = BusTags::of(spec);
+        let mut readers = BTreeMap::<_, Vec<_>>::new();
         for (position, (_, source)) in tags
             .all
             .iter()
@@ -89,11 +90,9 @@ impl SecopDriver {
             .values()
             .map(|device| device.poll)
             .fold(PING_INTERVAL_MAX, Duration::min);
-        let (mut polling, mut watched, mut unstarted) = (
-            BTreeMap::<String, Polling>::new(),
-            BTreeMap::new(),
-            BTreeSet::new(),
-        );
+        let mut polling = BTreeMap::<String, Polling>::new();
+        let mut watched = BTreeMap::new();
+        let mut unstarted = BTreeSet::new();
         for (index, (device_name, device)) in spec.devices.iter().enumerate() {
             for (position, (name, tag)) in tags.positions(index).zip(device.tags.iter()) {
                 if sink.was_stale(device_name, name, NOT_STARTED) {
@@ -154,17 +153,16 @@ impl SecopDriver {
         let is_answered = connection
             .wait_for_reports(self.ping_interval, self.tags.timeout_max())
             .await?;
-        let (reported, updated) = (
-            std::mem::take(&mut connection.reported),
-            std::mem::take(&mut connection.updated),
-        );
+        let reported = std::mem::take(&mut connection.reported);
+        let updated = std::mem::take(&mut connection.updated);
         let mut positions: BTreeSet<usize> = reported
             .iter()
             .filter_map(|parameter| self.readers.get(parameter))
             .flatten()
             .copied()
             .collect();
-        let (parameters, now) = (&connection.parameters, Instant::now());
+        let parameters = &connection.parameters;
+        let now = Instant::now();
         let mut changed = BTreeSet::new();
         for (module, name) in updated
             .iter()
@@ -301,7 +299,8 @@ impl Driver for SecopDriver {
         self.unstarted
             .retain(|target| connection.parameters.go_command(target).is_some());
         // A module without tags is followed too, because an edit can add some on this connection.
-        let (parameters, mut earlier) = (&connection.parameters, std::mem::take(&mut self.polling));
+        let parameters = &connection.parameters;
+        let mut earlier = std::mem::take(&mut self.polling);
         for module in parameters.modules() {
             let mut state = earlier.remove(module).unwrap_or_default();
             state.record_connection(parameters, module, Instant::now());
@@ -368,14 +367,12 @@ impl Driver for SecopDriver {
         report: &(dyn Fn(Change) + Sync),
     ) -> Result<Delivery, WriteError> {
         let (tag, source) = &self.tags.all[self.tags.position(request.device, request.tag)];
-        let (parameters, specifier) = (
-            &self
-                .connection
-                .as_ref()
-                .ok_or_else(not_connected)?
-                .parameters,
-            source.name().to_owned(),
-        );
+        let parameters = &self
+            .connection
+            .as_ref()
+            .ok_or_else(not_connected)?
+            .parameters;
+        let specifier = source.name().to_owned();
         let (action, line) = parameters.request(tag, request)?;
         let Some(go) = parameters.go_command(&specifier) else {
             return self

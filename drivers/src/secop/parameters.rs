@@ -310,7 +310,8 @@ impl Parameters {
     /// Returns the current reading of a tag, or `None` if the node has not reported its parameter.
     pub(super) fn reading(&self, tag: &TagSpec) -> Option<Reading> {
         let source = tag.source.variable()?;
-        let (specifier, pointer) = (source.name(), source.json.as_deref().unwrap_or_default());
+        let specifier = source.name();
+        let pointer = source.json.as_deref().unwrap_or_default();
         let mismatch = |problem: String| Some(Reading::Bad(BadReason::Configuration, problem));
         let Some(accessible) = self.accessible(specifier) else {
             return mismatch(format!(

@@ -114,7 +114,8 @@ impl Polling {
 
 /// Marks a good reading as stale.
 pub(super) fn stale(reading: Reading, cause: &str) -> Reading {
-    let (quality, message) = (Quality::Uncertain(UncertainReason::Stale), cause.to_owned());
+    let quality = Quality::Uncertain(UncertainReason::Stale);
+    let message = cause.to_owned();
     match reading {
         Reading::Value(value) | Reading::Timestamped(value, _) => Reading::Degraded {
             value: Some(value),
@@ -153,8 +154,10 @@ mod tests {
         name: &str,
         updated: impl Fn(u64) -> Option<&'static str>,
     ) -> Vec<u64> {
-        let (parameters, start, mut polling, mut was_stale) =
-            (node(reports), Instant::now(), Polling::default(), false);
+        let parameters = node(reports);
+        let start = Instant::now();
+        let mut polling = Polling::default();
+        let mut was_stale = false;
         polling.record_connection(&parameters, "m", start);
         let step = |second: &u64| {
             let now = start + Duration::from_secs(*second);

@@ -80,7 +80,6 @@ pub struct Chiller {
 
 impl Chiller {
     /// Creates a chiller that has just been switched on. The serial number has at most 16 bytes.
-    #[must_use]
     pub fn new(serial: &str) -> Self {
         Self {
             serial: serial.to_owned(),
@@ -159,11 +158,11 @@ impl Model for Chiller {
                 .filter(|v| (low..=high).contains(v))
                 .ok_or(Exception::IllegalDataValue)
         };
-        let (setpoint, flow_setpoint) = (
-            within(SETPOINT, 5.0, 40.0)?,
-            within(FLOW_SETPOINT, 5.0, 30.0)?,
-        );
-        (self.setpoint, self.flow_setpoint, self.run) = (setpoint, flow_setpoint, image.is_on(RUN));
+        let setpoint = within(SETPOINT, 5.0, 40.0)?;
+        let flow_setpoint = within(FLOW_SETPOINT, 5.0, 30.0)?;
+        self.setpoint = setpoint;
+        self.flow_setpoint = flow_setpoint;
+        self.run = image.is_on(RUN);
         Ok(())
     }
 

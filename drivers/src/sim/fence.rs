@@ -67,7 +67,8 @@ impl Fence {
         first: Register,
         data: &RawData,
     ) -> Result<WriteKind, Exception> {
-        let (fence, start) = (u32::from(self.register.address), u32::from(first.address));
+        let fence = u32::from(self.register.address);
+        let start = u32::from(first.address);
         let end = start + u32::try_from(data.len()).unwrap_or(u32::MAX);
         if first.table != Table::Holding || end <= fence || start >= fence + 2 {
             return Ok(WriteKind::Plain);

@@ -104,7 +104,6 @@ pub struct Furnace {
 
 impl Furnace {
     /// Creates a cold furnace. The serial number has at most 20 bytes.
-    #[must_use]
     pub fn new(serial: &str) -> Self {
         let zone = Zone {
             temperature: AMBIENT,
@@ -164,7 +163,8 @@ impl Zone {
         } else {
             // When the heaters come on again, the ramp starts at the current temperature.
             self.controller.reset();
-            (self.working, self.output) = (self.temperature, 0.0);
+            self.working = self.temperature;
+            self.output = 0.0;
         }
     }
 }
@@ -208,7 +208,8 @@ impl Model for Furnace {
         for (zone, setpoint) in self.zones.iter_mut().zip(setpoints) {
             zone.setpoint = setpoint;
         }
-        (self.heaters, self.door_open) = (image.is_on(HEATERS), image.is_on(OPEN_DOOR));
+        self.heaters = image.is_on(HEATERS);
+        self.door_open = image.is_on(OPEN_DOOR);
         Ok(())
     }
 

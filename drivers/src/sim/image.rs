@@ -20,7 +20,6 @@ pub struct Field {
 
 impl Field {
     /// Creates an unscaled field with the most significant register first.
-    #[must_use]
     pub const fn new(table: Table, address: u16, value_type: ValueType) -> Self {
         let layout = Layout {
             value_type,
@@ -34,7 +33,6 @@ impl Field {
     }
 
     /// Creates the field of a coil or discrete input.
-    #[must_use]
     pub const fn bit(table: Table, address: u16) -> Self {
         Self::new(table, address, ValueType::Bool)
     }
@@ -65,14 +63,12 @@ pub struct Image {
 
 impl Image {
     /// Creates an image without any addresses.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
     /// Creates an image with all 65,536 addresses of each table, which are zero until written. Only
     /// written addresses use memory.
-    #[must_use]
     pub fn full() -> Self {
         Self {
             is_full: true,
@@ -105,7 +101,6 @@ impl Image {
     }
 
     /// Returns the value of a field, if the field exists and can be decoded.
-    #[must_use]
     pub fn get(&self, field: Field) -> Option<Value> {
         let data = self
             .read(field.first, field.layout.value_type.cells())
@@ -114,13 +109,11 @@ impl Image {
     }
 
     /// Returns the value of a numeric field, if the field exists and is finite.
-    #[must_use]
     pub fn number(&self, field: Field) -> Option<f64> {
         self.get(field)?.as_f64()
     }
 
     /// Returns whether a bit is set. A bit that does not exist is off.
-    #[must_use]
     pub fn is_on(&self, field: Field) -> bool {
         self.get(field) == Some(Value::Bool(true))
     }

@@ -41,7 +41,6 @@ pub const MODELS: &[&str] = &["bank", "chiller", "clock", "furnace", "plc", "vac
 
 /// Creates the model with this name, or `bank` if no name is given. `serial` distinguishes devices
 /// of the same model. Returns `None` for an unknown name.
-#[must_use]
 pub fn model(name: Option<&str>, serial: &str) -> Option<Box<dyn Model>> {
     Some(match name.unwrap_or("bank") {
         "bank" => Box::new(Bank),

@@ -61,7 +61,8 @@ impl Default for PlantOptions {
     /// Uses the configured addresses, no log file and enforced fences. Ten steps a second look
     /// smooth in a trend.
     fn default() -> Self {
-        let (fence, second_connection) = (FenceMode::default(), SecondConnection::default());
+        let fence = FenceMode::default();
+        let second_connection = SecondConnection::default();
         Self {
             write_log: None,
             tick: Duration::from_millis(100),
@@ -244,13 +245,11 @@ impl Plant {
     }
 
     /// Returns the address at which a device's server listens.
-    #[must_use]
     pub fn address(&self, device: &str) -> Option<SocketAddr> {
         self.addresses.get(device).copied()
     }
 
     /// Returns the samples that were recorded during the warm-up.
-    #[must_use]
     pub fn warm_up_series(&self) -> &[WarmUpSeries] {
         &self.warm_up_series
     }
@@ -276,7 +275,6 @@ impl Plant {
     }
 
     /// Returns the active fault of a device.
-    #[must_use]
     pub fn fault(&self, device: &str) -> Option<Fault> {
         self.instruments.get(device).map_or_else(
             || self.devices.get(device)?.lock().fault(),
@@ -285,7 +283,6 @@ impl Plant {
     }
 
     /// Returns the number of read requests that a Modbus device has received.
-    #[must_use]
     pub fn reads(&self, device: &str) -> u64 {
         self.devices
             .get(device)
@@ -293,20 +290,17 @@ impl Plant {
     }
 
     /// Returns the last 100,000 received writes, oldest first.
-    #[must_use]
     pub fn writes(&self) -> Vec<WriteRecord> {
         self.log.records()
     }
 
     /// Returns the last 100,000 connections to single-connection devices, oldest first.
-    #[must_use]
     pub fn connections(&self) -> Vec<ConnectionRecord> {
         self.log.connections()
     }
 
     /// Returns the actual content of a device, regardless of any fault. Returns `None` if the
     /// device or an address does not exist.
-    #[must_use]
     pub fn peek(&self, device: &str, first: Register, count: u16) -> Option<RawData> {
         self.devices
             .get(device)?

@@ -103,7 +103,8 @@ mod tests {
 
     #[test]
     fn each_command_takes_one_step_and_resets_the_coil() {
-        let (mut plc, mut image) = (Plc::default(), Plc::default().image());
+        let mut plc = Plc::default();
+        let mut image = Plc::default().image();
         for _ in 0..3 {
             write(&mut plc, &mut image, STEP, Value::Bool(true)).unwrap();
             assert!(!image.is_on(STEP));
@@ -122,7 +123,8 @@ mod tests {
 
     #[test]
     fn nan_is_refused_and_not_counted() {
-        let (mut plc, mut image) = (Plc::default(), Plc::default().image());
+        let mut plc = Plc::default();
+        let mut image = Plc::default().image();
         image.set(
             SETPOINTS[1].first,
             &crate::modbus::RawData::Words(vec![0x7fc0, 0]),

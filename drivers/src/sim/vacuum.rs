@@ -113,7 +113,6 @@ pub struct VacuumStand {
 
 impl VacuumStand {
     /// Creates a vented stand with everything off. The serial number has at most 12 bytes.
-    #[must_use]
     pub fn new(serial: &str) -> Self {
         Self {
             serial: serial.to_owned(),

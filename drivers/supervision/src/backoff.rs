@@ -20,7 +20,6 @@ impl Backoff {
     ///
     /// `jitter`, from 0 to 1, selects between half of the delay and the full delay, so that
     /// children that failed together do not restart together.
-    #[must_use]
     pub fn pause(&self, failures: u32, jitter: f64) -> Duration {
         // 2^31 times the smallest sensible delay of 1 us is 36 minutes, which exceeds any useful
         // `max`.
@@ -30,7 +29,6 @@ impl Backoff {
     }
 
     /// Returns the number of consecutive failures after which the delay reaches `max`.
-    #[must_use]
     pub fn failures_until_max(&self) -> u32 {
         (1..=32)
             .find(|failures| self.min.saturating_mul(1 << (failures - 1)) >= self.max)
@@ -39,7 +37,6 @@ impl Backoff {
 
     /// Returns how often a child that fails immediately after each start fails within `period`,
     /// capped at `limit`. A `jitter` of 0 gives the most failures, and 1 gives the fewest.
-    #[must_use]
     pub fn failures_within(&self, period: Duration, jitter: f64, limit: u32) -> u32 {
         let mut at = Duration::ZERO;
         let mut failures = 0;

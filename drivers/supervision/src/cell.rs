@@ -257,12 +257,10 @@ impl StatusCell {
         let instant = |at: u64| epoch + Duration::from_nanos(at);
         let (restarts_in_window, intensity) = self.restarts_in_window(now);
         let lifecycle = self.lifecycle.lock();
-        let (state, since, last_exit, gauge) = (
-            lifecycle.state.clone(),
-            lifecycle.since,
-            lifecycle.exits.first().cloned(),
-            lifecycle.mailbox.clone(),
-        );
+        let state = lifecycle.state.clone();
+        let since = lifecycle.since;
+        let last_exit = lifecycle.exits.first().cloned();
+        let gauge = lifecycle.mailbox.clone();
         drop(lifecycle);
 
         ChildStatus {

@@ -111,10 +111,8 @@ impl SupervisorSpec {
         }
         // Counting to one above the limit is enough to know that it is exceeded.
         let count_limit = self.intensity.saturating_add(1);
-        let (fewest, most) = (
-            backoff.failures_within(self.period, 1.0, count_limit),
-            backoff.failures_within(self.period, 0.0, count_limit),
-        );
+        let fewest = backoff.failures_within(self.period, 1.0, count_limit);
+        let most = backoff.failures_within(self.period, 0.0, count_limit);
         if on_give_up == OnGiveUp::Quarantine && fewest <= self.intensity {
             return Err(SpecFault::NeverQuarantined { failures: fewest });
         }

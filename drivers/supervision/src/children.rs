@@ -27,7 +27,6 @@ impl Children {
     }
 
     /// Returns the supervisor's path.
-    #[must_use]
     pub fn path(&self) -> &str {
         &self.path
     }

@@ -38,19 +38,16 @@ impl Context {
     }
 
     /// Returns the ids from the root, joined by `/`, such as `node/segments/cryo/bus`.
-    #[must_use]
     pub fn path(&self) -> String {
         self.0.cell.path()
     }
 
     /// Returns the number of this incarnation, counted from 1.
-    #[must_use]
     pub fn generation(&self) -> u64 {
         self.0.generation
     }
 
     /// Returns the tree that contains the child.
-    #[must_use]
     pub fn system(&self) -> &System {
         &self.0.system
     }
@@ -62,7 +59,6 @@ impl Context {
 
     /// Returns a token that is cancelled when the child is asked to stop or has exited. Tasks that
     /// the child spawns can wait on it.
-    #[must_use]
     pub fn token(&self) -> &CancellationToken {
         &self.0.token
     }

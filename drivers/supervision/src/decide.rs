@@ -30,7 +30,6 @@ pub enum Scope {
 
 impl Strategy {
     /// Returns the children that are affected when one child exits.
-    #[must_use]
     pub const fn scope(self) -> Scope {
         match self {
             Self::OneForOne => Scope::One,

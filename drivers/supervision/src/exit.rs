@@ -38,14 +38,12 @@ pub enum Reason {
 
 impl Reason {
     /// Returns whether the exit is abnormal, so that a transient child is restarted.
-    #[must_use]
     pub const fn is_abnormal(&self) -> bool {
         !matches!(self, Self::Finished | Self::Stopped)
     }
 
     /// Returns the location of the panic as `file:line:column`, if the child panicked and the
     /// location is known.
-    #[must_use]
     pub fn location(&self) -> Option<&str> {
         match self {
             Self::Panicked(panic) => panic.location.as_deref(),

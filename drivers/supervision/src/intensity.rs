@@ -34,7 +34,6 @@ impl RestartWindow {
     }
 
     /// Returns the number of restarts within `period`.
-    #[must_use]
     pub fn count(&self, now: Instant, period: Duration) -> usize {
         self.times
             .iter()

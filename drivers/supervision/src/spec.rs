@@ -34,7 +34,6 @@ pub enum Strategy {
 
 impl Strategy {
     /// Returns the strategy's Erlang name, a stable identifier for logs and JSON.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::OneForOne => "one_for_one",

@@ -42,7 +42,6 @@ pub enum State {
 
 impl State {
     /// Returns a stable identifier for logs and JSON.
-    #[must_use]
     pub const fn as_str(&self) -> &'static str {
         match self {
             Self::Waiting => "waiting",

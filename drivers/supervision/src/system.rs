@@ -109,7 +109,6 @@ impl System {
 
     /// Returns the status of every child, depth first. Each supervisor is followed by its children
     /// in start order.
-    #[must_use]
     pub fn tree(&self) -> Vec<ChildStatus> {
         let mut rows = Vec::new();
         self.walk(&self.0.root, self.0.root.id().to_string(), &mut rows);
@@ -117,28 +116,24 @@ impl System {
     }
 
     /// Returns the status of the child at `path`.
-    #[must_use]
     pub fn find(&self, path: &str) -> Option<ChildStatus> {
         self.cell(path)
             .map(|cell| cell.status(path.to_owned(), self.0.epoch, now()))
     }
 
     /// Returns the history of the child at `path`.
-    #[must_use]
     pub fn past(&self, path: &str) -> Option<Past> {
         self.cell(path).map(|cell| cell.history())
     }
 
     /// Returns whether the child at `path` is a supervisor that last exited because it gave up on
     /// its children.
-    #[must_use]
     pub fn gave_up(&self, path: &str) -> bool {
         self.cell(path).is_some_and(|cell| cell.gave_up())
     }
 
     /// Returns whether the child at `path` is quarantined because it failed too often, and not on
     /// request.
-    #[must_use]
     pub fn is_quarantine_automatic(&self, path: &str) -> bool {
         self.cell(path)
             .is_some_and(|cell| cell.is_quarantine_automatic())
@@ -146,13 +141,11 @@ impl System {
 
     /// Returns a receiver whose value changes whenever the tree changes, as a hint to read the tree
     /// again. A slow reader may skip values, but is always notified of the latest change.
-    #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.changes.subscribe()
     }
 
     /// Returns a handle to the supervisor at `path`, even if it is not running.
-    #[must_use]
     pub fn children(&self, path: &str) -> Children {
         Children::new(self.clone(), path)
     }

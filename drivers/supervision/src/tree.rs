@@ -419,8 +419,10 @@ impl Supervisor {
 /// Returns the start function that runs a nested supervisor as a child.
 fn start_supervisor(spec: Arc<SupervisorSpec>) -> Start {
     Arc::new(move |context: Context| {
-        let (spec, cell) = (Arc::clone(&spec), Arc::clone(&context.inner().cell));
-        let (system, stop) = (context.system().clone(), context.token().clone());
+        let spec = Arc::clone(&spec);
+        let cell = Arc::clone(&context.inner().cell);
+        let system = context.system().clone();
+        let stop = context.token().clone();
         Box::pin(async move {
             supervise(spec, cell, system, stop, move || context.ready())
                 .await

@@ -316,7 +316,8 @@ async fn waiting_measurements_share_a_later_read_and_alternate_with_polls() {
     let first = bus.measure(&["t9"]);
     advance(100).await;
     // The first measurement's request is in flight. These two must not get its result.
-    let (second, third) = (bus.measure(&["t9"]), bus.measure(&["t9", "t8"]));
+    let second = bus.measure(&["t9"]);
+    let third = bus.measure(&["t9", "t8"]);
     for measurement in [first, second, third] {
         assert!(
             measurement

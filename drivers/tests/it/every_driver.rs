@@ -138,16 +138,14 @@ async fn pushed_value_is_good_until_it_is_too_old_or_its_device_is_offline() {
     };
     device.tags.insert(name("a"), pushed_tag);
     let mut rig = start_rig(device, BusOptions::default());
-    let (pushed, seven) = (
-        |reading| {
-            Some(Pushed::Reading {
-                device: 0,
-                tag: 0,
-                reading,
-            })
-        },
-        || Value::U64(7),
-    );
+    let pushed = |reading| {
+        Some(Pushed::Reading {
+            device: 0,
+            tag: 0,
+            reading,
+        })
+    };
+    let seven = || Value::U64(7);
     for (update, after_ms, quality) in [
         (None, 200, Quality::Bad(BadReason::NotYetRead)),
         (pushed(Reading::UnknownAge(seven())), 200, STALE),
@@ -326,10 +324,8 @@ async fn pushing_device_is_unusable_if_its_values_are_invalid_or_overdue() {
     let bad = |reason| Reading::Bad(reason, "why".into());
     let unusable =
         |message: &str| ValueStatus::Unusable(format!("no tag has a usable value; a: {message}"));
-    let (three, hour) = (
-        Some(Duration::from_secs(3)),
-        Some(Duration::from_secs(3_600)),
-    );
+    let three = Some(Duration::from_secs(3));
+    let hour = Some(Duration::from_secs(3_600));
     for (max_age, reading, status) in [
         (None, bad(BadReason::Protocol), unusable("why")),
         (None, bad(BadReason::NoValue), ValueStatus::Usable),

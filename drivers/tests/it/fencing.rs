@@ -226,10 +226,8 @@ async fn record_only_fence_logs_stale_writes_without_blocking_them() {
         ..loopback()
     })
     .await;
-    let (old, new) = (
-        Bus::start(spec.clone(), owner_options(Epoch(7))),
-        Bus::start(spec, owner_options(Epoch(8))),
-    );
+    let old = Bus::start(spec.clone(), owner_options(Epoch(7)));
+    let new = Bus::start(spec, owner_options(Epoch(8)));
     wait_for_first_reading(&old).await;
     wait_for_first_reading(&new).await;
     set(&new, 2.0).await.unwrap();

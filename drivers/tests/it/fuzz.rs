@@ -153,7 +153,8 @@ async fn driver_survives_random_responses() {
         timeout: Duration::from_secs(5),
     };
     let mut rng = StdRng::seed_from_u64(7);
-    let (mut responses, mut failures) = (0, 0);
+    let mut responses = 0;
+    let mut failures = 0;
     for _ in 0..2_000 {
         let table =
             [Table::Coil, Table::Discrete, Table::Input, Table::Holding][rng.random_range(0..4)];

@@ -75,7 +75,8 @@ fn supply(line: LineOptions, extra_tags: &[(&str, TagSpec)]) -> DeviceSpec {
         .chain([limit])
         .map(|(tag, spec)| (name(tag), spec))
         .collect();
-    let (poll, timeout) = (Duration::from_millis(20), Duration::from_millis(500));
+    let poll = Duration::from_millis(20);
+    let timeout = Duration::from_millis(500);
     DeviceSpec {
         driver: DriverKind::Scpi,
         address: "127.0.0.1:1".into(),
@@ -321,10 +322,8 @@ async fn wrong_instrument_is_reported_and_never_written_to() {
 
 #[tokio::test]
 async fn write_fails_only_for_its_own_errors_and_quotes_the_instrument() {
-    let (old, range) = (
-        ("SYST:ERR?", "-410,\"Query INTERRUPTED\"\n"),
-        ("SYST:ERR?", "-222,\"Data out of range\"\n"),
-    );
+    let old = ("SYST:ERR?", "-410,\"Query INTERRUPTED\"\n");
+    let range = ("SYST:ERR?", "-222,\"Data out of range\"\n");
     let steps = [
         IDENTIFY,
         old,
@@ -673,7 +672,8 @@ async fn late_write_arrives_unless_only_the_newest_connection_is_served() {
             loopback(),
         )
         .await;
-        let (mut frozen, mut successor) = (BareDriver::new(&spec), BareDriver::new(&spec));
+        let mut frozen = BareDriver::new(&spec);
+        let mut successor = BareDriver::new(&spec);
         frozen.handshake().await.unwrap();
         successor.handshake().await.unwrap();
         successor.set(2.0).await.unwrap();
@@ -1045,7 +1045,9 @@ async fn pause_separates_a_response_from_the_next_line() {
 
 #[tokio::test]
 async fn two_step_query_waits_for_ack_and_checks_the_status() {
-    let (ack, nak, enq) = ("\u{6}\r\n", "\u{15}\r\n", "\u{5}");
+    let ack = "\u{6}\r\n";
+    let nak = "\u{15}\r\n";
+    let enq = "\u{5}";
     let steps = [
         ("*IDN?\r\n", "0,1.0E-03\r\n\u{6}\r\n"),
         (enq, "ACME,PS-3,1,2\r\n"),
@@ -1240,7 +1242,8 @@ async fn bus_with_shifted_responses(surplus: &'static str) -> Bus {
     };
     tokio::spawn(async move {
         let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
-        let (mut polls, mut previous) = (0, surplus);
+        let mut polls = 0;
+        let mut previous = surplus;
         while let Ok(Some(line)) = lines.next_line().await {
             polls += usize::from(line == "A?");
             let own = match line.as_str() {
@@ -1308,10 +1311,8 @@ async fn instrument_that_is_one_response_behind_is_not_called_a_wrong_instrument
 
 #[tokio::test]
 async fn empty_line_after_a_command_is_not_an_error() {
-    let (none, range) = (
-        ("SYST:ERR?", "\n+0,\"No error\"\n"),
-        ("SYST:ERR?", "\n-222,\"Data out of range\"\n"),
-    );
+    let none = ("SYST:ERR?", "\n+0,\"No error\"\n");
+    let range = ("SYST:ERR?", "\n-222,\"Data out of range\"\n");
     let steps = [
         IDENTIFY,
         NO_ERROR,

@@ -401,10 +401,8 @@ async fn tls_and_password_login_work_and_rejections_are_reported() {
     let mut broker = Broker::new();
     let [broker_certificate, foreign_certificate] =
         [(); 2].map(|()| rcgen::generate_simple_self_signed([broker.host.clone()]).unwrap());
-    let (trusted, other) = (
-        broker.file("cert", &broker_certificate.cert.pem()),
-        broker.file("other", &foreign_certificate.cert.pem()),
-    );
+    let trusted = broker.file("cert", &broker_certificate.cert.pem());
+    let other = broker.file("other", &foreign_certificate.cert.pem());
     broker.file("key", &broker_certificate.signing_key.serialize_pem());
     broker.file("rights", "user lab\ntopic read #\n");
     broker.set_user("lab", "s3cret").await;
@@ -472,12 +470,10 @@ async fn successor_disconnects_the_old_owner_which_then_only_reads() {
     }
     let broker = Broker::start_anonymous().await;
     let mut device = broker.subscribe(&["-t", "set/#"]).await;
-    let ((old, old_lease), (new, new_lease)) =
-        (options_with_lease(true), options_with_lease(false));
-    let (mut old, new) = (
-        start_and_wait_for_reading(weather(&broker), old).await,
-        start_and_wait_for_reading(weather(&broker), new).await,
-    );
+    let (old, old_lease) = options_with_lease(true);
+    let (new, new_lease) = options_with_lease(false);
+    let mut old = start_and_wait_for_reading(weather(&broker), old).await;
+    let new = start_and_wait_for_reading(weather(&broker), new).await;
     let other_site = options_with_access(mqtt::BrokerAccess {
         site: 2,
         ..mqtt::BrokerAccess::default()
@@ -523,10 +519,8 @@ async fn late_write_of_an_owner_frozen_between_check_and_send_is_not_delivered()
     let (old, lease) = options_with_lease(true);
     let (frozen, mut is_frozen) = tokio::sync::mpsc::unbounded_channel();
     let (thaw, thawed) = std::sync::mpsc::channel();
-    let (check, thawed) = (
-        Arc::clone(&old.lease_check),
-        parking_lot::Mutex::new(thawed),
-    );
+    let check = Arc::clone(&old.lease_check);
+    let thawed = parking_lot::Mutex::new(thawed);
     let lease_check = Arc::new(move || {
         let result = check();
         if IS_LAST_CHECK.take() {
@@ -548,7 +542,8 @@ async fn late_write_of_an_owner_frozen_between_check_and_send_is_not_delivered()
         thaw.send(()).unwrap();
         new
     };
-    let (weather, vent) = (name("weather"), name("vent"));
+    let weather = name("weather");
+    let vent = name("vent");
     let (late, new) = tokio::join!(
         old.bus.write(&weather, &vent, Value::U64(1), guard),
         takeover

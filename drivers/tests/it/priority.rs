@@ -19,7 +19,8 @@ fn two_units() -> Rig {
 }
 
 fn write_priority(rig: &Rig, device: &str) -> JoinHandle<Result<(), WriteError>> {
-    let (bus, device) = (rig.bus.clone(), name(device));
+    let bus = rig.bus.clone();
+    let device = name(device);
     tokio::spawn(async move {
         bus.write_priority(&device, &name("a"), Value::U64(0), None, || Ok(()))
             .await

@@ -25,11 +25,13 @@ async fn panic_fails_pending_commands_and_the_next_task_continues() {
     let rig = two_units();
     let task = rig.run();
     advance(1_005).await;
-    let (milestones, requests) = (rig.bus.milestones(), rig.bus.stats().requests);
+    let milestones = rig.bus.milestones();
+    let requests = rig.bus.stats().requests;
     rig.script.set(1, UnitBehavior::Panic);
     // A poll of the other unit is in flight. The write to "bad" runs next, and the driver panics on
     // it.
-    let (sent, waiting) = (rig.write("bad"), rig.write("healthy"));
+    let sent = rig.write("bad");
+    let waiting = rig.write("healthy");
     assert!(task.await.unwrap_err().is_panic());
     assert!(
         matches!(sent.await.unwrap(), Err(WriteError::MayHaveReached(_))),

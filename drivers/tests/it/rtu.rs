@@ -125,7 +125,9 @@ async fn very_late_response_is_not_taken_for_another_register() {
     // The unit stalls at the first read of `b`. It sends that response after the next request,
     // which it has missed.
     let unit = tokio::spawn(async move {
-        let (mut request, mut has_stalled, mut late) = ([0; 8], false, None);
+        let mut request = [0; 8];
+        let mut has_stalled = false;
+        let mut late = None;
         loop {
             let mut line = listener.accept().await.unwrap().0;
             while line.read_exact(&mut request).await.is_ok() {
@@ -168,7 +170,8 @@ async fn very_late_response_to_the_previous_owner_is_not_taken_for_another_regis
         .remove(0);
         let mut bus = Bus::start(spec, BusOptions::default());
         let unit = tokio::spawn(async move {
-            let (mut request, mut late) = ([0; 8], [RESPONSE_TWO.to_vec(), second].into_iter());
+            let mut request = [0; 8];
+            let mut late = [RESPONSE_TWO.to_vec(), second].into_iter();
             loop {
                 let mut line = listener.accept().await.unwrap().0;
                 while line.read_exact(&mut request).await.is_ok() {
@@ -250,7 +253,8 @@ async fn unit_rejects_an_owner_that_has_not_noticed_its_successor() {
             .await;
         owner
     };
-    let (frozen, successor) = (owner(Epoch(1)).await, owner(Epoch(2)).await);
+    let frozen = owner(Epoch(1)).await;
+    let successor = owner(Epoch(2)).await;
     successor
         .bus
         .write(&name("d"), &name("a"), Value::U64(2), || Ok(()))

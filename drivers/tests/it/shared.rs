@@ -22,7 +22,8 @@ async fn a_dead_unit_does_not_starve_its_neighbour() {
     ])
     .await;
     lab.inject("dead", Some(Fault::NoAnswer));
-    let (mut failures, mut good) = (0, 0);
+    let mut failures = 0;
+    let mut good = 0;
     while failures < 4 {
         let reading = lab.readings.next().await;
         match (reading.device.as_str(), reading.sample.quality) {

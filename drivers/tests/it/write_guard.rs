@@ -157,10 +157,8 @@ async fn rules_and_deadline_apply_to_commands_priority_writes_and_heartbeats() {
         ("a", None, "held"),
         ("b", Some(Timestamp(1)), "the deadline has passed"),
     ] {
-        let (handle, refused) = (
-            bus.bus.with_deadline(deadline),
-            Err(WriteError::NotSent(NotSentReason::Guard(reason.into()))),
-        );
+        let handle = bus.bus.with_deadline(deadline);
+        let refused = Err(WriteError::NotSent(NotSentReason::Guard(reason.into())));
         assert_eq!(
             handle
                 .write(&name("bank"), &name(tag), Value::U64(1), || Ok(()))
@@ -204,7 +202,8 @@ async fn every_write_is_traced_with_its_times_epoch_and_session() {
     bus.wait_for_milestone(|device| device.first_reading_at.is_some())
         .await;
     let began = SystemClock.boot_ns();
-    let (bank, a) = (name("bank"), name("a"));
+    let bank = name("bank");
+    let a = name("a");
     bus.bus
         .write(&bank, &a, Value::U64(1), || Ok(()))
         .await

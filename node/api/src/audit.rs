@@ -48,7 +48,8 @@ pub async fn list(
     let permit = QUERIES.acquire().await.ok();
     let (state, site) =
         cluster.read(|machine| (Block::of_state(machine), Arc::clone(machine.site())));
-    let (archive, reader) = (cluster.audit_archive(), caller());
+    let archive = cluster.audit_archive();
+    let reader = caller();
     let query = spawn_blocking(move || {
         let _permit = permit;
         page(&archive.view(state), &site, &request, &reader)
@@ -104,11 +105,9 @@ fn page(
         ..Default::default()
     };
     let since = request.since_unix_ms.unwrap_or(i64::MIN);
-    let (is_action, is_target, is_visible) = (
-        any_of(&request.actions),
-        any_of(&request.targets),
-        visible_to(site, reader),
-    );
+    let is_action = any_of(&request.actions);
+    let is_target = any_of(&request.targets);
+    let is_visible = visible_to(site, reader);
     let targets = target_filter(request.targets.iter());
     let may_match = |header: &Header| {
         header.latest_unix_ms >= since
@@ -257,7 +256,6 @@ fn any_of(allowed: &[String]) -> impl Fn(&str) -> bool {
 /// between two heartbeats. Returns `None` if there are no new entries.
 ///
 /// If `from` is 0, returns no entries and gives the number of the newest one in `last_number`.
-#[must_use]
 pub fn since(machine: &Machine, from: u64, reader: &Caller) -> Option<v1::ListAuditResponse> {
     let last_number = last_entry_number(machine);
     if from == 0 {
@@ -476,10 +474,8 @@ pub(crate) mod tests {
                 .expect_err("a refusal");
         }
         let query = |from, action: &str, until| {
-            let (actions, targets) = (
-                vec![action.to_owned()],
-                vec!["node 90".to_owned(), "node 93".to_owned()],
-            );
+            let actions = vec![action.to_owned()];
+            let targets = vec!["node 90".to_owned(), "node 93".to_owned()];
             list(
                 &machine,
                 &v1::ListAuditRequest {
@@ -575,7 +571,8 @@ pub(crate) mod tests {
             } else {
                 ("setpoint", "sweep")
             };
-            let (time_unix_ns, actor) = (number as i64 * 1_000_000, "ann".to_owned());
+            let time_unix_ns = number as i64 * 1_000_000;
+            let actor = "ann".to_owned();
             let record = v1::AuditRecord {
                 number,
                 time_unix_ns,

@@ -154,7 +154,6 @@ pub struct Membership {
 impl Membership {
     /// Joins the site of the node at `to` and streams each stage. The join continues if the client
     /// disconnects.
-    #[must_use]
     pub fn join(&self, to: String, code: Option<JoinCode>) -> JoinStages {
         let (out, stages) = mpsc::channel(JOIN_QUEUE_LEN);
         let membership = self.clone();
@@ -349,7 +348,8 @@ impl Membership {
         &self,
         request: v1::PromoteRequest,
     ) -> Result<v1::PromoteResponse, ApiError> {
-        let (node_id, grpc) = (request.node_id, request.grpc.clone());
+        let node_id = request.node_id;
+        let grpc = request.grpc.clone();
         let local = || async {
             self.cluster
                 .promote(NodeId(node_id), &grpc)

@@ -99,10 +99,8 @@ fn apply_messaging(
     if machine.feature_level() < FeatureLevel::Four {
         return Ok(());
     }
-    let (is_to_actor, is_from_actor) = (
-        machine.is_actor_tag(&action.tag),
-        !messaging.sender.is_empty(),
-    );
+    let is_to_actor = machine.is_actor_tag(&action.tag);
+    let is_from_actor = !messaging.sender.is_empty();
     if is_to_actor {
         action.deadline = action
             .deadline
@@ -128,7 +126,6 @@ pub struct Commands {
 }
 
 impl Commands {
-    #[must_use]
     pub const fn new(cluster: Proposals) -> Self {
         Self { cluster }
     }
@@ -160,7 +157,8 @@ impl Commands {
         if request.unit.is_empty() {
             return Ok(());
         }
-        let (id, tag) = (request::id(&request.id)?, request::tag(&request.tag)?);
+        let id = request::id(&request.id)?;
+        let tag = request::tag(&request.tag)?;
         // This node may not have applied the latest site configuration yet.
         self.cluster
             .read_barrier(
@@ -219,7 +217,9 @@ impl Commands {
     /// commits the cancellation in time.
     pub async fn cancel(&self, request: v1::CancelCommandRequest) -> Result<v1::Command, ApiError> {
         let slot = self.cluster.admit()?;
-        let (id, actor, reason) = (request::id(&request.id)?, request.actor, request.reason);
+        let id = request::id(&request.id)?;
+        let actor = request.actor;
+        let reason = request.reason;
         let record = Self::commit(
             &slot,
             Operation::Cancel { id }.into_command(RequestOrigin::new(actor, reason)),

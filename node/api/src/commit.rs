@@ -41,7 +41,6 @@ impl Deref for Proposals {
 
 impl Proposals {
     /// Creates the handle. Each node has one, so that all clients share the limit.
-    #[must_use]
     pub fn new(auth: Arc<Authenticator>) -> Self {
         Self {
             auth,
@@ -49,7 +48,6 @@ impl Proposals {
         }
     }
 
-    #[must_use]
     pub const fn auth(&self) -> &Arc<Authenticator> {
         &self.auth
     }

@@ -46,7 +46,9 @@ pub async fn take(
     } else {
         Duration::from_millis(request.hold_ms.into())
     };
-    let (actor, client, reason) = (request.actor, request.client, request.reason);
+    let actor = request.actor;
+    let client = request.client;
+    let reason = request.reason;
     let command = Operation::Control(scope.clone(), ControlOp::Take { duration })
         .into_command(RequestOrigin::new(actor, reason).with_client(client));
     commit_and_respond(cluster, &scope, with_request_id(&request.id, command)?).await

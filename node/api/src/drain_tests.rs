@@ -291,16 +291,15 @@ fn drain_to_a_node_that_reads_few_devices_waits_for_its_path_check() {
         let mut site = Site::at_level(FeatureLevel::Four);
         site.open_session(0);
         site.open_session(1);
-        let ([lab_a, node], since) = (site.nodes, site.drain(0));
+        let [lab_a, node] = site.nodes;
+        let since = site.drain(0);
         for segment in progress(&site.machine, lab_a, since).left {
             site.release(0, &segment);
         }
         site.report(1, "vacuum");
-        let (segment, epoch, read) = (
-            "cryo".into(),
-            site.machine.ownership("cryo").epoch,
-            site.machine.time(),
-        );
+        let segment = "cryo".into();
+        let epoch = site.machine.ownership("cryo").epoch;
+        let read = site.machine.time();
         site.apply(LogCommand::ReportTakeover {
             node,
             segment,

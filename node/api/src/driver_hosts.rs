@@ -45,7 +45,8 @@ pub async fn invite(
     services: &Services,
     request: v1::InviteHostRequest,
 ) -> Result<v1::InviteHostResponse, ApiError> {
-    let (cluster, address) = (&services.cluster, &request.address);
+    let cluster = &services.cluster;
+    let address = &request.address;
     require_tls()?;
     let lifetime = if request.lasts_ms == 0 {
         INVITE_LIFETIME_MAX
@@ -275,7 +276,8 @@ fn host_error(error: &DriverError) -> ApiError {
 /// Returns a message with the remedy if the host is paired, but this node cannot decrypt the
 /// pairing.
 pub fn login(cluster: &Cluster, address: &str) -> Result<HostLogin, String> {
-    let (state, name) = (cluster.clone(), pairing_name(address));
+    let state = cluster.clone();
+    let name = pairing_name(address);
     let read_pairing =
         move || state.read(|machine| machine.access().secrets.get(name.as_ref()?).cloned());
     // It is read before the keys, so that a change in between also ends the connection.

@@ -65,7 +65,6 @@ impl ApiError {
     }
 
     /// Converts the error to its protobuf message, including the remedy.
-    #[must_use]
     pub fn to_wire(&self) -> v1::Error {
         v1::Error {
             code: self.code.to_string(),
@@ -74,7 +73,6 @@ impl ApiError {
         }
     }
 
-    #[must_use]
     pub fn http_status(&self) -> u16 {
         statuses(self.code).1
     }

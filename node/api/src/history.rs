@@ -117,7 +117,6 @@ impl ResolvedQuery {
 }
 
 impl History {
-    #[must_use]
     pub fn new(tags: Tags, recorder: Arc<Recorder>, retention: Duration) -> Self {
         Self {
             tags,
@@ -130,13 +129,11 @@ impl History {
         }
     }
 
-    #[must_use]
     pub fn recorder(&self) -> &Arc<Recorder> {
         &self.recorder
     }
 
     /// Returns the table in which the sink tasks publish their status.
-    #[must_use]
     pub fn sinks(&self) -> &Sinks {
         &self.sinks
     }
@@ -309,9 +306,12 @@ impl History {
                 return;
             }
         }
-        let (query, rows_sent) = (Arc::new(query), Arc::new(AtomicUsize::new(0)));
+        let query = Arc::new(query);
+        let rows_sent = Arc::new(AtomicUsize::new(0));
         let tasks = batches.into_iter().map(|series| {
-            let (history, query, rows_sent) = (self.clone(), query.clone(), rows_sent.clone());
+            let history = self.clone();
+            let query = query.clone();
+            let rows_sent = rows_sent.clone();
             // Use a separate task. Otherwise the future could be granted a thread permit while the
             // client is still reading, and hold it unused.
             AbortOnDropHandle::new(spawn(async move {
@@ -367,7 +367,9 @@ impl History {
             .iter()
             .map(|series| self.recorder_query(series.clone()))
             .collect();
-        let (from_ms, to_ms, points_max) = (query.from_ms, query.to_ms(segment), query.points_max);
+        let from_ms = query.from_ms;
+        let to_ms = query.to_ms(segment);
+        let points_max = query.points_max;
         let options = QueryOptions {
             rows_max: ROWS_MAX.saturating_sub(rows_sent.load(Ordering::Relaxed)),
             interval_ms: query.interval_ms(),
@@ -383,7 +385,8 @@ impl History {
         };
         let is_partial =
             !self.keeps_all() && !self.recorder.placement().local.complete.contains(segment);
-        let (batch, segment_state) = (queried.clone(), context.clone());
+        let batch = queried.clone();
+        let segment_state = context.clone();
         let result = spawn_blocking(move || {
             let _thread = thread_permit;
             let mut rows = 0;
@@ -446,10 +449,8 @@ impl History {
         let mut messages = vec![];
         for series in batch {
             let segment = series.tag.segment();
-            let (queried, context) = (
-                self.recorder_query(series.clone()),
-                Arc::new(self.segment_state(segment)),
-            );
+            let queried = self.recorder_query(series.clone());
+            let context = Arc::new(self.segment_state(segment));
             let summaries = reader
                 .read_summary(&queried, (query.from_ms, query.to_ms(segment)), &context)
                 .await?;

@@ -50,7 +50,6 @@ pub struct HttpClient {
 impl HttpClient {
     /// Creates a client that uses the proxies of the environment, and stops reading a response's
     /// body at `body_bytes_max`.
-    #[must_use]
     pub fn new(body_bytes_max: usize) -> Self {
         Self {
             proxies: Matcher::from_env(),
@@ -190,7 +189,6 @@ fn describe_boxed(error: Box<dyn Error + Send + Sync>) -> String {
 
 /// Returns the URL without its `user:password@`, and the `Authorization` header for that login.
 /// Returns `None` if the URL is invalid.
-#[must_use]
 pub fn split_login(url: &str) -> Option<(Uri, Option<HeaderValue>)> {
     let uri: Uri = url.parse().ok()?;
     let scheme = uri

@@ -61,7 +61,6 @@ struct SegmentLabels {
 }
 
 impl Metrics {
-    #[must_use]
     pub fn new(services: &Services) -> Self {
         Self {
             latest: services.tags.latest.clone(),
@@ -72,7 +71,6 @@ impl Metrics {
     }
 
     /// Returns the metrics in the OpenMetrics text format.
-    #[must_use]
     pub fn encode(&self, status: &StatusSource) -> String {
         let mut registry = Registry::with_prefix("labkeeper");
         registry.register(

@@ -40,7 +40,8 @@ pub async fn steer(
     if op == RampOp::Halt {
         return Stop::commit(services, request).await?.confirm(until).await;
     }
-    let (actor, reason) = (request.actor.clone(), request.reason.clone());
+    let actor = request.actor.clone();
+    let reason = request.reason.clone();
     let steer = Operation::Ramp {
         tag: tag.clone(),
         op,
@@ -101,7 +102,8 @@ pub async fn select(
     cluster: &Proposals,
     request: v1::SelectTagRequest,
 ) -> Result<v1::SelectTagResponse, ApiError> {
-    let (id, tag) = (request::id(&request.id)?, request::tag(&request.tag)?);
+    let id = request::id(&request.id)?;
+    let tag = request::tag(&request.tag)?;
     let bad_request = |error| ApiError::new(ErrorCode::BadRequest, format!("value: {error}"));
     let value = value_opt(request.value).map_err(bad_request)?;
     let needs_two_users = |machine: &Machine| {
@@ -167,7 +169,8 @@ pub async fn countersign(
     cluster: &Proposals,
     request: v1::CountersignSelectionRequest,
 ) -> Result<v1::CountersignSelectionResponse, ApiError> {
-    let (id, tag) = (request::id(&request.id)?, request::tag(&request.tag)?);
+    let id = request::id(&request.id)?;
+    let tag = request::tag(&request.tag)?;
     let value = value_opt(request.value)
         .map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("value: {error}")))?;
     commit_and_wait(
@@ -198,7 +201,8 @@ pub async fn deselect(
     cluster: &Proposals,
     request: v1::DeselectTagRequest,
 ) -> Result<v1::DeselectTagResponse, ApiError> {
-    let (id, tag) = (request::id(&request.id)?, request::tag(&request.tag)?);
+    let id = request::id(&request.id)?;
+    let tag = request::tag(&request.tag)?;
     commit_and_wait(
         cluster,
         Operation::Deselect { id, tag }.into_command(RequestOrigin::new(request.actor, "")),

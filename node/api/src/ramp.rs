@@ -10,7 +10,6 @@ use labkeeper_raft::codec::ramp_state_to_wire;
 /// Converts a ramp. The time to the target is omitted while a write hold blocks it or its segment
 /// has no owner, because the ramp does not move then. A ramp that is paused after an outage is
 /// shown as held.
-#[must_use]
 pub fn to_wire(machine: &Machine, tag: &TagPath, ramp: &Ramp) -> v1::Ramp {
     let is_paused = machine.is_paused_by_outage(&Work::Ramp(tag.clone()));
     let is_moving = !is_paused

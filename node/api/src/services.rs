@@ -33,7 +33,6 @@ pub struct Services {
 
 impl Services {
     /// Returns the access to the files of runs.
-    #[must_use]
     pub fn run_files(&self) -> RunFiles {
         RunFiles {
             cluster: self.tags.cluster.clone(),

@@ -90,7 +90,8 @@ fn check_setpoints(setpoints: &[v1::SetSetpointRequest]) -> Result<(), ApiError>
             ),
         ));
     }
-    let (mut tags, mut ids) = (BTreeSet::new(), BTreeSet::new());
+    let mut tags = BTreeSet::new();
+    let mut ids = BTreeSet::new();
     for setpoint in setpoints {
         if !tags.insert(&setpoint.tag) || !ids.insert(request::id(&setpoint.id)?) {
             let message = format!(
@@ -110,7 +111,8 @@ async fn prepare(
     let slot = services.cluster.admit()?;
     services.commands.check_unit(&setpoint).await?;
     let (setpoint, origin) = request::setpoint(setpoint, clock::now())?;
-    let (id, tag) = (setpoint.id, setpoint.tag.clone());
+    let id = setpoint.id;
+    let tag = setpoint.tag.clone();
     let command = slot
         .authorize(Operation::Setpoint(setpoint).into_command(origin))
         .await?;

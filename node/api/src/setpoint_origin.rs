@@ -30,7 +30,8 @@ pub(crate) fn time(machine: &Machine, setpoint: &Setpoint) -> Option<Timestamp> 
 /// Returns a text such as `ann set it to 12.5 degC at 2026-03-01T12:00:00Z (cool down)`, or `None`
 /// if the tag has no setpoint.
 fn describe(machine: &Machine, tag: &TagPath) -> Option<String> {
-    let (setpoint, (_, spec)) = (machine.setpoint(tag)?, machine.site().tag(tag)?);
+    let setpoint = machine.setpoint(tag)?;
+    let (_, spec) = machine.site().tag(tag)?;
     let second = time(machine, setpoint)
         .and_then(|time| jiff::Timestamp::from_second(time.as_millis().div_euclid(1_000)).ok());
     let when = second
@@ -61,10 +62,8 @@ fn format_value(spec: &TagSpec, value: &Value) -> String {
 
 /// Returns the note of `labkeeper why` about a verified setpoint that the device has not kept.
 pub(crate) fn loss_explanation(readings: &Readings<'_>, tag: &TagPath) -> Option<Explanation> {
-    let (loss, (_, spec)) = (
-        readings.setpoint_loss(tag)?,
-        readings.machine.site().tag(tag)?,
-    );
+    let loss = readings.setpoint_loss(tag)?;
+    let (_, spec) = readings.machine.site().tag(tag)?;
     let cause = loss.cause.as_deref().unwrap_or("the cause is not known");
     let message = format!(
         "the setpoint is lost, and the device has {}: {cause}",

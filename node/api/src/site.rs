@@ -468,10 +468,8 @@ fn check_cost(owners: impl Iterator<Item = LeaseTerms>, cost: Duration) -> Resul
 }
 
 fn redaction_warning() -> Problem {
-    let (message, remedy) = (
-        "webhooks are compared only by their servers, and templates and header values are not compared",
-        "ask a user who has the configure permission",
-    );
+    let message = "webhooks are compared only by their servers, and templates and header values are not compared";
+    let remedy = "ask a user who has the configure permission";
     Problem {
         severity: Severity::Warning,
         path: vec!["notify".into()],

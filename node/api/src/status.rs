@@ -75,7 +75,6 @@ impl StatusSource {
     /// Returns the leader if it is known to be active: this node while a quorum confirms it, or
     /// another node that responds. Raft's own value is not enough, because without a quorum there
     /// is no election and every node remembers the last leader.
-    #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         let raft = self.cluster.status();
         let leader = raft.leader?;
@@ -91,7 +90,6 @@ impl StatusSource {
     }
 
     /// Checks that there is a leader and that this node is nearly up to date with it.
-    #[must_use]
     pub fn is_caught_up(&self) -> bool {
         let applied = self.cluster.status().applied;
         let is_within_lag_limit = |leader| {
@@ -138,7 +136,6 @@ impl StatusSource {
 
     /// Returns the status of the whole cluster. With `why`, also explains for each segment why each
     /// node can or cannot own it.
-    #[must_use]
     pub fn cluster_status(&self, why: bool) -> v1::GetClusterStatusResponse {
         let raft = RaftStatus {
             leader: self.leader(),
@@ -197,7 +194,6 @@ impl StatusSource {
     }
 
     /// Returns the state of this node alone.
-    #[must_use]
     pub fn node_state(&self) -> v1::GetNodeStateResponse {
         let raft = self.cluster.status();
         // A leader counts as a candidate until a quorum confirms it.

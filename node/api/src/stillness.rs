@@ -63,7 +63,8 @@ impl Stillness {
 /// left the range of its noise.
 fn is_drifting(numbers: &[f64]) -> bool {
     let third = numbers.len() / 3;
-    let (first, last) = (&numbers[..third], &numbers[numbers.len() - third..]);
+    let first = &numbers[..third];
+    let last = &numbers[numbers.len() - third..];
     let is_below =
         |low: &[f64], high: &[f64]| low.iter().all(|low| high.iter().all(|high| low < high));
     numbers.is_sorted_by(|a, b| a <= b) != numbers.is_sorted_by(|a, b| a >= b)
@@ -76,11 +77,9 @@ mod tests {
 
     /// Returns the first of 100 readings, at 10 Hz and with a tolerance of 1, that shows rest.
     fn first_at_rest(position: impl Fn(u32) -> f64) -> Option<u32> {
-        let (stillness, began, tag) = (
-            Stillness::default(),
-            Instant::now(),
-            "hall/stage/x".parse::<TagPath>().unwrap(),
-        );
+        let stillness = Stillness::default();
+        let began = Instant::now();
+        let tag = "hall/stage/x".parse::<TagPath>().unwrap();
         (0..100).find(|&step| {
             stillness
                 .observe(

@@ -77,7 +77,8 @@ impl Stop {
         services: &Services,
         request: v1::SteerRampRequest,
     ) -> Result<Self, ApiError> {
-        let (cluster, tag) = (&services.cluster, request::tag(&request.tag)?);
+        let cluster = &services.cluster;
+        let tag = request::tag(&request.tag)?;
         let (site, action) =
             cluster.read(|machine| (Arc::clone(machine.site()), action_of(machine, &tag)));
         if site
@@ -95,10 +96,8 @@ impl Stop {
             tag,
             action: None,
         };
-        let (id, origin) = (
-            request.id.clone(),
-            RequestOrigin::new(request.actor.clone(), request.reason.clone()),
-        );
+        let id = request.id.clone();
+        let origin = RequestOrigin::new(request.actor.clone(), request.reason.clone());
         let committed = match action {
             Some(action) => stop.run_action(&action, request).await.map(Some),
             None => stop.cancel_writes(&id, origin.clone()).await.map(|()| None),

@@ -148,7 +148,6 @@ impl Tags {
     }
 
     /// Returns the selected tags with their samples and metadata, sorted by name.
-    #[must_use]
     pub fn readings(&self, globs: &[Selector]) -> Vec<v1::TagReading> {
         self.with_readings(|machine, readings| {
             machine

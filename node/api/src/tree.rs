@@ -109,7 +109,6 @@ pub(crate) async fn await_forwarded<T>(
 }
 
 /// Returns this node's tree. It is empty until the tree has started.
-#[must_use]
 pub(crate) fn local_tree(source: &StatusSource) -> v1::Tree {
     let system = source.tree.get();
     let children = system.map(System::tree).unwrap_or_default();

@@ -130,7 +130,8 @@ tags = ["a/heater/power"]
     /// Returns the warnings for an edit of the file while the door is closed.
     fn warnings(from: &str, to: &str) -> String {
         let parse = |text: &str| SiteFile::parse(text, "site.toml").expect("a site").site;
-        let (old, new) = (parse(SITE), parse(&SITE.replace(from, to)));
+        let old = parse(SITE);
+        let new = parse(&SITE.replace(from, to));
         assert_ne!(old, new);
         let closed = Sample {
             time: Timestamp(0),

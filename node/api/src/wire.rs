@@ -16,13 +16,11 @@ use labkeeper_proto::v1;
 use labkeeper_raft::{ClusterError, ProposeError};
 
 /// Converts a tag's access mode.
-#[must_use]
 pub fn access(access: Access) -> v1::Access {
     access.into()
 }
 
 /// Converts a tag with its latest sample and its metadata.
-#[must_use]
 pub fn reading(
     readings: &Readings<'_>,
     path: &TagPath,
@@ -73,7 +71,6 @@ pub(crate) fn setpoint_loss(
 
 /// Like [`reading`], but without the sample. The result changes only when the replicated state
 /// does.
-#[must_use]
 pub fn reading_without_sample(
     machine: &Machine,
     path: &TagPath,
@@ -136,7 +133,6 @@ pub fn reading_without_sample(
     }
 }
 
-#[must_use]
 pub fn setpoint(machine: &Machine, setpoint: &Setpoint) -> v1::Setpoint {
     v1::Setpoint {
         value: Some((&setpoint.value).into()),
@@ -152,7 +148,6 @@ pub fn setpoint(machine: &Machine, setpoint: &Setpoint) -> v1::Setpoint {
 
 /// Converts a difference between a device's value and its setpoint that was found during a
 /// takeover.
-#[must_use]
 pub fn drift(drift: &Drift) -> v1::TagDrift {
     let outcome = match drift.outcome {
         ReconcileOutcome::Matches => v1::ReconcileOutcome::Matches,
@@ -171,7 +166,6 @@ pub fn drift(drift: &Drift) -> v1::TagDrift {
 }
 
 /// Converts a write hold, which blocks a tag's setpoints until an operator confirms it.
-#[must_use]
 pub fn hold(hold: &Hold) -> v1::TagHold {
     let reason = match hold.reason {
         HoldReason::Restored => v1::TagHoldReason::Restored,
@@ -188,7 +182,6 @@ pub fn hold(hold: &Hold) -> v1::TagHold {
 }
 
 /// Converts the reason why a segment was assigned to its owner.
-#[must_use]
 pub fn cause(cause: TakeoverCause) -> v1::GrantCause {
     match cause {
         TakeoverCause::FirstOwner => v1::GrantCause::First,
@@ -206,7 +199,6 @@ pub fn cause(cause: TakeoverCause) -> v1::GrantCause {
 }
 
 /// Converts a command and its outcome.
-#[must_use]
 pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
     let state: CommandState = record.state();
     let action_timeout = machine
@@ -276,7 +268,6 @@ pub fn wait_level(number: i32) -> Result<WaitLevel, ApiError> {
 }
 
 /// Converts the error of a proposal that failed or whose outcome is unknown.
-#[must_use]
 pub fn propose_error(error: ProposeError) -> ApiError {
     ApiError::new(error.code(), error.to_string())
 }
@@ -287,7 +278,6 @@ pub(crate) fn key_error(error: KeyError) -> ApiError {
 }
 
 /// Converts the error of a failed membership change.
-#[must_use]
 pub fn cluster_error(error: ClusterError) -> ApiError {
     ApiError::new(error.code(), error.to_string())
 }

@@ -25,13 +25,11 @@ pub(super) struct CliError {
 
 impl CliError {
     /// Creates the error for a failed operation, with the code's default remedy.
-    #[must_use]
     pub(super) fn failed(code: ErrorCode, message: impl AsRef<str>) -> Self {
         Self::failed_with(code, message, code.remedy())
     }
 
     /// Creates the error for a failed operation, with a specific remedy.
-    #[must_use]
     pub(super) fn failed_with(code: ErrorCode, message: impl AsRef<str>, remedy: &str) -> Self {
         Self {
             text: format_line(&code.to_string(), message.as_ref(), remedy),
@@ -40,7 +38,6 @@ impl CliError {
     }
 
     /// Creates the error for a failed operation, with the code and remedy that the node returned.
-    #[must_use]
     pub(super) fn from_wire(error: &v1::Error) -> Self {
         Self {
             text: format_line(&error.code, &error.message, &error.remedy),
@@ -49,7 +46,6 @@ impl CliError {
     }
 
     /// Creates the error for bad usage or invalid input, which exits with status 2.
-    #[must_use]
     pub(super) fn usage(code: ErrorCode, message: impl AsRef<str>, remedy: &str) -> Self {
         Self {
             text: format_line(&code.to_string(), message.as_ref(), remedy),
@@ -59,14 +55,12 @@ impl CliError {
 
     /// Creates the error for a fault in the program or on its host. The message should name the
     /// operation that failed.
-    #[must_use]
     pub(super) fn internal(message: impl AsRef<str>) -> Self {
         Self::failed(ErrorCode::Internal, message)
     }
 
     /// Creates the error for a closed standard output, as in `labkeeper get ... | head`. It prints
     /// nothing and exits with status 0.
-    #[must_use]
     pub(super) const fn output_closed() -> Self {
         Self {
             text: String::new(),
@@ -76,12 +70,10 @@ impl CliError {
 
     /// Checks whether a node was reached but a credential, a permission or trust was missing (error
     /// codes from 8000).
-    #[must_use]
     pub(super) fn is_access_error(&self) -> bool {
         self.text.starts_with("LAB8")
     }
 
-    #[must_use]
     pub(super) fn has_code(&self, code: ErrorCode) -> bool {
         self.text.starts_with(&code.to_string())
     }
@@ -113,7 +105,6 @@ impl CliError {
         }
     }
 
-    #[must_use]
     pub(super) fn exit_code(&self) -> ExitCode {
         ExitCode::from(self.exit)
     }

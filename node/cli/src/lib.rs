@@ -152,7 +152,6 @@ enum Command {
 
 /// Runs the process's command line and returns the exit status: 0 for success, 1 for failure, 2 for
 /// bad usage or an invalid file.
-#[must_use]
 pub fn main(node: NodeProgram, build: Build) -> ExitCode {
     let argv: Vec<_> = std::env::args_os().collect();
     // clap stops at `--version` and ignores the arguments after it.

@@ -24,7 +24,6 @@ pub struct Finding {
 
 impl Finding {
     /// Returns whether this finding rejects the file.
-    #[must_use]
     pub fn is_error(&self) -> bool {
         self.severity == Severity::Error
     }
@@ -60,7 +59,6 @@ pub struct ConfigError {
 
 impl ConfigError {
     /// Creates the error for a file that could not be read.
-    #[must_use]
     pub fn unreadable(code: ErrorCode, file: &str, reason: &str) -> Self {
         let finding = Finding {
             severity: Severity::Error,
@@ -79,7 +77,6 @@ impl ConfigError {
 
 /// Converts a sentence for use inside a line. Removes the final period, and lowercases the first
 /// letter unless the first word has other capitals.
-#[must_use]
 pub fn as_clause(sentence: &str) -> String {
     let sentence = sentence.trim_end_matches('.');
     let mut chars = sentence.chars();

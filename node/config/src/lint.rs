@@ -40,7 +40,6 @@ pub struct LintFinding {
 
 impl Lint {
     /// Lints the alarms of a site.
-    #[must_use]
     pub fn of(site: &SiteSpec) -> Self {
         let mut lint = Self::default();
         for (path, _, tag) in site.tags() {
@@ -70,13 +69,11 @@ impl Lint {
 
     /// Returns the number of alarms that are announced to operators. Diagnostic alarms only go to
     /// the journal and are not counted.
-    #[must_use]
     pub fn announced(&self) -> usize {
         self.priorities.iter().sum::<usize>() - self.count(Priority::Diagnostic)
     }
 
     /// Returns the number of alarms with this priority.
-    #[must_use]
     pub fn count(&self, priority: Priority) -> usize {
         Priority::ALL
             .iter()
@@ -87,7 +84,6 @@ impl Lint {
 
     /// Returns a priority's share of the announced alarms in percent, rounded up. For example, 1 of
     /// 30 is 4 %, which is below the 5 % limit.
-    #[must_use]
     pub fn percent(&self, priority: Priority) -> usize {
         (self.count(priority) * 100).div_ceil(self.announced().max(1))
     }

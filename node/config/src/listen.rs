@@ -19,10 +19,8 @@ pub struct EpicsListen {
 impl EpicsListen {
     pub(super) fn read(listen: &Table<'_>) -> Option<Self> {
         let port = |key| listen.get(key, values::small_integer_in(2..=u16::MAX - 1));
-        let (ca_port, pva_port) = (
-            port("epics_ca_port").unwrap_or(5064),
-            port("epics_pva_port").unwrap_or(5076),
-        );
+        let ca_port = port("epics_ca_port").unwrap_or(5064);
+        let pva_port = port("epics_pva_port").unwrap_or(5076);
         Some(Self {
             address: listen.get("epics", ipv4_address)?,
             ca_port,

@@ -67,7 +67,6 @@ impl Preset {
     }
 
     /// Returns the canonical text, which omits default values.
-    #[must_use]
     pub fn to_toml(&self) -> String {
         let mut text = if self.description.is_empty() {
             String::new()
@@ -101,7 +100,6 @@ impl Preset {
 
     /// Returns the description and the number of rows of a canonical text, without parsing the
     /// rows.
-    #[must_use]
     pub fn summarize(canonical: &str) -> (String, usize) {
         let description = canonical
             .lines()
@@ -187,7 +185,8 @@ fn setpoint(value: &DeValue<'_>) -> Result<Value, InvalidValue> {
         DeValue::Boolean(flag) => Ok(Value::Bool(*flag)),
         DeValue::String(_) => short_text(value).map(Value::Text),
         DeValue::Integer(integer) => {
-            let (digits, radix) = (integer.as_str(), integer.radix());
+            let digits = integer.as_str();
+            let radix = integer.radix();
             let parsed = i64::from_str_radix(digits, radix)
                 .map(Value::I64)
                 .or_else(|_| u64::from_str_radix(digits, radix).map(Value::U64));

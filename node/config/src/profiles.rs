@@ -47,13 +47,11 @@ impl Profile {
     );
 
     /// Returns the description of the instrument.
-    #[must_use]
     pub fn description(self) -> &'static str {
         self.comment(0)
     }
 
     /// Returns the note that states whether and how the profile was tested.
-    #[must_use]
     pub fn test_status(self) -> &'static str {
         self.comment(1)
     }
@@ -90,12 +88,10 @@ impl Profile {
             .get("profiles")
             .is_some_and(|profiles| profiles.get(self.name).is_some())
         {
-            let (message, remedy) = (
-                "already exists".to_owned(),
-                format!(
-                    "to replace it with the built-in profile, run `labkeeper profile update {}`",
-                    self.name
-                ),
+            let message = "already exists".to_owned();
+            let remedy = format!(
+                "to replace it with the built-in profile, run `labkeeper profile update {}`",
+                self.name
             );
             let file = file.to_owned();
             let key = format!("profiles.{}", self.name);
@@ -142,7 +138,8 @@ fn parse(text: &str, file: &str) -> Result<DocumentMut, ConfigError> {
                 line.and_then(|line| find_lookalike(text.lines().nth(line - 1)?))
             {
                 let invalid = describe_lookalike(character);
-                (finding.message, finding.remedy) = (invalid.message, invalid.remedy);
+                finding.message = invalid.message;
+                finding.remedy = invalid.remedy;
             }
         }
         unreadable

@@ -193,7 +193,8 @@ impl<'t> TomlSource<'t> {
                 Some(_) => None,
             };
             let Some((start, value)) = next else { break };
-            (offset, current) = (start, Some(value));
+            offset = start;
+            current = Some(value);
         }
         offset
     }

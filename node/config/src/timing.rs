@@ -155,7 +155,6 @@ impl Timing {
     }
 
     /// Returns the lease terms of this node's sessions.
-    #[must_use]
     pub const fn terms(&self) -> LeaseTerms {
         LeaseTerms {
             renew: self.renew,
@@ -167,7 +166,6 @@ impl Timing {
 
     /// Returns the longest time from a leader crash to the new leader's first entry, assuming no
     /// split vote.
-    #[must_use]
     pub const fn longest_election(&self) -> Duration {
         self.election_max
             .saturating_mul(2)
@@ -175,14 +173,12 @@ impl Timing {
     }
 
     /// Returns the lease time that remains when one renewal is in flight and the next is lost.
-    #[must_use]
     pub const fn lease_window(&self) -> Duration {
         self.lease.saturating_sub(self.renew.saturating_mul(2))
     }
 
     /// Returns a warning if the lease does not cover an election plus a disk sync that takes
     /// `sync`.
-    #[must_use]
     pub fn slow_disk_warning(&self, sync: Duration) -> Option<String> {
         let needed = self.longest_election().saturating_add(sync);
         let window = self.lease_window();
@@ -240,7 +236,8 @@ impl Timing {
         }
         let election_max_floor = election_min.saturating_add(heartbeat);
         if election_max < election_max_floor {
-            let (min, max) = (show(election_min), show(election_max));
+            let min = show(election_min);
+            let max = show(election_max);
             let message = format!(
                 "{max} is shorter than {min} + {} = {}: candidates would request votes at the same time and split the vote",
                 show(heartbeat),

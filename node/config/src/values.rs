@@ -127,7 +127,8 @@ pub(super) fn integer_in(
             .ok()
             .filter(|n| range.contains(n))
             .ok_or_else(|| {
-                let (from, to) = (range.start(), range.end());
+                let from = range.start();
+                let to = range.end();
                 InvalidValue::new(
                     format!("{integer} is not between {from} and {to}"),
                     format!("use an integer from {from} to {to}"),

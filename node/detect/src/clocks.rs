@@ -55,7 +55,6 @@ impl RoundTrips {
     }
 
     /// Returns the median round-trip time.
-    #[must_use]
     pub fn median(&self) -> Option<Duration> {
         let mut took: Vec<Duration> = self.0.iter().map(|(took, _)| *took).collect();
         took.sort_unstable();
@@ -63,7 +62,6 @@ impl RoundTrips {
     }
 
     /// Returns the offset that the fastest round trip measured.
-    #[must_use]
     pub fn offset(&self) -> Option<ClockOffset> {
         self.0.iter().min_by_key(|(took, _)| *took)?.1
     }
@@ -72,7 +70,6 @@ impl RoundTrips {
 /// Returns a lower bound of how far the local clock is ahead, in ms, if it deviates from more than
 /// half of the other clocks. `previous` is the last result. `others` has `None` for each node that
 /// does not respond. While the result depends on such a node, the previous result is kept.
-#[must_use]
 pub fn clock_skew_ms(others: &[Option<ClockOffset>], previous: Option<f64>) -> Option<f64> {
     let lower_bound = |other: &ClockOffset| {
         (other.ahead_ms.abs() - other.uncertainty_ms)

@@ -37,7 +37,6 @@ pub struct CommFault {
 
 impl CommFault {
     /// Creates a detector that continues from the recorded condition.
-    #[must_use]
     pub fn new(recorded: RecordedCondition, now: Now) -> Self {
         Self {
             since: now.moment,
@@ -67,7 +66,6 @@ impl CommFault {
     }
 
     /// Returns the pending reports, oldest first.
-    #[must_use]
     pub const fn pending(&self) -> &VecDeque<(Timestamp, AlarmReport)> {
         self.reports.pending()
     }

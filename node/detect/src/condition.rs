@@ -19,7 +19,6 @@ pub enum ConditionLevel {
 
 impl ConditionLevel {
     /// The inverse of [`Self::severity`].
-    #[must_use]
     pub const fn from_severity(severity: u8) -> Self {
         match severity {
             0 => Self::Clear,
@@ -27,13 +26,11 @@ impl ConditionLevel {
         }
     }
 
-    #[must_use]
     pub const fn is_active(self) -> bool {
         matches!(self, Self::Active(_))
     }
 
     /// Returns the severity, or 0 if the condition does not hold.
-    #[must_use]
     pub const fn severity(self) -> u8 {
         match self {
             Self::Clear => 0,

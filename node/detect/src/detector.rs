@@ -41,7 +41,6 @@ pub struct Detector {
 impl Detector {
     /// Creates the detector for the alarm `spec` of a device's tag. It continues from the recorded
     /// condition.
-    #[must_use]
     pub fn new(
         (device_name, device): (&Name, &DeviceSpec),
         tag: &Name,
@@ -85,7 +84,6 @@ impl Detector {
 
     /// Returns the tags whose readings the detector needs: the evaluated tag, and the tags in its
     /// expression.
-    #[must_use]
     pub fn sources(&self) -> Vec<TagPath> {
         let mut sources = vec![self.source.clone()];
         if let AlarmEvaluator::Expression(Some(condition)) = &self.evaluator {
@@ -232,7 +230,6 @@ impl Detector {
     }
 
     /// Returns the pending reports, oldest first.
-    #[must_use]
     pub const fn pending(&self) -> &VecDeque<(Timestamp, AlarmReport)> {
         self.reports.pending()
     }

@@ -21,7 +21,6 @@ pub const FIRST_READING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns how long a tag with this poll interval may go without a usable reading: three missed
 /// polls, but at least two seconds. After the same time, a value is shown as stale.
-#[must_use]
 pub fn stale_timeout(poll: Duration) -> Duration {
     poll.saturating_mul(3).max(Duration::from_secs(2))
 }
@@ -72,7 +71,9 @@ impl FreshnessTracker {
 
     /// Records a usable input.
     pub(crate) fn record_usable(&mut self, now: Moment) {
-        (self.since, self.has_usable_input, self.cause) = (now, true, None);
+        self.since = now;
+        self.has_usable_input = true;
+        self.cause = None;
     }
 
     /// Records an unusable input and its cause.

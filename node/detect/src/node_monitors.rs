@@ -42,7 +42,6 @@ pub struct ClockMonitor {
 
 impl ClockMonitor {
     /// Creates a monitor that continues from the last reported state.
-    #[must_use]
     pub const fn new(is_skewed: bool) -> Self {
         let trigger = Trigger::at(CLOCK_SKEW_S, CLOCK_DEADBAND_S).with_state(is_skewed);
         Self {
@@ -103,7 +102,6 @@ pub struct DiskMonitor(Trigger);
 
 impl DiskMonitor {
     /// Creates a monitor that continues from the last reported state.
-    #[must_use]
     pub const fn new(is_full: bool) -> Self {
         Self(Trigger::at(DISK_USED, DISK_DEADBAND).with_state(is_full))
     }
@@ -120,7 +118,6 @@ pub struct HistoryMonitor(Trigger);
 
 impl HistoryMonitor {
     /// Creates a monitor that continues from the last reported state.
-    #[must_use]
     pub const fn new(is_low_on_space: bool) -> Self {
         Self(Trigger::at(HISTORY_USED, HISTORY_DEADBAND).with_state(is_low_on_space))
     }

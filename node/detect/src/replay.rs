@@ -23,7 +23,6 @@ const POLL_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Returns the tags that an alarm names in its expression, as its reference, or in its suppression
 /// rule.
-#[must_use]
 pub fn other_inputs(spec: &AlarmSpec, scope: &dyn Scope) -> Vec<TagPath> {
     let tags = |text: &str| {
         Expression::condition(text, scope)

@@ -29,7 +29,8 @@ fn apply_reports(reports: &VecDeque<(Timestamp, AlarmReport)>) -> (RecordedCondi
         recorded.reported_at = *at;
         match report {
             AlarmReport::Active { severity, .. } => {
-                (recorded.level, raised) = (ConditionLevel::Active(*severity), raised + 1)
+                recorded.level = ConditionLevel::Active(*severity);
+                raised = raised + 1;
             }
             AlarmReport::Clear { .. } => recorded.level = ConditionLevel::Clear,
             AlarmReport::Bad { .. } => recorded.is_bad = true,

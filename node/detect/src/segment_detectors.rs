@@ -40,7 +40,6 @@ impl SegmentDetectors {
     /// Creates the detectors for the alarms that are configured for a segment. Each continues from
     /// its recorded condition. `same_poll_window` gives the time within which the changes of a
     /// tag's device belong to one poll.
-    #[must_use]
     pub fn new(
         site: &SiteSpec,
         segment: &Name,
@@ -261,7 +260,6 @@ impl SegmentDetectors {
     }
 
     /// Returns up to `limit` pending reports, oldest first. The reports of each alarm are in order.
-    #[must_use]
     pub fn pending(&self, limit: usize) -> Vec<PendingReport> {
         let reports_of = |id: &AlarmId| {
             self.reports(id)

@@ -109,8 +109,8 @@ impl FakeMachine {
             recorded.reported_at = *at;
             match report {
                 AlarmReport::Active { severity, .. } => {
-                    (recorded.level, self.raised) =
-                        (ConditionLevel::Active(*severity), self.raised + 1)
+                    recorded.level = ConditionLevel::Active(*severity);
+                    self.raised = self.raised + 1;
                 }
                 AlarmReport::Clear { .. } => recorded.level = ConditionLevel::Clear,
                 AlarmReport::Bad { .. } => (recorded.is_bad, self.bad) = (true, self.bad + 1),
@@ -160,7 +160,8 @@ fn fail_all(detectors: &mut SegmentDetectors, ms: i64) {
 fn new_configuration_keeps_the_detectors_of_running_devices() {
     for (continues, raised) in [(true, ALARMS), (false, 0)] {
         let mut machine = FakeMachine::default();
-        let (mut previous, mut next) = (machine.owner(0), machine.owner(200));
+        let mut previous = machine.owner(0);
+        let mut next = machine.owner(200);
         read_all(&mut previous, 100, 35.0);
         next.inherit(previous, &site(), &site(), |_| continues);
         machine.deliver(&mut next);

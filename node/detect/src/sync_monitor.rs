@@ -26,7 +26,6 @@ pub struct SyncMonitor {
 impl SyncMonitor {
     /// Creates a monitor for syncs that may take up to `limit`. It continues from the last reported
     /// state.
-    #[must_use]
     pub fn new(limit: Duration, is_slow: bool) -> Self {
         Self {
             limit,

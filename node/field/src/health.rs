@@ -45,7 +45,6 @@ pub struct Health {
 
 impl Health {
     /// Returns the findings for the node's status.
-    #[must_use]
     pub fn to_wire(&self) -> v1::NodeHealth {
         let NodeHealth {
             stall,
@@ -66,19 +65,16 @@ impl Health {
     }
 
     /// Whether the disk or the state machine hangs, so that the process should be restarted.
-    #[must_use]
     pub fn is_hung(&self) -> bool {
         self.is_hung.load(Ordering::Relaxed)
     }
 
     /// Whether the node lacks processor time.
-    #[must_use]
     pub fn is_starved(&self) -> bool {
         self.local.lock().is_starved
     }
 
     /// Returns the longest delay of the node's own timers within the last `period`.
-    #[must_use]
     pub fn timer_delay_within(&self, period: Duration) -> Duration {
         self.lateness.lock().longest_within(period)
     }

@@ -39,7 +39,9 @@ pub async fn run(
     scope: HistoryScope,
     copies: u32,
 ) {
-    let (members, needs, lag) = (Members::default(), Needs::default(), SegmentLags::default());
+    let members = Members::default();
+    let needs = Needs::default();
+    let lag = SegmentLags::default();
     let mut planner = Planner {
         cluster,
         me,
@@ -211,7 +213,8 @@ impl Planner<'_> {
             HistoryScope::All => placement.segments.clone(),
             HistoryScope::Nothing => Segments::new(),
             HistoryScope::Own => {
-                let (candidates, copies) = (self.candidates(site, now), self.members.copies());
+                let candidates = self.candidates(site, now);
+                let copies = self.members.copies();
                 kept.extend(
                     placement
                         .segments
@@ -254,7 +257,8 @@ impl Planner<'_> {
     /// Finds a lagging copy, and the complete ones. `newest` has the highest position of any other
     /// node in each stream.
     fn check_progress(&mut self, placement: &mut Placement, mut newest: Positions, now: Moment) {
-        let (positions, previous) = (self.recorder.positions(), self.recorder.placement());
+        let positions = self.recorder.positions();
+        let previous = self.recorder.placement();
         // Only current streams count, because the end of another stream may exist only in files.
         self.cluster.read(|machine| {
             newest.retain(|stream, _| {
@@ -357,7 +361,8 @@ mod tests {
 
     #[test]
     fn silent_node_is_replaced_after_ten_minutes_and_its_number_of_copies_stays() {
-        let (mut members, id) = (Members::default(), NodeId(2));
+        let mut members = Members::default();
+        let id = NodeId(2);
         let minute = |n: u64| Moment(n * 60_000_000_000);
         members.note(
             id,

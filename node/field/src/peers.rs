@@ -48,7 +48,6 @@ pub struct Peers {
 
 impl Peers {
     /// Returns a node's latest status, if it has responded recently.
-    #[must_use]
     pub fn state(&self, id: NodeId) -> Option<v1::GetNodeStateResponse> {
         let states = self.states.lock();
         let (at, state) = states.get(&id)?;
@@ -57,13 +56,11 @@ impl Peers {
 
     /// Returns whether a node was asked for its status and has not responded recently. A new member
     /// is not unreached before it is asked.
-    #[must_use]
     pub fn is_unreached(&self, id: NodeId) -> bool {
         self.state(id).is_none() && self.polled.lock().contains(&id)
     }
 
     /// Returns whether a node has recently reported that it listens for EPICS clients.
-    #[must_use]
     pub fn serves_epics(&self, id: NodeId) -> bool {
         self.states
             .lock()
@@ -72,7 +69,6 @@ impl Peers {
     }
 
     /// Returns the latest status of every node that has responded recently.
-    #[must_use]
     pub fn states(&self) -> Vec<v1::GetNodeStateResponse> {
         self.states
             .lock()
@@ -97,7 +93,6 @@ impl Peers {
     /// Returns the nodes that have sent a status request within the last two poll intervals. This
     /// is shorter than [`LIVENESS_TIMEOUT`], so a dead node stops counting as a caller before it
     /// stops counting as reachable.
-    #[must_use]
     pub fn callers(&self) -> BTreeSet<NodeId> {
         self.last_request
             .lock()
@@ -108,13 +103,11 @@ impl Peers {
     }
 
     /// Returns the median round-trip time to a node, if it responds.
-    #[must_use]
     pub fn round_trip(&self, id: NodeId) -> Option<Duration> {
         self.round_trips.lock().get(&id)?.median()
     }
 
     /// Returns the offset of a node's clock from this node's, if it responds and reports its time.
-    #[must_use]
     pub fn clock_offset(&self, id: NodeId) -> Option<ClockOffset> {
         self.round_trips.lock().get(&id)?.offset()
     }
@@ -127,7 +120,6 @@ impl Peers {
     }
 
     /// Returns the route of a node's samples, if they currently arrive through a third node.
-    #[must_use]
     pub fn forwarding(&self, id: NodeId) -> Option<Forwarding> {
         self.last_relay_message
             .lock()
@@ -137,7 +129,6 @@ impl Peers {
     }
 
     /// Returns the other nodes that respond, and that report that `target` responds to them.
-    #[must_use]
     pub fn nodes_that_reach(&self, target: NodeId) -> Vec<NodeId> {
         let states = self
             .states()
@@ -148,7 +139,6 @@ impl Peers {
 
     /// Returns whether samples or keepalives have recently arrived from a node. This node,
     /// `own_id`, has no relay stream to itself and is always reachable.
-    #[must_use]
     pub fn is_reachable(&self, id: NodeId, own_id: Option<NodeId>) -> bool {
         Some(id) == own_id
             || self

@@ -21,7 +21,6 @@ pub enum StartClock {
 
 impl StartClock {
     /// Returns the current state.
-    #[must_use]
     pub fn of(cluster: &Cluster) -> Self {
         let site = cluster.site_clock();
         if !site.follows_site_restart() {

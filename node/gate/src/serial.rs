@@ -58,7 +58,6 @@ pub enum PortError {
 
 impl PortError {
     /// Returns the steps that resolve the error.
-    #[must_use]
     pub const fn remedy(&self) -> &'static str {
         match self {
             Self::Unplugged => "plug it in, and the gate opens it automatically",

@@ -62,13 +62,11 @@ pub struct GateOptions {
 
 impl GateOptions {
     /// Returns the options for a gate in front of the device at `host:port`.
-    #[must_use]
     pub fn new(device: impl Into<String>) -> Self {
         Self::with_default_timeouts(GateTarget::Tcp(device.into()))
     }
 
     /// Returns the options for a gate in front of a serial port.
-    #[must_use]
     pub fn serial(path: impl Into<PathBuf>, settings: LineSettings) -> Self {
         Self::with_default_timeouts(GateTarget::Serial(path.into(), settings))
     }
@@ -235,7 +233,8 @@ impl Gate {
             ClaimVerdict::Refused(reason) => return Err(Refusal::Bad(reason.to_owned())),
             ClaimVerdict::Known => {}
             ClaimVerdict::Newer => {
-                let (epochs, state_file) = (claims.epochs.with(claim), claims.state_file.clone());
+                let epochs = claims.epochs.with(claim);
+                let state_file = claims.state_file.clone();
                 let saved =
                     tokio::task::spawn_blocking(move || state_file.save(&epochs).map(|()| epochs))
                         .await;

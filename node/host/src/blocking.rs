@@ -12,7 +12,6 @@ use tokio::sync::Semaphore;
 pub struct ThreadLimit(Semaphore);
 
 impl ThreadLimit {
-    #[must_use]
     pub const fn new(threads: usize) -> Self {
         Self(Semaphore::const_new(threads))
     }

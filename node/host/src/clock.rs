@@ -38,7 +38,6 @@ pub fn set_correction(correction: impl Fn(Timestamp) -> Timestamp + Send + Sync 
 }
 
 /// Returns the site's time in UTC.
-#[must_use]
 pub fn now() -> Timestamp {
     CORRECTION
         .get()
@@ -46,7 +45,6 @@ pub fn now() -> Timestamp {
 }
 
 /// Returns this host's uncorrected time in UTC. It saturates before 1970 and after 2262.
-#[must_use]
 pub fn host_time() -> Timestamp {
     clock_file().map_or_else(real_wall, |file| {
         let mut file = file.lock();
@@ -55,7 +53,6 @@ pub fn host_time() -> Timestamp {
 }
 
 /// Returns the UTC time for the timestamps of log entries while this node is the leader.
-#[must_use]
 pub fn entry_timestamp() -> Timestamp {
     clock_file().map_or_else(real_wall, |file| {
         file.lock().entry_timestamp(real_wall(), real_boot())
@@ -63,7 +60,6 @@ pub fn entry_timestamp() -> Timestamp {
 }
 
 /// Returns the time on this host's boot clock, which keeps running during suspend and is never set.
-#[must_use]
 pub fn boot() -> Moment {
     clock_file().map_or_else(real_boot, |file| {
         // Read the clock under the lock, so that a later caller never gets an earlier moment.

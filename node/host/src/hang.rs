@@ -50,7 +50,6 @@ impl Service {
     }
 
     /// Returns whether a running call has taken too long.
-    #[must_use]
     pub fn is_hung(&self, now: Instant) -> bool {
         self.calls
             .lock()

@@ -84,7 +84,6 @@ pub fn init_logging() {
 
 /// Waits until the queued lines are written. Returns `false` if standard error is blocked, so that
 /// any other write to it would block too.
-#[must_use]
 pub fn flush_log() -> bool {
     !LOG_OUTPUT.is_hung(Instant::now()) && QUEUE.wait_until_empty(EXIT_WAIT)
 }

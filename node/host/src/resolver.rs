@@ -67,7 +67,6 @@ fn look_up_queued() {
 
 /// Splits `host:port` if the host is a name. Tests that simulate hangs have no name server, so
 /// there an IPv4 address counts as a name.
-#[must_use]
 pub fn name_and_port(address: &str) -> Option<(&str, u16)> {
     if address
         .parse::<SocketAddr>()
@@ -131,14 +130,12 @@ pub fn refresh(name: &str) {
 }
 
 /// Describes a slow look-up of the name, or a failed one after an earlier success.
-#[must_use]
 pub fn problem(name: &str) -> Option<String> {
     STATE.lock().cache.problem(name, Instant::now())
 }
 
 /// Returns the known addresses of the names, as lines of `NAME ADDRESS:0`. They are sorted, because
 /// name servers rotate their answers.
-#[must_use]
 pub fn export(names: &BTreeSet<String>) -> String {
     let mut lines = BTreeSet::new();
     for name in names {

@@ -12,7 +12,6 @@ pub struct StartError {
 }
 
 impl StartError {
-    #[must_use]
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -21,7 +20,6 @@ impl StartError {
     }
 
     /// Returns the error for a programming mistake in how the process is assembled.
-    #[must_use]
     pub fn internal(message: String) -> Self {
         Self::new(ErrorCode::Internal, message)
     }

@@ -35,7 +35,6 @@ pub struct LogLine {
 
 /// Returns the latest lines of a task and its descendants, newest first. The root task also gets
 /// the lines that belong to no task.
-#[must_use]
 pub fn recent_lines(task: &str, limit: usize) -> Vec<LogLine> {
     let is_root = !task.contains('/');
     let belongs = |line: &&LogLine| {
@@ -80,7 +79,8 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for TailLayer {
     }
 
     fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
-        let (level, target) = (*event.metadata().level(), event.metadata().target());
+        let level = *event.metadata().level();
+        let target = event.metadata().target();
         if level > Level::INFO || !target.starts_with("labkeeper") {
             return;
         }

@@ -39,7 +39,6 @@ impl Verifier {
     /// `is_tolerated` selects the errors to ignore in a certificate that is itself trusted. rustls
     /// checks the validity period before the CA flag and the issuer, so their errors do not hide an
     /// expiry.
-    #[must_use]
     pub fn new(
         verification: Verification,
         trusted: Vec<CertificateDer<'static>>,
@@ -57,14 +56,12 @@ impl Verifier {
     }
 
     /// Returns whether any of the trusted certificates could be parsed.
-    #[must_use]
     pub fn has_roots(&self) -> bool {
         !self.roots.is_empty()
     }
 
     /// Returns the configuration of a client that uses this verifier, and has no certificate of its
     /// own.
-    #[must_use]
     pub fn into_config(self) -> ClientConfig {
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let builder = builder

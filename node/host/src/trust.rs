@@ -17,7 +17,6 @@ const HOST_DIRECTORIES: [&str; 2] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];
 
 /// Returns the usable certificates, and the errors of the files that could not be read. It blocks
 /// on the disk.
-#[must_use]
 pub fn host_certificates() -> CertificateResult {
     let mut loaded = load_native_certs();
 

@@ -43,7 +43,8 @@ pub(crate) fn decrypt(cluster: &Cluster, name: &Name) -> Result<String, String> 
 /// names, or else this node's password file, or else no password.
 pub fn mqtt_password(cluster: Cluster, file: Option<PathBuf>) -> mqtt::PasswordSource {
     Arc::new(move |name| {
-        let (cluster, file) = (cluster.clone(), file.clone());
+        let cluster = cluster.clone();
+        let file = file.clone();
         Box::pin(async move {
             match (name, file) {
                 (Some(name), _) => decrypt(&cluster, &name),

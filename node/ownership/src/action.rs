@@ -152,7 +152,6 @@ impl crate::job::Timed for ActionJob {
 impl ActionJob {
     /// Creates the job for an action in the replicated state. If an owner has already dispatched
     /// the action, `mark` is the counter value that it read before the write.
-    #[must_use]
     pub fn new(
         record: &TagCommand,
         wanted: Value,
@@ -169,7 +168,8 @@ impl ActionJob {
             },
             _ => Phase::InDoubt,
         };
-        let (id, deadline) = (record.id, record.deadline);
+        let id = record.id;
+        let deadline = record.deadline;
         Self {
             id,
             epoch,
@@ -186,13 +186,11 @@ impl ActionJob {
     }
 
     /// Returns the value to write.
-    #[must_use]
     pub fn wanted(&self) -> &Value {
         &self.wanted
     }
 
     /// Returns the first step.
-    #[must_use]
     pub fn start(&mut self, now: Timestamp) -> Next {
         match self.phase {
             _ if self.is_too_late(now) => self.end_as_expired(now),
@@ -210,7 +208,6 @@ impl ActionJob {
     }
 
     /// Handles the commit of this owner's intent, and returns the next step.
-    #[must_use]
     pub fn handle_intent_committed(&mut self) -> Next {
         if self.phase == Phase::CommittingIntent {
             self.phase = Phase::Writing;
@@ -233,7 +230,6 @@ impl ActionJob {
     }
 
     /// Handles `event`, and returns the next step.
-    #[must_use]
     pub fn handle(&mut self, event: Event, now: Timestamp) -> Next {
         match (self.phase, event) {
             (Phase::ReadingMark, Event::Read(reading)) => self.handle_mark(reading, now),
@@ -262,13 +258,13 @@ impl ActionJob {
     }
 
     /// Handles the end of the method that [`Next::Write`] has called, and returns the next step.
-    #[must_use]
     pub fn handle_call_end(&mut self, end: CallEnd, now: Timestamp) -> Next {
         match end {
             CallEnd::Returned(result, assignments) => {
                 let next = self.handle_written(now);
                 if let Some(written) = self.reports.last_mut() {
-                    (written.output, written.assignments) = (result, assignments);
+                    written.output = result;
+                    written.assignments = assignments;
                 }
                 next
             }
@@ -315,7 +311,6 @@ impl ActionJob {
     }
 
     /// Removes and returns the pending reports, in order.
-    #[must_use]
     pub fn take_reports(&mut self) -> Vec<CommandReport> {
         std::mem::take(&mut self.reports)
     }
@@ -554,7 +549,6 @@ fn good_value(reading: Result<Sample, String>) -> Result<Value, String> {
 /// Returns how many executed actions the device had not yet counted when `action` read its mark.
 /// Their counts must not be credited to `action`. `earlier` yields the earlier actions that use the
 /// same counter, newest first.
-#[must_use]
 pub fn uncounted_before<'a>(
     action: &TagCommand,
     earlier: impl Iterator<Item = &'a TagCommand>,

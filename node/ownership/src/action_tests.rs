@@ -469,10 +469,8 @@ fn uncounted_actions_are_derived_from_the_marks() {
 
 #[test]
 fn counter_does_not_overrule_a_reported_failure() {
-    let (mut action, now) = (
-        action(CommandState::Committed, settings_with_probe(), None),
-        Timestamp(0),
-    );
+    let mut action = action(CommandState::Committed, settings_with_probe(), None);
+    let now = Timestamp(0);
     let _ = action.handle(
         Event::Read(Ok(Sample {
             time: now,

@@ -35,7 +35,6 @@ pub enum Motion {
 
 impl Motion {
     /// Interprets a reading of the `done` tag.
-    #[must_use]
     pub fn of_done(done: &Done, device: &DeviceSpec, reading: Result<Sample, String>) -> Self {
         match reading
             .as_ref()
@@ -63,7 +62,8 @@ impl Arrival {
         self.has_moved |= matches!(motion, Motion::Moving(_));
         self.at_rest_since = matches!(motion, Motion::AtRest | Motion::Short(_))
             .then_some(self.at_rest_since.unwrap_or(elapsed));
-        (self.motion, self.elapsed) = (motion, elapsed);
+        self.motion = motion;
+        self.elapsed = elapsed;
     }
 
     /// Returns why a matching readback does not verify the write. Rest counts only after a move, or

@@ -49,7 +49,6 @@ pub struct Assignment {
 
 /// Returns the assignments of node `me` under `session`, which is the session of its
 /// [`crate::lease::Lease`].
-#[must_use]
 pub fn assignments(
     machine: &Machine,
     me: NodeId,
@@ -116,7 +115,6 @@ pub enum Step {
 /// Returns the steps that lead from the `running` segments and their epochs to the assignments.
 /// Disconnects come first. `was_released` returns whether this process has ever proposed to release
 /// a segment under an epoch.
-#[must_use]
 pub fn steps(
     assigned: &BTreeMap<String, Assignment>,
     running: &BTreeMap<String, Epoch>,
@@ -160,7 +158,6 @@ pub fn steps(
 /// No command overtakes an action on the same device. No action overtakes a setpoint that the same
 /// device does not have yet. Setpoints of different tags do not wait for each other, and nothing
 /// waits for a ramp that has started. A stop waits for nothing.
-#[must_use]
 pub fn commands(
     machine: &Machine,
     segment: &str,
@@ -173,7 +170,6 @@ pub fn commands(
 /// returned. A new setpoint then costs the same however many others are open. A cursor of 0 skips
 /// nothing. A command that `has_job` is left out, but others still wait for it. A command that
 /// [`is_overdue`] waits for nothing, because its job can only end it.
-#[must_use]
 pub fn commands_from(
     machine: &Machine,
     segment: &str,
@@ -192,13 +188,13 @@ pub fn commands_from(
     } else {
         machine.applied().saturating_add(1)
     };
-    let (mut with_command, mut with_action, mut ready) = (BTreeSet::new(), BTreeSet::new(), vec![]);
+    let mut with_command = BTreeSet::new();
+    let mut with_action = BTreeSet::new();
+    let mut ready = vec![];
     for record in machine.outstanding_from(segment, from) {
-        let (device, is_action, is_stop) = (
-            record.tag.device(),
-            record.kind == CommandKind::Action,
-            machine.is_stop(record),
-        );
+        let device = record.tag.device();
+        let is_action = record.kind == CommandKind::Action;
+        let is_stop = machine.is_stop(record);
         let is_allowed = is_stop || (takeover.is_enabled(device) && machine.hold_admits(record));
         let blocked = if is_action {
             &with_command
@@ -222,7 +218,6 @@ pub fn commands_from(
 /// Returns whether a command has waited too long for its turn or its device. Only the owner can end
 /// it, and its job writes nothing after the deadline. A ramp that has started has no deadline.
 /// `inherited_for` is how long this owner has had an inherited command.
-#[must_use]
 pub fn is_overdue(
     machine: &Machine,
     record: &TagCommand,

@@ -78,14 +78,12 @@ impl Output {
     }
 
     /// Returns whether the policy `reassert` must not write the setpoint.
-    #[must_use]
     pub fn forbids_reassert(&self) -> bool {
         self.is_recorded || !self.latching.is_empty()
     }
 
     /// Returns whether the check after an outage keeps this output's ramp from continuing, so that
     /// the ramp need not fail.
-    #[must_use]
     pub fn is_left_to_outage_check(&self, machine: &Machine) -> bool {
         !self.forbids_reassert()
             && machine.suspension(&Work::Ramp(self.tag.clone())).is_some()
@@ -103,7 +101,6 @@ impl Output {
 
 /// Returns whether only the device suggests that an owner, which was lost after `since`, has made
 /// an output safe.
-#[must_use]
 pub fn may_have_been_made_safe(
     machine: &Machine,
     tag: &TagPath,
@@ -136,7 +133,6 @@ pub struct EarlierTrips {
 impl EarlierTrips {
     /// Call it at the start of an ownership, before the first verdict replaces the previous
     /// owner's.
-    #[must_use]
     pub fn new(machine: &Machine, segment: &str, epoch: Epoch) -> Self {
         let grant = machine
             .takeovers()
@@ -155,7 +151,6 @@ impl EarlierTrips {
     }
 
     /// Handles the first reading of a device, and returns its outputs that were made safe.
-    #[must_use]
     pub fn handle_read(
         &mut self,
         site: &SiteSpec,
@@ -182,7 +177,6 @@ impl EarlierTrips {
 
     /// Returns the interlocks that must trip now, each with the reason. A trip would have switched
     /// off all of an interlock's outputs, so one that is still on ends the suspicion.
-    #[must_use]
     pub fn take_trips(
         &mut self,
         site: &SiteSpec,

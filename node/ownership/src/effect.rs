@@ -10,7 +10,6 @@ use std::time::Duration;
 
 /// Returns the longest `effect` among the devices that are not behind a gate, or zero if none has
 /// one.
-#[must_use]
 pub fn longest<'d>(devices: impl Iterator<Item = &'d DeviceSpec>) -> Duration {
     devices
         .filter(|device| !matches!(device.fencing, Fencing::Gate { .. }))
@@ -32,7 +31,6 @@ pub struct EffectTimes {
 
 impl EffectTimes {
     /// Computes the effect times of a site.
-    #[must_use]
     pub fn of(site: &SiteSpec) -> Self {
         let devices = site.devices.values();
         let safe: BTreeSet<_> = devices

@@ -107,7 +107,6 @@ impl Timer {
 
 impl Expiry {
     /// Creates the state of a node that is not the leader and has no timers.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -141,7 +140,6 @@ impl Expiry {
     }
 
     /// Returns when [`Expiry::handle_timeout`] is next due, and why.
-    #[must_use]
     pub fn poll_timeout(&self) -> Option<(Moment, &'static str)> {
         self.timers
             .values()
@@ -152,7 +150,6 @@ impl Expiry {
 
     /// Returns the expiries to propose now. Each is returned again periodically while its session
     /// is alive.
-    #[must_use]
     pub fn handle_timeout(&mut self, now: Moment) -> Vec<Expire> {
         let is_leader = self.term.is_some();
         let due = self

@@ -125,7 +125,6 @@ impl ForcedStop {
     }
 
     /// Returns why the device is not confirmed at rest.
-    #[must_use]
     pub fn doubt(&self, motion: Motion) -> Option<String> {
         match (motion, &self.last_outcome) {
             (_, None) => Some("its stop has not been sent".into()),
@@ -143,7 +142,6 @@ impl ForcedStop {
 
     /// Returns whether to send the stop of a device in doubt now. If so, pass the result to
     /// [`Self::handle_outcome`].
-    #[must_use]
     pub fn is_due(&mut self, now: Moment) -> bool {
         let is_due = self
             .last_attempt

@@ -80,7 +80,6 @@ pub struct Interlock {
 
 impl Interlock {
     /// Creates the state of an interlock at the start of an ownership.
-    #[must_use]
     pub fn new(spec: &InterlockSpec, now: Moment) -> Self {
         let grace_until = Self::grace_end(spec.max_age, now);
         Self {
@@ -92,7 +91,6 @@ impl Interlock {
     }
 
     /// Returns the end of a grace period that begins at `now`.
-    #[must_use]
     pub fn grace_end(max_age: Duration, now: Moment) -> Moment {
         now.saturating_add(max_age.max(GRACE_MIN))
     }
@@ -103,7 +101,6 @@ impl Interlock {
     }
 
     /// Returns when the grace period ends.
-    #[must_use]
     pub const fn grace_until(&self) -> Moment {
         self.grace_until
     }
@@ -113,7 +110,8 @@ impl Interlock {
     /// forcing its tags.
     pub fn await_inputs(&mut self, grace_until: Moment, record: RecordedInterlock) {
         if self.verdict == Verdict::Healthy && !record.is_latched {
-            (self.verdict, self.grace_until) = (Verdict::Unknown, grace_until);
+            self.verdict = Verdict::Unknown;
+            self.grace_until = grace_until;
         }
     }
 
@@ -137,14 +135,12 @@ impl Interlock {
         }
     }
 
-    #[must_use]
     pub const fn verdict(&self) -> &Verdict {
         &self.verdict
     }
 
     /// Returns whether the verdict must be reported, because it is not yet recorded in the
     /// replicated state.
-    #[must_use]
     pub const fn differs_from(&self, record: RecordedInterlock) -> bool {
         match (&self.verdict, record.tripped) {
             (Verdict::Unknown, _)
@@ -155,14 +151,12 @@ impl Interlock {
     }
 
     /// Returns whether the interlock's tags must be forced to their safe values.
-    #[must_use]
     pub const fn forces(&self, record: RecordedInterlock) -> bool {
         let has_tripped = matches!(self.verdict, Verdict::Tripped(_)) || record.is_latched;
         self.stage.forces_safe() && has_tripped && !record.is_defeated
     }
 
     /// Returns whether the tags are being forced before the replicated state shows why.
-    #[must_use]
     pub const fn forces_unrecorded(&self, record: RecordedInterlock) -> bool {
         self.forces(record) && self.differs_from(record) && !record.is_latched
     }
@@ -179,7 +173,6 @@ impl Interlock {
 /// Returns why an interlock blocks writes to its tags right now, or `None` if it does not. Pass a
 /// freshly evaluated requirement, so that no write can slip through between two regular
 /// evaluations.
-#[must_use]
 pub fn block_reason(
     verdict: &Verdict,
     requirement: &Requirement,
@@ -205,7 +198,6 @@ pub fn block_reason(
 
 /// Returns the tags that an interlock forces, with their safe values. Actions are excluded: they
 /// are never written to reach a safe state.
-#[must_use]
 pub fn safe_values(site: &SiteSpec, interlock: &Name) -> Vec<(TagPath, Value)> {
     let Some(spec) = site
         .interlocks

@@ -161,7 +161,6 @@ impl Timed for SetpointJob {
 impl SetpointJob {
     /// Creates the job for a command in the replicated state. `is_inherited` means that the command
     /// is older than this node's ownership.
-    #[must_use]
     pub fn new(
         record: &TagCommand,
         wanted: Value,
@@ -216,7 +215,6 @@ impl SetpointJob {
 
     /// Creates a job that only verifies a value, which the device accepted at time `at`. Used at
     /// the end of a ramp.
-    #[must_use]
     pub fn verify_only(
         record: &TagCommand,
         wanted: Value,
@@ -239,7 +237,6 @@ impl SetpointJob {
     }
 
     /// Returns the value to write.
-    #[must_use]
     pub fn wanted(&self) -> &Value {
         &self.wanted
     }
@@ -250,7 +247,6 @@ impl SetpointJob {
     }
 
     /// Returns the first step.
-    #[must_use]
     pub fn start(&mut self, now: Timestamp) -> Next {
         match self.phase {
             Phase::Comparing => Next::Read(Duration::ZERO),
@@ -261,7 +257,6 @@ impl SetpointJob {
     }
 
     /// Handles `event`, and returns the next step.
-    #[must_use]
     pub fn handle(&mut self, event: Event, now: Timestamp) -> Next {
         match event {
             Event::Read(reading) => self.handle_reading(reading, now),
@@ -295,7 +290,6 @@ impl SetpointJob {
     }
 
     /// Removes and returns the pending reports, in order.
-    #[must_use]
     pub fn take_reports(&mut self) -> Vec<CommandReport> {
         std::mem::take(&mut self.reports)
     }
@@ -520,7 +514,6 @@ impl SetpointJob {
 
 /// Returns the device's current value. Returns `None` for a bad or stale sample, whose value is old
 /// and proves nothing about a write.
-#[must_use]
 pub fn current_value(sample: &Sample) -> Option<&Value> {
     sample.value.as_ref().filter(|_| {
         matches!(

@@ -234,7 +234,8 @@ fn run_with_fixed_reading(
     device: f64,
     respond: impl Fn(i64) -> Event,
 ) -> (u32, Vec<CommandState>) {
-    let (mut at, mut writes) = (0, 0);
+    let mut at = 0;
+    let mut writes = 0;
     let mut next = job.start(ms(at));
     loop {
         let event = match next {

@@ -150,7 +150,6 @@ struct HeldSession {
 impl Lease {
     /// Creates the lease of a process that started at `now`. It opens its first session `t_io`
     /// later.
-    #[must_use]
     pub fn new(node: NodeId, terms: LeaseTerms, t_io: Duration, now: Moment) -> Self {
         let state = State::Closed {
             open_at: now.saturating_add(t_io),
@@ -168,25 +167,21 @@ impl Lease {
     }
 
     /// Returns the lease terms, which are sent to the site when a session is opened.
-    #[must_use]
     pub fn terms(&self) -> LeaseTerms {
         self.terms
     }
 
     /// Returns the session that is held, if any.
-    #[must_use]
     pub fn session(&self) -> Option<SessionId> {
         self.held().map(|held| held.session)
     }
 
     /// Returns when the lease ends unless a renewal is acknowledged.
-    #[must_use]
     pub fn valid_until(&self) -> Option<Moment> {
         self.held().map(|held| held.valid_until)
     }
 
     /// Returns the time from which no write may start: `T_io` before [`Lease::valid_until`].
-    #[must_use]
     pub fn write_until(&self) -> Option<Moment> {
         self.valid_until()
             .map(|until| until.saturating_sub(self.t_io))
@@ -194,13 +189,11 @@ impl Lease {
 
     /// Returns whether a write may start at `now`. Call it immediately before sending, with nothing
     /// awaited in between.
-    #[must_use]
     pub fn may_write(&self, now: Moment) -> bool {
         self.write_until().is_some_and(|until| now < until)
     }
 
     /// Returns when [`Lease::handle_timeout`] is next due, and why.
-    #[must_use]
     pub fn poll_timeout(&self) -> Option<(Moment, &'static str)> {
         match &self.state {
             State::Closed { .. } | State::Opening { .. } if !self.log.may_open() => None,
@@ -227,7 +220,6 @@ impl Lease {
     }
 
     /// Returns the next action that is due at `now`. Call it repeatedly until it returns `None`.
-    #[must_use]
     pub fn handle_timeout(&mut self, now: Moment) -> Option<LeaseAction> {
         let extra_delay = self.extra_open_delay();
         match &mut self.state {
@@ -278,7 +270,6 @@ impl Lease {
     }
 
     /// Returns the command to propose for an action, or `None` if the action needs none.
-    #[must_use]
     pub fn command(&self, action: LeaseAction) -> Option<LogCommand> {
         let Self { node, terms, .. } = *self;
         match action {
@@ -387,7 +378,6 @@ impl Lease {
 
     /// Closes the lease permanently for a graceful shutdown. Call it after every connection to a
     /// device has been closed. Returns the session to end, if one is held.
-    #[must_use]
     pub fn close(&mut self) -> Option<SessionId> {
         let session = self.session();
         self.state = State::ShutDown;

@@ -309,7 +309,8 @@ fn slow_device_delays_the_opening_and_advances_go_safe() {
         any: Duration::from_millis(800),
         going_safe: Duration::from_millis(500),
     };
-    let (mut new, mut held) = (lease(), held());
+    let mut new = lease();
+    let mut held = held();
     new.handle_effects(effects);
     assert_eq!(
         (new.poll_timeout(), actions(&mut new, 799)),

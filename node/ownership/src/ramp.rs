@@ -56,7 +56,6 @@ pub struct RampProfile {
 impl RampProfile {
     /// Returns the profile for a move of a tag. It uses the requested rate, capped at the tag's rate
     /// for this target. Returns `None` if the value is written in one step.
-    #[must_use]
     pub fn of(
         device: &DeviceSpec,
         tag: &TagSpec,
@@ -85,13 +84,11 @@ impl RampProfile {
     }
 
     /// Returns how long the ramp takes from one value to another. Saturates at `Duration::MAX`.
-    #[must_use]
     pub fn duration(&self, from: f64, to: f64) -> Duration {
         Duration::try_from_secs_f64((to - from).abs() / self.rate_per_s).unwrap_or(Duration::MAX)
     }
 
     /// Returns when a ramp that is at the value `at` will reach its target.
-    #[must_use]
     pub fn arrival(&self, at: f64, target: f64, now: Timestamp) -> Timestamp {
         now.saturating_add(self.duration(at, target))
     }
@@ -113,7 +110,6 @@ pub struct Ramp {
 
 impl Ramp {
     /// Creates a ramp from a reading to a target.
-    #[must_use]
     pub const fn new(reading: f64, target: f64, profile: RampProfile, now: Moment) -> Self {
         Self {
             profile,
@@ -127,14 +123,12 @@ impl Ramp {
 
     /// Returns the value that the device is known to have: the reading at first, then the last
     /// written step.
-    #[must_use]
     pub const fn written(&self) -> f64 {
         self.written
     }
 
     /// Returns the remaining time from the device's value to the target, or `None` while the ramp
     /// is paused.
-    #[must_use]
     pub fn time_to_target(&self) -> Option<Duration> {
         (!self.is_paused).then(|| self.profile.duration(self.written, self.target))
     }
@@ -157,7 +151,6 @@ impl Ramp {
 
     /// Advances the ramp to `now`, and returns the value to write if a step is due. The last step
     /// is exactly the target.
-    #[must_use]
     pub fn step(&mut self, now: Moment) -> Option<f64> {
         self.advance(now);
         let is_large_enough = (self.position - self.written).abs() >= self.profile.resolution;
@@ -173,20 +166,17 @@ impl Ramp {
     }
 
     /// Returns the computed current value, which may not have been written yet.
-    #[must_use]
     pub const fn position(&self) -> f64 {
         self.position
     }
 
     /// Returns how long to wait before the next call of [`Ramp::step`].
-    #[must_use]
     pub fn time_to_next_step(&self, now: Moment) -> Duration {
         self.profile
             .step_interval
             .saturating_sub(now.saturating_since(self.advanced_until))
     }
 
-    #[must_use]
     pub fn is_at_target(&self, value: f64) -> bool {
         value == self.target
     }
@@ -211,7 +201,6 @@ impl Ramp {
 
 /// Converts a number to a value of the same type as `template`. Rounds toward zero for integer
 /// types.
-#[must_use]
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,

@@ -115,7 +115,6 @@ impl crate::job::Timed for RampJob {
 impl RampJob {
     /// Creates the job for a committed or dispatched command. Returns `None` if the target is not a
     /// finite number; such a value is written in one step.
-    #[must_use]
     pub fn new(record: &TagCommand, plan: RampPlan) -> Option<Self> {
         let target = plan.target.as_f64().filter(|target| target.is_finite())?;
         Some(Self {
@@ -135,7 +134,6 @@ impl RampJob {
 
     /// Returns the first step, also after a suspension. The device may have returned since an
     /// earlier read failed.
-    #[must_use]
     pub fn start(&mut self, control: RampControl, now: Timestamp) -> Next {
         self.last_read_failed = false;
         self.read(control, Duration::ZERO, now)
@@ -147,7 +145,6 @@ impl RampJob {
     }
 
     /// Advances the ramp after a [`Next::Wait`], and returns the next step.
-    #[must_use]
     pub fn tick(&mut self, control: RampControl, now: Timestamp, at: Moment) -> Next {
         let Phase::Ramping(mut ramp) = self.phase else {
             return self.read(control, Duration::ZERO, now);
@@ -185,7 +182,6 @@ impl RampJob {
     }
 
     /// Handles `event`, and returns the next step.
-    #[must_use]
     pub fn handle(
         &mut self,
         event: Event,
@@ -197,7 +193,8 @@ impl RampJob {
             Event::Read(reading) => match start_value(reading) {
                 Ok(reading) => self.begin(reading, control, now, at),
                 Err(error) => {
-                    (self.last_error, self.last_read_failed) = (error, true);
+                    self.last_error = error;
+                    self.last_read_failed = true;
                     self.read(control, READ_RETRY_DELAY, now)
                 }
             },
@@ -225,19 +222,16 @@ impl RampJob {
     }
 
     /// Removes and returns the pending reports, in order.
-    #[must_use]
     pub fn take_reports(&mut self) -> Vec<RampReport> {
         std::mem::take(&mut self.reports)
     }
 
     /// Returns whether the command has been dispatched.
-    #[must_use]
     pub const fn is_dispatched(&self) -> bool {
         self.is_dispatched
     }
 
     /// Returns whether the ramp has followed a user's request to pause.
-    #[must_use]
     pub const fn is_paused(&self) -> bool {
         self.is_paused
     }

@@ -189,7 +189,8 @@ fn ramp_pauses_and_resumes() {
     let next = harness.run(next, 1_000);
     harness.control = RampControl::Pause;
     let next = harness.run(next, 5_000);
-    let (paused_at, steps) = (harness.device, harness.writes.len());
+    let paused_at = harness.device;
+    let steps = harness.writes.len();
     harness.control = RampControl::Run;
     assert!(matches!(harness.run(next, 60_000), Next::Arrived(_)));
     assert!(

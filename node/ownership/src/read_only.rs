@@ -29,7 +29,6 @@ pub struct ReadOnlyPolling {
 
 impl ReadOnlyPolling {
     /// Creates the state for a process that has no session yet.
-    #[must_use]
     pub fn new(terms: LeaseTerms, now: Moment) -> Self {
         // A successor is assigned after this node's lease has ended, with a delay of one guard time
         // plus the drift of two clocks. If the leader changes, the new leader assigns the successor
@@ -58,7 +57,6 @@ impl ReadOnlyPolling {
 
     /// Returns the segments to poll, with the epochs under which this node controlled them. As far
     /// as this node knows, no other node controls them.
-    #[must_use]
     pub fn segments(&self, machine: &Machine, me: NodeId, now: Moment) -> BTreeMap<String, Epoch> {
         if self.begins_at.is_none_or(|begins_at| now < begins_at) {
             return BTreeMap::new();

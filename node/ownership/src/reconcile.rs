@@ -53,7 +53,6 @@ pub enum PolicyOverride {
 
 /// Decides about every setpoint of a device that has just been read completely. `readings` has a
 /// sample for each readable tag.
-#[must_use]
 pub fn reconcile_device(
     machine: &Machine,
     device: &Name,
@@ -79,7 +78,6 @@ pub fn reconcile_device(
 
 /// Returns the outputs of a segment that a takeover would change, given the latest samples. It is
 /// empty at the home node, because only the return there waits for them.
-#[must_use]
 pub fn differing_outputs(
     machine: &Machine,
     segment: &str,
@@ -166,7 +164,6 @@ fn override_of(machine: &Machine, path: &TagPath, spec: &TagSpec) -> PolicyOverr
 }
 
 /// Decides about one setpoint. Returns `None` if there is nothing to decide.
-#[must_use]
 pub fn reconcile(
     name: &Name,
     spec: &TagSpec,

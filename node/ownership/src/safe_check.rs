@@ -19,7 +19,6 @@ const SAFE_AFTER: Duration = Duration::from_secs(2);
 /// Returns why an output is not confirmed safe, or `None` if it is. `is_acknowledged` means that
 /// the device itself accepted the last write. The text has no readings, because each new text costs
 /// a log entry.
-#[must_use]
 pub fn doubt(
     safe: &Value,
     tolerance: f64,
@@ -62,7 +61,6 @@ pub struct SafeCheck {
 
 impl SafeCheck {
     /// Handles the current doubt about the output, if there is one.
-    #[must_use]
     pub fn handle(&mut self, doubt: Option<String>, now: Moment) -> Safety {
         if let Some(cause) = doubt {
             self.doubted = Some((self.doubted.map_or(now, |(first, _)| first), now));
@@ -117,11 +115,9 @@ mod tests {
                 quality,
             })
         };
-        let (good, stale, bad) = (
-            Quality::Good,
-            Quality::Uncertain(UncertainReason::Stale),
-            Quality::Bad(BadReason::Timeout),
-        );
+        let good = Quality::Good;
+        let stale = Quality::Uncertain(UncertainReason::Stale);
+        let bad = Quality::Bad(BadReason::Timeout);
         for (output, readback, is_acknowledged, is_confirmed) in [
             (sample(50.0, bad), sample(0.1, good), false, true),
             (sample(50.0, good), sample(0.0, good), true, false),

@@ -98,7 +98,6 @@ pub struct SafeWriteSchedule {
 impl SafeWriteSchedule {
     /// Returns whether to write the safe value now. If so, pass the result to
     /// [`Self::handle_outcome`].
-    #[must_use]
     pub fn is_due(
         &mut self,
         safe: &Value,
@@ -181,7 +180,8 @@ impl SafeWriteSchedule {
         let shows_safe =
             |sample: &Sample| shown_value(sample).map(|value| value.within(safe, tolerance));
         let is_good = |sample: &Sample| sample.quality == Quality::Good;
-        let (output, readback) = (state.output.as_ref(), state.readback.as_ref());
+        let output = state.output.as_ref();
+        let readback = state.readback.as_ref();
         !state.needs_write
             && output.and_then(shows_safe) != Some(false)
             && readback.is_none_or(|sample| shows_safe(sample) == Some(true))

@@ -48,7 +48,6 @@ pub enum Stage {
 
 impl Stage {
     /// Returns the name under which the stage is displayed.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Connecting => "connecting",
@@ -127,7 +126,6 @@ impl Device {
 impl Takeover {
     /// Starts the takeover of a segment whose grant was applied on this node at `now`. It covers
     /// the devices that are controlled.
-    #[must_use]
     pub fn new(
         site: &SiteSpec,
         segment: &str,
@@ -164,7 +162,9 @@ impl Takeover {
             events: VecDeque::new(),
         };
         if takeover.devices.is_empty() {
-            (takeover.connected, takeover.read, takeover.enabled) = (Some(at), Some(at), Some(at));
+            takeover.connected = Some(at);
+            takeover.read = Some(at);
+            takeover.enabled = Some(at);
             takeover.report();
         }
         takeover
@@ -177,11 +177,9 @@ impl Takeover {
         self.devices.retain(|name, _| continues(name));
         next.devices.append(&mut self.devices);
         self.devices = next.devices;
-        (self.connected, self.read, self.enabled) = (
-            self.connected.or(next.connected),
-            self.read.or(next.read),
-            self.enabled.or(next.enabled),
-        );
+        self.connected = self.connected.or(next.connected);
+        self.read = self.read.or(next.read);
+        self.enabled = self.enabled.or(next.enabled);
 
         self.waiting = self
             .stages()
@@ -193,7 +191,6 @@ impl Takeover {
     }
 
     /// Returns a device's stage, or `None` if the device does not belong to the segment.
-    #[must_use]
     pub fn stage(&self, device: &str) -> Option<Stage> {
         self.devices.get(device).map(Device::stage)
     }
@@ -206,7 +203,6 @@ impl Takeover {
     }
 
     /// Returns whether a device's commands may be executed.
-    #[must_use]
     pub fn is_enabled(&self, device: &str) -> bool {
         self.stage(device) == Some(Stage::Enabled)
     }
@@ -335,7 +331,6 @@ impl Takeover {
     }
 
     /// Returns when [`Takeover::handle_timeout`] is next due, and why.
-    #[must_use]
     pub fn poll_timeout(&self) -> Option<(Moment, &'static str)> {
         self.report_at.map(|at| {
             (
@@ -360,7 +355,6 @@ impl Takeover {
     }
 
     /// Returns the next action, if any.
-    #[must_use]
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
@@ -404,7 +398,8 @@ impl Takeover {
             .values()
             .filter(|device| device.stage() == Stage::Enabled)
             .count();
-        let (devices_reached, devices) = (count(reached), count(self.devices.len()));
+        let devices_reached = count(reached);
+        let devices = count(self.devices.len());
         self.events.push_back(Event::Completed(TakeoverReport {
             connected,
             read,

@@ -161,14 +161,12 @@ fn control_waits_for_the_policy_writes() {
         (Some(Stage::Reconciling), false)
     );
     takeover.handle_written(&name("a"), &path("cryo/a/power"), true, at(45));
-    let (adopted, driven) = (
-        ReconcileOutcome::Adopted {
-            actual: Value::F64(9.0),
-        },
-        ReconcileOutcome::DrivenSafe {
-            actual: Value::F64(9.0),
-        },
-    );
+    let adopted = ReconcileOutcome::Adopted {
+        actual: Value::F64(9.0),
+    };
+    let driven = ReconcileOutcome::DrivenSafe {
+        actual: Value::F64(9.0),
+    };
     let outcomes = vec![
         (path("cryo/a/flow"), adopted),
         (path("cryo/a/power"), driven),

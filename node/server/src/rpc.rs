@@ -70,7 +70,6 @@ pub struct Description {
 }
 
 /// Returns the row of a call without its handlers.
-#[must_use]
 pub fn describe(call: Call) -> Description {
     let Rpc {
         needs,

@@ -115,7 +115,8 @@ impl GapWatch {
             self.since = None;
             return Some((false, String::new()));
         };
-        let (first, last) = (gap.start(), gap.end());
+        let first = gap.start();
+        let last = gap.end();
         let text = format!(
             "the audit archive lacks entries {first} to {last}: start a node that has them, or import a backup's archive"
         );

@@ -118,7 +118,8 @@ impl Upkeep {
     }
 
     fn delete_oldest(&mut self, store: &Store, evicted: u64) -> io::Result<()> {
-        let (index, config) = (store.index(), self.config.audit);
+        let index = store.index();
+        let config = self.config.audit;
         self.findings.send_modify(|findings| {
             findings.budget = alarms::check_budget(index.bytes(), config.disk, &findings.budget)
         });

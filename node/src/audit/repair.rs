@@ -61,7 +61,8 @@ async fn find_missing(cluster: &Cluster) -> io::Result<Vec<Numbers>> {
 /// Imports the other archives in the data directory, which a restore, a recovery or an
 /// administrator has left there.
 async fn import_local(cluster: &Cluster, config: &NodeConfig) {
-    let (archive, dir) = (cluster.audit_archive(), config.data_dir.clone());
+    let archive = cluster.audit_archive();
+    let dir = config.data_dir.clone();
     if let Ok(Ok(failures)) =
         spawn_blocking(move || archive.store().map(|store| store.import_all(&dir))).await
     {
@@ -84,11 +85,9 @@ async fn pull_from_others(cluster: &Cluster, config: &NodeConfig) {
     });
     for address in others {
         let missing = find_missing(cluster).await.unwrap_or_default();
-        let (archive, dir, budget) = (
-            cluster.audit_archive(),
-            config.data_dir.clone(),
-            config.audit.disk,
-        );
+        let archive = cluster.audit_archive();
+        let dir = config.data_dir.clone();
+        let budget = config.audit.disk;
         let limit = spawn_blocking(move || {
             archive
                 .store()

@@ -531,7 +531,8 @@ async fn report_changes(
 /// Reports whether the node listens beyond loopback, if the replicated state differs. On a site
 /// without authentication, that raises an alarm. Does nothing at feature level 1.
 async fn report_listen_scope(context: &NodeAlarmsContext) {
-    let (node, config) = (context.me, &context.config);
+    let node = context.me;
+    let config = &context.config;
     let beyond_loopback = [config.listen_grpc, config.listen_http]
         .iter()
         .any(|address| !address.ip().to_canonical().is_loopback());

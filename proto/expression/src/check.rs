@@ -214,7 +214,8 @@ fn check_if(arguments: &[Node], scope: &dyn Scope) -> Result<Type, ExpressionErr
     };
     expect_bool(condition, scope)?;
     // `convert.rs` has given two numbers the same unit.
-    let (first, second) = (check(yes, scope)?, check(no, scope)?);
+    let first = check(yes, scope)?;
+    let second = check(no, scope)?;
     if first != second {
         return Err(ExpressionError::new(
             no.offset,

@@ -59,7 +59,6 @@ pub struct Evaluation {
 
 impl Evaluation {
     /// Returns whether the condition is true, or `None` if the result is unknown.
-    #[must_use]
     pub const fn as_bool(&self) -> Option<bool> {
         match self.value {
             Some(Value::Bool(value)) => Some(value),

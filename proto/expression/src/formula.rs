@@ -180,7 +180,8 @@ impl Formula {
             }
         };
         let expression = Expression { root };
-        let (mut windows, mut tags) = (vec![], BTreeSet::new());
+        let mut windows = vec![];
+        let mut tags = BTreeSet::new();
         for Expression { root } in [&expression].into_iter().chain(&reset) {
             tags.extend(root.tags());
             root.visit(&mut |node| {
@@ -199,7 +200,6 @@ impl Formula {
     }
 
     /// Returns a message and a remedy if the result is probably not what the author means.
-    #[must_use]
     pub fn warning(&self) -> Option<(&str, &str)> {
         self.warning
             .as_ref()
@@ -208,32 +208,27 @@ impl Formula {
 
     /// Returns whether the formula is an integral. [`Self::eval`] then returns the increase of the
     /// total in one second.
-    #[must_use]
     pub const fn is_integral(&self) -> bool {
         self.reset.is_some()
     }
 
     /// Evaluates whether an integral is reset. Returns `None` for any other formula.
-    #[must_use]
     pub fn eval_reset(&self, inputs: &dyn Inputs) -> Option<Evaluation> {
         self.reset.as_ref().map(|reset| reset.eval(inputs))
     }
 
     /// Returns the inputs, sorted and without duplicates.
-    #[must_use]
     pub fn tags(&self) -> &[TagPath] {
         &self.tags
     }
 
     /// Returns the statistics over windows.
-    #[must_use]
     pub fn windows(&self) -> &[Window] {
         &self.windows
     }
 
     /// Evaluates the formula. A result without a value has the worst quality of the inputs, or
     /// `bad:no_value` if the calculation is undefined for their values.
-    #[must_use]
     pub fn eval(&self, inputs: &dyn Inputs) -> Evaluation {
         let unknown = |quality, reason: String| Evaluation {
             value: None,

@@ -142,21 +142,18 @@ impl Expression {
 
     /// Evaluates the expression. This never fails and keeps no state, so the same inputs give the
     /// same result. A named condition that [`Expression::resolve`] has not inlined is unknown.
-    #[must_use]
     pub fn eval(&self, inputs: &dyn Inputs) -> Evaluation {
         eval::eval(&self.root, inputs)
     }
 
     /// Returns the referenced tags, sorted and without duplicates. Includes the tags of named
     /// conditions only after they are inlined.
-    #[must_use]
     pub fn tags(&self) -> Vec<TagPath> {
         self.root.tags().into_iter().collect()
     }
 
     /// Returns the named conditions that are referenced but not inlined, sorted and without
     /// duplicates.
-    #[must_use]
     pub fn conditions(&self) -> Vec<Name> {
         let mut names = BTreeSet::new();
         self.root.visit(&mut |node| {

@@ -75,13 +75,11 @@ impl Scope for SiteScope<'_> {
 /// Returns the errors in a site's expressions: first those of conditions, then interlocks, then
 /// alarms, then computed tags. `labkeeper_model::site::check` validates the rest of the
 /// configuration.
-#[must_use]
 pub fn check_site(site: &SiteSpec) -> Vec<Problem> {
     check_site_with(site, FunctionSet::Stateless, Rules::Level4)
 }
 
 /// Like [`check_site`], with the functions of conditions and the rules of the site's feature level.
-#[must_use]
 pub fn check_site_with(site: &SiteSpec, functions: FunctionSet, rules: Rules) -> Vec<Problem> {
     let scope = SiteScope { site, functions };
     let mut problems = Vec::new();

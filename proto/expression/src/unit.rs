@@ -222,7 +222,6 @@ impl Unit {
 
     /// Looks up the unit that follows a number or is configured for a tag. An empty text means no
     /// unit.
-    #[must_use]
     pub fn new(text: &str) -> Self {
         match text {
             "" | "1" => Self::ANY,
@@ -246,7 +245,6 @@ impl Unit {
     }
 
     /// Returns whether this is the absence of a unit.
-    #[must_use]
     pub fn is_any(&self) -> bool {
         self.0 == UnitKind::Any
     }
@@ -303,7 +301,6 @@ impl Unit {
 
     /// Converts an amount, such as a total, to `target`. Returns `None` if the units measure
     /// different quantities.
-    #[must_use]
     pub fn convert_amount(&self, amount: f64, target: &Self) -> Option<f64> {
         self.si_conversion_to(target, Some(0.0))
             .ok()
@@ -311,7 +308,6 @@ impl Unit {
     }
 
     /// Like [`Self::convert_amount`], but a temperature is an absolute one.
-    #[must_use]
     pub fn convert_value(&self, value: f64, target: &Self) -> Option<f64> {
         self.si_conversion_to(target, Some(1.0))
             .ok()
@@ -326,13 +322,16 @@ impl Unit {
     ) -> Result<Conversion, Mismatch> {
         let through_si = || {
             if self.has_offset() || target.has_offset() {
-                let (from, to, weight) = (self.kelvins()?, target.kelvins()?, weight?);
+                let from = self.kelvins()?;
+                let to = target.kelvins()?;
+                let weight = weight?;
                 return Some(Conversion {
                     from: (from.0, from.1 * weight),
                     to: (to.0, to.1 * weight),
                 });
             }
-            let (from, to) = (SiUnit::of(self)?, SiUnit::of(target)?);
+            let from = SiUnit::of(self)?;
+            let to = SiUnit::of(target)?;
             (from.exponents == to.exponents).then_some(Conversion::ratio(from.scale, to.scale))
         };
         self.conversion_to(target, weight)

@@ -37,7 +37,6 @@ impl Permission {
     ];
 
     /// Returns the name that is used in grants.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::View => "view",
@@ -66,7 +65,6 @@ impl Role {
     pub const ALL: [Self; 4] = [Self::Viewer, Self::Operator, Self::Engineer, Self::Admin];
 
     /// Returns the name that is used in grants.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Viewer => "viewer",
@@ -77,7 +75,6 @@ impl Role {
     }
 
     /// Returns whether the role includes the permission.
-    #[must_use]
     pub fn has(self, permission: Permission) -> bool {
         let highest = match self {
             Self::Viewer => Permission::View,
@@ -102,7 +99,6 @@ pub enum AccessTarget {
 
 impl AccessTarget {
     /// Parses `site`, `anywhere` or a scope.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         match text {
             "site" => Some(Self::Site),
@@ -175,7 +171,6 @@ impl Grant {
     }
 
     /// Returns the scope that the grant is limited to, or `None` for the whole site.
-    #[must_use]
     pub const fn scope(&self) -> Option<&Scope> {
         self.scope.as_ref()
     }
@@ -200,7 +195,6 @@ impl Grant {
     }
 
     /// Returns whether `others` allow everything that this grant allows.
-    #[must_use]
     pub fn is_covered_by(&self, others: &[Self], site: &SiteSpec) -> bool {
         self.permissions()
             .all(|permission| allows(others, permission, &self.target(), site))
@@ -209,7 +203,6 @@ impl Grant {
     /// Returns the part of this grant that `others` also allow. That is the grant itself if they
     /// cover it. Otherwise it is split into single permissions, and into single devices where
     /// necessary.
-    #[must_use]
     pub fn restrict_to(&self, others: &[Self], site: &SiteSpec) -> Vec<Self> {
         if self.is_covered_by(others, site) {
             return vec![self.clone()];
@@ -243,7 +236,6 @@ impl Grant {
 
 /// Returns whether the grants give a permission on a target. Several grants may together cover a
 /// segment or a group.
-#[must_use]
 pub fn allows(
     grants: &[Grant],
     permission: Permission,
@@ -284,7 +276,6 @@ pub struct CredentialId(pub u64);
 
 impl CredentialId {
     /// Returns the id of the token with this SHA-256 digest.
-    #[must_use]
     pub fn from_digest(digest: &[u8; 32]) -> Self {
         Self(u64::from_be_bytes(std::array::from_fn(|index| {
             digest[index]
@@ -292,7 +283,6 @@ impl CredentialId {
     }
 
     /// Parses 16 hexadecimal digits.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let is_digits = text.len() == 16 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
         u64::from_str_radix(text, 16)

@@ -25,20 +25,17 @@ impl AlarmId {
     pub const LEN_MAX: usize = 4 * NAME_LEN_MAX + 3;
 
     /// Returns the id of an alarm that is configured on a tag.
-    #[must_use]
     pub fn for_tag(tag: &TagPath, alarm: &Name) -> Self {
         Self(format!("{tag}/{alarm}"))
     }
 
     /// Returns the id of the alarm for a device that does not respond.
-    #[must_use]
     pub fn comm_fault(segment: &Name, device: &Name) -> Self {
         Self(format!("{segment}/{device}/comm-fault"))
     }
 
     /// Returns the id of a system alarm of any kind, even an undeclared one. For a declared kind,
     /// use [`SystemAlarm::id`].
-    #[must_use]
     pub fn system(kind: &Name, subject: &Name) -> Self {
         Self::of_system(kind.as_str(), subject.as_str())
     }
@@ -49,31 +46,26 @@ impl AlarmId {
     }
 
     /// Returns the id of the alarm for a notification route that cannot deliver.
-    #[must_use]
     pub fn notify_failed(route: &Name) -> Self {
         SystemAlarm::NotifyFailed.id(route)
     }
 
     /// Returns the id that a route's test notification carries. No alarm has this id.
-    #[must_use]
     pub fn notify_test(route: &Name) -> Self {
         Self(format!("system/notify-test/{route}"))
     }
 
     /// Returns the id of the alarm for a tripped interlock.
-    #[must_use]
     pub fn interlock_tripped(interlock: &Name) -> Self {
         Self(format!("interlock/{interlock}/tripped"))
     }
 
     /// Returns the id of the alarm for a defeated interlock.
-    #[must_use]
     pub fn interlock_defeated(interlock: &Name) -> Self {
         Self(format!("interlock/{interlock}/defeated"))
     }
 
     /// Parses a path of three or four names.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let parts: Vec<&str> = text.split('/').collect();
         let is_path =
@@ -81,25 +73,21 @@ impl AlarmId {
         is_path.then(|| Self(text.to_owned()))
     }
 
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// Returns the first name of the path: a segment, `system` or `interlock`.
-    #[must_use]
     pub fn area(&self) -> &str {
         self.0.split('/').next().unwrap_or_default()
     }
 
     /// Returns the kind, if this is a system alarm.
-    #[must_use]
     pub fn system_kind(&self) -> Option<SystemAlarm> {
         SystemAlarm::parse(&self.0).map(|(kind, _)| kind)
     }
 
     /// Returns the tag and the alarm's name, if the alarm is configured on a tag.
-    #[must_use]
     pub fn tag_and_name(&self) -> Option<(TagPath, &str)> {
         let (tag, name) = self.0.rsplit_once('/')?;
         Some((TagPath::parse(tag).ok()?, name))

@@ -13,7 +13,6 @@ const STATES: [&str; 10] = [
 const STATE_PREFIXES: [&str; 4] = ["too ", "very ", "out of ", "off "];
 
 /// Returns the title of the alarm `id`. `tag_title` is the configured title of its tag, or empty.
-#[must_use]
 pub fn alarm_title(id: &str, tag_title: &str) -> String {
     if let Some((kind, _)) = SystemAlarm::parse(id) {
         return kind.declaration().title.to_owned();

@@ -26,13 +26,11 @@ impl ErrorCode {
     pub const TABLE: &'static [(Self, &'static str, &'static str, &'static str)] = table::TABLE;
 
     /// Returns the number that follows `LAB`.
-    #[must_use]
     pub const fn number(self) -> u16 {
         self as u16
     }
 
     /// Returns the code with this number, if there is one.
-    #[must_use]
     pub fn from_number(number: u16) -> Option<Self> {
         Self::TABLE
             .iter()
@@ -41,19 +39,16 @@ impl ErrorCode {
     }
 
     /// Returns the stable name of the code, such as `out_of_limits`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         self.row().1
     }
 
     /// Returns a short description of the error.
-    #[must_use]
     pub fn summary(self) -> &'static str {
         self.row().2
     }
 
     /// Returns the steps that resolve the error.
-    #[must_use]
     pub fn remedy(self) -> &'static str {
         self.row().3
     }

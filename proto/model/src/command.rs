@@ -22,7 +22,6 @@ pub struct CommandId(pub [u8; 16]);
 
 impl CommandId {
     /// Parses the usual form `xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx` (hyphens optional, any case).
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         if text.len() > 36 {
             return None;
@@ -109,7 +108,6 @@ impl CommandState {
     ];
 
     /// Returns the stable name that JSON and the CLI use.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Received => "received",
@@ -129,7 +127,6 @@ impl CommandState {
     }
 
     /// Returns whether the state is final.
-    #[must_use]
     pub const fn is_terminal(self) -> bool {
         !matches!(
             self,
@@ -158,7 +155,6 @@ pub enum WaitLevel {
 
 impl WaitLevel {
     /// Returns whether a command in `state` has reached this level or has ended.
-    #[must_use]
     pub fn is_reached_by(self, state: CommandState) -> bool {
         let target = match self {
             Self::Committed => CommandState::Committed,

@@ -6,7 +6,6 @@ const FORMULA_STARTS: [char; 7] = ['=', '+', '-', '@', '\t', '\r', '\''];
 
 /// Escapes a text so that a spreadsheet does not evaluate it. A leading apostrophe is escaped too,
 /// so an apostrophe at the start of a cell is always the escape character.
-#[must_use]
 pub fn escape_cell(text: &str) -> String {
     if text.starts_with(FORMULA_STARTS) {
         format!("'{text}")

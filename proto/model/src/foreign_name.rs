@@ -60,7 +60,6 @@ pub fn name_from_text(text: &str, separator: &str) -> String {
 }
 
 /// Spells accented Latin letters and Cyrillic letters in ASCII. All other characters stay.
-#[must_use]
 pub fn transliterate(text: &str) -> String {
     let mut result = String::with_capacity(text.len());
 

@@ -55,7 +55,6 @@ impl LeaseTerms {
 
     /// Returns whether the terms are valid. They come from other nodes and must be checked: a lease
     /// of one hour would leave a dead node's devices uncontrolled for an hour.
-    #[must_use]
     pub fn is_valid(&self) -> bool {
         let Self {
             renew,
@@ -74,7 +73,6 @@ impl LeaseTerms {
     /// session, measured on its own clock. The result is
     /// `lease x (1 + drift) / (1 - drift) + guard`, rounded up to a nanosecond. Returns
     /// [`Duration::MAX`] for a drift of 100 % or more, which valid terms never have.
-    #[must_use]
     pub fn expiry_delay(&self) -> Duration {
         let Some(slowest) = MILLION.checked_sub(self.drift_ppm).filter(|rate| *rate > 0) else {
             return Duration::MAX;

@@ -18,14 +18,12 @@ pub const READ_ONLY_CAUSE: &str = "from then on it was only read, as the site ha
 pub const FLAPPING: &str = "has an unstable connection: its network link keeps losing packets";
 
 /// Returns whether the text of a disk alarm includes the audit budget's warning.
-#[must_use]
 pub fn warns_of_audit_budget(text: &str) -> bool {
     text.contains(AUDIT_BUDGET)
 }
 
 /// Returns whether the text of a disk alarm already includes the cause of a finding. Below feature
 /// level 5, an alarm stores no causes.
-#[must_use]
 pub fn names_disk_cause(shown: &str, finding: &str) -> bool {
     /// The start of a finding identifies its cause. It ends before any path or error message.
     const CAUSE_CHARS: usize = 20;
@@ -45,20 +43,17 @@ pub fn lost_setpoints(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns whether the stall that a released node reports is a flapping link.
-#[must_use]
 pub fn is_flapping(stall: &str) -> bool {
     stall == FLAPPING
 }
 
 /// Returns whether a `bad_request` error says that a node before version 0.4 cannot stop a device.
-#[must_use]
 pub fn is_stop_unsupported(message: &str) -> bool {
     message.contains("how: ")
 }
 
 /// Like [`Message::arguments`], but also accepts the sentence that stands for the id at a lower
 /// feature level, and in the reply of a released node.
-#[must_use]
 pub fn arguments<const N: usize>(message: &Message, id: &Id<N>) -> Option<[Message; N]> {
     if message.has_id() {
         return message.arguments(id);

@@ -22,7 +22,6 @@ pub struct Loss {
 
 impl Loss {
     /// Creates a loss that only a person can prevent. `remedy` says how.
-    #[must_use]
     pub fn new(what: &str, remedy: &str) -> Self {
         Self {
             what: format!("{what} ({remedy})"),
@@ -31,7 +30,6 @@ impl Loss {
     }
 
     /// Creates a loss that ends by itself. `progress` says how much is left.
-    #[must_use]
     pub fn being_saved(what: &str, progress: &str) -> Self {
         Self {
             is_being_saved: true,
@@ -91,7 +89,6 @@ impl Waiting {
     }
 
     /// Returns whether the command should give up.
-    #[must_use]
     pub fn has_stalled(&self, now: Moment) -> bool {
         self.since
             .is_some_and(|since| now.saturating_since(since) > STALL_MAX)
@@ -108,7 +105,6 @@ fn describe(losses: &[Loss]) -> String {
 }
 
 /// Joins the first few names, and counts the rest.
-#[must_use]
 pub fn list(names: &[impl AsRef<str>], separator: &str) -> String {
     let named: Vec<&str> = names.iter().take(NAMED_MAX).map(AsRef::as_ref).collect();
     let text = named.join(separator);

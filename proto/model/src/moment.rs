@@ -24,7 +24,6 @@ impl Moment {
     }
 
     /// Returns the time since `earlier`, or zero if `earlier` is later.
-    #[must_use]
     pub const fn saturating_since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }

@@ -79,7 +79,6 @@ impl Name {
         }
     }
 
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -116,7 +115,6 @@ pub struct TagPath(Arc<str>);
 
 impl TagPath {
     /// Joins three names.
-    #[must_use]
     pub fn new(segment: &Name, device: &Name, tag: &Name) -> Self {
         Self(
             [segment.as_str(), device.as_str(), tag.as_str()]
@@ -137,29 +135,24 @@ impl TagPath {
         Ok(Self(text.into()))
     }
 
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    #[must_use]
     pub fn segment(&self) -> &str {
         self.parts().0
     }
 
-    #[must_use]
     pub fn device(&self) -> &str {
         self.parts().1
     }
 
     /// Returns the last name of the path.
-    #[must_use]
     pub fn tag(&self) -> &str {
         self.parts().2
     }
 
     /// Returns the names of the segment, the device and the tag.
-    #[must_use]
     pub fn parts(&self) -> (&str, &str, &str) {
         // Both constructors guarantee exactly three parts.
         let (segment, rest) = split_at_slash(&self.0);

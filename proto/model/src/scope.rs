@@ -21,7 +21,6 @@ pub enum Scope {
 
 impl Scope {
     /// Parses `device/NAME`, `segment/NAME` or `group/NAME`.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (kind, name) = text.split_once('/')?;
         let name = Name::new(name).ok()?;
@@ -34,7 +33,6 @@ impl Scope {
     }
 
     /// Returns the keyword before the slash.
-    #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Device(_) => "device",
@@ -44,7 +42,6 @@ impl Scope {
     }
 
     /// Returns the name after the slash.
-    #[must_use]
     pub const fn name(&self) -> &Name {
         match self {
             Self::Device(name) | Self::Segment(name) | Self::Group(name) => name,
@@ -52,7 +49,6 @@ impl Scope {
     }
 
     /// Returns whether the site configuration contains this device, segment or group.
-    #[must_use]
     pub fn is_configured(&self, site: &SiteSpec) -> bool {
         match self {
             Self::Device(name) => site.devices.contains_key(name),
@@ -62,7 +58,6 @@ impl Scope {
     }
 
     /// Returns whether the scope contains the device with this name.
-    #[must_use]
     pub fn covers(&self, site: &SiteSpec, device: &str) -> bool {
         let Some(spec) = site.devices.get(device) else {
             return false;
@@ -78,7 +73,6 @@ impl Scope {
     }
 
     /// Returns whether the two scopes are equal or share a device.
-    #[must_use]
     pub fn overlaps(&self, other: &Self, site: &SiteSpec) -> bool {
         self == other
             || site.devices.keys().any(|device| {

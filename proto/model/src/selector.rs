@@ -75,7 +75,6 @@ impl std::error::Error for SelectorError {}
 
 impl Selector {
     /// Matches every tag.
-    #[must_use]
     pub fn all() -> Self {
         Self {
             parts: vec![Part::AnyNames],
@@ -117,7 +116,6 @@ impl Selector {
     }
 
     /// Returns whether the selector matches a tag.
-    #[must_use]
     pub fn matches(&self, path: &TagPath) -> bool {
         // Hot path: for each open web UI, the site's tags are compared with about forty tag names
         // once per second.
@@ -145,7 +143,6 @@ impl Selector {
     }
 
     /// Returns whether the selector could match a tag of this segment.
-    #[must_use]
     pub fn may_match_in(&self, segment: &str) -> bool {
         self.parts
             .first()
@@ -153,7 +150,6 @@ impl Selector {
     }
 
     /// Returns the only tag that the selector can match, or `None` if it has wildcards.
-    #[must_use]
     pub fn literal(&self) -> Option<TagPath> {
         let [
             Part::Literal(segment),
@@ -290,7 +286,8 @@ mod tests {
                 }
             };
             let mut parts: Vec<String> = (0..count).map(part).collect();
-            let (selector, path) = (parts.join("/"), names.join("/"));
+            let selector = parts.join("/");
+            let path = names.join("/");
             if count < 3 {
                 parts.push("**".into());
             }

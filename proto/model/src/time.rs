@@ -7,7 +7,6 @@ const BYTES_PER_S_MIN: u32 = 125_000;
 
 /// Returns the time that `bytes` take on the slowest supported link. Callers add it to the timeout
 /// of a large request.
-#[must_use]
 pub fn max_transfer_time(bytes: usize) -> Duration {
     Duration::from_secs(bytes as u64) / BYTES_PER_S_MIN
 }
@@ -18,13 +17,11 @@ pub struct Timestamp(pub i64);
 
 impl Timestamp {
     /// Creates a timestamp from milliseconds since 1970.
-    #[must_use]
     pub const fn from_millis(unix_ms: i64) -> Self {
         Self(unix_ms.saturating_mul(1_000_000))
     }
 
     /// Returns the milliseconds since 1970, rounded down.
-    #[must_use]
     pub const fn as_millis(self) -> i64 {
         self.0.div_euclid(1_000_000)
     }
@@ -39,7 +36,6 @@ impl Timestamp {
     }
 
     /// Returns the time since `earlier`, or zero if `earlier` is later.
-    #[must_use]
     pub fn saturating_since(self, earlier: Self) -> Duration {
         Duration::from_nanos(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
     }

@@ -22,7 +22,6 @@ pub enum Value {
 impl Value {
     /// Describes the value's type for error messages: "a boolean", "an integer", "a number" or "a
     /// text".
-    #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Bool(_) => "a boolean",
@@ -34,7 +33,6 @@ impl Value {
 
     /// Returns the value as a float for limits and deadbands, or `None` for booleans and strings.
     /// Integers beyond 2^53 lose precision.
-    #[must_use]
     #[expect(
         clippy::cast_precision_loss,
         reason = "documented: limits and deadbands compare in f64"
@@ -50,7 +48,6 @@ impl Value {
 
     /// Returns whether two values differ by at most `tolerance` (absolute, in the tag's unit).
     /// Booleans and strings must be equal. Numbers that are not identical are compared as floats.
-    #[must_use]
     pub fn within(&self, other: &Self, tolerance: f64) -> bool {
         if self == other {
             return true;
@@ -129,7 +126,6 @@ pub enum BadReason {
 impl Quality {
     /// Returns the stable name that files, logs and JSON use: `good`, `uncertain:stale`,
     /// `bad:timeout`, ...
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Good => "good",

@@ -535,10 +535,8 @@ impl TryFrom<v1::PythonOptions> for PythonOptions {
             .into_iter()
             .map(|(key, value)| Ok((key, value.try_into()?)))
             .collect();
-        let (settings, open_timeout) = (
-            settings.map_err(|e| e.within("python.settings"))?,
-            open_timeout_ms.map(Duration::from_millis),
-        );
+        let settings = settings.map_err(|e| e.within("python.settings"))?;
+        let open_timeout = open_timeout_ms.map(Duration::from_millis);
         Ok(Self {
             code,
             digest,

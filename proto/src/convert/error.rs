@@ -6,7 +6,6 @@ use labkeeper_model::site::{Problem, Severity};
 use labkeeper_model::{ErrorCode, Message};
 
 /// Returns an error message for clients, including the remedy of its code.
-#[must_use]
 pub fn error(code: ErrorCode, message: impl Into<String>) -> v1::Error {
     v1::Error {
         code: code.to_string(),

@@ -62,7 +62,6 @@ macro_rules! map_enum {
         $model:ty => $wire:ty { $($variant:ident => $wire_variant:ident,)+ } $($unspecified:ident => None)?
     ) => {
         $(#[$to_attribute])*
-        #[must_use]
         $to_visibility const fn $to_wire(value: $model) -> $wire {
             type ModelEnum = $model;
             type WireEnum = $wire;
@@ -72,7 +71,6 @@ macro_rules! map_enum {
         }
 
         $(#[$from_attribute])*
-        #[must_use]
         $from_visibility const fn $from_wire(value: $wire) -> Option<$model> {
             type ModelEnum = $model;
             type WireEnum = $wire;

@@ -20,7 +20,6 @@ pub fn add_site_page(site: &mut v1::Site, page: v1::Site) {
 /// Returns the sort key for a list of alarms. Overridden (shelved, suppressed or out-of-service)
 /// alarms come last. Each of the two groups is sorted by these criteria in order: unacknowledged
 /// first, higher priority first, active first, oldest first.
-#[must_use]
 pub fn urgency(status: &v1::AlarmStatus) -> (bool, bool, usize, Reverse<bool>, i64, String) {
     let overridden = matches!(status.letter.as_str(), "E" | "F" | "G");
     let priority = Priority::ALL

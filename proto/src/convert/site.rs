@@ -99,10 +99,8 @@ impl TryFrom<v1::Site> for SiteSpec {
             Some(0) => None,
             Some(ms) => Some(Duration::from_millis(ms)),
         };
-        let (segments, devices) = (
-            named_map("segments", site.segments)?,
-            named_map("devices", site.devices)?,
-        );
+        let segments = named_map("segments", site.segments)?;
+        let devices = named_map("devices", site.devices)?;
         let group = |(key, group): (String, v1::Group)| {
             Ok((name("groups", &key)?, names("devices", &group.devices)?))
         };

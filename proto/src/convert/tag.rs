@@ -134,10 +134,8 @@ impl From<&TagSpec> for v1::Tag {
 impl TryFrom<v1::Tag> for TagSpec {
     type Error = ConvertError;
     fn try_from(tag: v1::Tag) -> Result<Self, ConvertError> {
-        let (source, value_type) = (
-            driver::source(&tag)?,
-            driver::value_type("type", &tag.r#type)?,
-        );
+        let source = driver::source(&tag)?;
+        let value_type = driver::value_type("type", &tag.r#type)?;
         let alarms = tag.alarms.into_iter().enumerate();
         Ok(Self {
             description: tag.description,

@@ -68,7 +68,6 @@ map_enum! {
 
 impl v1::Sample {
     /// Returns `refined_quality` if it is set and known, and otherwise `quality`.
-    #[must_use]
     pub fn exact_quality(&self) -> v1::Quality {
         match self.refined_quality() {
             v1::Quality::Unspecified => self.quality(),

@@ -84,13 +84,11 @@ pub enum Condition {
 
 impl Condition {
     /// Returns whether the condition is shown as active.
-    #[must_use]
     pub const fn is_active(self) -> bool {
         matches!(self, Self::Active { .. } | Self::OffDelay { .. })
     }
 
     /// Returns the severity that stays in effect while a delay runs. It is 0 during an on-delay.
-    #[must_use]
     pub const fn severity_before_delay(self) -> Option<u8> {
         match self {
             Self::OnDelay { .. } => Some(0),
@@ -134,7 +132,6 @@ pub enum Quality {
 impl Quality {
     /// Returns whether an owner has found the inputs unusable. A time without an owner says nothing
     /// about them.
-    #[must_use]
     pub fn is_bad_at_owner(&self) -> bool {
         let Self::Bad { cause, .. } = self else {
             return false;
@@ -168,7 +165,6 @@ pub struct ReportedState {
 
 impl Alarm {
     /// Creates an alarm that has never been raised.
-    #[must_use]
     pub fn new(priority: Priority) -> Self {
         Self {
             priority,
@@ -177,20 +173,17 @@ impl Alarm {
     }
 
     /// Returns the state that is shown: the first variant of [`State`] that applies.
-    #[must_use]
     pub fn state(&self) -> State {
         State::of(self)
     }
 
     /// Returns whether the alarm is announced to operators: it is not overridden, and its priority
     /// is not diagnostic (journal only).
-    #[must_use]
     pub fn is_shown(&self) -> bool {
         !self.overrides.any() && self.priority != Priority::Diagnostic
     }
 
     /// Returns whether the alarm is completely normal, so that only its counters are left to store.
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         let is_normal = self.state() == State::Normal
             && self.condition == Condition::Normal
@@ -201,7 +194,6 @@ impl Alarm {
     }
 
     /// Returns the state that the owner last reported.
-    #[must_use]
     pub fn reported(&self) -> ReportedState {
         let active = match (&self.chatter.episode, self.condition) {
             (Some(episode), _) => episode.active.then_some(episode.severity),
@@ -219,7 +211,6 @@ impl Alarm {
 
     /// Returns the highest severity whose recurrence an owner may leave to a summary, or 0 if it
     /// must report each one.
-    #[must_use]
     pub fn merged_severity(&self) -> u8 {
         let awaits_operator = self.condition.is_active() && !self.is_seen();
         if awaits_operator || self.chatter.episode.is_some() {

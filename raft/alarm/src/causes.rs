@@ -32,7 +32,6 @@ impl Causes {
     }
 
     /// Returns whether a cause has ended so recently that its return is chatter.
-    #[must_use]
     pub fn has_just_ended(&self, cause: &str, now: Timestamp) -> bool {
         self.ended.get(cause).is_some_and(|at| is_recent(*at, now))
     }

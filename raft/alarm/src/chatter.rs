@@ -103,7 +103,6 @@ impl Chatter {
 
 impl Episode {
     /// Returns when the next journal row may be written; `None` if there are no cycles to count.
-    #[must_use]
     pub fn row_due(&self) -> Option<Timestamp> {
         (self.cycles > 0).then(|| {
             self.began
@@ -112,7 +111,6 @@ impl Episode {
     }
 
     /// Returns when the episode ends if no further cycle occurs.
-    #[must_use]
     pub fn ends_at(&self) -> Timestamp {
         self.last.saturating_add(CHATTER_QUIET_TIME)
     }

@@ -109,7 +109,6 @@ impl Transition {
     ];
 
     /// Returns the stable name.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         Self::ALL
             .iter()
@@ -118,7 +117,6 @@ impl Transition {
     }
 
     /// Returns the transition with this name.
-    #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|row| row.1 == name).map(|row| row.0)
     }

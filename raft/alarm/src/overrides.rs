@@ -26,13 +26,11 @@ pub struct Overrides {
 
 impl Overrides {
     /// Returns whether any override is active.
-    #[must_use]
     pub const fn any(&self) -> bool {
         self.out_of_service.is_some() || self.is_suppressed() || self.shelf.is_some()
     }
 
     /// Returns whether the alarm is suppressed by design.
-    #[must_use]
     pub const fn is_suppressed(&self) -> bool {
         self.rule || self.takeover_until.is_some()
     }

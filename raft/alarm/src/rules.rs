@@ -43,7 +43,6 @@ pub struct Rules {
 
 impl Rules {
     /// Returns the rules of a tag's configured alarm with its class.
-    #[must_use]
     pub fn of(spec: &AlarmSpec, class: &AlarmClass) -> Self {
         Self {
             priority: spec.priority,
@@ -61,7 +60,6 @@ impl Rules {
     }
 
     /// Returns the rules of an alarm without a configuration: no delays, and the default class.
-    #[must_use]
     pub fn plain(priority: Priority) -> Self {
         Self::of(
             &AlarmSpec {

@@ -66,19 +66,16 @@ impl State {
     }
 
     /// Returns the stable name.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         self.row().1
     }
 
     /// Returns the letter, A to G.
-    #[must_use]
     pub fn letter(self) -> &'static str {
         self.row().2
     }
 
     /// Returns the state with this name.
-    #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::TABLE
             .iter()

@@ -182,7 +182,6 @@ impl Archive {
 
     /// Returns the audit log that ends with the entries of a state. May wait for the disk. If the
     /// directory cannot be opened, the view has only the entries in memory.
-    #[must_use]
     pub fn view(&self, state: Block) -> View {
         if state.first() == 1 {
             return View::of_state(state);

@@ -20,7 +20,6 @@ pub struct Block {
 
 impl Block {
     /// Returns the entries of the replicated state.
-    #[must_use]
     pub fn of_state(machine: &Machine) -> Self {
         Self {
             hash_before: machine.audit_anchor(),
@@ -29,19 +28,16 @@ impl Block {
     }
 
     /// Returns the number of the first entry, or 1 if there is none.
-    #[must_use]
     pub fn first(&self) -> u64 {
         self.entries.first().map_or(1, |entry| entry.number)
     }
 
     /// Returns the number of the last entry, or 0 if there is none.
-    #[must_use]
     pub fn last(&self) -> u64 {
         self.entries.last().map_or(0, |entry| entry.number)
     }
 
     /// Returns the hash of an entry, if the block has that entry.
-    #[must_use]
     pub fn hash_at(&self, number: u64) -> Option<Hash> {
         let entry = self
             .entries
@@ -50,14 +46,12 @@ impl Block {
     }
 
     /// Returns the hash that precedes one of the block's entries.
-    #[must_use]
     pub fn hash_preceding(&self, number: u64) -> Hash {
         self.hash_at(number.saturating_sub(1))
             .unwrap_or(self.hash_before)
     }
 
     /// Returns the entries from `first` to `last`.
-    #[must_use]
     pub fn slice(&self, first: u64, last: u64) -> Self {
         let entries = self
             .entries
@@ -72,7 +66,6 @@ impl Block {
     }
 
     /// Leaves out the newest entries, whose file is not complete.
-    #[must_use]
     pub fn without_tail(&self) -> Self {
         self.slice(self.first(), self.last() - self.last() % BLOCK_ENTRIES)
     }

@@ -17,7 +17,6 @@ use std::path::{Path, PathBuf};
 const DIR_PREFIX: &str = "audit-";
 
 /// Returns the name of a site's archive directory.
-#[must_use]
 pub fn dir_name(site_id: [u8; 16]) -> String {
     format!("{DIR_PREFIX}{}", uuid_text(site_id))
 }
@@ -63,7 +62,8 @@ impl Store {
     /// # Errors
     /// As [`Store::copy_from`].
     pub fn import(&self, source: &Self) -> io::Result<()> {
-        let (own, other) = (self.index(), source.index());
+        let own = self.index();
+        let other = source.index();
         let known: BTreeSet<&Vec<u8>> = own
             .headers()
             .flat_map(|header| [&header.hash_before, &header.last_hash])
@@ -93,7 +93,6 @@ impl Store {
     }
 
     /// Imports all archive directories in `parent`. Returns a text for each one that has failed.
-    #[must_use]
     pub fn import_all(&self, parent: &Path) -> Vec<String> {
         let import = |dir: &PathBuf| Self::at(dir).and_then(|source| self.import(&source));
         match find_in(parent) {

@@ -37,7 +37,6 @@ pub(crate) fn invalid(cause: impl ToString) -> io::Error {
 }
 
 /// Returns a file's name, which has the numbers of its first and last entries.
-#[must_use]
 pub fn name(header: &Header) -> String {
     format!("{:012}-{:012}.lka", header.first, header.last)
 }
@@ -98,7 +97,6 @@ pub(crate) fn encode(block: &Block) -> io::Result<Vec<u8>> {
 }
 
 /// Returns the header, and the bytes after it.
-#[must_use]
 pub fn decode_header(bytes: &[u8]) -> Option<(Header, &[u8])> {
     let (length, rest) = bytes.strip_prefix(MAGIC)?.split_first_chunk::<4>()?;
     let (crc, rest) = rest.split_first_chunk::<4>()?;

@@ -35,20 +35,17 @@ impl Index {
     }
 
     /// Returns the size of all files.
-    #[must_use]
     pub fn bytes(&self) -> u64 {
         self.files.values().map(|(_, bytes)| bytes).sum()
     }
 
     /// Returns the number before which entries were deleted on purpose.
-    #[must_use]
     pub fn start(&self) -> u64 {
         self.start
     }
 
     /// Returns the number from which the archive should be complete. Earlier entries were deleted
     /// on purpose, or were never archived.
-    #[must_use]
     pub fn expected_from(&self) -> Option<u64> {
         if self.start > 0 {
             Some(self.start)
@@ -58,7 +55,6 @@ impl Index {
     }
 
     /// Returns the newest file that has an entry from `first` to `last`.
-    #[must_use]
     pub fn newest_in(&self, first: u64, last: u64) -> Option<Arc<Header>> {
         self.files
             .range(..=last)
@@ -68,7 +64,6 @@ impl Index {
     }
 
     /// Returns the entry from which there is no gap up to the file that begins with `first`.
-    #[must_use]
     pub fn complete_from(&self, first: u64) -> u64 {
         let mut from = first;
 
@@ -83,7 +78,6 @@ impl Index {
 
     /// Returns the entries from `first` to `last` that are in no file and were not deleted on
     /// purpose, oldest first.
-    #[must_use]
     pub fn missing(&self, first: u64, last: u64) -> Vec<Numbers> {
         let mut next = first.max(self.start);
         let from = self
@@ -105,7 +99,6 @@ impl Index {
 
     /// Returns the number before which all files are older than `cutoff_ms`. Times can go back, so
     /// the first younger file ends the search.
-    #[must_use]
     pub fn start_for_age(&self, cutoff_ms: i64) -> u64 {
         let expired = self
             .headers()
@@ -118,7 +111,6 @@ impl Index {
     }
 
     /// Returns the number from which the files fit into `bytes_max`, or 0 if all fit.
-    #[must_use]
     pub fn start_for_budget(&self, bytes_max: u64) -> u64 {
         let mut total = 0_u64;
         for (header, bytes) in self.files.values().rev() {

@@ -7,7 +7,6 @@ use labkeeper_proto::convert::{ConvertError, command_id};
 use labkeeper_proto::v1;
 
 /// Converts an entry to its stored form.
-#[must_use]
 pub fn to_wire(entry: &AuditEntry) -> v1::AuditRecord {
     v1::AuditRecord {
         number: entry.number,

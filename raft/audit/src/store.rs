@@ -109,7 +109,6 @@ impl Store {
     }
 
     /// Returns the current list of files.
-    #[must_use]
     pub fn index(&self) -> Arc<Index> {
         self.index.lock().clone()
     }

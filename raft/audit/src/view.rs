@@ -28,7 +28,6 @@ impl Part {
     }
 
     /// Returns the file's header, or `None` if the entries are in memory.
-    #[must_use]
     pub fn header(&self) -> Option<&Header> {
         match &self.source {
             Source::File(_, header) => Some(&**header),
@@ -37,7 +36,6 @@ impl Part {
     }
 
     /// Returns the time at which the part begins.
-    #[must_use]
     pub fn start_unix_ms(&self) -> i64 {
         match &self.source {
             Source::File(_, header) => header.earliest_unix_ms,
@@ -77,13 +75,11 @@ pub struct View {
 
 impl View {
     /// Returns a view without an archive. It never waits for the disk.
-    #[must_use]
     pub fn of_state(state: Block) -> Self {
         Self::new(None, Vec::new(), state)
     }
 
     /// Checks whether any entries are missing that the node should have.
-    #[must_use]
     pub fn has_gap(&self) -> bool {
         self.parts
             .iter()

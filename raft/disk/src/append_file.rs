@@ -26,7 +26,6 @@ pub struct AppendFile {
 
 impl AppendFile {
     /// Wraps a file that has data up to `end`, and only zeros from there to `size`.
-    #[must_use]
     pub fn new(file: Arc<dyn LogFile>, end: u64, size: u64, step: u64) -> Self {
         Self {
             file,
@@ -37,7 +36,6 @@ impl AppendFile {
     }
 
     /// Returns the offset of the next append.
-    #[must_use]
     pub fn end(&self) -> u64 {
         self.end
     }

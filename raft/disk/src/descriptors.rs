@@ -14,7 +14,6 @@ const PAUSE: Duration = Duration::from_millis(20);
 const ATTEMPTS_MAX: u32 = 1_500;
 
 /// Returns whether an error means that no file descriptor is available.
-#[must_use]
 pub fn is_shortage(error: &io::Error) -> bool {
     error
         .raw_os_error()

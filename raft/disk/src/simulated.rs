@@ -57,7 +57,6 @@ pub struct SimulatedDisk(Arc<Mutex<DiskState>>);
 
 impl SimulatedDisk {
     /// Creates an empty disk that loses power after this many steps.
-    #[must_use]
     pub fn cut_at(step: usize) -> Self {
         Self(Arc::new(Mutex::new(DiskState {
             power_cut_after: Some(step),
@@ -66,13 +65,11 @@ impl SimulatedDisk {
     }
 
     /// Returns the number of steps so far.
-    #[must_use]
     pub fn steps(&self) -> usize {
         self.0.lock().steps
     }
 
     /// Returns the number of files that were ever created.
-    #[must_use]
     pub fn files(&self) -> usize {
         self.0.lock().files.len()
     }
@@ -84,7 +81,6 @@ impl SimulatedDisk {
     }
 
     /// Returns the disk as it is after a power cut and a restart.
-    #[must_use]
     pub fn after_crash(&self, mode: CrashMode) -> Self {
         let state = self.0.lock();
         // xorshift64, so that every run selects the same sectors.

@@ -29,14 +29,12 @@ impl Ca {
     }
 
     /// Returns the certificate in PEM format, as in `ca.crt`.
-    #[must_use]
     pub fn pem(&self) -> String {
         let lines = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
         pem::encode_config(&pem::Pem::new("CERTIFICATE", self.0.to_vec()), lines)
     }
 
     /// Returns the SHA-256 of the certificate.
-    #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.0)
     }
@@ -83,8 +81,8 @@ fn params(key: &KeyPair) -> CertificateParams {
             hex::encode(&Fingerprint::of(key.der_bytes()).0[..8])
         ),
     );
-    (params.not_before, params.not_after) =
-        (date_time_ymd(2020, 1, 1), date_time_ymd(2099, 12, 31));
+    params.not_before = date_time_ymd(2020, 1, 1);
+    params.not_after = date_time_ymd(2099, 12, 31);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params

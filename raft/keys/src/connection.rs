@@ -54,13 +54,11 @@ impl Connection {
     }
 
     /// Returns the origin, transport and authentication of the connection.
-    #[must_use]
     pub const fn info(&self) -> &ConnectionInfo {
         &self.info
     }
 
     /// Returns the TCP socket, for setting options; `None` for `admin.sock`.
-    #[must_use]
     pub fn tcp(&self) -> Option<&TcpStream> {
         self.stream.tcp()
     }

@@ -73,7 +73,6 @@ impl ConnectionFlags {
 
 impl ConnectionInfo {
     /// Describes a connection without a client certificate.
-    #[must_use]
     pub fn new(address: Option<SocketAddr>, transport: Transport) -> Self {
         let same_host = address.is_none_or(|address| address.ip().to_canonical().is_loopback());
         Self {
@@ -89,12 +88,10 @@ impl ConnectionInfo {
 
     /// Returns whether secrets may be sent on the connection: it is encrypted, or does not leave
     /// this host.
-    #[must_use]
     pub fn is_private(&self) -> bool {
         self.transport != Transport::Plaintext || self.same_host
     }
 
-    #[must_use]
     pub const fn is_from_this_host(&self) -> bool {
         self.same_host
     }
@@ -105,7 +102,6 @@ impl ConnectionInfo {
     }
 
     /// Returns whether the connection has been closed or dropped.
-    #[must_use]
     pub fn is_closed(&self) -> bool {
         self.flags.is_closed()
     }
@@ -126,7 +122,6 @@ impl ConnectionInfo {
     }
 
     /// Marks the connection as one between nodes. Returns `true` on the first call.
-    #[must_use]
     pub fn mark_as_peer(&self) -> bool {
         !self.flags.is_peer.swap(true, Ordering::Relaxed)
     }

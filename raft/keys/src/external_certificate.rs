@@ -56,7 +56,6 @@ impl ExternalCertificate {
     }
 
     /// Returns a warning if the served certificate has expired, or expires within 14 days.
-    #[must_use]
     pub fn expiry_warning(&self, now: Timestamp) -> Option<String> {
         let until = self.valid_until()?;
         (until.timestamp() - now.as_millis() / 1_000 < EXPIRY_WARNING_S).then(|| {
@@ -68,7 +67,6 @@ impl ExternalCertificate {
     }
 
     /// Returns whether browsers already refuse the certificate.
-    #[must_use]
     pub fn has_expired(&self, now: Timestamp) -> bool {
         self.valid_until()
             .is_some_and(|until| until.timestamp() < now.as_millis() / 1_000)

@@ -35,20 +35,17 @@ impl JoinCode {
     }
 
     /// Returns the secret. Send it only after the other side has been authenticated.
-    #[must_use]
     pub const fn secret(&self) -> &[u8] {
         &self.secret
     }
 
     /// Returns the whole code with the prefix of a driver host's code, so that users can tell the
     /// two kinds apart.
-    #[must_use]
     pub fn for_driver_host(&self) -> String {
         self.to_string().replacen(PREFIX, "lkh_", 1)
     }
 
     /// Returns the hash of the secret, which the other side stores.
-    #[must_use]
     pub fn hash(&self) -> Fingerprint {
         Fingerprint::of(&self.secret)
     }

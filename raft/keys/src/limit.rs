@@ -35,7 +35,6 @@ pub struct ConnectionLimit {
 
 impl ConnectionLimit {
     /// Returns the limit for a process that may have this many open files.
-    #[must_use]
     pub fn for_open_files(open_files: u64) -> Self {
         Self {
             per_port: (open_files / OPEN_FILES_DIVISOR).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX)
@@ -46,7 +45,6 @@ impl ConnectionLimit {
 
     /// Returns the latest problem of each port since the last call. It explains why the port closed
     /// a connection or refused a request. A failure to accept has no port, because it affects all.
-    #[must_use]
     pub fn take_problems(&self) -> BTreeMap<Option<u16>, String> {
         std::mem::take(&mut *self.problems.lock())
     }

@@ -56,7 +56,6 @@ pub struct Port {
 impl Port {
     /// Creates the port for API clients and other nodes. It also serves `admin.sock`, if that is
     /// given.
-    #[must_use]
     pub fn grpc(
         listener: TcpListener,
         keyring: Keyring,
@@ -67,7 +66,6 @@ impl Port {
     }
 
     /// Creates a port for browsers.
-    #[must_use]
     pub fn http(listener: TcpListener, keyring: Keyring, limit: ConnectionLimit) -> Self {
         Self::new(listener, keyring, Purpose::Http, None, limit)
     }
@@ -82,7 +80,8 @@ impl Port {
         let (sender, established) = mpsc::channel(ESTABLISHED_MAX);
         let mut listening = JoinSet::new();
         if let Some(admin) = admin {
-            let (sender, limit) = (sender.clone(), limit.clone());
+            let sender = sender.clone();
+            let limit = limit.clone();
             listening.spawn(async move {
                 while sender
                     .send(accept_with_retry(&limit, || admin.accept()).await)
@@ -145,7 +144,8 @@ async fn listen(
         limit.clone(),
         listener.local_addr().map_or(0, |address| address.port()),
     );
-    let (mut members, mut others) = (HandshakeQueue::new(), HandshakeQueue::new());
+    let mut members = HandshakeQueue::new();
+    let mut others = HandshakeQueue::new();
     loop {
         let descriptor = table.reserve().await;
         let (tcp, from) = accept_with_retry(&limit, || listener.accept()).await;
@@ -168,7 +168,8 @@ async fn listen(
         } else {
             &mut others
         };
-        let (keyring, sender) = (keyring.clone(), sender.clone());
+        let keyring = keyring.clone();
+        let sender = sender.clone();
         queue.spawn(from.ip(), |limits| async move {
             let flags = info.flags.clone();
             let established = tokio::select! {

@@ -47,7 +47,6 @@ impl Route {
     }
 
     /// Returns a channel that connects when it is first used.
-    #[must_use]
     pub fn connect_lazy(&self, endpoint: Endpoint) -> Channel {
         let (endpoint, connector) = self.connector(endpoint);
         endpoint.connect_with_connector_lazy(connector)

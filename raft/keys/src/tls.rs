@@ -50,13 +50,11 @@ pub struct Tls {
 
 impl Tls {
     /// Trusts every node of this CA's site, at any address.
-    #[must_use]
     pub fn trusting(ca: &Ca) -> Self {
         Self::new(vec![ca.fingerprint().0.to_vec()], None)
     }
 
     /// Trusts the node without a site that generated this setup code.
-    #[must_use]
     pub fn for_setup(code: &JoinCode) -> Self {
         Self {
             name: SETUP_NAME,
@@ -104,7 +102,6 @@ impl Tls {
 
 /// Returns whether a connection failed because the server's certificate is not from the expected
 /// CA.
-#[must_use]
 pub fn is_untrusted(error: &(dyn std::error::Error + 'static)) -> bool {
     let mut causes = std::iter::successors(Some(error), |error| error.source());
     causes.any(|cause| {
@@ -139,7 +136,8 @@ pub(crate) fn for_nodes(identity: Arc<CertifiedKey>) -> Arc<ServerConfig> {
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     config.alpn_protocols = protocols(HTTP2);
     // Disable session resumption, so that every connection proves possession of its key.
-    (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
     Arc::new(config)
 }
 

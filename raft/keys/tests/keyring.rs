@@ -195,11 +195,10 @@ async fn renewed_certificate_is_valid_for_the_nodes_names() -> TestResult {
 async fn external_certificate_is_served_and_survives_a_partial_update() -> TestResult {
     const NAME: &str = "lab.example.org";
     let (dir, keyring) = first_node_keyring(in_days(0))?;
-    let (certificate, key) = (dir.path().join("page.crt"), dir.path().join("page.key"));
-    let (old, new) = (
-        rcgen::generate_simple_self_signed([NAME.to_owned()])?,
-        rcgen::generate_simple_self_signed([NAME.to_owned()])?,
-    );
+    let certificate = dir.path().join("page.crt");
+    let key = dir.path().join("page.key");
+    let old = rcgen::generate_simple_self_signed([NAME.to_owned()])?;
+    let new = rcgen::generate_simple_self_signed([NAME.to_owned()])?;
     fs::write(
         &certificate,
         format!("subject={NAME}\r\n{}", old.cert.pem().replace('\n', "\r\n")),
@@ -241,7 +240,8 @@ async fn external_certificate_is_served_and_survives_a_partial_update() -> TestR
 fn external_certificate_is_reported_from_14_days_before_its_expiry() -> TestResult {
     const EXPIRY_MS: i64 = 4_102_444_800_000;
     let dir = TempDir::new()?;
-    let (file, key) = (dir.path().join("page.pem"), rcgen::KeyPair::generate()?);
+    let file = dir.path().join("page.pem");
+    let key = rcgen::KeyPair::generate()?;
     let mut params = rcgen::CertificateParams::new(vec!["lab.example.org".to_owned()])?;
     params.not_after = rcgen::date_time_ymd(2100, 1, 1);
     fs::write(

@@ -49,17 +49,14 @@ impl DedupTable {
     }
 
     /// Returns the request that was executed under an id.
-    #[must_use]
     pub fn get(&self, id: &CommandId) -> Option<&ClientRequest> {
         self.by_id.get(id).map(Arc::as_ref)
     }
 
-    #[must_use]
     pub fn len(&self) -> usize {
         self.order.len()
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.order.is_empty()
     }
@@ -88,7 +85,6 @@ impl FromIterator<(CommandId, Arc<ClientRequest>)> for DedupTable {
 
 impl Machine {
     /// Returns the table of executed requests.
-    #[must_use]
     pub fn dedup_table(&self) -> &DedupTable {
         &self.dedup_table
     }

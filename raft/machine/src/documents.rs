@@ -48,7 +48,6 @@ pub enum DocumentKind {
 impl DocumentKind {
     pub const ALL: [Self; 2] = [Self::Screen, Self::Preset];
 
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Screen => "screen",
@@ -56,7 +55,6 @@ impl DocumentKind {
         }
     }
 
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.as_str() == text)
     }
@@ -124,7 +122,6 @@ pub struct Documents {
 
 impl Documents {
     /// Returns the stored revisions of a document, oldest first.
-    #[must_use]
     pub fn history(&self, kind: DocumentKind, name: &str) -> &[Arc<DocumentRevision>] {
         self.revisions
             .get(&(kind, name.to_owned()))
@@ -133,7 +130,6 @@ impl Documents {
 
     /// Returns the current revision of a document and its content; `None` if the document does not
     /// exist or is deleted.
-    #[must_use]
     pub fn current(&self, kind: DocumentKind, name: &str) -> Option<(&DocumentRevision, &Content)> {
         let revision = self.history(kind, name).last()?;
         Some((revision.as_ref(), revision.content.as_ref()?))

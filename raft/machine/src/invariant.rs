@@ -116,13 +116,11 @@ impl Invariant {
     ];
 
     /// Returns the number that follows `INV-`.
-    #[must_use]
     pub const fn number(self) -> u8 {
         self as u8
     }
 
     /// Returns the invariant as one sentence.
-    #[must_use]
     pub fn statement(self) -> &'static str {
         Self::TABLE
             .iter()
@@ -171,7 +169,6 @@ pub struct ViolationLog {
 
 impl ViolationLog {
     /// Returns whether no violation was detected.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }

@@ -187,7 +187,6 @@ pub struct Machine {
 
 impl Machine {
     /// Creates the state before the first entry: no site, no nodes, and the time at 1970.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }

@@ -57,7 +57,6 @@ pub struct Rejection {
 
 impl Rejection {
     /// Creates a rejection without configuration problems.
-    #[must_use]
     pub fn new(code: ErrorCode, message: impl Into<Message>) -> Self {
         Self {
             code,

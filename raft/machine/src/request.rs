@@ -156,7 +156,6 @@ pub enum Operation {
 
 impl Operation {
     /// Wraps the operation in a log command, without an authenticated caller.
-    #[must_use]
     pub fn into_command(self, origin: RequestOrigin) -> LogCommand {
         LogCommand::Request(Box::new(ClientRequest {
             caller: None,
@@ -187,7 +186,6 @@ impl LogCommand {
     }
 
     /// Returns the operation of a client request; `None` for a node's own command.
-    #[must_use]
     pub fn operation(&self) -> Option<&Operation> {
         if let Self::Request(request) = self {
             Some(&request.operation)

@@ -40,7 +40,6 @@ impl Machine {
     }
 
     /// Returns the running hash; `None` at feature level 1.
-    #[must_use]
     pub fn running_hash(&self) -> Option<&Hash> {
         (self.feature_level >= FeatureLevel::Two).then_some(&self.running_hash)
     }

@@ -56,7 +56,6 @@ pub struct RunStep {
 
 impl RunStep {
     /// Returns the size that counts towards the limits.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         STEP_OVERHEAD_BYTES
             + self.kind.len()
@@ -223,7 +222,6 @@ impl Machine {
     }
 
     /// Returns the current or last run of a program.
-    #[must_use]
     pub fn program_run(&self, device: &Name) -> Option<&Run> {
         self.runs.get(device)
     }

@@ -16,7 +16,6 @@ impl Machine {
     /// Returns the whole state as plain data. Costs one or two reference counts per record. Dumping
     /// 100,000 commands, 10,000 setpoints and the audit log takes 50 ms in an unoptimized build, so
     /// this may be called under a lock.
-    #[must_use]
     pub fn dump(&self) -> Dump {
         Dump {
             applied: self.applied,
@@ -69,7 +68,6 @@ impl Machine {
 
     /// Rebuilds the state machine from a dump. An inconsistent dump still gives a working state
     /// machine, and the inconsistencies are recorded in [`Machine::violation_log`].
-    #[must_use]
     pub fn restore(dump: Dump) -> Self {
         let mut machine = Self {
             applied: dump.applied,

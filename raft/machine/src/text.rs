@@ -148,7 +148,8 @@ pub(crate) fn time_of_day(time: Timestamp) -> String {
 /// years start in March.
 pub(crate) fn date_and_time(time: Timestamp) -> String {
     let days = time.as_millis().div_euclid(86_400_000) + 719_468;
-    let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
+    let era = days.div_euclid(146_097);
+    let day_of_era = days.rem_euclid(146_097);
     let year = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
     let month = (5 * day_of_year + 2) / 153;

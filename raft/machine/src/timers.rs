@@ -14,7 +14,6 @@ use labkeeper_model::Timestamp;
 
 impl Machine {
     /// Returns when [`crate::LogCommand::FireTimers`] is due; `None` if no timer is set.
-    #[must_use]
     pub fn next_timer(&self) -> Option<Timestamp> {
         let parts = [
             self.alarms.next_timer(),

@@ -48,14 +48,12 @@ impl Upload {
 pub type Uploads = BTreeMap<Hash, Upload>;
 
 /// Returns the rejection of a part that does not continue its upload. The sender must start again.
-#[must_use]
 pub fn parts_missing() -> Rejection {
     Rejection::new(ErrorCode::Overloaded, msg!(upload_discarded))
 }
 
 impl Machine {
     /// Returns the stored parts of an upload.
-    #[must_use]
     pub fn uploaded_parts(&self, id: &Hash) -> Vec<Arc<[u8]>> {
         self.uploads
             .get(id)
@@ -64,7 +62,6 @@ impl Machine {
     }
 
     /// Returns the offset of the next part of an upload.
-    #[must_use]
     pub fn uploaded_bytes(&self, id: &Hash) -> u64 {
         self.uploads.get(id).map_or(0, Upload::bytes)
     }

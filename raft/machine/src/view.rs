@@ -15,51 +15,43 @@ use std::sync::Arc;
 
 impl Machine {
     /// Returns the index of the last applied entry.
-    #[must_use]
     pub fn applied(&self) -> LogIndex {
         self.applied
     }
 
     /// Returns the site time: the latest timestamp of any entry, unless a correction has set it
     /// back.
-    #[must_use]
     pub fn time(&self) -> Timestamp {
         self.time
     }
 
     /// Returns the site id; `None` before the site is initialized.
-    #[must_use]
     pub fn site_id(&self) -> Option<[u8; 16]> {
         self.site_id
     }
 
     /// Returns the applied site configuration; empty before the first.
-    #[must_use]
     pub fn site(&self) -> &Arc<SiteSpec> {
         &self.site
     }
 
     /// Returns the version of the site configuration; 0 before the first.
-    #[must_use]
     pub fn site_version(&self) -> u64 {
         self.site_version
     }
 
     /// Returns the site's nodes by id.
-    #[must_use]
     pub fn nodes(&self) -> &BTreeMap<NodeId, NodeInfo> {
         &self.nodes
     }
 
     /// Returns a node's name, or a text with its id if the node is unknown or was removed.
-    #[must_use]
     pub fn node_name(&self, id: NodeId) -> String {
         self.nodes
             .get(&id)
             .map_or_else(|| format!("node {id}"), |node| node.name.to_string())
     }
 
-    #[must_use]
     pub fn node_by_name(&self, name: &str) -> Option<(NodeId, &NodeInfo)> {
         self.nodes
             .iter()
@@ -70,7 +62,6 @@ impl Machine {
     /// Returns the ownership of a segment. A removed segment keeps its owner until the owner has
     /// released it, and keeps its epoch forever. An assignment without a session is shown as
     /// unowned.
-    #[must_use]
     pub fn ownership(&self, segment: &str) -> Ownership {
         let stored = self.stored_ownership(segment);
         if stored.session == SessionId(0) {
@@ -86,7 +77,6 @@ impl Machine {
     /// Returns whether a node owns a configured segment under this session and this epoch. To
     /// control the devices, the node also needs a valid lease, which it can check only with its own
     /// clock.
-    #[must_use]
     pub fn owns_segment(
         &self,
         node: NodeId,
@@ -103,7 +93,6 @@ impl Machine {
 
     /// Returns the segments that a node owns and should release, with their epochs. Each has a
     /// planned successor or was removed from the site.
-    #[must_use]
     pub fn segments_to_release(&self, node: NodeId) -> Vec<(String, Epoch)> {
         let owned = self.ownerships.iter().filter(|(_, ownership)| {
             ownership.owner == Some(node) && ownership.session != SessionId(0)
@@ -126,25 +115,21 @@ impl Machine {
 
     /// Returns the newest session of each node. The session of a removed node is included only
     /// while it is alive.
-    #[must_use]
     pub fn sessions(&self) -> &BTreeMap<NodeId, Session> {
         &self.sessions
     }
 
     /// Returns a node's newest session, whether it is alive or has ended.
-    #[must_use]
     pub fn session(&self, node: NodeId) -> Option<&Session> {
         self.sessions.get(&node)
     }
 
     /// Returns whether a node is being drained.
-    #[must_use]
     pub fn draining(&self, node: NodeId) -> bool {
         self.draining.contains(&node)
     }
 
     /// Returns which node should own a segment, and why; `None` if the site has no such segment.
-    #[must_use]
     pub fn placement(&self, segment: &str) -> Option<Placement> {
         let (name, _) = self.site.segments.get_key_value(segment)?;
         let ownership = self.ownership(segment);
@@ -171,7 +156,6 @@ impl Machine {
     /// Returns when [`crate::LogCommand::PlaceSegments`] is due, which is when the passing of time
     /// alone changes a placement. Returns `None` if there is no such time. It is due at once if work
     /// that delayed a return has ended. Visits every segment and every node.
-    #[must_use]
     pub fn next_placement_review(&self) -> Option<Timestamp> {
         if self.is_sessionless() {
             return None;
@@ -197,7 +181,6 @@ impl Machine {
 
     /// Returns a tag's write hold, if it has one. A held tag accepts no setpoints and must not be
     /// written.
-    #[must_use]
     pub fn hold(&self, tag: &TagPath) -> Option<&Hold> {
         self.holds.get(tag)
     }
@@ -208,7 +191,6 @@ impl Machine {
     }
 
     /// Returns how a tag's device differs from its setpoint; `None` if no difference is known.
-    #[must_use]
     pub fn drift(&self, tag: &TagPath) -> Option<&Drift> {
         self.drifts.get(tag)
     }
@@ -219,7 +201,6 @@ impl Machine {
     }
 
     /// Returns a device's quarantine, if it has one.
-    #[must_use]
     pub fn quarantine(&self, device: &str) -> Option<&Quarantine> {
         self.quarantined.get(device)
     }
@@ -230,7 +211,6 @@ impl Machine {
     }
 
     /// Returns a tag's setpoint; `None` if it was never set or the site has no such tag.
-    #[must_use]
     pub fn setpoint(&self, tag: &TagPath) -> Option<&Arc<Setpoint>> {
         self.setpoints.get(tag)
     }
@@ -241,7 +221,6 @@ impl Machine {
     }
 
     /// Returns a stored tag command.
-    #[must_use]
     pub fn command(&self, id: &CommandId) -> Option<&Arc<TagCommand>> {
         self.commands.get(id)
     }
@@ -281,7 +260,6 @@ impl Machine {
     /// command in an unowned segment. Visits the `committed` commands in the order of their
     /// deadlines. There is at most one setpoint command for each tag, and a bounded number of
     /// actions for each device.
-    #[must_use]
     pub fn next_deadline(&self) -> Option<Timestamp> {
         let is_unowned = |id: &CommandId| {
             self.commands
@@ -300,14 +278,12 @@ impl Machine {
     }
 
     /// Returns the hash that precedes the oldest audit entry.
-    #[must_use]
     pub fn audit_anchor(&self) -> crate::chain::Hash {
         self.audit.anchor()
     }
 
     /// Returns the invariant violations that this replica has detected. Empty unless this crate has
     /// a bug or a restored snapshot was inconsistent. Not replicated.
-    #[must_use]
     pub fn violation_log(&self) -> &ViolationLog {
         &self.violation_log
     }

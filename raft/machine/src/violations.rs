@@ -19,7 +19,6 @@ use std::collections::BTreeSet;
 impl Machine {
     /// Returns every invariant violation in the current state. Empty unless this crate has a bug or
     /// the state was restored from a damaged dump.
-    #[must_use]
     pub fn violations(&self) -> Vec<InvariantViolation> {
         let mut checker = self.check_records();
         let indexes_agree = self
@@ -63,7 +62,6 @@ impl Machine {
 
     /// Returns where the audit hash chain breaks. This is separate from [`Machine::violations`],
     /// because hashing the audit log takes milliseconds.
-    #[must_use]
     pub fn audit_chain_violation(&self) -> Option<InvariantViolation> {
         let violation = |error: crate::chain::ChainBreak| InvariantViolation {
             invariant: Invariant::AuditChained,
@@ -374,10 +372,8 @@ impl StateChecker<'_> {
     }
 
     fn notifications(&mut self) {
-        let (waiting, given_up) = (
-            self.machine.pending_notifications().count(),
-            self.machine.given_up_notifications().count(),
-        );
+        let waiting = self.machine.pending_notifications().count();
+        let given_up = self.machine.given_up_notifications().count();
         let bounded = waiting <= OUTBOX_MAX && given_up <= GIVEN_UP_MAX;
         self.check(bounded, Invariant::MemoryBounded, || {
             format!("{waiting} notifications wait, {given_up} were abandoned")

@@ -91,11 +91,9 @@ fn op_to_wire(
             ramp_per_s: request.ramp_per_s,
         }),
         Operation::Action(request) => {
-            let (id, tag, value) = (
-                request.id.0.to_vec(),
-                request.tag.to_string(),
-                request.value.as_ref().map(Into::into),
-            );
+            let id = request.id.0.to_vec();
+            let tag = request.tag.to_string();
+            let value = request.value.as_ref().map(Into::into);
             operate(Operate::SubmitAction(v1::SubmitAction {
                 id,
                 tag,

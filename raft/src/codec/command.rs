@@ -24,7 +24,6 @@ use prost::Message as _;
 use std::collections::BTreeSet;
 
 /// Encodes a command as a `v1::CommandRecord`.
-#[must_use]
 pub fn encode(command: &LogCommand) -> Bytes {
     if let LogCommand::Request(request) = command
         && let Operation::ApplySite {
@@ -77,7 +76,6 @@ pub(super) fn decode_whole(bytes: &[u8]) -> Result<LogCommand, CodecError> {
 }
 
 /// Encodes the leader's timestamp and several encoded commands as a `v1::Batch`.
-#[must_use]
 pub fn encode_batch(time: Timestamp, commands: Vec<Bytes>) -> Bytes {
     encode_stamped_batch(
         SiteTime {
@@ -440,7 +438,9 @@ fn takeover_from_wire(message: v1::ReportTakeover) -> Result<LogCommand, Convert
         devices_reached,
         devices,
     } = ownership::report_from_wire(required("report", message.report)?);
-    let (node, segment, epoch) = (message.node_id, message.segment, message.epoch);
+    let node = message.node_id;
+    let segment = message.segment;
+    let epoch = message.epoch;
     Ok(LogCommand::ReportTakeover {
         node: NodeId(node),
         segment,

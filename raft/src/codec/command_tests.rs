@@ -276,10 +276,8 @@ fn every_control_lock_command() -> Vec<LogCommand> {
         )
         .into_command(RequestOrigin::new(actor, "cooldown").with_client("desk"))
     };
-    let (device, segment) = (
-        || Scope::Device(name("chiller-1")),
-        || Scope::Segment(name("cryo")),
-    );
+    let device = || Scope::Device(name("chiller-1"));
+    let segment = || Scope::Segment(name("cryo"));
     let commands = [
         take("device/chiller-1", "ann", 30),
         Operation::Control(segment(), ControlOp::Break)
@@ -302,7 +300,8 @@ fn every_control_lock_command() -> Vec<LogCommand> {
 /// Returns an example of every alarm command, in an order in which most of them take effect.
 fn every_alarm_command() -> Vec<LogCommand> {
     let alarm = || AlarmId::parse("cryo/chiller-1/comm-fault").expect("an alarm");
-    let (actor, reason) = (|| "ann".to_owned(), || "why".to_owned());
+    let actor = || "ann".to_owned();
+    let reason = || "why".to_owned();
     let value = Some(Value::F64(30.5));
     let conditions = [
         AlarmReport::Active {
@@ -483,7 +482,8 @@ fn every_notification_command() -> Vec<LogCommand> {
 /// Returns an example of every action, ramp and selection command, in an order in which most of
 /// them take effect.
 fn every_operate_command() -> Vec<LogCommand> {
-    let (actor, reason) = (|| "ann".to_owned(), || "why".to_owned());
+    let actor = || "ann".to_owned();
+    let reason = || "why".to_owned();
     let path = |tag: &str| TagPath::parse(&format!("cryo/chiller-1/{tag}")).expect("a path");
     let id = |n: u8| CommandId([n; 16]);
     let number = || Value::F64(20.5);
@@ -650,10 +650,8 @@ fn report_of_paths_round_trips_and_needs_level_5() {
 #[test]
 fn commands_of_actors_round_trip_and_need_level_4() {
     use labkeeper_machine::{ActionSender, Assignment};
-    let (id, tag) = (
-        CommandId([4; 16]),
-        TagPath::parse("hall/counter/take").expect("a path"),
-    );
+    let id = CommandId([4; 16]);
+    let tag = TagPath::parse("hall/counter/take").expect("a path");
     let send = |sender| {
         let request = ActionRequest {
             id,
@@ -670,7 +668,9 @@ fn commands_of_actors_round_trip_and_need_level_4() {
         value: Value::I64(7),
         revision: Revision(3),
     }];
-    let (state, time, output) = (CommandState::Written, Timestamp(6), String::new());
+    let state = CommandState::Written;
+    let time = Timestamp(6);
+    let output = String::new();
     let report = CommandReport {
         id,
         epoch: Epoch(5),
@@ -748,10 +748,8 @@ fn request_id_and_credential_wrap_only_operations_in_that_order() {
             deed: boxed(kind),
         }))
     };
-    let (op, internal) = (
-        || Kind::SetDraining(v1::SetDraining::default()),
-        || to_wire(&LogCommand::FireTimers),
-    );
+    let op = || Kind::SetDraining(v1::SetDraining::default());
+    let internal = || to_wire(&LogCommand::FireTimers);
     assert!(from_wire(by(once(op()))).is_ok());
     for invalid in [
         once(internal()),

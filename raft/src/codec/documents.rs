@@ -40,11 +40,9 @@ pub(super) fn change_from_wire(
         actor,
         reason,
     } = record;
-    let (kind, content, new_images) = (
-        kind_from_wire(&kind)?,
-        content.map(content_from_wire),
-        images_from_wire(new_images),
-    );
+    let kind = kind_from_wire(&kind)?;
+    let content = content.map(content_from_wire);
+    let new_images = images_from_wire(new_images);
     let change = DocumentChange {
         kind,
         name,

@@ -37,7 +37,8 @@ struct Descriptors {
 impl Descriptors {
     fn read() -> Self {
         let set = FileDescriptorSet::decode(labkeeper_proto::DESCRIPTORS).expect("descriptors");
-        let (mut messages, mut enums) = (BTreeMap::new(), BTreeMap::new());
+        let mut messages = BTreeMap::new();
+        let mut enums = BTreeMap::new();
         for file in set
             .file
             .into_iter()

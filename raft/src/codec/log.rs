@@ -14,7 +14,6 @@ use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Encodes an entry as a `v1::LogEntry`.
-#[must_use]
 pub fn encode_entry(entry: &Entry) -> Vec<u8> {
     entry_to_wire(entry).encode_to_vec()
 }
@@ -28,7 +27,6 @@ pub fn decode_entry(bytes: Bytes) -> Result<Entry, CodecError> {
 }
 
 /// Encodes a vote as a `v1::Vote`.
-#[must_use]
 pub fn encode_vote(vote: &Vote) -> Vec<u8> {
     vote_to_wire(vote).encode_to_vec()
 }
@@ -42,7 +40,6 @@ pub fn decode_vote(bytes: &[u8]) -> Result<Vote, CodecError> {
 }
 
 /// Encodes a log id as a `v1::LogId`.
-#[must_use]
 pub fn encode_log_id(id: &LogId) -> Vec<u8> {
     id_to_wire(*id).encode_to_vec()
 }
@@ -56,7 +53,6 @@ pub fn decode_log_id(bytes: &[u8]) -> Result<LogId, CodecError> {
 }
 
 /// Encodes snapshot metadata as a `v1::SnapshotMeta`.
-#[must_use]
 pub fn encode_meta(meta: &SnapshotMeta) -> Vec<u8> {
     meta_to_wire(meta).encode_to_vec()
 }

@@ -69,7 +69,6 @@ pub fn add_from_wire(request: v1::AddNoteRequest) -> Result<LogCommand, ConvertE
 }
 
 /// Decodes a request to edit a note, without its request id.
-#[must_use]
 pub fn edit_from_wire(request: v1::EditNoteRequest) -> LogCommand {
     let v1::EditNoteRequest {
         id: _,
@@ -89,7 +88,6 @@ pub fn edit_from_wire(request: v1::EditNoteRequest) -> LogCommand {
 }
 
 /// Decodes a request to delete old notes, without its request id.
-#[must_use]
 pub fn prune_from_wire(request: v1::PruneLogbookRequest) -> LogCommand {
     let op = LogbookOp::Prune {
         before_ms: request.before_unix_ms,
@@ -99,7 +97,6 @@ pub fn prune_from_wire(request: v1::PruneLogbookRequest) -> LogCommand {
 }
 
 /// Encodes the content of a note.
-#[must_use]
 pub fn content_to_wire(content: &NoteContent) -> v1::NoteContent {
     let NoteContent {
         text,
@@ -135,7 +132,6 @@ fn content_from_wire(content: v1::NoteContent) -> NoteContent {
 }
 
 /// Encodes one version of a note.
-#[must_use]
 pub fn version_to_wire(version: &NoteVersion) -> v1::NoteVersion {
     v1::NoteVersion {
         content: Some(content_to_wire(&version.content)),

@@ -70,10 +70,8 @@ pub(super) fn command_from_wire(
             let id = command_id("id", &submit.id)?;
             let tag = tag_path("tag", &submit.tag)?;
             let value = value_opt(submit.value)?;
-            let (deadline, sender) = (
-                Timestamp(submit.deadline_unix_ns),
-                sender_from_wire(submit.sender)?,
-            );
+            let deadline = Timestamp(submit.deadline_unix_ns);
+            let sender = sender_from_wire(submit.sender)?;
             let request = ActionRequest {
                 id,
                 tag,

@@ -74,7 +74,8 @@ pub(super) fn program_commands_to_wire(outages: &Outages) -> Vec<v1::ProgramComm
     let mut records = Vec::new();
     for (device, sent) in &outages.programs {
         for (tag, id) in &sent.commands {
-            let (device, run) = (device.to_string(), sent.run.clone());
+            let device = device.to_string();
+            let run = sent.run.clone();
             records.push(v1::ProgramCommandRecord {
                 device,
                 run,
@@ -110,7 +111,8 @@ pub(super) fn state_from_wire(
             (None, Some(length)) => OutageState::Continued(Duration::from_nanos(length)),
             (None, None) => OutageState::Checking,
         };
-        let (since, waits_stopped) = (Timestamp(since_unix_ns), Timestamp(waits_stopped_unix_ns));
+        let since = Timestamp(since_unix_ns);
+        let waits_stopped = Timestamp(waits_stopped_unix_ns);
         outages.work.insert(
             work_from_wire(&work)?,
             Outage {
@@ -153,11 +155,9 @@ mod tests {
 
     #[test]
     fn records_round_trip_and_need_level_four() {
-        let (device, tag, id) = (
-            Name::new("anneal").expect("a name"),
-            TagPath::parse("a/b/c").expect("a path"),
-            CommandId([7; 16]),
-        );
+        let device = Name::new("anneal").expect("a name");
+        let tag = TagPath::parse("a/b/c").expect("a path");
+        let id = CommandId([7; 16]);
         let mut outages = Outages::default();
         outages.programs.insert(
             device.clone(),

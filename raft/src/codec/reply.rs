@@ -13,7 +13,6 @@ use prost::Message as _;
 use std::sync::Arc;
 
 /// Encodes a reply as a `v1::ReplyRecord`.
-#[must_use]
 pub fn encode(reply: &Result<Reply, Rejection>) -> Bytes {
     let kind = match reply {
         Ok(Reply::Done) => Kind::Done(v1::Blank {}),

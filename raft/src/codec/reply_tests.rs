@@ -42,8 +42,9 @@ fn every_reply_round_trips() {
     assert_round_trip(Ok(Reply::Expired { ended: true }));
     assert_round_trip(Ok(Reply::Expired { ended: false }));
     assert_round_trip(Ok(Reply::Command(Arc::new(record()))));
-    let (arguments, result, progress) =
-        (r#"{"a":1}"#.to_owned(), "[2]".to_owned(), "half".to_owned());
+    let arguments = r#"{"a":1}"#.to_owned();
+    let result = "[2]".to_owned();
+    let progress = "half".to_owned();
     let device = labkeeper_model::Name::new("counter").expect("a name");
     let sender = labkeeper_machine::ActionSender::Blocked {
         device,

@@ -16,7 +16,6 @@ use openraft::raft::{
 use openraft_rt::AsyncRuntime;
 use v1::append_response::Kind;
 
-#[must_use]
 pub fn append_to_wire<Rt: AsyncRuntime>(
     request: &AppendEntriesRequest<Types<Rt>>,
 ) -> v1::AppendRequest {
@@ -61,7 +60,6 @@ pub fn append_from_wire<Rt: AsyncRuntime>(
     })
 }
 
-#[must_use]
 pub fn append_response_to_wire<Rt: AsyncRuntime>(
     result: &AppendResult<Types<Rt>>,
 ) -> v1::AppendResponse {
@@ -77,7 +75,6 @@ pub fn append_response_to_wire<Rt: AsyncRuntime>(
 }
 
 /// Encodes the append response of a follower whose Raft core has stopped.
-#[must_use]
 pub fn fatal_to_wire(message: String) -> v1::AppendResponse {
     v1::AppendResponse {
         kind: Some(Kind::Fatal(message)),
@@ -109,7 +106,6 @@ pub fn append_response_from_wire<Rt: AsyncRuntime>(
     })
 }
 
-#[must_use]
 pub fn vote_request_to_wire<Rt: AsyncRuntime>(request: &VoteRequest<Types<Rt>>) -> v1::VoteRequest {
     v1::VoteRequest {
         vote: Some(vote_to_wire(&request.vote)),
@@ -134,7 +130,6 @@ pub fn vote_request_from_wire<Rt: AsyncRuntime>(
     })
 }
 
-#[must_use]
 pub fn vote_response_to_wire<Rt: AsyncRuntime>(
     response: &VoteResponse<Types<Rt>>,
 ) -> v1::VoteResponse {
@@ -160,7 +155,6 @@ pub fn vote_response_from_wire<Rt: AsyncRuntime>(
 }
 
 /// Encodes a leadership transfer request.
-#[must_use]
 pub fn transfer_to_wire<Rt: AsyncRuntime>(
     request: &TransferLeaderRequest<Types<Rt>>,
 ) -> v1::TransferRequest {
@@ -187,7 +181,6 @@ pub fn transfer_from_wire<Rt: AsyncRuntime>(
 }
 
 /// Encodes a leadership transfer response.
-#[must_use]
 pub fn transfer_response_to_wire<Rt: AsyncRuntime>(
     response: &TransferLeaderResponse<Types<Rt>>,
 ) -> v1::TransferResponse {
@@ -227,7 +220,6 @@ pub fn transfer_response_from_wire<Rt: AsyncRuntime>(
 }
 
 /// Encodes the header that precedes a snapshot's data.
-#[must_use]
 pub fn header_to_wire(vote: &Vote, meta: &SnapshotMeta, bytes: u64) -> v1::SnapshotHeader {
     v1::SnapshotHeader {
         vote: Some(vote_to_wire(vote)),
@@ -251,7 +243,6 @@ pub fn header_from_wire(
     ))
 }
 
-#[must_use]
 pub fn snapshot_response_to_wire<Rt: AsyncRuntime>(
     response: &SnapshotResponse<Types<Rt>>,
 ) -> v1::SnapshotResponse {

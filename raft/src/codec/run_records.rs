@@ -202,7 +202,6 @@ fn parameters_from_wire(wire: Vec<v1::RunParameter>) -> Result<Parameters, Conve
 }
 
 /// Encodes a record for clients, without the fields that follow from its queue.
-#[must_use]
 pub fn record_to_wire(record: &RunRecord) -> v1::RunRecord {
     let has_journal = record.program.is_some() && record.state != RunState::Queued;
     v1::RunRecord {

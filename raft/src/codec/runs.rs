@@ -70,7 +70,6 @@ pub fn device_from_wire(text: &str) -> Result<Name, ConvertError> {
 }
 
 /// Encodes a run with all the steps that it contains.
-#[must_use]
 pub fn run_to_wire(device: &Name, run: &Run) -> v1::ProgramRun {
     v1::ProgramRun {
         device: device.to_string(),

@@ -80,7 +80,6 @@ fn encode_by_device(
 }
 
 /// Returns the size of a configuration as a `v1::Site`, in bytes.
-#[must_use]
 pub fn encoded_len(site: &SiteSpec) -> usize {
     encode(site, IN_SITE, |site| v1::Site::from(&site).encode_to_vec()).len()
 }
@@ -191,7 +190,8 @@ fn split_around_field(message: &[u8], number: u32) -> Option<[&[u8]; 3]> {
     let mut rest = message;
     while !rest.is_empty() {
         let (field, _, after) = split_first_field(rest)?;
-        let (start, end) = (message.len() - rest.len(), message.len() - after.len());
+        let start = message.len() - rest.len();
+        let end = message.len() - after.len();
         if field == number {
             found = match found {
                 None => Some((start, end)),

@@ -70,7 +70,6 @@ fn level_of(format: u32) -> FeatureLevel {
 }
 
 /// Encodes a state as a snapshot.
-#[must_use]
 pub fn encode(dump: &Dump) -> Bytes {
     let mut bytes: Vec<u8> = Vec::new();
     write(dump, &mut |piece: &[u8]| {

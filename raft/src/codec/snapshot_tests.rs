@@ -150,10 +150,8 @@ fn ids_of_messages_round_trip_and_texts_that_resemble_them_stay_texts() {
         Arc::make_mut(&mut command).error = Some((ErrorCode::UnknownTag, message.clone()));
         dump.commands[0] = command.into();
 
-        let (mut alarms, mut journal) = (
-            dump.alarms.records().clone(),
-            dump.alarms.journal().cloned().collect::<Vec<_>>(),
-        );
+        let mut alarms = dump.alarms.records().clone();
+        let mut journal = dump.alarms.journal().cloned().collect::<Vec<_>>();
         for alarm in alarms.values_mut().map(Arc::make_mut) {
             alarm.text = message.clone();
             alarm.quality = labkeeper_alarm::Quality::Bad {

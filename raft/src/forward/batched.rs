@@ -248,7 +248,8 @@ mod tests {
 
     #[tokio::test]
     async fn commands_beyond_the_forwarding_limit_are_not_sent() {
-        let (batchers, now) = (Batchers::default(), Instant::now());
+        let batchers = Batchers::default();
+        let now = Instant::now();
         let sizes = [
             usize::MAX,
             BATCH_BYTES_MAX,

@@ -167,7 +167,8 @@ mod tests {
 
         /// Queues a request, and returns the future of its response.
         fn submit(&self, address: &'static str, request: u32) -> BoxFuture<'static, Option<u32>> {
-            let (batcher, sender) = (self.batcher.clone(), self.sender.clone());
+            let batcher = self.batcher.clone();
+            let sender = self.sender.clone();
             let call = move |address: String, requests: Vec<u32>| {
                 let (respond, responses) = oneshot::channel::<Vec<u32>>();
                 let _ = sender.send((address, requests, respond));

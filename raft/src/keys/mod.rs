@@ -18,7 +18,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 impl Cluster {
-    #[must_use]
     pub fn keyring(&self) -> &Keyring {
         &self.shared.keyring
     }
@@ -145,7 +144,6 @@ impl Cluster {
             .map(drop)?)
     }
 
-    #[must_use]
     pub fn site_now(&self) -> Timestamp {
         let now = self.shared.clock.now((self.shared.options.clock)());
         // Browsers reject a certificate that is not yet valid. If the site time is ahead of the

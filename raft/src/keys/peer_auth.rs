@@ -84,20 +84,17 @@ impl Cluster {
     }
 
     /// Returns whether a connection is authenticated as a current member of the site.
-    #[must_use]
     pub fn is_member(&self, connection: &ConnectionInfo) -> bool {
         self.check_member(connection).is_ok() && self.matches_pinned_key(connection)
     }
 
     /// Returns whether to trust a caller's claim that this site has been replaced.
-    #[must_use]
     pub fn trusts_caller(&self, connection: &ConnectionInfo) -> bool {
         self.authorize_connection(connection).is_ok()
     }
 
     /// Filters this node's state down to the fields that the caller may see. An unauthenticated
     /// client gets only the site id. A removed node gets enough to detect that it was removed.
-    #[must_use]
     pub fn filter_state_for(
         &self,
         connection: &ConnectionInfo,

@@ -35,7 +35,6 @@ const WARN_AFTER: Duration = Duration::from_secs(3);
 impl Cluster {
     /// Maintains this node's keys, and never returns. Do not run it on the consensus runtime,
     /// because it blocks on the state and on the disk.
-    #[must_use]
     pub fn maintain_keys(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let refresh_members = async {
@@ -113,7 +112,6 @@ impl Cluster {
 
     /// Returns whether the site required authentication when this node last ran, even if the node's
     /// data has been moved aside since.
-    #[must_use]
     pub fn was_auth_required(&self) -> bool {
         self.shared.dir.was_auth_required()
     }
@@ -188,10 +186,8 @@ impl Cluster {
         if keys.step > keyring.step() {
             let authorities: Vec<_> = keys.authorities.into_iter().map(Fingerprint).collect();
             self.fetch_cas(&authorities).await?;
-            let (speaks_tls, members_only) = (
-                keys.stage >= KeyStage::Speaking,
-                keys.stage >= KeyStage::Secure,
-            );
+            let speaks_tls = keys.stage >= KeyStage::Speaking;
+            let members_only = keys.stage >= KeyStage::Secure;
             let policy = Policy {
                 step: keys.step,
                 authorities,

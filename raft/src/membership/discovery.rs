@@ -97,7 +97,6 @@ impl Cluster {
 
     /// Returns whether the site has removed this node. A removed node can never return under the
     /// same id.
-    #[must_use]
     pub fn is_removed(&self) -> bool {
         let is_removed_in_state = || {
             let Some(me) = self.identity() else {

@@ -49,7 +49,6 @@ pub enum JoinStage {
 
 impl JoinStage {
     /// Returns the stable name: "admitted", "learner" or "voter".
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Admitted { .. } => "admitted",

@@ -53,7 +53,6 @@ pub(crate) fn ready_nodes<Rt: AsyncRuntime>(metrics: &Metrics<Rt>) -> NodeSet {
 }
 
 /// Returns the part of the view that the Raft core knows, if this node is the leader.
-#[must_use]
 pub fn observe<Rt: AsyncRuntime>(metrics: &Metrics<Rt>) -> Option<MembershipView> {
     metrics
         .replication
@@ -101,7 +100,6 @@ impl ReadyChecks {
 
     /// Returns the view with its dead voters and its steady nodes. Both need at most
     /// `voter_timeout` to count as such.
-    #[must_use]
     pub fn classify(&self, view: MembershipView, voter_timeout: Duration) -> MembershipView {
         let lasting = |counts: &BTreeMap<NodeId, u32>, duration: Duration| -> NodeSet {
             counts

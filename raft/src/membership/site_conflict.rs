@@ -65,7 +65,6 @@ impl SiteConflictState {
 
 impl Cluster {
     /// Whether the data directory was made by `labkeeper restore --rehearsal`.
-    #[must_use]
     pub fn is_rehearsal(&self) -> bool {
         self.shared.dir.is_rehearsal()
     }
@@ -84,7 +83,6 @@ impl Cluster {
 
     /// Returns the report about another site of the same origin, if this node had contact with one
     /// within the last minute.
-    #[must_use]
     pub fn other_site(&self) -> Option<String> {
         self.shared
             .site_conflict
@@ -150,7 +148,6 @@ impl Cluster {
 
     /// Handles another node's [`Cluster::compare_sites`]. Only a trusted caller can make this node
     /// stop.
-    #[must_use]
     pub fn serve_compare_sites(
         &self,
         request: &v1::CompareSitesRequest,

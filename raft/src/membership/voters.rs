@@ -58,7 +58,6 @@ pub enum MembershipChange {
 impl MembershipChange {
     /// Returns the request to the Raft core, which changes the voters through a joint
     /// configuration.
-    #[must_use]
     pub fn into_request(self) -> ChangeMembers<NodeId, Member> {
         match self {
             Self::Finish => ChangeMembers::AddVoterIds(NodeSet::new()),
@@ -71,7 +70,6 @@ impl MembershipChange {
 impl MembershipView {
     /// Returns the next change to make. Returns `None` if the membership is already correct, or if
     /// no change is possible at the moment.
-    #[must_use]
     pub fn next_change(&self) -> Option<MembershipChange> {
         let [voters] = &self.voter_sets[..] else {
             return (self.voter_sets.len() > 1).then_some(MembershipChange::Finish);
@@ -162,7 +160,6 @@ impl MembershipView {
     /// Returns a ready voter with a lower penalty than the leader's, if there is one. Equal
     /// penalties never cause a transfer, so leadership settles. A leader that has lost its vote by
     /// the administrator's choice hands over whatever the penalties are.
-    #[must_use]
     pub fn better_leader<R: Ord>(&self, penalty: impl Fn(NodeId) -> R) -> Option<NodeId> {
         let [voters] = &self.voter_sets[..] else {
             return None;

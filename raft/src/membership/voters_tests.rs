@@ -338,7 +338,8 @@ fn every_choice_is_reached_if_enough_of_its_nodes_are_healthy() {
         let mut site = site_of(9, &[down]);
         site.excluded = &site.site - &allowed;
         settle(&mut site);
-        let (voters, healthy) = (&site.voter_sets[0], &allowed & &site.ready);
+        let voters = &site.voter_sets[0];
+        let healthy = &allowed & &site.ready;
         if healthy.len() >= voter_count(allowed.len()) {
             assert!(
                 voters.len() == voter_count(allowed.len()) && voters.is_subset(&healthy),

@@ -33,7 +33,8 @@ pub(crate) struct Splitter {
 impl Splitter {
     pub(crate) async fn compress(message: Bytes) -> Self {
         if message.len() >= DEFLATE_BYTES_MIN {
-            let (original, inflated_bytes) = (message.clone(), message.len() as u64);
+            let original = message.clone();
+            let inflated_bytes = message.len() as u64;
             // Compress on a blocking thread, so that heartbeats are not delayed.
             let deflated = tokio::task::spawn_blocking(move || deflate(&original)).await;
             if let Ok(Ok(deflated)) = deflated

@@ -230,7 +230,8 @@ mod tests {
 
     #[test]
     fn addresses_are_learned_only_from_members() {
-        let (sender, receiver) = (AddressBook::default(), AddressBook::default());
+        let sender = AddressBook::default();
+        let receiver = AddressBook::default();
         sender.announce("10.0.0.9:7400");
         let me = Identity {
             node_id: NodeId(3),

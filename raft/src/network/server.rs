@@ -80,7 +80,8 @@ impl RaftRpc {
         }
         // Run the check in the background, because it can take longer than any caller waits.
         if !self.is_checking_rollback.swap(true, Ordering::Relaxed) {
-            let (rpc, raft) = (self.clone(), raft.clone());
+            let rpc = self.clone();
+            let raft = raft.clone();
             tokio::spawn(async move {
                 if let Some(last) = detect_rollback(&raft, expected_log.entry).await {
                     rpc.report_rollback(last, &expected_log);

@@ -95,7 +95,8 @@ mod tests {
     /// longest queueing delay after the first half second.
     fn send(bytes_per_s: u64, one_way_delay: Duration) -> (Duration, Duration) {
         let started = Instant::now();
-        let (mut now, mut link_free_at) = (started, started);
+        let mut now = started;
+        let mut link_free_at = started;
         let mut window = SendWindow::default();
         let mut remaining = 4_000_000usize;
         let mut arrivals = VecDeque::new();

@@ -129,13 +129,11 @@ impl DataDir {
         })
     }
 
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Returns the random id that the directory was given when it was created.
-    #[must_use]
     pub fn instance(&self) -> [u8; 16] {
         // The length is always 16: it was validated on reading, or the id was just generated.
         self.record.lock().instance[..]
@@ -144,7 +142,6 @@ impl DataDir {
     }
 
     /// Returns the node's identity, or `None` if it does not belong to a site.
-    #[must_use]
     pub fn identity(&self) -> Option<Identity> {
         let record = self.record.lock();
         Some(Identity {
@@ -154,7 +151,6 @@ impl DataDir {
     }
 
     /// Returns the highest feature level whose data the directory may contain.
-    #[must_use]
     pub fn level(&self) -> FeatureLevel {
         // The format is always a known level: it was validated on reading, or this version wrote
         // it.
@@ -195,13 +191,11 @@ impl DataDir {
 
     /// Returns the address of a node of the site that has replaced this node's site, if there is
     /// one.
-    #[must_use]
     pub fn superseded_by(&self) -> Option<String> {
         Some(self.record.lock().succeeded_at.clone()).filter(|address| !address.is_empty())
     }
 
     /// Whether the directory was made by `labkeeper restore --rehearsal`.
-    #[must_use]
     pub fn is_rehearsal(&self) -> bool {
         self.record.lock().rehearsal
     }
@@ -264,7 +258,8 @@ impl DataDir {
     /// Returns I/O errors.
     pub fn set_identity(&self, identity: Identity) -> Result<(), OpenError> {
         self.rewrite(|record| {
-            (record.site_id, record.node_id) = (identity.site_id.to_vec(), identity.node_id.0)
+            record.site_id = identity.site_id.to_vec();
+            record.node_id = identity.node_id.0;
         })
     }
 
@@ -291,7 +286,6 @@ impl DataDir {
 
     /// Returns the address and join code that [`DataDir::reset_for_rejoin`] stored, if a rejoin is
     /// pending.
-    #[must_use]
     pub fn pending_rejoin(&self) -> Option<(String, Option<JoinCode>)> {
         let text = std::fs::read_to_string(self.path.join(REJOIN_FILE)).ok()?;
         let mut lines = text.lines();
@@ -316,7 +310,6 @@ impl DataDir {
 
     /// Handles unreadable data, and returns the error to report. Data from a newer version is left
     /// in place. Corrupt data is moved aside.
-    #[must_use]
     pub fn handle_unreadable(&self, corruption: &Corruption) -> OpenError {
         match corruption {
             Corruption::Newer(detail) => OpenError::Newer {
@@ -328,7 +321,6 @@ impl DataDir {
     }
 
     /// Moves all of the node's data aside because it is corrupt, and returns the error to report.
-    #[must_use]
     pub fn set_aside(&self, detail: &str) -> OpenError {
         set_aside(&self.path, detail)
     }
@@ -355,7 +347,8 @@ const MOVING: &str = "successor.moving";
 
 /// Completes [`DataDir::replace_with`], starting from the step that it had reached.
 fn finish_replacement(path: &Path) -> io::Result<Option<PathBuf>> {
-    let (committed, moving) = (path.join(COMMITTED_DRAFT), path.join(MOVING));
+    let committed = path.join(COMMITTED_DRAFT);
+    let moving = path.join(MOVING);
     let mut archive = None;
     if committed.exists() {
         if PARTS

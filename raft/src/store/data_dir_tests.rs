@@ -213,16 +213,14 @@ fn a_path_that_is_a_file_is_unusable() {
 
 #[test]
 fn crash_during_restore_leaves_the_old_or_the_new_directory() {
-    let (old, new) = (
-        Identity {
-            node_id: NodeId(1),
-            site_id: [1; 16],
-        },
-        Identity {
-            node_id: NodeId(9),
-            site_id: [9; 16],
-        },
-    );
+    let old = Identity {
+        node_id: NodeId(1),
+        site_id: [1; 16],
+    };
+    let new = Identity {
+        node_id: NodeId(9),
+        site_id: [9; 16],
+    };
     let mut renames = vec![(DRAFT.to_owned(), COMMITTED_DRAFT.to_owned())];
     renames.extend(PARTS.map(|part| (part.to_owned(), format!("before-0/{part}"))));
     renames.push((COMMITTED_DRAFT.to_owned(), MOVING.to_owned()));

@@ -37,7 +37,6 @@ pub enum DiskOp {
 
 impl DiskOp {
     /// Returns the size of the operation's payload.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         match self {
             Self::Append(_, bytes) => bytes.len(),

@@ -27,7 +27,6 @@ pub const PART_BYTES_MAX: usize = 4 * 1024;
 pub const PART_BYTES_0_1: usize = 256 * 1024;
 
 /// Returns the key of one part of an entry.
-#[must_use]
 pub fn entry_key(index: u64, part: u16) -> Vec<u8> {
     let mut key = Vec::with_capacity(11);
     key.push(b'e');
@@ -37,7 +36,6 @@ pub fn entry_key(index: u64, part: u16) -> Vec<u8> {
 }
 
 /// Parses an entry's key into the index and the part number.
-#[must_use]
 pub fn parse_entry_key(key: &[u8]) -> Option<(u64, u16)> {
     let (tag, rest) = key.split_first()?;
     let (index, part) = rest.split_first_chunk::<8>()?;
@@ -48,19 +46,16 @@ pub fn parse_entry_key(key: &[u8]) -> Option<(u64, u16)> {
 }
 
 /// Returns a key that sorts after every entry key.
-#[must_use]
 pub fn entries_end() -> Vec<u8> {
     vec![b'e' + 1]
 }
 
-#[must_use]
 pub fn mark_key(name: &str) -> Vec<u8> {
     [b"m", name.as_bytes()].concat()
 }
 
 /// Splits an entry into key-value pairs. There can be at most 65,535 parts, which is 256 MiB with
 /// parts of 4 KiB. `log::ENTRY_BYTES_MAX` is below that.
-#[must_use]
 pub fn entry_pairs(index: u64, bytes: &[u8], part_bytes: usize) -> Vec<Pair> {
     let parts = u16::try_from(bytes.len().div_ceil(part_bytes).max(1)).unwrap_or(u16::MAX);
     (0..parts)
@@ -75,7 +70,6 @@ pub fn entry_pairs(index: u64, bytes: &[u8], part_bytes: usize) -> Vec<Pair> {
 }
 
 /// Encodes a mark as a key-value pair.
-#[must_use]
 pub fn mark_pair(name: &str, bytes: &[u8]) -> Pair {
     let key = mark_key(name);
     let value = with_checksum(&key, &[bytes]);
@@ -154,7 +148,6 @@ pub fn verify_value(key: &[u8], value: &Bytes) -> Result<Bytes, Corruption> {
 }
 
 /// Formats a key for error messages, such as "entry 17 part 0" or "vote".
-#[must_use]
 pub fn describe_key(key: &[u8]) -> String {
     match (parse_entry_key(key), key.split_first()) {
         (Some((index, part)), _) => format!("entry {index} part {part}"),

@@ -33,7 +33,8 @@ pub(super) fn recover(disk: &dyn Disk) -> io::Result<RecoveredLog> {
             .transpose()
             .map_err(io::Error::from)
     };
-    let (committed, purged) = (log_id(COMMITTED)?, log_id(PURGED)?);
+    let committed = log_id(COMMITTED)?;
+    let purged = log_id(PURGED)?;
     let mut recovered = RecoveredLog {
         vote: disk
             .mark(VOTE)?

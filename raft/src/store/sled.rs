@@ -241,7 +241,8 @@ impl Disk for SledDisk {
     }
 
     fn entries(&self, from: u64, to: u64) -> io::Result<Vec<(u64, Bytes)>> {
-        let (from, to) = (entry_key(from, 0), entry_key(to, 0));
+        let from = entry_key(from, 0);
+        let to = entry_key(to, 0);
         let pairs = catch_sled_panic(|| {
             let pairs = self
                 .tree

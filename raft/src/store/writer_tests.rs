@@ -31,7 +31,9 @@ struct Fixture {
 }
 
 fn setup() -> Fixture {
-    let ((commit, commits), (results, wait), (fail, failures)) = (channel(), channel(), channel());
+    let (commit, commits) = channel();
+    let (results, wait) = channel();
+    let (fail, failures) = channel();
     let disk = Arc::new(BlockingDisk {
         commits: commit,
         results: Mutex::new(wait),
@@ -73,7 +75,8 @@ fn submissions_queued_during_a_commit_form_one_ordered_round() {
     let fixture = setup();
     let first = fixture.submit(1);
     assert_eq!(fixture.commits.recv(), Ok(vec![append_op(1)]));
-    let (third, fourth) = (fixture.submit(3), fixture.submit(4));
+    let third = fixture.submit(3);
+    let fourth = fixture.submit(4);
     assert!(
         first.try_recv().is_err(),
         "the callback must not run before the write is durable"

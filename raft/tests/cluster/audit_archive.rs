@@ -13,7 +13,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 fn frequent_snapshots(options: &mut Options) {
-    (options.snapshot_every, options.snapshot_keep) = (200, 0);
+    options.snapshot_every = 200;
+    options.snapshot_keep = 0;
 }
 
 /// Returns the node's first 11,000 audit entries, as far as it has them.
@@ -84,7 +85,8 @@ async fn recovery_archives_the_entries_that_only_the_log_has() {
     let node = single_node_site("a").await;
     apply_site(&node.cluster).await;
     join_all((1..=1_000).map(|number| propose(&node.cluster, number))).await;
-    let (name, deadline) = (node.info().name, test_deadline());
+    let name = node.info().name;
+    let deadline = test_deadline();
     let (dir, _) = node.kill();
     // The killed node releases its files shortly.
     let archive = loop {

@@ -183,7 +183,8 @@ async fn malformed_raft_messages_are_refused_and_change_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_joins_are_refused_without_side_effects() {
-    let (one, other) = (single_node_site("a").await, single_node_site("z").await);
+    let one = single_node_site("a").await;
+    let other = single_node_site("z").await;
     let second = Node::start("b").await;
     second.join(&one).await;
     let error = second
@@ -196,7 +197,8 @@ async fn invalid_joins_are_refused_without_side_effects() {
         other.cluster.read(|m| m.nodes().len()) == 1,
         "the refused join must not add a node to the other site"
     );
-    let (empty, third) = (Node::start("c").await, Node::start("d").await);
+    let empty = Node::start("c").await;
+    let third = Node::start("d").await;
     let error = third
         .cluster
         .join(&empty.address, third.info(), |_| {})

@@ -101,7 +101,8 @@ impl Node {
             server,
         };
         if has_new_address && node.cluster.identity().is_some() {
-            let (cluster, info) = (node.cluster.clone(), node.info());
+            let cluster = node.cluster.clone();
+            let info = node.info();
             tokio::spawn(async move { while cluster.announce(info.clone()).await.is_err() {} });
         }
         node

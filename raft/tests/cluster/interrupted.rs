@@ -90,7 +90,8 @@ async fn voter_with_new_address_is_found_even_if_the_quorum_needs_it() {
     let mut nodes = three_node_site().await;
     let first = nodes.remove(wait_for_leader(&nodes).await);
     let [second, third] = <[Node; 2]>::try_from(nodes).unwrap_or_else(|_| panic!("two are left"));
-    let (id, name) = (second.id(), second.name);
+    let id = second.id();
+    let name = second.name;
     drop(third.kill());
     let (dir, old) = second.kill();
     // This proposal puts the first node's log ahead, so the second node cannot win an election. The

@@ -290,7 +290,8 @@ async fn node_that_does_not_support_the_level_cannot_join() {
 async fn only_a_successful_raise_leaves_a_backup() {
     let backups = tempfile::tempdir().expect("a directory");
     let configure = |options: &mut Options| {
-        (options.level, options.backup_dir) = (FeatureLevel::One, Some(backups.path().into()))
+        options.level = FeatureLevel::One;
+        options.backup_dir = Some(backups.path().into());
     };
     let first = Node::start_with(
         "a",

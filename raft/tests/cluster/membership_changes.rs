@@ -67,7 +67,8 @@ async fn join_with_wrong_address_is_refused_without_side_effects() {
 async fn next_leader_completes_an_interrupted_membership_change() {
     let mut nodes = three_node_site().await;
     let killed = nodes.remove(wait_for_leader(&nodes).await);
-    let (name, killed_id) = (killed.name, killed.id());
+    let name = killed.name;
+    let killed_id = killed.id();
     let remaining: Vec<NodeId> = nodes.iter().map(Node::id).collect();
     // Stop between the two entries of a membership change: the initiator does nothing more.
     let pending_change = killed
@@ -90,7 +91,8 @@ async fn second_node_votes_after_a_transfer_or_once_a_third_joins() {
     let first = single_node_site("a").await;
     let second = Node::start("b").await;
     second.join(&first).await;
-    let (one, two) = (first.id(), second.id());
+    let one = first.id();
+    let two = second.id();
     let mut nodes = vec![first, second];
     wait_for_membership(&nodes, &[one], &[two]).await;
     // In a two-node site, a leadership transfer also moves the only vote, so that the new leader
@@ -109,7 +111,8 @@ async fn second_node_votes_after_a_transfer_or_once_a_third_joins() {
 async fn nodes_find_each_other_by_seeds_after_all_addresses_change() {
     let mut moved = vec![];
     for node in three_node_site().await {
-        let (name, (dir, _)) = (node.name, node.kill());
+        let name = node.name;
+        let (dir, _) = node.kill();
         moved.push(Node::start_with(name, dir, None, |_| {}).await);
     }
     let seeds: Vec<String> = moved.iter().map(|node| node.address.clone()).collect();
@@ -125,7 +128,8 @@ async fn node_removed_while_offline_learns_of_its_removal() {
     let mut nodes = three_node_site().await;
     let leader_index = wait_for_leader(&nodes).await;
     let offline = nodes.remove((leader_index + 1) % 3);
-    let (name, removed_id) = (offline.name, offline.id());
+    let name = offline.name;
+    let removed_id = offline.id();
     let (dir, address) = offline.kill();
     let leader_index = wait_for_leader(&nodes).await;
     nodes[leader_index]

@@ -99,9 +99,11 @@ async fn rolled_back_node_does_not_vote_and_no_commit_is_lost() {
 
     // Only the first node and the node to be restored acknowledge this entry. The third node is
     // offline.
-    let (offline_name, (offline_dir, offline_address)) = (offline.name, offline.kill());
+    let offline_name = offline.name;
+    let (offline_dir, offline_address) = offline.kill();
     propose(&first.cluster, 2).await;
-    let (first_name, (first_dir, first_address)) = (first.name, first.kill());
+    let first_name = first.name;
+    let (first_dir, first_address) = first.kill();
     let (_lost, address): (TempDir, String) = restored.kill();
     let restored = Node::start_with(name, old_copy, Some(address), |_| {}).await;
     let offline = Node::start_with(offline_name, offline_dir, Some(offline_address), |_| {}).await;

@@ -26,11 +26,9 @@ const BYTES_PER_S: u32 = 250_000;
 /// stream is then abandoned after four seconds, which is half the transfer time of the large site
 /// configuration.
 fn long_timeouts(options: &mut Options) {
-    let (heartbeat, election_min, election_max) = (
-        Duration::from_millis(200),
-        Duration::from_secs(1),
-        Duration::from_secs(2),
-    );
+    let heartbeat = Duration::from_millis(200);
+    let election_min = Duration::from_secs(1);
+    let election_max = Duration::from_secs(2);
     options.timing = Timing {
         heartbeat,
         election_min,
@@ -65,14 +63,15 @@ async fn behind_slow_link(name: &'static str, configure: impl FnOnce(&mut Option
         listener.local_addr().expect("an address").to_string(),
     );
     let throttle = || Arc::new(Throttle(parking_lot::Mutex::new(Instant::now())));
-    let (inbound, outbound) = (throttle(), throttle());
+    let inbound = throttle();
+    let outbound = throttle();
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
             let Ok(server) = TcpStream::connect(&target).await else {
                 continue;
             };
-            let ((client_in, client_out), (server_in, server_out)) =
-                (client.into_split(), server.into_split());
+            let (client_in, client_out) = client.into_split();
+            let (server_in, server_out) = server.into_split();
             tokio::spawn(forward(client_in, server_out, inbound.clone()));
             tokio::spawn(forward(server_in, client_out, outbound.clone()));
         }

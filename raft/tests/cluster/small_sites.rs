@@ -9,7 +9,8 @@ use labkeeper_machine::LogCommand;
 use labkeeper_model::ErrorCode;
 
 async fn restart(node: Node) -> Node {
-    let (name, (dir, address)) = (node.name, node.kill());
+    let name = node.name;
+    let (dir, address) = node.kill();
     Node::start_with(name, dir, Some(address), |_| {}).await
 }
 
@@ -67,7 +68,8 @@ async fn vote_stays_if_the_other_node_is_stopping_or_has_just_failed() {
 /// Copies the data of the only voter, restarts that voter, and then starts the copy at another
 /// address.
 async fn assert_clone_stops(voter: Node, learner: Option<Node>, moves: bool) {
-    let (name, (dir, address)) = (voter.name, voter.kill());
+    let name = voter.name;
+    let (dir, address) = voter.kill();
     let copied = tempfile::tempdir().expect("a directory");
     copy(dir.path(), copied.path());
     let voter = Node::start_with(name, dir, (!moves).then_some(address), |_| {}).await;

@@ -138,7 +138,8 @@ async fn node_catches_up_by_snapshot_after_a_long_outage() {
         others.push(node);
     }
     let offline = others.remove(0);
-    let (name, (dir, address)) = (offline.name, offline.kill());
+    let name = offline.name;
+    let (dir, address) = offline.kill();
     for number in 1..=900 {
         propose(&others[0].cluster, number).await;
     }

@@ -71,7 +71,8 @@ fn failure_report(seed: u64, outcome: &Outcome) -> String {
 fn run_seeds(seeds: &[u64]) -> Vec<String> {
     let next = AtomicU64::new(0);
     let failed = Mutex::new(vec![]);
-    let (acknowledged, old_disks) = (AtomicU64::new(0), AtomicU64::new(0));
+    let acknowledged = AtomicU64::new(0);
+    let old_disks = AtomicU64::new(0);
     let threads = std::thread::available_parallelism()
         .map_or(1, usize::from)
         .min(seeds.len().max(1));
@@ -93,7 +94,8 @@ fn run_seeds(seeds: &[u64]) -> Vec<String> {
             });
         }
     });
-    let (acknowledged, old_disks) = (acknowledged.into_inner(), old_disks.into_inner());
+    let acknowledged = acknowledged.into_inner();
+    let old_disks = old_disks.into_inner();
     println!(
         "{} seeds, {acknowledged} acknowledged commands, {old_disks} rolled-back disks detected",
         seeds.len()
@@ -139,10 +141,8 @@ fn no_command_is_accepted_after_its_token_is_revoked() {
 #[test]
 fn same_seed_gives_the_same_history() {
     for seed in [4, 17] {
-        let (one, other) = (
-            run_seed(seed, PlantedBugs::default()),
-            run_seed(seed, PlantedBugs::default()),
-        );
+        let one = run_seed(seed, PlantedBugs::default());
+        let other = run_seed(seed, PlantedBugs::default());
         assert!(
             one.acknowledged > 100,
             "seed {seed} acknowledged only {}",
@@ -194,7 +194,8 @@ fn oracle_detects_data_loss_without_the_rollback_check() {
 
 #[test]
 fn oracle_detects_different_states_at_one_index() {
-    let (mut oracle, replica) = (oracle::Oracle::default(), Replica::default());
+    let mut oracle = oracle::Oracle::default();
+    let replica = Replica::default();
     oracle.check_replica(1, &replica);
     replica.corrupt(|machine| {
         machine.advance(EntryStamp {

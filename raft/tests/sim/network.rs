@@ -132,7 +132,8 @@ impl SimLink {
             return Err(failed("the call has stalled"));
         }
         let state = self.network.state.lock();
-        let (cut, loss) = (state.cut.contains(&(from, to)), state.loss);
+        let cut = state.cut.contains(&(from, to));
+        let loss = state.loss;
         drop(state);
         if cut || random(1_000) < loss {
             Err(unreachable("lost"))

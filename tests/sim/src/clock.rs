@@ -15,7 +15,6 @@ pub struct SimTime(pub u64);
 
 impl SimTime {
     /// Creates a time from whole milliseconds.
-    #[must_use]
     pub const fn ms(ms: u64) -> Self {
         Self(ms * 1_000_000)
     }
@@ -27,7 +26,6 @@ impl SimTime {
     }
 
     /// Returns the time elapsed since `earlier`, or zero if `earlier` is not earlier.
-    #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -67,7 +65,6 @@ pub struct Clock {
 
 impl Clock {
     /// Creates a clock that runs fast by `drift_ppm` parts per million, or slow if it is negative.
-    #[must_use]
     pub const fn new(boot_begin: u64, drift_ppm: i64) -> Self {
         Self {
             boot_begin,
@@ -77,13 +74,11 @@ impl Clock {
     }
 
     /// Returns the boot clock's value at true time `now`.
-    #[must_use]
     pub const fn boot(&self, now: SimTime) -> Moment {
         Moment(self.boot_begin + self.elapsed(now))
     }
 
     /// Returns the earliest true time at which the boot clock reaches `moment`.
-    #[must_use]
     pub const fn true_time_of(&self, moment: Moment) -> SimTime {
         let elapsed = moment.0.saturating_sub(self.boot_begin) as u128;
         // Use 128 bits and saturate, so that far-future moments stay in the far future. One minute
@@ -97,7 +92,6 @@ impl Clock {
     }
 
     /// Returns the wall clock's value at true time `now`.
-    #[must_use]
     pub const fn wall(&self, now: SimTime) -> Timestamp {
         Timestamp(WALL_START_NS + self.elapsed(now).cast_signed() + self.step)
     }
@@ -141,7 +135,8 @@ mod tests {
     #[test]
     fn stepping_the_wall_clock_does_not_change_the_boot_clock() {
         let mut clock = Clock::new(0, 0);
-        let (boot, wall) = (clock.boot(SimTime::ms(5)), clock.wall(SimTime::ms(5)));
+        let boot = clock.boot(SimTime::ms(5));
+        let wall = clock.wall(SimTime::ms(5));
         clock.step_wall(-1_000);
         assert_eq!(
             (clock.boot(SimTime::ms(5)), clock.wall(SimTime::ms(5)).0),

@@ -61,7 +61,6 @@ const SCENARIO_END: SimTime = SimTime::ms(20_000);
 
 impl SimConfig {
     /// Draws the parameters for a seed.
-    #[must_use]
     pub fn draw(seed: u64, options: RunOptions, rng: &mut SimRng) -> Self {
         let RunOptions {
             mutation,
@@ -104,26 +103,22 @@ impl SimConfig {
 
     /// Returns whether nodes can check their paths to a segment's devices. In every third run, the
     /// drivers of one segment have their own links.
-    #[must_use]
     pub const fn has_addresses(&self, segment: usize) -> bool {
         segment != FIELD_SEGMENT || self.seed % 3 != 1
     }
 
     /// Returns the number of nodes.
-    #[must_use]
     pub fn nodes(&self) -> usize {
         self.clocks.len()
     }
 
     /// Returns the true time that passes while the slowest allowed clock measures `duration`.
-    #[must_use]
     pub fn on_slowest_clock(&self, duration: Duration) -> Duration {
         duration.mul_f64(1.0 / (1.0 - f64::from(self.drift_ppm) / 1e6))
     }
 
     /// Returns the maximum true time until a lost owner's segment is granted to another node: the
     /// leader's wait on the slowest clock, plus two elections.
-    #[must_use]
     pub fn takeover_max(&self) -> Duration {
         self.on_slowest_clock(self.terms.expiry_delay()) + 2 * self.election_max()
     }
@@ -132,7 +127,6 @@ impl SimConfig {
     /// other fault. It is the leader's wait on the slowest clock, plus 30 ms to wake up and commit.
     /// A renewal that is in flight at the death adds an election, and 50 ms for the new leader to
     /// apply that renewal.
-    #[must_use]
     pub fn expiry_max(&self, has_renewal_in_flight: bool) -> Duration {
         let ms = Duration::from_millis;
         let late_start = if has_renewal_in_flight {
@@ -145,7 +139,6 @@ impl SimConfig {
 
     /// Returns whether a former leader forwards its expiries to the next leader. Version 0.2 does,
     /// which is the harder case for safety, so runs with random faults do too.
-    #[must_use]
     pub fn forwards_expiries(&self) -> bool {
         self.scenario.is_none() || self.mutation == Some(Mutation::ForwardExpiry)
     }

@@ -89,7 +89,8 @@ impl Counts {
 
 impl Env {
     pub(crate) fn new(config: SimConfig, rng: SimRng, trace: Trace) -> Self {
-        let (now, queue) = (SimTime::default(), EventQueue::default());
+        let now = SimTime::default();
+        let queue = EventQueue::default();
         Self {
             now,
             config,
@@ -126,7 +127,6 @@ impl Env {
 
     /// Returns whether the run is outside the phase of random faults, message losses and long
     /// delays.
-    #[must_use]
     pub fn is_stable(&self) -> bool {
         self.now < self.config.random_faults_from || self.now >= self.config.random_faults_until
     }

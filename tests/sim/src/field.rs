@@ -31,7 +31,6 @@ struct Device {
 
 impl Field {
     /// Creates the devices in their initial state, with every tag at its safe value.
-    #[must_use]
     pub fn new(plant: &Plant) -> Self {
         let device = |info: &crate::plant::DeviceInfo| Device {
             segment: info.segment,
@@ -62,7 +61,6 @@ impl Field {
     }
 
     /// Returns whether a node can exchange requests and responses with a device.
-    #[must_use]
     pub fn reaches(&self, node: usize, device: usize) -> bool {
         let device = &self.devices[device];
         device.power_faults == 0 && self.cuts[node][device.segment] == 0

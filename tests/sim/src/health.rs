@@ -165,7 +165,8 @@ impl World {
     fn check_site(&mut self, index: usize) {
         let own_status = self.status_of(index, self.nodes[index].id);
         let node = &mut self.nodes[index];
-        let (session, checks) = (node.process.lease.session(), &mut node.process.checks);
+        let session = node.process.lease.session();
+        let checks = &mut node.process.checks;
         checks.peers.insert(node.id, own_status);
         checks.site_check.check(
             &node.replica,

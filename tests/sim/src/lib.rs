@@ -103,7 +103,6 @@ impl fmt::Display for Violation {
 }
 
 /// Simulates a seed until the end of the run or the first invariant violation.
-#[must_use]
 pub fn simulate(seed: u64, options: RunOptions) -> RunResult {
     let mut world = World::new(seed, options, Trace::new(options.is_traced));
     let mut invariants = invariants::all();

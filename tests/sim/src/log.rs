@@ -77,7 +77,6 @@ pub struct Log {
 
 impl Log {
     /// Creates an empty log that continues after the entries that initialized the site.
-    #[must_use]
     pub fn new(initial: Machine) -> Self {
         let first = initial.applied() + 1;
         Self {
@@ -93,13 +92,11 @@ impl Log {
     }
 
     /// Returns the reference state machine, which has applied every committed entry.
-    #[must_use]
     pub fn reference(&self) -> &Machine {
         &self.reference
     }
 
     /// Returns the newest committed entry.
-    #[must_use]
     pub fn newest(&self) -> Option<&LogEntry> {
         self.entries.last()
     }
@@ -111,7 +108,6 @@ impl Log {
     }
 
     /// Returns the leader of the newest term, and that term.
-    #[must_use]
     pub fn leader(&self) -> (Option<usize>, u64) {
         (self.leader, self.term)
     }
@@ -201,7 +197,6 @@ impl Log {
     }
 
     /// Returns when the first pending entry is due, but not earlier than `now`.
-    #[must_use]
     pub fn next_due(&self, now: SimTime) -> Option<SimTime> {
         self.pending.front().map(|next| next.ready.max(now))
     }

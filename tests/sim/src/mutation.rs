@@ -81,7 +81,6 @@ impl Mutation {
     ];
 
     /// Returns the mutation with the given variant name.
-    #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL
             .into_iter()
@@ -91,7 +90,6 @@ impl Mutation {
 
 /// Rewrites a command so that the state machine behaves as if the rule were disabled. This happens
 /// once, at commit, so all replicas apply the same command.
-#[must_use]
 pub fn mutate_command(
     mutation: Mutation,
     command: LogCommand,

@@ -16,7 +16,6 @@ pub struct Network {
 
 impl Network {
     /// Creates a fully connected network of `nodes` nodes.
-    #[must_use]
     pub fn new(nodes: usize) -> Self {
         Self {
             cuts: vec![vec![0; nodes]; nodes],
@@ -35,13 +34,11 @@ impl Network {
     }
 
     /// Returns whether messages pass from one node to another. A node can always reach itself.
-    #[must_use]
     pub fn passes(&self, from: usize, to: usize) -> bool {
         from == to || self.cuts[from][to] == 0
     }
 
     /// Returns whether messages pass in both directions.
-    #[must_use]
     pub fn linked(&self, a: usize, b: usize) -> bool {
         self.passes(a, b) && self.passes(b, a)
     }

@@ -51,7 +51,6 @@ pub struct Plant {
 
 impl Plant {
     /// Creates the site for a run. Each segment has a different home node.
-    #[must_use]
     pub fn new(config: &SimConfig) -> Self {
         let mut spec = site(config.nodes(), config.failback);
         let has_field_outage = config
@@ -88,7 +87,6 @@ impl Plant {
 
     /// Returns the initial configuration with the home nodes rotated by `shift`, and without
     /// `removed_segment`.
-    #[must_use]
     pub fn reconfigured(&self, shift: usize, removed_segment: Option<usize>) -> SiteSpec {
         let mut spec = self.initial_site.clone();
         for (index, segment) in spec.segments.values_mut().enumerate() {
@@ -112,7 +110,6 @@ impl Plant {
     }
 
     /// Returns the index of a segment.
-    #[must_use]
     pub fn segment(&self, name: &str) -> usize {
         self.segments
             .iter()
@@ -121,7 +118,6 @@ impl Plant {
     }
 
     /// Returns the index of a device.
-    #[must_use]
     pub fn device(&self, name: &str) -> usize {
         self.devices
             .iter()

@@ -10,7 +10,6 @@ use std::time::Duration;
 pub struct SimRng(Xoshiro256PlusPlus);
 
 impl SimRng {
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(Xoshiro256PlusPlus::seed_from_u64(seed))
     }

@@ -23,7 +23,6 @@ pub struct Summary {
 }
 
 /// Simulates all `seeds`. Stops early after `failures_max` failures.
-#[must_use]
 pub fn run(seeds: Range<u64>, options: RunOptions, failures_max: usize) -> Summary {
     let next = AtomicU64::new(seeds.start);
     let summary = Mutex::new(Summary::default());
@@ -84,7 +83,6 @@ fn simulate_catching_panic(seed: u64, options: RunOptions) -> (Option<Violation>
 
 /// Describes a failed seed: the violation, the command that reproduces it, and the end of its
 /// trace.
-#[must_use]
 pub fn explain(seed: u64, options: RunOptions, violation: &Violation) -> String {
     let mutation_arg = options
         .mutation

@@ -66,7 +66,6 @@ impl Scenario {
     }
 
     /// Returns the scenario with the given variant name.
-    #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL
             .into_iter()

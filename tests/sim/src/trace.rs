@@ -10,7 +10,6 @@ pub struct Trace(Option<Vec<String>>);
 
 impl Trace {
     /// Creates an enabled or disabled trace.
-    #[must_use]
     pub fn new(is_on: bool) -> Self {
         Self(is_on.then(Vec::new))
     }
@@ -23,7 +22,6 @@ impl Trace {
     }
 
     /// Returns the lines recorded so far.
-    #[must_use]
     pub fn lines(&self) -> &[String] {
         self.0.as_deref().unwrap_or_default()
     }

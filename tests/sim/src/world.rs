@@ -58,7 +58,6 @@ pub struct World {
 
 impl World {
     /// Creates the initial world of a seed.
-    #[must_use]
     pub fn new(seed: u64, options: RunOptions, trace: Trace) -> Self {
         let mut rng = SimRng::new(seed);
         let config = SimConfig::draw(seed, options, &mut rng);
@@ -179,7 +178,6 @@ impl World {
     }
 
     /// Returns whether a majority acknowledges this node's entries, so that it can commit.
-    #[must_use]
     pub fn has_majority(&self, index: usize) -> bool {
         let acknowledging = (0..self.nodes.len()).filter(|other| self.acknowledges(index, *other));
         self.nodes[index].is_running() && acknowledging.count() * 2 > self.nodes.len()
@@ -221,7 +219,8 @@ impl World {
         }
         let (leader, term) = self.log.leader();
         if leader == Some(to) && !self.is_transferring {
-            let (now, is_stable) = (self.env.now, self.env.is_stable());
+            let now = self.env.now;
+            let is_stable = self.env.is_stable();
             let wall = self.nodes[to].clock.wall(now);
             if let Some(due) = self
                 .log
@@ -288,7 +287,8 @@ impl World {
         env.counts.entries += 1;
         env.counts.expiries += u64::from(entry.applied.reply == Ok(Reply::Expired { ended: true }));
         env.observations.push(Observation::Committed);
-        let (from, incarnation) = (entry.from, entry.incarnation);
+        let from = entry.from;
+        let incarnation = entry.incarnation;
         let response = NodeEvent::ProposalResponse(
             entry.proposal_id,
             ProposalOutcome::Applied(entry.stamp.index, entry.applied.reply.clone()),
@@ -444,12 +444,10 @@ impl World {
 
 /// Records the effect of a device request as observations for the invariants.
 fn observe_request(env: &mut Env, request: &DeviceRequest, response: &DeviceResponse) {
-    let (node, incarnation, epoch, device) = (
-        request.node,
-        request.incarnation,
-        request.op.epoch,
-        request.op.device,
-    );
+    let node = request.node;
+    let incarnation = request.incarnation;
+    let epoch = request.op.epoch;
+    let device = request.op.device;
     let command = match &request.op.purpose {
         Purpose::FirstReading => {
             return env.observations.push(Observation::FirstReading {

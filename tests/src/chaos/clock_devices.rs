@@ -45,7 +45,6 @@ const REPORTED_VIOLATIONS_MAX: usize = 10;
 /// Returns the target sample rate of the whole lab, in samples per second. It is read from
 /// `LABKEEPER_RATE`, which `make chaos` sets. The default is 0, so no clocks are added, because a
 /// debug build that shares two cores with other tests has no capacity to spare.
-#[must_use]
 pub fn rate() -> u32 {
     std::env::var("LABKEEPER_RATE")
         .ok()
@@ -96,7 +95,6 @@ pub async fn make_readings_distinct(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 /// Returns whether `device` is a clock. Clocks receive no commands.
-#[must_use]
 pub fn is_clock(device: &str) -> bool {
     device.starts_with("clock-")
 }
@@ -358,7 +356,8 @@ fn unexplained_holes(
                 ));
             }
         }
-        (previous_ms, is_good) = (next_ms.max(previous_ms), next_is_good);
+        previous_ms = next_ms.max(previous_ms);
+        is_good = next_is_good;
     }
     violations
 }

@@ -225,7 +225,8 @@ fn first_difference_is_reported_and_rate_excludes_gaps() {
         samples: correct_samples(),
         gaps: vec![gap(0, 5_000)],
     };
-    let (mut one, mut other) = (HistoryByTag::new(), HistoryByTag::new());
+    let mut one = HistoryByTag::new();
+    let mut other = HistoryByTag::new();
     one.insert("cryo/clock-0/n3".into(), history.clone());
     other.insert(
         "cryo/clock-0/n3".into(),

@@ -88,7 +88,6 @@ impl Evidence {
 
     /// Returns the grants by segment and epoch. Each has the steps that were known when it was last
     /// collected.
-    #[must_use]
     pub fn grants(&self) -> &BTreeMap<(String, u64), v1::TakeoverStatus> {
         &self.grants
     }

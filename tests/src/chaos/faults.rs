@@ -60,7 +60,6 @@ impl Fault {
     }
 
     /// Whether the node has this fault, or is at the other end of the faulty link.
-    #[must_use]
     pub fn involves(&self, node: &str) -> bool {
         self.node == node || self.peer.as_deref() == Some(node)
     }
@@ -109,7 +108,6 @@ impl Faults {
 
     /// Returns whether a leader was cut off or stalled during `span`. Such a leader prevents an
     /// election until it steps down, which can take longer than any owner's lease.
-    #[must_use]
     pub fn impaired_leader(&self, span: RangeInclusive<i64>) -> bool {
         self.during(span).any(|fault| {
             fault.was_leader
@@ -126,7 +124,6 @@ impl Faults {
     /// Returns whether, at some moment in `span`, so many of the `nodes` were faulty that the rest
     /// had no quorum. Without a quorum nothing is committed, so no lease is renewed and no outcome
     /// is recorded.
-    #[must_use]
     pub fn lost_quorum(&self, nodes: usize, span: RangeInclusive<i64>) -> bool {
         let moments = self
             .0

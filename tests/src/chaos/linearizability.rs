@@ -92,7 +92,6 @@ impl Histories {
     ///
     /// # Panics
     /// Same as [`Histories::record_call`]. Also panics if a call has no response.
-    #[must_use]
     pub fn violations(&self) -> Vec<String> {
         let tags = self.tags.lock().expect("no client panicked");
         let invalid = tags.iter().filter(|(_, actions)| {
@@ -107,7 +106,6 @@ impl Histories {
     ///
     /// # Panics
     /// Same as [`Histories::record_call`].
-    #[must_use]
     pub fn len(&self) -> usize {
         let tags = self.tags.lock().expect("no client panicked");
         tags.values()
@@ -117,7 +115,6 @@ impl Histories {
     }
 
     /// Returns whether there are no responses.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -188,7 +188,6 @@ impl Default for Nemesis {
 
 impl Nemesis {
     /// Creates a nemesis that copies the disk of each node that it kills.
-    #[must_use]
     pub fn with_disk_copies() -> Self {
         Self {
             old_disks: Some(OldDisks::default()),
@@ -239,13 +238,11 @@ impl Nemesis {
     }
 
     /// Returns the steps executed so far, one per line, with their times.
-    #[must_use]
     pub fn step_log(&self) -> String {
         self.step_log.join("\n")
     }
 
     /// Returns the record of injected faults.
-    #[must_use]
     pub fn faults(&self) -> &Faults {
         &self.faults
     }

@@ -112,7 +112,6 @@ impl OldDisks {
     /// Returns a node that has an old copy. Returns `None` while another node's copy is restored
     /// and that node has not joined again. With two old disks out of three, acknowledged entries
     /// would be on only one disk, and the cluster would correctly refuse to elect a leader.
-    #[must_use]
     pub fn next_candidate(&self) -> Option<usize> {
         if !self.restored.is_empty() {
             return None;
@@ -152,10 +151,8 @@ impl OldDisks {
                 .process()?
                 .wait_for_exit(wait::SOON)
                 .await?;
-            let (name, log) = (
-                cluster.nodes[index].name.clone(),
-                cluster.nodes[index].log(),
-            );
+            let name = cluster.nodes[index].name.clone();
+            let log = cluster.nodes[index].log();
             ensure!(
                 log.contains("LAB1012"),
                 "{name} exited with {status} and did not report an old disk"

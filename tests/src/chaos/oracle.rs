@@ -39,19 +39,16 @@ impl Oracle {
     }
 
     /// Returns the number of acknowledged commands.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.acknowledged.len()
     }
 
     /// Returns whether no command has been acknowledged.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.acknowledged.is_empty()
     }
 
     /// Returns the contradictions between a node's commands and the acknowledged ones.
-    #[must_use]
     pub fn check_commands(&self, known: &BTreeMap<String, v1::Command>) -> Vec<String> {
         let mut violations = Vec::new();
         let mut revisions = BTreeMap::new();
@@ -78,7 +75,6 @@ impl Oracle {
     /// Returns the contradictions between a node's setpoints and the acknowledged commands. Assumes
     /// that every command was eventually acknowledged. A tag then has exactly as many revisions as
     /// there are commands that set it.
-    #[must_use]
     pub fn check_setpoints(&self, setpoints: &BTreeMap<String, v1::Setpoint>) -> Vec<String> {
         let mut violations = Vec::new();
         let mut commands_by_tag: BTreeMap<&str, Vec<&v1::Command>> = BTreeMap::new();

@@ -55,7 +55,6 @@ pub struct SegmentGrant {
 }
 
 /// Returns every violation. `accesses` must be in order of arrival, and `grants` must be complete.
-#[must_use]
 pub fn find_violations(accesses: &[DeviceAccess], grants: &[SegmentGrant]) -> Vec<String> {
     let mut devices: BTreeMap<&str, Vec<&DeviceAccess>> = BTreeMap::new();
     for access in accesses {

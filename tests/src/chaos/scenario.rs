@@ -43,7 +43,6 @@ const SEGMENTS: [&str; 3] = ["cryo", "furnace", "vacuum"];
 
 /// Returns a random chaos scenario: one or two faults, then all repairs, then a wait until the
 /// cluster has settled.
-#[must_use]
 pub fn chaos_scenario(rng: &mut StdRng) -> Vec<Step> {
     // In half of the scenarios, commands queue up at slow devices. A failed owner then has pending
     // writes for longer than its lease, and those must not overlap with its successor's writes.
@@ -65,7 +64,6 @@ pub fn chaos_scenario(rng: &mut StdRng) -> Vec<Step> {
 /// that wait for them.
 ///
 /// Needs [`crate::Setup::with_partial_faults`].
-#[must_use]
 pub fn hung_services_scenario(rng: &mut StdRng) -> Vec<Step> {
     let duration = Duration::from_millis(rng.random_range(DISRUPTIVE_FAULT_DURATION_MS));
     let alone = [
@@ -91,7 +89,6 @@ pub fn hung_services_scenario(rng: &mut StdRng) -> Vec<Step> {
 /// Returns a scenario that isolates an owner until it has done read-only polling alongside its
 /// successor for a while. The isolation covers the owner's lease of 1.5 s, the 4.3 s that the owner
 /// then waits, and 2 s more. Random scenarios rarely last that long.
-#[must_use]
 pub fn read_only_polling_scenario(rng: &mut StdRng) -> Vec<Step> {
     let owner = Victim::Owner(SEGMENTS[rng.random_range(0..SEGMENTS.len())]);
     [Step::Isolate(owner), Step::Wait(Duration::from_secs(8))]
@@ -104,9 +101,9 @@ pub fn read_only_polling_scenario(rng: &mut StdRng) -> Vec<Step> {
 /// Most of its faults leave a node partly working.
 ///
 /// Needs [`crate::Setup::with_partial_faults`].
-#[must_use]
 pub fn long_faults(rng: &mut StdRng) -> Vec<Step> {
-    let (first, second) = (any_role(rng), any_role(rng));
+    let first = any_role(rng);
+    let second = any_role(rng);
     let mut steps = Vec::new();
     match rng.random_range(0..4) {
         // The victim owns nothing when the fault begins. After the undrain, its segment is due to
@@ -175,7 +172,6 @@ fn any_role(rng: &mut StdRng) -> Victim {
 
 /// Returns scenario `number` of the endurance run, and the name of its kind. The kinds rotate, so
 /// the first [`CYCLE_LENGTH`] scenarios include all of them.
-#[must_use]
 pub fn endurance_scenario(number: u32, rng: &mut StdRng) -> (&'static str, Vec<Step>) {
     let victim = random_victim(rng);
     let wait = Step::Wait(Duration::from_millis(
@@ -207,7 +203,6 @@ pub fn endurance_scenario(number: u32, rng: &mut StdRng) -> (&'static str, Vec<S
 }
 
 /// Returns the steps that repair every fault and then wait until the cluster is healthy.
-#[must_use]
 pub fn repair() -> [Step; 8] {
     [
         Step::Heal,

@@ -10,7 +10,6 @@ use rand::rngs::StdRng;
 const DEFAULT_SEED: u64 = 11;
 
 /// Returns the seed in `LABKEEPER_SEED`, or else the default, and a generator for it.
-#[must_use]
 #[expect(
     clippy::print_stdout,
     reason = "the test runner shows it when the test fails"
@@ -26,7 +25,6 @@ pub fn from_environment() -> (u64, StdRng) {
 
 /// Returns the number of rounds to run: `LABKEEPER_ROUNDS`, or else one of the counts
 /// ([`quick_or_full`]).
-#[must_use]
 pub fn rounds(quick: u32, full: u32) -> u32 {
     std::env::var("LABKEEPER_ROUNDS")
         .ok()

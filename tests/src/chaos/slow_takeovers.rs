@@ -31,7 +31,6 @@ pub struct ScenarioRun {
 /// Returns a Markdown summary of the takeovers among `grants`, and a table of the slow and the
 /// unfinished ones, slowest first. `grants` must be ordered by epoch within each segment, and
 /// `scenarios` by time.
-#[must_use]
 pub fn report(grants: &[&TakeoverStatus], faults: &Faults, scenarios: &[ScenarioRun]) -> String {
     let takeovers = grants
         .iter()

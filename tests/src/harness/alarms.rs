@@ -9,7 +9,6 @@ use labkeeper_proto::v1::{self, alarm_service_client::AlarmServiceClient};
 const PAGE_SIZE: u32 = 500;
 
 /// Returns a client for the node's alarm service.
-#[must_use]
 pub fn service(client: &Client) -> AlarmServiceClient<Channel> {
     AlarmServiceClient::new(client.channel())
 }

@@ -85,7 +85,6 @@ impl Cluster {
     }
 
     /// Returns the path of a user's command-line credentials file.
-    #[must_use]
     pub fn credentials_path(&self, name: &str) -> PathBuf {
         self.dir().join(format!("desks/{name}/credentials.toml"))
     }

@@ -105,7 +105,6 @@ impl Program {
 
     /// Builds the command. It does not inherit the endpoints and credentials of the user who runs
     /// the tests.
-    #[must_use]
     pub fn command(&self, endpoints: &str, args: &[&str]) -> tokio::process::Command {
         let mut command = tokio::process::Command::new(&self.path);
         for key in [

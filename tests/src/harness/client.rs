@@ -108,7 +108,6 @@ impl Client {
     }
 
     /// Returns a copy that does not use TLS.
-    #[must_use]
     pub fn without_tls(&self) -> Self {
         Self::build(
             self.grpc,
@@ -121,7 +120,6 @@ impl Client {
     }
 
     /// Returns a copy that opens its own connections.
-    #[must_use]
     pub fn with_new_connections(&self) -> Self {
         Self::build(
             self.grpc,
@@ -134,7 +132,6 @@ impl Client {
     }
 
     /// Returns a copy with its own connections and a different response timeout.
-    #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
             timeout,
@@ -144,7 +141,6 @@ impl Client {
     }
 
     /// Returns a copy that authenticates with `token`.
-    #[must_use]
     pub fn with_token(&self, token: &str) -> Self {
         Self {
             bearer: Bearer(Some(format!("Bearer {token}"))),
@@ -153,7 +149,6 @@ impl Client {
     }
 
     /// Returns a copy that sends no token.
-    #[must_use]
     pub fn without_token(&self) -> Self {
         Self {
             bearer: Bearer::default(),
@@ -162,31 +157,26 @@ impl Client {
     }
 
     /// Returns the gRPC channel, for services that have no accessor here.
-    #[must_use]
     pub fn channel(&self) -> Channel {
         Channel::new(self.channel.clone(), self.bearer.clone())
     }
 
     /// Returns a client for the cluster service, which handles membership and status.
-    #[must_use]
     pub fn cluster(&self) -> ClusterServiceClient<Channel> {
         ClusterServiceClient::new(self.channel())
     }
 
     /// Returns a client for the command service.
-    #[must_use]
     pub fn commands(&self) -> CommandServiceClient<Channel> {
         CommandServiceClient::new(self.channel())
     }
 
     /// Returns a client for the tag service, which serves live values.
-    #[must_use]
     pub fn tags(&self) -> TagServiceClient<Channel> {
         TagServiceClient::new(self.channel())
     }
 
     /// Returns a client for the site configuration service.
-    #[must_use]
     pub fn site(&self) -> SiteServiceClient<Channel> {
         SiteServiceClient::new(self.channel())
     }
@@ -279,7 +269,6 @@ impl Client {
     }
 
     /// Returns the URL of `path` on the node's HTTP port.
-    #[must_use]
     pub fn url(&self, path: &str) -> String {
         self.web.url(path)
     }
@@ -374,7 +363,6 @@ impl Client {
 }
 
 /// Builds a request that sets `tag` to `value` under a new request id and waits for the commit.
-#[must_use]
 pub fn setpoint(tag: &str, value: v1::value::Kind) -> v1::SetSetpointRequest {
     v1::SetSetpointRequest {
         id: uuid::Uuid::now_v7().to_string(),
@@ -387,7 +375,6 @@ pub fn setpoint(tag: &str, value: v1::value::Kind) -> v1::SetSetpointRequest {
 }
 
 /// Returns the quality of a reading.
-#[must_use]
 pub fn quality(reading: &v1::TagReading) -> v1::Quality {
     reading
         .sample
@@ -396,14 +383,12 @@ pub fn quality(reading: &v1::TagReading) -> v1::Quality {
 }
 
 /// Returns the value of a reading, if it has one.
-#[must_use]
 pub fn value(reading: &v1::TagReading) -> Option<v1::value::Kind> {
     reading.sample.as_ref()?.value.as_ref()?.kind.clone()
 }
 
 /// Returns the time at which a command reached `state`, in Unix nanoseconds, or `None` if it has
 /// not.
-#[must_use]
 pub fn state_time_ns(command: &v1::Command, state: v1::CommandState) -> Option<i64> {
     command
         .steps
@@ -413,7 +398,6 @@ pub fn state_time_ns(command: &v1::Command, state: v1::CommandState) -> Option<i
 }
 
 /// Returns the LAB code of an error, or an empty string if it has none.
-#[must_use]
 pub fn lab_code(status: &tonic::Status) -> String {
     status
         .get_details_error_info()
@@ -422,7 +406,6 @@ pub fn lab_code(status: &tonic::Status) -> String {
 }
 
 /// Returns the remedy of an error, or an empty string if it has none.
-#[must_use]
 pub fn remedy(status: &tonic::Status) -> String {
     status
         .get_details_error_info()

@@ -32,7 +32,6 @@ impl ClockFile {
     }
 
     /// Returns the environment variable that points a node to this file.
-    #[must_use]
     pub fn env_var(&self) -> (String, String) {
         (
             "LABKEEPER_CLOCK_FILE".into(),

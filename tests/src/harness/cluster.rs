@@ -332,7 +332,6 @@ impl Cluster {
     }
 
     /// Returns clients for all nodes except `node`.
-    #[must_use]
     pub fn clients_except(&self, node: usize) -> Vec<Client> {
         self.nodes
             .iter()
@@ -368,7 +367,6 @@ impl Cluster {
 
     /// Returns the source address of a node's connections to the devices, if the test requested a
     /// network.
-    #[must_use]
     pub fn field_address(&self, node: usize) -> Option<IpAddr> {
         self.network
             .as_ref()
@@ -389,7 +387,6 @@ impl Cluster {
     }
 
     /// Returns a client for each node.
-    #[must_use]
     pub fn clients(&self) -> Vec<Client> {
         self.nodes.iter().map(|node| node.client.clone()).collect()
     }
@@ -424,7 +421,6 @@ impl Cluster {
     }
 
     /// Returns the gRPC addresses of all nodes, in the format that the command line expects.
-    #[must_use]
     pub fn endpoints(&self) -> String {
         self.nodes
             .iter()
@@ -434,19 +430,16 @@ impl Cluster {
     }
 
     /// Returns the path of the site file.
-    #[must_use]
     pub fn site_file(&self) -> PathBuf {
         self.dir.path().join("site.toml")
     }
 
     /// Returns the test's temporary directory.
-    #[must_use]
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
     /// Returns the lab's configuration.
-    #[must_use]
     pub fn lab(&self) -> &Lab {
         &self.lab
     }

@@ -176,7 +176,6 @@ impl LoopDisk {
     }
 
     /// Returns the mount point.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.mount_point
     }

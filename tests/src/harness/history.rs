@@ -42,7 +42,6 @@ pub struct SampleHistory {
 
 impl SampleHistory {
     /// Returns the reasons for the gaps, except for the `Expired` gap before the first sample.
-    #[must_use]
     pub fn gap_reasons(&self) -> Vec<HistoryGapReason> {
         self.gaps
             .iter()
@@ -108,10 +107,8 @@ pub async fn query(
     let mut histories: BTreeMap<String, SampleHistory> = BTreeMap::new();
     while let Some(message) = messages.message().await? {
         for columns in message.tags {
-            let (times, values) = (
-                columns.time_ms.as_chunks::<8>().0,
-                columns.value.as_chunks::<8>().0,
-            );
+            let times = columns.time_ms.as_chunks::<8>().0;
+            let values = columns.value.as_chunks::<8>().0;
             ensure!(
                 times.len() == values.len() && columns.quality.len() == times.len(),
                 "{columns:?}"
@@ -133,7 +130,6 @@ pub async fn query(
 
 /// Builds the n-th import request for a day of random, incompressible samples. Each request has
 /// 131,072 samples, 80 ms apart, in 2 MB. Eight requests fit into one day.
-#[must_use]
 pub fn random_samples(tag: &str, day_start_ms: i64, n: i64) -> v1::IngestHistoryRequest {
     const SAMPLES: i64 = 131_072;
     let first = n * SAMPLES;
@@ -208,10 +204,8 @@ pub async fn check_setpoint_history(
     number: u16,
     from_ms: i64,
 ) -> anyhow::Result<usize> {
-    let (tag, device) = (
-        format!("{segment}/bank-{segment}/s{number:02}"),
-        format!("bank-{segment}"),
-    );
+    let tag = format!("{segment}/bank-{segment}/s{number:02}");
+    let device = format!("bank-{segment}");
     let timeline = register_timeline(cluster.plant.logged_writes()?, &device, 2 * number);
     // No more commands are sent, so the last write is the device's current value.
     let final_value = timeline.last().map(|(_, value)| *value);
@@ -250,7 +244,6 @@ fn register_timeline(writes: Vec<Write>, device: &str, address: u16) -> Vec<(i64
 }
 
 /// Returns every violation in `history`, given the `timeline` of values that the device really had.
-#[must_use]
 pub fn find_violations(
     timeline: &[(i64, f64)],
     history: &SampleHistory,

@@ -7,7 +7,6 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// Returns one line that describes the CPU, memory and kernel.
-#[must_use]
 pub fn describe() -> String {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let value = |text: &str, key: &str| {
@@ -20,10 +19,8 @@ pub fn describe() -> String {
             .unwrap_or_default()
     };
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
-    let (cpu, memory) = (
-        value(&read("/proc/cpuinfo"), "model name"),
-        value(&read("/proc/meminfo"), "MemTotal"),
-    );
+    let cpu = value(&read("/proc/cpuinfo"), "model name");
+    let memory = value(&read("/proc/meminfo"), "MemTotal");
     format!(
         "{cores} cores of {cpu}, {memory} memory, Linux {}",
         read("/proc/sys/kernel/osrelease").trim()
@@ -32,14 +29,12 @@ pub fn describe() -> String {
 
 /// Returns the one-minute load average. If it exceeds the number of cores, timings mostly reflect
 /// other processes.
-#[must_use]
 pub fn load_average() -> String {
     let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     text.split(' ').next().unwrap_or_default().to_owned()
 }
 
 /// Returns the file system type of a directory.
-#[must_use]
 pub fn file_system(dir: &Path) -> String {
     let output = Command::new("stat")
         .args(["-f", "-c", "%T"])

@@ -23,13 +23,11 @@ const FENCE: &str = "fence = { register = \"holding:2000\" }";
 
 impl Lab {
     /// Returns a site without segments or devices.
-    #[must_use]
     pub fn empty() -> Self {
         Self::from_toml("[site]\nname = \"Test lab\"\n".into())
     }
 
     /// Wraps the text of a site file, and leaves its device addresses unchanged.
-    #[must_use]
     pub fn from_toml(text: String) -> Self {
         Self {
             text,
@@ -265,7 +263,6 @@ verify = {{ readback = "gain", tolerance = 0.01, timeout = "2s" }}
     }
 
     /// Returns the distinct addresses of the devices.
-    #[must_use]
     pub fn devices(&self) -> Vec<SocketAddr> {
         let addresses: BTreeSet<SocketAddr> = self.text.lines().filter_map(address).collect();
         addresses.into_iter().collect()
@@ -295,7 +292,6 @@ verify = {{ readback = "gain", tolerance = 0.01, timeout = "2s" }}
     }
 
     /// Returns the site file with every device address mapped through `to`.
-    #[must_use]
     pub fn with_mapped_addresses(&self, to: impl Fn(SocketAddr) -> SocketAddr) -> String {
         let line = |line: &str| match address(line) {
             Some(from) => format!("address = \"{}\"\n", to(from)),
@@ -305,7 +301,6 @@ verify = {{ readback = "gain", tolerance = 0.01, timeout = "2s" }}
     }
 
     /// Returns the text of the site file.
-    #[must_use]
     pub fn site_toml(&self) -> &str {
         &self.text
     }
@@ -321,7 +316,6 @@ fn address(line: &str) -> Option<SocketAddr> {
 }
 
 /// Returns the name of the n-th node of a test: `lab-a`, `lab-b`, ...
-#[must_use]
 pub fn node_name(n: usize) -> String {
     let letter = u8::try_from(n).map_or('z', |n| char::from(b'a'.saturating_add(n)));
     format!("lab-{letter}")

@@ -74,7 +74,8 @@ pub(crate) async fn rejoin(cluster: &mut Cluster, index: usize) -> anyhow::Resul
     join(&cluster.nodes[index].client, &to)
         .await
         .with_context(|| format!("rejoining {name}"))?;
-    let (leader, node_count) = (cluster.leader().await?, cluster.nodes.len());
+    let leader = cluster.leader().await?;
+    let node_count = cluster.nodes.len();
     let client = &cluster.nodes[leader].client;
     wait::until("every node to be a voter", wait::SOON, || async {
         let voters = client.status().await?.voters;

@@ -128,7 +128,6 @@ impl Node {
     }
 
     /// Returns whether the node uses a binary other than the one under test.
-    #[must_use]
     pub fn runs_other_program(&self) -> bool {
         self.program.is_some()
     }
@@ -195,7 +194,6 @@ impl Node {
     }
 
     /// Returns whether one of [`HOST_SERVICES`] hangs.
-    #[must_use]
     pub fn is_service_hung(&self, service: &str) -> bool {
         self.hang_dir().join(service).exists()
     }
@@ -271,7 +269,6 @@ impl Node {
     }
 
     /// Returns a node.toml for this node with the given data directory, followed by `extra_toml`.
-    #[must_use]
     pub fn config_text(&self, data_dir: &Path, extra_toml: &str) -> String {
         let name = &self.name;
         let reach = &self.reach;
@@ -293,19 +290,16 @@ impl Node {
     }
 
     /// Returns the path of the configuration file. A test may rewrite it before a start.
-    #[must_use]
     pub fn config(&self) -> &Path {
         &self.config
     }
 
     /// Returns the command prefix that runs a program in the node's network namespace.
-    #[must_use]
     pub fn command_prefix(&self) -> &[String] {
         &self.location.command_prefix
     }
 
     /// Returns the data directory.
-    #[must_use]
     pub fn data_dir(&self) -> PathBuf {
         self.disk.as_ref().map_or_else(
             || self.config.with_extension(""),
@@ -314,7 +308,6 @@ impl Node {
     }
 
     /// Returns the path of `admin.sock`. Any process that can open it has admin permissions.
-    #[must_use]
     pub fn admin_sock(&self) -> PathBuf {
         self.data_dir().join("admin.sock")
     }
@@ -430,7 +423,6 @@ impl Node {
     }
 
     /// Returns whether the node was started and has not been killed or stopped since.
-    #[must_use]
     pub fn is_running(&self) -> bool {
         self.process.is_some()
     }
@@ -446,7 +438,6 @@ impl Node {
     }
 
     /// Returns the node's complete log, across all restarts.
-    #[must_use]
     pub fn log(&self) -> String {
         std::fs::read(&self.log)
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())

@@ -150,7 +150,8 @@ impl Plant {
             ..
         } = location;
         let log = dir.join("writes.jsonl");
-        let (site, writes) = (site.display().to_string(), log.display().to_string());
+        let site = site.display().to_string();
+        let writes = log.display().to_string();
         let address = format!("{listen}:{}", control.address().port());
         let args = [
             "sim",
@@ -226,7 +227,6 @@ impl Plant {
     }
 
     /// Returns a counter of read requests that does not borrow the plant.
-    #[must_use]
     pub fn read_counter(&self) -> ReadCounter {
         ReadCounter {
             http: self.http.clone(),
@@ -358,20 +358,19 @@ impl Plant {
     }
 
     /// Returns the command prefix that runs a program in the plant's network namespace.
-    #[must_use]
     pub fn command_prefix(&self) -> &[String] {
         &self.command_prefix
     }
 
     /// Returns the plant's process.
-    #[must_use]
     pub fn process(&self) -> &Process {
         &self.process
     }
 
     async fn get(&self, path: &str) -> anyhow::Result<String> {
         let response = self.http.get(self.url(path)).send().await?;
-        let (status, text) = (response.status(), response.text().await?);
+        let status = response.status();
+        let text = response.text().await?;
         ensure!(status.is_success(), "{path}: {status}: {text}");
         Ok(text)
     }

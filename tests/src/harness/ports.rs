@@ -62,7 +62,6 @@ impl Port {
     }
 
     /// Wraps a port on an address that belongs to this test alone, and so needs no reservation.
-    #[must_use]
     pub fn fixed(address: SocketAddr) -> Self {
         Self {
             address,
@@ -71,7 +70,6 @@ impl Port {
     }
 
     /// Returns the address. It is on loopback unless the port is fixed.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }

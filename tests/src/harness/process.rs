@@ -94,7 +94,6 @@ impl Process {
     }
 
     /// Returns the process id.
-    #[must_use]
     pub fn id(&self) -> u32 {
         self.child.id()
     }
@@ -186,7 +185,6 @@ impl Process {
     }
 
     /// Returns the complete output of the process.
-    #[must_use]
     pub fn log(&self) -> String {
         std::fs::read(&self.log)
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
@@ -194,7 +192,6 @@ impl Process {
     }
 
     /// Returns the last `lines` lines of output, under a heading with the path of the log file.
-    #[must_use]
     pub fn log_tail(&self, lines: usize) -> String {
         let log = self.log();
         let all: Vec<&str> = log.lines().collect();

@@ -61,14 +61,12 @@ pub const V0_4: Release = Release {
 
 impl Release {
     /// Returns the folder with the release's data and recorded interfaces.
-    #[must_use]
     pub fn folder(self) -> PathBuf {
         root().join("tests/released").join(self.version)
     }
 
     /// Returns the release's binary. If there is none, prints that the test is skipped, bypassing
     /// the test runner's output capture.
-    #[must_use]
     pub fn program(self) -> Option<PathBuf> {
         let Self {
             version, variable, ..
@@ -276,7 +274,6 @@ pub fn command_line(cluster: &mut Cluster) -> anyhow::Result<Program> {
 }
 
 /// Returns the binary of 0.1.0. See [`Release::program`].
-#[must_use]
 pub fn program() -> Option<PathBuf> {
     V0_1.program()
 }

@@ -40,7 +40,6 @@ pub struct Setup {
 impl Setup {
     /// Configures `nodes` nodes for `lab`, on loopback. A single node cannot fail over, so it gets
     /// the [long lease](Self::with_long_lease).
-    #[must_use]
     pub fn new(nodes: usize, lab: Lab) -> Self {
         let parent = std::env::temp_dir();
         let reach = "*".into();
@@ -189,7 +188,8 @@ impl Setup {
             (true, _) => node_toml + LONG_LEASE + SLOW_ELECTIONS,
         };
         let dir = TempDir::with_prefix_in("labkeeper-test-", parent)?;
-        let (site, plant_site) = (dir.path().join("site.toml"), dir.path().join("plant.toml"));
+        let site = dir.path().join("site.toml");
+        let plant_site = dir.path().join("plant.toml");
         let (network, plant_location, locations) = if network {
             let (network, plant, locations) =
                 Network::start(count, &lab.devices(), dir.path()).await?;

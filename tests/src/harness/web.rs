@@ -40,7 +40,6 @@ pub struct HttpResponse {
 
 impl HttpResponse {
     /// Returns a header's value, or an empty string if it is missing.
-    #[must_use]
     pub fn header(&self, name: &str) -> &str {
         self.headers
             .get(name)

@@ -34,7 +34,6 @@ pub struct File {
 }
 
 /// Returns the repository root.
-#[must_use]
 pub fn root() -> PathBuf {
     let manifest_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     manifest_dir.parent().unwrap_or(manifest_dir).to_path_buf()

@@ -2,7 +2,6 @@
 
 /// Returns the numbers (from 1) of the lines that contain `word` as a whole word. The match is
 /// case-sensitive.
-#[must_use]
 pub fn lines_with_word(text: &str, word: &str) -> Vec<usize> {
     let is_word_char = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '_');
     let contains_word = |line: &str| {
@@ -20,7 +19,6 @@ pub fn lines_with_word(text: &str, word: &str) -> Vec<usize> {
 
 /// Returns Rust source without its comments and unit tests. Assumes that `mod tests` is the last
 /// item in the file.
-#[must_use]
 pub fn rust_code(text: &str) -> String {
     let code = text
         .split_once("\n#[cfg(test)]\nmod tests {")
@@ -40,7 +38,6 @@ pub fn rust_code(text: &str) -> String {
 /// Returns the string literals of Rust code, without the messages of `expect` and of lint
 /// attributes. The names in format placeholders are removed, and continued lines are joined. A raw
 /// string is read like an ordinary one, so it must not contain a quote.
-#[must_use]
 pub fn string_literals(code: &str) -> Vec<String> {
     let code = code.replace(r#"'"'"#, "''");
     let mut literals = Vec::new();
@@ -90,7 +87,6 @@ fn prose_lines(markdown: &str) -> Vec<&str> {
 
 /// Returns the file and the anchor of each link in a Markdown text, except for URLs. The file is
 /// empty for a link within the page, and the anchor is empty for a link to a whole file.
-#[must_use]
 pub fn local_links(markdown: &str) -> Vec<(&str, &str)> {
     let mut links = Vec::new();
     for line in prose_lines(markdown) {
@@ -107,7 +103,6 @@ pub fn local_links(markdown: &str) -> Vec<(&str, &str)> {
 
 /// Returns the anchors that GitHub gives to the headings of a Markdown text. A repeated heading
 /// gets the suffix `-1`, `-2` and so on.
-#[must_use]
 pub fn heading_anchors(markdown: &str) -> Vec<String> {
     let mut anchors: Vec<String> = Vec::new();
     for line in prose_lines(markdown) {

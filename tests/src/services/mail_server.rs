@@ -69,7 +69,6 @@ pub struct SmtpSecurity {
 
 impl SmtpSecurity {
     /// No TLS and no authentication.
-    #[must_use]
     pub const fn none() -> Self {
         Self {
             certificate: None,
@@ -78,7 +77,6 @@ impl SmtpSecurity {
     }
 
     /// Requires this user and password, with the given mechanism.
-    #[must_use]
     pub fn with_login(mechanism: Mechanism, user: &str, password: &str) -> Self {
         Self {
             certificate: None,

@@ -47,7 +47,6 @@ pub struct Mail {
 
 impl Mail {
     /// Returns the value of a single-line header.
-    #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         let headers = self.text.lines().take_while(|line| !line.is_empty());
         headers
@@ -119,11 +118,10 @@ impl MockReceivers {
             received: Arc::default(),
             mode: mode_receiver,
         };
-        let (http, smtp) = (
-            TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?,
-            TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?,
-        );
-        let (http_address, smtp_address) = (http.local_addr()?, smtp.local_addr()?);
+        let http = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let smtp = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let http_address = http.local_addr()?;
+        let smtp_address = smtp.local_addr()?;
         let mut servers = JoinSet::new();
         let router = Router::new()
             .route("/lab", post(handle_post))
@@ -144,9 +142,10 @@ impl MockReceivers {
 
     /// Returns the site configuration that sends alarms of priority `high` and above to these
     /// servers, through a route named `ops`.
-    #[must_use]
     pub fn site_toml(&self) -> String {
-        let (http, smtp, mail_keys) = (self.http, self.smtp, &self.mail_toml);
+        let http = self.http;
+        let smtp = self.smtp;
+        let mail_keys = &self.mail_toml;
         format!(
             "\n[notify.ops]\nwebhook = \"http://{http}/lab\"\nemail = [\"ann@lab.example\", \"bob@lab.example\"]\nmin_priority = \"high\"\n\
              \n[mail]\nserver = \"{smtp}\"\nfrom = \"lab@lab.example\"\n{mail_keys}"
@@ -154,7 +153,6 @@ impl MockReceivers {
     }
 
     /// Returns the URL of the webhook.
-    #[must_use]
     pub fn webhook(&self) -> String {
         format!("http://{}/lab", self.http)
     }
@@ -165,7 +163,6 @@ impl MockReceivers {
     }
 
     /// Returns the webhook requests about `alarm` so far, in order of arrival.
-    #[must_use]
     pub fn posts(&self, alarm: &str) -> Vec<WebhookPost> {
         let received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
         received
@@ -178,7 +175,6 @@ impl MockReceivers {
 
     /// Returns the accepted mails about `alarm` so far. Either the subject ends with its name, or
     /// the body lists it among other alarms.
-    #[must_use]
     pub fn mails(&self, alarm: &str) -> Vec<Mail> {
         let received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
         // Quoted-printable encoding splits long lines, and ends each part with an equals sign (RFC
@@ -197,7 +193,6 @@ impl MockReceivers {
     }
 
     /// Returns all login attempts at the mail server so far.
-    #[must_use]
     pub fn logins(&self) -> Vec<LoginAttempt> {
         self.received
             .lock()
@@ -207,7 +202,6 @@ impl MockReceivers {
     }
 
     /// Returns the recipient addresses that the mail server rejected, once for each rejection.
-    #[must_use]
     pub fn refused(&self) -> Vec<String> {
         self.received
             .lock()
@@ -217,7 +211,6 @@ impl MockReceivers {
     }
 
     /// Returns the idempotency keys of all accepted webhook requests.
-    #[must_use]
     pub fn keys(&self) -> BTreeSet<String> {
         let received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
         received

@@ -44,7 +44,8 @@ impl Mosquitto {
             command_prefix: command_prefix.to_vec(),
             process: None,
         };
-        let (passwords, address) = (broker.folder.path().join("passwords"), broker.address());
+        let passwords = broker.folder.path().join("passwords");
+        let address = broker.address();
         std::fs::write(&passwords, format!("{USER}:{PASSWORD}\n"))?;
         ensure!(
             Command::new("mosquitto_passwd")
@@ -104,7 +105,6 @@ impl Mosquitto {
     }
 
     /// Returns the broker's address.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.port.address()
     }

@@ -75,7 +75,6 @@ impl Nats {
     }
 
     /// Returns the settings that enable JetStream with its defaults.
-    #[must_use]
     pub const fn jetstream() -> &'static str {
         "jetstream { store_dir: \".\" }\n"
     }
@@ -113,7 +112,6 @@ impl Nats {
     }
 
     /// Returns the server's URL, without the password.
-    #[must_use]
     pub fn url(&self) -> String {
         format!(
             "{}://{USER}@{}",
@@ -123,13 +121,11 @@ impl Nats {
     }
 
     /// Returns the path of the server's PEM certificate, for a trust store.
-    #[must_use]
     pub fn certificate(&self) -> PathBuf {
         self.folder.path().join("cert.pem")
     }
 
     /// Returns the directory in which the server stores a stream.
-    #[must_use]
     pub fn stream_dir(&self, stream: &str) -> PathBuf {
         self.folder.path().join("jetstream/$G/streams").join(stream)
     }

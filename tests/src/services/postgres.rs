@@ -134,7 +134,6 @@ impl Postgres {
     }
 
     /// Returns the URL of the database, without the password.
-    #[must_use]
     pub fn url(&self) -> String {
         format!("postgresql://{USER}@{}/{DATABASE}", self.port.address())
     }

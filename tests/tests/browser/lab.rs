@@ -180,7 +180,8 @@ pub(crate) async fn run_counter(device: SocketAddr) -> anyhow::Result<()> {
 /// Formats the results for [`site_with_10k_tags`] as a Markdown section. `rows` are the rows of its
 /// table.
 pub(crate) fn report(rows: &str) -> String {
-    let (machine, load) = (host_info::describe(), host_info::load_average());
+    let machine = host_info::describe();
+    let load = host_info::load_average();
     format!(
         "{REPORT_HEADER}\n- Machine: {machine}, running three nodes, the devices and the browser. Final load average: {load}.\n\n{COLUMNS}{rows}"
     )

@@ -56,13 +56,12 @@ pub(crate) async fn run(spec: &str) -> anyhow::Result<()> {
     if has_default_lab {
         lab::import_history(&cluster, started_at).await?;
     }
-    let (token, endpoints) = (cluster.admin_token()?, cluster.endpoints());
+    let token = cluster.admin_token()?;
+    let endpoints = cluster.endpoints();
     let ca = text(&cluster.nodes[0].data_dir().join("keys/ca.crt"));
-    let (binary, python, drivers_dir) = (
-        text(&program()?),
-        text(&root().join("python/.venv/bin/python")),
-        text(drivers.path()),
-    );
+    let binary = text(&program()?);
+    let python = text(&root().join("python/.venv/bin/python"));
+    let drivers_dir = text(drivers.path());
     let environment = [
         ("NODE_EXTRA_CA_CERTS", ca.as_str()),
         ("LABKEEPER_CA_FILE", &ca),

@@ -202,7 +202,8 @@ step = {{ register = "coil:0", type = "bool", access = "rw", action = {{ probe =
 #[tokio::test]
 async fn action_outcomes_match_the_device_counter_across_kills() -> anyhow::Result<()> {
     let mut cluster = start_cluster(Setup::with_default_lease).await?;
-    let (mut executed, mut not_executed) = (0, 0);
+    let mut executed = 0;
+    let mut not_executed = 0;
     for round in 0..3_u64 {
         let owner = cluster.owner("cryo").await?;
         let others = cluster.clients_except(owner);

@@ -321,7 +321,8 @@ async fn wait_for_takeover(
     victim: usize,
     survivor: usize,
 ) -> anyhow::Result<()> {
-    let (dead, client) = (&cluster.nodes[victim].name, &cluster.nodes[survivor].client);
+    let dead = &cluster.nodes[victim].name;
+    let client = &cluster.nodes[survivor].client;
     wait::until(
         "every value to come from a running node",
         wait::SOON,

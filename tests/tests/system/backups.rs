@@ -159,7 +159,8 @@ async fn scheduled_backups_are_rotated_and_failures_raise_an_alarm() -> anyhow::
         .with_node_toml("\n[backup]\ndir = \"share\"\nevery = \"1s\"\nkeep = 2\n")
         .start()
         .await?;
-    let (dir, client) = (cluster.dir().join("share"), &cluster.nodes[0].client);
+    let dir = cluster.dir().join("share");
+    let client = &cluster.nodes[0].client;
     let unrelated_files = [
         "lab-a-2-20200101T000000Z.lkb",
         "lab-a-by-hand.lkb",

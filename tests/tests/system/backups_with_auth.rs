@@ -43,11 +43,9 @@ async fn restore_recovers_or_replaces_keys_and_backups_leak_no_secret() -> anyho
         .await?
         .with_code(0)?;
     cluster.add_user("bob", &["engineer"]).await?;
-    let (bob, endpoints, file) = (
-        cluster.log_in("bob").await?,
-        cluster.endpoints(),
-        cluster.dir().join("site.lkb").display().to_string(),
-    );
+    let bob = cluster.log_in("bob").await?;
+    let endpoints = cluster.endpoints();
+    let file = cluster.dir().join("site.lkb").display().to_string();
     bob.run(&endpoints, &["backup", &file])
         .await?
         .expect_error("forbidden")?;

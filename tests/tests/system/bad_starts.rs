@@ -231,7 +231,8 @@ async fn failed_join_reports_the_cause() -> anyhow::Result<()> {
             error.downcast_ref::<tonic::Status>().context("a status")?,
         ))
     };
-    let (a, b) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let a = &cluster.nodes[0];
+    let b = &cluster.nodes[1];
     let unused_port = Port::reserve()?;
     let unused_address = unused_port.address().to_string();
     assert_eq!(

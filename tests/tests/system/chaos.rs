@@ -307,7 +307,8 @@ impl ChaosRun {
             )
             .await?;
         scenario_oracle.verify_commands(&clients).await?;
-        let (committed, controlled) = (committed?, controlled?);
+        let committed = committed?;
+        let controlled = controlled?;
         match steps.iter().find_map(victim) {
             Some(Victim::Leader) => outages.leader_lost.add(committed),
             Some(Victim::Owner(_)) => outages.owner_lost.add(controlled),
@@ -348,7 +349,8 @@ impl ChaosRun {
             RecordingStats::default()
         };
         self.outages.recorded.push(recorded);
-        let (commands, gap) = (self.oracle.len(), outcome.longest_gap);
+        let commands = self.oracle.len();
+        let gap = outcome.longest_gap;
         let checked =
             format!("{checked_writes} writes and claims, {samples} setpoint samples, {recorded}");
         Ok(format!(

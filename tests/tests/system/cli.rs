@@ -377,10 +377,8 @@ async fn survivor_without_quorum_reports_no_leader_and_is_unhealthy() -> anyhow:
         Ok(())
     })
     .await?;
-    let (tag, no_quorum_text) = (
-        "cryo/bank-cryo/gain",
-        "has no quorum and no leader (1 of 3 nodes respond)",
-    );
+    let tag = "cryo/bank-cryo/gain";
+    let no_quorum_text = "has no quorum and no leader (1 of 3 nodes respond)";
     let why = cli::run(&endpoint, &["why", tag]).await?.with_code(0)?.out;
     assert!(
         why.starts_with("refuses LAB4001: ") && why.contains(no_quorum_text),
@@ -420,10 +418,8 @@ async fn survivor_without_quorum_reports_no_leader_and_is_unhealthy() -> anyhow:
 #[tokio::test]
 async fn site_file_can_be_checked_planned_applied_and_shown() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
-    let (endpoints, file) = (
-        cluster.endpoints(),
-        cluster.site_file().display().to_string(),
-    );
+    let endpoints = cluster.endpoints();
+    let file = cluster.site_file().display().to_string();
     cli::run("", &["site", "check", &file])
         .await?
         .with_code(0)?;
@@ -482,12 +478,12 @@ async fn site_file_can_be_checked_planned_applied_and_shown() -> anyhow::Result<
 #[tokio::test]
 async fn tags_and_alarms_round_trip_through_csv() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
-    let (endpoints, file) = (
-        cluster.endpoints(),
-        cluster.site_file().display().to_string(),
-    );
+    let endpoints = cluster.endpoints();
+    let file = cluster.site_file().display().to_string();
     let path = |name: &str| cluster.dir().join(name).display().to_string();
-    let (tags, alarms, out) = (path("tags.csv"), path("alarms.csv"), path("out.toml"));
+    let tags = path("tags.csv");
+    let alarms = path("alarms.csv");
+    let out = path("out.toml");
     let before = std::fs::read_to_string(&file)?;
 
     // Exporting the current configuration and importing it into the applied file changes nothing.

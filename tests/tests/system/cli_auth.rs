@@ -10,11 +10,9 @@ use std::os::unix::fs::PermissionsExt as _;
 #[tokio::test]
 async fn cli_sends_no_credentials_to_an_untrusted_site() -> anyhow::Result<()> {
     let mut cluster = Cluster::start_with_auth(1).await?;
-    let (bob, endpoints, fingerprint) = (
-        cluster.cli_for("bob")?,
-        cluster.endpoints(),
-        cluster.fingerprint()?,
-    );
+    let bob = cluster.cli_for("bob")?;
+    let endpoints = cluster.endpoints();
+    let fingerprint = cluster.fingerprint()?;
     cluster.add_user("bob", &["viewer"]).await?;
     bob.run_with_input(&endpoints, &["login", "bob"], PASSWORD)
         .await?
@@ -73,10 +71,8 @@ async fn cli_sends_no_credentials_to_an_untrusted_site() -> anyhow::Result<()> {
 
     // Logout ends the session, including copies of its token. It does not revoke an API token that
     // is set in the same shell.
-    let (token, copy) = (
-        cluster.create_token("scan", &["viewer"]).await?.secret,
-        cluster.token_of("bob")?,
-    );
+    let token = cluster.create_token("scan", &["viewer"]).await?.secret;
+    let copy = cluster.token_of("bob")?;
     let with_token = |token: &str| bob.clone().with_env("LABKEEPER_TOKEN", token);
     with_token(&token)
         .run(&endpoints, &["logout"])

@@ -75,10 +75,8 @@ async fn leaked_connections_do_not_block_log_peers_streams_or_admin_socket() -> 
     )?;
     let mut cluster = Cluster::start(3).await?;
     cluster.nodes[0].stop().await?;
-    let (config, log) = (
-        cluster.nodes[0].config().display().to_string(),
-        cluster.dir().join("limited.log"),
-    );
+    let config = cluster.nodes[0].config().display().to_string();
+    let log = cluster.dir().join("limited.log");
     let limited = ["prlimit".to_owned(), format!("--nofile=128:{OPEN_FILES}")];
     let mut process = Process::start_with_prefix(
         "lab-a",
@@ -220,10 +218,8 @@ async fn node_recovers_from_descriptor_exhaustion_during_an_election() -> anyhow
 async fn requests_that_time_out_at_a_stalled_node_do_not_end_the_streams_of_their_connection()
 -> anyhow::Result<()> {
     let mut cluster = Cluster::start(1).await?;
-    let (client, tag) = (
-        cluster.nodes[0].client.with_new_connections(),
-        "cryo/bank-cryo/s01",
-    );
+    let client = cluster.nodes[0].client.with_new_connections();
+    let tag = "cryo/bank-cryo/s01";
     let mut stream = client
         .tags()
         .watch_tags(v1::WatchTagsRequest {

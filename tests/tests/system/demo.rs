@@ -218,7 +218,8 @@ async fn demo_stops_cleanly_resumes_and_starts_fresh() -> anyhow::Result<()> {
 #[tokio::test]
 async fn demo_reports_a_port_in_use_and_never_deletes_foreign_files() -> anyhow::Result<()> {
     let demo = Demo::new()?;
-    let (dir, port) = (demo.dir().display().to_string(), demo.base_port());
+    let dir = demo.dir().display().to_string();
+    let port = demo.base_port();
     let listener = std::net::TcpListener::bind(demo.ports[1].address())?;
     let output = cli::run("", &["demo", "--dir", &dir, "--base-port", &port])
         .await?
@@ -297,13 +298,12 @@ async fn demo_kills_the_leader_on_request_and_restarts_it() -> anyhow::Result<()
         killed.http.as_str(),
         "the web UI must be able to read the response"
     );
-    let (status, body) = (response.status(), response.text().await?);
+    let status = response.status();
+    let body = response.text().await?;
     ensure!(status.is_success(), "{status}: {body}");
     let outage: serde_json::Value = serde_json::from_str(&body)?;
-    let (committed, written) = (
-        outage["committedMs"].as_u64().context("a time")?,
-        outage["writtenMs"].as_u64().context("a time")?,
-    );
+    let committed = outage["committedMs"].as_u64().context("a time")?;
+    let written = outage["writtenMs"].as_u64().context("a time")?;
     assert_eq!(outage["node"], killed.name.as_str());
     ensure!(
         committed > 0 && committed <= written && u128::from(written) <= took.as_millis(),

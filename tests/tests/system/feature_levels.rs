@@ -61,10 +61,8 @@ async fn upgrade_and_raise(release: Release, setup: Setup) -> anyhow::Result<()>
     let mut cluster = setup.with_program(&old).start().await?;
     upgrade(&mut cluster, 0).await?;
     upgrade(&mut cluster, 1).await?;
-    let (program, endpoint) = (
-        cluster.cli_for(ADMIN)?,
-        cluster.nodes[0].grpc.address().to_string(),
-    );
+    let program = cluster.cli_for(ADMIN)?;
+    let endpoint = cluster.nodes[0].grpc.address().to_string();
     let run = async |args: &[&str]| program.run(&endpoint, args).await;
     // The mixed cluster works under a leader of either version, and neither leader allows a raise.
     for (leader, value, cause) in [

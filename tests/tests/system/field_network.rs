@@ -21,7 +21,8 @@ async fn segment_moves_to_a_node_that_reaches_its_devices_and_returns() -> anyho
         .with_network()
         .start()
         .await?;
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     if !can_disconnect_devices(&cluster) {
         return cluster.finish();
     }
@@ -103,7 +104,8 @@ async fn segment_stays_if_no_node_reaches_its_devices() -> anyhow::Result<()> {
         .with_network()
         .start()
         .await?;
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     if !can_disconnect_devices(&cluster) {
         return cluster.finish();
     }
@@ -147,7 +149,8 @@ async fn standbys_without_a_path_raise_no_failover_and_prevent_a_drain() -> anyh
         .with_long_lease()
         .start()
         .await?;
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     if !can_disconnect_devices(&cluster) {
         return cluster.finish();
     }

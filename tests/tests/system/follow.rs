@@ -138,10 +138,8 @@ async fn history_follow_starts_now_or_at_the_beginning_and_is_limited() -> anyho
         "{first_message:?}"
     );
     set_values(&cluster.clients(), 4..5).await?;
-    let (oldest, newest) = (
-        first_value(&mut from_beginning).await?.0,
-        first_value(&mut from_now).await?.0,
-    );
+    let oldest = first_value(&mut from_beginning).await?.0;
+    let newest = first_value(&mut from_now).await?.0;
     ensure!(oldest < 2.0 && newest >= 3.0, "{oldest} and {newest}");
 
     let bad_glob = v1::FollowHistoryRequest {

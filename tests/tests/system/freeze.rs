@@ -41,7 +41,8 @@ async fn start() -> anyhow::Result<Cluster> {
 async fn frozen_owner_writes_nothing_stale_after_resuming() -> anyhow::Result<()> {
     let (seed, mut rng) = seed::from_environment();
     let mut cluster = start().await?;
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     for round in 0..seed::rounds(2, 3) {
         let (segment, fault) = [
             ("cryo", "slow:40"),
@@ -135,7 +136,8 @@ async fn short_stall_causes_no_takeover() -> anyhow::Result<()> {
 #[tokio::test]
 async fn frozen_leader_loses_both_leadership_and_its_segment() -> anyhow::Result<()> {
     let mut cluster = start().await?;
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     let leader = cluster.leader().await?;
     let segment = ["cryo", "furnace", "vacuum"][leader];
     let others = cluster.clients_except(leader);

@@ -311,10 +311,8 @@ async fn imported_history_replicates_and_can_be_corrected_on_any_node() -> anyho
     let endpoints = cluster.endpoints();
     let now = now_ms()?;
     let begin = now - 2 * DAY_MS;
-    let (file, path) = (
-        cluster.dir().join("logger 3.csv"),
-        cluster.dir().join("logger 3.csv").display().to_string(),
-    );
+    let file = cluster.dir().join("logger 3.csv");
+    let path = cluster.dir().join("logger 3.csv").display().to_string();
     let rows = |value: &str| {
         (0..300)
             .map(|n| format!("{};{value};1\n", begin + n * 60_000))
@@ -476,12 +474,15 @@ async fn tag_keeps_its_history_after_changing_name_and_unit() -> anyhow::Result<
 #[tokio::test]
 async fn import_under_a_new_name_hides_no_import_of_a_reused_name() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
-    let (client, from) = (&cluster.nodes[0].client, now_ms()?);
+    let client = &cluster.nodes[0].client;
+    let from = now_ms()?;
     set_values(&cluster.clients(), 1..2).await?;
     wait_for_history(&cluster, from, 1.0).await?;
     // The site records the rename to `supply`. It has recorded `s02` from its start, so that rename
     // is older.
-    let (recorded, older, old) = ("cryo/bank-cryo/supply", "cryo/bank-cryo/s02", from - DAY_MS);
+    let recorded = "cryo/bank-cryo/supply";
+    let older = "cryo/bank-cryo/s02";
+    let old = from - DAY_MS;
     reconfigure(client, |site| {
         let device = site.devices.get_mut("bank-cryo").context("the device")?;
         let was = vec![v1::FormerName {
@@ -544,7 +545,8 @@ async fn import_under_a_new_name_hides_no_import_of_a_reused_name() -> anyhow::R
 async fn history_queries_work_in_every_format_and_reject_bad_input() -> anyhow::Result<()> {
     let started_ms = now_ms()?;
     let cluster = Cluster::start(1).await?;
-    let (endpoints, client) = (cluster.endpoints(), &cluster.nodes[0].client);
+    let endpoints = cluster.endpoints();
+    let client = &cluster.nodes[0].client;
     set_values(&cluster.clients(), 1..4).await?;
     wait::until("the last value to be recorded", wait::SOON, || async {
         let csv = cli::run(&endpoints, &["history", TAG, "--from", "-5m", "--csv"])
@@ -593,10 +595,8 @@ async fn history_queries_work_in_every_format_and_reject_bad_input() -> anyhow::
         "{status} {json}"
     );
 
-    let (folder, out) = (
-        cluster.dir().join("export"),
-        cluster.dir().join("export").display().to_string(),
-    );
+    let folder = cluster.dir().join("export");
+    let out = cluster.dir().join("export").display().to_string();
     let export = ["export", "cryo/**", "--from", "-5m", "--out", &out];
     let files = cli::run(&endpoints, &export).await?.with_code(0)?.out;
     ensure_one_file_per_day(&files, started_ms)?;

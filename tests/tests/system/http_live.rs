@@ -448,10 +448,8 @@ async fn every_node_serves_the_web_ui_and_rejects_foreign_origins() -> anyhow::R
 async fn node_maintenance_works_over_http_on_any_node() -> anyhow::Result<()> {
     let cluster = Cluster::without_faults(3).await?;
     let leader = cluster.leader().await?;
-    let (entry_node, other) = (
-        &cluster.nodes[(leader + 1) % 3],
-        &cluster.nodes[(leader + 2) % 3],
-    );
+    let entry_node = &cluster.nodes[(leader + 1) % 3];
+    let other = &cluster.nodes[(leader + 2) % 3];
     let parse_ok = |(status, text): (u16, String)| -> anyhow::Result<Value> {
         ensure!(status == 200, "{status} {text}");
         Ok(serde_json::from_str(&text)?)
@@ -530,10 +528,8 @@ async fn lite_page_works_on_every_node_and_warns_without_a_leader() -> anyhow::R
     let leader = cluster.leader().await?;
     let leader_text = format!("Leader: {}; ", cluster.nodes[leader].name);
     for node in &cluster.nodes {
-        let (lite, full) = (
-            reqwest::get(node.client.url("/lite?selector=cryo/*/gain")).await?,
-            reqwest::get(node.client.url("/")).await?,
-        );
+        let lite = reqwest::get(node.client.url("/lite?selector=cryo/*/gain")).await?;
+        let full = reqwest::get(node.client.url("/")).await?;
         for name in ["content-security-policy", "x-content-type-options"] {
             assert_eq!(
                 lite.headers().get(name).context("a header")?,

@@ -64,10 +64,8 @@ async fn invalid_used_or_expired_join_code_is_rejected() -> anyhow::Result<()> {
         ErrorCode::BadRequest,
     )?;
 
-    let (expired, valid_code) = (
-        invite(&cluster, "1ms").await?,
-        invite(&cluster, "1h").await?,
-    );
+    let expired = invite(&cluster, "1ms").await?;
+    let valid_code = invite(&cluster, "1h").await?;
     let guessed = JoinCode::new(Ca::from_pem(&cluster.ca()?)?.fingerprint())?.to_string();
     expect_error(
         cluster
@@ -184,10 +182,8 @@ async fn node_configured_as_closed_requires_its_setup_code() -> anyhow::Result<(
         .await?;
     let [first, second] = [0, 1].map(|node| cluster.nodes[node].grpc.address().to_string());
     let files = [0, 1].map(|node| cluster.nodes[node].data_dir().join("setup-code"));
-    let (first_code, second_code) = (
-        std::fs::read_to_string(&files[0])?,
-        std::fs::read_to_string(&files[1])?,
-    );
+    let first_code = std::fs::read_to_string(&files[0])?;
+    let second_code = std::fs::read_to_string(&files[1])?;
     let cli = cluster.cli_for(ADMIN)?;
     expect_error(
         cli.run(&first, &["cluster", "init"]).await?,
@@ -313,10 +309,8 @@ async fn node_that_lost_its_keys_reports_it_and_rejoins_with_a_code() -> anyhow:
         "the node ran without its keys"
     );
 
-    let (config, to) = (
-        cluster.nodes[2].config().display().to_string(),
-        cluster.nodes[0].grpc.address().to_string(),
-    );
+    let config = cluster.nodes[2].config().display().to_string();
+    let to = cluster.nodes[0].grpc.address().to_string();
     let code = invite(&cluster, "1h").await?;
     let rejoin = ["rejoin", "--config", &config, "--to", &to, "--code", &code];
     expect_error(

@@ -263,10 +263,8 @@ async fn key_changes_wait_for_a_down_node_and_lose_no_command() -> anyhow::Resul
     };
     let changes = async {
         let plaintext_stream = open_sample_stream(&cluster.nodes[0], &Route::Plaintext).await?;
-        let (cli, socket) = (
-            cluster.cli_for("root")?,
-            cluster.nodes[0].admin_sock().display().to_string(),
-        );
+        let cli = cluster.cli_for("root")?;
+        let socket = cluster.nodes[0].admin_sock().display().to_string();
         let refused = cli
             .run(&cluster.endpoints(), &["cluster", "secure"])
             .await?

@@ -23,7 +23,8 @@ async fn start() -> anyhow::Result<Cluster> {
 #[tokio::test]
 async fn wall_clock_jump_moves_no_segment() -> anyhow::Result<()> {
     let mut cluster = start().await?;
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     let mut before = Vec::new();
     for segment in ["cryo", "furnace", "vacuum"] {
         before.push(cluster.owner_and_epoch(segment).await?);
@@ -52,7 +53,8 @@ async fn wall_clock_jump_moves_no_segment() -> anyhow::Result<()> {
 #[tokio::test]
 async fn takeovers_are_safe_while_clocks_drift_against_each_other() -> anyhow::Result<()> {
     let mut cluster = start().await?;
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     let (owner, epoch) = cluster.owner_and_epoch("cryo").await?;
     let others = cluster.clients_except(owner);
     // The worst case: the owner's clock is slow, so its lease seems to last longest, and all other

@@ -119,7 +119,8 @@ impl Workload<'_> {
         };
         let (response, copy_response) =
             tokio::join!(send(client, request.clone()), send(client + 1, copy));
-        let (response, copy_response) = (response?, copy_response?);
+        let response = response?;
+        let copy_response = copy_response?;
         let is_same = (response.revision, response.log_index)
             == (copy_response.revision, copy_response.log_index);
         ensure!(

@@ -36,10 +36,8 @@ struct MailFixture {
 impl MailFixture {
     async fn start(security: SmtpSecurity) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
-        let (password, trusted) = (
-            folder.path().join("mail-password"),
-            folder.path().join("trusted.pem"),
-        );
+        let password = folder.path().join("mail-password");
+        let trusted = folder.path().join("trusted.pem");
         let pager = MockReceivers::start_with_security(security).await?;
         let lab = Lab::for_nodes(1)?.text(&pager.site_toml());
         let setup =
@@ -263,7 +261,8 @@ async fn wrong_password_is_tried_once_and_redacted_from_errors() -> anyhow::Resu
 
 #[tokio::test]
 async fn untrusted_or_unencrypted_server_receives_no_login() -> anyhow::Result<()> {
-    let (server_certificate, other_certificate) = (Certificate::new()?, Certificate::new()?);
+    let server_certificate = Certificate::new()?;
+    let other_certificate = Certificate::new()?;
     let fixture = MailFixture::start(
         SmtpSecurity::with_login(Mechanism::Plain, USER, CORRECT_PASSWORD)
             .with_tls(&server_certificate),

@@ -211,10 +211,8 @@ fn clone_node(cluster: &Cluster, at: usize, host: &str) -> anyhow::Result<Node> 
 async fn one_of_two_cloned_nodes_exits_and_names_the_other() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(3).await?;
     cluster.nodes[2].stop().await?;
-    let (mut late_clone, mut copy) = (
-        clone_node(&cluster, 2, "one")?,
-        clone_node(&cluster, 2, "two")?,
-    );
+    let mut late_clone = clone_node(&cluster, 2, "one")?;
+    let mut copy = clone_node(&cluster, 2, "two")?;
     // Start both at once. The one that falls behind exits.
     cluster.nodes[2].launch()?;
     copy.launch()?;
@@ -292,10 +290,8 @@ async fn node_removal_completes_if_the_leader_dies_during_the_request() -> anyho
 #[tokio::test]
 async fn cluster_voters_moves_the_votes_to_the_chosen_node_and_back() -> anyhow::Result<()> {
     let cluster = Cluster::without_faults(3).await?;
-    let (endpoint, client) = (
-        cluster.nodes[1].grpc.address().to_string(),
-        &cluster.nodes[1].client,
-    );
+    let endpoint = cluster.nodes[1].grpc.address().to_string();
+    let client = &cluster.nodes[1].client;
     cli::run(
         &endpoint,
         &["cluster", "voters", "set", "lab-a", "lab-b", "lab-x"],

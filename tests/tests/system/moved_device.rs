@@ -24,10 +24,8 @@ async fn move_device(
     endpoints: &str,
 ) -> anyhow::Result<()> {
     let text = std::fs::read_to_string(cluster.site_file())?;
-    let (before, after) = (
-        format!("[devices.{device}]\nsegment = \"{from}\""),
-        format!("[devices.{device}]\nsegment = \"{to}\""),
-    );
+    let before = format!("[devices.{device}]\nsegment = \"{from}\"");
+    let after = format!("[devices.{device}]\nsegment = \"{to}\"");
     ensure!(text.contains(&before), "no {before:?} in\n{text}");
     let file = cluster.dir().join("moved.toml");
     std::fs::write(&file, text.replace(&before, &after))?;
@@ -48,10 +46,8 @@ async fn moved_device_is_never_controlled_by_two_nodes() -> anyhow::Result<()> {
         .await?;
     let leader = cluster.leader().await?;
     let former_owner = (leader + 1) % 3;
-    let (from, to) = (
-        ["cryo", "furnace", "vacuum"][former_owner],
-        ["cryo", "furnace", "vacuum"][leader],
-    );
+    let from = ["cryo", "furnace", "vacuum"][former_owner];
+    let to = ["cryo", "furnace", "vacuum"][leader];
     let device = format!("bank-{from}");
     let others = cluster.clients_except(former_owner);
     cluster.plant.fault(&device, SLOW_DEVICE_FAULT).await?;
@@ -83,7 +79,8 @@ async fn moved_device_is_never_controlled_by_two_nodes() -> anyhow::Result<()> {
         .await?;
 
     let address = |node| cluster.field_address(node).context("a network");
-    let (former_ip, new_owner_ip) = (address(former_owner)?, address(leader)?);
+    let former_ip = address(former_owner)?;
+    let new_owner_ip = address(leader)?;
     let writes = cluster
         .plant
         .logged_writes()?

@@ -147,10 +147,8 @@ async fn commands_and_publishing_continue_when_the_owner_freezes() -> anyhow::Re
     let mut site = Site::start(3).await?;
     site.cluster.wait_segments_at_home().await?;
     site.wait_for_retained("cryo", "online").await?;
-    let (device, status) = (
-        site.broker.subscribe("weather/vent/set").await?,
-        site.broker.subscribe("labkeeper/cryo").await?,
-    );
+    let device = site.broker.subscribe("weather/vent/set").await?;
+    let status = site.broker.subscribe("labkeeper/cryo").await?;
     site.set_vent(&device, 10).await?;
     site.cluster.nodes[0].pause()?;
     site.set_vent(&device, 20).await?;
@@ -186,7 +184,8 @@ async fn non_owner_shows_the_error_text_of_the_device() -> anyhow::Result<()> {
     const ERROR_TEXT: &str = "battery flat";
     let site = Site::start(2).await?;
     let other = 1 - site.cluster.owner("cryo").await?;
-    let (client, endpoints) = (&site.cluster.nodes[other].client, site.cluster.endpoints());
+    let client = &site.cluster.nodes[other].client;
+    let endpoints = site.cluster.endpoints();
     let endpoint = endpoints.split(',').nth(other).context("an endpoint")?;
     site.broker.retain("weather/status", ERROR_TEXT).await?;
     site.wait_for_alarm("cryo/weather/comm-fault", true).await?;

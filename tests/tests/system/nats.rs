@@ -260,7 +260,8 @@ async fn nats_sink_reports_misconfiguration_and_resumes_once_fixed() -> anyhow::
         ..stream("full")
     };
     client.create_stream(full.clone()).await?;
-    let (url, refused) = (server.url(), server.url().replace("lab@", "nobody@"));
+    let url = server.url();
+    let refused = server.url().replace("lab@", "nobody@");
     let cases = [
         (
             "gone",

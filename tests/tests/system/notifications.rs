@@ -99,12 +99,15 @@ async fn wait_until_delivered(client: &Client, occurrence: u64) -> anyhow::Resul
 async fn each_alarm_occurrence_sends_one_webhook_and_one_mail() -> anyhow::Result<()> {
     let pager = MockReceivers::start().await?;
     let cluster = start_cluster(&pager).await?;
-    let (clients, last_node) = (cluster.clients(), cluster.nodes[2].client.clone());
+    let clients = cluster.clients();
+    let last_node = cluster.nodes[2].client.clone();
     set_input(&clients, 120).await?;
     assert_eq!(wait_until_delivered(&last_node, 1).await?, 1);
-    let (posts, mails) = (pager.posts(ALARM), pager.mails(ALARM));
+    let posts = pager.posts(ALARM);
+    let mails = pager.mails(ALARM);
     ensure!(posts.len() == 1 && mails.len() == 1, "{posts:?} {mails:?}");
-    let (body, key) = (&posts[0].body, &posts[0].key);
+    let body = &posts[0].body;
+    let key = &posts[0].key;
     ensure!(
         body["key"] == key.as_str() && key.starts_with(&format!("{ALARM}#1#RAISED#ops#")),
         "{key} {body}"
@@ -334,7 +337,8 @@ async fn rejected_notification_is_retried() -> anyhow::Result<()> {
 async fn chattering_alarm_sends_one_notification() -> anyhow::Result<()> {
     let pager = MockReceivers::start().await?;
     let cluster = start_cluster(&pager).await?;
-    let (clients, client) = (cluster.clients(), &cluster.nodes[0].client);
+    let clients = cluster.clients();
+    let client = &cluster.nodes[0].client;
     for value in [120, 50, 120, 50, 120, 50, 120, 50, 120] {
         set_input(&clients, value).await?;
         let active = value > 100;

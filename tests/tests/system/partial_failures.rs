@@ -414,10 +414,8 @@ async fn check_doctor_reports_fault(cluster: &Cluster, victim: usize) -> anyhow:
 
 /// Drains the victim with a request to the node `entry_node`.
 async fn drain(cluster: &Cluster, victim: usize, entry_node: usize) -> anyhow::Result<()> {
-    let (name, other) = (
-        &cluster.nodes[victim].name,
-        &cluster.nodes[cluster.leader().await?],
-    );
+    let name = &cluster.nodes[victim].name;
+    let other = &cluster.nodes[cluster.leader().await?];
     cli::run(
         &cluster.nodes[entry_node].grpc.address().to_string(),
         &["cluster", "drain", name, "--timeout", "10s"],

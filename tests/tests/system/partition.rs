@@ -35,7 +35,8 @@ async fn check_takeover_after(
     fault: impl Fn(Victim) -> Step,
     cluster: &mut Cluster,
 ) -> anyhow::Result<Duration> {
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     let owner = (cluster.leader().await? + 1) % 3;
     let segment = ["cryo", "furnace", "vacuum"][owner];
     let (_, epoch) = cluster.owner_and_epoch(segment).await?;
@@ -148,7 +149,8 @@ async fn leader_that_cannot_receive_is_replaced() -> anyhow::Result<()> {
     let leader = cluster.leader().await?;
     let segment = ["cryo", "furnace", "vacuum"][leader];
     let others = cluster.clients_except(leader);
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     nemesis
         .run(&mut cluster, &[Step::DropInbound(Victim::Node(leader))])
         .await?;
@@ -171,9 +173,11 @@ async fn leader_that_cannot_receive_is_replaced() -> anyhow::Result<()> {
 #[tokio::test]
 async fn dead_link_between_two_nodes_leaves_no_segment_uncontrolled() -> anyhow::Result<()> {
     let mut cluster = start().await?;
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     let leader = cluster.leader().await?;
-    let (other, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    let other = (leader + 1) % 3;
+    let third = (leader + 2) % 3;
     let dead_link = [
         Step::OneWay {
             from: leader,
@@ -208,7 +212,8 @@ async fn dead_link_between_two_nodes_leaves_no_segment_uncontrolled() -> anyhow:
 #[tokio::test]
 async fn without_quorum_writes_stop_within_one_lease() -> anyhow::Result<()> {
     let mut cluster = start().await?;
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     let clients = cluster.clients();
     // Every device has pending commands when the network fails.
     for (index, segment) in ["cryo", "furnace", "vacuum"].into_iter().enumerate() {

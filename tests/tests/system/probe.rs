@@ -149,10 +149,8 @@ async fn configured_device_is_probed_through_its_owners_connection() -> anyhow::
         .start()
         .await?;
     cluster.wait_segments_at_home().await?;
-    let (other, port) = (
-        cluster.nodes[1].grpc.address().to_string(),
-        cluster.lab().devices()[0].port(),
-    );
+    let other = cluster.nodes[1].grpc.address().to_string();
+    let port = cluster.lab().devices()[0].port();
     let set = async |value| {
         cli::run(
             &other,

@@ -103,10 +103,8 @@ impl GuideSession {
 
 /// Returns a CLI that uses a token file and the site's CA certificate, as a script would.
 fn token_client(cluster: &Cluster, file: &str) -> anyhow::Result<Program> {
-    let (token, ca) = (
-        cluster.dir().join(file),
-        cluster.nodes[0].data_dir().join("keys/ca.crt"),
-    );
+    let token = cluster.dir().join(file);
+    let ca = cluster.nodes[0].data_dir().join("keys/ca.crt");
     Ok(Program::under_test()?
         .with_env("LABKEEPER_TOKEN_FILE", &token.to_string_lossy())
         .with_env("LABKEEPER_CA_FILE", &ca.to_string_lossy()))
@@ -129,11 +127,9 @@ async fn new_site_recovers_from_a_lost_password_laptop_and_node() -> anyhow::Res
         .with_node_key("closed = true")
         .uninitialised()
         .await?;
-    let (ann, bob, endpoints) = (
-        cluster.cli_for("ann")?,
-        cluster.cli_for("bob")?,
-        cluster.endpoints(),
-    );
+    let ann = cluster.cli_for("ann")?;
+    let bob = cluster.cli_for("bob")?;
+    let endpoints = cluster.endpoints();
     let mut session = GuideSession::with_password(PASSWORD);
     session
         .run_section(&cluster, "Enable authentication on a new site")
@@ -148,10 +144,8 @@ async fn new_site_recovers_from_a_lost_password_laptop_and_node() -> anyhow::Res
     session
         .run_section(&cluster, "Add users and tokens")
         .await?;
-    let (scan, grafana) = (
-        token_client(&cluster, "scan.token")?,
-        token_client(&cluster, "grafana.token")?,
-    );
+    let scan = token_client(&cluster, "scan.token")?;
+    let grafana = token_client(&cluster, "grafana.token")?;
     for client in [&bob, &scan] {
         set_tag(&cluster, client, TAG).await?.with_code(0)?;
         set_tag(&cluster, client, "furnace/bank-furnace/s15")

@@ -92,7 +92,8 @@ async fn ramp_whose_device_changed_in_an_outage_waits_for_an_operator() -> anyho
         .await?
         .with_code(0)?
         .json()?;
-    let (item, name) = (&listed["work"][0], format!("ramp/{TAG}"));
+    let item = &listed["work"][0];
+    let name = format!("ramp/{TAG}");
     assert_eq!(
         (
             &item["name"],
@@ -124,7 +125,8 @@ async fn ramp_whose_device_changed_in_an_outage_waits_for_an_operator() -> anyho
 /// Holds a slow ramp near 0, and then sets the device to 40.
 async fn start_with_changed_device() -> anyhow::Result<Cluster> {
     let cluster = Cluster::start(1).await?;
-    let (endpoints, client) = (cluster.endpoints(), &cluster.nodes[0].client);
+    let endpoints = cluster.endpoints();
+    let client = &cluster.nodes[0].client;
     let request = v1::SetSetpointRequest {
         ramp_per_s: Some(0.01),
         ..setpoint(TAG, Kind::Number(30.0))
@@ -157,7 +159,8 @@ async fn held_ramp_resumes_from_the_reading() -> anyhow::Result<()> {
 #[tokio::test]
 async fn ramp_takes_no_step_after_a_quick_restart_of_its_device() -> anyhow::Result<()> {
     let cluster = start_with_changed_device().await?;
-    let (endpoints, client) = (cluster.endpoints(), &cluster.nodes[0].client);
+    let endpoints = cluster.endpoints();
+    let client = &cluster.nodes[0].client;
     let before = steps(&cluster).await?;
     cluster.plant.fault("bank-cryo", "hang_up:20").await?;
     cluster.nodes[0]
@@ -298,12 +301,10 @@ async fn take_over_with_safe_policy(
     let mut cluster = Cluster::start(1).await?;
     reconfigure(&cluster.nodes[0].client, |site| {
         let gain = tag(site, "bank-cryo", "gain")?;
-        (gain.ramp_per_s, gain.safe) = (
-            ramp_per_s,
-            Some(v1::Value {
-                kind: Some(Kind::Integer(0)),
-            }),
-        );
+        gain.ramp_per_s = ramp_per_s;
+        gain.safe = Some(v1::Value {
+            kind: Some(Kind::Integer(0)),
+        });
         gain.set_takeover(v1::Takeover::Safe);
         Ok(())
     })
@@ -446,7 +447,8 @@ async fn takeover_ramp_takes_no_step_while_its_restarted_device_is_unreadable() 
 async fn paused_ramp_stays_paused_after_takeover_until_resumed() -> anyhow::Result<()> {
     let mut cluster = start_cluster(v1::Takeover::Reassert).await?;
     let owner = cluster.owner("cryo").await?;
-    let (others, endpoints) = (cluster.clients_except(owner), cluster.endpoints());
+    let others = cluster.clients_except(owner);
+    let endpoints = cluster.endpoints();
     let id = set_anywhere(&others, 0, setpoint(TAG, Kind::Number(30.0)))
         .await?
         .id;
@@ -523,7 +525,8 @@ async fn ramp_stalled_by_takeover_raises_an_alarm_and_has_no_countdown() -> anyh
     const ALARM: &str = "system/ramp-stalled/bank-cryo";
     let mut cluster = start_cluster(v1::Takeover::Hold).await?;
     let owner = cluster.owner("cryo").await?;
-    let (others, endpoints) = (cluster.clients_except(owner), cluster.endpoints());
+    let others = cluster.clients_except(owner);
+    let endpoints = cluster.endpoints();
     let id = set_anywhere(&others, 0, setpoint(TAG, Kind::Number(30.0)))
         .await?
         .id;
@@ -554,7 +557,8 @@ async fn ramp_stalled_by_takeover_raises_an_alarm_and_has_no_countdown() -> anyh
 async fn stopped_ramp_keeps_its_position_as_setpoint_after_takeover() -> anyhow::Result<()> {
     let mut cluster = start_cluster(v1::Takeover::Reassert).await?;
     let owner = cluster.owner("cryo").await?;
-    let (others, endpoints) = (cluster.clients_except(owner), cluster.endpoints());
+    let others = cluster.clients_except(owner);
+    let endpoints = cluster.endpoints();
     let id = set_anywhere(&others, 0, setpoint(TAG, Kind::Number(30.0)))
         .await?
         .id;

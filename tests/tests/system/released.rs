@@ -339,7 +339,8 @@ pub(crate) async fn restart(cluster: &mut Cluster) -> anyhow::Result<()> {
 #[tokio::test]
 async fn site_of_0_1_0_opens_shows_the_same_state_and_continues() -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = released::reopen().await?;
-    let (program, endpoints) = (released::command_line(&mut cluster)?, cluster.endpoints());
+    let program = released::command_line(&mut cluster)?;
+    let endpoints = cluster.endpoints();
     cluster.leader().await?;
     wait::until("the stored state", wait::SOON, || {
         check_outputs_match(V0_1, RECORDED_OUTPUTS, remove_outages, &program, &endpoints)
@@ -394,13 +395,12 @@ async fn claim(gate: &str, epoch: u64, node: &str) -> anyhow::Result<String> {
 #[tokio::test]
 async fn gate_state_of_0_1_0_still_fences_former_owners() -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
-    let (state, port, device) = (
-        dir.path().join("gate.state"),
-        Port::reserve()?,
-        TcpListener::bind("127.0.0.1:0").await?,
-    );
+    let state = dir.path().join("gate.state");
+    let port = Port::reserve()?;
+    let device = TcpListener::bind("127.0.0.1:0").await?;
     std::fs::copy(V0_1.folder().join("gate.state"), &state)?;
-    let (gate, device) = (port.address().to_string(), device.local_addr()?.to_string());
+    let gate = port.address().to_string();
+    let device = device.local_addr()?.to_string();
     let args = [
         "gate",
         "--listen",

@@ -115,17 +115,17 @@ async fn check_clis_agree(
     released: &Path,
     lines: &[&str],
 ) -> anyhow::Result<()> {
-    let (current_cli, endpoints) = (cluster.cli_for(ADMIN)?, cluster.endpoints());
+    let current_cli = cluster.cli_for(ADMIN)?;
+    let endpoints = cluster.endpoints();
     let released_cli = Program {
         path: released.to_path_buf(),
         ..current_cli.clone()
     };
     let mut mismatches = Vec::new();
     for line in lines {
-        let ((released_code, released_keys), (current_code, current_keys)) = (
-            status_and_keys(&released_cli, &endpoints, line).await?,
-            status_and_keys(&current_cli, &endpoints, line).await?,
-        );
+        let (released_code, released_keys) =
+            status_and_keys(&released_cli, &endpoints, line).await?;
+        let (current_code, current_keys) = status_and_keys(&current_cli, &endpoints, line).await?;
         let missing: Vec<_> = released_keys.difference(&current_keys).collect();
         if released_code != current_code || !missing.is_empty() {
             mismatches.push(format!("{line}: exit status {released_code} before, {current_code} now; missing keys {missing:?}"));
@@ -185,13 +185,11 @@ async fn check_released_cli(release: Release) -> anyhow::Result<()> {
         .await?;
     check_clis_agree(&cluster, &released, &commands_of(release)).await?;
     cluster.add_user("bob", &["operator"]).await?;
-    let (bob, endpoints) = (
-        Program {
-            path: released,
-            ..cluster.cli_for("bob")?
-        },
-        cluster.endpoints(),
-    );
+    let bob = Program {
+        path: released,
+        ..cluster.cli_for("bob")?
+    };
+    let endpoints = cluster.endpoints();
     bob.run_with_input(
         &endpoints,
         &["login", "bob", "--fingerprint", &cluster.fingerprint()?],
@@ -238,7 +236,8 @@ async fn check_released_site(release: Release) -> anyhow::Result<()> {
 async fn check_cluster_works(cluster: &Cluster, value: f64) -> anyhow::Result<()> {
     cluster.wait_settled().await?;
     for (n, node) in cluster.nodes.iter().enumerate() {
-        let (endpoint, value) = (node.grpc.address().to_string(), value + n as f64 / 8.0);
+        let endpoint = node.grpc.address().to_string();
+        let value = value + n as f64 / 8.0;
         let args = [
             "set",
             TAG,
@@ -288,10 +287,8 @@ async fn replace_binaries(
         cluster.nodes[n].set_program(program);
         cluster.nodes[n].start().await?;
         check_cluster_works(cluster, value + n as f64).await?;
-        let (name, status) = (
-            &cluster.nodes[n].name,
-            cluster.nodes[n].client.status().await?,
-        );
+        let name = &cluster.nodes[n].name;
+        let status = cluster.nodes[n].client.status().await?;
         let running_version = status
             .nodes
             .iter()
@@ -351,7 +348,8 @@ async fn site_of_0_1_0_can_be_downgraded_after_running_this_build() -> anyhow::R
         return Ok(());
     };
     let (_exclusive, mut cluster) = released::reopen().await?;
-    let (current_cli, endpoints) = (released::command_line(&mut cluster)?, cluster.endpoints());
+    let current_cli = released::command_line(&mut cluster)?;
+    let endpoints = cluster.endpoints();
     let tag = "cryo/chiller-2/temperature_setpoint";
     let set = ["set", tag, "18.5", "--wait", "verified"];
     wait::until("this build to accept a setpoint", wait::SOON, || async {

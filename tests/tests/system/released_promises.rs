@@ -621,11 +621,9 @@ fn check_all<const N: usize>(lists: [(&str, InterfaceLines); N]) -> anyhow::Resu
 #[tokio::test]
 async fn no_released_route_key_exit_code_or_metric_is_removed() -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = released::reopen().await?;
-    let (program, endpoints, client) = (
-        released::command_line(&mut cluster)?,
-        cluster.endpoints(),
-        cluster.nodes[0].client.clone(),
-    );
+    let program = released::command_line(&mut cluster)?;
+    let endpoints = cluster.endpoints();
+    let client = cluster.nodes[0].client.clone();
     wait_for_devices_online(&client, 8).await?;
     wait_for_readings_and_hold(&client).await?;
     check_all([
@@ -643,10 +641,8 @@ async fn no_released_route_key_exit_code_or_metric_is_removed() -> anyhow::Resul
 #[tokio::test]
 async fn no_released_interface_of_an_authenticated_site_is_removed() -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = SITE_0_2.reopen().await?;
-    let (program, socket) = (
-        released::command_line(&mut cluster)?,
-        cluster.nodes[0].admin_sock().display().to_string(),
-    );
+    let program = released::command_line(&mut cluster)?;
+    let socket = cluster.nodes[0].admin_sock().display().to_string();
     wait_for_devices_online(&cluster.nodes[0].client, 8).await?;
     wait_for_readings_and_hold(&cluster.nodes[0].client).await?;
     wait::until(
@@ -708,10 +704,8 @@ async fn no_released_interface_of_an_authenticated_site_is_removed() -> anyhow::
 #[tokio::test]
 async fn no_released_interface_of_a_site_at_level_3_is_removed() -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = SITE_0_3.reopen().await?;
-    let (program, socket) = (
-        released::command_line(&mut cluster)?,
-        cluster.nodes[0].admin_sock().display().to_string(),
-    );
+    let program = released::command_line(&mut cluster)?;
+    let socket = cluster.nodes[0].admin_sock().display().to_string();
     let client = cluster.nodes[0].client.without_tls();
     wait_for_devices_online(&client, 9).await?;
     for tag in ["cryo/calc/rise", "furnace/furnace-1/zone2_setpoint"] {
@@ -744,10 +738,8 @@ async fn no_released_interface_of_a_site_at_level_3_is_removed() -> anyhow::Resu
 #[tokio::test]
 async fn no_released_interface_of_a_site_at_level_4_is_removed() -> anyhow::Result<()> {
     let cluster = Cluster::without_faults(1).await?;
-    let (client, socket) = (
-        &cluster.nodes[0].client,
-        cluster.nodes[0].admin_sock().display().to_string(),
-    );
+    let client = &cluster.nodes[0].client;
+    let socket = cluster.nodes[0].admin_sock().display().to_string();
     for (path, request) in [
         (
             "/api/v1/runs/start",
@@ -836,13 +828,11 @@ async fn no_released_interface_of_a_program_outage_or_provider_is_removed() -> a
 #[tokio::test]
 async fn no_released_key_of_site_toml_or_node_toml_is_removed() -> anyhow::Result<()> {
     for version in ["0.2.0", "0.3.0", "0.4.0"] {
-        let (release_dir, dir) = (
-            repo::root()
-                .join("tests/released")
-                .join(version)
-                .join("promises"),
-            tempfile::tempdir()?,
-        );
+        let release_dir = repo::root()
+            .join("tests/released")
+            .join(version)
+            .join("promises");
+        let dir = tempfile::tempdir()?;
         cli::run(
             "",
             &[
@@ -854,10 +844,8 @@ async fn no_released_key_of_site_toml_or_node_toml_is_removed() -> anyhow::Resul
         .await?
         .with_code(0)?;
         // `restore` reads node.toml first, and then fails on the missing backup. It opens no port.
-        let (config, backup) = (
-            dir.path().join("node.toml"),
-            dir.path().join("missing.lkb").display().to_string(),
-        );
+        let config = dir.path().join("node.toml");
+        let backup = dir.path().join("missing.lkb").display().to_string();
         std::fs::copy(release_dir.join("node.toml"), &config)?;
         cli::run(
             "",

@@ -308,10 +308,8 @@ async fn check_state_at_level(level: u32, admin: &Admin) -> anyhow::Result<()> {
             .output()
             .await?;
         ensure!(before.status.success(), "xz cannot unpack {file}");
-        let (before, current) = (
-            String::from_utf8(before.stdout)?,
-            admin.run(query).await?.with_code(0)?.out,
-        );
+        let before = String::from_utf8(before.stdout)?;
+        let current = admin.run(query).await?.with_code(0)?.out;
         ensure!(
             before == current,
             "{file} differs, first at {:?}",
@@ -562,10 +560,8 @@ async fn restore_backup(data: &'static ReleasedData) -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = data.site.unpack().await?;
     let admin = Admin::of(&mut cluster, data)?;
     std::fs::remove_dir_all(cluster.nodes[0].data_dir())?;
-    let (backup, config) = (
-        data.release.folder().join("site.lkb").display().to_string(),
-        cluster.nodes[0].config().display().to_string(),
-    );
+    let backup = data.release.folder().join("site.lkb").display().to_string();
+    let config = cluster.nodes[0].config().display().to_string();
     admin
         .program
         .run_with_input(

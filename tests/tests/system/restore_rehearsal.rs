@@ -147,10 +147,8 @@ async fn rehearsal_runs_beside_the_site_and_contacts_nothing() -> anyhow::Result
     .await?;
     let printed = run_script(&mut cluster, "rehearse").await?;
     ensure!(printed.contains("REHEARSAL"), "{printed}");
-    let (real, spare) = (
-        cluster.nodes[0].client.clone(),
-        cluster.nodes[SPARE].client.clone(),
-    );
+    let real = cluster.nodes[0].client.clone();
+    let spare = cluster.nodes[SPARE].client.clone();
     // This alarm is raised after five seconds without an owner. A real site would send it to the
     // pager.
     wait_for_transition(&spare, "system/no-keeper/cryo", "RAISED").await?;

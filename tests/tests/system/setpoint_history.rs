@@ -80,7 +80,8 @@ async fn each_setpoint_is_recorded_once_even_without_an_owner() -> anyhow::Resul
 async fn setpoint_history_is_selected_by_suffix_in_every_format() -> anyhow::Result<()> {
     let started_ms = now_ms()?;
     let cluster = Cluster::start(1).await?;
-    let (endpoints, client) = (cluster.endpoints(), &cluster.nodes[0].client);
+    let endpoints = cluster.endpoints();
+    let client = &cluster.nodes[0].client;
     commit_setpoints(&cluster, 0, 7..9).await?;
     wait::until("the setpoint to be recorded", wait::SOON, || async {
         let csv = cli::run(&endpoints, &["history", SETPOINT, "--csv"])

@@ -89,7 +89,8 @@ async fn setup_prints_the_join_command_for_the_next_host() -> anyhow::Result<()>
         assert!(line.starts_with("setup --join lkj_"), "{line}");
         nodes.push(node?);
     }
-    let (first, last) = (&hosts[0], &hosts[2]);
+    let first = &hosts[0];
+    let last = &hosts[2];
     wait::until("three voters", wait::SOON, || async {
         for host in [first, last] {
             let diagnosis = host.run("doctor").await?.with_code(0)?.out;

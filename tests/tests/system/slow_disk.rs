@@ -38,8 +38,9 @@ async fn slow_disks_on_a_majority_do_not_break_safety() -> anyhow::Result<()> {
         .with_network()
         .start()
         .await?;
-    let (mut nemesis, mut evidence, mut oracle) =
-        (Nemesis::default(), Evidence::default(), Oracle::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
+    let mut oracle = Oracle::default();
     let slow = [0, 1].map(|node| Step::SlowDisk(Victim::Node(node), WRITES_PER_S));
     if let Err(error) = nemesis.run(&mut cluster, &slow).await {
         labkeeper_tests::skip::unsupported(format_args!("{:#}", error.root_cause()));

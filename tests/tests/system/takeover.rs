@@ -24,7 +24,8 @@ async fn killed_owners_segment_is_taken_over_within_seconds() -> anyhow::Result<
         .with_network()
         .start()
         .await?;
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     for (n, segment) in ["cryo", "furnace", "vacuum"].into_iter().enumerate() {
         let (owner, epoch) = cluster.owner_and_epoch(segment).await?;
         let was_leader = cluster.leader().await? == owner;
@@ -93,7 +94,8 @@ async fn planned_stop_hands_over_without_waiting_for_the_lease() -> anyhow::Resu
         .with_long_lease()
         .start()
         .await?;
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     let (owner, epoch) = cluster.owner_and_epoch("furnace").await?;
     nemesis
         .run(&mut cluster, &[Step::Stop(Victim::Node(owner))])
@@ -122,7 +124,8 @@ async fn successor_reads_first_and_writes_only_changed_values() -> anyhow::Resul
         .with_network()
         .start()
         .await?;
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     let others = cluster.clients_except(cluster.owner("cryo").await?);
     until_controlled(&others, "cryo/bank-cryo/s00", 11, Instant::now()).await?;
     until_controlled(&others, "cryo/bank-cryo/s01", 12, Instant::now()).await?;
@@ -171,7 +174,8 @@ async fn owner_with_a_full_disk_exits_and_is_replaced() -> anyhow::Result<()> {
         .with_network()
         .start()
         .await?;
-    let (mut nemesis, mut evidence) = (Nemesis::default(), Evidence::default());
+    let mut nemesis = Nemesis::default();
+    let mut evidence = Evidence::default();
     let owner = cluster.owner("vacuum").await?;
     nemesis
         .run(&mut cluster, &[Step::Stop(Victim::Node(owner))])

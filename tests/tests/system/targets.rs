@@ -30,13 +30,11 @@ async fn set_and_verify(
     segment: &str,
     value: f32,
 ) -> anyhow::Result<()> {
-    let (cli, device) = (
-        Program {
-            path: program(target)?,
-            ..cluster.cli_for(ADMIN)?
-        },
-        format!("bank-{segment}"),
-    );
+    let cli = Program {
+        path: program(target)?,
+        ..cluster.cli_for(ADMIN)?
+    };
+    let device = format!("bank-{segment}");
     let arguments = [
         "set",
         &format!("{segment}/{device}/gain"),

@@ -12,7 +12,8 @@ const TAG: &str = "cryo/bank-cryo/gain";
 async fn require_two_users(cluster: &Cluster, select_ms: u64) -> anyhow::Result<()> {
     reconfigure(&cluster.nodes[0].client, |site| {
         let gain = tag(site, "bank-cryo", "gain")?;
-        (gain.select_ms, gain.two_person) = (Some(select_ms), true);
+        gain.select_ms = Some(select_ms);
+        gain.two_person = true;
         Ok(())
     })
     .await

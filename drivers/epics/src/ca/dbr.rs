@@ -65,7 +65,6 @@ impl Native {
         Self::Double,
     ];
 
-    #[must_use]
     pub const fn size(self) -> usize {
         [STRING_BYTES, 2, 4, 2, 1, 4, 8][self as usize]
     }
@@ -103,7 +102,6 @@ impl Native {
 
     /// Decodes the first element of `bytes`. A STRING may be cut after its terminator. A FLOAT
     /// becomes the shortest decimal that stands for it, so that 0.1 stays 0.1.
-    #[must_use]
     pub fn value(self, bytes: &[u8]) -> Option<Value> {
         Some(match self {
             Self::String => Value::Text(text(&bytes[..bytes.len().min(STRING_BYTES)])),
@@ -123,7 +121,6 @@ impl Native {
 }
 
 impl Dbr {
-    #[must_use]
     pub fn from_number(number: u16) -> Option<Self> {
         if let 37 | 38 = number {
             return Some(Self {
@@ -149,7 +146,6 @@ impl Dbr {
         })
     }
 
-    #[must_use]
     pub const fn number(self) -> u16 {
         match self.form {
             Form::Acknowledgement => 37,
@@ -376,7 +372,6 @@ pub struct Received<'b> {
 impl<'b> Received<'b> {
     /// Splits a payload. Returns `None` if the type is unknown or the payload is too short for its
     /// count.
-    #[must_use]
     pub fn parse(header: Header, payload: &'b [u8]) -> Option<Self> {
         let dbr = Dbr::from_number(header.data_type)?;
         let (prefix, rest) = payload.split_at_checked(dbr.value_offset())?;
@@ -389,7 +384,6 @@ impl<'b> Received<'b> {
         })
     }
 
-    #[must_use]
     pub const fn native(&self) -> Native {
         self.dbr.native
     }
@@ -408,13 +402,11 @@ impl<'b> Received<'b> {
     }
 
     /// Returns the numbers of the alarm's status and severity.
-    #[must_use]
     pub fn alarm(&self) -> (u16, u16) {
         (self.short(0), self.short(2))
     }
 
     /// Returns the time of a value in the form [`Form::Time`], unless the record has none.
-    #[must_use]
     pub fn time(&self) -> Option<Timestamp> {
         let [seconds, nanoseconds] =
             [4, 8].map(|at| i64::from(self.short(at)) << 16 | i64::from(self.short(at + 2)));
@@ -424,7 +416,6 @@ impl<'b> Received<'b> {
 
     /// Returns the unit, precision, limits and states of a value in the form [`Form::Control`].
     /// Limits that are no range are left out.
-    #[must_use]
     pub fn properties(&self) -> Meta {
         let native = self.dbr.native;
         if self.dbr.form != Form::Control || native == Native::String {

@@ -72,7 +72,6 @@ pub struct Header {
 
 impl Header {
     /// Creates a header without a type and a count.
-    #[must_use]
     pub const fn new(command: u16, first: u32, second: u32) -> Self {
         Self {
             command,
@@ -84,7 +83,6 @@ impl Header {
     }
 
     /// Creates the message with which each side starts.
-    #[must_use]
     pub const fn version() -> Self {
         Self {
             count: MINOR_VERSION as u32,
@@ -133,7 +131,6 @@ impl Header {
 
     /// Parses a header. Also returns its own length and that of its payload. Returns `None` if it
     /// is incomplete.
-    #[must_use]
     pub fn parse(bytes: &[u8]) -> Option<(Self, usize, usize)> {
         let fixed: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
         let short = |at: usize| u16::from_be_bytes([fixed[at], fixed[at + 1]]);
@@ -196,7 +193,6 @@ impl<'b> Message<'b> {
 
     /// Returns the request and the text of an ERROR message. The header of a large request may lack
     /// its extension.
-    #[must_use]
     pub fn error(&self) -> Option<(Header, String)> {
         let (request, length, _) = Header::parse(self.payload)?;
         Some((request, text(&self.payload[length..])))
@@ -205,7 +201,6 @@ impl<'b> Message<'b> {
 
 /// Decodes a text that ends at its terminator or with its field. EPICS defines no encoding, and
 /// older IOCs use Latin-1 for `°` and `µ`.
-#[must_use]
 pub fn text(field: &[u8]) -> String {
     let bytes = field.split(|byte| *byte == 0).next().unwrap_or_default();
     std::str::from_utf8(bytes).map_or_else(

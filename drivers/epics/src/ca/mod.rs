@@ -13,7 +13,6 @@ pub const OWN_SITE: &str = "this server is a node of the same site";
 
 /// Returns the host name that the drivers of a site claim, by which the site's own servers
 /// recognize them.
-#[must_use]
 pub fn driver_host_name(site: u32) -> String {
     format!("labkeeper-site-{site:08x}")
 }

@@ -83,7 +83,6 @@ pub(super) const fn reply_header(search: Header, port: u16) -> Header {
 }
 
 /// Returns a beacon, which tells clients that a server is up. `number` counts the beacons.
-#[must_use]
 pub fn beacon(server: SocketAddrV4, number: u32) -> Vec<u8> {
     let mut out = vec![];
     Header {

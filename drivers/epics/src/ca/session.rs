@@ -44,7 +44,6 @@ pub struct CaSession {
 }
 
 impl CaSession {
-    #[must_use]
     pub fn new(port: u16) -> Self {
         Self {
             port,

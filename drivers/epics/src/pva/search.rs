@@ -40,7 +40,8 @@ pub(super) fn respond(
     backend: &mut dyn Backend,
     out: &mut Vec<u8>,
 ) -> Result<u16, Malformed> {
-    let (sequence, flags) = (search.u32()?, search.u8()?);
+    let sequence = search.u32()?;
+    let flags = search.u8()?;
     // Three reserved bytes, and the address for the response.
     search.take(3 + 16)?;
     let client_port = search.u16()?;
@@ -50,7 +51,8 @@ pub(super) fn respond(
     }
     let mut found = vec![];
     for _ in 0..search.u16()? {
-        let (id, name) = (search.u32()?, search.text()?);
+        let id = search.u32()?;
+        let name = search.text()?;
         found.extend((speaks_tcp && backend.answers(name)).then_some(id));
     }
     if !found.is_empty() || flags & RESPONSE_REQUIRED != 0 {
@@ -76,7 +78,6 @@ fn put_server(port: u16, out: &mut Vec<u8>) {
 
 /// Returns a beacon. `number` counts the beacons. Clients search again when `changes` differs from
 /// that of the last beacon.
-#[must_use]
 pub fn beacon(guid: Guid, port: u16, number: u32, changes: u16) -> Vec<u8> {
     let mut out = vec![];
     put_message(command::BEACON, &mut out, |out| {

@@ -61,7 +61,6 @@ pub struct PvaSession {
 }
 
 impl PvaSession {
-    #[must_use]
     pub fn new(guid: Guid, port: u16) -> Self {
         Self {
             guid,
@@ -131,7 +130,8 @@ impl PvaSession {
                 }
             }
             command::GET_FIELD => {
-                let (channel, id) = (self.channels.entries.get(&request.u32()?), request.u32()?);
+                let channel = self.channels.entries.get(&request.u32()?);
+                let id = request.u32()?;
                 put_message(command, out, |out| {
                     put_u32(id, out);
                     put_status(channel.map(drop).ok_or("the channel is not connected"), out);
@@ -145,7 +145,8 @@ impl PvaSession {
             | command::ARRAY
             | command::PROCESS
             | command::RPC => {
-                let (key, subcommand) = ((request.u32()?, request.u32()?), request.u8()?);
+                let key = (request.u32()?, request.u32()?);
+                let subcommand = request.u8()?;
                 let response = Response {
                     command,
                     id: key.1,
@@ -204,7 +205,8 @@ impl PvaSession {
             (None, _) => "the channel is not connected",
             (_, None) => "the PV has none of the requested fields",
             (Some(channel), Some(selection)) => {
-                let (pv, waits) = (Arc::clone(&channel.pv), options.is_set("block"));
+                let pv = Arc::clone(&channel.pv);
+                let waits = options.is_set("block");
                 response.put(Ok(()), out, |out| put_type(&pv.snapshot().meta, out));
                 self.operations.entries.insert(
                     key,
@@ -267,7 +269,8 @@ impl PvaSession {
                 "a put was sent before the previous one of its operation had completed",
             ));
         } else if let Some(value) = read_put(&operation.pv.snapshot().meta, &mut request)? {
-            (operation.is_running, operation.puts) = (true, operation.puts.wrapping_add(1));
+            operation.is_running = true;
+            operation.puts = operation.puts.wrapping_add(1);
             let ticket = Ticket {
                 channel: key.0,
                 request: id,
@@ -320,7 +323,8 @@ impl Operation {
             self.window = self.window.map(|window| window.saturating_add(granted));
         }
         if subcommand & START_OR_STOP != 0 {
-            (self.is_running, self.seen) = (subcommand & GET != 0, 0);
+            self.is_running = subcommand & GET != 0;
+            self.seen = 0;
         }
         Ok(())
     }

@@ -112,9 +112,8 @@ impl<'b> Reader<'b> {
 
     /// Reads an unsigned number of at most 8 bytes.
     pub(super) fn unsigned(&mut self, length: usize) -> Result<u64, Malformed> {
-        let (bytes, append) = (self.take(length)?.iter(), |number: u64, byte: &u8| {
-            number << 8 | u64::from(*byte)
-        });
+        let bytes = self.take(length)?.iter();
+        let append = |number: u64, byte: &u8| number << 8 | u64::from(*byte);
         Ok(if self.is_big_endian {
             bytes.fold(0, append)
         } else {

@@ -98,7 +98,9 @@ pub(crate) fn serve(
     piece: usize,
     node: &mut AnyName,
 ) -> Vec<u8> {
-    let (mut out, mut start, mut end) = (vec![], 0, 0);
+    let mut out = vec![];
+    let mut start = 0;
+    let mut end = 0;
     session.greet(&mut out);
     loop {
         match session.receive(&input[start..end], node, &mut out) {
@@ -143,7 +145,8 @@ pub(crate) fn exercise(input: &[u8]) {
             &mut AnyName::default(),
         )
     };
-    let (ca_output, pva_output) = (run_ca(input.len()), run_pva(input.len()));
+    let ca_output = run_ca(input.len());
+    let pva_output = run_pva(input.len());
     assert_eq!((&ca_output, &pva_output), (&run_ca(7), &run_pva(7)));
     assert_eq!(
         Message::all(&ca_output)

@@ -177,7 +177,8 @@ proptest! {
 
     #[test]
     fn put_arrives_unchanged_over_both_protocols(number in -1e300..1e300_f64) {
-        let (mut ca, mut pva) = (AnyName::default(), AnyName::default());
+        let mut ca = AnyName::default();
+        let mut pva = AnyName::default();
         serve(&mut CaSession::new(1), &ca_conversation(REAL, 6, &number.to_be_bytes()), 3, &mut ca);
         serve(&mut PvaSession::new([0; 12], 1), &pva_conversation(REAL, &[&[1, 2][..], &number.to_be_bytes()].concat()), 3, &mut pva);
         let puts: Vec<_> = ca.puts.into_iter().chain(pva.puts).map(|put| (put.value, put.waits)).collect();

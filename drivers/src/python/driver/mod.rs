@@ -130,7 +130,8 @@ impl PythonDriver {
             last_writes: BTreeMap::new(),
             runs_setter: false,
         };
-        let (path, mut device) = (format!("{}/{name}", device.segment), device.clone());
+        let path = format!("{}/{name}", device.segment);
+        let mut device = device.clone();
         let python = device.python.take().unwrap_or_default();
         let tags = std::mem::take(&mut device.tags).into_iter().collect();
         let (class, unsupported_pushed, port, stream, fault) = Default::default();
@@ -331,12 +332,11 @@ impl PythonDriver {
 
     async fn start_process(&self) -> Result<Port, DriverError> {
         let socket = self.launch().await;
-        let (link, lease) = (
-            self.python.link,
-            Arc::clone(&self.options.protocols.python.lease_remaining),
-        );
+        let link = self.python.link;
+        let lease = Arc::clone(&self.options.protocols.python.lease_remaining);
         // The description, which arrives later, shows whether the class subscribes to tags.
-        let (needs_timer, subscribes) = (self.needs_kill_timer(), Arc::clone(&self.subscribes));
+        let needs_timer = self.needs_kill_timer();
+        let subscribes = Arc::clone(&self.subscribes);
         let kill_deadline = move || {
             if needs_timer || (!link.has_address() && subscribes.load(Ordering::Relaxed)) {
                 boot_ns_after(&*lease)
@@ -506,7 +506,8 @@ impl PythonDriver {
         permit: &SendPermit,
     ) -> Result<FromDriverKind, DriverError> {
         let port = self.port.as_mut().ok_or_else(not_running_error)?;
-        let (permissions, deadline) = (&self.permissions, Instant::now() + timeout);
+        let permissions = &self.permissions;
+        let deadline = Instant::now() + timeout;
         let response = PendingCall {
             port,
             stream: &mut self.stream,
@@ -674,7 +675,9 @@ impl Driver for PythonDriver {
             self.stream = Some(self.link.open().await?);
         }
         self.open().await.inspect_err(|_| self.close())?;
-        (self.is_open, self.errors, self.running_action) = (true, 0, None);
+        self.is_open = true;
+        self.errors = 0;
+        self.running_action = None;
         Ok(())
     }
 

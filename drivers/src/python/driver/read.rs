@@ -81,7 +81,8 @@ impl PythonDriver {
     }
 
     async fn call_getter(&mut self, tag: usize) -> Result<Reading, DriverError> {
-        let (name, started) = (self.tags[tag].0.clone(), Instant::now());
+        let name = self.tags[tag].0.clone();
+        let started = Instant::now();
         let response = self
             .request(
                 name.as_str(),
@@ -187,7 +188,8 @@ impl PythonDriver {
                 Some(*tag) != wanted,
             )
         });
-        let (until, mut has_responded) = (Instant::now() + self.device.timeout, false);
+        let until = Instant::now() + self.device.timeout;
+        let mut has_responded = false;
         for tag in getters {
             let is_last_resort =
                 self.failed_getters.failed_at(tag).is_some() || self.tags[tag].1.on_request;
@@ -209,7 +211,8 @@ impl PythonDriver {
     }
 
     async fn probe_getter(&mut self, tag: usize) -> Result<bool, DriverError> {
-        let (name, errors) = (self.tags[tag].0.to_string(), self.errors);
+        let name = self.tags[tag].0.to_string();
+        let errors = self.errors;
         let message = if self.class.is_guarded {
             ToDriverKind::Probe(name.clone())
         } else {

@@ -44,14 +44,14 @@ pub struct PythonBus {
 
 impl PythonBus {
     /// Creates the drivers of a bus. No process starts yet.
-    #[must_use]
     pub fn new(
         spec: &BusSpec,
         link: &Link,
         options: &BusOptions,
         timeouts: &Arc<AtomicU32>,
     ) -> Self {
-        let (is_shared, interrupter) = (spec.devices.len() > 1, Arc::<Notify>::default());
+        let is_shared = spec.devices.len() > 1;
+        let interrupter = Arc::<Notify>::default();
         let member = |device| PythonDriver {
             is_shared,
             interrupter: Arc::clone(&interrupter),
@@ -77,13 +77,11 @@ impl PythonBus {
         self.end_dropped_handshake();
         if device != self.current {
             let previous = &mut self.members[self.current];
-            let (stream, may_be_shifted) = (
-                previous.stream.take(),
-                previous
-                    .port
-                    .as_ref()
-                    .is_some_and(|port| port.may_be_shifted),
-            );
+            let stream = previous.stream.take();
+            let may_be_shifted = previous
+                .port
+                .as_ref()
+                .is_some_and(|port| port.may_be_shifted);
             let next = &mut self.members[device];
             next.stream = stream;
             if let Some(port) = &mut next.port {
@@ -315,7 +313,8 @@ impl Driver for PythonBus {
     }
 
     fn take_event_request(&mut self) -> bool {
-        let (count, last) = (self.members.len(), self.event_device);
+        let count = self.members.len();
+        let last = self.event_device;
         let found = (1..=count)
             .map(|step| (last + step) % count)
             .find(|device| self.members[*device].take_event_request());
@@ -354,17 +353,18 @@ impl Driver for PythonBus {
         };
         let timeouts = old.take_turn(first_old).timeouts.load(Ordering::Relaxed);
         self.members[0].timeouts.store(timeouts, Ordering::Relaxed);
-        (self.current, self.is_linked) = (first, old.is_connected());
+        self.current = first;
+        self.is_linked = old.is_connected();
         for (&from, &to) in unchanged {
-            let (kept, unused) = (&mut self.members[to], &mut old.members[from]);
+            let kept = &mut self.members[to];
+            let unused = &mut old.members[from];
             std::mem::swap(kept, unused);
             // These parts belong to the bus.
-            (kept.is_shared, kept.options) = (unused.is_shared, unused.options.clone());
+            kept.is_shared = unused.is_shared;
+            kept.options = unused.options.clone();
             kept.permissions.options = unused.options.clone();
-            (kept.timeouts, kept.interrupter) = (
-                Arc::clone(&unused.timeouts),
-                Arc::clone(&unused.interrupter),
-            );
+            kept.timeouts = Arc::clone(&unused.timeouts);
+            kept.interrupter = Arc::clone(&unused.interrupter);
         }
         Ok(())
     }
@@ -379,7 +379,8 @@ impl Driver for PythonBus {
     fn close(&mut self) {
         self.is_linked = false;
         for member in &mut self.members {
-            (member.is_open, member.stream) = (false, None);
+            member.is_open = false;
+            member.stream = None;
         }
     }
 }

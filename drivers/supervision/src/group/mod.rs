@@ -121,7 +121,8 @@ impl Group {
             ..
         } = **spec;
         let next_key = members.len() as Key;
-        let (stop_from, shutdown_reason) = (None, None);
+        let stop_from = None;
+        let shutdown_reason = None;
         let mut group = Self {
             strategy,
             intensity,

@@ -23,7 +23,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) async fn node_status(services: &Services) -> v1::GetAccessStatusResponse {
     let losses = local_losses(services).await;
 
-    let (auth, node) = (services.cluster.auth(), &services.status.me.name);
+    let auth = services.cluster.auth();
+    let node = &services.status.me.name;
     let clients = auth
         .unauthenticated_clients()
         .into_iter()

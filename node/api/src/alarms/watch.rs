@@ -135,7 +135,8 @@ pub async fn watch(cluster: Cluster, all: bool, page_bytes: usize, out: UpdateSe
 }
 
 fn read_changed(machine: &Machine, changed: &[AlarmId]) -> (Vec<v1::AlarmStatus>, Vec<String>) {
-    let (mut alarms, mut removed) = (vec![], vec![]);
+    let mut alarms = vec![];
+    let mut removed = vec![];
     for id in changed {
         match wire::status(machine, id) {
             Some(status) => alarms.push(status),

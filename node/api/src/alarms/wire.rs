@@ -95,7 +95,8 @@ fn out_of_service(out: &OutOfService) -> v1::AlarmOutOfService {
 }
 
 fn comment(comment: &labkeeper_alarm::Comment) -> v1::AlarmComment {
-    let (by, text) = (comment.by.clone(), comment.text.clone());
+    let by = comment.by.clone();
+    let text = comment.text.clone();
     v1::AlarmComment {
         time_unix_ns: comment.time.0,
         occurrence: comment.occurrence,
@@ -145,7 +146,8 @@ mod tests {
         acknowledged: bool,
         raised: i64,
     ) -> v1::AlarmStatus {
-        let (letter, priority) = (letter.to_owned(), priority.to_owned());
+        let letter = letter.to_owned();
+        let priority = priority.to_owned();
         v1::AlarmStatus {
             alarm: alarm.into(),
             letter,

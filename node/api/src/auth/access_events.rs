@@ -83,11 +83,9 @@ impl AccessEvents {
             .entry((credentials.address, user_agent.to_owned()))
             .or_insert_with(new_client);
         call.clone_into(&mut client.call);
-        (client.last_unix_ms, client.unproven, client.in_clear) = (
-            now.as_millis(),
-            credentials.token.is_none(),
-            !credentials.is_private,
-        );
+        client.last_unix_ms = now.as_millis();
+        client.unproven = credentials.token.is_none();
+        client.in_clear = !credentials.is_private;
         client.calls += 1;
         if self.unauthenticated_clients.len() > CLIENTS_MAX
             && let Some(oldest) = self

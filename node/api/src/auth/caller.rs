@@ -95,11 +95,9 @@ impl Caller {
         now: Timestamp,
     ) -> Result<Self, ApiError> {
         let identity = machine.identify(&credential, now)?;
-        let (grants, audit_credential, stored) = (
-            identity.grants(),
-            identity.auth_method(),
-            identity.credential,
-        );
+        let grants = identity.grants();
+        let audit_credential = identity.auth_method();
+        let stored = identity.credential;
         let user = stored.and_then(|stored| stored.user.clone());
         Ok(Self {
             has_session: stored.is_some_and(|stored| stored.is_session()),

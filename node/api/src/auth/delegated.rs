@@ -76,7 +76,6 @@ impl DelegatedCaller {
     }
 
     /// Returns the name of the token, or `anonymous` if there is none.
-    #[must_use]
     pub fn name(&self, anonymous: &str) -> String {
         self.0.name(anonymous)
     }

@@ -120,7 +120,6 @@ pub struct AuthorizedCall {
 }
 
 impl Authenticator {
-    #[must_use]
     pub fn new(cluster: Cluster, settings: ListenSettings) -> Arc<Self> {
         let (unauthenticated_connections, calls_per_token, events, caught_up, logins, oidc) =
             Default::default();

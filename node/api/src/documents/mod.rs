@@ -332,7 +332,8 @@ fn attach_images<'a>(
     mut sent: BTreeMap<String, Vec<u8>>,
     stored: Option<&BTreeMap<String, String>>,
 ) -> Result<(BTreeMap<String, String>, Images), ApiError> {
-    let (mut hashes, mut new_images) = (BTreeMap::new(), Images::new());
+    let mut hashes = BTreeMap::new();
+    let mut new_images = Images::new();
     for file in files {
         let image_hash = if let Some(bytes) = sent.remove(file) {
             image_type(file, &bytes)?;

@@ -49,7 +49,8 @@ pub(crate) fn broken_by(store: &Documents, old: &SiteSpec, new: &SiteSpec) -> Ve
     if store.revisions.is_empty() {
         return vec![];
     }
-    let (old, new) = (&names(old), &names(new));
+    let old = &names(old);
+    let new = &names(new);
     let lost: Vec<&TagPath> = old
         .keys()
         .filter(|path| {

@@ -274,7 +274,8 @@ fn from_content(content: &Content) -> Result<v1::Screen, ApiError> {
 
 /// Validates a screen. Returns its canonical content and its new images.
 fn to_content(mut screen: v1::Screen) -> Result<(Content, Images), ApiError> {
-    let (mut images, mut new_images) = (BTreeMap::<String, String>::new(), Images::new());
+    let mut images = BTreeMap::<String, String>::new();
+    let mut new_images = Images::new();
     for card in screen
         .cards
         .iter_mut()
@@ -344,7 +345,8 @@ mod tests {
 
     #[test]
     fn different_uploads_with_one_name_are_both_stored() {
-        let (first, second) = (b"\xFF\xD8\xFF1", b"\xFF\xD8\xFF2");
+        let first = b"\xFF\xD8\xFF1";
+        let second = b"\xFF\xD8\xFF2";
         let cards = vec![
             drawing("My photo.jpeg", first),
             drawing("My photo.jpeg", second),

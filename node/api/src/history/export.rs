@@ -69,8 +69,10 @@ impl History {
         &self,
         request: v1::ExportHistoryRequest,
     ) -> Result<ExportStream, ApiError> {
-        let (selectors, segment) = (request.selectors.clone(), request.segment.clone());
-        let (from_unix_ms, to_unix_ms) = (request.from_unix_ms, request.to_unix_ms);
+        let selectors = request.selectors.clone();
+        let segment = request.segment.clone();
+        let from_unix_ms = request.from_unix_ms;
+        let to_unix_ms = request.to_unix_ms;
         let query_request = v1::QueryHistoryRequest {
             selectors,
             segment,

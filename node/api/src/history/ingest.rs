@@ -94,7 +94,8 @@ impl Import {
             .await?;
             self.is_audited = true;
         }
-        let (actor, dry_run) = (caller().name(&request.actor), request.dry_run);
+        let actor = caller().name(&request.actor);
+        let dry_run = request.dry_run;
         let mut response = v1::IngestHistoryResponse {
             kept_from_unix_ms: self
                 .history
@@ -149,10 +150,8 @@ impl History {
         &self,
         request: v1::IngestHistoryRequest,
     ) -> Result<Vec<ComparedBatch>, ApiError> {
-        let (site, identity) = (
-            self.tags.cluster.read(|machine| machine.site().clone()),
-            self.tags.cluster.identity(),
-        );
+        let site = self.tags.cluster.read(|machine| machine.site().clone());
+        let identity = self.tags.cluster.identity();
         let me = identity
             .ok_or_else(|| {
                 ApiError::new(

@@ -28,10 +28,8 @@ impl ComparedBatch {
     /// Returns the target and the text of the audit entry, if the batch replaces measurements.
     pub(super) fn describe_replaced(&self) -> Option<(String, String)> {
         let replaced = &self.overlap.replaced;
-        let (from, to) = (
-            format_time(replaced.first()?.0),
-            format_time(replaced.last()?.0),
-        );
+        let from = format_time(replaced.first()?.0);
+        let to = format_time(replaced.last()?.0);
         let numbers: BTreeSet<u32> = replaced.iter().map(|(_, number)| *number).collect();
         let name = |number: &u32| {
             format!(
@@ -45,7 +43,9 @@ impl ComparedBatch {
         } else {
             ""
         };
-        let (count, tags, cause) = (replaced.len(), names.join(", "), &self.batch.cause);
+        let count = replaced.len();
+        let tags = names.join(", ");
+        let cause = &self.batch.cause;
         Some((
             names.first()?.clone(),
             format!(
@@ -81,10 +81,8 @@ impl History {
                     ),
                 );
             }
-            let (context, interval_ms) = (
-                history.segment_state(&batch.segment),
-                rollups.first().map_or(1, |rollup| rollup.interval_ms),
-            );
+            let context = history.segment_state(&batch.segment);
+            let interval_ms = rollups.first().map_or(1, |rollup| rollup.interval_ms);
             let import = ImportComparison {
                 tags: &tags,
                 samples: &batch.samples,
@@ -102,7 +100,8 @@ impl History {
                 && let Some(tag) = history.recorder.find_hiding_tag(&import, &overlap)
                 && let Some(former) = tag.former_names.first()
             {
-                let (tag, former) = (&tag.series.tag, &former.series.tag);
+                let tag = &tag.series.tag;
+                let former = &former.series.tag;
                 let problem = format!(
                     "{tag}: these samples would hide later ones that were imported under its former name {former}"
                 );

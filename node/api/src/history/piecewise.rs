@@ -138,7 +138,8 @@ impl PiecewiseReader {
             match piece.await.map_err(internal_error)? {
                 Ok(pieces) => {
                     pieces.into_iter().for_each(|piece| append(piece, until_ms));
-                    (at_ms, length_ms) = (until_ms, DAY_MS.min(length_ms * 2));
+                    at_ms = until_ms;
+                    length_ms = DAY_MS.min(length_ms * 2);
                 }
                 Err(TooManyRows) if length_ms <= PIECE_MS_MIN => return Err(too_many_samples()),
                 Err(TooManyRows) => length_ms /= 2,
@@ -225,13 +226,15 @@ mod tests {
 
     #[test]
     fn piecewise_trend_equals_trend_read_at_once() {
-        let (to_ms, points) = (20 * 3_600_000, 7);
+        let to_ms = 20 * 3_600_000;
+        let points = 7;
         let read_at_once =
             wire::messages("cryo/a/t", &minute_samples(0..900, to_ms), 0, to_ms, points);
         let interval_ms = trend::interval_ms(to_ms, points);
         let mut joined = QueryResult::default();
         for (from, until) in [(0, 5), (5, 700), (700, 900), (900, 1_200)] {
-            let (from_ms, until_ms) = (i64::from(from) * 60_000, i64::from(until) * 60_000);
+            let from_ms = i64::from(from) * 60_000;
+            let until_ms = i64::from(until) * 60_000;
             let piece = minute_samples(from..until.min(900), until_ms);
             append_piece(
                 &mut joined,
@@ -310,7 +313,8 @@ mod tests {
             bytes_max: Some(1 << 30),
         };
         let running = tokio::spawn({
-            let (recorder, stop) = (recorder.clone(), stop.clone());
+            let recorder = recorder.clone();
+            let stop = stop.clone();
             async move { run(recorder, config, &stop).await }
         });
         let now_ms = labkeeper_host::clock::now().as_millis();

@@ -74,7 +74,8 @@ impl History {
             })
         });
         let responses = concatenate(self.query_parts(parts)).await?;
-        let (is_raw, mut rows) = (request.points_max == 0, 0_usize);
+        let is_raw = request.points_max == 0;
+        let mut rows = 0_usize;
         let limit = move |message: Result<v1::QueryHistoryResponse, ApiError>| {
             rows += message
                 .iter()
@@ -121,10 +122,8 @@ impl History {
         );
         let placement = self.recorder.placement();
         let part = |segment: String| {
-            let (sources, selectors) = (
-                placement.sources(&segment),
-                filter.texts_for(&request.selectors, &segment),
-            );
+            let sources = placement.sources(&segment);
+            let selectors = filter.texts_for(&request.selectors, &segment);
             Part {
                 sources,
                 request: v1::QueryHistoryRequest {
@@ -250,7 +249,8 @@ impl History {
                 ));
             }
         }
-        let (permit, history) = (self.acquire_query_slot()?, self.clone());
+        let permit = self.acquire_query_slot()?;
+        let history = self.clone();
         let opened = stream::iter(parts)
             .then(move |part: Part| history.clone().export_any(part))
             .boxed();

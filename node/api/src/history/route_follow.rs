@@ -97,7 +97,8 @@ impl MergedFollower {
     /// Also returns a segment that has no source.
     fn choose_sources(&self) -> (Plan, Option<String>) {
         let placement = self.history.recorder.placement();
-        let (mut plan, mut without_copy) = (Plan::new(), None);
+        let mut plan = Plan::new();
+        let mut without_copy = None;
         for segment in self.history.segments_for(&self.filter) {
             match placement.sources(&segment).first() {
                 Some(source) => plan.entry(*source).or_default().push(segment),

@@ -59,7 +59,8 @@ pub async fn list(
     });
     query.add_former_names(&site);
     let used_bytes = logbook.bytes() as u64;
-    let (archive, reader) = (cluster.audit_archive(), caller());
+    let archive = cluster.audit_archive();
+    let reader = caller();
     let scan = spawn_blocking(move || {
         let _permit = permit;
         let view = archive.view(audit.clone());

@@ -146,7 +146,8 @@ fn signed_userinfo_needs_the_key_and_the_audience_but_no_expiry() {
 
 #[test]
 fn token_needs_the_signature_of_a_published_key() {
-    let (key, other) = (Key::new(), Key::new());
+    let key = Key::new();
+    let other = Key::new();
     assert_eq!(
         refusal(&key.sign("ES256", &json!({})), &[other.jwk(), key.jwk()]),
         ""

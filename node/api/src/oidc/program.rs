@@ -63,11 +63,10 @@ pub async fn poll(
 ) -> RpcResult<v1::LoginResponse> {
     let v1::PollBrowserLoginRequest { secret } = require_encryption(request)?;
     current_provider(services).await?;
-    let (code, token) = (
-        code_of(&secret),
-        secret::session_from(&derive(&secret, "session")),
-    );
-    let (digest, now) = (digest(&token), clock::now());
+    let code = code_of(&secret);
+    let token = secret::session_from(&derive(&secret, "session"));
+    let digest = digest(&token);
+    let now = clock::now();
     if !services.cluster.read(|machine| {
         machine.has_credential(&digest) || machine.approving_session(&code, now).is_some()
     }) {

@@ -248,7 +248,8 @@ fn has_left_ramp(
     interval: Duration,
 ) -> Option<bool> {
     let (start, started) = ramp.start.as_ref()?;
-    let (start, target) = (start.as_f64()?, ramp.target.as_f64()?);
+    let start = start.as_f64()?;
+    let target = ramp.target.as_f64()?;
     let is_outside =
         position < start.min(target) - tolerance || position > start.max(target) + tolerance;
     let moving = since
@@ -273,10 +274,8 @@ mod tests {
         setpoint_alarm: bool,
         reading: Option<f64>,
     ) -> Option<Difference> {
-        let (name, tag) = (
-            |text: &str| Name::new(text).expect("a name"),
-            TagPath::parse("a/d/pump").expect("a path"),
-        );
+        let name = |text: &str| Name::new(text).expect("a name");
+        let tag = TagPath::parse("a/d/pump").expect("a path");
         let spec = TagSpec {
             access: Access::ReadWrite,
             value_type: ValueType::F64,
@@ -298,7 +297,9 @@ mod tests {
             ..Dump::default()
         };
         if let Some(value) = setpoint.map(Value::F64) {
-            let (command_id, actor, reason) = (CommandId([1; 16]), "ann".to_owned(), String::new());
+            let command_id = CommandId([1; 16]);
+            let actor = "ann".to_owned();
+            let reason = String::new();
             let setpoint = Setpoint {
                 value,
                 revision: Revision(1),

@@ -186,7 +186,8 @@ fn describe(machine: &Machine, work: &Work) -> Option<String> {
 /// A restore that has ended starts no further row. Only the writes that it has left in progress
 /// wait.
 fn describe_restore(restore: &Restore) -> Option<String> {
-    let (request, started) = (&restore.request, restore.results.len());
+    let request = &restore.request;
+    let started = restore.results.len();
     if restore.state != RestoreState::Running {
         let open = request
             .rows
@@ -261,7 +262,8 @@ mod tests {
             before: None,
             revision: Revision(0),
         };
-        let (id, preset) = (CommandId([1; 16]), Name::new("heat").expect("a name"));
+        let id = CommandId([1; 16]);
+        let preset = Name::new("heat").expect("a name");
         let request = RestoreRequest {
             id,
             preset,

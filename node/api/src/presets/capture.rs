@@ -224,7 +224,8 @@ fn assemble(site: &SiteSpec, values: Values, previous: Preset) -> (Preset, Vec<v
         .iter()
         .map(|row| (&row.tag, row.wait))
         .collect();
-    let (mut rows, mut omitted) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut omitted = Vec::new();
     for (tag, value) in values {
         let accepted = value.and_then(|value| {
             let (_, spec) = site

@@ -103,13 +103,15 @@ pub async fn compare(
     let refusals = services
         .cluster
         .read(|machine| refusals(machine, &rows, &actor));
-    let (mut review, mut to_write) = (Vec::new(), Vec::new());
+    let mut review = Vec::new();
+    let mut to_write = Vec::new();
     for (row, refusals) in rows.iter().zip(refusals) {
         let mut compared = with_lab(&site, row, lab.get(&row.tag));
         if compared.equal
             && let Some(note) = readback_difference(&site, row, &lab)
         {
-            (compared.equal, compared.note) = (false, note);
+            compared.equal = false;
+            compared.note = note;
         }
         if programs::is_control_tag(&site, &row.tag) {
             // Clients of every version omit an equal row, so the other rows of a stored preset are
@@ -172,7 +174,8 @@ fn undo_rows(site: &SiteSpec, restore: &Restore) -> Vec<Row> {
 
 /// Returns the refusals of each row for the current caller.
 fn refusals(machine: &Machine, rows: &[Row], actor: &str) -> Vec<Vec<v1::Error>> {
-    let (identity, now) = (caller().log_identity(), clock::now());
+    let identity = caller().log_identity();
+    let now = clock::now();
     let to_restore_row = |row: &Row| {
         let revision = machine
             .setpoint(&row.tag)
@@ -192,7 +195,8 @@ fn refusals(machine: &Machine, rows: &[Row], actor: &str) -> Vec<Vec<v1::Error>>
         .iter()
         .zip(machine.restore_refusals(&restore_rows, actor))
     {
-        let (tag, value) = (row.tag.clone(), row.value.clone());
+        let tag = row.tag.clone();
+        let value = row.value.clone();
         let setpoint = SetpointRequest {
             id: CommandId([0; 16]),
             tag,

@@ -107,7 +107,8 @@ pub(super) async fn lab_values(
     from: ReadFrom,
 ) -> BTreeMap<TagPath, LabValue> {
     let (site, mut readings, mut values) = tags.with_readings(|machine, samples| {
-        let (mut readings, mut values) = (Vec::new(), Vec::new());
+        let mut readings = Vec::new();
+        let mut values = Vec::new();
         for path in paths {
             let Some((device, spec)) = machine.site().tag(&path) else {
                 continue;

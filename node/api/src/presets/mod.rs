@@ -47,10 +47,8 @@ pub async fn list(
     let mut presets = Vec::new();
     for (name, revision, content) in store.list(DocumentKind::Preset) {
         let (description, row_count) = Preset::summarize(&content.text);
-        let (row_count, revision) = (
-            u32::try_from(row_count).unwrap_or(u32::MAX),
-            Some(documents::revision_to_wire(revision)),
-        );
+        let row_count = u32::try_from(row_count).unwrap_or(u32::MAX);
+        let revision = Some(documents::revision_to_wire(revision));
         presets.push(v1::PresetSummary {
             name: name.to_owned(),
             description,
@@ -98,7 +96,8 @@ pub async fn save(
             .map(row_from_wire)
             .collect::<Result<_, _>>()?,
     };
-    let (kind, text) = (DocumentKind::Preset.as_str().to_owned(), preset.to_toml());
+    let kind = DocumentKind::Preset.as_str().to_owned();
+    let text = preset.to_toml();
     let document = v1::SaveDocumentRequest {
         kind,
         name,

@@ -183,7 +183,8 @@ pub async fn cancel(
     services: &Services,
     request: v1::CancelRestoreRequest,
 ) -> Result<v1::CancelRestoreResponse, ApiError> {
-    let (cluster, id) = (&services.cluster, request::id(&request.id)?);
+    let cluster = &services.cluster;
+    let id = request::id(&request.id)?;
     let v1::CancelRestoreRequest { actor, reason, .. } = request;
     commit_and_wait(
         cluster,
@@ -193,7 +194,8 @@ pub async fn cancel(
     .await?;
     let mut stops = Vec::new();
     for (tag, stop) in cluster.read(|machine| moves(machine, &id)) {
-        let (actor, reason) = (actor.clone(), reason.clone());
+        let actor = actor.clone();
+        let reason = reason.clone();
         stops.push(stop_move(
             services,
             v1::SteerRampRequest {
@@ -225,7 +227,8 @@ fn moves(machine: &Machine, id: &CommandId) -> Vec<(TagPath, CommandId)> {
     let Some(restore) = machine.find_restore(id) else {
         return vec![];
     };
-    let (request, mut moves) = (&restore.request, Vec::new());
+    let request = &restore.request;
+    let mut moves = Vec::new();
     for (number, (row, result)) in request.rows.iter().zip(&restore.results).enumerate() {
         let ramp = machine.ramp(&row.tag).filter(|ramp| {
             ramp.state == RampState::Stopped && ramp.command == request.command_id(number)

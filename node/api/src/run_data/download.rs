@@ -82,7 +82,8 @@ pub async fn start(
             .next_page()
             .await
             .map_err(|error| download.run.error(&error))?;
-        let (rows_done, row_count) = (download.rows_done, download.overview.row_count);
+        let rows_done = download.rows_done;
+        let row_count = download.overview.row_count;
         let message = |data: &[u8]| {
             Ok::<_, ApiError>(v1::DownloadRunResponse {
                 data: data.to_vec(),
@@ -119,13 +120,15 @@ fn parameters_json(parameters: &Parameters) -> String {
 
 impl Download {
     async fn next_page(&mut self) -> io::Result<Vec<u8>> {
-        let (first, row_count) = (self.rows_done, self.overview.row_count);
+        let first = self.rows_done;
+        let row_count = self.overview.row_count;
         let (page, count) = self
             .run
             .page(&mut self.overview, &self.header, first..row_count)
             .await?;
         self.rows_done += u64::from(count);
-        let (is_last, parquet) = (self.rows_done == row_count, self.parquet.take());
+        let is_last = self.rows_done == row_count;
+        let parquet = self.parquet.take();
         let parameters = self.parameters.clone();
         let encoded = self.run.files.with_store(move |_| {
             let Some(mut writer) = parquet else {

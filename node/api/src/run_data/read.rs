@@ -121,7 +121,9 @@ impl Run {
     ) -> io::Result<(Table, u32)> {
         let rows_max = ROWS_MAX.min(PAGE_CELLS_MAX / header.columns().len().max(1));
         let end = rows.end.min(rows.start.saturating_add(rows_max as u64));
-        let (mut table, mut next, mut bytes) = (header.clone(), rows.start, 0);
+        let mut table = header.clone();
+        let mut next = rows.start;
+        let mut bytes = 0;
         let later = pieces(&view.files)
             .into_iter()
             .filter(|piece| piece.rows.end > rows.start);

@@ -32,7 +32,6 @@ const PAGE_RUNS_MAX: u32 = 10_000;
 const SEARCH_BATCH: usize = 1_000;
 
 /// Returns the error for an id without a record. Ids start at 1, and an omitted one is 0.
-#[must_use]
 pub fn unknown_run(id: u64) -> ApiError {
     if id == 0 {
         return ApiError::new(ErrorCode::BadRequest, "the id of the run is missing");
@@ -177,7 +176,8 @@ pub async fn edit(
         request.expected_revision = None;
     }
 
-    let (id, request_id) = (request.id, request.request_id.clone());
+    let id = request.id;
+    let request_id = request.request_id.clone();
     commit(cluster, Kind::Edit(request), Some(request_id)).await?;
     respond_with(cluster, id)
 }
@@ -190,10 +190,8 @@ pub async fn set_paused(
     cluster: &Proposals,
     request: v1::SetQueuePausedRequest,
 ) -> Result<v1::SetQueuePausedResponse, ApiError> {
-    let (program, request_id) = (
-        device_from_wire(&request.program).map_err(|error| bad_request(&error))?,
-        request.request_id.clone(),
-    );
+    let program = device_from_wire(&request.program).map_err(|error| bad_request(&error))?;
+    let request_id = request.request_id.clone();
     commit(cluster, Kind::SetPaused(request), Some(request_id)).await?;
     Ok(v1::SetQueuePausedResponse {
         pause_cause: cluster.read(|machine| pause_cause(machine, &program)),
@@ -269,7 +267,8 @@ pub async fn list(
 fn page(cluster: &Proposals, search: &Search, mut before: u64, limit: u32) -> v1::ListRunsResponse {
     let mut budget = PageBudget::new(limit);
     let mut runs: Vec<v1::RunRecord> = Vec::new();
-    let (mut names, is_first_page) = (BTreeSet::new(), before == u64::MAX);
+    let mut names = BTreeSet::new();
+    let is_first_page = before == u64::MAX;
     loop {
         let batch: Vec<Arc<RunRecord>> = cluster.read(|machine| {
             machine

@@ -37,7 +37,8 @@ impl Elections {
             }
             // The winner of a term is the node that started its election.
             if status.term != term {
-                (term, started) = (status.term, Some(now));
+                term = status.term;
+                started = Some(now);
             }
             if let Some(called_unix_ms) = started.take_if(|_| status.role == Role::Leader) {
                 *self.last_won.lock() = Some(v1::Election {

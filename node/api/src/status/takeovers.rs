@@ -21,7 +21,6 @@ pub(super) fn latest(machine: &Machine) -> Vec<v1::TakeoverStatus> {
 }
 
 /// Converts one takeover.
-#[must_use]
 pub fn status(machine: &Machine, record: &TakeoverRecord) -> v1::TakeoverStatus {
     let began = record.began();
     let elapsed_ms = |time: Timestamp| {

@@ -176,7 +176,8 @@ impl WatchState {
                     .map(|removed_tag| (removed_tag, self.step)),
             );
             self.row_indexes.clear();
-            (self.layout, self.readings_changed) = (self.step, self.step);
+            self.layout = self.step;
+            self.readings_changed = self.step;
         }
         self.devices.clear();
         for (row, (path, tag)) in self.rows.iter_mut().zip(all) {
@@ -286,8 +287,9 @@ impl WatchState {
             );
             if lost.is_some() != setpoint.lost.is_some() || (needs_details && lost != setpoint.lost)
             {
-                (setpoint.lost, row.reading_changed, self.readings_changed) =
-                    (lost, self.step, self.step);
+                setpoint.lost = lost;
+                row.reading_changed = self.step;
+                self.readings_changed = self.step;
             }
         }
     }
@@ -498,7 +500,8 @@ impl Row {
         self.has_setpoint = reading.setpoint.is_some();
         let is_changed = *self.reading != reading;
         if is_changed {
-            (*self.reading, self.reading_changed) = (reading, step);
+            *self.reading = reading;
+            self.reading_changed = step;
         }
         is_changed
     }
@@ -517,8 +520,9 @@ impl Row {
         let sample = effective_sample(self.measured.clone(), context);
         let why = quality_message(self.measured.as_ref(), sample.quality);
         if (self.has_error_text || !why.is_empty()) && self.reading.why != why {
-            (self.reading.why, self.has_error_text, self.reading_changed) =
-                (why.to_owned(), !why.is_empty(), step);
+            self.reading.why = why.to_owned();
+            self.has_error_text = !why.is_empty();
+            self.reading_changed = step;
         }
         let sample = v1::Sample::from(&sample);
         let is_changed = self.published.sample.as_ref().is_none_or(|published| {
@@ -531,7 +535,8 @@ impl Row {
                 || elapsed >= REPORT_INTERVAL_MAX
         });
         if is_changed {
-            (self.published.sample, self.sample_changed) = (Some(sample), step);
+            self.published.sample = Some(sample);
+            self.sample_changed = step;
         }
         is_changed
     }

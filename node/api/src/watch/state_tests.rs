@@ -174,7 +174,8 @@ fn device_error_text_is_sent_once_and_cleared_with_its_sample() {
 #[test]
 fn up_to_date_watchers_share_the_encoded_bytes() {
     let mut fixture = Fixture::new(3);
-    let (mut one, mut other) = (WatcherPosition::default(), WatcherPosition::default());
+    let mut one = WatcherPosition::default();
+    let mut other = WatcherPosition::default();
     for step in 0..3 {
         let [a, b] = [&mut one, &mut other].map(|position| {
             fixture
@@ -219,7 +220,8 @@ fn unchanged_samples_are_sent_only_once_a_second() {
 #[test]
 fn slow_watcher_gets_latest_values_and_converges() {
     let mut fixture = Fixture::new(4);
-    let (mut fast, mut slow) = (Client::default(), Client::default());
+    let mut fast = Client::default();
+    let mut slow = Client::default();
     fast.receive(&mut fixture.state);
     slow.receive(&mut fixture.state);
     for step in 1..=50 {
@@ -309,7 +311,8 @@ fn empty_selection_sends_one_empty_message() {
 #[test]
 fn live_frames_use_the_indexes_of_the_snapshot() {
     let mut fixture = Fixture::new(3);
-    let (mut client, mut other) = (WatcherPosition::default(), WatcherPosition::default());
+    let mut client = WatcherPosition::default();
+    let mut other = WatcherPosition::default();
     let (layout, tags) = fixture.state.snapshot(&mut client);
     fixture.state.snapshot(&mut other);
     assert_eq!(

@@ -49,11 +49,9 @@ async fn unreachable_node_is_skipped_and_responding_node_is_preferred() {
 #[tokio::test]
 async fn frozen_nodes_delay_a_request_only_briefly() {
     for retry in [Retry::Idempotent, Retry::AtMostOnce] {
-        let (frozen, also_frozen, fake) = (
-            FakeNode::start().await,
-            FakeNode::start().await,
-            FakeNode::start().await,
-        );
+        let frozen = FakeNode::start().await;
+        let also_frozen = FakeNode::start().await;
+        let fake = FakeNode::start().await;
         frozen.freeze();
         also_frozen.freeze();
         serve_one_tag(&fake);
@@ -101,7 +99,8 @@ async fn slow_node_is_not_abandoned() {
 
 #[tokio::test]
 async fn request_with_unknown_outcome_is_retried_only_if_idempotent() {
-    let (broken, fake) = (FakeNode::start().await, FakeNode::start().await);
+    let broken = FakeNode::start().await;
+    let fake = FakeNode::start().await;
     broken.on_get_tags(|_| Err(Status::unavailable("broken pipe")));
     serve_one_tag(&fake);
     let client = client(vec![broken.endpoint(), fake.endpoint()], TIMEOUT);
@@ -132,7 +131,8 @@ async fn request_is_retried_during_an_election() {
 
 #[tokio::test]
 async fn final_error_is_not_retried() {
-    let (refusing, other) = (FakeNode::start().await, FakeNode::start().await);
+    let refusing = FakeNode::start().await;
+    let other = FakeNode::start().await;
     refusing.on_get_tags(|_| Err(ApiError::new(ErrorCode::BadSelector, "no glob").into()));
     let failure = get(
         &client(vec![refusing.endpoint(), other.endpoint()], TIMEOUT),
@@ -148,7 +148,8 @@ async fn final_error_is_not_retried() {
 
 #[tokio::test]
 async fn unreachable_nodes_fail_fast_and_are_all_listed() {
-    let (a, b) = (unused_endpoint().await, unused_endpoint().await);
+    let a = unused_endpoint().await;
+    let b = unused_endpoint().await;
     let started = Instant::now();
     let failure = get(
         &client(vec![a.clone(), b.clone()], TIMEOUT),
@@ -170,7 +171,8 @@ async fn unreachable_nodes_fail_fast_and_are_all_listed() {
 
 #[tokio::test]
 async fn uninitialized_node_does_not_hide_a_cluster_member() {
-    let (empty, fake) = (FakeNode::start().await, FakeNode::start().await);
+    let empty = FakeNode::start().await;
+    let fake = FakeNode::start().await;
     empty.on_get_tags(|_| {
         Err(ApiError::new(ErrorCode::NotInitialised, "belongs to no cluster").into())
     });

@@ -36,7 +36,6 @@ pub(crate) struct Failure {
 
 impl Failure {
     /// Creates a failure that the client detected, with the code's default remedy.
-    #[must_use]
     pub(crate) fn new(kind: FailureKind, code: ErrorCode, message: impl Into<String>) -> Self {
         let (code, remedy) = (code.to_string(), code.remedy().to_owned());
         Self {
@@ -50,7 +49,6 @@ impl Failure {
     }
 
     /// Creates the failure for a connection to `endpoint` that could not be established.
-    #[must_use]
     pub(crate) fn unreachable(endpoint: &str, reason: &str) -> Self {
         Self::new(
             FailureKind::Unreachable,
@@ -60,7 +58,6 @@ impl Failure {
     }
 
     /// Creates the failure for a request that was sent to `endpoint` and timed out.
-    #[must_use]
     pub(crate) fn timed_out(endpoint: &str) -> Self {
         Self::new(
             FailureKind::InDoubt,
@@ -70,7 +67,6 @@ impl Failure {
     }
 
     /// Classifies the error status that `endpoint` returned.
-    #[must_use]
     pub(crate) fn from_status(endpoint: &str, status: &Status) -> Self {
         let Some(error) = Self::node_error(status) else {
             return Self::without_code(endpoint, status);
@@ -101,7 +97,6 @@ impl Failure {
     }
 
     /// Extracts the Labkeeper error from a status. Returns `None` for a transport error.
-    #[must_use]
     pub(crate) fn node_error(status: &Status) -> Option<v1::Error> {
         let info = status
             .get_details_error_info()
@@ -155,7 +150,6 @@ impl Failure {
     }
 
     /// Returns the error code, if this version knows it.
-    #[must_use]
     pub(crate) fn code(&self) -> Option<ErrorCode> {
         self.error
             .code
@@ -193,7 +187,6 @@ impl Failure {
 
     /// Checks whether an immediate retry is pointless, because the node is unreachable or belongs
     /// to no cluster.
-    #[must_use]
     pub(crate) fn is_persistent(&self) -> bool {
         self.kind == FailureKind::Unreachable
             || matches!(

@@ -83,14 +83,12 @@ pub(super) struct ClientArgs {
 
 impl ClientArgs {
     /// Returns the name to act under: `--as`, or `USER@HOST`.
-    #[must_use]
     pub(super) fn actor(&self) -> String {
         self.actor.clone().unwrap_or_else(whoami)
     }
 
     /// Makes these options global, so they are accepted before and after any subcommand. Commands
     /// that contact no node ignore them, so a script can put them in front of every command.
-    #[must_use]
     pub(super) fn make_global(command: clap::Command) -> clap::Command {
         let client_options = Self::augment_args(clap::Command::new(""));
         add_missing_args(
@@ -207,7 +205,6 @@ impl Client {
     }
 
     /// Returns how long each request is retried.
-    #[must_use]
     pub(super) const fn timeout(&self) -> Duration {
         self.timeout
     }

@@ -294,7 +294,8 @@ mod tests {
 
     #[test]
     fn environment_variables_override_the_credentials_file() {
-        let (own_site, second) = (site("ours", &[]), site("second", &[]));
+        let own_site = site("ours", &[]);
+        let second = site("second", &[]);
         let sites = vec![own_site.clone(), second.clone()];
         let trust = Trust {
             ca: Some(ca(&own_site)),

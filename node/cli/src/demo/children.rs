@@ -42,7 +42,6 @@ pub(super) struct Process {
 impl Process {
     /// Prepares a process that runs this binary with other arguments and logs to `NAME.log`. Does
     /// not start it.
-    #[must_use]
     pub(super) fn new(dir: &DemoDir, name: &str, arguments: &[&str]) -> Self {
         let arguments = arguments
             .iter()
@@ -96,7 +95,8 @@ impl Process {
         // Use a separate process group. Ctrl-C then reaches only the demo, which stops its children
         // in order.
         command.process_group(0).kill_on_drop(true);
-        (self.child, self.is_frozen) = (Some(command.spawn().map_err(start_error)?), false);
+        self.child = Some(command.spawn().map_err(start_error)?);
+        self.is_frozen = false;
         Ok(())
     }
 
@@ -106,7 +106,8 @@ impl Process {
         };
         match child.try_wait() {
             Ok(Some(status)) => {
-                (self.child, self.last_exit) = (None, Some(status));
+                self.child = None;
+                self.last_exit = Some(status);
                 false
             }
             Ok(None) => true,
@@ -133,7 +134,6 @@ impl Process {
     }
 
     /// Returns the last non-empty line of its log.
-    #[must_use]
     pub(super) fn last_log_line(&self) -> String {
         let log = std::fs::read_to_string(self.dir.file(&format!("{}.log", self.name)))
             .unwrap_or_default();

@@ -40,7 +40,6 @@ pub(super) enum DirContents {
 
 impl DemoDir {
     /// Wraps a path, which need not exist.
-    #[must_use]
     pub(super) fn new(path: &Path) -> Self {
         Self {
             path: path.to_owned(),
@@ -48,7 +47,6 @@ impl DemoDir {
     }
 
     /// Returns the path of a file in the directory.
-    #[must_use]
     pub(super) fn file(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }

@@ -53,7 +53,6 @@ enum State {
 
 impl Nemesis {
     /// Creates a nemesis that is off. The same seed gives the same choices.
-    #[must_use]
     pub(super) fn new(seed: u64) -> Self {
         Self {
             state: State::Off,
@@ -61,7 +60,6 @@ impl Nemesis {
         }
     }
 
-    #[must_use]
     pub(super) fn is_on(&self) -> bool {
         matches!(
             self.state,

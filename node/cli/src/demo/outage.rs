@@ -106,10 +106,8 @@ impl OutageProbe {
                 Some(error) => Err(CliError::from_wire(&error)),
             }
         };
-        let (committed_ms, written_ms) = (
-            wait_for(WaitLevel::Committed).await?,
-            wait_for(WaitLevel::Written).await?,
-        );
+        let committed_ms = wait_for(WaitLevel::Committed).await?;
+        let written_ms = wait_for(WaitLevel::Written).await?;
         Ok(Outage {
             node: self.leader,
             tag: self.request.tag,

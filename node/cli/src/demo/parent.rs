@@ -16,7 +16,6 @@ pub(crate) struct ParentArgs {
 
 /// Returns the arguments that make a child exit with this process. The kernel ties the child to the
 /// thread that starts it, so start the child on a thread that lives as long as the process.
-#[must_use]
 pub(crate) fn child_arguments() -> [String; 2] {
     ["--end-with".to_owned(), std::process::id().to_string()]
 }

@@ -92,7 +92,6 @@ impl Plan {
     }
 
     /// Returns the nodes in the order in which they join.
-    #[must_use]
     pub(super) fn nodes(&self) -> Vec<NodePlan> {
         let node = |(i, letter): (u16, char)| NodePlan {
             name: format!("lab-{letter}"),
@@ -103,19 +102,16 @@ impl Plan {
     }
 
     /// Returns the address of the simulated plant's control API.
-    #[must_use]
     pub(super) fn control(&self) -> String {
         format!("127.0.0.1:{}", self.base_port + CONTROL_OFFSET)
     }
 
     /// Returns the address of the demo's own HTTP API.
-    #[must_use]
     pub(super) fn api_address(&self) -> String {
         format!("127.0.0.1:{}", self.base_port + API_OFFSET)
     }
 
     /// Returns the origins of the nodes' web UI, each with both `127.0.0.1` and `localhost`.
-    #[must_use]
     pub(super) fn web_origins(&self) -> Vec<String> {
         let node_origins = |node: NodePlan| {
             [
@@ -128,7 +124,6 @@ impl Plan {
 
     /// Returns every address that must be free before the start. `devices` are the addresses of the
     /// simulated devices.
-    #[must_use]
     pub(super) fn addresses(&self, devices: &[String]) -> Vec<String> {
         let nodes = self.nodes();
         let node_addresses = nodes.into_iter().flat_map(|node| [node.grpc, node.http]);
@@ -140,7 +135,6 @@ impl Plan {
 
     /// Returns the text of a node's configuration file. Its data directory lies next to the file
     /// and has the node's name.
-    #[must_use]
     pub(super) fn node_toml(&self, node: &NodePlan) -> String {
         let NodePlan { name, grpc, http } = node;
         let seeds: Vec<String> = self

@@ -178,10 +178,8 @@ impl Dashboard {
     /// Executes a typed command and reports the result.
     async fn handle_input(&mut self, lab: &mut Lab, line: &str) -> Result<(), CliError> {
         let mut words = line.split_whitespace();
-        let (verb, name) = (
-            words.next().unwrap_or_default(),
-            words.next().unwrap_or_default(),
-        );
+        let verb = words.next().unwrap_or_default();
+        let name = words.next().unwrap_or_default();
         let node = lab.nodes.iter().position(|process| process.name == name);
         match (verb, node) {
             ("kill", None) if name == "leader" => self.kill_leader(lab, None).await,

@@ -87,7 +87,6 @@ impl Output {
     }
 
     /// Checks whether the output is text on a terminal, so that it can be redrawn in place.
-    #[must_use]
     pub(super) fn is_interactive(&self) -> bool {
         !self.json && std::io::stdout().is_terminal()
     }
@@ -114,7 +113,6 @@ pub(super) fn note_lines(text: &str) {
 }
 
 /// Pads rows into aligned columns, separated by two spaces and without trailing spaces.
-#[must_use]
 pub(super) fn columns(rows: &[Vec<String>]) -> Vec<String> {
     let count = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
@@ -141,7 +139,6 @@ pub(super) fn columns(rows: &[Vec<String>]) -> Vec<String> {
 }
 
 /// Builds a table row.
-#[must_use]
 pub(super) fn row<const N: usize>(cells: [&str; N]) -> Vec<String> {
     cells.map(str::to_owned).to_vec()
 }

@@ -159,7 +159,6 @@ impl Reading {
         Ok(before != self.sample)
     }
 
-    #[must_use]
     pub(crate) fn json(&self) -> ReadingJson {
         ReadingJson {
             tag: self.tag.clone(),
@@ -194,7 +193,6 @@ impl Reading {
     }
 
     /// Returns the table header for [`Reading::row`].
-    #[must_use]
     pub(crate) fn header() -> Vec<String> {
         row([
             "TAG", "VALUE", "UNIT", "QUALITY", "AGE", "OWNER", "SETPOINT",
@@ -202,7 +200,6 @@ impl Reading {
     }
 
     /// Returns the reading as a table row.
-    #[must_use]
     pub(crate) fn row(&self, now: Timestamp) -> Vec<String> {
         let age = if self.sample.time == Timestamp(0) {
             "-".to_owned()
@@ -322,7 +319,6 @@ impl Reading {
     }
 
     /// Formats the reading as a log line, with the timestamp instead of the age.
-    #[must_use]
     pub(crate) fn line(&self) -> String {
         let time = if self.sample.time == Timestamp(0) {
             "-".to_owned()

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 /// Parses a value from the command line: `true` or `false`, an integer, or a real number (including
 /// `nan`, which nodes reject as a setpoint). Anything else is text.
-#[must_use]
 pub(crate) fn parse(text: &str) -> Value {
     match text {
         "true" => return Value::Bool(true),
@@ -26,7 +25,6 @@ pub(crate) fn parse(text: &str) -> Value {
 
 /// Converts a value to its native JSON type. NaN and infinity become null, because JSON cannot
 /// represent them.
-#[must_use]
 pub(crate) fn to_json(value: Option<&Value>) -> serde_json::Value {
     match value {
         None => serde_json::Value::Null,
@@ -67,7 +65,6 @@ fn round_for_display(number: f64, spread: f64) -> f64 {
 }
 
 /// Formats a number of a series whose values differ by `spread`, which is 0 for a single number.
-#[must_use]
 pub(crate) fn number_to_text(number: f64, spread: f64) -> String {
     let rounded = round_for_display(number, spread);
     let size = rounded.abs();
@@ -80,7 +77,6 @@ pub(crate) fn number_to_text(number: f64, spread: f64) -> String {
 
 /// Formats a value for display. Very small or large real numbers, such as pressures, get an
 /// exponent.
-#[must_use]
 pub(crate) fn to_text(value: Option<&Value>) -> String {
     match value {
         None => "-".to_owned(),
@@ -98,7 +94,6 @@ pub(crate) fn json_to_text(value: &serde_json::Value) -> String {
 }
 
 /// Returns the label that a node sent with a value, or the value if there is no label.
-#[must_use]
 pub(crate) fn label_or(label: &str, value: &impl ToString) -> String {
     if label.is_empty() {
         value.to_string()
@@ -108,7 +103,6 @@ pub(crate) fn label_or(label: &str, value: &impl ToString) -> String {
 }
 
 /// Formats a timestamp as RFC 3339 in UTC: `2026-03-01T12:00:00.123456789Z`.
-#[must_use]
 pub(crate) fn time(time: Timestamp) -> String {
     // Every 64-bit count of nanoseconds lies between the years 1677 and 2262, which jiff can
     // represent.
@@ -119,7 +113,6 @@ pub(crate) fn time(time: Timestamp) -> String {
 
 /// Removes the digits below a millisecond from the result of [`time`], if standard output is a
 /// terminal.
-#[must_use]
 pub(crate) fn time_for_display(time: &str) -> String {
     if std::io::stdout().is_terminal() {
         to_milliseconds(time)
@@ -129,20 +122,17 @@ pub(crate) fn time_for_display(time: &str) -> String {
 }
 
 /// Formats the result of [`time`] with exactly three decimals.
-#[must_use]
 pub(crate) fn to_milliseconds(time: &str) -> String {
     time.parse::<jiff::Timestamp>()
         .map_or_else(|_| time.to_owned(), |time| format!("{time:.3}"))
 }
 
 /// Formats the time since `time`, such as `0.3 s`, `12 s`, `5 min`, `2 h` or `3 d`.
-#[must_use]
 pub(crate) fn age(time: Timestamp, now: Timestamp) -> String {
     span(now.saturating_since(time))
 }
 
 /// Formats a duration in the same way as [`age`].
-#[must_use]
 pub(crate) fn span(span: Duration) -> String {
     match span.as_secs_f64() {
         s if s < 10.0 => format!("{s:.1} s"),
@@ -154,7 +144,6 @@ pub(crate) fn span(span: Duration) -> String {
 }
 
 /// Formats a number with a noun that has a regular plural: `1 change`, `2 changes`.
-#[must_use]
 pub(crate) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

@@ -24,7 +24,6 @@ pub enum ImageType {
 
 impl ImageType {
     /// Recognizes an image by its first bytes.
-    #[must_use]
     pub fn of(bytes: &[u8]) -> Option<Self> {
         match bytes {
             [0x89, b'P', b'N', b'G', 0x0D, 0x0A, 0x1A, 0x0A, ..] => Some(Self::Png),
@@ -33,7 +32,6 @@ impl ImageType {
         }
     }
 
-    #[must_use]
     pub const fn media_type(self) -> &'static str {
         match self {
             Self::Svg => "image/svg+xml",
@@ -44,7 +42,6 @@ impl ImageType {
 
     /// Turns the name of an uploaded file into a valid file name. A name that is valid already is
     /// returned unchanged.
-    #[must_use]
     pub fn file_name(self, uploaded: &str) -> String {
         if is_file_name(uploaded) {
             return uploaded.to_owned();
@@ -65,7 +62,6 @@ impl ImageType {
 }
 
 /// Checks whether a text is the name of an image file, without a directory.
-#[must_use]
 pub fn is_file_name(text: &str) -> bool {
     let extension = text.rsplit_once('.').map_or("", |(_, extension)| extension);
     Name::new(text).is_ok()

@@ -67,7 +67,6 @@ pub fn parse(file: &str, text: &str) -> Result<v1::Screen, ConfigError> {
 
 /// Parses only the title and the start flag of a canonical text, which is much faster than parsing
 /// its cards.
-#[must_use]
 pub fn parse_head(canonical: &str) -> v1::Screen {
     let head = if canonical.starts_with('[') {
         ""
@@ -78,7 +77,6 @@ pub fn parse_head(canonical: &str) -> v1::Screen {
 }
 
 /// Returns the canonical text of a valid screen, and the images and tags that it names.
-#[must_use]
 pub fn describe(screen: &v1::Screen) -> CheckedDocument {
     let setpoints = screen.cards.iter().filter(|card| card.r#type == "setpoint");
     let operated = screen
@@ -104,7 +102,6 @@ pub fn describe(screen: &v1::Screen) -> CheckedDocument {
 }
 
 /// Checks whether a text has keys that nodes before version 0.4 cannot parse.
-#[must_use]
 pub fn needs_level_four(text: &str) -> bool {
     let has_new_key = |item: &v1::DrawingItem| {
         !item.operate.is_empty() || !item.states.is_empty() || item.on_above.is_some()
@@ -316,7 +313,8 @@ fn read_item(table: Table<'_>) -> Option<v1::DrawingItem> {
 }
 
 fn read_range(table: &Table<'_>) -> (Option<f64>, Option<f64>) {
-    let (min, max) = (table.get("min", finite), table.get("max", finite));
+    let min = table.get("min", finite);
+    let max = table.get("max", finite);
     if min.zip(max).is_some_and(|(min, max)| min >= max) {
         table.error(
             "max",

@@ -201,7 +201,10 @@ fn any_item() -> impl Strategy<Value = v1::DrawingItem> {
         0..360_u32,
     )
         .prop_map(|(symbol, label, numbers, rotation)| {
-            let (x, y, width, height) = (numbers[0], numbers[1], numbers[2], numbers[3]);
+            let x = numbers[0];
+            let y = numbers[1];
+            let width = numbers[2];
+            let height = numbers[3];
             let base = v1::DrawingItem {
                 symbol: symbol.into(),
                 label,

@@ -48,7 +48,6 @@ impl Keys {
 
 /// Writes a screen as TOML, without the fields that its cards and symbols do not use. The screen
 /// need not be valid.
-#[must_use]
 pub fn to_toml(screen: &v1::Screen) -> String {
     let mut head = Keys::default();
     head.text("title", &screen.title);

@@ -42,7 +42,6 @@ pub struct UpdatedCopy {
 
 impl Profile {
     /// Returns a warning for each copy in a site file whose built-in profile has changed since.
-    #[must_use]
     pub fn outdated_copies(text: &str, file: &str) -> Vec<Finding> {
         // Most sites have no copy, and a large file is slow to parse.
         let candidates: Vec<Self> = Self::ALL

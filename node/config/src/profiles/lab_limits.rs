@@ -54,7 +54,6 @@ impl LabLimit {
 
 impl Profile {
     /// Returns the setpoints whose limits only the lab can know, in the order of the profile.
-    #[must_use]
     pub fn lab_limits(self) -> Vec<LabLimit> {
         let document = self.document();
         tags_of(&document["profiles"][self.name])

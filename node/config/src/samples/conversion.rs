@@ -161,7 +161,8 @@ impl Conversion {
     /// Returns `None` if the units measure different quantities, or if one is unknown. A missing
     /// unit equals every unit.
     pub(super) fn between(from: &str, to: &str) -> Option<Self> {
-        let (from, to) = (normalize(from), normalize(to));
+        let from = normalize(from);
+        let to = normalize(to);
         let has_both = !Unit::new(&from).is_any() && !Unit::new(&to).is_any();
         // Loggers and sites write `%` for a unit such as `%RH`.
         let is_percentage = (from == "%" && to.starts_with('%')) || (to == "%" && from == "%RH");

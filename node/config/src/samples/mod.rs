@@ -122,7 +122,6 @@ pub struct SamplesFormat {
 
 impl SamplesFormat {
     /// Creates a format with no options set.
-    #[must_use]
     pub const fn new(hints: OptionHints) -> Self {
         Self {
             columns: BTreeMap::new(),

@@ -1088,7 +1088,8 @@ proptest! {
     #[test]
     fn any_gmt_offset_in_a_header_gives_the_right_instant(offset_minutes in -720_i64..=840) {
         let sign = if offset_minutes < 0 { '-' } else { '+' };
-        let (hours, minutes) = (offset_minutes.abs() / 60, offset_minutes.abs() % 60);
+        let hours = offset_minutes.abs() / 60;
+        let minutes = offset_minutes.abs() % 60;
         let header = format!("\"#\",\"Date Time, GMT{sign}{hours:02}:{minutes:02}\",\"Temp\"");
         let csv = format!("\"Plot Title: Room\"\n{header}\n1,12/31/25 10:00:00 AM,20.5\n");
         let no_zone = SamplesFormat { zone: None, ..one_column("Temp") };
@@ -1107,7 +1108,8 @@ proptest! {
         if file_unit == tag_unit {
             prop_assert_eq!(error, None);
         } else {
-            let (error, expected) = (error.unwrap_or_default(), format!("is in {file_unit}, but {A} is in {tag_unit}"));
+            let error = error.unwrap_or_default();
+            let expected = format!("is in {file_unit}, but {A} is in {tag_unit}");
             prop_assert!(error.contains(&expected), "the error is {:?}", error);
         }
     }

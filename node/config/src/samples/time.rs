@@ -219,10 +219,8 @@ impl TimeParser {
             return None;
         }
         let year_first = Self::new(None, Some(DayMonthOrder::YearFirst));
-        let (used, other) = (
-            self.civil(text).ok()??.date(),
-            year_first.civil(text).ok()??.date(),
-        );
+        let used = self.civil(text).ok()??.date();
+        let other = year_first.civil(text).ok()??.date();
         let message = format!("{text:?} is read as {used}, but is {other} if the year comes first");
         Some(InvalidValue::new(
             message,
@@ -398,10 +396,8 @@ impl TimeParser {
                 Some(DayMonthOrder::YearFirst) => (None, None, None),
                 None => match (year(last), integer(a), integer(b)) {
                     (Some(year), Some(a @ 1..=12), Some(b @ 1..=12)) if a != b => {
-                        let (day_first, month_first) = (
-                            format!("{year}-{b:02}-{a:02}"),
-                            format!("{year}-{a:02}-{b:02}"),
-                        );
+                        let day_first = format!("{year}-{b:02}-{a:02}");
+                        let month_first = format!("{year}-{a:02}-{b:02}");
                         let message = format!(
                             "{text:?} may be {day_first} or {month_first}, and no other date in the file shows which"
                         );

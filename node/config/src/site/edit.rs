@@ -33,7 +33,6 @@ pub struct KeyEdit {
 
 /// Returns the table or value at a path as JSON. A device has its tags only if the path asks for
 /// them.
-#[must_use]
 pub fn keys_at(site: &SiteSpec, path: &[String]) -> Option<String> {
     let mut shown = site.clone();
     let keys: Vec<&str> = path.iter().map(String::as_str).collect();
@@ -63,7 +62,6 @@ pub fn keys_at(site: &SiteSpec, path: &[String]) -> Option<String> {
 }
 
 /// Returns a tag's table as JSON.
-#[must_use]
 pub fn tag_keys(tag: &TagSpec) -> String {
     let table: Table = toml_edit::DocumentMut::from(tag_table(tag))
         .to_string()

@@ -15,7 +15,6 @@ const VALUE_TYPES: [&str; 11] = [
 const REGISTER: &str = "(coil|discrete|input|holding):([0-9]+|0x[0-9a-fA-F]+)";
 
 /// Returns the JSON Schema of a site file.
-#[must_use]
 pub fn site_schema() -> Value {
     let mut definitions = Map::new();
     let mut define = |name: String, schema: Value| {
@@ -135,7 +134,9 @@ fn object(keys: &Keys, case: &Case, required: Required) -> Value {
         case.driver.is_none() && keys.name == "DEVICE",
         &mut allowed,
     );
-    let (mut properties, mut order, mut required_names) = (Map::new(), vec![], vec![]);
+    let mut properties = Map::new();
+    let mut order = vec![];
+    let mut required_names = vec![];
     for key in allowed {
         let schema = property(key, case, required);
         match properties.get_mut(key.name) {
@@ -194,10 +195,8 @@ fn property(key: &Key, case: &Case, required: Required) -> Value {
     }
     let mut description = without_links(key.description);
     if let Some(limits) = &key.limits {
-        let (min, max) = (
-            write::duration(*limits.start()),
-            write::duration(*limits.end()),
-        );
+        let min = write::duration(*limits.start());
+        let max = write::duration(*limits.end());
         description = format!("{description} From {min} to {max}.");
         schema["x-minimum-ms"] = json!(limits.start().as_millis());
         schema["x-maximum-ms"] = json!(limits.end().as_millis());

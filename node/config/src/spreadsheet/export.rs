@@ -14,7 +14,6 @@ use toml_edit::{Item, TableLike};
 ///
 /// Output with non-ASCII characters starts with a byte order mark, because Excel would otherwise
 /// assume a different encoding.
-#[must_use]
 pub fn export(site: &SiteSpec, kind: CsvKind) -> String {
     let mut writer = csv::Writer::from_writer(vec![]);
     let mut write = |row: &[String]| {

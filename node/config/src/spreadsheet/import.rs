@@ -438,7 +438,8 @@ fn map_findings_to_cells(
             .iter()
             .find(|column| !path.is_empty() && path.starts_with(column.path));
         finding.key = column.map_or_else(|| path.join("."), |column| column.header.to_owned());
-        (finding.file, finding.line) = (csv_file.to_owned(), Some(number));
+        finding.file = csv_file.to_owned();
+        finding.line = Some(number);
     }
     ConfigError {
         code: ErrorCode::SheetInvalid,

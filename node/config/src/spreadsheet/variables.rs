@@ -43,7 +43,8 @@ pub fn import_variables(
             taken: spec.tags.keys().cloned().collect(),
             last_suffix: BTreeMap::new(),
         };
-        let (mut renamed, mut added) = (BTreeMap::new(), vec![]);
+        let mut renamed = BTreeMap::new();
+        let mut added = vec![];
         for (suggestion, tag) in tags {
             let known = tag
                 .source
@@ -118,7 +119,6 @@ impl UniqueNames {
 /// Returns the distinct PV names of a list, such as the output of `dbl`. White space, commas and
 /// semicolons separate the names. A line that starts with `#` is a comment, and so is the rest of a
 /// line from a separate `#`.
-#[must_use]
 pub fn parse_names(text: &str) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let words = text.lines().flat_map(|line| {

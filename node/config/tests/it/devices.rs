@@ -583,7 +583,8 @@ proptest! {
         is_writable in any::<bool>(),
     ) {
         let free_registers = (i32::from(length) + excess).max(1);
-        let (next, access) = (40_001 + free_registers, if is_writable { "RW" } else { "R" });
+        let next = 40_001 + free_registers;
+        let access = if is_writable { "RW" } else { "R" };
         let csv = format!("Address,Name,Type,Access\n40001,Serial,string[{length}],{access}\n{next},Reserved,,\n");
         let site = registers(&format!("{SITE_PREAMBLE}{OVEN}"), &csv, RegisterMapOptions::default()).expect(&csv).after.site;
         let bytes = if !is_writable && free_registers >= i32::from(length) { 2 * length } else { length };

@@ -204,7 +204,9 @@ impl Evaluator {
     /// Returns the tags that a tag needs from [`Sources`], directly or through other computed tags.
     /// They are sorted.
     pub(super) fn sources_of(&self, index: usize) -> Vec<TagPath> {
-        let (mut open, mut seen, mut sources) = (vec![index], BTreeSet::new(), BTreeSet::new());
+        let mut open = vec![index];
+        let mut seen = BTreeSet::new();
+        let mut sources = BTreeSet::new();
         while let Some(index) = open.pop() {
             if let Ok(Compiled {
                 formula,

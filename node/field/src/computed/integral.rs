@@ -113,7 +113,10 @@ impl Total {
     }
 
     pub(super) fn reset(&mut self) {
-        (self.sum, self.is_complete, self.omission, self.previous) = (0.0, true, None, None);
+        self.sum = 0.0;
+        self.is_complete = true;
+        self.omission = None;
+        self.previous = None;
     }
 
     /// Adds the previous total, and the increase between its date and the first reading. `None`

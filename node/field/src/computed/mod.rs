@@ -51,7 +51,6 @@ static REFILL_THREAD: Semaphore = Semaphore::const_new(1);
 static LATEST_WINDOWS: Mutex<BTreeMap<String, (Windows, Totals)>> = Mutex::new(BTreeMap::new());
 
 /// Returns the tags that a computed tag reads directly. Any other tag has none.
-#[must_use]
 pub fn inputs_of(site: &SiteSpec, path: &TagPath) -> Vec<TagPath> {
     let computed = site
         .tag(path)
@@ -196,7 +195,8 @@ impl SegmentCalculator {
             Arc::clone(raw_readings),
         );
         state.follow_inputs(site, &inputs);
-        let (cluster, recorder) = (context.cluster.clone(), Arc::clone(&context.recorder));
+        let cluster = context.cluster.clone();
+        let recorder = Arc::clone(&context.recorder);
         let previous_totals = PreviousTotals {
             me: context.me,
             cluster: cluster.clone(),
@@ -229,7 +229,8 @@ impl SegmentCalculator {
     /// Sets `system/total-incomplete/DEVICE`. An acknowledgement accepts the omissions in the
     /// alarm's text. Newer ones raise it again.
     pub(crate) fn update_total_alarm(&self, segment: &str, device: &Name, alarms: &OwnerAlarms) {
-        let (state, kind) = (self.state.lock(), SystemAlarm::TotalIncomplete);
+        let state = self.state.lock();
+        let kind = SystemAlarm::TotalIncomplete;
         let totals = || {
             state
                 .evaluator
@@ -365,8 +366,10 @@ impl Sources for TagInputs {
 
 impl Calculator for SegmentCalculator {
     fn take_changes(&self, device: &Name) -> (Vec<(usize, Reading)>, Vec<usize>) {
-        let (state, now) = (self.current_state(), clock::boot());
-        let (mut changes, mut dropped) = (vec![], vec![]);
+        let state = self.current_state();
+        let now = clock::boot();
+        let mut changes = vec![];
+        let mut dropped = vec![];
         for (tag, inputs) in state
             .followed
             .get(device.as_str())

@@ -57,7 +57,8 @@ impl PreviousTotals {
             relayed.is_some_and(|(date, _)| clock::now().saturating_since(date) <= RELAYED_AGE_MAX);
         while total.strong_count() > 0 {
             let thread = SEARCH_THREAD.acquire().await;
-            let (sources, tag) = (self.clone(), tag.clone());
+            let sources = self.clone();
+            let tag = tag.clone();
             let search = move || {
                 (is_recent || sources.has_caught_up(tag.segment()))
                     .then(|| sources.find(&tag, relayed))
@@ -137,7 +138,8 @@ impl PreviousTotals {
             rows_max: REFILL_ROWS_MAX,
             interval_ms: 0,
         };
-        let (mut from_ms, mut to_ms) = (now_ms - FIRST_SPAN_MS, context.now_ms);
+        let mut from_ms = now_ms - FIRST_SPAN_MS;
+        let mut to_ms = context.now_ms;
         while self.recorder.is_readable() && to_ms > 0 && from_ms < to_ms {
             match self
                 .recorder

@@ -274,7 +274,8 @@ impl SlidingWindow {
         let mut sum = self.sum(end);
         // The first reading after an outage is not part of a line yet.
         if let Some(last) = self.last {
-            (sum.min, sum.max) = (sum.min.min(last.value), sum.max.max(last.value));
+            sum.min = sum.min.min(last.value);
+            sum.max = sum.max.max(last.value);
         }
         let coverage = sum.duration / self.length;
         if coverage >= COVERAGE_MIN {

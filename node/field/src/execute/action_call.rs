@@ -89,7 +89,8 @@ impl Runner {
         started: Instant,
         revisions: &Revisions,
     ) -> CallEnd {
-        let (mut reported, mut next_report_at) = (String::new(), started);
+        let mut reported = String::new();
+        let mut next_report_at = started;
         let end = loop {
             let progress = match reply {
                 ActionReply::Yielded(progress) => progress,
@@ -109,7 +110,8 @@ impl Runner {
             };
             if progress != reported && Instant::now() >= next_report_at {
                 self.report_progress(progress.clone()).await;
-                (reported, next_report_at) = (progress, Instant::now() + PROGRESS_EVERY);
+                reported = progress;
+                next_report_at = Instant::now() + PROGRESS_EVERY;
             }
             if let Some(end) = self.reason_to_stop(started.elapsed()) {
                 break end;
@@ -217,7 +219,9 @@ impl Runner {
     }
 
     async fn report_progress(&self, progress: String) {
-        let (id, epoch, output) = (self.record.id, self.segment.epoch, self.storable(progress));
+        let id = self.record.id;
+        let epoch = self.segment.epoch;
+        let output = self.storable(progress);
         if !output.is_empty() {
             let report = CommandReport {
                 id,
@@ -258,11 +262,10 @@ impl Runner {
     }
 
     async fn send_step(&self, value: &Value, step: ActionStep) -> Result<ActionReply, WriteError> {
-        let (handle, condition) = (
-            self.handle
-                .with_deadline(Some(self.current_record().deadline)),
-            self.step_condition(value.clone(), matches!(step, ActionStep::Start(_))),
-        );
+        let handle = self
+            .handle
+            .with_deadline(Some(self.current_record().deadline));
+        let condition = self.step_condition(value.clone(), matches!(step, ActionStep::Start(_)));
         let receipt = handle
             .write_step(
                 &self.device,
@@ -290,8 +293,10 @@ impl Runner {
         value: Value,
         is_start: bool,
     ) -> impl Fn() -> Result<(), String> + Send + 'static {
-        let (epoch, is_first_check) = (self.segment.epoch, AtomicBool::new(true));
-        let (segment, record) = (Arc::clone(&self.segment), Arc::clone(&self.record));
+        let epoch = self.segment.epoch;
+        let is_first_check = AtomicBool::new(true);
+        let segment = Arc::clone(&self.segment);
+        let record = Arc::clone(&self.record);
         let is_open =
             self.write_condition(value, move |_, record| has_committed_intent(record, epoch));
         move || {

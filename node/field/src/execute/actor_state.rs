@@ -34,7 +34,8 @@ impl Runner {
     pub(super) fn actor_state(&self) -> Option<(ActorState, Revisions)> {
         let (device, action) = self.segment.site.tag(&self.record.tag)?;
         let path = |tag: &Name| TagPath::new(&device.segment, &self.device, tag);
-        let (mut values, mut revisions) = (vec![], Revisions::default());
+        let mut values = vec![];
+        let mut revisions = Revisions::default();
         self.segment.context.cluster.read(|machine| {
             machine.is_actor_tag(&self.record.tag).then(|| {
                 for tag in device.tags.keys() {

@@ -96,7 +96,9 @@ mod tests {
     use tokio::time::sleep;
 
     fn report(state: CommandState) -> CommandReport {
-        let (id, epoch, time) = (CommandId([1; 16]), Epoch(1), Timestamp(0));
+        let id = CommandId([1; 16]);
+        let epoch = Epoch(1);
+        let time = Timestamp(0);
         CommandReport {
             id,
             epoch,

@@ -48,12 +48,9 @@ pub struct Runner {
 impl Runner {
     /// Creates a runner. Returns `None` if the command's device has no bus in this segment, or is
     /// stopping.
-    #[must_use]
     pub fn new(segment: Arc<Segment>, record: Arc<TagCommand>, is_overdue: bool) -> Option<Self> {
-        let (device, tag) = (
-            Name::new(record.tag.device()).ok()?,
-            Name::new(record.tag.tag()).ok()?,
-        );
+        let device = Name::new(record.tag.device()).ok()?;
+        let tag = Name::new(record.tag.tag()).ok()?;
         let handle = segment.bus_of(&device)?.clone();
         let is_stop = segment
             .context
@@ -230,11 +227,9 @@ impl Runner {
             if !self.should_continue() {
                 return Err("this node has stopped executing the command".into());
             }
-            let (bus, device, condition) = (
-                handle.clone(),
-                self.device.clone(),
-                self.write_condition(self.target(&value).clone(), precondition),
-            );
+            let bus = handle.clone();
+            let device = self.device.clone();
+            let condition = self.write_condition(self.target(&value).clone(), precondition);
             let is_unchecked = move || is_guarded && bus.interruptions(&device) != count;
             let must_repeat = is_unchecked.clone();
             let guard = move || {
@@ -338,11 +333,9 @@ impl Runner {
         value: Value,
         precondition: impl Fn(&Machine, &TagCommand) -> bool + Send + 'static,
     ) -> impl Fn() -> Result<(), String> + Send + 'static {
-        let (segment, record, is_overdue) = (
-            Arc::clone(&self.segment),
-            Arc::clone(&self.record),
-            self.is_overdue,
-        );
+        let segment = Arc::clone(&self.segment);
+        let record = Arc::clone(&self.record);
+        let is_overdue = self.is_overdue;
         move || {
             if is_overdue {
                 return Err("the deadline has passed".into());

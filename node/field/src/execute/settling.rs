@@ -46,7 +46,6 @@ pub(crate) async fn is_settling(segment: &Segment, tag: &TagPath) -> bool {
 
 /// Returns whether a tag's unverified setpoint was sent so recently that the device may not show
 /// its move yet.
-#[must_use]
 pub fn may_start_late(machine: &Machine, tag: &TagPath) -> bool {
     let setpoint = machine
         .setpoint(tag)

@@ -90,7 +90,6 @@ impl LeaseHandle {
     }
 
     /// Returns how long the lease lasts without a renewal, or `None` without a session.
-    #[must_use]
     pub fn remaining(&self) -> Option<Duration> {
         let held = *self.held.lock();
         held.map(|held| held.valid_until.saturating_since(clock::boot()))
@@ -98,7 +97,6 @@ impl LeaseHandle {
 
     /// Returns how long the lease of `session` lasts without a renewal. Returns zero if that
     /// session is not held.
-    #[must_use]
     pub fn remaining_of(&self, session: SessionId) -> Duration {
         let held = self.held.lock().filter(|held| held.session == session);
         held.map_or(Duration::ZERO, |held| {
@@ -107,14 +105,12 @@ impl LeaseHandle {
     }
 
     /// Subscribes to the session that this node holds.
-    #[must_use]
     pub fn session(&self) -> watch::Receiver<Option<SessionId>> {
         self.session.subscribe()
     }
 
     /// Subscribes to a counter that increases whenever the lease is about to expire. Subscribers
     /// then write the safe values while writes are still allowed.
-    #[must_use]
     pub fn expiry_warnings(&self) -> watch::Receiver<u64> {
         self.expiry_warning.subscribe()
     }
@@ -163,7 +159,8 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     fn lease_for_a_minute() -> LeaseHandle {
-        let (lease_handle, until) = (LeaseHandle::default(), clock::boot().saturating_add(MINUTE));
+        let lease_handle = LeaseHandle::default();
+        let until = clock::boot().saturating_add(MINUTE);
         *lease_handle.held.lock() = Some(HeldLease {
             session: SessionId(7),
             write_until: until,

@@ -18,7 +18,6 @@ pub struct BusKey {
 pub type BusRegistry = Mutex<BTreeMap<BusKey, BusHandle>>;
 
 /// Returns the statistics of all running buses.
-#[must_use]
 pub fn statistics(registry: &BusRegistry) -> Vec<(BusKey, BusStats)> {
     registry
         .lock()
@@ -28,7 +27,6 @@ pub fn statistics(registry: &BusRegistry) -> Vec<(BusKey, BusStats)> {
 }
 
 /// Returns the state of the communication with each device of the running buses.
-#[must_use]
 pub fn contacts(registry: &BusRegistry) -> BTreeMap<Name, Contact> {
     let mut contacts = vec![];
     for handle in registry.lock().values() {
@@ -60,7 +58,6 @@ fn contact(bus: &BusStats, device: &DeviceStats) -> Contact {
 }
 
 /// Counts the devices of a bus that respond.
-#[must_use]
 pub fn devices_online(stats: &BusStats) -> u64 {
     stats
         .devices

@@ -66,7 +66,6 @@ pub struct OwnerContext {
 impl OwnerContext {
     /// Returns how long a write to any device of the site can still take effect after its
     /// connection was reset.
-    #[must_use]
     pub fn max_write_effect(&self) -> Duration {
         self.write_timeout.max(
             self.cluster
@@ -75,7 +74,6 @@ impl OwnerContext {
     }
 
     /// Starts recording a segment. `reason` tells users why this node is polling it.
-    #[must_use]
     pub fn start_recording(
         &self,
         segment: &str,

@@ -270,7 +270,8 @@ impl Control {
     /// Decides about the setpoints of a device that has just been read. Inherited work must not
     /// undo an earlier owner's safe values.
     fn reconcile(&mut self, device: &Name) -> Vec<(TagPath, Decision)> {
-        let (segment, now) = (&self.segment, clock::boot());
+        let segment = &self.segment;
+        let now = clock::boot();
         let readings = segment.readings(device);
         let mut decisions = segment
             .context
@@ -301,7 +302,8 @@ impl Control {
             {
                 continue;
             }
-            let (applied, code) = (self.inherited_until, ErrorCode::WriteFailed);
+            let applied = self.inherited_until;
+            let code = ErrorCode::WriteFailed;
             let reason = "the tag went to its safe value before the takeover, after the command was accepted".to_owned();
             segment.outputs.insert_override(
                 output.tag,
@@ -344,7 +346,8 @@ impl Control {
                     tracing::info!(segment = segment.name, %device, epoch = segment.epoch.0, "control enabled")
                 }
                 Event::Reconciled(outcomes) => {
-                    let (node, epoch) = (segment.context.me, segment.epoch);
+                    let node = segment.context.me;
+                    let epoch = segment.epoch;
                     segment.report(LogCommand::ReportReconciled {
                         node,
                         segment: segment.name.clone(),
@@ -362,8 +365,9 @@ impl Control {
                     } = report;
                     tracing::info!(devices_reached, devices, "takeover completed");
 
-                    let (node, segment_name, epoch) =
-                        (segment.context.me, segment.name.clone(), segment.epoch);
+                    let node = segment.context.me;
+                    let segment_name = segment.name.clone();
+                    let epoch = segment.epoch;
                     let takeover_report = LogCommand::ReportTakeover {
                         node,
                         segment: segment_name,
@@ -428,7 +432,8 @@ impl Control {
                     .get(id)
                     .is_some_and(|running| running.is_some() || !self.interrupted.contains(id))
             };
-            let (now, inherited_for) = (clock::now(), self.inherited_at.elapsed());
+            let now = clock::now();
+            let inherited_for = self.inherited_at.elapsed();
             let is_overdue = |record: &TagCommand| {
                 let is_inherited = self.interrupted.contains(&record.id)
                     || record.log_index <= self.inherited_until;

@@ -19,7 +19,6 @@ pub(super) type DeviceRun = watch::Sender<bool>;
 
 impl Segment {
     /// Returns the newest snapshot of this segment.
-    #[must_use]
     pub fn current(self: &Arc<Self>) -> Arc<Self> {
         self.newest
             .borrow()
@@ -29,13 +28,11 @@ impl Segment {
 
     /// Returns whether a device's jobs must end, because its configuration has changed since this
     /// snapshot or the segment is stopping.
-    #[must_use]
     pub fn is_stopping(&self, device: &Name) -> bool {
         self.runs.get(device).is_none_or(|run| *run.borrow())
     }
 
     /// Returns whether a device has run without a restart since an earlier snapshot.
-    #[must_use]
     pub fn continues(&self, earlier: &Self, device: &Name) -> bool {
         self.runs
             .get(device)

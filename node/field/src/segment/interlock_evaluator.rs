@@ -58,7 +58,6 @@ impl EvaluatorRegistry {
     }
 
     /// Returns whether a trip forces an output, although this node's replica does not have it yet.
-    #[must_use]
     pub fn has_unrecorded_trip(&self, output: &TagPath) -> bool {
         let evaluator = self.0.lock().get(output.segment()).and_then(Weak::upgrade);
         let Some(evaluator) = evaluator else {
@@ -152,7 +151,6 @@ pub struct InterlockEvaluation {
 
 impl InterlockEvaluator {
     /// Creates the evaluator for a segment at the start of an epoch.
-    #[must_use]
     pub fn new(
         cluster: Cluster,
         site: &Arc<SiteSpec>,
@@ -279,7 +277,8 @@ impl InterlockEvaluator {
             return;
         }
         *known = corrections;
-        let (config, now) = (self.config(), clock::boot());
+        let config = self.config();
+        let now = clock::boot();
         for interlock in &config.interlocks {
             let times = (now, Interlock::grace_end(interlock.max_age, now));
             interlock.awaited.lock().extend(
@@ -305,7 +304,6 @@ impl InterlockEvaluator {
     }
 
     /// Returns whether the segment has no interlocks.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.config().interlocks.is_empty()
     }
@@ -333,7 +331,6 @@ impl InterlockEvaluator {
     }
 
     /// Evaluates every interlock.
-    #[must_use]
     pub fn evaluate_all(&self) -> InterlockEvaluation {
         let mut evaluation = InterlockEvaluation::default();
         let config = self.config();
@@ -414,7 +411,6 @@ impl InterlockEvaluator {
 
     /// Like [`Self::check_write`], but a command also waits for an edit of its interlocks that is
     /// committed and has not reached this evaluator yet.
-    #[must_use]
     pub fn check_command(&self, tag: &TagPath, value: &Value) -> Option<Blocked> {
         let Some(name) = self.edited_interlock(tag, value) else {
             return self.check_write(tag, value);
@@ -449,7 +445,6 @@ impl InterlockEvaluator {
 
     /// Returns why an interlock blocks writing `value` to `tag` right now, or `None` if no
     /// interlock does. The tag's safe value is never blocked.
-    #[must_use]
     pub fn check_write(&self, tag: &TagPath, value: &Value) -> Option<Blocked> {
         let config = self.config();
         if config

@@ -98,7 +98,8 @@ impl InterlockTask {
                     .is_ok_and(|device| segment.continues(&self.segment, &device))
             };
             self.trips.retain(continues);
-            (self.segment, self.outputs) = (segment, None);
+            self.segment = segment;
+            self.outputs = None;
             self.check_timing();
         }
     }
@@ -126,11 +127,9 @@ impl InterlockTask {
             && self.trips.unreported.is_empty()
             && finished.is_empty();
         if self.reports.is_empty() && !is_reported {
-            let (node, segment, epoch) = (
-                self.segment.context.me,
-                self.segment.name.clone(),
-                self.segment.epoch,
-            );
+            let node = self.segment.context.me;
+            let segment = self.segment.name.clone();
+            let epoch = self.segment.epoch;
             let forced: Vec<_> = std::mem::take(&mut self.trips.unreported)
                 .into_iter()
                 .collect();

@@ -324,7 +324,8 @@ impl SegmentManager {
     }
 
     async fn take_over(&mut self, segment: Arc<Segment>) {
-        let (name, epoch) = (segment.name.clone(), segment.epoch);
+        let name = segment.name.clone();
+        let epoch = segment.epoch;
         // Publish this before the first connection is made, because opening a new session waits
         // until no segment is controlled.
         self.context
@@ -501,11 +502,9 @@ impl SegmentManager {
             return;
         }
         self.confirmation_started_at = Some(Instant::now());
-        let (cluster, me, max_write_effect) = (
-            self.context.cluster.clone(),
-            self.context.me,
-            self.context.max_write_effect(),
-        );
+        let cluster = self.context.cluster.clone();
+        let me = self.context.me;
+        let max_write_effect = self.context.max_write_effect();
         // A connection that stays open for other devices may retransmit a frame for twice the write
         // timeout.
         let max_write_effect = max_write_effect.max(self.context.write_timeout * 2);
@@ -535,7 +534,8 @@ impl SegmentManager {
     /// failures may be gone.
     async fn retry_quarantined(&mut self) {
         let due = {
-            let (tree, now) = (self.system.tree(), Instant::now().into_std());
+            let tree = self.system.tree();
+            let now = Instant::now().into_std();
             let buses: Vec<_> = self
                 .segments()
                 .flat_map(|segment| {

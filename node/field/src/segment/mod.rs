@@ -114,8 +114,10 @@ pub(crate) fn open_buses(
             write_timeout,
             ..
         } = *context;
-        let (node, mqtt) = (context.name.to_string(), context.mqtt.clone());
-        let (mut python, lease_handle) = (context.python.clone(), context.lease_handle.clone());
+        let node = context.name.to_string();
+        let mqtt = context.mqtt.clone();
+        let mut python = context.python.clone();
+        let lease_handle = context.lease_handle.clone();
         python.lease_remaining = Arc::new(move || lease_handle.remaining_of(session));
         let rules = Arc::clone(&rules);
         let protocols = labkeeper_drivers::ProtocolSettings {
@@ -152,7 +154,6 @@ pub(crate) fn open_buses(
 
 impl Segment {
     /// Opens the segment's buses. They do nothing until the segment's subtree is started.
-    #[must_use]
     pub fn open(
         context: OwnerContext,
         name: String,
@@ -212,7 +213,8 @@ impl Segment {
     /// Each bus gets a lease check that fences its writes. The check fails if the lease does not
     /// outlast the write (A12), or if another session may still control the bus's address (A15).
     fn open_devices(&mut self) {
-        let (context, session) = (&self.context, self.session);
+        let context = &self.context;
+        let session = self.session;
         let devices = reconfigure::devices_of(&self.site, &self.name)
             .filter(|(_, device)| !self.buses.contains_key(&device.address));
         let devices: Vec<_> = devices
@@ -276,7 +278,6 @@ impl Segment {
     }
 
     /// Returns the bus of a device.
-    #[must_use]
     pub fn bus_of(&self, device: &Name) -> Option<&BusHandle> {
         self.buses
             .get(&self.site.devices.get(device)?.address)
@@ -284,7 +285,6 @@ impl Segment {
     }
 
     /// Returns the inputs on which this segment's conditions are evaluated.
-    #[must_use]
     pub fn inputs(&self) -> TagInputs {
         let OwnerContext {
             me,
@@ -303,7 +303,6 @@ impl Segment {
     }
 
     /// Returns the latest samples of a device's tags, if this node measured them.
-    #[must_use]
     pub fn readings(&self, device: &Name) -> BTreeMap<Name, Sample> {
         let Some(spec) = self.site.devices.get(device) else {
             return BTreeMap::new();
@@ -320,11 +319,9 @@ impl Segment {
 
     /// Commits a report in the background, so that neither devices nor commands wait for it.
     pub fn report(&self, command: LogCommand) {
-        let (cluster, held, session) = (
-            self.context.cluster.clone(),
-            self.context.lease_handle.session(),
-            self.session,
-        );
+        let cluster = self.context.cluster.clone();
+        let held = self.context.lease_handle.session();
+        let session = self.session;
         // `not-controlled` and a drain wait for the report of a takeover, and it never becomes
         // outdated.
         let must_arrive = matches!(command, LogCommand::ReportTakeover { .. });

@@ -176,12 +176,10 @@ impl Probes {
             }
 
             if let Some(id) = actions.check {
-                let (segment, site, instruments, source) = (
-                    segment.clone(),
-                    Arc::clone(&self.site),
-                    instruments.clone(),
-                    context.source,
-                );
+                let segment = segment.clone();
+                let site = Arc::clone(&self.site);
+                let instruments = instruments.clone();
+                let source = context.source;
                 let is_routine = reach.is_check_routine(&view);
                 self.checks.spawn_blocking(move || {
                     (segment, id, check(&site, &instruments, source, is_routine))

@@ -32,7 +32,6 @@ pub struct ReadOnlySegment {
 
 impl ReadOnlySegment {
     /// Opens the buses. They do nothing until they are started.
-    #[must_use]
     pub fn open(context: &OwnerContext, name: &str, epoch: Epoch, site: Arc<SiteSpec>) -> Self {
         let alarm_feed = AlarmFeed::new(std::iter::empty());
         let recording = context.start_recording(name, epoch, READ_ONLY_CAUSE, &site);

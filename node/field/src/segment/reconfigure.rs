@@ -23,7 +23,6 @@ pub struct SegmentEdit {
 }
 
 impl SegmentEdit {
-    #[must_use]
     pub fn new(old: &SiteSpec, new: &SiteSpec, segment: &str) -> Self {
         let mut edit = Self::default();
         for (name, device) in devices_of(old, segment).chain(devices_of(new, segment)) {
@@ -51,7 +50,6 @@ impl SegmentEdit {
     }
 
     /// Returns whether the connection to an address stays open.
-    #[must_use]
     pub fn keeps_connection(&self, address: &str) -> bool {
         self.addresses.get(address).is_none_or(|is_kept| *is_kept)
     }
@@ -102,7 +100,8 @@ impl<'s> ChangedInputs<'s> {
     }
 
     pub(super) fn contains(&mut self, tag: &TagPath) -> bool {
-        let (mut open, mut seen) = (vec![tag.clone()], BTreeSet::new());
+        let mut open = vec![tag.clone()];
+        let mut seen = BTreeSet::new();
         while let Some(tag) = open.pop() {
             let restarts = || {
                 self.old.devices.contains_key(tag.device())

@@ -46,7 +46,8 @@ struct Evidence {
 impl Restarts {
     /// Requests the check of the work that has just lost a value in a restart.
     pub(super) fn update(&self, segment: &Segment) {
-        let (mut evidence, now) = (self.evidence.lock(), clock::boot());
+        let mut evidence = self.evidence.lock();
+        let now = clock::boot();
         let lost = segment
             .context
             .cluster
@@ -121,8 +122,10 @@ impl Restarts {
     /// Suspends work for the leader's check. A `problem` pauses it at once. After a takeover, the
     /// work is checked anyway.
     pub(crate) fn request_check(&self, segment: &Segment, work: Work, problem: String) {
-        let (cluster, pending) = (segment.context.cluster.clone(), Arc::clone(&self.pending));
-        let (held, session) = (segment.context.lease_handle.session(), segment.session);
+        let cluster = segment.context.cluster.clone();
+        let pending = Arc::clone(&self.pending);
+        let held = segment.context.lease_handle.session();
+        let session = segment.session;
         pending.fetch_add(1, Ordering::SeqCst);
         spawn(async move {
             let request = LogCommand::ReportOutageCheck(OutageCheck {

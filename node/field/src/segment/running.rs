@@ -144,7 +144,8 @@ impl RunningSegment {
     }
 
     fn stop_child_after(&mut self, bus: &BusHandle, end: BoxFuture<'static, Option<KeptBus>>) {
-        let (children, address) = (self.children.clone(), bus.spec().address.clone());
+        let children = self.children.clone();
+        let address = bus.spec().address.clone();
         // While an earlier bus at the address is closing, this one has not started.
         if self.closing.contains_key(&address) {
             return;
@@ -208,7 +209,8 @@ impl RunningSegment {
             return;
         }
         self.phase = Phase::Stopping;
-        let (segment, was_edited) = (Arc::clone(&self.segment), !self.closing.is_empty());
+        let segment = Arc::clone(&self.segment);
+        let was_edited = !self.closing.is_empty();
         segment
             .runs
             .keys()

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 /// Records the setpoints that were committed since the last call, whether this owner or the
 /// previous one made that call. Idempotent.
 pub(crate) fn record(segment: &Segment) {
-    let (recorder, recording) = (&segment.context.recorder, &segment.recording);
+    let recorder = &segment.context.recorder;
+    let recording = &segment.recording;
     let Some(recorded) = recorder.setpoint_cursor(recording, clock::now()) else {
         return;
     };

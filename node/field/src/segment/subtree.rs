@@ -45,7 +45,6 @@ const BACKOFF_MAX: Duration = Duration::from_secs(10);
 const BACKOFF_RESET_AFTER: Duration = PERIOD;
 
 /// Returns the subtree of a controlled segment.
-#[must_use]
 pub fn subtree(segment: &Arc<Segment>) -> ChildSpec {
     let mut children = vec![];
     let name = segment.name.as_str();
@@ -108,7 +107,6 @@ where
 }
 
 /// Returns the subtree of a segment that is polled read-only.
-#[must_use]
 pub fn read_only_subtree(name: &str, segment: &ReadOnlySegment) -> ChildSpec {
     segment_supervisor(name, bus_children(&segment.buses))
 }
@@ -145,7 +143,9 @@ pub(super) fn bus_child(
     let kept = parking_lot::Mutex::new(kept);
     let hang_after = factory.longest_step() * 2;
     let run = move |ctx: Context| {
-        let (handle, factory, kept) = (handle.clone(), factory.clone(), kept.lock().take());
+        let handle = handle.clone();
+        let factory = factory.clone();
+        let kept = kept.lock().take();
         let span = takeover.as_ref().map_or_else(Span::none, TakeoverId::span);
         async move {
             ctx.mailbox(move || {
@@ -157,7 +157,8 @@ pub(super) fn bus_child(
                 }
             });
             ctx.ready();
-            let (progress, token) = (ctx.clone(), ctx.token().clone());
+            let progress = ctx.clone();
+            let token = ctx.token().clone();
             let fault = factory
                 .task_after(kept, Arc::new(move || progress.progress()))
                 .run(token)

@@ -38,7 +38,6 @@ pub struct TagInput {
 
 impl AlarmFeed {
     /// Creates a feed for these tags. No tag is enabled yet.
-    #[must_use]
     pub fn new(tags: impl Iterator<Item = TagPath>) -> Self {
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
         let wanted = parking_lot::Mutex::new(tags.map(|tag| (tag, Arc::default())).collect());
@@ -63,7 +62,6 @@ impl AlarmFeed {
     }
 
     /// Returns the sending end for a tag, or `None` if the tag was not passed to `new`.
-    #[must_use]
     pub fn input(&self, tag: &TagPath) -> Option<TagInput> {
         let wanted = self.wanted.lock();
         let (tag, is_wanted) = wanted.get_key_value(tag)?;
@@ -76,7 +74,6 @@ impl AlarmFeed {
     }
 
     /// Returns an enabled sending end for a tag of another segment.
-    #[must_use]
     pub fn remote_input(&self, tag: &TagPath) -> TagInput {
         let is_wanted = Arc::new(AtomicBool::new(true));
         TagInput {
@@ -107,7 +104,6 @@ impl AlarmFeed {
 
 impl TagInput {
     /// Returns the tag's path. Its clones share one text.
-    #[must_use]
     pub const fn tag(&self) -> &TagPath {
         &self.tag
     }

@@ -28,7 +28,6 @@ pub struct LatestArrays(Mutex<BTreeMap<TagPath, Weak<ArraySlot>>>);
 impl LatestArrays {
     /// Returns a tag's slot, which exists for as long as a caller keeps it. A bus shares it with
     /// its replacement, because the old bus can read once more after the new one was opened.
-    #[must_use]
     pub fn slot(&self, path: &TagPath) -> Arc<ArraySlot> {
         let mut slots = self.0.lock();
         let slot = slots.get(path).and_then(Weak::upgrade).unwrap_or_default();
@@ -37,7 +36,6 @@ impl LatestArrays {
     }
 
     /// Returns the latest array of a tag.
-    #[must_use]
     pub fn get(&self, path: &TagPath) -> Option<Arc<MeasuredArray>> {
         let slot = self.0.lock().get(path)?.upgrade()?;
         slot.lock().clone()
@@ -51,11 +49,10 @@ mod tests {
 
     #[test]
     fn last_array_of_a_replaced_bus_stays_until_the_new_bus_closes() {
-        let (arrays, path) = (
-            LatestArrays::default(),
-            TagPath::parse("hall/scope/trace").expect("a path"),
-        );
-        let (old, new) = (arrays.slot(&path), arrays.slot(&path));
+        let arrays = LatestArrays::default();
+        let path = TagPath::parse("hall/scope/trace").expect("a path");
+        let old = arrays.slot(&path);
+        let new = arrays.slot(&path);
         let array = Arc::new(Array::new(ElementType::U8, vec![1], vec![7]).expect("an array"));
         *old.lock() = Some(Arc::new(MeasuredArray {
             array,

@@ -88,9 +88,8 @@ mod tests {
 
     #[test]
     fn reader_gets_each_change_or_learns_which_tag_has_lost_one() {
-        let (mut log, at) = (ChangeLog::new(100), |seconds: u64| {
-            Moment(seconds * 1_000_000_000)
-        });
+        let mut log = ChangeLog::new(100);
+        let at = |seconds: u64| Moment(seconds * 1_000_000_000);
         log.push(1, 'a', at(0));
         log.push(2, 'b', at(20));
         assert_eq!(

@@ -8,7 +8,6 @@ use std::sync::Arc;
 const BYTES_MAX: usize = 400;
 
 /// Returns `message` as one line of bounded length, with control characters escaped.
-#[must_use]
 pub fn sanitize(message: &str) -> Arc<str> {
     let mut line = String::new();
     for character in message.chars().take(BYTES_MAX + 1) {

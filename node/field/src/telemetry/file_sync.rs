@@ -358,11 +358,9 @@ fn stored_to_wire(
     }: StoredFile,
 ) -> v1::HistoryFile {
     let column = |number: fn((&(Epoch, u64), &u64)) -> u64| chunks.iter().map(number).collect();
-    let (epochs, firsts, nexts) = (
-        column(|(key, _)| key.0.0),
-        column(|(key, _)| key.1),
-        column(|(_, next)| *next),
-    );
+    let epochs = column(|(key, _)| key.0.0);
+    let firsts = column(|(key, _)| key.1);
+    let nexts = column(|(_, next)| *next);
     v1::HistoryFile {
         segment,
         day,
@@ -376,7 +374,6 @@ fn stored_to_wire(
 }
 
 /// Converts the description of a file from its wire format.
-#[must_use]
 pub fn stored_from_wire(file: &v1::HistoryFile) -> StoredFile {
     let name = FileName {
         segment: file.segment.clone(),

@@ -15,7 +15,6 @@ pub struct Filter {
 
 impl Filter {
     /// Selects the tags that match any of the globs, or all tags if there is no glob.
-    #[must_use]
     pub fn by_selectors(selectors: Vec<Selector>) -> Self {
         Self {
             selectors,
@@ -24,7 +23,6 @@ impl Filter {
     }
 
     /// Selects the samples that one node has measured.
-    #[must_use]
     pub fn by_origin(origin: NodeId) -> Self {
         Self {
             origin: Some(origin),

@@ -129,7 +129,8 @@ async fn follow(
             skip_bytes,
         };
         let Ok(Ok(response)) = timeout(REQUEST_TIMEOUT, client.pull_history(request)).await else {
-            (size, part) = (PieceSize::default(), None);
+            size = PieceSize::default();
+            part = None;
             sleep(CHECK_INTERVAL).await;
             continue;
         };
@@ -173,7 +174,6 @@ struct PartialRecord {
 }
 
 /// Converts stream positions to their wire format.
-#[must_use]
 pub fn positions_to_wire(
     positions: impl IntoIterator<Item = (StreamId, u64)>,
 ) -> Vec<v1::HistoryPosition> {
@@ -187,7 +187,6 @@ pub fn positions_to_wire(
 }
 
 /// Converts another node's stream positions from their wire format.
-#[must_use]
 pub fn positions_from_wire(wire: &[v1::HistoryPosition]) -> Positions {
     wire.iter()
         .map(|position| {
@@ -215,7 +214,8 @@ pub async fn serve(
     let mut growth = recorder.subscribe();
     loop {
         growth.mark_unchanged();
-        let (source, wanted) = (recorder.clone(), request.clone());
+        let source = recorder.clone();
+        let wanted = request.clone();
         let response = PEER_READS.run(move || read_piece(&source, &wanted)).await?;
         let remaining = LONG_POLL_TIMEOUT.saturating_sub(received_at.elapsed());
         if !response.records.is_empty() || remaining.is_zero() {

@@ -32,7 +32,6 @@ pub struct TagInputs {
 
 impl TagInputs {
     /// Creates the inputs for the owner `me`, whose buses store their readings in `raw_readings`.
-    #[must_use]
     pub const fn new(
         me: NodeId,
         cluster: Cluster,
@@ -67,7 +66,6 @@ impl TagInputs {
 
     /// Like `input`, but the last good reading stays valid for `max_age`. A lost or "busy" response
     /// does not invalidate it.
-    #[must_use]
     pub fn input_with_max_age(&self, tag: &TagPath, max_age: Duration) -> Option<Input> {
         let input = self.input(tag)?;
         Some(apply_max_age(input, self.last_good(tag), max_age))
@@ -243,10 +241,8 @@ mod tests {
                 apply_max_age(input(quality), good, Duration::from_secs(5));
             (value, quality)
         };
-        let (lost, stale) = (
-            Quality::Bad(BadReason::Timeout),
-            Quality::Uncertain(UncertainReason::Stale),
-        );
+        let lost = Quality::Bad(BadReason::Timeout);
+        let stale = Quality::Uncertain(UncertainReason::Stale);
         for quality in [Quality::Good, lost, stale] {
             assert_eq!(
                 effective(quality, 5_000),

@@ -130,7 +130,8 @@ impl Tags {
             return;
         };
         row.count += 1;
-        let (origin, is_good) = (measured.origin, measured.sample.quality == Quality::Good);
+        let origin = measured.origin;
+        let is_good = measured.sample.quality == Quality::Good;
         if let Some(readers) = &row.readers {
             readers
                 .monitors
@@ -150,7 +151,8 @@ impl Tags {
         if is_unreliable {
             row.invalidate_last_good();
         } else if is_good {
-            (row.good, row.stale) = (None, None);
+            row.good = None;
+            row.stale = None;
         } else if let Some(previous) =
             previous.filter(|previous| previous.sample.quality == Quality::Good)
         {
@@ -195,7 +197,6 @@ pub struct Cursor {
 impl Cursor {
     /// Selects the tags that match any of the selectors, or all tags if there is none. The first
     /// read returns all their samples.
-    #[must_use]
     pub const fn new(selectors: Vec<Selector>) -> Self {
         Self {
             selectors,
@@ -338,7 +339,6 @@ impl LatestSamples {
     }
 
     /// Returns the tags for which missed changes were recorded at or after `since`.
-    #[must_use]
     pub fn missed_since(&self, since: Moment) -> Vec<TagPath> {
         self.missed
             .lock()
@@ -409,7 +409,6 @@ impl LatestSamples {
     }
 
     /// Returns whether an interlock, an alarm or a computed tag of another segment reads the tag.
-    #[must_use]
     pub fn is_remote_input(&self, id: u32) -> bool {
         self.tags
             .read()
@@ -469,7 +468,6 @@ impl LatestSamples {
     }
 
     /// Returns the latest sample of a tag.
-    #[must_use]
     pub fn get(&self, path: &TagPath) -> Option<MeasuredSample> {
         let tags = self.tags.read();
         tags.rows
@@ -479,7 +477,6 @@ impl LatestSamples {
     }
 
     /// Returns the latest good sample of a tag, from any node.
-    #[must_use]
     pub fn last_good(&self, path: &TagPath) -> Option<Sample> {
         let tags = self.tags.read();
         let row = tags.rows.get(*tags.ids.get(path)? as usize)?;
@@ -504,7 +501,6 @@ impl LatestSamples {
     }
 
     /// Returns the latest samples of the tags with these ids, with their paths.
-    #[must_use]
     pub fn rows(&self, ids: &[u32]) -> Vec<(u32, TagPath, MeasuredSample)> {
         let tags = self.tags.read();
         ids.iter()
@@ -516,7 +512,6 @@ impl LatestSamples {
     }
 
     /// Returns the path of the tag with this id.
-    #[must_use]
     pub fn path(&self, id: u32) -> Option<TagPath> {
         Some(self.tags.read().rows.get(id as usize)?.path.clone())
     }
@@ -525,7 +520,6 @@ impl LatestSamples {
     /// subscriber starts with a full snapshot.
     ///
     /// Each subscription adds work to every published sample, so clients get a [`Cursor`] instead.
-    #[must_use]
     pub fn subscribe(&self, filter: Filter) -> Arc<Subscription> {
         let watcher = Arc::new(Subscription::new(filter));
         let mut tags = self.tags.write();
@@ -541,7 +535,6 @@ impl LatestSamples {
     }
 
     /// Returns the number of samples published since the node started, from all nodes.
-    #[must_use]
     pub fn published(&self) -> u64 {
         self.tags.read().published
     }
@@ -594,11 +587,10 @@ mod tests {
     fn the_relay_gets_every_change_of_a_remote_input_and_the_latest_of_other_tags() {
         let latest = LatestSamples::default();
         latest.set_remote_inputs(&[path("s/d/input")].into());
-        let (input, other) = (latest.id(&path("s/d/input")), latest.id(&path("s/d/other")));
-        let (pending, mut relay) = (
-            latest.subscribe(Filter::by_origin(NodeId(1))),
-            latest.read_for_relay(None, Vec::new),
-        );
+        let input = latest.id(&path("s/d/input"));
+        let other = latest.id(&path("s/d/other"));
+        let pending = latest.subscribe(Filter::by_origin(NodeId(1)));
+        let mut relay = latest.read_for_relay(None, Vec::new);
         let publish = |id, n: usize| {
             latest.publish(
                 id,
@@ -637,12 +629,11 @@ mod tests {
     fn broken_sensor_invalidates_a_remote_input_but_a_missing_first_push_does_not() {
         for (reason, is_invalidated) in [(BadReason::NoValue, true), (BadReason::NotYetRead, false)]
         {
-            let (latest, tag) = (LatestSamples::default(), path("s/d/input"));
+            let latest = LatestSamples::default();
+            let tag = path("s/d/input");
             latest.set_remote_inputs(&[tag.clone()].into());
-            let (start, id) = (
-                latest.read_for_relay(None, Vec::new).next_change,
-                latest.id(&tag),
-            );
+            let start = latest.read_for_relay(None, Vec::new).next_change;
+            let id = latest.id(&tag);
             latest.publish(id, NodeId(1), sample(7.0), None);
             latest.publish(
                 id,
@@ -668,7 +659,8 @@ mod tests {
     fn slow_subscriber_gets_only_the_newest_sample_of_each_tag() {
         let latest = LatestSamples::default();
         let watcher = latest.subscribe(Filter::default());
-        let (a, b) = (latest.id(&path("s/d/a")), latest.id(&path("s/d/b")));
+        let a = latest.id(&path("s/d/a"));
+        let b = latest.id(&path("s/d/b"));
         for i in 0..1000 {
             latest.publish(a, NodeId(1), sample(f64::from(i)), None);
         }

@@ -95,13 +95,11 @@ pub struct MonitorInput {
 
 impl Monitor {
     /// Creates a monitor without readings. A good reading stays valid for `max_age`.
-    #[must_use]
     pub fn new(requirement: Expression, max_age: Duration, site: &SiteSpec) -> Arc<Self> {
         Self::of_tags(requirement.tags(), Some(requirement), max_age, site)
     }
 
     /// Creates a monitor that keeps the states of these tags for [`Self::take_states`].
-    #[must_use]
     pub fn keeping_states(tags: Vec<TagPath>, site: &SiteSpec) -> Arc<Self> {
         Self::of_tags(tags, None, Duration::MAX, site)
     }
@@ -137,7 +135,6 @@ impl Monitor {
     }
 
     /// Returns one input for each tag.
-    #[must_use]
     pub fn inputs(self: &Arc<Self>) -> Vec<MonitorInput> {
         self.state
             .lock()
@@ -181,7 +178,6 @@ impl Monitor {
 
     /// Returns a number that grows with each change of an input, or `None` while only an incomplete
     /// poll speaks against the requirement.
-    #[must_use]
     pub fn settled_version(&self) -> Option<u64> {
         let state = self.state.lock();
         let check = state.check.as_ref()?;
@@ -190,7 +186,6 @@ impl Monitor {
 
     /// Returns the states since the last call, and whether some were dropped. A state is held back
     /// while its poll may be incomplete.
-    #[must_use]
     pub fn take_states(&self, now: Moment) -> (Vec<InputState>, bool) {
         let mut state = self.state.lock();
         let is_incomplete = state.unevaluated.first().is_some_and(|(changed, _)| {
@@ -207,7 +202,6 @@ impl Monitor {
     }
 
     /// Returns the first violation since the last call.
-    #[must_use]
     pub fn take_violation(&self, now: Moment) -> Option<Violation> {
         let mut state = self.state.lock();
         let check = state.check.as_mut()?;
@@ -218,13 +212,11 @@ impl Monitor {
 
 impl MonitorInput {
     /// Returns the tag whose readings this input needs.
-    #[must_use]
     pub fn tag(&self) -> &TagPath {
         &self.tag
     }
 
     /// Returns whether the monitor still exists.
-    #[must_use]
     pub fn is_open(&self) -> bool {
         self.monitor.strong_count() > 0
     }

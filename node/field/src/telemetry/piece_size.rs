@@ -69,10 +69,8 @@ impl PieceSize {
         }
         sleep(PAUSE.saturating_sub(Duration::from_nanos(now_ns % PERIOD_NS))).await;
         let times = [ping(client).await, ping(client).await];
-        (self.round_trip, self.measured_in) = (
-            times.into_iter().flatten().min().unwrap_or_default(),
-            period,
-        );
+        self.round_trip = times.into_iter().flatten().min().unwrap_or_default();
+        self.measured_in = period;
     }
 }
 

@@ -84,7 +84,6 @@ impl TagReadings {
 
     /// Returns the latest good reading. Later lost or "busy" responses do not invalidate it,
     /// because they carry no information about the value.
-    #[must_use]
     pub fn last_good(&self) -> Option<&TimedReading> {
         self.last
             .as_ref()
@@ -96,7 +95,6 @@ impl TagReadings {
 impl TimedReading {
     /// Returns the time since the reading was taken. A computed value is as old as its oldest
     /// input.
-    #[must_use]
     pub const fn age(&self, now: Moment) -> Duration {
         now.saturating_since(self.at).saturating_add(self.input_age)
     }
@@ -141,7 +139,6 @@ pub struct RawReadings {
 
 impl RawReadings {
     /// Creates a table for the readable tags of a segment.
-    #[must_use]
     pub fn new<'t>(tags: impl Iterator<Item = &'t TagPath>) -> Self {
         Self {
             tags: RwLock::new(
@@ -171,14 +168,12 @@ impl RawReadings {
         *self.tags.write() = tags;
     }
 
-    #[must_use]
     pub fn tags(&self) -> Vec<TagPath> {
         self.tags.read().keys().cloned().collect()
     }
 
     /// Returns the readings of a tag, or `None` if the tag is in another segment or is not
     /// readable.
-    #[must_use]
     pub fn tag(&self, path: &TagPath) -> Option<SharedReadings> {
         self.tags.read().get(path).cloned()
     }

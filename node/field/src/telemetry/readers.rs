@@ -27,7 +27,8 @@ pub(super) fn remote_inputs(site: &SiteSpec) -> BTreeSet<TagPath> {
 
 /// Returns the tags on which an interlock or an alarm depends, directly or through computed tags.
 pub(crate) fn evaluated_inputs(site: &SiteSpec) -> BTreeSet<SegmentInput<'_>> {
-    let (mut open, mut found) = (condition_inputs(site), BTreeSet::new());
+    let mut open = condition_inputs(site);
+    let mut found = BTreeSet::new();
     while let Some((reader, tag)) = open.pop() {
         if let Some((device, _)) = site.tag(&tag)
             && found.insert((reader, tag.clone()))

@@ -26,13 +26,11 @@ pub struct QualityContext {
 
 /// Returns the age beyond which a good value is stale: three poll intervals, but at least 2 s,
 /// which is twice the deadband's longest report interval.
-#[must_use]
 pub fn stale_after(poll: Duration) -> Duration {
     (poll * 3).max(Duration::from_secs(2))
 }
 
 /// Returns the sample as it should be shown: the last value, with its effective quality.
-#[must_use]
 pub fn effective_sample(measured: Option<MeasuredSample>, context: QualityContext) -> Sample {
     let quality = effective_quality(measured.as_ref(), context);
     let (time, value) = measured.map_or((context.now, None), |m| (m.sample.time, m.sample.value));
@@ -44,7 +42,6 @@ pub fn effective_sample(measured: Option<MeasuredSample>, context: QualityContex
 }
 
 /// Returns the effective quality of a sample.
-#[must_use]
 pub fn effective_quality(measured: Option<&MeasuredSample>, context: QualityContext) -> Quality {
     let Some(owner) = context.owner else {
         return Quality::Bad(BadReason::NotOwned);
@@ -71,7 +68,6 @@ pub fn effective_quality(measured: Option<&MeasuredSample>, context: QualityCont
 /// Returns the message from the device or its driver that explains the quality `shown`. It is empty
 /// if `shown` is not the measured quality, because a device's last message does not explain an
 /// unreachable owner.
-#[must_use]
 pub fn quality_message(measured: Option<&MeasuredSample>, shown: Quality) -> &str {
     measured
         .filter(|measured| measured.sample.quality == shown)
@@ -93,7 +89,6 @@ pub struct Readings<'a> {
 
 impl Readings<'_> {
     /// Returns a tag's latest sample with its effective quality.
-    #[must_use]
     pub fn sample(&self, path: &TagPath, device: &DeviceSpec) -> Sample {
         effective_sample(
             self.latest.get(path),
@@ -108,7 +103,6 @@ impl Readings<'_> {
     }
 
     /// Returns the message that explains the quality `shown`. See [`quality_message`].
-    #[must_use]
     pub fn quality_message(&self, path: &TagPath, shown: Quality) -> String {
         if shown == Quality::Good {
             String::new()
@@ -119,7 +113,6 @@ impl Readings<'_> {
 
     /// Returns the quality context of a tag. It is the same for all tags of one device that have
     /// the same poll interval.
-    #[must_use]
     pub fn quality_context(&self, path: &TagPath, poll: Duration) -> QualityContext {
         let owner = self.machine.ownership(path.segment()).owner;
         let owner_is_reachable = owner.is_some_and(|id| (self.is_reachable)(id));

@@ -36,7 +36,8 @@ fn stream(accepts_encoded: bool) -> Stream {
 
 impl Origin {
     fn new() -> Self {
-        let (latest, now) = (LatestSamples::default(), Instant::now());
+        let latest = LatestSamples::default();
+        let now = Instant::now();
         latest.set_remote_inputs(&[path("input")].into());
         Self {
             rounds: RelayRounds::new(&latest, NodeId(1), now),
@@ -86,7 +87,8 @@ impl Origin {
 
 #[test]
 fn streams_share_one_encoding_and_an_older_version_gets_its_own_format() {
-    let (mut origin, mut streams) = (Origin::new(), [true, true, false].map(stream));
+    let mut origin = Origin::new();
+    let mut streams = [true, true, false].map(stream);
     for (tag, number) in [("a", 1), ("input", 2), ("a", 3)] {
         origin.advance(&[tag], number);
         for stream in &mut streams {
@@ -101,7 +103,9 @@ fn streams_share_one_encoding_and_an_older_version_gets_its_own_format() {
 
 #[test]
 fn slow_stream_gets_each_change_once_and_then_shares_again() {
-    let (mut origin, mut fast, mut slow) = (Origin::new(), stream(true), stream(true));
+    let mut origin = Origin::new();
+    let mut fast = stream(true);
+    let mut slow = stream(true);
     origin.advance(&["constant"], 1);
     assert_eq!(origin.read(&mut fast), origin.read(&mut slow));
     for number in [2, 3] {
@@ -126,7 +130,9 @@ fn slow_stream_gets_each_change_once_and_then_shares_again() {
 
 #[test]
 fn reopened_stream_continues_the_changes_and_omits_tags_of_a_new_owner() {
-    let (mut origin, mut failed, mut reopened) = (Origin::new(), stream(true), stream(true));
+    let mut origin = Origin::new();
+    let mut failed = stream(true);
+    let mut reopened = stream(true);
     origin.advance(&["input", "kept", "moved"], 1);
     origin.read(&mut failed);
     origin.publish(2, "moved", 2);
@@ -138,7 +144,8 @@ fn reopened_stream_continues_the_changes_and_omits_tags_of_a_new_owner() {
 
 #[test]
 fn discarded_changes_are_named_and_only_the_last_message_advances_the_receiver() {
-    let (mut origin, mut stream) = (Origin::new(), stream(true));
+    let mut origin = Origin::new();
+    let mut stream = stream(true);
     assert!(
         origin.read(&mut stream).is_empty() && stream.messages.len() == 1,
         "a keepalive"

@@ -58,7 +58,6 @@ pub struct RunFiles {
 
 /// Returns whether a node keeps the runs of a segment. Every node with a history keeps the runs
 /// that have no segment.
-#[must_use]
 pub fn keeps(kept: &KeptHistory, segment: Option<&str>) -> bool {
     segment.map_or(kept.scope != HistoryScope::Nothing, |segment| {
         kept.keeps(segment)
@@ -225,10 +224,8 @@ impl RunFiles {
         &self,
         request: v1::PullRunFileRequest,
     ) -> io::Result<v1::PullRunFileResponse> {
-        let (file, bytes_max) = (
-            parse(&request.file)?,
-            request.bytes_max.min(PIECE_BYTES_MAX),
-        );
+        let file = parse(&request.file)?;
+        let bytes_max = request.bytes_max.min(PIECE_BYTES_MAX);
         let (data, file_bytes) = self
             .with_store(move |store| store.read_part(&file, request.at, bytes_max))
             .await?;
@@ -286,7 +283,8 @@ impl RunFiles {
     /// Fetches and verifies a file, with `pause` between its pieces.
     async fn pull(&self, from: NodeId, file: &RunFile, pause: Duration) -> io::Result<Bytes> {
         let mut client = self.client(from)?;
-        let (mut bytes, mut size) = (Vec::new(), PieceSize::default());
+        let mut bytes = Vec::new();
+        let mut size = PieceSize::default();
         loop {
             size.measure_if_due(&mut client).await;
             let request = v1::PullRunFileRequest {
@@ -328,7 +326,6 @@ impl RunFiles {
 }
 
 /// Converts an error for another node. A full disk keeps its kind.
-#[must_use]
 pub fn to_status(error: &io::Error) -> Status {
     let is_full = error.kind() == io::ErrorKind::StorageFull;
     Status::new(

@@ -63,7 +63,8 @@ pub async fn run(files: RunFiles) {
 /// may lack older files.
 async fn fetch_forever(files: &RunFiles, store: &RunStore) {
     let mut seen = BTreeMap::<NodeId, u64>::new();
-    let (mut compared_at, mut compared_for) = (Instant::now(), None);
+    let mut compared_at = Instant::now();
+    let mut compared_for = None;
     loop {
         sleep(ROUND_PAUSE).await;
         // A site without runs may still have nodes that do not know these calls.
@@ -80,7 +81,8 @@ async fn fetch_forever(files: &RunFiles, store: &RunStore) {
         ));
         if needs != compared_for || compared_at.elapsed() > COMPARE_INTERVAL {
             seen.clear();
-            (compared_at, compared_for) = (Instant::now(), needs);
+            compared_at = Instant::now();
+            compared_for = needs;
         }
         for id in files.responding() {
             if let Err(error) = fetch_changes(files, store, id, seen.entry(id).or_default()).await {
@@ -98,7 +100,8 @@ async fn fetch_changes(
     id: NodeId,
     seen: &mut u64,
 ) -> io::Result<()> {
-    let (mut since, mut result) = (*seen, Ok(()));
+    let mut since = *seen;
+    let mut result = Ok(());
     loop {
         let list = files
             .list(
@@ -160,7 +163,8 @@ async fn tidy_forever(files: &RunFiles, store: &Arc<RunStore>) {
     loop {
         sleep(ROUND_PAUSE).await;
         tidying.report_rows(files, store).await;
-        let (files, store) = (files.clone(), store.clone());
+        let files = files.clone();
+        let store = store.clone();
         let round = spawn_blocking(move || {
             let result = tidying.round(&files, &store);
             (tidying, result)
@@ -248,7 +252,8 @@ impl Tidying {
         else {
             return Ok(());
         };
-        let (mut deleted, mut taken) = (vec![], vec![]);
+        let mut deleted = vec![];
+        let mut taken = vec![];
         for run in store.runs() {
             match files.cluster.read(|machine| listing(machine, run)) {
                 Listing::Deleted => deleted.push(run),

@@ -42,7 +42,6 @@ pub struct VerifiedSetpoint<'a> {
 
 impl<'a> VerifiedSetpoint<'a> {
     /// Returns the setpoint of a tag, if it was verified and can be read back.
-    #[must_use]
     pub fn of(machine: &'a Machine, path: &'a TagPath) -> Option<Self> {
         let setpoint = machine
             .setpoint(path)
@@ -84,7 +83,6 @@ impl<'a> VerifiedSetpoint<'a> {
     }
 
     /// Compares the setpoint with the latest samples, which `sample_of` returns.
-    #[must_use]
     pub fn loss(&self, sample_of: impl Fn(&TagPath) -> Option<Sample>) -> Option<SetpointLoss> {
         let contradiction = |Sample { value, time, .. }: Sample| {
             value.filter(|value| self.is_contradicted_by(value, time))
@@ -215,7 +213,6 @@ impl<'a> VerifiedSetpoint<'a> {
 impl Readings<'_> {
     /// Returns how the device differs from a tag's verified setpoint, according to this node's
     /// latest samples.
-    #[must_use]
     pub fn setpoint_loss(&self, path: &TagPath) -> Option<SetpointLoss> {
         VerifiedSetpoint::of(self.machine, path)?.loss(|tag| Some(self.latest.get(tag)?.sample))
     }

@@ -52,7 +52,6 @@ pub struct Listeners<'s> {
 
 impl BusSink {
     /// Creates a sink for the tags of `bus`.
-    #[must_use]
     pub fn new(
         bus: &BusSpec,
         latest: Arc<LatestSamples>,

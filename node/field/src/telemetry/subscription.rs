@@ -28,7 +28,6 @@ struct State {
 
 impl Subscription {
     /// Creates a subscription to the tags that `filter` selects.
-    #[must_use]
     pub fn new(filter: Filter) -> Self {
         Self {
             state: Mutex::new(State {
@@ -74,7 +73,6 @@ impl Subscription {
     }
 
     /// Takes the ids of all pending tags, oldest change first.
-    #[must_use]
     pub fn take(&self) -> Vec<u32> {
         let mut state = self.state.lock();
         let taken = std::mem::take(&mut state.queue);
@@ -86,7 +84,6 @@ impl Subscription {
 
     /// Returns the total number of samples that were replaced by newer ones before the subscriber
     /// took them.
-    #[must_use]
     pub fn skipped(&self) -> u64 {
         self.state.lock().skipped
     }

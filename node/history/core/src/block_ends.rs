@@ -25,7 +25,6 @@ impl BlockEnds {
 
     /// Returns the time of a tag's last sample before record `next`, which is `i64::MIN` if all its
     /// samples are later. Returns `None` for a tag without blocks.
-    #[must_use]
     pub fn last_before(&self, tag: &str, next: u64) -> Option<i64> {
         let (_, ends) = self
             .0

@@ -29,7 +29,6 @@ pub struct Lead {
 impl Lead {
     /// Returns the lead of a stream that starts now. `earlier` has the times that other clocks have
     /// given to past events.
-    #[must_use]
     pub fn after(earlier: &[Timestamp], now: Moment, wall: Timestamp) -> Self {
         let mut initial = Duration::ZERO;
         for time in earlier {
@@ -72,7 +71,6 @@ pub struct ClockStep {
 
 impl RecorderClock {
     /// Creates a clock that starts at the wall clock's time.
-    #[must_use]
     pub const fn new(at: Moment, wall: Timestamp) -> Self {
         Self {
             at,
@@ -92,13 +90,11 @@ impl RecorderClock {
     }
 
     /// Returns the moment of the last synchronization with the wall clock.
-    #[must_use]
     pub const fn synced_at(&self) -> Moment {
         self.at
     }
 
     /// Returns the timestamp of a moment shortly before or after the last synchronization.
-    #[must_use]
     pub fn time(&self, at: Moment) -> Timestamp {
         let nanos = |later: Moment, earlier: Moment| {
             i64::try_from(later.0.saturating_sub(earlier.0)).unwrap_or(i64::MAX)

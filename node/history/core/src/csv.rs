@@ -15,7 +15,6 @@ use std::time::{Duration, UNIX_EPOCH};
 pub const HEADER: &str = "tag,time,value,unit,min,max,quality\n";
 
 /// Returns the CSV lines of a single message, or `None` if its columns are inconsistent.
-#[must_use]
 pub fn lines(message: &v1::TagHistory) -> Option<String> {
     Formatter::new(false).lines(message)
 }
@@ -33,7 +32,6 @@ pub struct Formatter {
 impl Formatter {
     /// `is_aggregated` says whether the query limits its points. A short result of such a query has
     /// raw samples, and also shows its gaps.
-    #[must_use]
     pub fn new(is_aggregated: bool) -> Self {
         Self {
             is_aggregated,
@@ -43,7 +41,8 @@ impl Formatter {
 
     /// Returns the CSV lines of the next message, or `None` if its columns are inconsistent.
     pub fn lines(&mut self, message: &v1::TagHistory) -> Option<String> {
-        let (tag, unit) = (&message.tag, escape_cell(&message.unit));
+        let tag = &message.tag;
+        let unit = escape_cell(&message.unit);
         if self.tag != *tag {
             let gaps = message
                 .gaps
@@ -120,7 +119,6 @@ impl Formatter {
 }
 
 /// Formats a timestamp as RFC 3339 in UTC, to the millisecond.
-#[must_use]
 pub fn format_time(unix_ms: i64) -> String {
     // No sample is older than 1970.
     let since = Duration::from_millis(u64::try_from(unix_ms).unwrap_or(0));

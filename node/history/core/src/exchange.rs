@@ -28,7 +28,6 @@ pub struct DayDigest {
 }
 
 /// Returns one digest per segment and day.
-#[must_use]
 pub fn day_digests(files: &[StoredFile]) -> Vec<DayDigest> {
     let mut all: BTreeMap<(&str, i64), ChunkEnds> = BTreeMap::new();
     for file in files {
@@ -55,7 +54,6 @@ pub fn day_digests(files: &[StoredFile]) -> Vec<DayDigest> {
 }
 
 /// Returns the files of the days whose digests differ from another node's, newest first.
-#[must_use]
 pub fn differing_files(local: Vec<StoredFile>, peer_digests: &[DayDigest]) -> Vec<StoredFile> {
     let differing_days: Vec<DayDigest> = day_digests(&local)
         .into_iter()
@@ -80,7 +78,6 @@ pub fn merge_longest(all: &mut ChunkEnds, more: &ChunkEnds) {
 }
 
 /// Returns whether `file` has a chunk that is absent from `known` or shorter there.
-#[must_use]
 pub fn has_new_records(file: &StoredFile, known: &ChunkEnds) -> bool {
     file.chunks
         .iter()

@@ -24,7 +24,6 @@ pub struct Period {
 
 /// Returns the parts of a period, from `oldest_day` on, of which nothing is stored. An import counts
 /// for its day, because it is one way to restore history.
-#[must_use]
 pub fn missing_parts(period: &Period, stored: &StoredDays, oldest_day: i64) -> Vec<Period> {
     let StreamId { segment, epoch } = &period.stream;
     let mut missing: Vec<Period> = vec![];

@@ -52,20 +52,17 @@ impl Tier {
     }
 
     /// Returns the days that a file named after `day` covers.
-    #[must_use]
     pub const fn period(self, day: i64) -> Range<i64> {
         day..day + self.days()
     }
 
     /// Returns the first day of the period that contains `day`. Files are named after it.
-    #[must_use]
     pub const fn period_start(self, day: i64) -> i64 {
         day - day.rem_euclid(self.days())
     }
 }
 
 /// Returns the UTC day of a timestamp, in days since 1970.
-#[must_use]
 pub fn day_of(time_ms: i64) -> i64 {
     time_ms.div_euclid(DAY_MS)
 }
@@ -86,7 +83,6 @@ impl fmt::Display for FileName {
 
 impl FileName {
     /// Parses a file name. Returns `None` if it is not the name of a history file.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (rest, number) = text.strip_suffix(".parquet")?.rsplit_once('.')?;
         let (segment, day) = rest.rsplit_once('.')?;
@@ -105,7 +101,6 @@ impl FileName {
 pub type SegmentDays = BTreeSet<(String, i64)>;
 
 /// Returns whether `day` ended long enough ago for late data to have arrived.
-#[must_use]
 pub const fn is_day_closed(day: i64, now_ms: i64) -> bool {
     now_ms >= (day + 1) * DAY_MS + MERGE_DELAY_MS
 }
@@ -155,14 +150,12 @@ pub fn groups_to_merge(
 }
 
 /// Returns the oldest day within the retention period.
-#[must_use]
 pub fn oldest_retained_day(now_ms: i64, retention: Duration) -> i64 {
     day_of(now_ms.saturating_sub(i64::try_from(retention.as_millis()).unwrap_or(i64::MAX)))
 }
 
 /// Returns the files to delete: those older than the retention period, and then the oldest until
 /// the rest fits into `bytes_max`.
-#[must_use]
 pub fn files_to_delete(
     files: &Files,
     now_ms: i64,

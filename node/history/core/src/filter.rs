@@ -33,7 +33,6 @@ pub struct Reading {
 
 /// Returns the maximum interval between samples outside gaps. It is the configured interval, but at
 /// least two poll periods.
-#[must_use]
 pub fn max_sample_interval(config: &Recording, poll: Duration) -> Duration {
     config.every.max(2 * poll)
 }
@@ -44,7 +43,6 @@ pub fn max_sample_interval(config: &Recording, poll: Duration) -> Duration {
 /// A row that is neither a change nor due is recorded only with the step that follows it, or when a
 /// sample is overdue. A row that repeats a value after a loss or a new configuration looks the
 /// same, although it is recorded at once.
-#[must_use]
 pub fn is_held_back(
     config: &Recording,
     poll: Duration,
@@ -52,7 +50,8 @@ pub fn is_held_back(
     row: &(i64, StoredValue),
     at_ms: i64,
 ) -> bool {
-    let ((previous_ms, old), (row_ms, new)) = (previous, row);
+    let (previous_ms, old) = previous;
+    let (row_ms, new) = row;
     let is_within_deadband = (old.number.is_nan() && new.number.is_nan())
         || Value::F64(old.number).within(&Value::F64(new.number), config.deadband);
     let is_unchanged =
@@ -90,7 +89,6 @@ pub struct RecordingFilter {
 impl RecordingFilter {
     /// Creates a filter for a tag that is polled every `poll`. The first reading is always
     /// recorded.
-    #[must_use]
     pub const fn new(config: Recording, poll: Duration) -> Self {
         Self {
             config,
@@ -148,7 +146,8 @@ impl RecordingFilter {
             .as_ref()
             .is_some_and(|recorded| reading.at.saturating_since(recorded.at) >= self.config.every);
         let (before_step, current) = if has_changed || is_due {
-            (self.last_recorded, self.after_loss) = (Some(reading.clone()), false);
+            self.last_recorded = Some(reading.clone());
+            self.after_loss = false;
             (
                 self.last_skipped.take().filter(|_| has_changed),
                 Some(reading),
@@ -193,19 +192,16 @@ impl RecordingFilter {
     }
 
     /// Returns whether the tag has received a block.
-    #[must_use]
     pub const fn has_blocks(&self) -> bool {
         self.latest_with_blocks.is_some()
     }
 
     /// Returns the time of the last recorded reading.
-    #[must_use]
     pub fn recorded_at(&self) -> Option<Moment> {
         self.last_recorded.as_ref().map(|recorded| recorded.at)
     }
 
     /// Returns whether every change is recorded, because there is no deadband.
-    #[must_use]
     pub fn records_every_change(&self) -> bool {
         self.config.deadband <= 0.0
     }
@@ -246,7 +242,8 @@ impl RecordingFilter {
     /// Notes that recorded samples were lost. The next reading is recorded even if it is unchanged,
     /// because the history does not show the value in effect.
     pub fn mark_lost(&mut self) {
-        (self.after_loss, self.last_skipped) = (true, None);
+        self.after_loss = true;
+        self.last_skipped = None;
     }
 
     fn stale_reading(&self, at: Moment) -> Reading {

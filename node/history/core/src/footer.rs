@@ -68,7 +68,6 @@ pub struct TagRows<'b> {
 
 impl TagRows<'_> {
     /// Returns whether the tag was recorded in the chunks of `table`.
-    #[must_use]
     pub fn is_in(&self, table: usize) -> bool {
         self.tables().any(|other| other == table)
     }
@@ -83,7 +82,6 @@ impl TagRows<'_> {
 
 impl FileFooter {
     /// Creates a footer without tags.
-    #[must_use]
     pub fn new(tables: Vec<FooterTable>, chunks: Vec<(usize, ChunkSpan)>) -> Self {
         Self {
             tables,
@@ -93,7 +91,6 @@ impl FileFooter {
     }
 
     /// Returns a footer without tags for a file that is derived from this one, such as its rollups.
-    #[must_use]
     pub fn derived(&self) -> Self {
         Self::new(
             self.tables.clone(),
@@ -144,12 +141,10 @@ impl FileFooter {
             let count: usize = fields.next()?.parse().ok()?;
             let rows = from..from + count;
             from = rows.end;
-            let (tables, kind, tag, unit) = (
-                fields.next()?,
-                fields.next()?,
-                fields.next()?,
-                fields.next()?,
-            );
+            let tables = fields.next()?;
+            let kind = fields.next()?;
+            let tag = fields.next()?;
+            let unit = fields.next()?;
             let every_ms = fields
                 .next()
                 .and_then(|every| every.parse().ok())
@@ -165,7 +160,6 @@ impl FileFooter {
         })
     }
 
-    #[must_use]
     pub fn to_text(&self) -> String {
         let mut text = self.data.map_or_else(String::new, |(bytes, crc32)| {
             format!("data\t{bytes}\t{crc32}\n")
@@ -219,7 +213,6 @@ impl FileFooter {
     }
 
     /// Parses a footer. Returns `None` if the text is not a valid Labkeeper footer.
-    #[must_use]
     pub fn from_text(text: &str) -> Option<Self> {
         let mut footer = Self::default();
         let tags = text.find("\ntag\t").map_or(text.len(), |end| end + 1);

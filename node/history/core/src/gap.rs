@@ -71,7 +71,6 @@ impl GapReason {
     ];
 
     /// Returns the stable keyword.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         Self::TABLE
             .iter()
@@ -80,7 +79,6 @@ impl GapReason {
     }
 
     /// Parses a keyword. An unknown keyword, written by a later version, is treated as `Lost`.
-    #[must_use]
     pub fn from_keyword(keyword: &str) -> Self {
         Self::TABLE
             .iter()
@@ -89,7 +87,6 @@ impl GapReason {
     }
 
     /// Returns the human-readable description.
-    #[must_use]
     pub fn describe(self) -> &'static str {
         Self::TABLE
             .iter()
@@ -131,7 +128,6 @@ pub enum GapDetail {
 
 impl GapDetail {
     /// Returns the detail for an explanation that may be empty.
-    #[must_use]
     pub fn text(text: &str) -> Self {
         if text.is_empty() {
             Self::None
@@ -155,7 +151,6 @@ pub struct Gap {
 impl Gap {
     /// Returns whether only the queried tag has lost samples. Such a gap can contain the samples
     /// that were kept.
-    #[must_use]
     pub fn is_loss_of_one_tag(&self) -> bool {
         matches!(self.detail, GapDetail::TagSamples(_))
     }
@@ -177,7 +172,6 @@ impl fmt::Display for Gap {
 
 /// Sorts gaps, clips them to the time range, and joins touching gaps that have the same reason and
 /// detail.
-#[must_use]
 pub fn normalize_gaps(mut gaps: Vec<Gap>, from_ms: i64, to_ms: i64) -> Vec<Gap> {
     gaps.sort_by_key(|gap| (gap.from_ms, gap.to_ms));
     let mut joined: Vec<Gap> = vec![];

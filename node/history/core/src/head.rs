@@ -53,7 +53,6 @@ pub enum RecordOrder {
 impl RecordOrder {
     /// Classifies a record. `expected` is the next record number of its stream, or `None` if the
     /// stream is unknown.
-    #[must_use]
     pub fn of(record: &Record, expected: Option<u64>) -> Self {
         match expected {
             Some(expected) if record.number < expected => Self::Duplicate,
@@ -124,14 +123,12 @@ impl TagTable {
 
 impl Chunk {
     /// Returns the header entry of a tag, or `None` if the tag was not recorded in this chunk.
-    #[must_use]
     pub fn tag_header(&self, tag: &str) -> Option<&TagHeader> {
         self.table.find(tag)
     }
 
     /// Returns the header entry and the unpacked samples of a tag, or `None` if the tag was not
     /// recorded in this chunk.
-    #[must_use]
     pub fn tag(&self, tag: &str) -> Option<(&TagHeader, Rows)> {
         let header = self.tag_header(tag)?;
         Some((
@@ -151,7 +148,6 @@ impl Chunk {
     }
 
     /// Returns whether at least part of the chunk has been flushed.
-    #[must_use]
     pub const fn was_flushed(&self) -> bool {
         self.flushed_until > 0
     }
@@ -239,7 +235,6 @@ impl Head {
     }
 
     /// Returns the missing records that may still arrive in files.
-    #[must_use]
     pub const fn holes(&self) -> &Holes {
         &self.holes
     }
@@ -318,7 +313,6 @@ impl Head {
 
     /// Returns the minimum weight needed to keep recording: per segment, one chunk that is filling
     /// and one that is waiting to be flushed.
-    #[must_use]
     pub fn min_weight_needed(&self) -> usize {
         2 * self
             .segments
@@ -406,7 +400,6 @@ impl Head {
 
     /// Returns the days that have unflushed imports, keyed by the name under which the imports are
     /// stored.
-    #[must_use]
     pub fn days_being_imported(&self) -> SegmentDays {
         let days_of_segment = |(segment, chunks): (&String, &Chunks)| {
             let unflushed = chunks
@@ -419,7 +412,6 @@ impl Head {
     }
 
     /// Returns the weight of the chunks that are waiting to be flushed.
-    #[must_use]
     pub fn flush_backlog(&self, now_ms: i64) -> usize {
         self.chunks_to_flush(now_ms)
             .map(|(_, chunk)| chunk.weight)
@@ -454,7 +446,6 @@ impl Head {
     /// Returns the time from which memory holds all of this node's data for a segment. `None` means
     /// that files must be searched too. That is always the case for imports, which are not ordered
     /// by time.
-    #[must_use]
     pub fn complete_since(&self, segment: &str) -> Option<i64> {
         let newest = self
             .newest_file_only
@@ -496,7 +487,6 @@ impl Head {
     }
 
     /// Returns the oldest journal file that is still needed.
-    #[must_use]
     pub fn oldest_file(&self) -> Option<u64> {
         self.segments
             .values()
@@ -507,7 +497,6 @@ impl Head {
     }
 
     /// Returns the next record number of each stream, including evicted streams.
-    #[must_use]
     pub fn expected(&self) -> &BTreeMap<StreamId, u64> {
         &self.expected
     }
@@ -531,7 +520,6 @@ impl Head {
     }
 
     /// Returns the chunks of a segment.
-    #[must_use]
     pub fn chunks(&self, segment: &str) -> Option<&Chunks> {
         self.segments.get(segment)
     }

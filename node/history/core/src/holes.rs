@@ -73,7 +73,6 @@ impl Holes {
     }
 
     /// Returns whether any of these records may still arrive.
-    #[must_use]
     pub fn may_fill(&self, stream: &StreamId, records: &Range<u64>) -> bool {
         self.0.iter().any(|hole| {
             hole.stream == *stream
@@ -83,7 +82,6 @@ impl Holes {
     }
 
     /// Returns a segment that has a hole ahead of a consumer at `positions`.
-    #[must_use]
     pub fn ahead_of(&self, positions: &Positions) -> Option<&str> {
         let is_ahead = |hole: &&Hole| {
             positions

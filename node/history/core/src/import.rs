@@ -38,20 +38,17 @@ const APPEND_SAMPLES_MAX: usize = 4_096;
 const CAUSE_BYTES_MAX: usize = 400;
 
 /// Returns the name under which the imported samples of a segment are stored.
-#[must_use]
 pub fn import_segment(segment: &str) -> String {
     format!("{segment}{SUFFIX}")
 }
 
 /// Returns the segment name without the import suffix.
-#[must_use]
 pub fn base_segment(storage_name: &str) -> &str {
     storage_name.strip_suffix(SUFFIX).unwrap_or(storage_name)
 }
 
 impl ChunkSpan {
     /// Returns whether the chunk was imported rather than recorded by an owner.
-    #[must_use]
     pub const fn is_imported(&self) -> bool {
         self.epoch.0 >= EPOCH_MIN.0
     }
@@ -59,7 +56,6 @@ impl ChunkSpan {
 
 /// Returns the arrival time for a new batch. It is later than the `newest` known stream, even if
 /// that stream was opened by a node whose clock is ahead.
-#[must_use]
 pub fn arrival_time_ms(now_ms: i64, newest: Option<Epoch>) -> i64 {
     now_ms.max(newest.map_or(0, |newest| {
         i64::try_from(opened_ms(newest)).unwrap_or(0) + 1
@@ -73,7 +69,6 @@ const fn opened_ms(epoch: Epoch) -> u64 {
 
 /// Returns whether an import chunk has been idle for longer than the maximum chunk duration, so
 /// that no more records will be added to it.
-#[must_use]
 pub fn is_idle_import(span: &ChunkSpan, appended_ms: i64, now_ms: i64) -> bool {
     let opened_ms = i64::try_from(opened_ms(span.epoch)).unwrap_or(i64::MAX);
     span.is_imported() && now_ms - span.to_ms.max(opened_ms).max(appended_ms) > CHUNK_MS_MAX
@@ -289,7 +284,6 @@ fn renumber(run: &mut [TagSample], header: &ChunkHeader, merged: &ChunkHeader) {
 
 impl ImportWriter {
     /// Opens a stream that ranks above `newest`. See [`arrival_time_ms`].
-    #[must_use]
     pub fn begin(segment: &str, node: NodeId, arrived_ms: i64, newest: Option<Epoch>) -> Self {
         let stream = StreamId {
             segment: import_segment(segment),
@@ -306,13 +300,11 @@ impl ImportWriter {
     }
 
     /// Returns the epoch of the stream that `node` opens at the given time.
-    #[must_use]
     pub fn epoch(node: NodeId, arrived_ms: i64) -> Epoch {
         Epoch(EPOCH_MIN.0 + u64::try_from(arrived_ms).unwrap_or(0) * NODES + node.0 % NODES)
     }
 
     /// Returns whether `node` opened the stream of `epoch`.
-    #[must_use]
     pub const fn is_opened_by(epoch: Epoch, node: NodeId) -> bool {
         epoch.0 % NODES == node.0 % NODES
     }
@@ -325,11 +317,11 @@ impl ImportWriter {
     /// Handles a failed write of the last records. Some of them may be on disk, so their numbers
     /// are never reused.
     pub fn mark_write_failed(&mut self) {
-        (self.has_ended, self.open) = (true, None);
+        self.has_ended = true;
+        self.open = None;
     }
 
     /// Returns the current stream.
-    #[must_use]
     pub const fn stream(&self) -> &StreamId {
         &self.stream
     }
@@ -472,7 +464,9 @@ impl ImportWriter {
             arrived_ms,
             Some(self.stream.epoch),
         );
-        (self.stream, self.next, self.has_ended) = (next.stream, 0, false);
+        self.stream = next.stream;
+        self.next = 0;
+        self.has_ended = false;
     }
 
     fn record(&mut self, until_ms: i64, body: RecordBody) -> Record {

@@ -46,10 +46,8 @@ impl AppendedBatch {
     /// Returns whether a higher-ranking stream that began before this batch arrived has a sample of
     /// the same tag and timestamp.
     fn has_conflict(&self, chunks: &Chunks) -> bool {
-        let (from, to) = (
-            (self.epoch, u64::MAX),
-            (ImportWriter::epoch(self.batch.node.0, self.arrived_ms), 0),
-        );
+        let from = (self.epoch, u64::MAX);
+        let to = (ImportWriter::epoch(self.batch.node.0, self.arrived_ms), 0);
         if from >= to {
             return false;
         }

@@ -31,7 +31,6 @@ fn has_value(rows: &Rows, row: usize) -> bool {
 }
 
 /// Returns the time of the measured sample or rollup whose value an imported sample changes.
-#[must_use]
 pub fn replaced_time(measured: &QueryResult, sample: &TagSample) -> Option<i64> {
     let (rows, row) = row_at(measured, sample.time_ms)?;
     let number = Some(rows.value[row]).filter(|number| !number.is_nan());
@@ -44,7 +43,6 @@ pub fn replaced_time(measured: &QueryResult, sample: &TagSample) -> Option<i64> 
 
 /// Returns whether a period has no row, and lies in a gap or follows a bad reading. `all` includes
 /// earlier imports. A period that another node has recorded is not vacant.
-#[must_use]
 pub fn is_vacant(measured: &QueryResult, all: &QueryResult, period_ms: Range<i64>) -> bool {
     if row_at(all, period_ms.end - 1)
         .is_some_and(|(rows, row)| rows.time_ms[row] >= period_ms.start)

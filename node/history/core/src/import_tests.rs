@@ -157,7 +157,8 @@ fn alternating_scripts_share_a_chunk_without_gaps() {
         let now_ms = NOW_MS + second * 1_000;
         append_all(&mut head, import.append(batch(&[(now_ms, 1.0)]), now_ms));
         let mut other = batch(&[(now_ms - 300, 2.0)]);
-        (other.cause, other.tags[0].tag) = ("imported by ann".into(), "chiller/flow".into());
+        other.cause = "imported by ann".into();
+        other.tags[0].tag = "chiller/flow".into();
         append_all(&mut head, import.append(other, now_ms));
     }
     let chunks = head.chunks("cryo+imported").expect("chunks");
@@ -320,7 +321,8 @@ fn imported_rollup_replaces_only_the_part_of_the_hour_it_covers() {
         rows
     };
     let mean = |recorded_ms: f64, imported_ms: f64| {
-        let (recorded, imported) = (span(Epoch(7)), span(EPOCH_MIN));
+        let recorded = span(Epoch(7));
+        let imported = span(EPOCH_MIN);
         let part = |span, rows| {
             let chunks = vec![crate::query::ChunkInfo {
                 span,

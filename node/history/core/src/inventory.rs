@@ -28,7 +28,6 @@ pub struct Inventory {
 }
 
 impl Inventory {
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.files.is_empty() && self.positions.is_empty() && self.runs.is_empty()
     }

@@ -34,7 +34,8 @@ impl LagMonitor {
             if waited <= RECOVERED_WITHIN {
                 self.lagging = None;
             }
-            (self.awaited, self.since) = (newest, Some(now));
+            self.awaited = newest;
+            self.since = Some(now);
         } else if waited >= LAG_MAX {
             self.lagging = self
                 .awaited

@@ -26,7 +26,6 @@ pub struct Origins(Vec<(i64, Origin)>);
 impl Origins {
     /// Builds the origins of rows that are given in order of precedence. Of two rows with the same
     /// timestamp the later one wins, as in [`Rows::sort_and_dedup`].
-    #[must_use]
     pub fn from_row_origins(mut rows: Vec<(i64, Origin)>) -> Self {
         rows.sort_by_key(|(time, _)| *time);
         let mut changes: Vec<_> = rows
@@ -39,7 +38,6 @@ impl Origins {
 
     /// Infers the origins for a file that does not store them. A row belongs to the last chunk that
     /// covers its timestamp, or else to the next chunk.
-    #[must_use]
     pub fn infer_from_spans<'s>(
         spans: impl Iterator<Item = &'s ChunkSpan>,
         are_rollups: bool,
@@ -98,7 +96,6 @@ impl Origins {
     }
 
     /// Returns the rows that belong to the selected chunks.
-    #[must_use]
     pub fn select(&self, rows: &Rows, selected_chunks: &[bool]) -> Rows {
         let mut selected = Rows::default();
         let is_selected =
@@ -110,7 +107,6 @@ impl Origins {
     }
 
     /// Encodes the origins for a file: one row per change, with the chunk index as its value.
-    #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "a file has thousands of chunks")]
     pub fn to_rows(&self) -> Rows {
         let mut rows = Rows::default();
@@ -124,7 +120,6 @@ impl Origins {
     }
 
     /// Decodes the output of [`Self::to_rows`].
-    #[must_use]
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,

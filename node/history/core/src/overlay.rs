@@ -65,7 +65,8 @@ fn fill_gaps(gaps: Vec<Gap>, span: &ChunkSpan) -> Vec<Gap> {
         .filter(|gap| gap.from_ms < span.to_ms && span.from_ms < gap.to_ms)
     {
         for loss in &span.losses {
-            let (from_ms, to_ms) = (gap.from_ms.max(loss.from_ms), gap.to_ms.min(loss.to_ms));
+            let from_ms = gap.from_ms.max(loss.from_ms);
+            let to_ms = gap.to_ms.min(loss.to_ms);
             if from_ms < to_ms {
                 let use_imported_reason =
                     matches!(gap.reason, GapReason::Expired | GapReason::Lost)
@@ -175,7 +176,9 @@ fn merge_rollup(
     let held_ms = imported.held_ms + rest_ms;
     // A remainder of less than a second is a rounding error.
     if rest_ms < 1_000.0 || held_ms <= 0.0 {
-        (base.value[row], base.quality_byte[row], *recorded) = (mean, quality_byte, imported);
+        base.value[row] = mean;
+        base.quality_byte[row] = quality_byte;
+        *recorded = imported;
         return;
     }
     base.value[row] = (mean * imported.held_ms + base.value[row] * rest_ms) / held_ms;

@@ -71,7 +71,8 @@ impl PackedRows {
             bytes: &self.bytes,
             position: 0,
         };
-        let (mut time_ms, mut bits) = (0_i64, 0_u64);
+        let mut time_ms = 0_i64;
+        let mut bits = 0_u64;
         for _ in 0..self.count {
             time_ms = time_ms.wrapping_add(reader.varint().cast_signed());
             let quality_byte = QualityByte(reader.byte());
@@ -140,7 +141,8 @@ impl Reader<'_> {
     }
 
     fn varint(&mut self) -> u64 {
-        let (mut number, mut shift) = (0_u64, 0_u32);
+        let mut number = 0_u64;
+        let mut shift = 0_u32;
         loop {
             let byte = self.byte();
             number |= u64::from(byte & 0x7f) << shift;
@@ -191,7 +193,8 @@ mod tests {
         .map(number);
         let texts = [None, Some(String::new()), Some("\u{b5}".repeat(100))]
             .map(|text| StoredValue::from_columns(None, text, 5));
-        let (mut packed, mut expected) = (PackedRows::default(), Rows::default());
+        let mut packed = PackedRows::default();
+        let mut expected = Rows::default();
         // There are 8 times and 11 values, so each time occurs with each value.
         for (time_ms, stored) in times
             .into_iter()

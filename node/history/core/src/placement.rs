@@ -36,13 +36,11 @@ pub struct KeptHistory {
 }
 
 impl KeptHistory {
-    #[must_use]
     pub fn keeps_all(&self) -> bool {
         self.scope == HistoryScope::All
     }
 
     /// Returns whether the node keeps a segment, which includes its imports.
-    #[must_use]
     pub fn keeps(&self, storage_name: &str) -> bool {
         self.keeps_all() || self.segments.contains(base_segment(storage_name))
     }
@@ -95,7 +93,6 @@ pub struct Candidate {
 
 /// Returns the nodes that keep a segment. Missing copies are assigned by rendezvous hashing, so a
 /// change of one node moves few of them.
-#[must_use]
 pub fn assign(segment: &str, candidates: &[Candidate], copies: u32) -> Vec<NodeId> {
     let usable = candidates
         .iter()
@@ -147,7 +144,6 @@ pub struct Placement {
 
 impl Placement {
     /// Returns the nodes that keep a segment, best first.
-    #[must_use]
     pub fn sources(&self, segment: &str) -> Vec<Source> {
         let peers = self
             .peers
@@ -209,10 +205,8 @@ mod tests {
         let mut load = BTreeMap::<NodeId, usize>::new();
         for n in 0..30 {
             let segment = format!("area-{n}");
-            let (before, after) = (
-                assign(&segment, &areas(), 3),
-                assign(&segment, &areas()[1..], 3),
-            );
+            let before = assign(&segment, &areas(), 3);
+            let after = assign(&segment, &areas()[1..], 3);
             assert_eq!((before[0], before.len(), after.len()), (NodeId(n), 3, 3));
             assert!(
                 before
@@ -229,7 +223,8 @@ mod tests {
     #[test]
     fn full_node_counts_as_a_copy_and_a_witness_gets_none() {
         let mut nodes = areas();
-        (nodes[0].scope, nodes[1].scope) = (HistoryScope::All, HistoryScope::Nothing);
+        nodes[0].scope = HistoryScope::All;
+        nodes[1].scope = HistoryScope::Nothing;
         assert_eq!(assign("area-5", &nodes, 2), [NodeId(0), NodeId(5)]);
         assert!(!assign("area-1", &nodes, 99).contains(&NodeId(1)));
     }

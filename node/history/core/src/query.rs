@@ -99,7 +99,6 @@ pub struct TagPiece<'c> {
 
 impl<'c> TagPart<'c> {
     /// Returns the data of "device/tag" in a chunk in memory.
-    #[must_use]
     pub fn from_chunk(chunk: &'c Chunk, tag: &str) -> Self {
         let recorded = chunk.tag(tag);
         let ChunkHeader { node, cause, .. } = &chunk.table.header;
@@ -126,7 +125,6 @@ impl<'c> TagPart<'c> {
 }
 
 /// Builds the result for `from <= time < to`.
-#[must_use]
 pub fn build_result(
     parts: Vec<TagPart<'_>>,
     from_ms: i64,
@@ -138,7 +136,6 @@ pub fn build_result(
 
 /// Builds the result for a setpoint series. It contains only changes. Periods without an owner are
 /// not gaps, because the setpoint stayed in effect.
-#[must_use]
 pub fn build_setpoint_result(
     parts: Vec<TagPart<'_>>,
     from_ms: i64,
@@ -290,10 +287,8 @@ fn assemble(
 /// Returns the time from which a tag lacks samples if its records end at `end_ms`. A block that was
 /// never written can be older than that.
 fn end_of_blocks(chunks: &[ChunkInfo<'_>], end_ms: i64) -> i64 {
-    let (epoch, since_ms) = (
-        chunks.last().map(|last| last.span.epoch),
-        end_ms.saturating_sub(BLOCK_AGE_MS_MAX),
-    );
+    let epoch = chunks.last().map(|last| last.span.epoch);
+    let since_ms = end_ms.saturating_sub(BLOCK_AGE_MS_MAX);
     let mut recent = chunks
         .iter()
         .rev()

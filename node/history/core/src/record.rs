@@ -149,7 +149,6 @@ impl Record {
 
     /// Returns the stream and the number of the record at the start of `bytes`, and the bytes after
     /// it. Does not check the record's body.
-    #[must_use]
     pub fn peek(bytes: &[u8]) -> Option<(StreamId, u64, &[u8])> {
         let (&[l0, l1, l2, l3, ..], rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
         let (message, rest) =
@@ -291,10 +290,8 @@ fn decode_samples(columns: v1::HistorySamplesRecord, until_ms: i64) -> Option<Ve
         && columns.before_ms.len() == 4 * count
         && columns.value.len() == 8 * count;
     let mut texts = columns.text.into_iter();
-    let (tags, times) = (
-        columns.tag.as_chunks::<4>().0,
-        columns.before_ms.as_chunks::<4>().0,
-    );
+    let tags = columns.tag.as_chunks::<4>().0;
+    let times = columns.before_ms.as_chunks::<4>().0;
     let mut tag = 0_u32;
     let sample = |(index, quality_byte): (usize, &u8)| {
         tag = tag.wrapping_add(u32::from_le_bytes(tags[index]));

@@ -7,7 +7,6 @@ use crate::query::{QueryResult, SampleRun};
 
 impl QueryResult {
     /// Returns the timestamp of the first sample, or `None` if there are no samples.
-    #[must_use]
     pub fn first_sample_ms(&self) -> Option<i64> {
         self.runs
             .iter()
@@ -16,7 +15,6 @@ impl QueryResult {
     }
 
     /// Returns whether the rows of two results are interleaved.
-    #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         self.runs.iter().any(|run| {
             other
@@ -30,7 +28,6 @@ impl QueryResult {
     /// its values are converted to the current unit and type. Without one, a different unit or type
     /// starts a separate run. Imported samples of the current name can precede `at`, and are
     /// overlaid.
-    #[must_use]
     pub fn prepend_former(
         self,
         mut former: Self,
@@ -94,9 +91,11 @@ fn convert(run: &mut SampleRun, factor: f64, unit: &str, kind: &str) {
     run.rows.value.iter_mut().for_each(|value| *value *= factor);
     for rollup in run.rows.rollups.values_mut() {
         let ends = [rollup.min * factor, rollup.max * factor];
-        (rollup.min, rollup.max) = (ends[0].min(ends[1]), ends[0].max(ends[1]));
+        rollup.min = ends[0].min(ends[1]);
+        rollup.max = ends[0].max(ends[1]);
     }
-    (run.unit, run.kind) = (unit.to_owned(), kind.to_owned());
+    run.unit = unit.to_owned();
+    run.kind = kind.to_owned();
 }
 
 #[cfg(test)]

@@ -77,7 +77,6 @@ impl Coverage {
 
     /// Returns the time range and gaps of the request's chunk. A chunk is stored under the day on
     /// which it ends, so a boundary at midnight moves back by a millisecond.
-    #[must_use]
     pub fn span(self) -> ChunkSpan {
         let moved = |time: i64| time - i64::from(time > 0 && time % DAY_MS == 0);
         let losses = self
@@ -323,11 +322,9 @@ fn messages_of(sample_run: &SampleRun, period: &Range<i64>) -> Vec<v1::TagHistor
         let column = |field: fn(&Rollup) -> f64| {
             wire::encode_f64s(&rows.rollups.values().map(field).collect::<Vec<_>>())
         };
-        let (min, max, held_ms) = (
-            column(|rollup| rollup.min),
-            column(|rollup| rollup.max),
-            column(|rollup| rollup.held_ms),
-        );
+        let min = column(|rollup| rollup.min);
+        let max = column(|rollup| rollup.max);
+        let held_ms = column(|rollup| rollup.held_ms);
         let interval_ms = if rows.rollups.is_empty() {
             0
         } else {

@@ -45,7 +45,8 @@ fn restored(requests: &[v1::IngestHistoryRequest], name: &str) -> (Vec<i64>, Vec
     let mut import = ImportWriter::begin("cryo", NodeId(1), NOW_MS, None);
     let mut head = Head::default();
     for request in requests {
-        let (mut tags, mut samples) = (vec![], vec![]);
+        let mut tags = vec![];
+        let mut samples = vec![];
         for (number, message) in (0..).zip(&request.tags) {
             tags.push(TagHeader {
                 number,

@@ -31,12 +31,10 @@ pub struct Rows {
 }
 
 impl Rows {
-    #[must_use]
     pub fn len(&self) -> usize {
         self.time_ms.len()
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.time_ms.is_empty()
     }
@@ -74,7 +72,6 @@ impl Rows {
     }
 
     /// Returns the longest rollup interval in milliseconds, or 0 if there are only samples.
-    #[must_use]
     pub fn max_rollup_interval_ms(&self) -> i64 {
         self.rollups
             .values()
@@ -84,7 +81,6 @@ impl Rows {
     }
 
     /// Returns whether `self` and `other` each have a row within the time range of the other.
-    #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         self.has_row_in(other.time_range()) && other.has_row_in(self.time_range())
     }

@@ -24,7 +24,6 @@ pub struct Series {
 
 /// Splits a name or glob into the part before the setpoint suffix and whether that suffix is
 /// present.
-#[must_use]
 pub fn split_setpoint_suffix(text: &str) -> (&str, bool) {
     text.strip_suffix(SETPOINT_SUFFIX)
         .map_or((text, false), |tag| (tag, true))
@@ -32,14 +31,12 @@ pub fn split_setpoint_suffix(text: &str) -> (&str, bool) {
 
 /// Returns whether a tag has setpoints. An action has none, because a write to it triggers an
 /// operation.
-#[must_use]
 pub const fn has_setpoint(tag: &TagSpec) -> bool {
     tag.access.is_writable() && tag.action.is_none()
 }
 
 impl Series {
     /// Returns the series of the tag's readings.
-    #[must_use]
     pub const fn readings(tag: TagPath) -> Self {
         Self {
             tag,
@@ -48,7 +45,6 @@ impl Series {
     }
 
     /// Returns the series of the tag's setpoints.
-    #[must_use]
     pub const fn setpoints(tag: TagPath) -> Self {
         Self {
             tag,
@@ -70,7 +66,6 @@ impl Series {
 
     /// Returns "device/tag" or "device/tag@setpoint", the name used in records and files. The
     /// stream supplies the segment.
-    #[must_use]
     pub fn name(&self) -> String {
         format!("{}/{}{}", self.tag.device(), self.tag.tag(), self.suffix())
     }

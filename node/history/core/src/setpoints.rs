@@ -47,7 +47,6 @@ impl SetpointBuffer {
     }
 
     /// Returns whether a pending setpoint has a timestamp up to `until_ms`.
-    #[must_use]
     pub fn is_due(&self, until_ms: i64) -> bool {
         self.pending
             .front()

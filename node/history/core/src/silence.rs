@@ -47,7 +47,6 @@ struct RecordedPeriod {
 
 /// Returns the recorded spans of a segment, sorted by epoch and first record. Each span is cut off
 /// where the next owner starts. Imported spans are omitted.
-#[must_use]
 pub fn effective_spans<'s>(spans: impl IntoIterator<Item = &'s ChunkSpan>) -> Vec<ChunkSpan> {
     let mut spans: Vec<ChunkSpan> = spans
         .into_iter()
@@ -59,7 +58,8 @@ pub fn effective_spans<'s>(spans: impl IntoIterator<Item = &'s ChunkSpan>) -> Ve
         (Epoch::MAX, i64::MAX, i64::MAX);
     for span in spans.iter_mut().rev() {
         if span.epoch != epoch {
-            (epoch, until_ms) = (span.epoch, from_ms);
+            epoch = span.epoch;
+            until_ms = from_ms;
         }
         from_ms = span.from_ms;
         span.to_ms = span.to_ms.min(until_ms);
@@ -69,7 +69,6 @@ pub fn effective_spans<'s>(spans: impl IntoIterator<Item = &'s ChunkSpan>) -> Ve
 
 /// Returns the silences of one tag. `spans` are the chunks in which it was recorded, each with its
 /// maximum sample interval. `times` are the sorted timestamps of its samples.
-#[must_use]
 pub fn find_silences<'s>(
     spans: impl IntoIterator<Item = (&'s ChunkSpan, i64)>,
     times: &[i64],
@@ -132,7 +131,6 @@ fn without_losses((span, every_ms): (&ChunkSpan, i64)) -> Vec<RecordedPeriod> {
 }
 
 /// Returns the silences in the unflushed chunks of a segment.
-#[must_use]
 pub fn silences_in_chunks(chunks: &Chunks) -> Vec<Silence> {
     let mut result = vec![];
     let spans = effective_spans(chunks.values().map(|chunk| &chunk.span));
@@ -145,7 +143,8 @@ pub fn silences_in_chunks(chunks: &Chunks) -> Vec<Silence> {
     tags.sort_unstable();
     tags.dedup();
     for tag in tags {
-        let (mut tag_spans, mut times) = (vec![], vec![]);
+        let mut tag_spans = vec![];
+        let mut times = vec![];
         for span in &spans {
             let Some(chunk) = chunks.get(&span.key()) else {
                 continue;

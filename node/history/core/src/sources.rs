@@ -11,7 +11,6 @@ pub type Positions = BTreeMap<StreamId, u64>;
 
 /// Returns the streams to pull from each other node. `others` holds the positions of the reachable
 /// nodes. `recording` holds the epoch and owner of each segment.
-#[must_use]
 pub fn choose_sources(
     local: &Positions,
     me: NodeId,

@@ -150,7 +150,6 @@ impl SampleSpacing {
     }
 
     /// Returns an upper bound of how far the waiting samples have moved.
-    #[must_use]
     pub const fn shift(&self) -> Duration {
         Duration::from_millis(self.shift_ms)
     }
@@ -219,8 +218,9 @@ mod tests {
     #[test]
     fn every_sample_is_kept_in_order_or_counted() {
         for (block, is_complete) in [(1, true), (100, true), (150, false), (5_000, false)] {
-            let (mut spacing, mut kept, mut lost) =
-                (SampleSpacing::default(), Vec::<TagSample>::new(), 0_u64);
+            let mut spacing = SampleSpacing::default();
+            let mut kept = Vec::<TagSample>::new();
+            let mut lost = 0_u64;
             for round in 0..50_i32 {
                 let now_ms = i64::from(round) * 100;
                 spacing.extend((0..block).map(|n| sample(3, now_ms, round * block + n)));

@@ -30,14 +30,12 @@ pub struct ChunkSpan {
 
 impl ChunkSpan {
     /// Returns the key that identifies the chunk within its segment.
-    #[must_use]
     pub const fn key(&self) -> (Epoch, u64) {
         (self.epoch, self.first)
     }
 
     /// Returns a copy without the block ends, which are large and are needed only beside the
     /// samples.
-    #[must_use]
     pub fn without_block_ends(&self) -> Self {
         Self {
             losses: self.losses.clone(),
@@ -52,8 +50,8 @@ impl ChunkSpan {
             && let Some(last) = self.losses.iter_mut().rfind(|other| other.tag == loss.tag)
             && loss.from_ms <= last.to_ms.saturating_add(LOSSES_JOINED_MS)
         {
-            (last.from_ms, last.to_ms) =
-                (last.from_ms.min(loss.from_ms), last.to_ms.max(loss.to_ms));
+            last.from_ms = last.from_ms.min(loss.from_ms);
+            last.to_ms = last.to_ms.max(loss.to_ms);
             last.samples = last.samples.saturating_add(loss.samples);
             return;
         }
@@ -63,7 +61,6 @@ impl ChunkSpan {
 
 /// Returns, for each chunk of each source, whether that copy is the one to use. The longest copy
 /// wins, and among equal copies the first source wins.
-#[must_use]
 pub fn select_copies(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<bool>> {
     let mut best: BTreeMap<(Epoch, u64), (u64, usize)> = BTreeMap::new();
     for (source, spans) in sources.iter().enumerate() {
@@ -88,7 +85,6 @@ pub fn select_copies(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<bool>> {
 /// Splits the selected chunks of each source into layers, each given as a selection mask. No
 /// selected chunk of another source ranks between two chunks of a layer. Whole layers can therefore
 /// be overlaid in the order of their first chunks. A source is usually a single layer.
-#[must_use]
 pub fn split_into_layers(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<Vec<bool>>> {
     let mut chunks = vec![];
     for (source, (spans, selected)) in sources.iter().zip(select_copies(sources)).enumerate() {
@@ -140,11 +136,9 @@ mod tests {
             next,
             ..ChunkSpan::default()
         };
-        let (short, long, other) = (
-            span(Epoch(7), 0, 5),
-            span(Epoch(7), 0, 9),
-            span(Epoch(8), 0, 3),
-        );
+        let short = span(Epoch(7), 0, 5);
+        let long = span(Epoch(7), 0, 9);
+        let other = span(Epoch(8), 0, 3);
         let selected = select_copies(&[vec![&short, &other], vec![&long], vec![&long, &other]]);
         assert_eq!(
             selected,

@@ -17,19 +17,16 @@ pub struct QualityByte(pub u8);
 
 impl QualityByte {
     /// Returns the byte for a numeric value with the given wire quality code.
-    #[must_use]
     pub const fn for_number(quality_code: u8) -> Self {
         Self(quality_code & (NO_VALUE - 1))
     }
 
     /// Returns the quality code as it is sent on the wire.
-    #[must_use]
     pub const fn quality_code(self) -> u8 {
         self.0 & (NO_VALUE - 1)
     }
 
     /// Returns the quality. An unknown code, written by a later version, is treated as bad.
-    #[must_use]
     pub fn quality(self) -> Quality {
         let known = v1::Quality::try_from(i32::from(self.quality_code()))
             .ok()
@@ -38,26 +35,22 @@ impl QualityByte {
     }
 
     /// Returns whether the quality is bad.
-    #[must_use]
     pub fn is_bad(self) -> bool {
         matches!(self.quality(), Quality::Bad(_))
     }
 
     /// Returns whether the sample has no value.
-    #[must_use]
     pub const fn is_empty(self) -> bool {
         self.0 & NO_VALUE != 0
     }
 
     /// Returns whether the value is stored as text.
-    #[must_use]
     pub const fn is_text(self) -> bool {
         self.0 & IN_TEXT != 0
     }
 
     /// Returns whether the value is a number whose quality is not bad, so that it can be plotted
     /// and aggregated.
-    #[must_use]
     pub fn is_usable_number(self) -> bool {
         /// A lookup table, because a long query checks every sample.
         static IS_USABLE: LazyLock<[bool; 256]> = LazyLock::new(|| {
@@ -85,7 +78,6 @@ pub struct StoredValue {
 
 impl StoredValue {
     /// Converts a value that was read from a device.
-    #[must_use]
     #[expect(
         clippy::cast_precision_loss,
         reason = "integers beyond 2^53 are stored as text"
@@ -113,7 +105,6 @@ impl StoredValue {
     }
 
     /// Returns the numeric value, if there is one.
-    #[must_use]
     pub fn as_number(&self) -> Option<f64> {
         Some(self.number).filter(|number| {
             !self.quality_byte.is_empty() && !self.quality_byte.is_text() && !number.is_nan()
@@ -132,7 +123,6 @@ impl StoredValue {
     }
 
     /// Builds a value from its stored columns and quality code.
-    #[must_use]
     #[inline]
     pub fn from_columns(number: Option<f64>, text: Option<String>, quality_code: u8) -> Self {
         let flags = match (&number, &text) {

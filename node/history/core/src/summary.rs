@@ -21,7 +21,6 @@ pub struct Summary {
 }
 
 /// Summarizes the samples of `from <= time < to`. A run without a usable number is left out.
-#[must_use]
 pub fn summarize(result: QueryResult, from_ms: i64, to_ms: i64) -> Vec<Summary> {
     let mut summaries = vec![];
     let mut runs = result.runs.into_iter().peekable();
@@ -38,7 +37,8 @@ pub fn summarize(result: QueryResult, from_ms: i64, to_ms: i64) -> Vec<Summary> 
             *value = (*value - mean).powi(2);
         }
         for (row, rollup) in &mut run.rows.rollups {
-            (rollup.min, rollup.max) = (run.rows.value[*row], run.rows.value[*row]);
+            rollup.min = run.rows.value[*row];
+            rollup.max = run.rows.value[*row];
         }
         let variance = weighted_mean(&run.rows, &result.gaps, from_ms, until_ms)
             .map_or(f64::NAN, |(_, variance)| variance);
@@ -84,7 +84,8 @@ pub fn append(summaries: &mut Vec<Summary>, next: Summary) {
         return;
     };
     last.held_ms += next.held_ms;
-    let (share, step) = (next.held_ms / last.held_ms, next.mean - last.mean);
+    let share = next.held_ms / last.held_ms;
+    let step = next.mean - last.mean;
     last.mean += share * step;
     last.variance += share * (next.variance - last.variance) + share * (1.0 - share) * step * step;
     last.has_rollups |= next.has_rollups;
@@ -92,7 +93,6 @@ pub fn append(summaries: &mut Vec<Summary>, next: Summary) {
 
 /// Returns one message for each summary. A tag without a summary gets one message that has only its
 /// name.
-#[must_use]
 pub fn messages(tag: &str, summaries: Vec<Summary>) -> Vec<v1::TagHistory> {
     let empty = v1::TagHistory {
         tag: tag.to_owned(),

@@ -40,7 +40,6 @@ pub struct Trend {
 }
 
 /// Returns the shortest interval that divides `span_ms` into at most `points_max` rows.
-#[must_use]
 pub fn interval_ms(span_ms: i64, points_max: u32) -> i64 {
     // Reserve one row, because the first interval may start before the range.
     let interval_min_ms = span_ms / i64::from(points_max).saturating_sub(1).max(1);
@@ -62,7 +61,6 @@ struct Interval {
 }
 
 /// Downsamples the rows of `from <= time < to` into intervals of `interval_ms`.
-#[must_use]
 pub fn trend(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms: i64) -> Trend {
     let mut trend = Trend {
         interval_ms,
@@ -132,7 +130,6 @@ pub fn trend(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms: i
 
 /// Downsamples into rollup rows, which are stored to outlive the samples or to be read instead of
 /// them. Text values have no mean, so their changes are kept instead.
-#[must_use]
 pub fn roll_up(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms: i64) -> Rows {
     let mut result = Rows::default();
     if !rows.text.is_empty() {
@@ -182,11 +179,10 @@ impl Interval {
             self.worst = worst;
         }
         if mean.is_finite() {
-            (self.held_ms, self.area) = (
-                self.held_ms + rollup.held_ms,
-                self.area + rollup.held_ms * mean,
-            );
-            (self.min, self.max) = (self.min.min(rollup.min), self.max.max(rollup.max));
+            self.held_ms = self.held_ms + rollup.held_ms;
+            self.area = self.area + rollup.held_ms * mean;
+            self.min = self.min.min(rollup.min);
+            self.max = self.max.max(rollup.max);
         }
     }
 
@@ -203,8 +199,10 @@ impl Interval {
         }
         // A value that lasted less than a millisecond still gets a small weight.
         let held = held_ms.max(0) as f64 + 1e-3;
-        (self.held_ms, self.area) = (self.held_ms + held, self.area + held * value);
-        (self.min, self.max) = (self.min.min(value), self.max.max(value));
+        self.held_ms = self.held_ms + held;
+        self.area = self.area + held * value;
+        self.min = self.min.min(value);
+        self.max = self.max.max(value);
     }
 }
 
@@ -337,7 +335,8 @@ mod tests {
         let expected = trend(&rows, &gaps, 0, to_ms, DAY_MS);
         // The boundary between two files lies within an hour, and the remaining data exists only as
         // samples.
-        let (mut first, mut second) = (Rows::default(), Rows::default());
+        let mut first = Rows::default();
+        let mut second = Rows::default();
         first.extend(&rows, 0..1_000);
         second.extend(&rows, 1_000..4_000);
         let mut mixed = roll_up(&first, &gaps, 0, 50_000_000, HOUR_MS);

@@ -46,7 +46,6 @@ pub struct Column {
 
 impl Column {
     /// Returns the value at the time of a row, or `None` if the cell is empty.
-    #[must_use]
     pub fn cell_at(&self, time_ms: i64) -> Option<&Cell> {
         let (sample_ms, cell) = self.samples[..self
             .samples
@@ -129,7 +128,6 @@ impl WideTable {
     }
 
     /// Creates an empty table with a row at each of these ascending times.
-    #[must_use]
     pub fn at_times(times_ms: Vec<i64>, cells_max: u64) -> Self {
         Self {
             rows: 0..times_ms.len() as i64,
@@ -189,7 +187,8 @@ impl WideTable {
                 gaps,
             });
         }
-        let (grid, first_row) = (&self.grid, self.rows.start);
+        let grid = &self.grid;
+        let first_row = self.rows.start;
         let Some(column) = self.columns.last_mut().filter(|_| !rows.is_empty()) else {
             return Ok(());
         };
@@ -222,7 +221,6 @@ impl WideTable {
         Ok(())
     }
 
-    #[must_use]
     pub fn columns(&self) -> &[Column] {
         &self.columns
     }
@@ -270,7 +268,6 @@ impl WideTable {
 /// Splits selectors into the queries that fill a table. Tags that are all given by name are queried
 /// one by one. Their columns then keep that order, and a query's limit of samples applies to each
 /// tag. With a glob, there is one query and the columns are sorted by name.
-#[must_use]
 pub fn queries(selectors: &[String]) -> Vec<Vec<String>> {
     /// A single query accepts this many selectors, and gives the error for more.
     const NAMES_MAX: usize = 64;

@@ -16,7 +16,6 @@ pub(crate) const ROWS_MAX: usize = 65_536;
 
 /// Encodes the result for `from <= time < to` as messages. If `points_max` is not 0, a run with
 /// more samples is downsampled. Text values are never downsampled.
-#[must_use]
 pub fn messages(
     tag: &str,
     result: &QueryResult,
@@ -49,7 +48,8 @@ pub fn messages(
                 ..run.clone()
             }
         };
-        let (older, newer) = (part(0..rollups_end), part(rollups_end..rows.len()));
+        let older = part(0..rollups_end);
+        let newer = part(rollups_end..rows.len());
         let until = newer.rows.time_ms.first().copied().unwrap_or(to_ms);
         [
             interval_messages(
@@ -170,7 +170,8 @@ pub fn batches(tags: &[(String, SampleRun)]) -> impl Iterator<Item = Vec<v1::Tag
     for (day, count) in rows_of_day {
         match spans.last_mut() {
             Some((days, total)) if *total + count <= ROWS_MAX => {
-                (*days, *total) = (*days.start()..=day, *total + count)
+                *days = *days.start()..=day;
+                *total = *total + count;
             }
             _ => spans.push((day..=day, count)),
         }
@@ -223,12 +224,12 @@ pub struct Row<'m> {
 }
 
 /// Decodes the rows of a message. Returns `None` if the column lengths are inconsistent.
-#[must_use]
 pub fn rows(message: &v1::TagHistory) -> Option<Vec<Row<'_>>> {
     let count = message.quality.len();
     let column =
         |bytes: &[u8]| (bytes.len() == 8 * count).then(|| bytes.as_chunks::<8>().0.to_vec());
-    let (times, values) = (column(&message.time_ms)?, column(&message.value)?);
+    let times = column(&message.time_ms)?;
+    let values = column(&message.value)?;
     let extremes = if message.interval_ms > 0 {
         Some((column(&message.min)?, column(&message.max)?))
     } else {

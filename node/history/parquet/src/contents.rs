@@ -21,10 +21,8 @@ impl HistoryFile {
                 .filter(|(_, is_selected)| **is_selected)
                 .map(|((_, span), _)| span)
         };
-        let (from_ms, to_ms) = (
-            spans().map(|span| span.from_ms).min(),
-            spans().map(|span| span.to_ms).max(),
-        );
+        let from_ms = spans().map(|span| span.from_ms).min();
+        let to_ms = spans().map(|span| span.to_ms).max();
         let (Some(segment), Some(from_ms), Some(to_ms)) = (self.segment(), from_ms, to_ms) else {
             return Ok(FileContents::default());
         };

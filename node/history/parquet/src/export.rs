@@ -69,7 +69,6 @@ impl ExportWriter {
     }
 
     /// Returns the number of rows added so far.
-    #[must_use]
     pub const fn rows(&self) -> usize {
         self.rows
     }

@@ -433,10 +433,8 @@ fn trend_from_embedded_rollups_matches_trend_from_samples() {
     };
     // The last value holds until the end of the queried range.
     for (to_ms, counts) in [(36_000_000, (97, 28_801)), (40_400_000, (112, 32_802))] {
-        let ((rollup_rows, from_rollups), (sample_rows, from_samples)) = (
-            read_trend(true, "chiller/t0", to_ms),
-            read_trend(false, "chiller/t0", to_ms),
-        );
+        let (rollup_rows, from_rollups) = read_trend(true, "chiller/t0", to_ms);
+        let (sample_rows, from_samples) = read_trend(false, "chiller/t0", to_ms);
         assert_eq!(
             (rollup_rows, sample_rows),
             counts,

@@ -88,7 +88,8 @@ pub fn merge<'f>(
                 Some(run) if run.has_same_config(&part) => run,
                 other => {
                     merged.add(tag, other, &footer)?;
-                    let (unit, kind) = (part.unit.clone().into_owned(), part.kind.to_owned());
+                    let unit = part.unit.clone().into_owned();
+                    let kind = part.kind.to_owned();
                     TagRun {
                         unit,
                         kind,

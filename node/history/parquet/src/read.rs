@@ -195,13 +195,11 @@ impl HistoryFile {
         Ok(result)
     }
 
-    #[must_use]
     pub fn footer(&self) -> &FileFooter {
         &self.footer
     }
 
     /// Returns the segment of the file's tags, or `None` if the file has no rows.
-    #[must_use]
     pub fn segment(&self) -> Option<&str> {
         let first_tag = self
             .file
@@ -216,7 +214,6 @@ impl HistoryFile {
     }
 
     /// Returns whether the rows are hourly rollups.
-    #[must_use]
     pub fn is_hourly(&self) -> bool {
         self.file
             .metadata()
@@ -356,16 +353,14 @@ impl RowGroup {
         } else {
             None
         };
-        let (time, value) = (
-            ColumnCursor {
-                reader: time,
-                next_row: from,
-            },
-            ColumnCursor {
-                reader: value,
-                next_row: from,
-            },
-        );
+        let time = ColumnCursor {
+            reader: time,
+            next_row: from,
+        };
+        let value = ColumnCursor {
+            reader: value,
+            next_row: from,
+        };
         // Most samples are good numbers. Skipping the text and quality columns cuts the time to
         // read a day to a fifth.
         let statistics = |column: usize| group.metadata().column(column).statistics();

@@ -30,10 +30,8 @@ pub(crate) fn write(
     let mut strings: Vec<&str> = runs.iter().map(|(string, _)| *string).collect();
     strings.sort_unstable();
     strings.dedup();
-    let (count, rows) = (
-        u32::try_from(strings.len())?,
-        u32::try_from(runs.iter().map(|(_, rows)| rows).sum::<usize>())?,
-    );
+    let count = u32::try_from(strings.len())?;
+    let rows = u32::try_from(runs.iter().map(|(_, rows)| rows).sum::<usize>())?;
 
     let mut bytes = TrackedWrite::new(vec![]);
     let mut pages = SerializedPageWriter::new(&mut bytes);

@@ -315,7 +315,8 @@ fn write_values<T: DataType>(
     column: &Column,
     values: &[T::T],
 ) -> Result<()> {
-    let (mut definitions, mut repetitions) = (Vec::<i16>::new(), Vec::<i16>::new());
+    let mut definitions = Vec::<i16>::new();
+    let mut repetitions = Vec::<i16>::new();
     for length in &column.lengths {
         let count = if column.array {
             usize::try_from(*length).unwrap_or(0)
@@ -369,18 +370,17 @@ fn read_values<T: DataType>(
     column: &mut Column,
     append: impl Fn(&T::T, &mut Vec<u8>),
 ) -> Result<()> {
-    let (mut definitions, mut repetitions, mut values) =
-        (Vec::<i16>::new(), Vec::<i16>::new(), Vec::<T::T>::new());
+    let mut definitions = Vec::<i16>::new();
+    let mut repetitions = Vec::<i16>::new();
+    let mut values = Vec::<T::T>::new();
     reader.read_records(
         ROWS_MAX + 1,
         Some(&mut definitions),
         Some(&mut repetitions),
         &mut values,
     )?;
-    let (size, value_level) = (
-        element_bytes(&column.element).unwrap_or(1),
-        1 + i16::from(column.array),
-    );
+    let size = element_bytes(&column.element).unwrap_or(1);
+    let value_level = 1 + i16::from(column.array);
     let mut values = values.iter();
     let mut start = 0;
     while start < definitions.len() {
@@ -437,10 +437,8 @@ mod tests {
                     0xf0 - n
                 }
             };
-            let (name, data) = (
-                format!("a/b.{element} {array}"),
-                (0..).map(byte).take(bytes).collect(),
-            );
+            let name = format!("a/b.{element} {array}");
+            let data = (0..).map(byte).take(bytes).collect();
             let inner_shape = if array { vec![2, 1] } else { vec![] };
             columns.push(Column {
                 name,

@@ -31,7 +31,6 @@ type Tags<'r> = Box<dyn Iterator<Item = TagRows<'r>> + 'r>;
 impl HistoryFile {
     /// Returns a scanner of the selected chunks. With `allow_rollups`, it returns rollups instead
     /// of samples where the file has them.
-    #[must_use]
     pub fn scanner(&self, selected: &[bool], allow_rollups: bool) -> TagScanner<'_> {
         // If the rollups are corrupt, the samples are read instead; `verify` reports the
         // corruption. A rollup may cover several chunks, so rollups are used only if all chunks are

@@ -262,7 +262,8 @@ fn write_column<T: DataType>(
     };
     let writer = column.typed::<T>();
     let is_optional = writer.get_descriptor().max_def_level() > 0;
-    let (mut levels, mut values) = (vec![], vec![]);
+    let mut levels = vec![];
+    let mut values = vec![];
     for page in pages {
         levels.clear();
         values.clear();

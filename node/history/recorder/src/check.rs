@@ -32,14 +32,14 @@ pub struct StorageUsage {
 
 impl Recorder {
     /// Returns the disk usage. The daily average covers up to a week before `today`.
-    #[must_use]
     pub fn storage_usage(&self, today: i64) -> StorageUsage {
         let files = |tier| {
             self.store(tier)
                 .map(|store| store.files())
                 .unwrap_or_default()
         };
-        let (samples, hours) = (files(Tier::Samples), files(Tier::Hours));
+        let samples = files(Tier::Samples);
+        let hours = files(Tier::Hours);
         let from_day = samples.keys().map(|name| name.day).min();
         let days = from_day.map_or(1, |from| (today - from).clamp(1, AVERAGE_DAYS));
         let recent_bytes: u64 = samples
@@ -57,7 +57,6 @@ impl Recorder {
     }
 
     /// Returns the names of all files.
-    #[must_use]
     pub fn files(&self) -> Vec<(Tier, FileName)> {
         let files_of = |tier| {
             self.store(tier)
@@ -150,7 +149,6 @@ impl Recorder {
     }
 
     /// Returns the silences in the chunks that have not been flushed.
-    #[must_use]
     pub fn silences_in_memory(&self) -> Vec<Silence> {
         let segments: Vec<(String, Chunks)> = self
             .head

@@ -53,10 +53,8 @@ impl Compactor {
         recorder: Arc<Recorder>,
         [samples, hours]: [Box<dyn Folder>; 2],
     ) -> io::Result<Self> {
-        let (samples, hours) = (
-            recorder.open_store(Tier::Samples, samples)?,
-            recorder.open_store(Tier::Hours, hours)?,
-        );
+        let samples = recorder.open_store(Tier::Samples, samples)?;
+        let hours = recorder.open_store(Tier::Hours, hours)?;
         *recorder.stores.write() = Some([samples.clone(), hours.clone()]);
         let in_memory: BTreeMap<String, i64> = {
             let head = recorder.head.read();

@@ -190,7 +190,8 @@ fn compaction_loses_and_duplicates_nothing_at_any_power_cut() {
 
 #[test]
 fn late_records_replace_the_file_of_their_chunk() {
-    let (disk, other) = (SimulatedDisk::default(), SimulatedDisk::default());
+    let disk = SimulatedDisk::default();
+    let other = SimulatedDisk::default();
     let mut owner = TestNode::start(&disk, 0).expect("disk space");
     let recording = owner.record(7, 0);
     record_seconds(&mut owner, &recording, 0..3);
@@ -302,7 +303,8 @@ fn chunk_of_a_corrupt_file_is_flushed_again_from_memory() {
 
 #[test]
 fn hourly_rollups_remain_after_samples_expire() {
-    let (disk, hours) = (SimulatedDisk::default(), SimulatedDisk::default());
+    let disk = SimulatedDisk::default();
+    let hours = SimulatedDisk::default();
     let mut node = TestNode::start(&disk, 0).expect("disk space");
     three_owners(&mut node);
     node.compact_with_retention(&disk, &hours, DAY + 20, 1)
@@ -359,7 +361,8 @@ fn hourly_rollups_remain_after_samples_expire() {
 
 #[test]
 fn long_absent_node_fetches_evicted_data_as_files() {
-    let (disk, other) = (SimulatedDisk::default(), SimulatedDisk::default());
+    let disk = SimulatedDisk::default();
+    let other = SimulatedDisk::default();
     let mut node = TestNode::start(&disk, 0).expect("disk space");
     three_owners(&mut node);
     node.compact(&disk, DAY + 20).expect("disk space");
@@ -416,15 +419,14 @@ fn long_absent_node_fetches_evicted_data_as_files() {
         );
     }
     assert_eq!(new_node.history().0, node.history().0[..6]);
-    let (local_files, peer_files) = (
-        new_node
-            .recorder
-            .stored_files(Tier::Samples, 0..9)
-            .expect("readable"),
-        node.recorder
-            .stored_files(Tier::Samples, 0..9)
-            .expect("readable"),
-    );
+    let local_files = new_node
+        .recorder
+        .stored_files(Tier::Samples, 0..9)
+        .expect("readable");
+    let peer_files = node
+        .recorder
+        .stored_files(Tier::Samples, 0..9)
+        .expect("readable");
     assert_eq!(differing_files(local_files, &day_digests(&peer_files)), []);
 }
 

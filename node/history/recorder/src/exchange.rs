@@ -65,7 +65,6 @@ impl Recorder {
     }
 
     /// Returns the oldest day with data of a segment, or `i64::MAX` if there is none.
-    #[must_use]
     pub fn first_day(&self, segment: &str) -> i64 {
         let storage_names = [segment.to_owned(), import_segment(segment)];
         let head = self.head.read();
@@ -88,7 +87,6 @@ impl Recorder {
     }
 
     /// Returns the oldest day that this node retains, or `None` if the history is not open yet.
-    #[must_use]
     pub fn oldest_day(&self, tier: Tier) -> Option<i64> {
         self.store(tier)
             .map(|store| store.oldest_day.load(Ordering::Relaxed))
@@ -181,7 +179,6 @@ impl Recorder {
     }
 
     /// Returns whether no other node has data that this node lacks.
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         self.missing.is_complete()
     }

@@ -35,7 +35,8 @@ impl Recorder {
         // An import treats the file's whole period as recorded, so that period must not extend into
         // the future.
         let mut file = ExportWriter::new(segment, from_ms, to_ms.min(context.now_ms))?;
-        let (mut tag_count, mut lacks_records) = (0, false);
+        let mut tag_count = 0;
+        let mut lacks_records = false;
         for tag in tags {
             let series = &tag.series;
             let options = QueryOptions {

@@ -394,7 +394,8 @@ impl FileStore {
                 .map(|(_, spans)| spans.iter().collect())
                 .collect::<Vec<_>>(),
         );
-        let (mut retained, mut redundant) = (vec![], vec![]);
+        let mut retained = vec![];
+        let mut redundant = vec![];
         for ((name, spans), selected) in files.into_iter().zip(selected) {
             if selected.contains(&true) {
                 retained.extend(spans.iter().cloned())

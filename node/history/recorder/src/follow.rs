@@ -115,7 +115,6 @@ impl Recorder {
     /// Returns the positions of a consumer that is up to date. Each entry is a stream's next record
     /// and the time that the earlier records cover, in UTC milliseconds. The positions stop at
     /// holes that may still be filled.
-    #[must_use]
     pub fn end_positions(&self) -> BTreeMap<StreamId, (u64, i64)> {
         let head = self.head.read();
         // An evicted stream has either ended or has a file that starts with its next record.
@@ -182,7 +181,6 @@ impl Recorder {
 
     /// Returns a segment for which a consumer at `positions` must wait, because this node lacks
     /// records that another node may have.
-    #[must_use]
     pub fn blocked_segment(&self, positions: &Positions) -> Option<String> {
         self.head
             .read()
@@ -228,21 +226,20 @@ fn consecutive_prefix(bytes: &[u8]) -> Option<(usize, Record)> {
             .as_ref()
             .is_none_or(|last| last.number + 1 == record.number)
     {
-        (end, last) = (end + length, Some(record));
+        end = end + length;
+        last = Some(record);
     }
     last.map(|last| (end, last))
 }
 
 impl FollowBatch {
     /// Returns whether the batch holds imported samples, which may have any timestamp.
-    #[must_use]
     pub fn is_imported(&self) -> bool {
         base_segment(&self.segment) != self.segment
     }
 
     /// Returns whether the batch starts with samples that the consumer already has, because a file
     /// yields whole chunks.
-    #[must_use]
     pub fn overlaps_position(&self) -> bool {
         matches!(
             self.source,

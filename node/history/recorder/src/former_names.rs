@@ -80,8 +80,10 @@ impl Recorder {
         current_context: &QueryContext,
         options: QueryOptions,
     ) -> Result<QueryResult, TooManyRows> {
-        let (mut next_name, mut next_context) = (&queried.series, current_context);
-        let (mut at_ms, mut next_start_ms) = (to_ms, result.first_sample_ms());
+        let mut next_name = &queried.series;
+        let mut next_context = current_context;
+        let mut at_ms = to_ms;
+        let mut next_start_ms = result.first_sample_ms();
         for previous in &queried.former_names {
             let PreviousName {
                 series,
@@ -155,8 +157,9 @@ impl Recorder {
                     exact,
                 );
             }
-            (next_name, next_context, next_start_ms) =
-                (series, &**context, former.first_sample_ms());
+            next_name = series;
+            next_context = &**context;
+            next_start_ms = former.first_sample_ms();
             result = result.prepend_former(
                 former,
                 *factor,
@@ -203,7 +206,8 @@ impl Recorder {
         else {
             return false;
         };
-        let (series, recorded_ms) = (&queried.series, self.first_recorded_ms(&queried.series));
+        let series = &queried.series;
+        let recorded_ms = self.first_recorded_ms(&queried.series);
         if recorded_ms.is_some_and(|recorded_ms| {
             self.has_recorded_rename(&former.series, series, recorded_ms)
         }) {

@@ -50,7 +50,8 @@ impl ImportWriters {
         head: &Head,
         arrived_ms: i64,
     ) -> Vec<Record> {
-        let (segment, node) = (&batch.segment, batch.node.0);
+        let segment = &batch.segment;
+        let node = batch.node.0;
         // An earlier process of this node may have opened a stream at the same time, if the clock
         // was set back.
         let own_newest = || {

@@ -61,7 +61,6 @@ impl Recorder {
 
     /// Returns a tag whose history would lose the imported samples of its former name, which
     /// another tag has now. It blocks while it reads files.
-    #[must_use]
     pub fn find_hiding_tag<'a>(
         &self,
         import: &ImportComparison<'a>,
@@ -121,7 +120,8 @@ impl Recorder {
         let mut scan = sources.scan(false);
         for same_tag in indexes.chunk_by(|a, b| samples[*a].tag == samples[*b].tag) {
             let number = samples[same_tag[0]].tag;
-            let (tag, mut rows_left) = (&tags[number as usize], rows_max);
+            let tag = &tags[number as usize];
+            let mut rows_left = rows_max;
             let parts = scan
                 .parts(self, &tag.series.name(), from_ms, to_ms, &mut rows_left)
                 .ok_or(TooManyRows)?;

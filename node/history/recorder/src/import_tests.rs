@@ -90,7 +90,8 @@ fn values(node: &TestNode) -> Vec<(i64, f64)> {
 
 #[test]
 fn import_is_returned_from_memory_from_files_and_as_rollups() {
-    let (disk, hours) = (SimulatedDisk::default(), SimulatedDisk::default());
+    let disk = SimulatedDisk::default();
+    let hours = SimulatedDisk::default();
     let mut node = TestNode::start(&disk, 0).expect("disk space");
     let recording = node.record(7, 0);
     record_seconds(&mut node, &recording, 0..3);
@@ -220,7 +221,8 @@ fn trend_counts_each_sample_once_where_files_and_memory_overlap() {
             .expect("within the row limit");
         trend(&result.runs[0].rows, &result.gaps, 0, to_ms, 300_000).mean
     };
-    let (from_rollups, from_samples) = (means(300_000), means(0));
+    let from_rollups = means(300_000);
+    let from_samples = means(0);
     let is_near = from_rollups.len() == 7
         && from_rollups
             .iter()
@@ -267,7 +269,8 @@ fn import_without_overlap_is_read_from_rollups() {
 
 #[test]
 fn imported_days_are_read_as_hourly_rollups_unless_corrected() {
-    let (disk, hours) = (SimulatedDisk::default(), SimulatedDisk::default());
+    let disk = SimulatedDisk::default();
+    let hours = SimulatedDisk::default();
     let mut node = TestNode::start(&disk, 0).expect("disk space");
     let recording = node.record(7, 3 * DAY);
     record_seconds(&mut node, &recording, 3 * DAY..3 * DAY + 100);
@@ -342,7 +345,8 @@ fn imported_day_is_merged_only_after_the_import_ends() {
 
 #[test]
 fn import_beyond_retention_is_fully_kept_as_rollups() {
-    let (disk, hours) = (SimulatedDisk::default(), SimulatedDisk::default());
+    let disk = SimulatedDisk::default();
+    let hours = SimulatedDisk::default();
     let mut node = TestNode::start(&disk, 0).expect("disk space");
     for part in 0..3 {
         let now = 40 * DAY + 700 * part;
@@ -379,7 +383,8 @@ fn import_beyond_retention_is_fully_kept_as_rollups() {
 
 #[test]
 fn correction_rebuilds_the_hourly_rollups_of_its_day() {
-    let (disk, hours) = (SimulatedDisk::default(), SimulatedDisk::default());
+    let disk = SimulatedDisk::default();
+    let hours = SimulatedDisk::default();
     let mut node = TestNode::start(&disk, 0).expect("disk space");
     for (now, value) in [(5 * DAY, 10.0), (6 * DAY, 20.0)] {
         assert!(import_seconds(&mut node, now, 7_200..7_300, value));
@@ -659,7 +664,8 @@ fn would_hide(node: &TestNode, second: u64) -> bool {
 
 #[test]
 fn recorded_rename_keeps_the_imports_of_a_reused_name() {
-    let (disk, hours) = (SimulatedDisk::default(), SimulatedDisk::default());
+    let disk = SimulatedDisk::default();
+    let hours = SimulatedDisk::default();
     let mut node = TestNode::start(&disk, 30).expect("disk space");
     let recording = node.record(7, 30);
     record_seconds(&mut node, &recording, 30..32);

@@ -134,7 +134,8 @@ impl Recording {
             has_new_header: true,
             ..PendingSamples::default()
         });
-        let (header, setpoints) = (Mutex::new(header), Mutex::default());
+        let header = Mutex::new(header);
+        let setpoints = Mutex::default();
         let buffer = Arc::new(StreamBuffer {
             stream,
             opened,
@@ -195,7 +196,6 @@ impl Recording {
         recording
     }
 
-    #[must_use]
     pub fn stream(&self) -> &StreamId {
         &self.buffer.stream
     }
@@ -207,7 +207,6 @@ impl Recording {
 
     /// Returns the input of a tag, or `None` if the tag is not readable or belongs to another
     /// segment.
-    #[must_use]
     pub fn input(&self, path: &TagPath) -> Option<&Arc<TagInput>> {
         self.inputs.get(path)
     }
@@ -267,7 +266,8 @@ impl Recording {
     /// Ends the recording, because another owner can start at any time after `now`.
     pub fn stop(&self, now: Moment) {
         let mut pending = self.buffer.pending.lock();
-        (pending.has_ended, pending.stopped_at) = (true, Some(now));
+        pending.has_ended = true;
+        pending.stopped_at = Some(now);
     }
 
     /// Updates the list of recorded tags in the header. If it has changed, a new chunk starts.
@@ -596,7 +596,8 @@ mod tests {
             total_buffered: count.clone(),
         };
         let count = Arc::new(AtomicUsize::new(0));
-        let (one, other) = (buffer(&count), buffer(&count));
+        let one = buffer(&count);
+        let other = buffer(&count);
         let stored = || StoredValue::new(Some(&Value::F64(1.0)), Quality::Good);
         (0..BUFFERED_MAX).for_each(|_| one.push(0, Moment(0), stored()));
         other.push(0, Moment(0), stored());

@@ -134,7 +134,9 @@ pub(crate) fn read(files: &JournalFiles, location: RecordLocation) -> io::Result
 /// Passes the records of a file to `on_record`. Returns the number of corrupt records, not counting
 /// a torn write at the end.
 fn replay(bytes: &[u8], file: u64, on_record: &mut impl FnMut(Record, RecordLocation)) -> usize {
-    let (mut offset, mut corrupt, mut unconfirmed) = (0, 0, 0);
+    let mut offset = 0;
+    let mut corrupt = 0;
+    let mut unconfirmed = 0;
     loop {
         match Record::read(&bytes[offset..]) {
             Ok((record, length)) => {
@@ -152,7 +154,8 @@ fn replay(bytes: &[u8], file: u64, on_record: &mut impl FnMut(Record, RecordLoca
                 offset += length;
             }
             Err(RecordError::Corrupt(length)) => {
-                (offset, unconfirmed) = (offset + length, unconfirmed + 1)
+                offset = offset + length;
+                unconfirmed = unconfirmed + 1;
             }
             Err(RecordError::End) => return corrupt,
         }

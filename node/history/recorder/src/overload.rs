@@ -37,7 +37,6 @@ struct DeviceLosses {
 
 impl LatestLosses {
     /// Returns when a device has last lost samples, and one of the affected tags as "device/tag".
-    #[must_use]
     pub fn of_device(&self, device: &str) -> Option<(Moment, String)> {
         self.0
             .lock()
@@ -47,7 +46,6 @@ impl LatestLosses {
 
     /// Returns when each cause has last lost samples of a device. The tags are not causes, because
     /// one overload hits different tags in each round.
-    #[must_use]
     pub fn causes(&self, device: &str) -> BTreeMap<&'static str, Moment> {
         self.0
             .lock()

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Recorder {
-    #[must_use]
     pub fn placement(&self) -> Arc<Placement> {
         self.placement.lock().clone()
     }
@@ -36,14 +35,12 @@ impl Recorder {
     }
 
     /// Returns whether this node has fetched the files of a segment that it keeps.
-    #[must_use]
     pub fn has_fetched(&self, segment: &str) -> bool {
         (self.placement().local.keeps_all() && self.is_complete())
             || self.fetched.lock().contains(segment)
     }
 
     /// Returns whether the history began empty, and has never had all that the other nodes have.
-    #[must_use]
     pub fn is_first_copy_unfinished(&self) -> bool {
         self.is_first_copy_unfinished.load(Ordering::Relaxed)
     }
@@ -58,7 +55,6 @@ impl Recorder {
     }
 
     /// Returns the segments of which this node has any data. It does not access the disk.
-    #[must_use]
     pub fn stored_segments(&self) -> Segments {
         let stores = [Tier::Samples, Tier::Hours]
             .into_iter()

@@ -26,7 +26,6 @@ pub struct PullWindow(VecDeque<QueuedPiece>);
 
 impl PullWindow {
     /// Advances the stored positions past the queued records.
-    #[must_use]
     pub fn advance(&self, mut positions: Positions) -> Positions {
         for (stream, end) in self.0.iter().flat_map(|piece| &piece.ends) {
             if let Some(next) = positions.get_mut(stream) {
@@ -42,7 +41,8 @@ impl PullWindow {
         if !self.remove_stored().await {
             return false;
         }
-        let (mut ends, mut rest) = (Positions::new(), &records[..]);
+        let mut ends = Positions::new();
+        let mut rest = &records[..];
         while let Some((stream, number, after)) = Record::peek(rest) {
             ends.insert(stream, number.saturating_add(1));
             rest = after;

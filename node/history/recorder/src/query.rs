@@ -302,10 +302,8 @@ impl Recorder {
             self.find_sources(storage_name, (from_ms, to_ms), options.interval_ms, &|_| {
                 true
             });
-        let (mut scan, mut rows_left) = (
-            sources.scan(options.interval_ms >= FINE_ROLLUP_MS),
-            options.rows_max,
-        );
+        let mut scan = sources.scan(options.interval_ms >= FINE_ROLLUP_MS);
+        let mut rows_left = options.rows_max;
         let parts = scan
             .parts(self, &series.name(), from_ms, to_ms, &mut rows_left)
             .ok_or(TooManyRows)?;
@@ -428,9 +426,9 @@ impl Recorder {
 
     /// Returns whether the retained history contains the series. Reads file footers until it finds
     /// the series.
-    #[must_use]
     pub fn has_history(&self, series: &Series) -> bool {
-        let (segment, name) = (series.tag.segment(), series.name());
+        let segment = series.tag.segment();
+        let name = series.name();
         let has_series = |file: Arc<HistoryFile>| file.footer().tags().any(|line| line.tag == name);
         let is_stored_under = |segment: &str| {
             let is_in_memory = self.head.read().chunks(segment).is_some_and(|chunks| {

@@ -79,14 +79,12 @@ pub(crate) struct ReplicatedRecords {
 
 impl Recorder {
     /// Returns the files of runs, or `None` if their folder is not open yet.
-    #[must_use]
     pub fn runs(&self) -> Option<Arc<RunStore>> {
         self.runs.get().cloned()
     }
 
     /// Starts recording a segment that this node controls. `cause` is the human-readable reason why
     /// it became the owner. It is shown on the preceding gap.
-    #[must_use]
     pub fn record(
         &self,
         stream: StreamId,
@@ -99,7 +97,6 @@ impl Recorder {
     }
 
     /// Like [`Self::record`], for a node whose clock may be behind that of the previous owner.
-    #[must_use]
     pub fn record_with_lead(
         &self,
         stream: StreamId,
@@ -126,7 +123,6 @@ impl Recorder {
 
     /// Continues a recording without a gap after the segment's tags have changed. The inputs of the
     /// remaining tags stay valid.
-    #[must_use]
     pub fn continue_recording(
         &self,
         previous: &Recording,
@@ -150,7 +146,6 @@ impl Recorder {
 
     /// Returns this node's position in each stream. Evicted streams are included, so that they are
     /// not pulled again.
-    #[must_use]
     pub fn positions(&self) -> Positions {
         self.open_head()
             .map(|head| head.expected().clone())
@@ -158,7 +153,6 @@ impl Recorder {
     }
 
     /// Returns this node's position in each of these streams. It is 0 in an unknown stream.
-    #[must_use]
     pub fn positions_in(&self, streams: impl IntoIterator<Item = StreamId>) -> Positions {
         let head = self.open_head();
         let with_position = |stream: StreamId| {
@@ -180,26 +174,22 @@ impl Recorder {
 
     /// Returns whether queries see all data on this node's disk. They do not while the node is
     /// starting.
-    #[must_use]
     pub fn is_readable(&self) -> bool {
         self.is_open.load(Ordering::Relaxed) && self.stores.read().is_some()
     }
 
     /// Returns whether samples are currently being lost because the disk is full or cannot be
     /// written.
-    #[must_use]
     pub fn is_write_failing(&self) -> bool {
         self.is_write_failing.load(Ordering::Relaxed)
     }
 
     /// Returns why the history's directory cannot be opened, if the last attempt has failed.
-    #[must_use]
     pub fn open_error(&self) -> Option<String> {
         self.open_error.lock().clone()
     }
 
     /// Returns the positions of the streams that other nodes can pull from this node.
-    #[must_use]
     pub fn available_positions(&self) -> Positions {
         let Some(head) = self.open_head() else {
             return Positions::default();
@@ -288,7 +278,6 @@ impl Recorder {
     }
 
     /// Returns a receiver that changes whenever new data may be available.
-    #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }

@@ -105,7 +105,8 @@ impl RetentionClock {
     /// Advances the retention time, given the current clock, and returns it.
     pub(crate) fn advance(&mut self, at: Moment, clock_ms: i64) -> i64 {
         let ran_ms = i64::try_from(at.saturating_since(self.at).as_millis()).unwrap_or(0);
-        (self.state, self.at) = (self.state.advanced(ran_ms, clock_ms), at);
+        self.state = self.state.advanced(ran_ms, clock_ms);
+        self.at = at;
         self.state.trusted_ms
     }
 

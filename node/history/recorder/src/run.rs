@@ -177,7 +177,8 @@ async fn open(
     recorder: &Arc<Recorder>,
     config: &RecorderConfig,
 ) -> io::Result<(JournalWriter, [Directory; 2])> {
-    let (recorder, config) = (recorder.clone(), config.clone());
+    let recorder = recorder.clone();
+    let config = config.clone();
     let open = move || {
         let [journal, samples, hours] = HISTORY_DISK.call(|| open_folders(&config))?;
 
@@ -210,7 +211,8 @@ fn open_folders(config: &RecorderConfig) -> io::Result<[Directory; 3]> {
 /// Opens the folder of runs. Listing a large one must not delay the recording of samples.
 async fn open_runs(recorder: Arc<Recorder>, path: PathBuf) {
     while recorder.runs.get().is_none() {
-        let (folder, first_change) = (path.clone(), clock::host_time().0.unsigned_abs());
+        let folder = path.clone();
+        let first_change = clock::host_time().0.unsigned_abs();
         match spawn_blocking(move || RunStore::open(folder, first_change))
             .await
             .map_err(io::Error::other)
@@ -230,12 +232,10 @@ async fn run_compactor(recorder: Arc<Recorder>, files: [Directory; 2], config: R
     let shared = recorder.clone();
     let mut open = None::<Arc<(Compactor, Mutex<RetentionClock>)>>;
     loop {
-        let (recorder, files, config, compactor) = (
-            recorder.clone(),
-            files.clone(),
-            config.clone(),
-            open.clone(),
-        );
+        let recorder = recorder.clone();
+        let files = files.clone();
+        let config = config.clone();
+        let compactor = open.clone();
         let round = move || {
             let compactor = match compactor {
                 Some(compactor) => compactor,

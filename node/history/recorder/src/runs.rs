@@ -101,7 +101,6 @@ impl RunStore {
         })
     }
 
-    #[must_use]
     pub fn files(&self, run: RunKey) -> Vec<RunFile> {
         self.index
             .lock()
@@ -111,14 +110,12 @@ impl RunStore {
             .unwrap_or_default()
     }
 
-    #[must_use]
     pub fn runs(&self) -> Vec<RunKey> {
         self.index.lock().runs.keys().copied().collect()
     }
 
     /// Returns up to `limit` runs that have gained a file after the change `since`, each with the
     /// number of its last change.
-    #[must_use]
     pub fn changed(&self, since: u64, limit: usize) -> Vec<(u64, RunKey)> {
         self.index
             .lock()
@@ -130,12 +127,10 @@ impl RunStore {
     }
 
     /// Returns the number of files that were found damaged or missing.
-    #[must_use]
     pub fn losses(&self) -> u64 {
         self.losses.load(Ordering::Relaxed)
     }
 
-    #[must_use]
     pub fn has_free_space(&self) -> bool {
         has_free_space(&self.path)
     }
@@ -293,10 +288,8 @@ impl RunStore {
         deleted: &[RunKey],
         taken: &[RunKey],
     ) -> io::Result<()> {
-        let (marker, unlisted) = (
-            self.path.join(CLUSTER_FILE),
-            self.path.join(UNLISTED_FOLDER),
-        );
+        let marker = self.path.join(CLUSTER_FILE);
+        let unlisted = self.path.join(UNLISTED_FOLDER);
         let is_same_cluster = fs::read_to_string(&marker).is_ok_and(|found| found == cluster);
         for (runs, keep_in) in [
             (deleted, (!is_same_cluster).then_some(unlisted.as_path())),

@@ -52,10 +52,8 @@ fn contents(path: &Path) -> Vec<(Vec<u8>, String)> {
 
 #[test]
 fn ended_run_becomes_one_file_also_in_the_backup_which_outlasts_its_deletion() {
-    let (dir, backup) = (
-        tempfile::tempdir().expect("a directory"),
-        tempfile::tempdir().expect("a directory"),
-    );
+    let dir = tempfile::tempdir().expect("a directory");
+    let backup = tempfile::tempdir().expect("a directory");
     let store = store_with_rows(dir.path(), 3);
     assert!(store.copy_files(backup.path(), || false).expect("copies"));
     assert_eq!(contents(backup.path()).len(), 3);

@@ -44,7 +44,6 @@ pub(crate) type SetpointCursors = BTreeMap<String, (Epoch, SetpointCursor)>;
 impl Recorder {
     /// Returns how far the setpoints of a segment have been recorded, or `None` if the history is
     /// not open yet.
-    #[must_use]
     pub fn setpoint_cursor(&self, recording: &Recording, now: Timestamp) -> Option<SetpointCursor> {
         let StreamId { segment, epoch } = recording.stream();
         if let Some((_, cursor)) = self
@@ -95,7 +94,6 @@ impl Recorder {
 impl Recording {
     /// Returns whether the caller must supply the current setpoints with
     /// [`Self::set_current_setpoints`].
-    #[must_use]
     pub fn needs_current_setpoints(&self) -> bool {
         self.needs_current_setpoints.load(Ordering::Relaxed)
     }

@@ -283,7 +283,8 @@ impl JournalWriter {
             if pending.has_new_header {
                 let header = buffer.chunk_header();
                 local.spacing.renumber(&local.header, &header);
-                (local.header, local.chunk_start_ms) = (header, None);
+                local.header = header;
+                local.chunk_start_ms = None;
             }
             if let Some(stall) = &last_stall {
                 // No node controlled the segment during the stall.
@@ -321,7 +322,8 @@ impl JournalWriter {
                 .fold(until_ms, i64::max);
             local.write(buffer, samples, losses, until_ms, write_batch);
             if let Some(step) = step {
-                let (from_ms, to_ms) = (step.from.as_millis(), step.to.as_millis());
+                let from_ms = step.from.as_millis();
+                let to_ms = step.to.as_millis();
                 let loss = Loss {
                     from_ms: from_ms.min(to_ms),
                     to_ms: from_ms.max(to_ms),
@@ -335,7 +337,8 @@ impl JournalWriter {
                     until_ms,
                     write_batch,
                 );
-                (local.recorded_until_ms, local.chunk_start_ms) = (to_ms, None);
+                local.recorded_until_ms = to_ms;
+                local.chunk_start_ms = None;
                 local.spacing = SampleSpacing::default();
             }
         }
@@ -491,7 +494,8 @@ fn split_by_time(mut samples: Vec<TagSample>, samples_max: usize) -> Vec<(Vec<Ta
         return vec![(samples, i64::MAX)];
     }
     samples.sort_by_key(|sample| sample.time_ms);
-    let (mut parts, mut rest) = (vec![], samples.as_slice());
+    let mut parts = vec![];
+    let mut rest = samples.as_slice();
     while !rest.is_empty() {
         let complete_ms = rest
             .get(samples_max)
@@ -588,7 +592,8 @@ impl LocalStream {
         if losses.iter().any(|loss| loss.tag.is_none()) {
             buffer.mark_lost();
         }
-        let (stream, mut setpoints) = (&buffer.stream, buffer.setpoints.lock());
+        let stream = &buffer.stream;
+        let mut setpoints = buffer.setpoints.lock();
         self.lost_on_failure = None;
         let has_recent_record =
             self.chunk_start_ms.is_some() && until_ms - self.recorded_until_ms < SILENCE_MS_MAX;
@@ -621,7 +626,8 @@ impl LocalStream {
                 start_ms,
                 write_batch,
             );
-            (self.chunk_start_ms, self.chunk_samples) = (Some(start_ms), 0);
+            self.chunk_start_ms = Some(start_ms);
+            self.chunk_samples = 0;
         }
         if let Some((from_ms, samples)) = self.lost.take() {
             let loss = Loss {
@@ -676,14 +682,16 @@ impl LocalStream {
             body,
         };
         write_batch.add(record, Record::write);
-        (self.next, self.recorded_until_ms) = (self.next + 1, until_ms);
+        self.next = self.next + 1;
+        self.recorded_until_ms = until_ms;
     }
 
     /// Handles a failed round. Its record numbers are not reused, because some of its records may
     /// be on disk.
     fn mark_write_failed(&mut self) {
         if let Some(lost) = self.lost_on_failure.take() {
-            (self.lost, self.chunk_start_ms) = (Some(lost), None);
+            self.lost = Some(lost);
+            self.chunk_start_ms = None;
         }
     }
 }

@@ -228,7 +228,8 @@ async fn replica_receives_identical_records_and_resumes_at_its_position() {
             .record_fragment(&stream(7), 0, skip, bytes_max)
             .expect("readable")
     };
-    let ((begin, remaining), (rest, remaining_at_end)) = (part(0, 10), part(10, u32::MAX));
+    let (begin, remaining) = part(0, 10);
+    let (rest, remaining_at_end) = part(10, u32::MAX);
     assert_eq!(
         (begin.len(), rest.len(), remaining_at_end),
         (10, remaining as usize, 0)
@@ -241,7 +242,8 @@ async fn replica_receives_identical_records_and_resumes_at_its_position() {
 
 #[tokio::test]
 async fn out_of_order_or_invalid_records_are_rejected() {
-    let (disk, other) = (SimulatedDisk::default(), SimulatedDisk::default());
+    let disk = SimulatedDisk::default();
+    let other = SimulatedDisk::default();
     let mut owner = TestNode::start(&disk, 0).expect("disk space");
     let recording = owner.record(7, 0);
     record_seconds(&mut owner, &recording, 0..5);

@@ -127,7 +127,8 @@ impl ClockFile {
             .filter(|settings| settings.is_valid())
         {
             Some(settings) => {
-                (self.skewed_at_since, self.since) = (self.skewed_at(real_boot), real_boot);
+                self.skewed_at_since = self.skewed_at(real_boot);
+                self.since = real_boot;
                 self.settings = settings;
                 tracing::warn!(
                     "clocks are skewed: rate {}, wall clock stepped by {} ms",

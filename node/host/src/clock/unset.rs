@@ -33,7 +33,6 @@ pub fn check_source() {
 
 /// Returns when the host booted, according to its wall clock. The result moves when that clock is
 /// set.
-#[must_use]
 pub fn boot_time() -> Timestamp {
     Timestamp(
         super::host_time()
@@ -44,7 +43,6 @@ pub fn boot_time() -> Timestamp {
 
 /// Returns the [`boot_time`] at the start of the process, if nothing showed that the clock had been
 /// set.
-#[must_use]
 pub fn unset_boot_time() -> Option<Timestamp> {
     UNSET_BOOT_TIME.get().copied()
 }

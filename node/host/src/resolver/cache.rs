@@ -148,7 +148,9 @@ impl Cache {
             .started
             .take()
             .is_some_and(|started| now - started >= SLOW);
-        (host.queued, host.finished, host.error) = (None, Some(now), None);
+        host.queued = None;
+        host.finished = Some(now);
+        host.error = None;
         match result {
             Ok(addresses) => host.addresses = addresses,
             Err(error) => host.error = Some(error),
@@ -211,7 +213,8 @@ mod tests {
 
     #[test]
     fn hung_look_up_is_reported_and_delays_no_connection() {
-        let (mut cache, start) = (Cache::default(), Instant::now());
+        let mut cache = Cache::default();
+        let start = Instant::now();
         look_up(&mut cache, Ok(vec![address(1)]), start);
         let hung_at = start + REFRESH_INTERVAL;
         assert_eq!(cache.request("plc", hung_at), Duration::ZERO);
@@ -240,7 +243,8 @@ mod tests {
 
     #[test]
     fn saved_address_waits_once_for_confirmation_and_survives_a_failure() {
-        let (mut cache, start) = (Cache::default(), Instant::now());
+        let mut cache = Cache::default();
+        let start = Instant::now();
         cache.restore("plc", address(1));
         assert_eq!(
             [start, start + CONFIRM_WAIT].map(|now| cache.request("plc", now)),
@@ -257,7 +261,8 @@ mod tests {
 
     #[test]
     fn unknown_names_raise_no_alarm_and_displace_no_address() {
-        let (mut cache, now) = (Cache::default(), Instant::now());
+        let mut cache = Cache::default();
+        let now = Instant::now();
         look_up(&mut cache, Err("not found".into()), now);
         assert_eq!(cache.problem("plc", now), None);
         cache.restore("gauge", address(1));
@@ -273,7 +278,8 @@ mod tests {
 
     #[test]
     fn failed_look_up_does_not_confirm_the_address_of_a_device() {
-        let (mut cache, start) = (Cache::default(), Instant::now());
+        let mut cache = Cache::default();
+        let start = Instant::now();
         cache.restore("plc", address(1));
         look_up(&mut cache, Err("no network".into()), start);
         assert_eq!(cache.confirmed("plc"), None);

@@ -60,8 +60,10 @@ impl ArrayCopy {
         if self.is_fetching || (self.summary == summary && matches!(self.elements, Some(Ok(_)))) {
             return;
         }
-        (self.is_fetching, self.summary) = (true, summary);
-        let (hub, path) = (Arc::clone(hub), path.clone());
+        self.is_fetching = true;
+        self.summary = summary;
+        let hub = Arc::clone(hub);
+        let path = path.clone();
         spawn(async move {
             let elements = timeout(FETCH_TIMEOUT, fetch(&hub, &path))
                 .await
@@ -95,7 +97,8 @@ async fn fetch(hub: &Hub, path: &TagPath) -> Result<Arc<Elements>, String> {
     let mut parts = labkeeper_api::arrays::get(&hub.services, request)
         .await
         .map_err(|error| error.message)?;
-    let (mut element, mut bytes) = (None, vec![]);
+    let mut element = None;
+    let mut bytes = vec![];
     while let Some(part) = parts.next().await {
         let part = part.map_err(|error| error.message)?;
         element = element.or(ElementType::parse(&part.element));

@@ -77,10 +77,8 @@ impl Buttons {
             .puts
             .entry((pv.to_owned(), client.to_owned()))
             .or_insert(none);
-        let (since, was_pressed) = (
-            std::mem::replace(&mut last.at, now),
-            std::mem::replace(&mut last.is_press, number == Some(1.0)),
-        );
+        let since = std::mem::replace(&mut last.at, now);
+        let was_pressed = std::mem::replace(&mut last.is_press, number == Some(1.0));
         let is_flag = role == Role::Stop || tag.value_type == ValueType::Bool;
         match (number == Some(0.0), was_pressed, is_flag) {
             (false, ..) => Meaning::Command,
@@ -102,7 +100,8 @@ impl Buttons {
             return true;
         };
         let is_new = index > last.handled;
-        (last.at, last.handled) = (now, last.handled.max(index));
+        last.at = now;
+        last.handled = last.handled.max(index);
         is_new
     }
 
@@ -116,7 +115,8 @@ impl Buttons {
         if stalls != self.stalls || !self.servers.is_subset(&servers) {
             self.failed_at = Some(now);
         }
-        (self.servers, self.stalls) = (servers, stalls);
+        self.servers = servers;
+        self.stalls = stalls;
     }
 
     pub(super) fn has_failed_since(&self, since: Instant) -> bool {
@@ -184,7 +184,8 @@ mod tests {
             }),
             ..TagSpec::default()
         };
-        let (mut buttons, start) = (Buttons::default(), Instant::now());
+        let mut buttons = Buttons::default();
+        let start = Instant::now();
         puts.map(|(client, value, s)| {
             buttons.put(
                 ("pv", client),
@@ -248,12 +249,11 @@ mod tests {
 
     #[test]
     fn stall_and_lost_session_are_failures_and_a_new_server_is_none() {
-        let (mut buttons, start) = (Buttons::default(), Instant::now());
-        let (first, second, restarted) = (
-            (NodeId(1), SessionId(1)),
-            (NodeId(2), SessionId(2)),
-            (NodeId(2), SessionId(3)),
-        );
+        let mut buttons = Buttons::default();
+        let start = Instant::now();
+        let first = (NodeId(1), SessionId(1));
+        let second = (NodeId(2), SessionId(2));
+        let restarted = (NodeId(2), SessionId(3));
         let steps = [
             (vec![first], 0),
             (vec![first, second], 0),

@@ -63,7 +63,8 @@ impl Client {
     pub(super) fn begin_review(&mut self) -> bool {
         let publications = self.hub.publications();
         self.has_new_site = !Arc::ptr_eq(&publications, &self.publications);
-        (self.publications, self.identity) = (publications, None);
+        self.publications = publications;
+        self.identity = None;
         self.publications.admits(self.protocol, self.address)
     }
 
@@ -220,7 +221,8 @@ impl Backend for Client {
                     self.address,
                     self.claimed_user
                 );
-                let (actor, stalls) = (self.anonymous_name(), self.hub.stalls.count());
+                let actor = self.anonymous_name();
+                let stalls = self.hub.stalls.count();
                 self.hub.lanes.submit(
                     &self.hub,
                     QueuedPut {

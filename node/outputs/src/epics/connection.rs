@@ -28,9 +28,12 @@ impl Connection {
     /// Returns the reason if the connection fails, or if this node ends it.
     pub(super) async fn serve(mut self, mut stream: TcpStream) -> io::Result<()> {
         stream.set_nodelay(true)?;
-        let (mut steps, stalls) = (self.hub.steps.subscribe(), self.hub.stalls.count());
-        let (mut input, mut output, mut reviews, mut is_posted) =
-            (vec![], vec![], *steps.borrow(), true);
+        let mut steps = self.hub.steps.subscribe();
+        let stalls = self.hub.stalls.count();
+        let mut input = vec![];
+        let mut output = vec![];
+        let mut reviews = *steps.borrow();
+        let mut is_posted = true;
         self.session.greet(&mut output);
         loop {
             if self.hub.stalls.count() != stalls {

@@ -163,8 +163,10 @@ impl Hub {
     }
 
     pub(super) async fn run(self: Arc<Self>) {
-        let (mut cursor, mut effects) = (Cursor::new(vec![]), self.services.cluster.effects());
-        let (mut reviewed_at, mut started) = (Instant::now(), (Instant::now(), 0));
+        let mut cursor = Cursor::new(vec![]);
+        let mut effects = self.services.cluster.effects();
+        let mut reviewed_at = Instant::now();
+        let mut started = (Instant::now(), 0);
         loop {
             if started.1 != self.stalls.count() {
                 started = (Instant::now(), self.stalls.count());
@@ -255,7 +257,8 @@ impl Hub {
 
     /// Follows the site configuration, and this node's role for each segment.
     fn update_site(&self, may_answer: bool, pending: &mut Pending) {
-        let (now, old) = (Instant::now(), self.segments.read().clone());
+        let now = Instant::now();
+        let old = self.segments.read().clone();
         let (site, roles, servers) = self.services.tags.with_readings(|machine, readings| {
             let mut view = self.site_view(machine, readings);
             view.is_current &= may_answer;
@@ -318,7 +321,8 @@ impl Hub {
     }
 
     fn site_view(&self, machine: &Machine, readings: &Readings<'_>) -> SiteView {
-        let (status, me) = (&self.services.status, self.me(machine));
+        let status = &self.services.status;
+        let me = self.me(machine);
         let listens = |id: NodeId| id == me || status.peers.serves_epics(id);
         let has_session = |id: NodeId| machine.session(id).is_some_and(|session| session.alive);
         let nodes = || machine.nodes().keys().copied();

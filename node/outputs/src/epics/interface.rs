@@ -34,7 +34,9 @@ fn broadcast(address: Ipv4Addr, routes: &str) -> Option<Ipv4Addr> {
                 .ok()
                 .map(|bits| Ipv4Addr::from(bits.to_ne_bytes()))
         };
-        let (network, gateway, mask) = (field(1)?, field(2)?, field(7)?);
+        let network = field(1)?;
+        let gateway = field(2)?;
+        let mask = field(7)?;
         (gateway.is_unspecified()
             && address & mask == network
             && (2..32).contains(&mask.to_bits().count_zeros()))

@@ -93,7 +93,8 @@ impl Listener {
     }
 
     async fn accept(&self, hub: &Arc<Hub>) {
-        let (mut tasks, mut addresses) = (JoinSet::new(), HashMap::new());
+        let mut tasks = JoinSet::new();
+        let mut addresses = HashMap::new();
         loop {
             let Ok((stream, SocketAddr::V4(peer))) = self.tcp.accept().await else {
                 sleep(ERROR_PAUSE).await;
@@ -149,7 +150,8 @@ impl Listener {
             let Some(mut client) = Client::admit(hub, self.protocol, *peer.ip(), None) else {
                 continue;
             };
-            let (searches, port) = (&datagram[..length], self.server.port());
+            let searches = &datagram[..length];
+            let port = self.server.port();
             let replies = match self.protocol {
                 Protocol::Ca => ca::search::answer(searches, port, &mut client)
                     .map(|reply| (peer.port(), reply))
@@ -167,7 +169,8 @@ impl Listener {
     /// Sends beacons, and starts again at the shortest interval whenever this node begins to answer
     /// for a segment.
     async fn send_beacons(&self, hub: &Hub) {
-        let (mut takeovers, mut interval) = (hub.takeovers.subscribe(), BEACON_INTERVAL_MIN);
+        let mut takeovers = hub.takeovers.subscribe();
+        let mut interval = BEACON_INTERVAL_MIN;
         for number in (0..=u32::MAX).cycle() {
             let beacon = match self.protocol {
                 Protocol::Ca => ca::search::beacon(self.server, number),

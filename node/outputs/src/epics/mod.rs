@@ -64,7 +64,8 @@ impl Server {
             .iter()
             .map(|protocol| Listener::bind(listen, interface, *protocol))
             .collect::<io::Result<_>>()?;
-        let (hub, mut tasks) = (Arc::new(Hub::new(services.clone())?), JoinSet::new());
+        let hub = Arc::new(Hub::new(services.clone())?);
+        let mut tasks = JoinSet::new();
         for listener in listeners {
             tasks.spawn(listener.serve(Arc::clone(&hub)));
         }

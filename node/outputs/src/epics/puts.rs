@@ -128,7 +128,8 @@ impl Lanes {
 }
 
 async fn run_lane(hub: Arc<Hub>, first: QueuedPut) {
-    let (tag, mut next) = (first.name.tag.clone(), Some(first));
+    let tag = first.name.tag.clone();
+    let mut next = Some(first);
     while let Some(put) = next {
         match put.caller.scope(put.commit(&hub)).await {
             Ok(Committed::Command(command)) => {
@@ -160,7 +161,8 @@ impl QueuedPut {
     }
 
     fn meaning(&self, hub: &Hub) -> Meaning {
-        let (publications, value) = (hub.publications(), self.value());
+        let publications = hub.publications();
+        let value = self.value();
         let Some((_, tag)) = publications.site.tag(&self.name.tag) else {
             return Meaning::Command;
         };
@@ -197,7 +199,8 @@ impl QueuedPut {
             .await;
         barrier
             .map_err(|_| ApiError::new(ErrorCode::NoLeader, "this node cannot reach a leader"))?;
-        let (now, tag) = (clock::now(), &self.name.tag);
+        let now = clock::now();
+        let tag = &self.name.tag;
         let (press, failure) = cluster.read(|machine| {
             (
                 committed_press(machine, tag, &self.reason, now),
@@ -244,11 +247,9 @@ impl QueuedPut {
             ));
         }
         if self.name.role == Role::Stop {
-            let (tag, actor, reason) = (
-                self.name.tag.to_string(),
-                self.actor.clone(),
-                self.reason.clone(),
-            );
+            let tag = self.name.tag.to_string();
+            let actor = self.actor.clone();
+            let reason = self.reason.clone();
             let stop = Stop::commit(
                 &hub.services,
                 v1::SteerRampRequest {
@@ -261,16 +262,12 @@ impl QueuedPut {
             .await?;
             return Ok(Committed::Stop(Box::new(stop)));
         }
-        let (id, tag, value) = (
-            uuid::Uuid::now_v7().to_string(),
-            self.name.tag.to_string(),
-            Some((&value).into()),
-        );
-        let (actor, reason, commands) = (
-            self.actor.clone(),
-            self.reason.clone(),
-            &hub.services.commands,
-        );
+        let id = uuid::Uuid::now_v7().to_string();
+        let tag = self.name.tag.to_string();
+        let value = Some((&value).into());
+        let actor = self.actor.clone();
+        let reason = self.reason.clone();
+        let commands = &hub.services.commands;
         let command = if is_action {
             commands
                 .run(v1::RunActionRequest {
@@ -299,10 +296,8 @@ impl QueuedPut {
 
     /// Completes the put with an error, and shows that error in the tag's PVs.
     fn fail(&self, hub: &Hub, error: &ApiError) {
-        let (tag, text) = (
-            &self.name.tag,
-            describe("failed", error.code, &error.message),
-        );
+        let tag = &self.name.tag;
+        let text = describe("failed", error.code, &error.message);
         hub.with_table(|table, readings| {
             table.record_outcome(
                 tag,
@@ -367,10 +362,8 @@ impl QueuedPut {
         wait: v1::WaitLevel,
     ) -> Result<(), String> {
         let failed = |error: ApiError| describe("unknown", error.code, &error.message);
-        let (id, level) = (
-            request::id(&command.id).map_err(failed)?,
-            labkeeper_api::wire::wait_level(wait.into()).map_err(failed)?,
-        );
+        let id = request::id(&command.id).map_err(failed)?;
+        let level = labkeeper_api::wire::wait_level(wait.into()).map_err(failed)?;
         let _ = timeout(
             APPLY_TIMEOUT,
             hub.services

@@ -77,7 +77,8 @@ mod tests {
             is_current: true,
             is_draining: false,
         };
-        let (owner, start) = (owner.map(NodeId), Instant::now());
+        let owner = owner.map(NodeId);
+        let start = Instant::now();
         SegmentRole::default()
             .next(&view, owner, is_owner_lost, start)
             .next(&view, owner, is_owner_lost, start + elapsed)

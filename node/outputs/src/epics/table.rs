@@ -171,7 +171,8 @@ impl Table {
                     tag,
                     layout,
                 );
-                (served.meta, served.constant) = (Arc::new(meta), constant);
+                served.meta = Arc::new(meta);
+                served.constant = constant;
             }
             self.has_changed |= served.pv.update(view.snapshot(
                 &served.name,

@@ -266,10 +266,8 @@ impl TagView<'_> {
             .machine
             .setpoint(self.path)
             .map(|setpoint| setpoint.value.clone());
-        let (sample, shows_reading) = (
-            self.sample(),
-            desired.is_none() && self.tag.action.is_none(),
-        );
+        let sample = self.sample();
+        let shows_reading = desired.is_none() && self.tag.action.is_none();
         let value = if shows_reading { sample.value } else { desired };
         let alarm = match self.outcome.filter(|outcome| outcome.is_failure) {
             Some(failure) => Alarm::invalid(Status::Write, failure.text.clone()),

@@ -132,7 +132,8 @@ mod tests {
             members in prop::collection::btree_map("[a-z]{1,6}", (any::<i64>(), any::<bool>()), 1..6),
             changed in any::<prop::sample::Index>(),
         ) {
-            let (mut body, mut expected) = (serde_json::json!({}), serde_json::json!({}));
+            let mut body = serde_json::json!({});
+            let mut expected = serde_json::json!({});
             let changed = changed.index(members.len());
             for (index, (key, (value, is_expected))) in members.iter().enumerate() {
                 body[key.as_str()] = Value::from(*value);

@@ -96,10 +96,8 @@ impl PublishedMessages {
     pub(super) fn record(&mut self, subject: &str, marker: &str, sequence: u64) {
         self.sequence = self.sequence.max(sequence);
         let mut fields = marker.rsplitn(3, '/');
-        let (until_ms, epoch) = (
-            fields.next().and_then(|field| field.parse().ok()),
-            fields.next().and_then(|field| field.parse().ok()),
-        );
+        let until_ms = fields.next().and_then(|field| field.parse().ok());
+        let epoch = fields.next().and_then(|field| field.parse().ok());
         if let (Some(until_ms), Some(epoch), Some(segment)) = (until_ms, epoch, fields.next()) {
             let stream = StreamId {
                 segment: segment.to_owned(),

@@ -289,7 +289,8 @@ pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> 
 
 /// Returns the node that runs the sinks, if there is one.
 fn find_sink_node(context: &SinksContext, is_leader: bool) -> Option<NodeId> {
-    let (status, placement) = (context.cluster.status(), context.recorder.placement());
+    let status = context.cluster.status();
+    let placement = context.recorder.placement();
     let me = status.node_id?;
     let leader = if is_leader {
         me

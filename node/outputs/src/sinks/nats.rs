@@ -180,10 +180,8 @@ impl<'s> JetStreamTarget<'s> {
         let context = ContextBuilder::new()
             .timeout(RESPONSE_TIMEOUT)
             .build(client);
-        let (stream, subject) = (
-            sink.spec.stream(sink.name.as_str()).to_owned(),
-            sink.spec.subject(sink.name.as_str()).to_owned(),
-        );
+        let stream = sink.spec.stream(sink.name.as_str()).to_owned();
+        let subject = sink.spec.subject(sink.name.as_str()).to_owned();
         let samples = StreamConfig {
             name: stream.clone(),
             subjects: vec![format!("{subject}.>")],
@@ -553,7 +551,8 @@ async fn read_stream(
 /// Checks whether a subject matches a pattern, in which `*` matches one token and `>` matches all
 /// remaining tokens.
 fn subject_matches(pattern: &str, subject: &str) -> bool {
-    let (mut pattern, mut subject) = (pattern.split('.'), subject.split('.'));
+    let mut pattern = pattern.split('.');
+    let mut subject = subject.split('.');
     loop {
         match (pattern.next(), subject.next()) {
             (Some(">"), Some(_)) | (None, None) => return true,

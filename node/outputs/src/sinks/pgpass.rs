@@ -2,7 +2,6 @@
 //! where `*` matches anything.
 
 /// Returns the password of the first matching line.
-#[must_use]
 pub(super) fn password(file: &str, [host, port, database, user]: [&str; 4]) -> Option<String> {
     file.lines()
         .filter(|line| !line.starts_with('#'))

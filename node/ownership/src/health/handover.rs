@@ -27,7 +27,6 @@ fn rank(health: &NodeHealth) -> (bool, Reverse<u32>, bool) {
 
 /// Returns the peers that are less healthy than this node. This node must not transfer leadership
 /// to them for other reasons, or they would transfer it back.
-#[must_use]
 pub fn less_healthy(local_health: &NodeHealth, peers: &PeerMap) -> BTreeSet<NodeId> {
     peers
         .iter()
@@ -92,7 +91,8 @@ impl Handover {
         self.pause = self.pause.saturating_sub(1);
         let to = better
             .filter(|_| self.pause == 0 && (local_health.is_blocked || self.outranked >= SETTLE))?;
-        (self.outranked, self.pause) = (0, SETTLE);
+        self.outranked = 0;
+        self.pause = SETTLE;
         Some(to)
     }
 }

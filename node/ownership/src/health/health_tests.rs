@@ -277,10 +277,8 @@ fn late_responses_without_lost_packets_are_not_flapping() {
 
 #[test]
 fn leader_without_peer_status_hands_over_to_a_voter_that_acknowledges_entries() {
-    let (candidates, healthy) = (
-        [NodeId(2), NodeId(3)],
-        PeerMap::from([(NodeId(2), peer(2)), (NodeId(3), peer(2))]),
-    );
+    let candidates = [NodeId(2), NodeId(3)];
+    let healthy = PeerMap::from([(NodeId(2), peer(2)), (NodeId(3), peer(2))]);
     let mut handover = Handover::default();
     assert_eq!(handover.check(&peer(2).health, &healthy, &candidates), None);
     let mut check = || handover.check(&NodeHealth::default(), &PeerMap::new(), &candidates);

@@ -34,7 +34,6 @@ impl Lateness {
 
     /// Returns for how long the process has recently not run. The longest pause is left out,
     /// because a single freeze says nothing about the time after it.
-    #[must_use]
     pub fn lost_time(&self) -> Duration {
         let pauses = self.delays.iter().filter(|delay| **delay >= LATE_MIN);
         let total: Duration = pauses.sum();
@@ -43,7 +42,6 @@ impl Lateness {
     }
 
     /// Returns the longest delay within the last `period` of running time.
-    #[must_use]
     pub fn longest_within(&self, period: Duration) -> Duration {
         let recent = self.delays.iter().take(timers_in(period));
         recent.copied().max().unwrap_or_default()

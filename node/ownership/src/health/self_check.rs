@@ -103,7 +103,6 @@ pub struct SelfCheck {
 
 impl SelfCheck {
     /// Creates a check whose limits are derived from the node's lease duration.
-    #[must_use]
     pub fn new(lease: Duration) -> Self {
         let fresh = Standstill::default();
         Self {
@@ -160,7 +159,6 @@ impl SelfCheck {
     /// Returns whether the disk or the state machine has made no progress for so long that the
     /// process should be restarted. A network fault does not count, because a restart would not fix
     /// it and would interrupt read-only polling.
-    #[must_use]
     pub fn is_hung(&self) -> bool {
         self.is_hung
     }

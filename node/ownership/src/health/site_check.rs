@@ -58,10 +58,8 @@ impl NodeHistory {
     /// Tracks outages of the node's session. A node that comes back just before its session expires
     /// keeps its segments. If it does that repeatedly, they would never move without this check.
     fn track_session(&mut self, session: Option<Session>) {
-        (self.outage, self.unstable) = (
-            self.outage.saturating_sub(1),
-            self.unstable.saturating_sub(1),
-        );
+        self.outage = self.outage.saturating_sub(1);
+        self.unstable = self.unstable.saturating_sub(1);
         let before = std::mem::replace(&mut self.session, session);
         let Some((before, now)) = before
             .zip(session)
@@ -231,7 +229,6 @@ impl SiteCheck {
 
     /// Returns the alarms whose state or text in the replicated state differs from the findings.
     /// Each has its id, whether it is active, and its text.
-    #[must_use]
     pub fn changes(&self, machine: &Machine, peers: &PeerMap) -> Vec<SystemReport> {
         let stalled = self.nodes.iter().filter_map(|(id, node)| {
             let (fault, _) = node.fault.as_ref().filter(|(_, elapsed_checks)| {
@@ -266,7 +263,6 @@ impl SiteCheck {
 
     /// Returns how long a segment has been uncontrolled, if its alarm is overdue. The quorum is
     /// then lost, or too slow to commit the alarm.
-    #[must_use]
     pub fn unreported_outage(&self, machine: &Machine) -> Option<Duration> {
         let is_reported = |segment| {
             machine

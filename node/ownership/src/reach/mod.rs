@@ -63,7 +63,6 @@ impl ReachCount {
 
     /// Returns whether fewer than half are reached. Returns `false` for a segment without
     /// instruments.
-    #[must_use]
     pub fn is_poor(self) -> bool {
         u64::from(self.reached) * 2 < u64::from(self.total)
     }
@@ -197,7 +196,6 @@ impl SegmentReach {
 
     /// Returns whether a check only has to confirm a standby's good path while the owner works. It
     /// can then use a weaker test.
-    #[must_use]
     pub fn is_check_routine(&self, view: &ReachView) -> bool {
         self.was_poor == Some(false)
             && !view.is_owner_poor()
@@ -207,7 +205,6 @@ impl SegmentReach {
 
     /// Compares this node's findings with the replicated state. Call it only while the node has a
     /// session.
-    #[must_use]
     pub fn update(&mut self, view: &ReachView, instruments: &[Instrument], now: Moment) -> Actions {
         if self.epoch.replace(view.epoch) != Some(view.epoch) {
             (self.owner, self.was_requested, self.was_poor) = Default::default();
@@ -231,7 +228,6 @@ impl SegmentReach {
 
     /// Returns the instruments without a path, if they must be reported. Call it after each
     /// [`Self::update`], with a view of the same state.
-    #[must_use]
     pub fn update_paths(
         &mut self,
         view: &PathView,

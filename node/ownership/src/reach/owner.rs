@@ -93,7 +93,8 @@ impl Findings {
             Answer::Accepted => false,
         };
         if answer != Answer::Accepted {
-            (self.reconnect_by, self.is_unusable) = (now.saturating_add(RECONNECT_MAX), false);
+            self.reconnect_by = now.saturating_add(RECONNECT_MAX);
+            self.is_unusable = false;
         }
     }
 }

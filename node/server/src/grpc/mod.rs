@@ -125,7 +125,8 @@ fn client_routes(services: &Arc<Services>) -> Routes {
         let Some(method) = &Rpc::of(call).method else {
             continue;
         };
-        let (services, bytes_max) = (services.clone(), message_bytes_max(call));
+        let services = services.clone();
+        let bytes_max = message_bytes_max(call);
         let serve = move |request: axum::extract::Request| {
             (method.serve)(services.clone(), bytes_max, request.map(Body::new))
         };

@@ -195,11 +195,9 @@ impl PeerService for Peer {
             "a peer subscribed to this node's samples"
         );
         let (out, stream) = mpsc::channel(RELAY_QUEUE);
-        let (me, cluster, stop) = (
-            identity.node_id,
-            Cluster::clone(&self.cluster),
-            self.stop.clone(),
-        );
+        let me = identity.node_id;
+        let cluster = Cluster::clone(&self.cluster);
+        let stop = self.stop.clone();
         let v1::WatchOwnedRequest {
             origin,
             next_change,

@@ -381,7 +381,8 @@ fn parse_query(
         ("json", None) => Format::Json,
         ("csv", None) => Format::Csv,
         ("summary", None) => {
-            (request.summary, request.points_max) = (true, 1);
+            request.summary = true;
+            request.points_max = 1;
             Format::Json
         }
         ("wide", Some(every_ms)) if request.points_max == 0 => Format::Wide { every_ms },

@@ -254,16 +254,12 @@ impl LiveConnection {
             );
         }
         self.filters.sort_by_key(|filter| filter.interval);
-        (self.accepts_parts, self.wants_alarms, self.audit_from) = (
-            parts,
-            alarms,
-            next_audit_position(audit_from, self.audit_from),
-        );
-        (
-            self.wants_relay,
-            self.socket.is_paced,
-            self.subscribe_deadline,
-        ) = (relay, paced, None);
+        self.accepts_parts = parts;
+        self.wants_alarms = alarms;
+        self.audit_from = next_audit_position(audit_from, self.audit_from);
+        self.wants_relay = relay;
+        self.socket.is_paced = paced;
+        self.subscribe_deadline = None;
         Ok(())
     }
 
@@ -273,7 +269,8 @@ impl LiveConnection {
         let welcome = self
             .api
             .welcome(self.wants_relay, self.auth.context.node_urls());
-        let (sends_data, term) = (welcome.is_leader || welcome.relays, welcome.term);
+        let sends_data = welcome.is_leader || welcome.relays;
+        let term = welcome.term;
         if self.last_welcome.as_ref().is_none_or(|last| {
             last != &v1::LiveWelcome {
                 time_unix_ms: last.time_unix_ms,
@@ -325,7 +322,9 @@ impl LiveConnection {
     /// first, so they are neither lost nor delivered after it.
     async fn send_welcome(&mut self, welcome: v1::LiveWelcome) -> Result<(), Disconnected> {
         self.filters.iter_mut().for_each(TagFilter::reset);
-        (self.alarms, self.cluster_sent, self.last_welcome) = (None, None, Some(welcome.clone()));
+        self.alarms = None;
+        self.cluster_sent = None;
+        self.last_welcome = Some(welcome.clone());
         self.events
             .push_back(encode_response(Kind::Welcome(welcome)));
         while let Some(message) = self.events.pop_front() {
@@ -349,7 +348,8 @@ impl LiveConnection {
             STATUS_INTERVAL
         };
         if self.cluster_sent.is_none_or(|at| at.elapsed() >= interval) {
-            (self.cluster_sent, self.cluster_changed) = (Some(Instant::now()), false);
+            self.cluster_sent = Some(Instant::now());
+            self.cluster_changed = false;
             events.push(encode_response(Kind::Cluster(self.api.cluster())));
         }
         events

@@ -16,12 +16,15 @@ impl Converter<'_> {
         offset: usize,
         factors: Vec<(Operator, Quantity)>,
     ) -> Result<(NodeKind, Weight), ExpressionError> {
-        let (mut unit, mut weight) = (Unit::ANY, Weight::NoTemperature);
+        let mut unit = Unit::ANY;
+        let mut weight = Weight::NoTemperature;
         // The product of the constants so far, and whether there was no other factor.
-        let (mut coefficient, mut is_constant) = (1.0, true);
+        let mut coefficient = 1.0;
+        let mut is_constant = true;
         let mut nodes = Vec::new();
         for (operator, factor) in factors {
-            let (right, is_divisor) = (factor.unit(), operator == Operator::Divide);
+            let right = factor.unit();
+            let is_divisor = operator == Operator::Divide;
             let constant = factor.constant().map(|constant| {
                 if is_divisor {
                     constant.recip()
@@ -85,7 +88,8 @@ fn compound(
         }
         SiUnit::of(unit).ok_or_else(|| (msg!(unit_cannot_be_multiplied, unit), msg!(remove_unit)))
     });
-    let (left, right) = (left?, right?);
+    let left = left?;
+    let right = right?;
     let product = left.clone().times(&right, if is_divisor { -1 } else { 1 });
     // A percentage keeps the unit of the other operand.
     let (unit, unit_scale) = match (left.exponents.is_empty(), right.exponents.is_empty()) {

@@ -30,10 +30,8 @@ fn rewording_changes_neither_the_stored_form_nor_the_hashed_wordings() {
         template: "{tag} is not configured",
         ..catalog::unknown_tag.0
     });
-    let (before, after) = (
-        msg!(unknown_tag, "a/b/c"),
-        Message::new(&reworded, [&"a/b/c"]),
-    );
+    let before = msg!(unknown_tag, "a/b/c");
+    let after = Message::new(&reworded, [&"a/b/c"]);
     assert_eq!(after, "a/b/c is not configured");
     assert_eq!(after.as_stored(), before.as_stored());
     for wording in [Wording::Pinned, Wording::Level3] {

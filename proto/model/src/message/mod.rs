@@ -72,7 +72,6 @@ pub struct Message {
 
 impl Message {
     /// Creates a message with an id. Use [`msg!`](crate::msg).
-    #[must_use]
     pub fn new<const N: usize>(id: &Id<N>, arguments: [&dyn Argument; N]) -> Self {
         Self::with_id(&id.0, &arguments.map(Argument::to_message))
     }
@@ -85,7 +84,6 @@ impl Message {
     }
 
     /// Concatenates messages. The result is a plain text if all parts are.
-    #[must_use]
     pub fn concat(parts: impl IntoIterator<Item = Self>) -> Self {
         let parts: Vec<Self> = parts
             .into_iter()
@@ -102,7 +100,6 @@ impl Message {
     }
 
     /// Concatenates messages, with a separator between them.
-    #[must_use]
     pub fn join(parts: impl IntoIterator<Item = Self>, separator: impl Argument) -> Self {
         Self::concat(
             parts
@@ -114,7 +111,6 @@ impl Message {
 
     /// Restores a message from the results of [`Message::as_stored`] and [`Message::has_id`]. A
     /// malformed id is kept as a plain text.
-    #[must_use]
     pub fn from_stored(stored: String, has_id: bool) -> Self {
         let text = has_id
             .then(|| Term::parse(&stored))
@@ -130,26 +126,22 @@ impl Message {
     }
 
     /// Returns the id with its arguments, or the plain text. It does not depend on any wording.
-    #[must_use]
     pub fn as_stored(&self) -> &str {
         self.term.as_deref().unwrap_or(&self.text)
     }
 
     /// Returns whether the message has an id. This is stored beside the message, so that no text
     /// can be taken for an id.
-    #[must_use]
     pub const fn has_id(&self) -> bool {
         self.term.is_some()
     }
 
     /// Returns the current wording.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
     /// Returns the message in one of its wordings.
-    #[must_use]
     pub fn worded(&self, wording: Wording) -> String {
         self.term
             .as_deref()
@@ -158,7 +150,6 @@ impl Message {
     }
 
     /// Returns the arguments if the message has this id. A plain text has none.
-    #[must_use]
     pub fn arguments<const N: usize>(&self, id: &Id<N>) -> Option<[Self; N]> {
         let Term::Id(found, arguments) = Term::parse(self.term.as_deref()?)? else {
             return None;

@@ -59,7 +59,6 @@ fn read(file: &'static str) -> Table {
 
 impl Wording {
     /// Returns the template of an id; `None` if this version does not know the id.
-    #[must_use]
     pub fn entry(self, id: &str) -> Option<Entry<'static>> {
         let (id, (parameters, template)) = match self {
             Self::Current => CURRENT.get_key_value(id),

@@ -76,7 +76,6 @@ impl Argument for TagValueError {
 
 impl TagSpec {
     /// Returns whether `value = raw`, without scale or offset, so that integers stay integers.
-    #[must_use]
     pub fn is_unscaled(&self) -> bool {
         self.scale == 1.0
             && self.offset == 0.0
@@ -87,7 +86,6 @@ impl TagSpec {
     }
 
     /// Returns whether the tag is an action that can be called without a value.
-    #[must_use]
     pub fn has_default_value(&self) -> bool {
         let has_declared_default = self
             .value_parameter()
@@ -99,7 +97,6 @@ impl TagSpec {
     }
 
     /// Returns whether the tag is an action whose value is not known to be an argument.
-    #[must_use]
     pub fn is_trigger(&self) -> bool {
         let has_parameters = self
             .action
@@ -253,7 +250,6 @@ impl TagSpec {
     /// is read back. The reading must then match the setpoint within two seconds, with a tolerance
     /// of half the resolution of the tag's registers or digits. Returns `None` if the tag is not
     /// readable and has no readback tag. The returned `tolerance` includes the relative tolerance.
-    #[must_use]
     pub fn verification(&self, name: &Name, setpoint: &Value) -> Option<Verify> {
         let number = setpoint.as_f64().unwrap_or(0.0);
         if self.verify.is_some() || !self.access.is_readable() {
@@ -295,7 +291,6 @@ impl TagSpec {
 
     /// Returns the value that a line instrument would receive in place of an accepted value, if the
     /// format in `write` changes it too much.
-    #[must_use]
     pub fn distorted_by_format(&self, accepted: &Value) -> Option<f64> {
         let source = self
             .source
@@ -306,14 +301,12 @@ impl TagSpec {
     }
 
     /// Returns the key `safe` in the tag's type.
-    #[must_use]
     pub fn safe_value(&self) -> Option<Value> {
         self.accept_step(self.safe.as_ref()?).ok()
     }
 
     /// Returns whether an accepted value is the tag's safe value, or runs it as a safe action. Any
     /// operator may send it at any time.
-    #[must_use]
     pub fn is_safe(&self, accepted: &Value) -> bool {
         let safe = self.safe_value().or_else(|| self.safe_action_value());
         safe.as_ref() == Some(accepted)
@@ -328,10 +321,8 @@ impl TagSpec {
         let (low, high) = bit_range
             .or(self.value_type.raw_range())
             .unwrap_or((f64::MIN, f64::MAX));
-        let (a, b) = (
-            low * self.scale + self.offset,
-            high * self.scale + self.offset,
-        );
+        let a = low * self.scale + self.offset;
+        let b = high * self.scale + self.offset;
         (a.min(b), a.max(b))
     }
 }

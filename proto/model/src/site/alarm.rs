@@ -67,7 +67,6 @@ impl AlarmKind {
 
     /// Returns the alarm type in a site file. A single limit has its own keyword, and several
     /// limits are `levels`.
-    #[must_use]
     pub const fn keyword(&self) -> &'static str {
         match self {
             Self::Levels(Levels {
@@ -149,7 +148,6 @@ impl Priority {
     ];
 
     /// Returns the keyword in a site file.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Critical => "critical",

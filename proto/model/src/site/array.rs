@@ -37,7 +37,6 @@ impl ElementType {
     ];
 
     /// Returns the name that site files and the API use.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::U8 => "u8",
@@ -53,7 +52,6 @@ impl ElementType {
         }
     }
 
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL
             .into_iter()
@@ -61,7 +59,6 @@ impl ElementType {
     }
 
     /// Returns the size of one element in bytes.
-    #[must_use]
     pub const fn size(self) -> usize {
         match self {
             Self::U8 | Self::I8 => 1,
@@ -92,7 +89,6 @@ impl ArraySpec {
     pub const SUMMARY_TYPE: ValueType = ValueType::Text(64);
 
     /// Returns the tag's `type` in a site file: `array`, or `array(u16)`.
-    #[must_use]
     pub fn type_name(&self) -> String {
         self.element.map_or_else(
             || "array".to_owned(),
@@ -101,7 +97,6 @@ impl ArraySpec {
     }
 
     /// Parses the result of [`Self::type_name`].
-    #[must_use]
     pub fn parse_type(text: &str) -> Option<Self> {
         let element = match text.strip_prefix("array")? {
             "" => None,

@@ -105,7 +105,6 @@ pub enum SafeLimits {
 }
 
 /// Returns all errors and warnings of a configuration, in key order.
-#[must_use]
 pub fn check(site: &SiteSpec) -> Vec<Problem> {
     check_with(site, UnitSharing::Shared, true, SafeLimits::Exempt)
 }
@@ -113,7 +112,6 @@ pub fn check(site: &SiteSpec) -> Vec<Problem> {
 /// Like [`check`], with the rules that depend on the feature level. With `has_stops`, a stop action
 /// can replace a safe value, an OPC UA method can have a timeout, and Python drivers can share a
 /// link. All of these came with level 4.
-#[must_use]
 pub fn check_with(
     site: &SiteSpec,
     sharing: UnitSharing,
@@ -121,10 +119,8 @@ pub fn check_with(
     safe_limits: SafeLimits,
 ) -> Vec<Problem> {
     let mut findings = Findings::default();
-    (
-        findings.allows_method_timeouts,
-        findings.allows_shared_links,
-    ) = (has_stops, has_stops);
+    findings.allows_method_timeouts = has_stops;
+    findings.allows_shared_links = has_stops;
     findings.safe_limits = safe_limits;
     // Both rules came with level 5.
     findings.allows_long_moves = safe_limits == SafeLimits::Exempt;

@@ -13,7 +13,6 @@ pub struct Labels(pub BTreeMap<i64, String>);
 
 impl Labels {
     /// Returns the label of a value, if it has one.
-    #[must_use]
     pub fn label(&self, value: &Value) -> Option<&str> {
         let code = match value {
             Value::I64(code) => *code,
@@ -24,7 +23,6 @@ impl Labels {
     }
 
     /// Returns the code of a label, ignoring ASCII case.
-    #[must_use]
     pub fn code(&self, text: &str) -> Option<i64> {
         self.0
             .iter()
@@ -32,7 +30,6 @@ impl Labels {
             .map(|(code, _)| *code)
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -55,7 +52,6 @@ pub enum NoValueCodes {
 
 impl NoValueCodes {
     /// Returns whether a raw number of this type, before scale and offset, means "no value".
-    #[must_use]
     pub fn contains(&self, value_type: ValueType, raw: f64) -> bool {
         let range = || value_type.raw_range().filter(|_| value_type.is_integer());
         match self {
@@ -96,7 +92,6 @@ pub(super) fn has_word(words: &[String], text: &str) -> bool {
 
 impl TagSpec {
     /// Returns whether the key `invalid` lists this text as a word.
-    #[must_use]
     pub fn is_invalid_word(&self, text: &str) -> bool {
         has_word(&self.invalid_words, text)
     }

@@ -50,7 +50,6 @@ impl DriverKind {
     ];
 
     /// Returns the keyword in a site file.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::ModbusTcp => "modbus-tcp",
@@ -67,25 +66,21 @@ impl DriverKind {
     }
 
     /// Returns the driver with this keyword, if this version supports it.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|driver| driver.as_str() == text)
     }
 
     /// Returns whether the driver's tags are Modbus registers.
-    #[must_use]
     pub const fn is_modbus(self) -> bool {
         matches!(self, Self::ModbusTcp | Self::ModbusRtu)
     }
 
     /// Returns whether the driver uses a line-based text protocol.
-    #[must_use]
     pub const fn is_line(self) -> bool {
         matches!(self, Self::Scpi | Self::Line)
     }
 
     /// Returns the driver's default line options.
-    #[must_use]
     pub fn line_default(self) -> LineOptions {
         if self == Self::Scpi {
             LineOptions::scpi()
@@ -96,7 +91,6 @@ impl DriverKind {
 
     /// Returns the driver's default fencing. MQTT counts as single-connection because a broker
     /// closes the older of two connections with the same client id.
-    #[must_use]
     pub fn fencing_default(self, line: &LineOptions) -> Fencing {
         match self {
             Self::Mqtt => Fencing::SingleConnection,
@@ -260,7 +254,6 @@ keys! {
 
 impl DeviceSpec {
     /// Returns whether the device has the tags of every subclass of `labkeeper.program.Program`.
-    #[must_use]
     pub fn has_program_tags(&self) -> bool {
         ["running", "progress", "step"]
             .iter()
@@ -269,7 +262,6 @@ impl DeviceSpec {
 
     /// Returns whether the device is an actor: a Python class that has no instrument and is not a
     /// program.
-    #[must_use]
     pub fn is_actor(&self) -> bool {
         self.python
             .as_ref()
@@ -284,14 +276,12 @@ impl DeviceSpec {
     pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 
     /// Returns whether the device's tags are computed.
-    #[must_use]
     pub fn is_computed(&self) -> bool {
         self.driver == DriverKind::Computed
     }
 
     /// Returns the placeholder address of a computed device, because buses are identified by
     /// address.
-    #[must_use]
     pub fn computed_address(device: &Name) -> String {
         format!("computed:{device}")
     }
@@ -299,7 +289,6 @@ impl DeviceSpec {
     /// Returns the name of the bus at an address in the supervision tree. A `/` would separate the
     /// parts of its path. Only the names of buses have a `:`, so no address can take the name of
     /// another task.
-    #[must_use]
     pub fn bus_name(address: &str) -> String {
         let name = address.replace('/', ":");
         if name.contains(':') {
@@ -310,7 +299,6 @@ impl DeviceSpec {
     }
 
     /// Returns the poll interval of one of the device's tags.
-    #[must_use]
     pub fn poll_interval(&self, tag: &TagSpec) -> Duration {
         tag.poll.unwrap_or(self.poll)
     }

@@ -28,7 +28,6 @@ impl TagDisplay {
     pub const DIGITS_MAX: u32 = 15;
 
     /// Returns the label of a bool, if it has one.
-    #[must_use]
     pub fn label(&self, value: &Value) -> Option<&str> {
         let Value::Bool(flag) = value else {
             return None;
@@ -39,7 +38,6 @@ impl TagDisplay {
     }
 
     /// Returns the bool that a label stands for, ignoring ASCII case.
-    #[must_use]
     pub fn bool_of(&self, text: &str) -> Option<bool> {
         self.bool_labels
             .as_ref()?
@@ -50,7 +48,6 @@ impl TagDisplay {
 
     /// Formats a finite number with `digits` or `decimals`, as the web UI does. Returns `None` if
     /// neither is set.
-    #[must_use]
     pub fn format_number(&self, number: f64) -> Option<String> {
         let count = self
             .digits

@@ -34,7 +34,6 @@ impl EpicsPublish {
 
     /// Returns the rule for a client. If several rules contain its address, the one with the
     /// smallest network applies.
-    #[must_use]
     pub fn client(&self, address: Ipv4Addr) -> Option<&EpicsClient> {
         self.clients
             .iter()
@@ -83,7 +82,6 @@ pub struct Network(Ipv4Net);
 impl Network {
     /// Parses `10.2.0.0/24` or `10.2.0.7`. Refuses `10.2.0.7/24`, which may mean either the host or
     /// its network.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (address, bits) = text.split_once('/').unwrap_or((text, "32"));
         // The parser of `Ipv4Net` would accept `010.2.0.0`, which other programs read as octal.
@@ -91,7 +89,6 @@ impl Network {
         (network == network.trunc()).then_some(Self(network))
     }
 
-    #[must_use]
     pub fn contains(self, address: Ipv4Addr) -> bool {
         self.0.contains(&address)
     }

@@ -49,7 +49,6 @@ pub enum FencingLevel {
 }
 
 impl FencingLevel {
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::F1 => "F1",
@@ -68,7 +67,6 @@ impl fmt::Display for FencingLevel {
 
 impl Fencing {
     /// Returns the keyword that is used in a site file and for display.
-    #[must_use]
     pub const fn as_str(&self) -> &'static str {
         match self {
             Self::LeaseOnly => "lease_only",
@@ -81,7 +79,6 @@ impl Fencing {
 
     /// Parses a mechanism that has no parameters. Returns `None` for unknown keywords and for
     /// mechanisms that need a register or an address.
-    #[must_use]
     pub fn parse(keyword: &str) -> Option<Self> {
         [Self::LeaseOnly, Self::SingleConnection, Self::DeviceLock]
             .into_iter()
@@ -90,13 +87,11 @@ impl Fencing {
 
     /// Returns whether another node can connect without disturbing the owner. A device that serves
     /// only its newest connection would drop the owner's.
-    #[must_use]
     pub const fn allows_other_connections(&self) -> bool {
         !matches!(self, Self::SingleConnection)
     }
 
     /// Returns the mechanism's fencing level.
-    #[must_use]
     pub const fn level(&self) -> FencingLevel {
         match self {
             Self::LeaseOnly => FencingLevel::F1,

@@ -38,7 +38,6 @@ struct Period {
 
 impl Hours {
     /// Creates the same range on every day, from minutes since midnight.
-    #[must_use]
     pub fn daily(from: u16, until: u16) -> Self {
         let period = Period {
             days: EVERY_DAY,
@@ -50,7 +49,6 @@ impl Hours {
     }
 
     /// Returns the range, if the hours are one range on every day.
-    #[must_use]
     pub fn as_daily(&self) -> Option<(u16, u16)> {
         match self.periods.as_slice() {
             [only] if only.days == EVERY_DAY => only.range,
@@ -59,7 +57,6 @@ impl Hours {
     }
 
     /// Parses a text such as `Mon-Fri 18:00-08:00; Sat,Sun`.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         if text.split(';').count() > PERIODS_MAX {
             return None;
@@ -75,7 +72,6 @@ impl Hours {
     }
 
     /// Returns the first included time from `start` to `end`, in steps of a minute.
-    #[must_use]
     pub fn first_between(&self, start: Timestamp, end: Timestamp) -> Option<Timestamp> {
         (0..7 * DAY_MINUTES)
             .map(|minute| Timestamp(start.0.saturating_add(minute * MINUTE_NS)))
@@ -84,7 +80,6 @@ impl Hours {
     }
 
     /// Returns when the hours next begin after a pause, if that is today or tomorrow.
-    #[must_use]
     pub fn next_start(&self, now: Timestamp) -> Option<Timestamp> {
         let minutes = now.0.div_euclid(MINUTE_NS);
         let today = minutes - minutes.rem_euclid(DAY_MINUTES);
@@ -106,7 +101,6 @@ impl Hours {
     }
 
     /// Returns the first minute of the week that none of these hours include, such as `Sat 08:00`.
-    #[must_use]
     pub fn first_gap(all: &[&Self]) -> Option<String> {
         for (weekday, day_name) in DAY_NAMES.iter().enumerate() {
             for minute in 0..24 * 60 {
@@ -119,7 +113,6 @@ impl Hours {
     }
 
     /// Returns whether one of the periods includes this time.
-    #[must_use]
     pub fn contains(&self, time: Timestamp) -> bool {
         let minutes = time.0.div_euclid(MINUTE_NS);
         let days = minutes.div_euclid(DAY_MINUTES);

@@ -41,7 +41,6 @@ impl InterlockStage {
     ];
 
     /// Returns the keyword in a site file.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Permit => "permit",
@@ -51,7 +50,6 @@ impl InterlockStage {
     }
 
     /// Returns whether the stage forces the tags to their safe values.
-    #[must_use]
     pub const fn forces_safe(self) -> bool {
         matches!(self, Self::Interlock | Self::Protect)
     }

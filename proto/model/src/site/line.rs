@@ -65,7 +65,6 @@ impl LineSource {
     /// Returns how far the instrument's readback may differ from a written float. That is half of
     /// the last digit that `{value:.3}` or `{value:.3e}` keeps, plus the rounding of the response,
     /// plus one step of the six digits with which instruments respond.
-    #[must_use]
     pub fn rounding_error(&self, raw: f64) -> f64 {
         let format_error = self.precision().and_then(|format| {
             let (digits, magnitude) = format
@@ -92,21 +91,18 @@ impl LineSource {
     }
 
     /// Returns whether `write` sends the value in hexadecimal, as `{value:04X}` does.
-    #[must_use]
     pub fn writes_hex(&self) -> bool {
         self.format()
             .is_some_and(|format| format.ends_with(['x', 'X']))
     }
 
     /// Returns whether an integer in the response is hexadecimal even without a prefix.
-    #[must_use]
     pub fn reads_hex(&self) -> bool {
         self.hex.unwrap_or_else(|| self.writes_hex())
     }
 
     /// Returns the number that a format with fixed decimals would send in place of `raw`, if it
     /// differs from `raw` by more than 5%.
-    #[must_use]
     pub fn distorted_by_rounding(&self, raw: f64) -> Option<f64> {
         let decimals = usize::from(self.precision()?.parse::<u8>().ok()?);
         let sent: f64 = format!("{raw:.decimals$}").parse().ok()?;
@@ -221,7 +217,6 @@ impl LineOptions {
 
     /// Returns the options that SCPI requires of every instrument: an error queue in which 0 means
     /// no error.
-    #[must_use]
     pub fn scpi() -> Self {
         Self {
             errors: Some(LineExchange {

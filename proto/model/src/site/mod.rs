@@ -156,7 +156,6 @@ impl SiteSpec {
     pub const RESUME_WITHIN_DEFAULT: Duration = Duration::from_secs(300);
 
     /// Returns the configuration of a tag and of its device.
-    #[must_use]
     pub fn tag(&self, path: &TagPath) -> Option<(&DeviceSpec, &TagSpec)> {
         let (segment, device, tag) = path.parts();
         let device = self
@@ -167,7 +166,6 @@ impl SiteSpec {
     }
 
     /// Returns the tag's label for a value.
-    #[must_use]
     pub fn label(&self, path: &TagPath, value: &Value) -> Option<&str> {
         self.tag(path)?.1.labels.label(value)
     }

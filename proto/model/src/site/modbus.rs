@@ -33,7 +33,6 @@ pub struct RegisterSource {
 impl RegisterSource {
     /// Returns a source of whole registers or coils that starts at `first`, in the standard's
     /// big-endian order.
-    #[must_use]
     pub const fn at(first: Register) -> Self {
         Self {
             first,
@@ -49,7 +48,6 @@ impl RegisterSource {
 
     /// Returns the type that the registers hold: the tag's type, or the type of the number that
     /// contains its bit field.
-    #[must_use]
     pub fn stored_type(&self, value_type: ValueType) -> ValueType {
         self.bits.map_or(value_type, |bits| bits.of)
     }
@@ -87,13 +85,11 @@ pub struct Bits {
 
 impl Bits {
     /// Returns the mask of the field within its number.
-    #[must_use]
     pub fn mask(self) -> u64 {
         self.max_value().checked_shl(self.first.into()).unwrap_or(0)
     }
 
     /// Returns the largest value that the field can hold.
-    #[must_use]
     pub fn max_value(self) -> u64 {
         1_u64
             .checked_shl(self.count.into())
@@ -123,7 +119,6 @@ impl WriteFunctions {
     ];
 
     /// Returns the keyword in a site file.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Auto => "auto",
@@ -222,7 +217,8 @@ keys! {
 impl RegisterSource {
     fn set_location(&mut self, setting: Setting) {
         if let Setting::Register(location) = setting {
-            (self.first, self.bits) = (location.first, location.bits);
+            self.first = location.first;
+            self.bits = location.bits;
         }
     }
 

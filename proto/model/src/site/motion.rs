@@ -19,7 +19,6 @@ keys! {
 
 impl Done {
     /// Returns whether this value of the tag means that the device is at rest.
-    #[must_use]
     pub fn is_met(&self, device: &DeviceSpec, value: &Value) -> bool {
         if self.equals.is_empty() {
             return *value == Value::Bool(true)
@@ -42,7 +41,6 @@ impl TagSpec {
     /// days.
     pub const MOVE_TIMEOUT_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
 
-    #[must_use]
     pub const fn default_verify_timeout(has_done: bool) -> Duration {
         if has_done {
             Self::MOVE_TIMEOUT_DEFAULT
@@ -53,7 +51,6 @@ impl TagSpec {
 
     /// Returns the value that this tag writes as a stop action, which is that of a call without a
     /// value. Returns `None` if the tag cannot be a stop action.
-    #[must_use]
     pub fn stop_value(&self) -> Option<Value> {
         self.action.as_ref().filter(|action| {
             action.timeout.is_none() && !action.needs_value && self.select.is_none()
@@ -62,7 +59,6 @@ impl TagSpec {
     }
 
     /// Returns the value that a trip sends, if this tag is a safe action.
-    #[must_use]
     pub fn safe_action_value(&self) -> Option<Value> {
         if !self.action.as_ref()?.safe {
             return None;
@@ -95,7 +91,6 @@ impl TagSpec {
 
 impl SiteSpec {
     /// Returns the stop action of a setpoint.
-    #[must_use]
     pub fn stop_action(&self, setpoint: &TagPath) -> Option<TagPath> {
         let (device, spec) = self.tag(setpoint)?;
         if let Some(stop) = &spec.stop {
@@ -107,7 +102,6 @@ impl SiteSpec {
     }
 
     /// Returns the setpoints whose stop action this tag is.
-    #[must_use]
     pub fn stopped_by(&self, action: &TagPath) -> Vec<TagPath> {
         let Some((device, spec)) = self.tag(action) else {
             return vec![];
@@ -144,7 +138,6 @@ impl SiteSpec {
 
 impl TagPath {
     /// Returns the path of another tag of the same device.
-    #[must_use]
     pub fn sibling(&self, tag: &Name) -> Option<Self> {
         Some(Self::new(
             &Name::new(self.segment()).ok()?,

@@ -108,7 +108,6 @@ keys! {
 
 /// Returns whether a reading that was taken under the `old` configuration of a tag is also a valid
 /// reading under the `new` one.
-#[must_use]
 pub fn has_same_reading(
     (old_device, old): (&DeviceSpec, &TagSpec),
     (new_device, new): (&DeviceSpec, &TagSpec),

@@ -28,7 +28,6 @@ pub enum PythonLink {
 
 impl PythonLink {
     /// Returns the keyword in a site file.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -41,7 +40,6 @@ impl PythonLink {
     }
 
     /// Parses the keyword in a site file.
-    #[must_use]
     pub fn parse(keyword: &str) -> Option<Self> {
         [
             Self::None,
@@ -56,20 +54,17 @@ impl PythonLink {
     }
 
     /// Returns whether the node connects to the device's address.
-    #[must_use]
     pub const fn has_address(self) -> bool {
         matches!(self, Self::Tcp | Self::Host)
     }
 
     /// Returns whether the driver's runtime opens the device's address.
-    #[must_use]
     pub const fn is_opened_by_runtime(self) -> bool {
         matches!(self, Self::Visa | Self::Serial)
     }
 
     /// Splits a link in a site file into its kind, its address and its options. A missing part is
     /// empty.
-    #[must_use]
     pub fn split(text: &str) -> Option<(Self, &str, &str)> {
         let Some((scheme, rest)) = text.split_once("://") else {
             return Some((Self::parse(text)?, "", ""));
@@ -111,7 +106,6 @@ impl PythonOptions {
     pub const OPEN_MAX: Duration = Duration::from_secs(10);
 
     /// Returns how long the class's `open()` may take.
-    #[must_use]
     pub fn open_time_max(&self, device_timeout: Duration) -> Duration {
         self.open_timeout
             .unwrap_or(Self::OPEN_MAX.saturating_add(device_timeout))
@@ -121,7 +115,6 @@ impl PythonOptions {
     pub const DIGEST_LEN: usize = 32;
 
     /// Returns whether a text is a valid digest, which also guarantees that it is not a path.
-    #[must_use]
     pub fn is_digest(text: &str) -> bool {
         text.len() == Self::DIGEST_LEN
             && text
@@ -131,7 +124,6 @@ impl PythonOptions {
 
     /// Returns a placeholder address for a device that has none, because buses are identified by
     /// address.
-    #[must_use]
     pub fn placeholder_address(device: &Name) -> String {
         format!("python:{device}")
     }
@@ -167,7 +159,8 @@ fn set_link(device: &mut DeviceSpec, setting: Setting) {
     let text = setting.into_string().unwrap_or_default();
     let (link, address, options) = PythonLink::split(&text).unwrap_or_default();
     let python = device.python.get_or_insert_default();
-    (python.link, python.link_options) = (link, options.to_owned());
+    python.link = link;
+    python.link_options = options.to_owned();
     if !address.is_empty() {
         address.clone_into(&mut device.address);
     }

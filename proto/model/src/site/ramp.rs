@@ -26,7 +26,6 @@ impl SafeRamp {
     pub const IMMEDIATE: &str = "immediate";
 
     /// Returns the rate in units per second, or `None` for one write.
-    #[must_use]
     pub const fn rate_per_s(self) -> Option<f64> {
         match self {
             Self::Immediate => None,
@@ -38,7 +37,6 @@ impl SafeRamp {
 impl TagSpec {
     /// Returns the rate of a command or a takeover policy towards an accepted value, in units per
     /// second: the requested rate, capped at the configured one. `None` means one write.
-    #[must_use]
     pub fn ramp_rate(&self, target: &Value, requested_per_s: Option<f64>) -> Option<f64> {
         let configured_per_s = match self.safe_ramp {
             Some(safe_ramp) if self.is_safe(target) => safe_ramp.rate_per_s(),
@@ -55,7 +53,6 @@ impl TagSpec {
 
 impl DeviceSpec {
     /// Returns the interval between the writes of a ramp towards an accepted value.
-    #[must_use]
     pub fn ramp_step_interval(&self, tag: &TagSpec, target: &Value) -> Duration {
         // The default follows the poll interval, because a step that is never read has no use.
         let default = self
@@ -72,7 +69,6 @@ impl DeviceSpec {
 
     /// Estimates the writes of a ramp from a position to an accepted value. Returns `None` if the
     /// value is not ramped.
-    #[must_use]
     #[allow(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,

@@ -14,7 +14,6 @@ pub enum RangeSide {
 
 impl RangeSide {
     /// Returns the side that a quality reports, if any.
-    #[must_use]
     pub const fn of_quality(quality: Quality) -> Option<Self> {
         match quality {
             Quality::Bad(BadReason::OverRange) => Some(Self::Over),
@@ -24,7 +23,6 @@ impl RangeSide {
     }
 
     /// Returns the reason for the bad quality of a reading on this side.
-    #[must_use]
     pub const fn reason(self) -> BadReason {
         match self {
             Self::Over => BadReason::OverRange,
@@ -33,7 +31,6 @@ impl RangeSide {
     }
 
     /// Returns the tag's key in site.toml.
-    #[must_use]
     pub const fn key(self) -> &'static str {
         match self {
             Self::Over => "over_range",
@@ -88,7 +85,6 @@ impl TagSpec {
     }
 
     /// Returns the side that a raw number of this type reports, before scale and offset.
-    #[must_use]
     pub fn side_of_code(&self, value_type: ValueType, raw: f64) -> Option<RangeSide> {
         self.range_bounds()
             .find(|(_, bound)| codes::is_listed(&bound.codes, value_type, raw))
@@ -96,7 +92,6 @@ impl TagSpec {
     }
 
     /// Returns the side that a word in place of the value reports.
-    #[must_use]
     pub fn side_of_word(&self, text: &str) -> Option<RangeSide> {
         self.range_bounds()
             .find(|(_, bound)| codes::has_word(&bound.words, text))
@@ -104,7 +99,6 @@ impl TagSpec {
     }
 
     /// Returns the side that the text of a status field reports.
-    #[must_use]
     pub fn side_of_status(&self, status: &str) -> Option<RangeSide> {
         self.range_bounds()
             .find(|(_, bound)| bound.status.as_deref() == Some(status))
@@ -112,7 +106,6 @@ impl TagSpec {
     }
 
     /// Returns the reading that the site accepts in place of a report of this side.
-    #[must_use]
     pub fn bound_value(&self, side: RangeSide) -> Option<Value> {
         let (_, bound) = self.range_bounds().find(|(other, _)| *other == side)?;
         let value = Value::F64(bound.value.filter(|value| value.is_finite())?);

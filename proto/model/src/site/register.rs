@@ -21,7 +21,6 @@ pub enum Table {
 
 impl Table {
     /// Returns the keyword in a site file.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Coil => "coil",
@@ -32,13 +31,11 @@ impl Table {
     }
 
     /// Returns whether the protocol can write to the table.
-    #[must_use]
     pub const fn is_writable(self) -> bool {
         matches!(self, Self::Coil | Self::Holding)
     }
 
     /// Returns whether the table holds single bits.
-    #[must_use]
     pub const fn is_bits(self) -> bool {
         matches!(self, Self::Coil | Self::Discrete)
     }
@@ -55,7 +52,6 @@ pub struct Register {
 impl Register {
     /// Parses `coil:0`, `discrete:0`, `input:0` or `holding:0`; the address may be hexadecimal:
     /// `input:0x0100`.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (table, address) = text.split_once(':')?;
         let table = match table {
@@ -117,7 +113,6 @@ impl ValueType {
 
     /// Parses the keyword in a site file: `bool i16 u16 i32 u32 i64 u64 f32 f64 bcd16 bcd32
     /// string(N)`.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Some(match text {
             "bool" => Self::Bool,
@@ -145,7 +140,6 @@ impl ValueType {
     }
 
     /// Returns the number of cells (bits or registers) that a value occupies.
-    #[must_use]
     pub const fn cells(self) -> u16 {
         match self {
             Self::Bool | Self::I16 | Self::U16 | Self::Bcd16 => 1,
@@ -155,7 +149,6 @@ impl ValueType {
         }
     }
 
-    #[must_use]
     pub const fn is_integer(self) -> bool {
         matches!(
             self,
@@ -171,13 +164,11 @@ impl ValueType {
     }
 
     /// Returns whether the type is an integer or a float.
-    #[must_use]
     pub const fn is_number(self) -> bool {
         self.is_integer() || matches!(self, Self::F32 | Self::F64)
     }
 
     /// Returns the smallest and largest raw value of the type, or `None` for booleans and strings.
-    #[must_use]
     #[expect(
         clippy::cast_precision_loss,
         reason = "limits of 64-bit integers are compared in f64 and then exactly at encoding"

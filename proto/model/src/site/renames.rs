@@ -18,7 +18,6 @@ pub type Renames = BTreeMap<TagPath, Rename>;
 impl SiteSpec {
     /// Returns the former names that stand for exactly one tag. The name of a configured tag always
     /// stands for that tag.
-    #[must_use]
     pub fn renames(&self) -> Renames {
         let mut found: BTreeMap<TagPath, Option<Rename>> = BTreeMap::new();
         for (path, _, spec) in self.tags() {

@@ -6,7 +6,6 @@ use super::{TagSpec, ValueType};
 const DECIMALS_MAX: i32 = 9;
 
 /// Returns whether `response_decimals` would make the reading `actual` verify `wanted`.
-#[must_use]
 pub fn is_rounded_readback(tag: &TagSpec, wanted: f64, actual: f64) -> bool {
     let is_float = matches!(tag.value_type, ValueType::F32 | ValueType::F64);
     let lacks_key = tag

@@ -81,7 +81,6 @@ impl SiteSpec {
     }
 
     /// Returns the routes from which [`Self::redacted`] has removed something.
-    #[must_use]
     pub fn redacted_routes(&self) -> Vec<Name> {
         let is_mark = |text: &String| text.chars().eq([REDACTION_MARK]);
         let is_redacted = |route: &RouteSpec| {

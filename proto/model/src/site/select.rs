@@ -9,7 +9,6 @@ use std::ops::Bound;
 impl SiteSpec {
     /// Returns the tags that match any of the selectors, or all tags if there is no selector. They
     /// are sorted by path.
-    #[must_use]
     pub fn select(&self, selectors: &[Selector]) -> Vec<(TagPath, (&DeviceSpec, &TagSpec))> {
         if selectors.is_empty() {
             return self.select(&[Selector::all()]);

@@ -31,7 +31,6 @@ keys! {
 
 impl SinkSpec {
     /// Returns the NATS stream for the sink called `name`.
-    #[must_use]
     pub fn stream<'s>(&'s self, name: &'s str) -> &'s str {
         if self.stream.is_empty() {
             name
@@ -41,7 +40,6 @@ impl SinkSpec {
     }
 
     /// Returns the subject prefix for the sink called `name`.
-    #[must_use]
     pub fn subject<'s>(&'s self, name: &'s str) -> &'s str {
         if self.subject.is_empty() {
             self.stream(name)

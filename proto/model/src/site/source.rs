@@ -31,7 +31,6 @@ pub enum Source {
 }
 
 impl Source {
-    #[must_use]
     pub const fn register(&self) -> Option<&RegisterSource> {
         if let Self::Register(register) = self {
             Some(register)
@@ -40,7 +39,6 @@ impl Source {
         }
     }
 
-    #[must_use]
     pub fn line(&self) -> Option<&LineSource> {
         if let Self::Line(line) = self {
             Some(line)
@@ -49,7 +47,6 @@ impl Source {
         }
     }
 
-    #[must_use]
     pub fn mqtt(&self) -> Option<&MqttSource> {
         if let Self::Mqtt(topic) = self {
             Some(topic)
@@ -58,7 +55,6 @@ impl Source {
         }
     }
 
-    #[must_use]
     pub fn variable(&self) -> Option<&VariableSource> {
         if let Self::Variable(variable) = self {
             Some(variable)
@@ -76,7 +72,6 @@ impl Source {
     }
 
     /// Returns the expression, if the tag is computed.
-    #[must_use]
     pub fn expression(&self) -> Option<&str> {
         if let Self::Expression(text) = self {
             Some(text)

@@ -29,13 +29,11 @@ impl Access {
     ];
 
     /// Returns whether the tag is polled.
-    #[must_use]
     pub const fn is_readable(self) -> bool {
         matches!(self, Self::Read | Self::ReadWrite)
     }
 
     /// Returns whether the tag accepts setpoints.
-    #[must_use]
     pub const fn is_writable(self) -> bool {
         matches!(self, Self::Write | Self::ReadWrite)
     }
@@ -131,7 +129,6 @@ impl ActionSpec {
     /// changer, and equal to a command's default deadline.
     pub const WITHIN_DEFAULT: Duration = Duration::from_secs(10);
 
-    #[must_use]
     pub fn within_or_default(&self) -> Duration {
         self.within.unwrap_or(Self::WITHIN_DEFAULT)
     }
@@ -292,10 +289,8 @@ impl TagSpec {
 
     fn set_type(&mut self, setting: Setting) {
         let word = setting.into_string().unwrap_or_default();
-        (self.value_type, self.array) = (
-            ValueType::parse(&word).unwrap_or(ArraySpec::SUMMARY_TYPE),
-            ArraySpec::parse_type(&word),
-        );
+        self.value_type = ValueType::parse(&word).unwrap_or(ArraySpec::SUMMARY_TYPE);
+        self.array = ArraySpec::parse_type(&word);
     }
 
     fn poll_setting(&self) -> Setting {

@@ -31,7 +31,6 @@ pub struct TakeoverTime {
 impl TakeoverTime {
     /// Computes the phases for a device from its owner's lease terms and the longest election that
     /// the nodes' timing allows.
-    #[must_use]
     pub fn for_device(device: &DeviceSpec, terms: &LeaseTerms, election: Duration) -> Self {
         let connect = device
             .timeout
@@ -50,7 +49,6 @@ impl TakeoverTime {
         }
     }
 
-    #[must_use]
     pub fn total(&self) -> Duration {
         self.poll
             .saturating_add(self.election)

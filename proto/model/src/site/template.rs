@@ -192,12 +192,11 @@ impl<'t> JsonScanner<'t> {
 
     /// Records a lowercase word in braces as a placeholder. Any other brace is literal text.
     fn placeholder(&mut self) -> Result<(), Message> {
-        let (literal, rest) = (
-            self.text
-                .get(self.literal_start..self.position)
-                .unwrap_or_default(),
-            self.text.get(self.position + 1..).unwrap_or_default(),
-        );
+        let literal = self
+            .text
+            .get(self.literal_start..self.position)
+            .unwrap_or_default();
+        let rest = self.text.get(self.position + 1..).unwrap_or_default();
         self.position += 1;
         let is_word = |word: &&str| {
             !word.is_empty()

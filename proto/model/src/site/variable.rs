@@ -36,7 +36,6 @@ keys! {
 
 impl VariableSource {
     /// Returns the keys that have a text as their value.
-    #[must_use]
     pub const fn texts(&self) -> [(&'static str, &Option<String>); 6] {
         let Self {
             pv,
@@ -60,7 +59,6 @@ impl VariableSource {
     }
 
     /// Returns the name by which the server knows the variable, or the method or command.
-    #[must_use]
     pub fn name(&self) -> &str {
         [
             &self.pv,
@@ -106,14 +104,12 @@ impl ServerOptions {
 
 impl DriverKind {
     /// Returns whether the driver's tags are the named variables of a server.
-    #[must_use]
     pub const fn has_variables(self) -> bool {
         matches!(self, Self::Epics | Self::OpcUa | Self::Secop)
     }
 
     /// Returns whether one address may serve several segments. The owner of each segment then has
     /// its own connection.
-    #[must_use]
     pub const fn serves_many_segments(self) -> bool {
         self.has_variables() || matches!(self, Self::Mqtt)
     }

@@ -75,7 +75,6 @@ pub struct Options {
 impl SystemAlarm {
     /// Splits the id of a system alarm into its kind and its subject. Returns `None` for any other
     /// id, and for a kind that this version does not know.
-    #[must_use]
     pub fn parse(id: &str) -> Option<(Self, &str)> {
         let (name, subject) = id.strip_prefix("system/")?.split_once('/')?;
 
@@ -90,19 +89,16 @@ impl SystemAlarm {
     }
 
     /// Returns the id of the alarm about `subject`.
-    #[must_use]
     pub fn id(self, subject: &Name) -> AlarmId {
         AlarmId::of_system(self.name(), subject.as_str())
     }
 
     /// Like [`Self::id`]. Returns `None` if `subject` is not a valid name.
-    #[must_use]
     pub fn try_id(self, subject: &str) -> Option<AlarmId> {
         Some(self.id(&Name::new(subject).ok()?))
     }
 
     /// Returns the only id of a kind whose subject is [`Subject::Fixed`].
-    #[must_use]
     pub fn site_id(self) -> AlarmId {
         let subject = match self.subject() {
             Subject::Fixed(word) => word,
@@ -113,33 +109,27 @@ impl SystemAlarm {
     }
 
     /// Returns the start of all ids of this kind, including the last slash.
-    #[must_use]
     pub fn prefix(self) -> String {
         let kind = self.name();
         format!("system/{kind}/")
     }
 
-    #[must_use]
     pub fn name(self) -> &'static str {
         self.declaration().name
     }
 
-    #[must_use]
     pub fn subject(self) -> Subject {
         self.declaration().subject
     }
 
-    #[must_use]
     pub fn raised_by(self) -> RaisedBy {
         self.declaration().raised_by
     }
 
-    #[must_use]
     pub fn remedy(self) -> &'static str {
         self.declaration().remedy
     }
 
-    #[must_use]
     pub fn priority(self) -> Priority {
         self.declaration().priority
     }

@@ -38,7 +38,6 @@ macro_rules! system_alarms {
             pub const ALL: &[Self] = &[$(Self::$kind),*];
 
             /// Returns all properties of the kind.
-            #[must_use]
             pub fn declaration(self) -> Declaration {
                 match self {
                     $(Self::$kind => Declaration {

@@ -7,7 +7,6 @@ use labkeeper_model::Timestamp;
 impl Alarm {
     /// Returns whether operators must be told of this cause. One that returns at once is still
     /// covered by its unacknowledged announcement.
-    #[must_use]
     pub fn is_new_cause(&self, cause: &str, now: Timestamp) -> bool {
         if self.causes.present.contains(cause) {
             return false;

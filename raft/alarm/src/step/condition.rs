@@ -82,7 +82,8 @@ impl Step<'_> {
 
         let known = self.known_severity();
         if let Some(episode) = &mut self.alarm.chatter.episode {
-            (episode.active, episode.severity) = (true, severity);
+            episode.active = true;
+            episode.severity = severity;
             return self.escalate(known, severity);
         }
         match self.alarm.condition {

@@ -118,7 +118,8 @@ impl Step<'_> {
     }
 
     fn push(&mut self, transition: Transition, announced: bool, by: Attribution) {
-        let (occurrence, state) = (self.alarm.occurrence, self.alarm.state());
+        let occurrence = self.alarm.occurrence;
+        let state = self.alarm.state();
         self.rows.push(JournalRow {
             transition,
             occurrence,

@@ -73,7 +73,6 @@ impl LoadedKeys {
 impl Keyring {
     /// Returns a client configuration that trusts the nodes of this CA, and presents this node's
     /// certificate.
-    #[must_use]
     pub fn client_tls_for_ca(&self, authority: Fingerprint) -> Tls {
         Tls::new(
             vec![authority.0.to_vec()],
@@ -82,7 +81,6 @@ impl Keyring {
     }
 
     /// Like [`Self::client_tls_for_ca`], for the site that issued a join code.
-    #[must_use]
     pub fn client_tls_for_join(&self, code: &JoinCode) -> Tls {
         Tls::new(
             vec![code.pin.to_vec()],
@@ -91,7 +89,6 @@ impl Keyring {
     }
 
     /// Returns the client configuration for calls to other nodes, or `None` if they do not use TLS.
-    #[must_use]
     pub fn peer_tls(&self) -> Option<Tls> {
         let loaded = self.loaded();
         loaded
@@ -109,7 +106,6 @@ impl Keyring {
     }
 
     /// Returns the certificate from [`Self::set_external_certificate`].
-    #[must_use]
     pub fn external_certificate(&self) -> Option<&ExternalCertificate> {
         self.0.external_certificate.get()
     }
@@ -191,7 +187,8 @@ impl Keyring {
             .iter()
             .find(|(_, ca)| tls::has_signed(&ca.0, certificate));
         if let Some((node, (authority, _))) = claims.node.zip(signer) {
-            (info.transport, info.authority) = (Transport::Member(node), Some(*authority));
+            info.transport = Transport::Member(node);
+            info.authority = Some(*authority);
             self.0
                 .members
                 .lock()

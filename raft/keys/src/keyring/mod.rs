@@ -86,13 +86,11 @@ impl Keyring {
     }
 
     /// Returns the signing CA, or `None` if the node has no site keys.
-    #[must_use]
     pub fn ca(&self) -> Option<Ca> {
         self.loaded().trusted.first().map(|(_, ca)| ca.clone())
     }
 
     /// Returns whether the node trusts certificates from this CA.
-    #[must_use]
     pub fn trusts(&self, authority: Fingerprint) -> bool {
         self.loaded()
             .trusted
@@ -101,13 +99,11 @@ impl Keyring {
     }
 
     /// Returns whether the node has this CA's private key, regardless of whether the CA is trusted.
-    #[must_use]
     pub fn has_ca_key(&self, authority: Fingerprint) -> bool {
         find_ca(&self.loaded().record, authority).is_some()
     }
 
     /// Returns the step number of the last [`Policy`] that was applied.
-    #[must_use]
     pub fn step(&self) -> u64 {
         self.loaded()
             .record
@@ -117,7 +113,6 @@ impl Keyring {
     }
 
     /// Returns whether the inter-node services accept only members.
-    #[must_use]
     pub fn is_members_only(&self) -> bool {
         self.loaded()
             .record
@@ -127,7 +122,6 @@ impl Keyring {
     }
 
     /// Returns the fingerprint of the node's own key.
-    #[must_use]
     pub fn key(&self) -> Fingerprint {
         self.loaded().key
     }
@@ -201,8 +195,9 @@ impl Keyring {
         now: Timestamp,
     ) -> Result<(), KeyError> {
         self.change(|record| {
-            (record.site, record.site_id, record.node_id) =
-                (Some(shared), site_id.to_vec(), node.0);
+            record.site = Some(shared);
+            record.site_id = site_id.to_vec();
+            record.node_id = node.0;
             record.entering = true;
             self.sign(record, now)
         })
@@ -233,8 +228,9 @@ impl Keyring {
                 )
             })?;
             let site = record.site.get_or_insert_default();
-            (site.step, site.speaks_tls, site.members_only) =
-                (policy.step, policy.speaks_tls, policy.members_only);
+            site.step = policy.step;
+            site.speaks_tls = policy.speaks_tls;
+            site.members_only = policy.members_only;
             if wanted.is_empty() {
                 return Ok(());
             }
@@ -251,7 +247,8 @@ impl Keyring {
             {
                 add_once(&mut site.retired_seals, dropped.seal);
             }
-            (record.site_id, record.node_id) = (site_id.to_vec(), node.0);
+            record.site_id = site_id.to_vec();
+            record.node_id = node.0;
             if is_certificate_current {
                 Ok(())
             } else {
@@ -279,7 +276,6 @@ impl Keyring {
 
     /// Returns whether the node's certificate expires soon, is not valid yet, or has outdated
     /// names.
-    #[must_use]
     pub fn needs_renewal(&self, now: Timestamp) -> bool {
         let loaded = self.loaded();
         Claims::of(&loaded.record.certificate)

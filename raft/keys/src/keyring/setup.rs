@@ -59,7 +59,6 @@ impl Keyring {
     }
 
     /// Returns whether this is the code that the node wrote, and the code is still valid.
-    #[must_use]
     pub fn is_setup_code(&self, code: &JoinCode) -> bool {
         self.0
             .setup
@@ -70,7 +69,6 @@ impl Keyring {
 
     /// Returns whether the node is waiting for a site, and its setup does not require
     /// authentication.
-    #[must_use]
     pub fn allows_unauthenticated_setup(&self) -> bool {
         self.0
             .setup
@@ -91,7 +89,6 @@ impl Keyring {
     /// That is the case if its setup requires authentication. It is also the case while the node is
     /// joining or initializing a site with keys, because it has not received the site's access
     /// settings yet.
-    #[must_use]
     pub fn forces_authentication(&self) -> bool {
         self.is_entering()
             || self
@@ -104,7 +101,6 @@ impl Keyring {
 
     /// Returns whether the node is in the middle of initializing a site with authentication, or of
     /// joining a site with a join code.
-    #[must_use]
     pub fn is_entering(&self) -> bool {
         self.loaded().record.entering
     }

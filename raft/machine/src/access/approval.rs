@@ -25,7 +25,6 @@ pub const APPROVAL_CODE_LEN: usize = 12;
 impl Machine {
     /// Returns the session that has approved a code, unless the approval has been used or has
     /// expired.
-    #[must_use]
     pub fn approving_session(&self, code: &str, now: Timestamp) -> Option<&Credential> {
         let now = now.max(self.time);
         let mut sessions = self.access.credentials.values().map(Arc::as_ref);
@@ -73,7 +72,8 @@ impl Machine {
         };
         self.start_session(name, digest, from, effects)?;
         if let Some(session) = self.valid_credential_mut(CredentialId::from_digest(&digest)) {
-            (session.created, session.expires) = (approving.created, approving.expires);
+            session.created = approving.created;
+            session.expires = approving.expires;
         }
         if let Some(session) = self.valid_credential_mut(approving.id()) {
             session.approved_code = None;

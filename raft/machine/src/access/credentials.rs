@@ -45,7 +45,6 @@ const TOKEN_USE_REPORT_INTERVAL: Duration = Duration::from_secs(3_600);
 pub type Digest = [u8; 32];
 
 /// Returns the hash that the state stores instead of a token.
-#[must_use]
 pub fn digest(token: &str) -> Digest {
     Sha256::digest(token).into()
 }
@@ -82,19 +81,16 @@ pub struct Credential {
 
 impl Credential {
     /// Returns the public id, which is derived from the hash.
-    #[must_use]
     pub fn id(&self) -> CredentialId {
         CredentialId::from_digest(&self.digest)
     }
 
     /// Returns whether this is a login session.
-    #[must_use]
     pub const fn is_session(&self) -> bool {
         self.label.is_none()
     }
 
     /// Returns when the credential ended, or when it will end if it is not used again.
-    #[must_use]
     pub fn ends_at(&self) -> Timestamp {
         let idle = self
             .is_session()
@@ -105,7 +101,6 @@ impl Credential {
     }
 
     /// Returns whether the credential is neither revoked nor expired.
-    #[must_use]
     pub fn is_valid(&self, now: Timestamp) -> bool {
         self.revoked.is_none() && now < self.ends_at()
     }
@@ -131,7 +126,6 @@ impl Credential {
     }
 
     /// Returns whether a node that sees this credential in use should report the use.
-    #[must_use]
     pub fn is_use_report_due(&self, now: Timestamp) -> bool {
         let since_last_use = now.saturating_since(self.last_used);
         if self.is_session() {
@@ -235,7 +229,6 @@ impl Machine {
 
     /// Returns whether a credential with this hash is stored, even if it has ended. A retry of its
     /// login must then change nothing.
-    #[must_use]
     pub fn has_credential(&self, digest: &Digest) -> bool {
         self.access
             .credentials
@@ -380,7 +373,8 @@ impl Machine {
                 msg!(unknown_token_id, id),
             ));
         }
-        let (now, level) = (self.time, self.feature_level);
+        let now = self.time;
+        let level = self.feature_level;
         let credential = self
             .access
             .credentials

@@ -39,7 +39,6 @@ pub struct Identity<'a> {
 
 impl Identity<'_> {
     /// Returns how the caller authenticated, as the audit log shows it.
-    #[must_use]
     pub fn auth_method(&self) -> String {
         match self.credential {
             None => "local".to_owned(),
@@ -52,7 +51,6 @@ impl Identity<'_> {
 
     /// Returns whether the caller has a permission on a part of the site. A token never has more
     /// permissions than its user.
-    #[must_use]
     pub fn has_permission(&self, permission: Permission, target: &AccessTarget) -> bool {
         let allowed_by = |grants| allows(grants, permission, target, self.site);
         match (self.credential, self.user) {
@@ -88,7 +86,6 @@ impl Identity<'_> {
     }
 
     /// Returns the effective grants, for display.
-    #[must_use]
     pub fn grants(&self) -> Vec<Grant> {
         match (self.credential, self.user) {
             (None, _) => vec![Role::Admin.into()],

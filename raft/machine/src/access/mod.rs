@@ -127,13 +127,11 @@ pub enum AccessCommand {
 
 impl Machine {
     /// Returns the users, tokens and secrets.
-    #[must_use]
     pub const fn access(&self) -> &AccessState {
         &self.access
     }
 
     /// Returns whether clients must authenticate and need permission for their operations.
-    #[must_use]
     pub const fn requires_auth(&self) -> bool {
         self.access.auth_required
     }

@@ -84,7 +84,6 @@ pub struct OidcLogin {
 
 impl Machine {
     /// Returns the name of the user who stands for an account.
-    #[must_use]
     pub fn oidc_user(&self, issuer: &str, subject: &str) -> Option<&Name> {
         let is_account = |user: &User| {
             user.source == issuer
@@ -101,7 +100,6 @@ impl Machine {
     }
 
     /// Returns the longest lifetime of a token that this user owns.
-    #[must_use]
     pub fn token_lifetime_max(&self, user: Option<&Name>) -> Duration {
         let is_oidc_user = user
             .and_then(|name| self.access.users.get(name))

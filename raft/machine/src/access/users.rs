@@ -104,7 +104,8 @@ impl Machine {
             .as_ref()
             .and_then(|identity| identity.credential);
         let user = self.user_mut(name)?;
-        (user.password, user.revision) = (Some(password), revision);
+        user.password = Some(password);
+        user.revision = revision;
         let ended = self.revoke_user_credentials(name, |credential| {
             credential.is_session() && Some(credential.id()) != caller_credential
         });

@@ -13,7 +13,6 @@ const EXPIRY_WARNING: Duration = Duration::from_secs(14 * 86_400);
 
 impl Machine {
     /// Returns whether other hosts can act on the site under any name, without authentication.
-    #[must_use]
     pub fn is_exposed(&self) -> bool {
         !self.requires_auth() && !self.access.exposed_nodes.is_empty()
     }

@@ -27,7 +27,6 @@ pub(super) fn is_health_alarm(id: &AlarmId) -> bool {
 
 impl Machine {
     /// Returns the text of a node's active `node-stalled` alarm.
-    #[must_use]
     pub fn stall_cause(&self, node: NodeId) -> Option<&str> {
         let name = &self.nodes.get(&node)?.name;
         self.active_text(&SystemAlarm::NodeStalled.id(name))
@@ -35,7 +34,6 @@ impl Machine {
 
     /// Returns the reports that are needed so that exactly the node and segment alarms in `active`
     /// are active, with the given texts. The result is empty below feature level 3.
-    #[must_use]
     pub fn health_alarm_changes(&self, active: Vec<SystemReport>) -> Vec<SystemReport> {
         self.alarm_changes(
             &[
@@ -50,7 +48,6 @@ impl Machine {
     /// Returns the reports that update the alarms of sinks. `problems` has a sink's report, or
     /// `None` if the sink works. A configured sink that is not in `problems` keeps its alarm state.
     /// The result is empty below feature level 3.
-    #[must_use]
     pub fn sink_alarm_changes(
         &self,
         mut problems: BTreeMap<Name, Option<SystemReport>>,

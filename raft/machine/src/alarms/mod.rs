@@ -199,7 +199,8 @@ impl Machine {
             return Ok(false);
         }
         let was_active = stored.is_some_and(|stored| stored.condition.is_active());
-        let (is_active, raised) = (alarm.condition.is_active(), alarm.raised);
+        let is_active = alarm.condition.is_active();
+        let raised = alarm.raised;
         self.record_segments(id, &mut alarm, was_active);
         for row in outcome.rows {
             self.update_repeats(id, &alarm, row.announced);

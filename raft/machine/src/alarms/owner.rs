@@ -18,13 +18,11 @@ pub const OWNER_REPORTS_MAX: usize = 100;
 
 impl Machine {
     /// Returns the text of an owner's alarm while it is active.
-    #[must_use]
     pub fn owner_alarm_text(&self, kind: SystemAlarm, subject: &Name) -> Option<&str> {
         self.active_text(&kind.id(subject))
     }
 
     /// Returns whether an owner's alarm is active and acknowledged.
-    #[must_use]
     pub fn is_owner_alarm_acknowledged(&self, kind: SystemAlarm, subject: &Name) -> bool {
         let alarm = self.alarms.get(&kind.id(subject));
         alarm.is_some_and(|alarm| {
@@ -33,7 +31,6 @@ impl Machine {
     }
 
     /// Returns the report to propose, or `None` if it would change nothing or would be refused.
-    #[must_use]
     pub fn owner_alarm_change(&self, segment: &str, wanted: &SystemReport) -> Option<SystemReport> {
         let report = wanted.clone().for_level(self.feature_level);
         let has_new_text =

@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 impl Machine {
     /// Returns each publisher with its alarm on a node. If the two names are too long for one, that
     /// is the node's shared alarm.
-    #[must_use]
     pub fn publisher_alarms(&self, node: &str) -> Vec<(&Name, AlarmId)> {
         let alarm_of = |publisher: &Name| {
             let own = SystemAlarm::NotPublished

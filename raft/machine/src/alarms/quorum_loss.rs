@@ -35,7 +35,6 @@ pub const COMMIT_GAP_MAX: Duration = Duration::from_secs(5);
 impl Machine {
     /// Returns the time since which no session could be renewed, as of `now`. `None` if the gap is
     /// too short to count, or if the site is shut down.
-    #[must_use]
     pub fn no_quorum_since(&self, now: Timestamp) -> Option<Timestamp> {
         // A planned stop can be the last entry before the quorum is lost. The site is not shut down
         // while another session is alive.

@@ -18,7 +18,6 @@ pub struct ConfiguredAlarm<'a> {
 
 impl Machine {
     /// Returns the configuration of an alarm; `None` if it is not an alarm of a tag.
-    #[must_use]
     pub fn configured_alarm(&self, id: &AlarmId) -> Option<ConfiguredAlarm<'_>> {
         let (path, name) = id.tag_and_name()?;
         let (device, tag) = self.site.tag(&path)?;
@@ -29,7 +28,8 @@ impl Machine {
     /// Returns the device, if the id is that of a device's communication fault.
     pub(super) fn comm_fault_device(&self, id: &AlarmId) -> Option<&DeviceSpec> {
         let mut parts = id.as_str().split('/');
-        let (segment, device) = (parts.next()?, parts.next()?);
+        let segment = parts.next()?;
+        let device = parts.next()?;
         (parts.next() == Some("comm-fault") && parts.next().is_none()).then_some(())?;
         self.site
             .devices

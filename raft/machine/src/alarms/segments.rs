@@ -15,7 +15,6 @@ use std::collections::BTreeSet;
 
 impl Machine {
     /// Returns the segments of an alarm. An alarm about a node or the whole site has none.
-    #[must_use]
     pub fn alarm_segments(&self, id: &AlarmId, alarm: &Alarm) -> BTreeSet<Name> {
         if let Some(segment) = self.configured_segment(id.area()) {
             return BTreeSet::from([segment]);

@@ -23,7 +23,6 @@ pub struct Alarms {
 impl Alarms {
     /// Builds the state from the parts of a dump. `journal_next` is the number of the next journal
     /// entry.
-    #[must_use]
     pub fn restore(
         records: BTreeMap<AlarmId, Arc<Alarm>>,
         journal: Vec<Arc<JournalEntry>>,
@@ -43,7 +42,6 @@ impl Alarms {
     }
 
     /// Returns the records by alarm id.
-    #[must_use]
     pub fn records(&self) -> &BTreeMap<AlarmId, Arc<Alarm>> {
         &self.records
     }
@@ -54,13 +52,11 @@ impl Alarms {
     }
 
     /// Returns the number of the next journal entry.
-    #[must_use]
     pub fn journal_next(&self) -> u64 {
         self.journal.next_number()
     }
 
     /// Returns the current and past floods, and the recent alarms that may start one.
-    #[must_use]
     pub fn floods(&self) -> &Floods {
         &self.floods
     }

@@ -119,7 +119,6 @@ impl Machine {
     }
 
     /// Returns whether a node reports that its disk is too slow for its lease.
-    #[must_use]
     pub fn has_slow_disk(&self, node: &Name) -> bool {
         self.alarms
             .get(&SystemAlarm::SlowDisk.id(node))

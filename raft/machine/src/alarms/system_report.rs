@@ -20,7 +20,6 @@ pub struct SystemReport {
 }
 
 impl SystemReport {
-    #[must_use]
     pub const fn new(alarm: AlarmId, active: bool, text: String) -> Self {
         Self {
             alarm,
@@ -32,7 +31,6 @@ impl SystemReport {
     }
 
     /// Returns a report that raises the alarm with a text, or clears it without one.
-    #[must_use]
     pub fn of_text(alarm: AlarmId, text: Option<String>) -> Self {
         Self::new(alarm, text.is_some(), text.unwrap_or_default())
     }
@@ -67,7 +65,6 @@ impl SystemReport {
 
 impl Machine {
     /// Returns an active system alarm as the report that would leave it unchanged.
-    #[must_use]
     pub fn recorded_report(&self, id: &AlarmId) -> Option<SystemReport> {
         let text = self.active_text(id)?.to_owned();
         let alarm = self.alarms.get(id)?;
@@ -81,7 +78,6 @@ impl Machine {
     }
 
     /// Returns whether a report would change more than the text of its alarm.
-    #[must_use]
     pub fn changes_alarm_state(&self, report: &SystemReport) -> bool {
         let recorded = self.alarms.get(&report.alarm);
         let Some(alarm) = recorded.filter(|alarm| alarm.reported().active.is_some()) else {

@@ -8,7 +8,6 @@ use labkeeper_model::{AlarmId, Name, SystemAlarm};
 impl Machine {
     /// Returns the highest priority of a segment's tag alarms that are not silenced. It visits
     /// every alarm of the segment.
-    #[must_use]
     pub fn highest_alarm_priority(&self, segment: &str) -> Option<Priority> {
         let ids = self.tag_alarm_ids(&Name::new(segment).ok()?);
         ids.iter()

@@ -10,7 +10,6 @@ use std::sync::Arc;
 impl Machine {
     /// Returns an alarm; `None` if there is no such alarm. An alarm that has never left the normal
     /// state has no occurrence.
-    #[must_use]
     pub fn alarm(&self, id: &AlarmId) -> Option<Arc<Alarm>> {
         let derived = || Some(Arc::new(Alarm::new(self.alarm_rules(id)?.priority)));
         self.alarms.get(id).cloned().or_else(derived)
@@ -18,7 +17,6 @@ impl Machine {
 
     /// Returns every alarm, ordered by id: the configured alarms, and the system alarms that have a
     /// record. Allocates an id for each.
-    #[must_use]
     pub fn alarms(&self) -> Vec<(AlarmId, Arc<Alarm>)> {
         let mut ids: Vec<AlarmId> = self
             .configured_alarm_ids()
@@ -39,7 +37,6 @@ impl Machine {
 
     /// Returns the instructions for an operator: the configured ones, or the built-in ones of a
     /// system alarm. They are never stored.
-    #[must_use]
     pub fn alarm_guidance(&self, id: &AlarmId) -> Option<Guidance> {
         match super::system::parts(id) {
             Some((SystemAlarm::Quarantined, device)) => Some(Guidance {

@@ -10,7 +10,6 @@ use labkeeper_model::{AlarmId, NodeId, SystemAlarm};
 impl Machine {
     /// Returns the leader's report that the vote of `old` goes to `new`. Returns `None` if the
     /// leader has no live session.
-    #[must_use]
     pub fn voter_replacement_report(
         &self,
         leader: NodeId,
@@ -18,7 +17,8 @@ impl Machine {
         new: NodeId,
     ) -> Option<LogCommand> {
         let session = self.session(leader).filter(|session| session.alive)?.id;
-        let (old, new) = (self.node_name(old), self.node_name(new));
+        let old = self.node_name(old);
+        let new = self.node_name(new);
         let text = format!("{old} stayed unreachable or far behind, so its vote goes to {new}");
         let reports = vec![SystemReport::new(
             SystemAlarm::VoterReplaced.try_id(&old)?,

@@ -41,7 +41,6 @@ pub const GENESIS: Hash = [0; 32];
 
 /// Computes the hash of an entry whose predecessor has the hash `before`. The entry's own `hash`
 /// field is ignored.
-#[must_use]
 pub fn hash_of(before: &Hash, entry: &AuditEntry) -> Hash {
     // Enough for a typical entry. The buffer grows for longer ones.
     let mut bytes = Vec::with_capacity(512);
@@ -272,7 +271,8 @@ mod tests {
         }
         // Moving bytes from one text to the next must change the hash.
         let mut entries = chained(5);
-        (entries[2].actor, entries[2].action) = ("anns".into(), "etpoint".into());
+        entries[2].actor = "anns".into();
+        entries[2].action = "etpoint".into();
         assert_eq!(
             verify_from_genesis(&entries),
             Err(ChainBreak {

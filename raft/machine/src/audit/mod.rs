@@ -171,7 +171,6 @@ impl AuditLog {
 impl Machine {
     /// Returns the audit entries after `number`, oldest first, and the hash that precedes them.
     /// They include all those of the latest log entry.
-    #[must_use]
     pub fn audit_after(&self, number: u64) -> (Hash, Vec<Arc<AuditEntry>>) {
         let log = &self.audit;
         let mut hash_before = log.evicted.first().map_or(log.anchor, |(hash, _)| *hash);
@@ -215,10 +214,8 @@ impl Machine {
 
     /// Writes an audit entry for a change, with the values before and after it.
     pub(crate) fn audit_change(&mut self, event: AuditEvent<'_>, before: &str, after: &str) {
-        let (before, after) = (
-            truncate(before.to_owned(), CHANGE_LEN_MAX),
-            truncate(after.to_owned(), CHANGE_LEN_MAX),
-        );
+        let before = truncate(before.to_owned(), CHANGE_LEN_MAX);
+        let after = truncate(after.to_owned(), CHANGE_LEN_MAX);
         let entry = self.new_audit_entry(event);
         self.push_audit_entry(AuditEntry {
             before,
@@ -256,7 +253,8 @@ impl Machine {
                 truncate(crate::text::value(value), CHANGE_LEN_MAX)
             })
         };
-        let (before, after) = (format_value(before), format_value(record.accepted.as_ref()));
+        let before = format_value(before);
+        let after = format_value(record.accepted.as_ref());
         let refused = record.error.as_ref().map(|error| error.0);
         let entry = self.new_audit_entry(event);
         self.push_audit_entry(AuditEntry {

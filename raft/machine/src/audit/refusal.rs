@@ -29,10 +29,8 @@ impl RequestSummary {
     /// Summarizes a request; `None` if its refusal is not audited.
     pub(crate) fn from_request(request: &ClientRequest) -> Option<Self> {
         let (action, target, verb) = audit_fields(&request.operation)?;
-        let (actor, reason) = (
-            truncate(request.origin.actor.clone(), ACTOR_LEN_MAX),
-            truncate(request.origin.reason.clone(), REASON_LEN_MAX),
-        );
+        let actor = truncate(request.origin.actor.clone(), ACTOR_LEN_MAX);
+        let reason = truncate(request.origin.reason.clone(), REASON_LEN_MAX);
         Some(Self {
             actor,
             action,
@@ -124,14 +122,12 @@ impl Machine {
         let Some((_, target, verb)) = audit_fields(&request.operation) else {
             return;
         };
-        let (actor, from) = (
-            request.origin.actor.clone(),
-            request
-                .caller
-                .as_ref()
-                .map(|caller| caller.from.clone())
-                .unwrap_or_default(),
-        );
+        let actor = request.origin.actor.clone();
+        let from = request
+            .caller
+            .as_ref()
+            .map(|caller| caller.from.clone())
+            .unwrap_or_default();
         self.count_refusal(&RefusedRequest {
             actor,
             auth_method: String::new(),

@@ -14,21 +14,18 @@ use std::collections::BTreeSet;
 const NAME_PREFIX_LEN: usize = 32;
 
 /// Returns the name that a new node has while it replaces the node `name`.
-#[must_use]
 pub fn temporary_name(name: &str) -> String {
     format!("{name:.NAME_PREFIX_LEN$}-new")
 }
 
 impl Machine {
     /// Returns the names of the nodes that may vote. If it is empty, all nodes may.
-    #[must_use]
     pub const fn allowed_voters(&self) -> &BTreeSet<Name> {
         &self.allowed_voters
     }
 
     /// Returns the nodes that may not vote. A choice excludes no node once all of its nodes have
     /// left the site.
-    #[must_use]
     pub fn excluded_from_voting(&self) -> BTreeSet<NodeId> {
         let successors: BTreeSet<String> = self
             .allowed_voters

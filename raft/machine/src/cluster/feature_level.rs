@@ -47,19 +47,16 @@ impl FeatureLevel {
     /// Every level that this version supports.
     pub const ALL: [Self; 5] = [Self::One, Self::Two, Self::Three, Self::Four, Self::Five];
 
-    #[must_use]
     pub const fn number(self) -> u32 {
         self as u32
     }
 
     /// Returns whether a kind of system alarm exists at this level.
-    #[must_use]
     pub fn has_alarm(self, kind: SystemAlarm) -> bool {
         self.number() >= kind.declaration().level
     }
 
     /// Returns the level with this number; `None` if this version does not support it.
-    #[must_use]
     pub fn from_number(number: u32) -> Option<Self> {
         Self::ALL.into_iter().find(|level| level.number() == number)
     }
@@ -77,7 +74,6 @@ impl Machine {
     /// Returns the site's feature level. If a version after 0.1 handles an existing command
     /// differently, it must do so only from some level on: check
     /// `self.feature_level() >= FeatureLevel::Two`.
-    #[must_use]
     pub const fn feature_level(&self) -> FeatureLevel {
         self.feature_level
     }

@@ -151,7 +151,6 @@ impl Machine {
 
     /// Returns a Python driver that a segment needs and a node lacks. Drivers with a host link run
     /// on another computer and do not count.
-    #[must_use]
     pub fn missing_driver(&self, node: NodeId, segment: &str) -> Option<&PythonOptions> {
         missing_driver(&self.site, self.nodes.get(&node)?, segment)
     }
@@ -247,7 +246,8 @@ fn check_node(node: &NodeInfo) -> Result<(), Rejection> {
 
 /// Describes the differences, for the audit log.
 fn describe_changes(old: &NodeInfo, new: &NodeInfo) -> Message {
-    let (old_reach, new_reach) = (old.reach.join(" "), new.reach.join(" "));
+    let old_reach = old.reach.join(" ");
+    let new_reach = new.reach.join(" ");
     let fields = [
         ("name", old.name.as_str(), new.name.as_str()),
         ("grpc", &old.grpc, &new.grpc),
@@ -261,7 +261,8 @@ fn describe_changes(old: &NodeInfo, new: &NodeInfo) -> Message {
             let mut digests = present_in
                 .driver_digests
                 .difference(&absent_from.driver_digests);
-            let (first, more) = (digests.next()?, digests.count());
+            let first = digests.next()?;
+            let more = digests.count();
             Some(if more == 0 {
                 msg!(driver_code_changed, change, first)
             } else {

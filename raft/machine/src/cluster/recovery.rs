@@ -63,14 +63,12 @@ pub struct Recovery {
 
 impl Machine {
     /// Returns the clusters that this one has replaced, oldest first.
-    #[must_use]
     pub fn previous_clusters(&self) -> &[PreviousCluster] {
         &self.previous_clusters
     }
 
     /// Returns the id with which the site was first initialized. It stays the same across restores
     /// and recoveries.
-    #[must_use]
     pub fn first_site_id(&self) -> Option<[u8; 16]> {
         self.previous_clusters
             .first()
@@ -80,7 +78,6 @@ impl Machine {
 
     /// Returns whether a tag is held because of a restore. Only a person's command for the safe
     /// value is written to such a tag.
-    #[must_use]
     pub fn has_restore_hold(&self, tag: &TagPath) -> bool {
         self.holds
             .get(tag)
@@ -147,7 +144,8 @@ impl Machine {
             self.access
                 .credentials
                 .retain(|_, credential| !credential.is_session());
-            (self.control_locks, self.operate) = (ControlLocks::default(), OperateState::default());
+            self.control_locks = ControlLocks::default();
+            self.operate = OperateState::default();
         }
         self.update_restores(effects);
         self.update_outages(effects);

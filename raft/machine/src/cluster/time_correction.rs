@@ -127,21 +127,18 @@ fn keeps_owner(takeover: &TakeoverRecord) -> bool {
 impl Machine {
     /// Returns how often the site time has been corrected. A timestamp that a leader took before
     /// the latest correction is ignored.
-    #[must_use]
     pub const fn time_corrections(&self) -> u64 {
         self.time_corrections
     }
 
     /// Returns whether a segment's owner got its epoch directly from itself, as it does when the
     /// time is set back.
-    #[must_use]
     pub fn has_kept_owner(&self, segment: &str) -> bool {
         self.takeovers_of(segment).next().is_some_and(keeps_owner)
     }
 
     /// Returns the epoch of a segment's last recorded takeover. An epoch that the owner got
     /// directly from itself does not count.
-    #[must_use]
     pub fn takeover_epoch(&self, segment: &str) -> Option<Epoch> {
         self.takeovers_of(segment)
             .find(|takeover| !keeps_owner(takeover))
@@ -150,7 +147,6 @@ impl Machine {
 
     /// Returns a running action that setting the time to `to` would interrupt with a new epoch.
     /// Such a correction must wait.
-    #[must_use]
     pub fn action_delaying_correction(&self, to: Timestamp) -> Option<&TagPath> {
         if to >= self.time || self.feature_level < FeatureLevel::Four {
             return None;

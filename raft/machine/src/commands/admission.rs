@@ -37,10 +37,8 @@ impl Machine {
             && !spec.is_safe(&accepted)
             && let Some(sent) = spec.distorted_by_format(&accepted)
         {
-            let (wanted, sent) = (
-                text::value(&accepted),
-                text::with_unit(&text::value(&Value::F64(sent)), &spec.unit),
-            );
+            let wanted = text::value(&accepted);
+            let sent = text::with_unit(&text::value(&Value::F64(sent)), &spec.unit);
             let message = msg!(value_rounded_by_format, tag, wanted, sent);
             return Err((ErrorCode::OutOfRange, message));
         }

@@ -57,7 +57,8 @@ fn full_table_evicts_oldest_ended_command_and_keeps_outstanding_ones() {
         record(0, CommandState::Committed, 0),
         CommandPhase::Outstanding,
     );
-    let (newest, end) = (COMMANDS_MAX as u64, COMMANDS_MAX as i64 / 10);
+    let newest = COMMANDS_MAX as u64;
+    let end = COMMANDS_MAX as i64 / 10;
     commands.insert(
         record(newest, CommandState::Rejected, end),
         CommandPhase::Ended,

@@ -22,7 +22,6 @@ pub enum Impact {
 
 impl Impact {
     /// Returns the stable name that clients see.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Refuses => "refuses",
@@ -75,7 +74,6 @@ impl Explanation {
 impl Machine {
     /// Returns everything that affects a command from this actor to a tag. Conditions that reject
     /// the command come first.
-    #[must_use]
     pub fn explain(&self, tag: &TagPath, actor: &str) -> Vec<Explanation> {
         let Some((device, spec)) = self.site.tag(tag) else {
             return vec![Explanation::refuses(

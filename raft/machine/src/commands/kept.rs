@@ -44,7 +44,8 @@ impl Machine {
     /// Returns the value that a kept tag has now. Returns `None` if it has its default, or if it is
     /// another kind of tag.
     pub(crate) fn kept_value(&self, tag: &TagPath) -> Option<Value> {
-        let (spec, setpoint) = (self.kept_spec(tag)?, self.setpoints.get(tag)?);
+        let spec = self.kept_spec(tag)?;
+        let setpoint = self.setpoints.get(tag)?;
         if self
             .drifts
             .get(tag)

@@ -151,8 +151,8 @@ impl Machine {
             .map(|(code, message)| (code, self.stored(message, MESSAGE_LEN_MAX)));
         changed.owner = step.owner.or(changed.owner);
         if let Some(intent) = step.intent {
-            (changed.probe_before, changed.dispatched_epoch) =
-                (intent.probe_before, Some(intent.epoch));
+            changed.probe_before = intent.probe_before;
+            changed.dispatched_epoch = Some(intent.epoch);
         }
         if let Some(setpoint) = self
             .setpoints

@@ -106,7 +106,8 @@ impl CommandTable {
             .map(|stored| (stored.id(), stored))
             .collect();
         let mut commands = Self::default();
-        let (mut by_log, mut ended) = (Vec::new(), Vec::new());
+        let mut by_log = Vec::new();
+        let mut ended = Vec::new();
         for record in records.values().filter_map(StoredCommand::load) {
             by_log.push((record.log_index, record.id));
             commands.call_bytes += record.call.bytes();
@@ -219,7 +220,8 @@ impl CommandTable {
     }
 
     fn index_outstanding(&mut self, record: &TagCommand) {
-        let (segment, key) = (record.tag.segment(), (record.log_index, record.id));
+        let segment = record.tag.segment();
+        let key = (record.log_index, record.id);
         if let Some(set) = self.outstanding.get_mut(segment) {
             set.insert(key);
         } else {

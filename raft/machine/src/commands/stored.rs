@@ -38,14 +38,12 @@ impl From<Arc<TagCommand>> for StoredCommand {
 
 impl StoredCommand {
     /// Stores a command in its smallest form.
-    #[must_use]
     pub fn packed(record: Arc<TagCommand>) -> Self {
         let mut stored = Self::from(record);
         stored.pack();
         stored
     }
 
-    #[must_use]
     pub fn id(&self) -> CommandId {
         match &self.0 {
             Form::Plain(record) => record.id,
@@ -57,7 +55,6 @@ impl StoredCommand {
 
     /// Returns the command without keeping an unpacked copy. It is never `None`, because only bytes
     /// that unpack are stored.
-    #[must_use]
     pub fn load(&self) -> Option<Arc<TagCommand>> {
         match &self.0 {
             Form::Plain(record) => Some(Arc::clone(record)),

@@ -18,7 +18,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Returns the SHA-256 hash of some bytes, in hexadecimal.
-#[must_use]
 pub fn hash(bytes: &[u8]) -> String {
     let digest: [u8; 32] = Sha256::digest(bytes).into();
     digest
@@ -215,7 +214,8 @@ impl Documents {
     /// revisions. Newer revisions take precedence.
     fn select_revisions(&self) -> (BTreeSet<u64>, BTreeSet<String>) {
         let size_of_image = |hash: &&str| self.images.get(*hash).map_or(0, |image| image.len());
-        let (mut used, mut dropped) = (BTreeSet::<&str>::new(), BTreeSet::<u64>::new());
+        let mut used = BTreeSet::<&str>::new();
+        let mut dropped = BTreeSet::<u64>::new();
         let mut earlier: Vec<&DocumentRevision> = Vec::new();
         for revisions in self.revisions.values() {
             for (age, revision) in revisions.iter().rev().enumerate() {
@@ -240,7 +240,8 @@ impl Documents {
                 image_room.checked_sub(image_bytes),
                 text_room.checked_sub(text_bytes(revision)),
             ) {
-                (image_room, text_room) = (images, text);
+                image_room = images;
+                text_room = text;
                 used.extend(added);
             } else {
                 dropped.insert(revision.version);
@@ -272,7 +273,6 @@ impl Documents {
 
 impl Machine {
     /// Returns the screens and presets. Clone the `Arc` to work on them outside the state's lock.
-    #[must_use]
     pub fn documents(&self) -> &Arc<Documents> {
         &self.documents
     }

@@ -21,7 +21,6 @@ use labkeeper_model::{CommandState, Message, Name, SystemAlarm, TagPath, Value};
 
 impl Machine {
     /// Returns the priority with which a tag raises `setpoint-lost`.
-    #[must_use]
     pub fn lost_setpoint_priority(&self, tag: &TagPath) -> Priority {
         let Some((_, spec)) = self.site.tag(tag) else {
             return Priority::Low;

@@ -18,13 +18,11 @@ use labkeeper_model::{CommandId, Name, TagPath, Value, msg};
 
 impl Machine {
     /// Returns an output that was forced after a program's run had set it to another value.
-    #[must_use]
     pub fn forced_output_of(&self, program: &Name) -> Option<&TagPath> {
         self.outages.programs.get(program)?.forced.first()
     }
 
     /// Returns the outputs whose values a program's run needs, and that a trip can force, in order.
-    #[must_use]
     pub fn guarded_outputs_of(&self, program: &Name) -> Vec<TagPath> {
         let Some(sent) = self.outages.programs.get(program) else {
             return Vec::new();

@@ -424,7 +424,8 @@ impl Machine {
                     state.epoch = Epoch(0);
                     state.forced.clear();
                     if spec.stage != InterlockStage::Protect {
-                        (state.latched, state.latch_cause) = (false, String::new());
+                        state.latched = false;
+                        state.latch_cause = String::new();
                     }
                 }
                 None => drop(self.interlocks.states.remove(&interlock)),
@@ -438,7 +439,8 @@ impl Machine {
 /// kept.
 pub(super) fn latch(state: &mut InterlockState, stage: InterlockStage, reason: &str) {
     if stage == InterlockStage::Protect && state.defeat.is_none() && !state.latched {
-        (state.latched, state.latch_cause) = (true, reason.to_owned());
+        state.latched = true;
+        state.latch_cause = reason.to_owned();
     }
 }
 

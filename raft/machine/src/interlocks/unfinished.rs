@@ -20,7 +20,6 @@ use std::collections::BTreeSet;
 impl Machine {
     /// Returns the interlocks and tags of a segment's unfinished forcings, in the configured order.
     /// It omits those that wait for the outcome of a newer command.
-    #[must_use]
     pub fn unfinished_forcings(&self, segment: &str) -> Vec<(Name, TagPath)> {
         let mut forcings = Vec::new();
         if self.interlocks.unfinished.is_empty() {
@@ -44,7 +43,6 @@ impl Machine {
     }
 
     /// Returns whether an interlock has begun to force a tag, and no owner has finished that.
-    #[must_use]
     pub fn is_forcing_unfinished(&self, tag: &TagPath) -> bool {
         self.interlocks.unfinished.contains_key(tag)
     }

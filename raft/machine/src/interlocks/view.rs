@@ -33,7 +33,6 @@ pub enum InterlockStatus {
 
 impl InterlockStatus {
     /// Returns the stable name that clients see.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
@@ -62,7 +61,6 @@ pub struct InterlockView<'a> {
 }
 
 impl InterlockView<'_> {
-    #[must_use]
     pub fn status(&self) -> InterlockStatus {
         match &self.state.verdict {
             Some(Verdict::Tripped { .. }) if self.is_current => InterlockStatus::Tripped,
@@ -75,19 +73,16 @@ impl InterlockView<'_> {
     }
 
     /// Returns the current defeat, if there is one.
-    #[must_use]
     pub fn defeat(&self) -> Option<&Defeat> {
         self.state.defeat.as_ref()
     }
 
     /// Returns whether the interlock blocks all writes to its tags except their safe values.
-    #[must_use]
     pub fn blocks(&self) -> bool {
         self.state.defeat.is_none() && self.status() != InterlockStatus::Healthy
     }
 
     /// Describes the state of the requirement.
-    #[must_use]
     pub fn describe_requirement(&self) -> Message {
         match (self.status(), &self.state.verdict) {
             (InterlockStatus::Tripped, Some(Verdict::Tripped { reason })) => reason.as_str().into(),
@@ -100,7 +95,6 @@ impl InterlockView<'_> {
 
 impl Machine {
     /// Returns an interlock; `None` if it is not configured.
-    #[must_use]
     pub fn interlock(&self, name: &str) -> Option<InterlockView<'_>> {
         let spec = self.site.interlocks.get(name)?;
         let state = self.interlocks.states.get(name).unwrap_or(&NEVER_REPORTED);
@@ -139,7 +133,6 @@ impl Machine {
 
     /// Returns whether commands are accepted although the interlock has no verdict. They wait at
     /// the owner until their deadlines.
-    #[must_use]
     pub fn awaits_verdict(&self, view: &InterlockView<'_>) -> bool {
         let is_unknown = view.blocks() && view.status() == InterlockStatus::Unknown;
         if self.feature_level() < FeatureLevel::Five || !is_unknown || view.state.latched {
@@ -198,7 +191,8 @@ impl Machine {
             ))
         });
         let exception = safe.map_or_else(Message::default, |safe| msg!(except_to, safe));
-        let (stage, reason) = (view.spec.stage.as_str(), view.describe_requirement());
+        let stage = view.spec.stage.as_str();
+        let reason = view.describe_requirement();
         msg!(interlock_blocks, stage, name, tag, exception, reason)
     }
 }

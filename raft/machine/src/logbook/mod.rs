@@ -129,7 +129,6 @@ fn device_name(subject: &str) -> &str {
 
 impl Machine {
     /// Returns the logbook. Cloning it costs one reference count.
-    #[must_use]
     pub const fn logbook(&self) -> &Logbook {
         &self.logbook
     }

@@ -38,7 +38,6 @@ pub struct NoteVersion {
 
 impl NoteVersion {
     /// Returns the size that counts towards the logbook's limits.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         let about: usize = self.content.about.iter().map(String::len).sum();
         VERSION_OVERHEAD_BYTES
@@ -66,19 +65,16 @@ pub struct Note {
 
 impl Note {
     /// Returns the number of versions.
-    #[must_use]
     pub fn revision(&self) -> usize {
         self.earlier.len() + 1
     }
 
     /// Returns the author of the first version.
-    #[must_use]
     pub fn author(&self) -> &str {
         &self.earlier.first().unwrap_or(&self.current).author
     }
 
     /// Returns the time of the event, or the start of its span.
-    #[must_use]
     pub fn at_ms(&self) -> i64 {
         self.current
             .content
@@ -87,13 +83,11 @@ impl Note {
     }
 
     /// Returns the end of the span, or the time of the event if there is no span.
-    #[must_use]
     pub fn end_ms(&self) -> i64 {
         self.current.content.end_ms.unwrap_or_else(|| self.at_ms())
     }
 
     /// Returns the size of all versions.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.earlier
             .iter()
@@ -116,7 +110,6 @@ pub struct Logbook {
 
 impl Logbook {
     /// Builds a logbook from the notes of a snapshot.
-    #[must_use]
     pub fn restore(notes: Vec<Note>, last_number: u64) -> Self {
         let mut logbook = Self {
             last_number,
@@ -136,7 +129,6 @@ impl Logbook {
             .map(|note| &**note)
     }
 
-    #[must_use]
     pub fn note(&self, number: u64) -> Option<&Note> {
         self.blocks
             .get(&(number / BLOCK_NUMBERS))?
@@ -145,19 +137,16 @@ impl Logbook {
     }
 
     /// Returns the number of notes.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.blocks.values().map(|block| block.len()).sum()
     }
 
     /// Returns the number of the last note that was added; 0 before the first.
-    #[must_use]
     pub const fn last_number(&self) -> u64 {
         self.last_number
     }
 
     /// Returns the size of all notes.
-    #[must_use]
     pub const fn bytes(&self) -> usize {
         self.bytes
     }

@@ -65,7 +65,6 @@ impl OpenAttempt {
 impl Machine {
     /// Returns the node that sends a notification after another node's failure; `None` if it is the
     /// leader's turn.
-    #[must_use]
     pub fn fallback_sender(&self, pending: &PendingNotification, now: Timestamp) -> Option<NodeId> {
         let attempt = pending.open_attempt.as_ref()?;
         if is_turn_over(pending, now) {
@@ -77,7 +76,6 @@ impl Machine {
     /// Returns whether a node that expects a timeout may give up its turn early. Another node must
     /// have tried before it, or have made the route's last delivery. Tests and retries always get
     /// the full time, so a slow server still receives its notifications.
-    #[must_use]
     pub fn may_shorten_turn(&self, number: u64) -> bool {
         let Some(pending) = self.notifications.pending().get(&number) else {
             return false;

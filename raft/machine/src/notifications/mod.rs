@@ -135,7 +135,6 @@ impl Machine {
     }
 
     /// Returns when the next delivery attempt is due; `None` if no notification is pending.
-    #[must_use]
     pub fn next_notification_at(&self) -> Option<Timestamp> {
         self.pending_notifications()
             .map(|pending| pending.next)

@@ -65,7 +65,6 @@ impl PendingNotification {
     /// Returns the idempotency key, by which a recipient detects duplicates. It is the same for
     /// every attempt on every node, and unique to this notification. It includes the log index,
     /// because an occurrence may be announced more than once.
-    #[must_use]
     pub fn key(&self) -> String {
         Self::key_of(
             &self.alarm,
@@ -77,14 +76,12 @@ impl PendingNotification {
     }
 
     /// Returns whether the notification is about the failure of its own route.
-    #[must_use]
     pub fn is_about_own_route(&self) -> bool {
         self.alarm == AlarmId::notify_failed(&self.route)
     }
 
     /// Returns whether this is an earlier notification about the same alarm on the same route.
     /// Tests are independent of each other.
-    #[must_use]
     pub fn precedes(&self, later: &Self) -> bool {
         self.number < later.number
             && self.route == later.route
@@ -93,7 +90,6 @@ impl PendingNotification {
     }
 
     /// Builds the idempotency key from its parts.
-    #[must_use]
     pub fn key_of(
         alarm: &AlarmId,
         occurrence: u64,
@@ -158,7 +154,6 @@ impl Outbox {
 
     /// Builds the outbox from the parts of a dump. If a list exceeds its limit, the newest
     /// notifications are kept.
-    #[must_use]
     pub fn restore(
         pending: Vec<PendingNotification>,
         last: u64,
@@ -186,25 +181,21 @@ impl Outbox {
     }
 
     /// Returns the pending notifications by number.
-    #[must_use]
     pub fn pending(&self) -> &BTreeMap<u64, Arc<PendingNotification>> {
         &self.pending
     }
 
     /// Returns the number of the last notification; 0 before the first.
-    #[must_use]
     pub fn last(&self) -> u64 {
         self.last
     }
 
     /// Returns the notifications that were given up, oldest first.
-    #[must_use]
     pub fn given_up(&self) -> &VecDeque<Arc<PendingNotification>> {
         &self.given_up
     }
 
     /// Returns the statistics of the routes that have been used.
-    #[must_use]
     pub fn routes(&self) -> &BTreeMap<Name, RouteStats> {
         &self.routes
     }
@@ -277,8 +268,9 @@ impl Outbox {
             return;
         };
         let stats = self.routes.entry(pending.route.clone()).or_default();
-        (stats.sent, stats.last_sent_at, stats.failing) =
-            (stats.sent.saturating_add(1), Some(now), None);
+        stats.sent = stats.sent.saturating_add(1);
+        stats.last_sent_at = Some(now);
+        stats.failing = None;
         self.dirty_routes.insert(pending.route.clone());
     }
 

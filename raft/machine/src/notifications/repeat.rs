@@ -34,7 +34,6 @@ pub struct RepeatTimers {
 
 impl RepeatTimers {
     /// Returns all timers.
-    #[must_use]
     pub fn due(&self) -> &BTreeMap<Repeat, Timestamp> {
         &self.due
     }

@@ -28,7 +28,6 @@ impl Machine {
     }
 
     /// Returns the tags `NAME_due` of an actor's running timers.
-    #[must_use]
     pub fn running_timers(&self, actor: &Name) -> Vec<TagPath> {
         let is_running = |tag: &TagPath| {
             self.setpoints

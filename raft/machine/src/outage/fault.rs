@@ -81,7 +81,6 @@ impl Machine {
 
     /// Returns the tags of a device whose values work needs. A faulty device has none, because the
     /// end of its fault starts a check.
-    #[must_use]
     pub fn tags_needed_on(&self, work: &Work, device: &Name) -> Vec<TagPath> {
         let written = self
             .commands_of(work)
@@ -93,7 +92,6 @@ impl Machine {
     }
 
     /// Returns an output of a run that may have lost its value, although no check has begun yet.
-    #[must_use]
     pub fn unconfirmed_output_of(&self, program: &Name) -> Option<&TagPath> {
         if self.site.resume_unattended {
             return None;

@@ -107,7 +107,6 @@ impl Machine {
     }
 
     /// Returns the outage for which work is suspended.
-    #[must_use]
     pub fn suspension(&self, work: &Work) -> Option<&Outage> {
         self.outages
             .work
@@ -116,7 +115,6 @@ impl Machine {
     }
 
     /// Returns whether work waits for a user.
-    #[must_use]
     pub fn is_paused_by_outage(&self, work: &Work) -> bool {
         self.outages
             .work
@@ -127,7 +125,6 @@ impl Machine {
     /// Returns whether a command must not be written now. A stop, an action that has started, and a
     /// ramp that a user has paused or stopped follow their own rules. A safe value without a ramp
     /// never waits. From feature level 5 on, neither does its ramp or a safe action.
-    #[must_use]
     pub fn is_suspended(&self, record: &TagCommand) -> bool {
         if self.is_safe_move(record) {
             return false;
@@ -158,7 +155,6 @@ impl Machine {
 
     /// Returns whether a command's work must wait. The owner also checks this when it retries an
     /// action that it has not sent yet.
-    #[must_use]
     pub fn is_sender_waiting(&self, record: &TagCommand) -> bool {
         (self.suspended_sender(record).is_some() || self.awaits_end_of_fault(record))
             && !self.is_delayed_cleanup(record)
@@ -250,7 +246,6 @@ impl Machine {
     }
 
     /// Returns the work that an outage of these tags would suspend.
-    #[must_use]
     pub fn work_using(&self, is_affected: impl Fn(&TagPath) -> bool) -> Vec<Work> {
         if self.feature_level < FeatureLevel::Four || self.site.resume_unattended {
             return Vec::new();
@@ -306,7 +301,6 @@ impl Machine {
 
     /// Returns the work that an owner pauses when a reading contradicts a command's ramp; `None` if
     /// the ramp cannot be paused.
-    #[must_use]
     pub fn work_to_pause(&self, record: &TagCommand) -> Option<Work> {
         let ramp = Work::Ramp(record.tag.clone());
         let is_current = self.outstanding_setpoint_command(&record.tag) == Some(record.id);

@@ -19,7 +19,6 @@ impl Machine {
     }
 
     /// Returns whether a tag is reasserted only after an outage that is known to be short.
-    #[must_use]
     pub fn has_reassert_limit(&self, tag: &TagPath) -> bool {
         self.feature_level >= FeatureLevel::Four
             && !self.site.resume_unattended
@@ -36,7 +35,6 @@ impl Machine {
 
     /// Returns whether the policy `reassert` must wait for a user, because the device is returning
     /// from a long fault.
-    #[must_use]
     pub fn has_fault_outdated_reassert(&self, tag: &TagPath) -> bool {
         self.comm_fault_of(tag).is_some_and(|fault| {
             let is_current = fault.condition.is_active()
@@ -47,7 +45,6 @@ impl Machine {
 
     /// Returns the latest takeover that may have reasserted a setpoint of a run. The check after the
     /// outage then passes, although the output may have been off during a long measurement.
-    #[must_use]
     pub fn last_reassertion_of(&self, program: &Name) -> Option<LogIndex> {
         let tags = self.outages.programs.get(program)?.commands.keys();
         tags.filter_map(|tag| self.reasserting_takeover(tag)).max()
@@ -85,7 +82,8 @@ impl Machine {
             });
         }
         let is_kept = || {
-            let (wanted, (_, spec)) = (&self.setpoints.get(tag)?.value, self.site.tag(tag)?);
+            let wanted = &self.setpoints.get(tag)?.value;
+            let (_, spec) = self.site.tag(tag)?;
             let tolerance = spec
                 .verification(&Name::new(tag.tag()).ok()?, wanted)?
                 .tolerance;

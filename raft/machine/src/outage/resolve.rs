@@ -110,8 +110,8 @@ impl Machine {
     fn release_work(&mut self, work: &Work) {
         if let Some(outage) = self.outages.work.get_mut(work) {
             // The user has seen the lab, so a later correction of the time changes nothing.
-            (outage.state, outage.follows_restart) =
-                (OutageState::Continued(Duration::ZERO), false);
+            outage.state = OutageState::Continued(Duration::ZERO);
+            outage.follows_restart = false;
         }
     }
 
@@ -253,10 +253,8 @@ impl Machine {
             .chain_update(tag.as_str())
             .chain_update(self.applied.to_be_bytes())
             .finalize();
-        let (id, deadline) = (
-            CommandId(std::array::from_fn(|index| hash[index])),
-            self.time.saturating_add(STOP_DEADLINE),
-        );
+        let id = CommandId(std::array::from_fn(|index| hash[index]));
+        let deadline = self.time.saturating_add(STOP_DEADLINE);
         self.check_selection((&tag, spec), &id, &value, &origin.actor)
             .map_err(|(code, text)| Rejection::new(code, text))?;
         let request = SetpointRequest {

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 impl Machine {
     /// Returns the run or the restore that relies on a command, unless that work is ending.
-    #[must_use]
     pub fn waiting_sender(&self, record: &TagCommand) -> Option<Work> {
         let sender = self.dependent_sender(record)?;
         let is_ending = match &sender {
@@ -25,7 +24,6 @@ impl Machine {
 
     /// Returns how long a command's segment has lacked an owner since the commit; `None` without a
     /// takeover.
-    #[must_use]
     pub fn time_without_owner(&self, record: &TagCommand) -> Option<Duration> {
         self.takeovers_of(record.tag.segment())
             .filter(|takeover| takeover.log_index > record.log_index)

@@ -23,7 +23,6 @@ pub enum Work {
 
 impl Work {
     /// Parses `program/DEVICE`, `restore/ID`, `actor/DEVICE` or `ramp/TAG`.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         match text.split_once('/')? {
             ("program", device) => Name::new(device).ok().map(Self::Program),
@@ -133,7 +132,6 @@ impl Machine {
     }
 
     /// Returns the latest command that work has sent to each tag.
-    #[must_use]
     pub fn commands_of(&self, work: &Work) -> BTreeMap<TagPath, CommandId> {
         match work {
             Work::Program(device) => self
@@ -182,7 +180,6 @@ impl Machine {
     }
 
     /// Returns the tags that a user must be allowed to operate in order to start this work.
-    #[must_use]
     pub fn tags_to_start(&self, work: &Work) -> Vec<TagPath> {
         match work {
             Work::Program(device) => self.running_tag(device).into_iter().collect(),
@@ -198,7 +195,6 @@ impl Machine {
     }
 
     /// Returns the rows that a restore has omitted because the lab already had their values.
-    #[must_use]
     pub fn equal_rows_of(&self, work: &Work) -> &[RestoreRow] {
         let Work::Restore(id) = work else { return &[] };
         self.find_restore(id)
@@ -207,7 +203,6 @@ impl Machine {
     }
 
     /// Returns the tags on whose values work relies so far.
-    #[must_use]
     pub fn tags_to_check(&self, work: &Work) -> Vec<TagPath> {
         self.commands_of(work)
             .into_keys()
@@ -242,7 +237,6 @@ impl Machine {
 
     /// Returns the restore or program whose values must hold when a command is written. Safe
     /// values, cleanups, and actions that have started under another owner do not depend on them.
-    #[must_use]
     pub fn sender_to_check(&self, record: &TagCommand) -> Option<Work> {
         let has_started =
             record.kind == CommandKind::Action && record.state() != CommandState::Committed;
@@ -253,7 +247,6 @@ impl Machine {
     }
 
     /// Returns the restore or program that has sent a command.
-    #[must_use]
     pub fn sender_of(&self, record: &TagCommand) -> Option<Work> {
         let programs = self.outages.programs.keys().cloned().map(Work::Program);
         let restores = self
@@ -294,7 +287,6 @@ impl Machine {
     }
 
     /// Returns the suspended restore or program of which a ramp is a part.
-    #[must_use]
     pub fn suspended_parent(&self, work: &Work) -> Option<&Work> {
         let Work::Ramp(tag) = work else { return None };
         self.suspended_sender(

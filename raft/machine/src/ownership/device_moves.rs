@@ -28,7 +28,6 @@ pub type DeviceMoves = BTreeMap<String, BTreeMap<SessionId, u64>>;
 
 impl Machine {
     /// Returns whether a session other than `session` may still control the device at this address.
-    #[must_use]
     pub fn is_move_pending(&self, address: &str, session: SessionId) -> bool {
         self.device_moves
             .get(address)
@@ -37,7 +36,6 @@ impl Machine {
 
     /// Returns the configuration version that a session's node must confirm to free its moved
     /// devices; `None` if it has no pending moves.
-    #[must_use]
     pub fn site_version_to_confirm(&self, session: SessionId) -> Option<u64> {
         self.device_moves
             .values()

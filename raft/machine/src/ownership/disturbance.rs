@@ -45,13 +45,11 @@ pub enum Disturbance {
 
 impl Machine {
     /// Returns what a handover to any node would disturb. Visits the segment's tags.
-    #[must_use]
     pub fn disturbances(&self, segment: &str) -> BTreeSet<Disturbance> {
         self.find_disturbances(segment).collect()
     }
 
     /// Returns what keeps a segment from a home node that could own it, apart from `failback`.
-    #[must_use]
     pub fn return_waits_for(&self, segment: &str) -> BTreeSet<Disturbance> {
         let Some((name, _)) = self.site.segments.get_key_value(segment) else {
             return BTreeSet::new();

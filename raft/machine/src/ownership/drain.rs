@@ -44,7 +44,8 @@ impl Machine {
             .reach_view(node, segment)
             .is_some_and(|view| view.have_all_failed && !view.has_reported_poor());
         if is_alive && is_needed && self.draining.remove(&node) {
-            let (name, detail) = (self.node_name(node), msg!(drain_undone, segment));
+            let name = self.node_name(node);
+            let detail = msg!(drain_undone, segment);
             self.write_audit(AuditEvent {
                 actor: SYSTEM_ACTOR,
                 action: "drain",

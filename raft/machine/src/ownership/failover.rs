@@ -21,7 +21,6 @@ impl Machine {
     /// Returns the segments of `site` that have no failover with the drivers that the nodes have
     /// installed. A segment that only one node reaches is not listed: installing a driver would not
     /// change that.
-    #[must_use]
     pub fn segments_without_failover(&self, site: &SiteSpec) -> BTreeMap<Name, NoFailover> {
         let mut needed: BTreeMap<&Name, Vec<&PythonOptions>> = BTreeMap::new();
         for device in site.devices.values() {
@@ -45,7 +44,6 @@ impl Machine {
     /// Returns the segments whose owner reaches the devices, while no standby that could take over
     /// does. If the owner does not reach them either, they are probably switched off, and have
     /// their own alarms.
-    #[must_use]
     pub fn segments_without_standby_path(&self) -> BTreeMap<Name, NoFailover> {
         let has_poor_report = |segment: &&Name| {
             self.reach_reports
@@ -86,7 +84,6 @@ impl Machine {
     }
 
     /// Returns a warning for each segment of `site` that would have no failover.
-    #[must_use]
     pub fn failover_warnings(&self, site: &SiteSpec) -> Vec<Problem> {
         let warning = |(segment, no_failover): (Name, NoFailover)| Problem {
             severity: Severity::Warning,

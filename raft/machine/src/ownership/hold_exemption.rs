@@ -14,13 +14,11 @@ const SERVICE_TOKEN_PREFIX: &str = "token:";
 
 impl Machine {
     /// Returns whether a command's tag has no hold, or the command passes it.
-    #[must_use]
     pub fn hold_admits(&self, record: &TagCommand) -> bool {
         !self.holds.contains_key(&record.tag) || self.is_safe_move(record)
     }
 
     /// Returns whether a person has an open command for this value, and it is the safe one.
-    #[must_use]
     pub fn restore_hold_admits(&self, tag: &TagPath, value: &Value) -> bool {
         self.is_safe_value(tag, value)
             && self
@@ -29,7 +27,6 @@ impl Machine {
     }
 
     /// Returns whether a write hold keeps a tag's ramp from moving.
-    #[must_use]
     pub fn is_ramp_held(&self, tag: &TagPath) -> bool {
         if !self.holds.contains_key(tag) {
             return false;
@@ -41,7 +38,6 @@ impl Machine {
     }
 
     /// Returns whether a command waits for no hold and no outage, because its target is safe.
-    #[must_use]
     pub fn is_safe_move(&self, record: &TagCommand) -> bool {
         self.feature_level >= FeatureLevel::Five && self.sets_safe_value(record)
     }

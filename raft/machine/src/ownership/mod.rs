@@ -509,7 +509,6 @@ impl NodeLoads {
 }
 
 /// Returns whether a node is configured to reach a segment's network.
-#[must_use]
 pub fn reaches(node: &NodeInfo, segment: &Name) -> bool {
     node.reach
         .iter()

@@ -138,7 +138,6 @@ impl Machine {
 
     /// Returns `None` if no node should report. During a handover, the owner's closed connections
     /// say nothing about its paths.
-    #[must_use]
     pub fn path_view(&self, node: NodeId, segment: &str) -> Option<PathView> {
         let ownership = self.stored_ownership(segment);
         let owner = ownership.owner?;
@@ -156,7 +155,6 @@ impl Machine {
 
     /// Returns the outputs whose readings differ from what a takeover would write, as far as the
     /// segment's owner has reported them.
-    #[must_use]
     pub fn differing_outputs(&self, segment: &str) -> &BTreeSet<TagPath> {
         let owner = self.stored_ownership(segment).owner;
         let report = owner.and_then(|owner| self.current_path_report(segment, owner));

@@ -128,11 +128,9 @@ fn node_with_poor_reach_is_the_last_choice_for_an_unowned_segment() {
 fn owner_is_not_replaced_for_load_or_without_a_better_report() {
     check(
         |v| {
-            (
-                v.owner,
-                node(v, NodeId(1)).segments,
-                node(v, NodeId(3)).is_home,
-            ) = (Some(NodeId(1)), 9, false)
+            v.owner = Some(NodeId(1));
+            node(v, NodeId(1)).segments = 9;
+            node(v, NodeId(3)).is_home = false;
         },
         Some(NodeId(1)),
         None,
@@ -254,14 +252,16 @@ fn forced_move_needs_a_suitable_successor() {
         v.nodes
             .iter_mut()
             .for_each(|node| node.reach = report(0, 4, 900));
-        (v.owner, node(v, NodeId(1)).draining) = (Some(NodeId(1)), true);
+        v.owner = Some(NodeId(1));
+        node(v, NodeId(1)).draining = true;
     };
     check(all_poor, Some(NodeId(1)), None, None);
     // The planned successor is kept while it is suitable, although another node has a lower load.
     check(
         |v| {
-            (v.owner, v.successor, node(v, NodeId(4)).segments) =
-                (Some(NodeId(9)), Some(NodeId(4)), 5)
+            v.owner = Some(NodeId(9));
+            v.successor = Some(NodeId(4));
+            node(v, NodeId(4)).segments = 5;
         },
         Some(NodeId(4)),
         Some(TakeoverCause::NodeRemoved),
@@ -269,8 +269,9 @@ fn forced_move_needs_a_suitable_successor() {
     );
     check(
         |v| {
-            (v.owner, v.successor, node(v, NodeId(4)).draining) =
-                (Some(NodeId(9)), Some(NodeId(4)), true)
+            v.owner = Some(NodeId(9));
+            v.successor = Some(NodeId(4));
+            node(v, NodeId(4)).draining = true;
         },
         Some(NodeId(3)),
         Some(TakeoverCause::NodeRemoved),
@@ -312,7 +313,8 @@ fn poor_reach_moves_a_segment_only_to_a_clearly_better_node() {
     );
     check(
         with_poor_owner(|v| {
-            (node(v, NodeId(2)).reach, node(v, NodeId(2)).draining) = (report(4, 4, 901), true)
+            node(v, NodeId(2)).reach = report(4, 4, 901);
+            node(v, NodeId(2)).draining = true;
         }),
         Some(NodeId(1)),
         None,
@@ -320,8 +322,8 @@ fn poor_reach_moves_a_segment_only_to_a_clearly_better_node() {
     );
     check(
         with_poor_owner(|v| {
-            (node(v, NodeId(1)).reach, node(v, NodeId(2)).reach) =
-                (report(2, 4, 900), report(4, 4, 901))
+            node(v, NodeId(1)).reach = report(2, 4, 900);
+            node(v, NodeId(2)).reach = report(4, 4, 901);
         }),
         Some(NodeId(1)),
         None,
@@ -329,19 +331,17 @@ fn poor_reach_moves_a_segment_only_to_a_clearly_better_node() {
     );
     check(
         with_poor_owner(|v| {
-            (node(v, NodeId(2)).reach, node(v, NodeId(4)).reach) =
-                (report(3, 4, 901), report(4, 4, 901))
+            node(v, NodeId(2)).reach = report(3, 4, 901);
+            node(v, NodeId(4)).reach = report(4, 4, 901);
         }),
         Some(NodeId(4)),
         poor_reach,
         None,
     );
     let chosen = |v: &mut PlacementInput| {
-        (
-            node(v, NodeId(2)).reach,
-            node(v, NodeId(4)).reach,
-            v.successor,
-        ) = (report(3, 4, 901), report(4, 4, 901), Some(NodeId(2)))
+        node(v, NodeId(2)).reach = report(3, 4, 901);
+        node(v, NodeId(4)).reach = report(4, 4, 901);
+        v.successor = Some(NodeId(2));
     };
     check(with_poor_owner(chosen), Some(NodeId(2)), poor_reach, None);
 }
@@ -350,7 +350,8 @@ fn poor_reach_moves_a_segment_only_to_a_clearly_better_node() {
 fn cooldown_delays_the_next_move_for_poor_reach() {
     let with_cooldown = |seconds| {
         with_poor_owner(move |v| {
-            (node(v, NodeId(2)).reach, v.cooldown_until) = (report(4, 4, 901), at(seconds))
+            node(v, NodeId(2)).reach = report(4, 4, 901);
+            v.cooldown_until = at(seconds);
         })
     };
     check(with_cooldown(1_005), Some(NodeId(1)), None, Some(at(1_005)));
@@ -364,7 +365,8 @@ fn cooldown_delays_the_next_move_for_poor_reach() {
     check(
         |v| {
             with_cooldown(1_005)(v);
-            (node(v, NodeId(4)).is_home, node(v, NodeId(4)).alive_since) = (true, Some(at(972)));
+            node(v, NodeId(4)).is_home = true;
+            node(v, NodeId(4)).alive_since = Some(at(972));
         },
         Some(NodeId(1)),
         None,

@@ -39,12 +39,9 @@ impl Machine {
 
     /// Returns the node to which a segment would move because of the `home`, the `failback` or the
     /// drivers in `next`.
-    #[must_use]
     pub fn successor_under(&self, next: &SiteSpec, segment: &Name) -> Option<NodeId> {
-        let (ownership, home) = (
-            self.stored_ownership(segment.as_str()),
-            next.segments.get(segment)?.home.as_ref(),
-        );
+        let ownership = self.stored_ownership(segment.as_str());
+        let home = next.segments.get(segment)?.home.as_ref();
         let owner = ownership.owner?;
         // The latest possible time includes the moves that wait for `failback`.
         let mut input = PlacementInput {

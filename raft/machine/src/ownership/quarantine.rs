@@ -77,13 +77,10 @@ impl Machine {
 
     /// Describes how to end the quarantine of a device. Returns `None` if the device is not
     /// quarantined.
-    #[must_use]
     pub fn quarantine_remedy(&self, device: &str) -> Option<String> {
         let Quarantine { node, segment, .. } = self.quarantined.get(device)?;
-        let (node, bus) = (
-            self.node_name(*node),
-            DeviceSpec::bus_name(&self.site.devices.get(device)?.address),
-        );
+        let node = self.node_name(*node);
+        let bus = DeviceSpec::bus_name(&self.site.devices.get(device)?.address);
         Some(format!(
             "Find the cause with `labkeeper tree {node}`, and fix it. \
              Then run `labkeeper tree release {node}/ownership/segments/{segment}/{bus}`. \

@@ -182,7 +182,6 @@ impl Machine {
     /// Returns the segments that a node should probe and report on. These are the segments whose
     /// owner reaches less than half of the devices, if the node could take over, and the node's
     /// home segments for which its own last report was poor. A probe is repeated at most every 5 s.
-    #[must_use]
     pub fn segments_to_probe(&self, node: NodeId) -> Vec<String> {
         let Some(info) = self.nodes.get(&node) else {
             return vec![];

@@ -29,14 +29,12 @@ pub struct ReachView {
 }
 
 impl ReachView {
-    #[must_use]
     pub fn is_owner_poor(&self) -> bool {
         self.owner
             .is_some_and(|owner| self.poor_nodes.contains(&owner))
     }
 
     /// Returns whether this node's last report was of poor reach.
-    #[must_use]
     pub fn has_reported_poor(&self) -> bool {
         self.report.is_some_and(|report| report.is_poor())
     }
@@ -44,7 +42,6 @@ impl ReachView {
 
 impl Machine {
     /// Returns whether a node is configured to reach a segment.
-    #[must_use]
     pub fn is_in_reach(&self, node: NodeId, segment: &labkeeper_model::Name) -> bool {
         self.nodes
             .get(&node)
@@ -53,7 +50,6 @@ impl Machine {
 
     /// Returns a node's view of a segment. Returns `None` if the node's reach cannot affect
     /// placement, because it is not configured to reach the segment, or no other node is.
-    #[must_use]
     pub fn reach_view(&self, node: NodeId, segment: &str) -> Option<ReachView> {
         let (name, _) = self.site.segments.get_key_value(segment)?;
         if !reaches(self.nodes.get(&node)?, name)

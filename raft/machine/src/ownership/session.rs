@@ -180,7 +180,8 @@ impl Machine {
             if self.feature_level >= FeatureLevel::Four {
                 current.lapse = current.lapse_after_renewal(self.time);
             }
-            (current.seq, current.renewed) = (seq, self.time);
+            current.seq = seq;
+            current.renewed = self.time;
         }
         effects.push(Effect::SessionRenewed { node });
         Ok(Reply::Done)
@@ -230,8 +231,10 @@ impl Machine {
         let Some(session) = self.sessions.get_mut(&node) else {
             return;
         };
-        (session.alive, session.ended) = (false, Some(self.time));
-        let (last_renewal, ended) = (session.last_timely_renewal(), session.id);
+        session.alive = false;
+        session.ended = Some(self.time);
+        let last_renewal = session.last_timely_renewal();
+        let ended = session.id;
         effects.push(Effect::SessionChanged { node });
         self.end_device_moves(ended, u64::MAX, effects);
         self.reassign_segments(

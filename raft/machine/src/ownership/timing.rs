@@ -9,7 +9,6 @@ use labkeeper_model::{LeaseTerms, Name};
 use std::time::Duration;
 
 /// Returns why a node with these terms cannot write to the device, or `None` if it can.
-#[must_use]
 pub fn write_timing_problem(device: &DeviceSpec, node: &Name, terms: LeaseTerms) -> Option<String> {
     let limit = remaining_after(terms, 2);
     let effect = duration(ungated_effect(device).filter(|effect| *effect > limit)?);
@@ -54,7 +53,6 @@ fn ungated_effect(device: &DeviceSpec) -> Option<Duration> {
 impl Machine {
     /// Returns a warning for each device of `site` whose `effect` is too long for a node that could
     /// own it.
-    #[must_use]
     pub fn timing_warnings(&self, site: &SiteSpec) -> Vec<Problem> {
         let warning = |(name, device): (&Name, &DeviceSpec)| {
             let message = self

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 impl Restore {
     /// Returns whether the restore runs only for its rows to safe values.
-    #[must_use]
     pub fn is_abandoned(&self) -> bool {
         self.state == RestoreState::Running && self.error.is_some()
     }

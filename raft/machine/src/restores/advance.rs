@@ -100,7 +100,8 @@ impl Machine {
             .filter(|restore| restore.state == RestoreState::Running)
             .cloned()
         {
-            let (rows, results) = (&restore.request.rows, &restore.results);
+            let rows = &restore.request.rows;
+            let results = &restore.results;
             if let Some((row, result)) = rows
                 .iter()
                 .zip(results)

@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 impl Machine {
     /// Returns all refusals of each row, except those for permissions. A setpoint command would
     /// name only the first.
-    #[must_use]
     pub fn restore_refusals(
         &self,
         rows: &[RestoreRow],

@@ -72,7 +72,6 @@ pub struct RestoreRequest {
 }
 
 /// Returns the id of the command for one row of a restore.
-#[must_use]
 pub fn row_command_id(restore: CommandId, row: usize) -> CommandId {
     let hash = Sha256::new()
         .chain_update(restore.0)
@@ -83,7 +82,6 @@ pub fn row_command_id(restore: CommandId, row: usize) -> CommandId {
 
 impl RestoreRequest {
     /// Returns the id of a row's command.
-    #[must_use]
     pub fn command_id(&self, row: usize) -> CommandId {
         row_command_id(self.id, row)
     }
@@ -117,7 +115,6 @@ impl RestoreState {
     pub const ALL: [Self; 4] = [Self::Running, Self::Done, Self::Failed, Self::Cancelled];
 
     /// Returns the stable name that clients see and snapshots store.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -137,7 +134,6 @@ pub struct RowResult {
 }
 
 impl RowResult {
-    #[must_use]
     pub const fn is_failure(&self) -> bool {
         self.is_ended && !matches!(self.state, CommandState::Written | CommandState::Verified)
     }
@@ -162,7 +158,6 @@ pub struct Restore {
 
 impl Restore {
     /// Returns whether the restore is running or has a command in progress.
-    #[must_use]
     pub fn is_active(&self) -> bool {
         self.state == RestoreState::Running || self.results.iter().any(|result| !result.is_ended)
     }
@@ -179,12 +174,10 @@ pub type Restores = Vec<Arc<Restore>>;
 
 impl Machine {
     /// Returns the stored restores, oldest first.
-    #[must_use]
     pub fn restores(&self) -> &[Arc<Restore>] {
         &self.restores
     }
 
-    #[must_use]
     pub fn find_restore(&self, id: &CommandId) -> Option<&Arc<Restore>> {
         self.restores
             .iter()
@@ -326,7 +319,8 @@ impl Machine {
         let cause = error
             .as_ref()
             .map_or_else(Message::default, |(_, message)| joined!(": ", message));
-        let (started, total) = (restore.results.len(), request.rows.len());
+        let started = restore.results.len();
+        let total = request.rows.len();
         let detail = msg!(
             restore_ended,
             request.id,

@@ -67,7 +67,6 @@ impl RunState {
     ];
 
     /// Returns the stable name that clients see and snapshots store.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Queued => "queued",
@@ -80,12 +79,10 @@ impl RunState {
         }
     }
 
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.as_str() == text)
     }
 
-    #[must_use]
     pub const fn has_ended(self) -> bool {
         !matches!(self, Self::Queued | Self::Starting | Self::Running)
     }
@@ -125,7 +122,6 @@ pub struct RunRecord {
 
 impl RunRecord {
     /// Creates a queued record without any description.
-    #[must_use]
     pub fn new(id: u64, request_id: CommandId, requested: Timestamp) -> Self {
         Self {
             id,
@@ -154,7 +150,6 @@ impl RunRecord {
 
     /// Returns the part of the site on which the named caller needs a permission in order to change
     /// the run.
-    #[must_use]
     pub fn access_target(&self, caller: &str) -> AccessTarget {
         match (&self.program, &self.segment) {
             (Some(program), _) => AccessTarget::Scope(Scope::Device(program.clone())),
@@ -231,7 +226,6 @@ impl RunRecords {
     }
 
     /// Returns the records, oldest first.
-    #[must_use]
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<RunRecord>> {
         self.records.values()
     }
@@ -242,23 +236,19 @@ impl RunRecords {
     }
 
     /// Returns the record that a request has created.
-    #[must_use]
     pub fn by_request(&self, id: &CommandId) -> Option<&Arc<RunRecord>> {
         self.records.get(self.by_request.get(id)?)
     }
 
-    #[must_use]
     pub fn len(&self) -> usize {
         self.records.len()
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
 
     /// Returns the highest id that has been used or skipped.
-    #[must_use]
     pub const fn last_id(&self) -> u64 {
         self.last_id
     }
@@ -316,12 +306,10 @@ impl RunRecords {
 }
 
 impl Machine {
-    #[must_use]
     pub const fn run_records(&self) -> &RunRecords {
         &self.run_records
     }
 
-    #[must_use]
     pub fn run_record(&self, id: u64) -> Option<&Arc<RunRecord>> {
         self.run_records.records.get(&id)
     }
@@ -372,7 +360,8 @@ impl Machine {
             queue.current = queue.current.filter(|current| *current != id);
         }
         self.run_records.deadlines.remove(&id);
-        let (message, now) = (self.stored(message, DETAIL_LEN_MAX), self.time);
+        let message = self.stored(message, DETAIL_LEN_MAX);
+        let now = self.time;
         let separator = if message.as_stored().is_empty() {
             ""
         } else {

@@ -65,7 +65,6 @@ impl Machine {
         ))
     }
 
-    #[must_use]
     pub fn needs_selection_to_start(&self, program: &Name) -> bool {
         self.program_spec(program).is_ok_and(|device| {
             device
@@ -76,7 +75,6 @@ impl Machine {
     }
 
     /// Returns the record of the run that has the program's journal, while that run lasts.
-    #[must_use]
     pub fn record_of_journal(&self, program: &Name) -> Option<&Arc<RunRecord>> {
         self.current_run(program)
             .filter(|record| record.state == RunState::Running)
@@ -227,10 +225,8 @@ impl Machine {
     }
 
     fn start_request(&self, program: &Name, id: CommandId) -> Option<SetpointRequest> {
-        let (tag, deadline) = (
-            self.running_tag(program)?,
-            self.time.saturating_add(START_DEADLINE),
-        );
+        let tag = self.running_tag(program)?;
+        let deadline = self.time.saturating_add(START_DEADLINE);
         Some(SetpointRequest {
             id,
             tag,
@@ -283,11 +279,13 @@ impl Machine {
             .get(program)
             .map(|device| device.segment.clone());
         self.run_records.update(id, |record| {
-            (record.state, record.segment) = (RunState::Starting, segment)
+            record.state = RunState::Starting;
+            record.segment = segment;
         });
         let queue = self.run_records.queue_mut(program);
         queue.waiting.retain(|waiting| *waiting != id);
-        (queue.current, queue.last_start) = (Some(id), Some(record.request_id));
+        queue.current = Some(id);
+        queue.last_start = Some(record.request_id);
         // This ends the run if the command has not set the tag.
         self.follow_start(program, effects);
     }
@@ -465,18 +463,18 @@ impl Machine {
         else {
             return;
         };
-        let (request_id, code, now) = (
-            CommandId::parse(&journal.id).unwrap_or(CommandId([0; 16])),
-            journal.code.clone(),
-            self.time,
-        );
+        let request_id = CommandId::parse(&journal.id).unwrap_or(CommandId([0; 16]));
+        let code = journal.code.clone();
+        let now = self.time;
         if let Some(id) = self
             .current_run(program)
             .filter(|record| record.state == RunState::Starting)
             .map(|record| record.id)
         {
             self.run_records.update(id, |record| {
-                (record.state, record.started, record.code) = (RunState::Running, Some(now), code)
+                record.state = RunState::Running;
+                record.started = Some(now);
+                record.code = code;
             });
             return;
         }
@@ -513,7 +511,8 @@ impl Machine {
             )
         };
         let queue = self.run_records.queue_mut(program);
-        (queue.current, queue.last_start) = (Some(record.id), Some(last_start));
+        queue.current = Some(record.id);
+        queue.last_start = Some(last_start);
         if queue.waiting.is_empty() {
             self.end_pause(program, effects);
         }
@@ -532,7 +531,8 @@ impl Machine {
         let state = state.unwrap_or(RunState::Failed);
         if let Some(id) = self.record_of_journal(program).map(|record| record.id) {
             let queue = self.run_records.queue_mut(program);
-            let (last_start, has_next) = (queue.last_start, !queue.waiting.is_empty());
+            let last_start = queue.last_start;
+            let has_next = !queue.waiting.is_empty();
             // A safe value is written without a command, so the start is still the tag's setpoint.
             // The trip may have ended by now.
             if state == RunState::Stopped

@@ -32,7 +32,6 @@ pub(super) struct CarriedSetpoint {
 
 impl Machine {
     /// Returns the open commands that a configuration would end although their tags remain.
-    #[must_use]
     pub fn commands_ended_by(&self, next: &SiteSpec) -> BTreeSet<CommandId> {
         if self.feature_level() < FeatureLevel::Five {
             return BTreeSet::new();

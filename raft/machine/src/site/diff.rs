@@ -25,7 +25,6 @@ pub(super) const NONE: &str = "none";
 
 /// Returns one line for each difference, ordered by the keys of a site file and then by name. Empty
 /// if there is no difference.
-#[must_use]
 pub fn diff(old: &SiteSpec, new: &SiteSpec) -> Vec<String> {
     let mut lines = Vec::new();
     plain(&keys::SITE)("site", old, new, &mut lines);

@@ -45,7 +45,6 @@ const CHANGES_SHOWN_MAX: usize = 20;
 
 impl Machine {
     /// Returns what applying a configuration would do. Changes nothing.
-    #[must_use]
     pub fn plan_site(&self, site: &SiteSpec) -> SitePlan {
         let problems = [
             find_problems(site, self.feature_level()),
@@ -84,7 +83,8 @@ impl Machine {
         origin: &RequestOrigin,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        let (actor, reason) = (origin.actor.as_str(), origin.reason.as_str());
+        let actor = origin.actor.as_str();
+        let reason = origin.reason.as_str();
         self.check_site_request(&site, expected_version, origin)?;
         if site == *self.site {
             return Ok(Reply::SiteVersion(self.site_version));
@@ -183,7 +183,6 @@ impl Machine {
     /// Returns the pairs of segments (from, to) between which `next` moves a device that needs a
     /// new epoch. A new epoch interrupts all devices of the receiving segment, so from level 4 on
     /// only a device or gate that compares epochs gets one.
-    #[must_use]
     pub fn moves_that_raise_epochs(&self, next: &SiteSpec) -> BTreeSet<(Name, Name)> {
         let needs_epoch = |device: &DeviceSpec| {
             self.feature_level() < FeatureLevel::Four

@@ -48,7 +48,6 @@ pub struct SiteVersion {
 }
 
 impl Machine {
-    #[must_use]
     pub const fn site_versions(&self) -> &SiteVersions {
         &self.site_versions
     }
@@ -92,7 +91,6 @@ impl Machine {
 
 /// Returns the configuration of a version, or `None` if it is not kept. `active` is the number and
 /// the configuration of the active version.
-#[must_use]
 pub fn site_at(active: (u64, &SiteSpec), versions: &SiteVersions, number: u64) -> Option<SiteSpec> {
     let later_count = usize::try_from(active.0.checked_sub(number)?).ok()?;
     if number == 0 || later_count > versions.len() {
@@ -107,7 +105,6 @@ pub fn site_at(active: (u64, &SiteSpec), versions: &SiteVersions, number: u64) -
 
 /// Returns the lines of a plan that would undo edits in the browser, each with its edit. `active`
 /// is the same as for [`site_at`].
-#[must_use]
 pub fn undone_edits<'v>(
     active: (u64, &SiteSpec),
     versions: &'v SiteVersions,

@@ -36,7 +36,6 @@ pub enum ReconcileOutcome {
 
 impl ReconcileOutcome {
     /// Returns the stable name that the audit log and clients use.
-    #[must_use]
     pub const fn as_str(&self) -> &'static str {
         match self {
             Self::Matches => "matches",
@@ -49,7 +48,6 @@ impl ReconcileOutcome {
     }
 
     /// Returns the value that the device had.
-    #[must_use]
     pub const fn actual(&self) -> Option<&Value> {
         match self {
             Self::Adopted { actual }
@@ -103,7 +101,6 @@ pub enum HoldReason {
 
 impl HoldReason {
     /// Describes the reason, as a phrase that follows "it is".
-    #[must_use]
     pub fn describe(self) -> Message {
         match self {
             Self::Restored => msg!(hold_restored),
@@ -145,7 +142,6 @@ pub struct ReachReport {
 
 impl ReachReport {
     /// Returns whether the node reaches less than half of the devices.
-    #[must_use]
     pub const fn is_poor(&self) -> bool {
         // Widened to u64, so that the doubling cannot overflow.
         (self.reached as u64) * 2 < self.total as u64
@@ -153,7 +149,6 @@ impl ReachReport {
 
     /// Returns whether the reporting node would be a better owner: it reaches at least half of the
     /// devices, and more than `owner` reports.
-    #[must_use]
     pub const fn is_clearly_better_than(&self, owner: &Self) -> bool {
         self.total > 0 && !self.is_poor() && self.reached > owner.reached
     }

@@ -47,7 +47,6 @@ pub enum CommandKind {
 
 impl CommandKind {
     /// Returns the stable name that the audit log and clients use.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Setpoint => "setpoint",
@@ -119,7 +118,6 @@ impl ActionCall {
 
 impl TagCommand {
     /// Returns the command's current state.
-    #[must_use]
     pub fn state(&self) -> CommandState {
         self.steps
             .last()

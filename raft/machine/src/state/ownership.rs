@@ -116,7 +116,6 @@ impl TakeoverCause {
     ];
 
     /// Returns a short description.
-    #[must_use]
     pub fn describe(self) -> Message {
         match self {
             Self::FirstOwner => msg!(cause_first_owner),
@@ -135,7 +134,6 @@ impl TakeoverCause {
 
     /// Returns whether the previous owner never confirmed that it had stopped. Its process may be
     /// frozen, and may resume later.
-    #[must_use]
     pub const fn is_unplanned(self) -> bool {
         matches!(self, Self::SessionExpired)
     }
@@ -193,7 +191,6 @@ impl TakeoverRecord {
     /// Returns when the outage began. If the previous owner was lost or restarted, this is its last
     /// renewal. Otherwise it is the time of its release, or the time of the grant if there was no
     /// previous owner.
-    #[must_use]
     pub fn began(&self) -> Timestamp {
         let lost = self.last_renewal.filter(|_| {
             matches!(
@@ -211,7 +208,6 @@ impl TakeoverRecord {
     }
 
     /// Returns how long the segment was uncontrolled; `None` until the new owner has reported.
-    #[must_use]
     pub fn gap(&self) -> Option<Duration> {
         self.report
             .map(|report| report.enabled.saturating_since(self.began()))

@@ -108,7 +108,9 @@ impl Lab {
             machine: Machine::new(),
             now: Timestamp::from_millis(1_000_000),
         };
-        let (grpc, http, reach) = ("host:1".into(), "http://host:2".into(), vec!["*".into()]);
+        let grpc = "host:1".into();
+        let http = "http://host:2".into();
+        let reach = vec!["*".into()];
         let node = NodeInfo {
             name: name("n"),
             instance: [1; 16],
@@ -166,11 +168,9 @@ impl Lab {
         sender: ActionSender,
         within: Duration,
     ) -> Arc<TagCommand> {
-        let (id, tag, deadline) = (
-            CommandId([id; 16]),
-            path(&format!("{device}/take")),
-            self.now.saturating_add(within),
-        );
+        let id = CommandId([id; 16]);
+        let tag = path(&format!("{device}/take"));
+        let deadline = self.now.saturating_add(within);
         match self.request(Operation::Action(ActionRequest {
             id,
             tag,
@@ -185,11 +185,9 @@ impl Lab {
     }
 
     fn set_number(&mut self, id: u8, number: i64) {
-        let (id, tag, deadline) = (
-            CommandId([id; 16]),
-            path("a/number"),
-            self.now.saturating_add(WAIT),
-        );
+        let id = CommandId([id; 16]);
+        let tag = path("a/number");
+        let deadline = self.now.saturating_add(WAIT);
         let value = Value::I64(number);
         self.request(Operation::Setpoint(SetpointRequest {
             id,
@@ -202,7 +200,8 @@ impl Lab {
     }
 
     fn report(&mut self, id: u8, state: CommandState, assignments: Vec<Assignment>) {
-        let (id, epoch) = (CommandId([id; 16]), self.machine.ownership("hall").epoch);
+        let id = CommandId([id; 16]);
+        let epoch = self.machine.ownership("hall").epoch;
         let report = CommandReport {
             id,
             epoch,
@@ -313,7 +312,8 @@ fn undelivered_setpoint_of_a_kept_tag_is_undone() {
 
 #[test]
 fn timers_and_earlier_messages_wait_for_a_user_after_a_long_outage() {
-    let (with_timer, with_message) = (Work::Actor(name("a")), Work::Actor(name("b")));
+    let with_timer = Work::Actor(name("a"));
+    let with_message = Work::Actor(name("b"));
     for outage_s in [10, 600] {
         let mut lab = Lab::new();
         lab.take(1, "a", ActionSender::Client);
@@ -406,17 +406,16 @@ fn timer_that_is_started_during_a_pause_expires() {
 
 #[test]
 fn undoing_a_setpoint_does_not_undo_a_safe_value() {
-    let (mut lab, mut site) = (Lab::new(), site(&["a"]));
+    let mut lab = Lab::new();
+    let mut site = site(&["a"]);
     site.devices
         .get_mut("a")
         .and_then(|device| device.tags.get_mut("number"))
         .expect("a tag")
         .safe = Some(Value::I64(0));
-    let (stage, tags, max_age) = (
-        InterlockStage::Interlock,
-        vec![path("a/number")],
-        InterlockSpec::MAX_AGE_DEFAULT,
-    );
+    let stage = InterlockStage::Interlock;
+    let tags = vec![path("a/number")];
+    let max_age = InterlockSpec::MAX_AGE_DEFAULT;
     site.interlocks.insert(
         name("door"),
         InterlockSpec {
@@ -434,10 +433,8 @@ fn undoing_a_setpoint_does_not_undo_a_safe_value() {
     lab.set_number(1, 5);
     lab.report(1, CommandState::Verified, vec![]);
     lab.set_number(2, 0);
-    let (epoch, forced) = (
-        lab.machine.ownership("hall").epoch,
-        vec![(name("door"), path("a/number"))],
-    );
+    let epoch = lab.machine.ownership("hall").epoch;
+    let forced = vec![(name("door"), path("a/number"))];
     lab.apply(LogCommand::Interlock(InterlockCommand::Report {
         node: NodeId(1),
         segment: "hall".into(),

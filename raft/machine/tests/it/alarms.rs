@@ -206,7 +206,8 @@ impl Lab {
     /// The new leader fires the timers that are due.
     fn change_leader(&mut self, millis_later: i64) {
         self.machine = Machine::restore(self.machine.dump());
-        (self.term, self.millis) = (self.term + 1, self.millis + millis_later);
+        self.term = self.term + 1;
+        self.millis = self.millis + millis_later;
         self.apply(LogCommand::FireTimers);
     }
 
@@ -411,7 +412,8 @@ fn acknowledgement_survives_leader_and_owner_change() {
 fn hour_of_chatter_gives_at_most_60_rows_and_one_notification() {
     let mut lab = Lab::new(1);
     lab.take_over([].into_iter());
-    let (rows, announced) = (lab.machine.alarm_journal().count(), lab.announced());
+    let rows = lab.machine.alarm_journal().count();
+    let announced = lab.announced();
     let start = lab.millis;
     let mut active_next = true;
     while lab.millis < start + 3_600_000 {
@@ -459,10 +461,8 @@ fn repeated_alarm_operation_has_no_further_effect() {
     ];
     for op in ops {
         lab.apply(op.clone());
-        let (rows, audit) = (
-            lab.machine.alarm_journal().count(),
-            lab.machine.audit().count(),
-        );
+        let rows = lab.machine.alarm_journal().count();
+        let audit = lab.machine.audit().count();
         lab.apply(op.clone());
         assert_eq!(
             (
@@ -481,13 +481,11 @@ fn repeated_alarm_operation_has_no_further_effect() {
 fn resent_alarm_reports_are_applied_once() {
     let mut lab = Lab::new(1);
     let ownership = lab.machine.ownership("cryo");
-    let (active, clear) = (
-        AlarmReport::Active {
-            severity: 1,
-            value: None,
-        },
-        AlarmReport::Clear { value: None },
-    );
+    let active = AlarmReport::Active {
+        severity: 1,
+        value: None,
+    };
+    let clear = AlarmReport::Clear { value: None };
     let reports: Vec<ConditionReport> = (1..)
         .zip([&active, &clear, &active])
         .map(|(ms, report)| ConditionReport {
@@ -497,7 +495,8 @@ fn resent_alarm_reports_are_applied_once() {
         })
         .collect();
     for part in [&reports[..2], &reports[..2], &reports[1..], &reports[..]] {
-        let (node, epoch) = (ownership.owner.expect("an owner"), ownership.epoch);
+        let node = ownership.owner.expect("an owner");
+        let epoch = ownership.epoch;
         lab.apply(LogCommand::Alarm(AlarmCommand::Report {
             node,
             segment: "cryo".into(),

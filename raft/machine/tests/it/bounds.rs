@@ -537,7 +537,9 @@ fn counters_saturate_at_their_maximum() {
     dump.setpoints
         .values_mut()
         .for_each(|setpoint| Arc::make_mut(setpoint).revision = Revision::MAX);
-    (dump.site_version, dump.audit, dump.audit_next) = (u64::MAX, vec![], u64::MAX);
+    dump.site_version = u64::MAX;
+    dump.audit = vec![];
+    dump.audit_next = u64::MAX;
     lab.machine = Machine::restore(dump);
 
     let Ok(Reply::Command(record)) = lab.set(request(2, SETPOINT, Value::F64(2.0))) else {

@@ -27,7 +27,8 @@ impl Lab {
     /// Returns a site whose notification 1 announces the active disk alarm.
     fn at_level(level: FeatureLevel) -> Self {
         let mut lab = Self(Machine::new());
-        let (grpc, http) = ("host:1".into(), "http://host:2".into());
+        let grpc = "host:1".into();
+        let http = "http://host:2".into();
         let node = NodeInfo {
             name: name("a"),
             instance: [1; 16],
@@ -219,10 +220,8 @@ fn permanent_refusal_raises_the_alarm_at_once_and_until_that_message_is_delivere
 
 #[test]
 fn each_publisher_has_its_own_alarm_from_level_four() {
-    let (house, cloud) = (
-        "system/not-published/a.house",
-        "system/not-published/a.cloud",
-    );
+    let house = "system/not-published/a.house";
+    let cloud = "system/not-published/a.cloud";
     assert!(!Lab::at_level(FeatureLevel::Three).report(house, true));
     let mut lab = Lab::at_level(FeatureLevel::Four);
     assert!(lab.report(house, true) && lab.report(cloud, true));

@@ -106,10 +106,8 @@ impl Lab {
 /// Devices and gates remember the highest epoch of a lost site, so a new site must start above it.
 #[test]
 fn reinitialized_site_starts_above_the_epochs_of_a_lost_site() {
-    let (mut old, mut new) = (
-        Lab::at_level(FeatureLevel::One),
-        Lab::at_level(FeatureLevel::Two),
-    );
+    let mut old = Lab::at_level(FeatureLevel::One);
+    let mut new = Lab::at_level(FeatureLevel::Two);
     assert_eq!(
         (old.0.ownership("cryo").epoch, new.0.ownership("cryo").epoch),
         (Epoch(1), Epoch(NOON_MIN))

@@ -130,7 +130,8 @@ fn chain_has_old_sentences_below_level_4_and_ids_from_then_on() {
 #[test]
 fn reply_has_the_id_of_a_refusal_that_is_stored_without_it() {
     let mut machine = at_level(FeatureLevel::Three);
-    let (id, tag) = (CommandId([1; 16]), TagPath::parse("a/b/c").expect("a path"));
+    let id = CommandId([1; 16]);
+    let tag = TagPath::parse("a/b/c").expect("a path");
     let request = SetpointRequest {
         id,
         tag,

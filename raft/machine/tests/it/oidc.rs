@@ -32,7 +32,8 @@ fn move_provider(former: &str, issuer: &str) -> AccessOp {
 fn set_provider_with(issuer: &str, change: impl FnOnce(&mut OidcProvider)) -> AccessOp {
     let [issuer, client_id, label, scopes, name_claim, groups_claim] =
         [issuer, "lab", "id", "openid", "name", "groups"].map(str::to_owned);
-    let (encrypted_secret, token_lifetime_max) = (vec![7; 40], 30 * DAY);
+    let encrypted_secret = vec![7; 40];
+    let token_lifetime_max = 30 * DAY;
     let mut provider = OidcProvider {
         issuer,
         client_id,
@@ -80,7 +81,8 @@ impl Lab {
             machine: Machine::new(),
             now: Timestamp(0),
         };
-        let (grpc, http) = ("a:1".into(), "http://a:2".into());
+        let grpc = "a:1".into();
+        let http = "http://a:2".into();
         let node = NodeInfo {
             name: name("a"),
             instance: [1; 16],

@@ -246,7 +246,8 @@ fn action_is_accepted_once_and_stores_the_reported_counter() {
 
 #[test]
 fn action_that_needs_a_value_is_rejected_without_one() {
-    let (mut lab, mut site) = (Lab::new(), site());
+    let mut lab = Lab::new();
+    let mut site = site();
     lab.raise_level(FeatureLevel::Four);
     for (_, tag) in site
         .devices
@@ -267,7 +268,8 @@ fn action_that_needs_a_value_is_rejected_without_one() {
         rejected.error.as_ref().map(|(code, _)| *code),
         Some(ErrorCode::BadRequest)
     );
-    let (value, deadline) = (Some(Value::Bool(false)), rejected.deadline);
+    let value = Some(Value::Bool(false));
+    let deadline = rejected.deadline;
     let request = ActionRequest {
         id: CommandId([2; 16]),
         tag: path("start"),
@@ -310,14 +312,17 @@ fn lab_with_method() -> Lab {
     };
     let mut site = site();
     let device = site.devices.get_mut("plc-1").expect("the device");
-    (device.driver, device.python) = (DriverKind::Python, Some(python));
+    device.driver = DriverKind::Python;
+    device.python = Some(python);
     device.tags = [
         (name("start"), method(action)),
         (name("plain"), method(ActionSpec::default())),
     ]
     .into();
     lab.apply_site(site);
-    let (grpc, http, reach) = ("host:1".into(), "http://host:2".into(), vec!["*".into()]);
+    let grpc = "host:1".into();
+    let http = "http://host:2".into();
+    let reach = vec!["*".into()];
     let node = NodeInfo {
         name: name("a"),
         instance: [1; 16],
@@ -354,7 +359,8 @@ fn run_with(
 }
 
 fn report_output(lab: &mut Lab, id: u8, state: CommandState, output: &str) {
-    let (id, epoch) = (CommandId([id; 16]), lab.machine.ownership("hall").epoch);
+    let id = CommandId([id; 16]);
+    let epoch = lab.machine.ownership("hall").epoch;
     let report = CommandReport {
         id,
         epoch,
@@ -779,7 +785,8 @@ fn the_audit_records_each_unsuccessful_outcome_from_level_three_on() {
 impl Lab {
     /// Creates a lab in which `halt` stops the valve.
     fn with_stop_action() -> Self {
-        let (mut lab, mut site) = (Self::new(), site());
+        let mut lab = Self::new();
+        let mut site = site();
         lab.raise_level(FeatureLevel::Four);
         let tags = &mut site.devices.get_mut("plc-1").expect("the device").tags;
         let halt = TagSpec {

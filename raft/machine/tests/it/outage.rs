@@ -125,7 +125,8 @@ impl Lab {
             machine: Machine::new(),
             now: Timestamp::from_millis(1_000_000),
         };
-        let (grpc, http) = ("host:1".into(), "http://host:2".into());
+        let grpc = "host:1".into();
+        let http = "http://host:2".into();
         let node = NodeInfo {
             name: name("a"),
             instance: [1; 16],
@@ -222,10 +223,8 @@ impl Lab {
     }
 
     fn set_to(&mut self, tag: &str, value: f64, actor: &str) {
-        let (id, deadline) = (
-            CommandId(u128::from(self.machine.applied()).to_be_bytes()),
-            self.after(10),
-        );
+        let id = CommandId(u128::from(self.machine.applied()).to_be_bytes());
+        let deadline = self.after(10);
         let request = SetpointRequest {
             id,
             tag: path(tag),
@@ -246,7 +245,8 @@ impl Lab {
     }
 
     fn report(&mut self, tag: &str, state: CommandState) {
-        let (id, epoch) = (self.command_of(tag), self.machine.ownership("hall").epoch);
+        let id = self.command_of(tag);
+        let epoch = self.machine.ownership("hall").epoch;
         let report = CommandReport {
             id,
             epoch,
@@ -433,8 +433,9 @@ fn program_relies_on_the_preset_that_it_has_restored() {
     let mut lab = Lab::new();
     let mut restore = RestoreRequest::clone(&lab.machine.restores()[0].request);
     restore.rows.truncate(1);
-    (restore.id, restore.preset, restore.rows[0].tag) =
-        (CommandId([0xfe; 16]), name("bias"), path("voltage"));
+    restore.id = CommandId([0xfe; 16]);
+    restore.preset = name("bias");
+    restore.rows[0].tag = path("voltage");
     lab.apply(
         Operation::StartRestore(restore)
             .into_command(RequestOrigin::new("program hall/anneal", "")),
@@ -648,10 +649,8 @@ fn reassert_waits_for_a_user_after_a_long_outage() {
                 },
             )
         };
-        let (epoch, outcomes) = (
-            lab.machine.ownership("hall").epoch,
-            vec![read("pump", 0.0), read("cooling", 5.0)],
-        );
+        let epoch = lab.machine.ownership("hall").epoch;
+        let outcomes = vec![read("pump", 0.0), read("cooling", 5.0)];
         lab.apply(LogCommand::ReportReconciled {
             node: NODE,
             segment: "hall".into(),
@@ -808,15 +807,13 @@ fn only_safe_values_and_cleanups_pass_the_fault_of_another_device() {
 fn owner_can_hold_a_reasserted_tag_after_an_outage_that_looks_short() {
     let mut lab = Lab::with(FeatureLevel::Four, site(Takeover::Reassert));
     lab.restart_after(2);
-    let (epoch, outcomes) = (
-        lab.machine.ownership("hall").epoch,
-        vec![(
-            path("pump"),
-            ReconcileOutcome::Held {
-                actual: Value::F64(0.0),
-            },
-        )],
-    );
+    let epoch = lab.machine.ownership("hall").epoch;
+    let outcomes = vec![(
+        path("pump"),
+        ReconcileOutcome::Held {
+            actual: Value::F64(0.0),
+        },
+    )];
     lab.apply(LogCommand::ReportReconciled {
         node: NODE,
         segment: "hall".into(),
@@ -837,7 +834,8 @@ fn dispatched_action_delays_a_correction_and_its_retry_waits_for_the_check() {
         .expect("a tag");
     tag.action = Some(ActionSpec::default());
     let mut lab = Lab::with(FeatureLevel::Four, site);
-    let (id, epoch) = (CommandId([7; 16]), lab.machine.ownership("hall").epoch);
+    let id = CommandId([7; 16]);
+    let epoch = lab.machine.ownership("hall").epoch;
     let action = ActionRequest {
         id,
         tag: path("voltage"),
@@ -930,7 +928,8 @@ fn start_that_was_accepted_before_a_long_outage_is_paused() {
         };
         lab.request(append("1", 1, Some(RunEnd::default())))
             .expect("ended");
-        let (id, deadline) = (CommandId([7; 16]), lab.after(10));
+        let id = CommandId([7; 16]);
+        let deadline = lab.after(10);
         let start = SetpointRequest {
             id,
             tag: path("running"),

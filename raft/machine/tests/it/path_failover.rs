@@ -61,11 +61,9 @@ impl Site {
     fn start(level: FeatureLevel) -> Self {
         let mut site = Self(Machine::new());
         for n in 1..=3 {
-            let (grpc, http, reach) = (
-                format!("n{n}:7600"),
-                format!("http://n{n}:7680"),
-                vec!["*".into()],
-            );
+            let grpc = format!("n{n}:7600");
+            let http = format!("http://n{n}:7680");
+            let reach = vec!["*".into()];
             let node = NodeInfo {
                 name: name(&format!("n{n}")),
                 instance: [n; 16],
@@ -175,12 +173,10 @@ impl Site {
             .into_command(RequestOrigin::new("ann", "")),
         );
         assert_eq!(self.complete_handover(), 2);
-        let (node, segment, epoch, read) = (
-            NodeId(2),
-            "hall".into(),
-            self.0.ownership("hall").epoch,
-            self.0.time(),
-        );
+        let node = NodeId(2);
+        let segment = "hall".into();
+        let epoch = self.0.ownership("hall").epoch;
+        let read = self.0.time();
         self.apply(LogCommand::ReportTakeover {
             node,
             segment,
@@ -391,7 +387,9 @@ fn completed_drain_is_not_undone_by_a_later_failure() {
 fn removing_a_program_does_not_complete_a_drain() {
     let mut lab = Site::start(FeatureLevel::Four);
     let mut with_program = site("hall", Fencing::LeaseOnly);
-    let (code, digest, class) = ("scan 1.0".into(), digest(), "Scan".into());
+    let code = "scan 1.0".into();
+    let digest = digest();
+    let class = "Scan".into();
     let python = Some(PythonOptions {
         code,
         digest,
@@ -407,7 +405,9 @@ fn removing_a_program_does_not_complete_a_drain() {
         },
     )]
     .into();
-    let (segment, driver, address) = (name("hall"), DriverKind::Python, "python:scan".into());
+    let segment = name("hall");
+    let driver = DriverKind::Python;
+    let address = "python:scan".into();
     with_program.devices.insert(
         name("scan"),
         DeviceSpec {

@@ -503,7 +503,8 @@ fn node_ids_are_never_reused() {
                 instance: [0xff; 16],
                 ..node(n)
             };
-            (new_node.instance[0], new_node.instance[1]) = (index as u8, n);
+            new_node.instance[0] = index as u8;
+            new_node.instance[1] = n;
             if let Ok(Reply::Node(id)) = machine
                 .apply(
                     stamp,

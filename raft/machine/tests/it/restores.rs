@@ -87,7 +87,8 @@ fn site(change: impl FnOnce(TagSpec) -> Option<TagSpec>) -> SiteSpec {
 }
 
 fn node() -> NodeInfo {
-    let (grpc, http) = ("host:1".into(), "http://host:2".into());
+    let grpc = "host:1".into();
+    let http = "http://host:2".into();
     NodeInfo {
         name: name("a"),
         instance: [1; 16],
@@ -241,7 +242,9 @@ impl Lab {
     }
 
     fn set(&mut self, tag: &str) {
-        let (id, value, deadline) = (CommandId([0xee; 16]), Value::F64(9.0), self.deadline());
+        let id = CommandId([0xee; 16]);
+        let value = Value::F64(9.0);
+        let deadline = self.deadline();
         let request = SetpointRequest {
             id,
             tag: path(tag),
@@ -263,7 +266,8 @@ impl Lab {
 
     /// Reports a state of the latest command to a tag.
     fn report(&mut self, tag: &str, state: CommandState) {
-        let (id, epoch) = (self.command_of(tag), self.machine.ownership("hall").epoch);
+        let id = self.command_of(tag);
+        let epoch = self.machine.ownership("hall").epoch;
         let report = CommandReport {
             id,
             epoch,
@@ -607,10 +611,8 @@ fn cancel_stops_the_ramp_and_starts_no_further_row() {
         lab.machine.ramp(&path("ramped")).map(|ramp| ramp.state),
         Some(RampState::Stopping)
     );
-    let (epoch, command) = (
-        lab.machine.ownership("hall").epoch,
-        lab.command_of("ramped"),
-    );
+    let epoch = lab.machine.ownership("hall").epoch;
+    let command = lab.command_of("ramped");
     let progress = RampProgress::Stopped(Some(Value::F64(2.5)));
     let stopped = OperateCommand::ReportRamp {
         node: NODE,
@@ -686,7 +688,8 @@ fn changing_a_row_of_a_preset_needs_operate_on_its_tag_from_level_four() {
             text: format!("rows = [\n{}]\n", lines.concat()).into(),
             ..Content::default()
         });
-        let (kind, new_images) = (DocumentKind::Preset, Images::new());
+        let kind = DocumentKind::Preset;
+        let new_images = Images::new();
         lab.request(Operation::ChangeDocument(DocumentChange {
             kind,
             name: "night".into(),
@@ -695,11 +698,9 @@ fn changing_a_row_of_a_preset_needs_operate_on_its_tag_from_level_four() {
             new_images,
         }))
     };
-    let (own, heater, gas) = (
-        ("hall/psu/a", 1),
-        ("yard/oven/heater", 20),
-        ("yard/oven/gas", 0),
-    );
+    let own = ("hall/psu/a", 1);
+    let heater = ("yard/oven/heater", 20);
+    let gas = ("yard/oven/gas", 0);
     for (level, expected) in [
         (FeatureLevel::Three, Ok(())),
         (FeatureLevel::Four, Err(ErrorCode::Forbidden)),

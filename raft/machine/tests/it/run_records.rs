@@ -97,7 +97,8 @@ fn site_with_tag(tag: &str, change: impl FnOnce(&mut TagSpec)) -> SiteSpec {
 }
 
 fn node() -> NodeInfo {
-    let (grpc, http) = ("host:1".into(), "http://host:2".into());
+    let grpc = "host:1".into();
+    let http = "http://host:2".into();
     let driver_digests = ["0".repeat(PythonOptions::DIGEST_LEN)].into();
     NodeInfo {
         name: name("a"),
@@ -121,7 +122,8 @@ fn top(value: f64) -> Parameters {
 }
 
 fn request(key: u8, queue: bool) -> RunStart {
-    let (request_id, program) = (CommandId([key; 16]), Some(name("anneal")));
+    let request_id = CommandId([key; 16]);
+    let program = Some(name("anneal"));
     RunStart {
         request_id,
         program,
@@ -795,7 +797,8 @@ fn control_lock_guards_the_queue_but_anyone_may_pause_it() {
 fn start_needs_the_selection_and_the_second_person_that_the_tag_needs() {
     let mut lab = Lab::new();
     lab.configure(site_with_tag("running", |running| {
-        (running.select, running.two_person) = (Some(MINUTE), true)
+        running.select = Some(MINUTE);
+        running.two_person = true;
     }));
     lab.add_users();
     lab.act_as("ann");
@@ -902,7 +905,9 @@ impl Lab {
         let changes = self.machine.audit().filter(|entry| entry.is_change());
         changes
             .map(|entry| {
-                let (actor, target, reason) = (&entry.actor, &entry.target, &entry.reason);
+                let actor = &entry.actor;
+                let target = &entry.target;
+                let reason = &entry.reason;
                 format!("{actor} {target} {} ({reason})", entry.detail)
             })
             .collect()
@@ -1337,7 +1342,8 @@ proptest! {
     fn queue_never_loses_repeats_or_forgets_a_run(events in prop::collection::vec((0..12u8, 1..8u8), 0..40)) {
         let mut lab = Lab::new();
         for (event, number) in events {
-            let (before, id) = (lab.machine.run_records().clone(), u64::from(number));
+            let before = lab.machine.run_records().clone();
+            let id = u64::from(number);
             let reply = match event {
                 0..=2 => lab.run(RunOp::Start(request(number, event > 0))),
                 3 => lab.run(RunOp::Stop { id }),
@@ -1348,7 +1354,8 @@ proptest! {
                 9 | 10 => lab.end(["done", "done", "failed", "stopped"][usize::from(number % 4)]),
                 _ => lab.expire_start(),
             };
-            let (records, queue) = (lab.machine.run_records(), lab.queue());
+            let records = lab.machine.run_records();
+            let queue = lab.queue();
             prop_assert!(reply.is_ok() || *records == before);
             for earlier in before.iter().filter(|record| record.state != Queued) {
                 let state = lab.record(earlier.id).state;

@@ -346,7 +346,8 @@ fn restore_from_a_backup_fails_an_unfinished_run() {
     ] {
         let mut site = Site::new(FeatureLevel::Three);
         site.append(sleep(0, "running")).expect("a sleep");
-        let (grpc, http) = ("a:1".into(), "http://a:2".into());
+        let grpc = "a:1".into();
+        let http = "http://a:2".into();
         let node = NodeInfo {
             name: name("a"),
             instance: [1; 16],

@@ -149,7 +149,8 @@ mod tests {
     fn provider() -> Option<Arc<OidcProvider>> {
         let [issuer, client_id, label, scopes, name_claim, groups_claim] =
             ["a", "b", "c", "d", "e", "f"].map(str::to_owned);
-        let (encrypted_secret, token_lifetime_max) = (vec![7], Duration::from_secs(8));
+        let encrypted_secret = vec![7];
+        let token_lifetime_max = Duration::from_secs(8);
         Some(Arc::new(OidcProvider {
             issuer,
             client_id,
@@ -250,7 +251,9 @@ mod tests {
 
     #[test]
     fn state_round_trips() {
-        let (source, created, oidc) = ("a".to_owned(), Timestamp(1), Some(account()));
+        let source = "a".to_owned();
+        let created = Timestamp(1);
+        let oidc = Some(account());
         let user = User {
             grants: vec![],
             password: None,

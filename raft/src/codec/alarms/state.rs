@@ -287,7 +287,8 @@ fn shelf_from_wire(record: v1::ShelfRecord) -> Shelf {
 }
 
 fn comment_to_wire(comment: &Comment) -> v1::AlarmCommentRecord {
-    let (by, text) = (comment.by.clone(), comment.text.clone());
+    let by = comment.by.clone();
+    let text = comment.text.clone();
     v1::AlarmCommentRecord {
         time_unix_ns: comment.time.0,
         occurrence: comment.occurrence,

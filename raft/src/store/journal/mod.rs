@@ -192,7 +192,8 @@ impl LogJournal {
                 file: file.clone(),
                 end: 0,
             });
-            (tail.file, tail.number) = (AppendFile::new(file, 0, 0, PREALLOCATE_BYTES), tail.round);
+            tail.file = AppendFile::new(file, 0, 0, PREALLOCATE_BYTES);
+            tail.number = tail.round;
         }
         tail.buffer.clear();
         let mut starts = Vec::with_capacity(records.len());
@@ -290,10 +291,8 @@ impl EntryIndex {
                 }
                 // Both values fit: a file ends soon after `FILE_BYTES`, and an entry is smaller
                 // than 4 GiB.
-                let (at, length) = (
-                    u32::try_from(at).unwrap_or(u32::MAX),
-                    u32::try_from(bytes.len()).unwrap_or(u32::MAX),
-                );
+                let at = u32::try_from(at).unwrap_or(u32::MAX);
+                let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
                 self.locations.push_back(EntryLocation {
                     file,
                     offset: at,
@@ -338,7 +337,8 @@ impl EntryIndex {
                 .unwrap_or(usize::MAX)
                 .min(self.locations.len())
         };
-        let (start, end) = (nth(from), nth(to));
+        let start = nth(from);
+        let end = nth(to);
         let locations =
             (self.first + start as u64..).zip(self.locations.range(start..end.max(start)));
         let file = |number: u64| {

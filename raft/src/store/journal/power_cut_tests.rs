@@ -63,7 +63,8 @@ fn entries(journal: &LogJournal, from: u64) -> Entries {
 
 #[test]
 fn power_cut_at_any_step_keeps_durable_entries_and_a_writable_log() {
-    let (mut cuts, mut files) = (0, 0);
+    let mut cuts = 0;
+    let mut files = 0;
     for seed in 0..6 {
         let uninterrupted = SimulatedDisk::default();
         let journal =

@@ -46,7 +46,8 @@ impl Invariant for FieldPaths {
         let now = world.env.now;
         match observation {
             Observation::FieldOutage { until } => {
-                (self.since, self.until) = (world.log.reference().applied(), Some(*until))
+                self.since = world.log.reference().applied();
+                self.until = Some(*until);
             }
             Observation::Wrote(write)
                 if world.plant.devices[write.device].segment == FIELD_SEGMENT =>

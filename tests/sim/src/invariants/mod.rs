@@ -42,7 +42,6 @@ pub trait Invariant {
 pub(crate) const RECOVERY: [&str; 3] = ["i8_control_restored", "liveness", "settled"];
 
 /// Returns all invariants in their initial state.
-#[must_use]
 pub fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(i1_fencing::Fencing::default()),

@@ -80,37 +80,31 @@ impl Node {
     }
 
     /// Returns whether its process is running.
-    #[must_use]
     pub fn is_running(&self) -> bool {
         matches!(self.state, ProcessState::Running)
     }
 
     /// Returns whether its process is frozen.
-    #[must_use]
     pub fn is_frozen(&self) -> bool {
         matches!(self.state, ProcessState::Frozen { .. })
     }
 
     /// Returns whether it has no process.
-    #[must_use]
     pub fn is_dead(&self) -> bool {
         matches!(self.state, ProcessState::Dead)
     }
 
     /// Returns the current value of its boot clock.
-    #[must_use]
     pub fn boot(&self, env: &Env) -> Moment {
         self.clock.boot(env.now)
     }
 
     /// Returns the current value of its wall clock.
-    #[must_use]
     pub fn wall(&self, env: &Env) -> Timestamp {
         self.clock.wall(env.now)
     }
 
     /// Returns whether the node believes that it may control `segment` at true time `now`.
-    #[must_use]
     pub fn believes_it_controls(&self, segment: usize, now: SimTime) -> bool {
         !self.is_dead()
             && self.process.owned.contains_key(&segment)
@@ -290,7 +284,8 @@ impl Node {
         if term <= process.term {
             return;
         }
-        (process.term, process.leader_hint) = (term, Some(leader));
+        process.term = term;
+        process.leader_hint = Some(leader);
         process.is_leader = leader == self.index;
         let now = self.clock.boot(env.now);
         process

@@ -20,7 +20,8 @@ fn run_binary(seed: u64, mutation: Option<Mutation>) -> (String, bool) {
 #[test]
 fn same_seed_gives_the_same_trace_in_two_processes() {
     for seed in 0..5 {
-        let (first, second) = (run_binary(seed, None), run_binary(seed, None));
+        let first = run_binary(seed, None);
+        let second = run_binary(seed, None);
         assert!(
             first.0.lines().count() > 300,
             "the trace of seed {seed} is too short"

@@ -41,7 +41,8 @@ fn no_seed_breaks_an_invariant() {
 /// occur several times in each run. A fence refuses a write only if a process freezes between the
 /// lease check and sending, so one refused write in a hundred runs is enough.
 fn undercovered_events(summary: &Summary) -> Vec<&'static str> {
-    let (counts, runs) = (&summary.counts, summary.runs);
+    let counts = &summary.counts;
+    let runs = summary.runs;
     let coverage_checks = [
         ("entries", counts.entries >= 300 * runs),
         ("takeovers", counts.takeovers >= 5 * runs),

@@ -85,7 +85,6 @@ pub struct ActiveAlarm {
 
 impl Record {
     /// Returns the longest time without a write to a segment.
-    #[must_use]
     pub fn longest_outage_ns(&self) -> i64 {
         self.segments
             .values()
@@ -113,7 +112,6 @@ impl Record {
 }
 
 /// Returns whether the checker considers this alarm.
-#[must_use]
 pub fn is_relevant(id: &str) -> bool {
     id == NO_QUORUM
         || id.ends_with(COMM_FAULT)
@@ -128,7 +126,6 @@ fn subject<'a>(id: &'a str, kinds: [&str; 2]) -> Option<&'a str> {
 }
 
 /// Returns every violation of the invariant.
-#[must_use]
 pub fn violations(record: &Record, faults: &Faults) -> Vec<String> {
     let steady = steady_periods(record, faults);
     let mut violations = Vec::new();
@@ -370,7 +367,6 @@ fn false_alarm(alarm: &ActiveAlarm, faults: &Faults) -> Option<String> {
 }
 
 /// Lists the faults and alarms with their times, for the message of a failed test.
-#[must_use]
 pub fn describe(record: &Record, faults: &Faults) -> String {
     let start = jiff::Timestamp::from_nanosecond(record.span.start.into()).unwrap_or_default();
     let mut text = format!("0 s is {start}\n");

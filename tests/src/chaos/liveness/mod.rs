@@ -91,7 +91,6 @@ pub struct Observations {
 impl Monitor {
     /// Creates a monitor. It does not borrow the cluster, so the nemesis can borrow the cluster
     /// mutably.
-    #[must_use]
     pub fn new(cluster: &Cluster) -> Self {
         let names = cluster.nodes.iter().map(|node| node.name.clone()).collect();
         Self {
@@ -230,10 +229,8 @@ impl Observations {
     /// # Errors
     /// Fails with all violations, or if the plant does not respond.
     pub async fn check(mut self, cluster: &Cluster, nemesis: &Nemesis) -> anyhow::Result<Duration> {
-        let (writes, connections) = (
-            cluster.plant.logged_writes()?,
-            cluster.plant.connections().await?,
-        );
+        let writes = cluster.plant.logged_writes()?;
+        let connections = cluster.plant.connections().await?;
         let segment_of = cluster.lab().segments_of_devices()?;
         let mut segments = BTreeMap::new();
         for segment in SEGMENTS {

@@ -50,7 +50,6 @@ pub struct AckRecord {
 }
 
 /// Returns the part of a site file that configures the alarms.
-#[must_use]
 pub fn site_toml() -> String {
     let mut text = format!(
         "\n[devices.{DEVICE}.tags.seen]\nregister = \"{REGISTER}\"\ntype = \"u32\"\nalarms = [\n"

@@ -42,7 +42,6 @@ pub struct ActionRecord {
 }
 
 /// Returns the name of a segment's counting device.
-#[must_use]
 pub fn device(segment: &str) -> String {
     format!("plc-{segment}")
 }
@@ -120,7 +119,6 @@ pub type Owners = BTreeMap<String, BTreeMap<i64, String>>;
 
 /// Returns every violation among the recorded actions. `executions` holds how often the devices
 /// executed each value.
-#[must_use]
 pub fn find_violations(
     sent: &[ActionRecord],
     executions: &BTreeMap<u32, usize>,

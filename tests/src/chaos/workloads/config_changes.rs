@@ -115,7 +115,6 @@ fn condition(n: usize) -> (String, v1::Condition) {
 }
 
 /// Returns every change whose outcome contradicts the audit log of the scenario.
-#[must_use]
 pub fn find_violations(entries: &[v1::AuditEntry], sent: &[ConfigChangeRecord]) -> Vec<String> {
     let times_applied = |marker: &str| {
         entries

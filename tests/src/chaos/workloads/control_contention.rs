@@ -195,7 +195,6 @@ impl ControlRecords {
     }
 
     /// Returns the numbers of acknowledged acquisitions and accepted writes.
-    #[must_use]
     pub fn counts(&self) -> (usize, usize) {
         (
             self.acquired.len(),
@@ -338,7 +337,8 @@ mod tests {
     }
 
     fn set(actor: &str, refused: &str, s: i64) -> v1::AuditEntry {
-        let (target, command_id) = ("furnace/bank-shared/s00".into(), "id".into());
+        let target = "furnace/bank-shared/s00".into();
+        let command_id = "id".into();
         v1::AuditEntry {
             action: "setpoint".into(),
             target,

@@ -11,7 +11,6 @@ use labkeeper_proto::v1::AlarmJournalEntry as Row;
 use std::collections::BTreeMap;
 
 /// Returns every violation in a complete journal. `rows` must be oldest first.
-#[must_use]
 pub fn find_violations(
     rows: &[Row],
     acks: &[acks::AckRecord],
@@ -169,7 +168,8 @@ mod tests {
 
     #[test]
     fn acknowledgement_is_recorded_once_for_the_observed_occurrence() {
-        let (raised, ack) = (("RAISED", 1, ""), ("ACK", 1, "m"));
+        let raised = ("RAISED", 1, "");
+        let ack = ("ACK", 1, "m");
         assert_eq!(count_ack_violations(&[raised, ack], false, false), 0);
         assert_eq!(
             [
@@ -223,11 +223,9 @@ mod tests {
 
     #[test]
     fn shelf_ends_once_and_not_before_its_expiry() {
-        let (shelved, auto_unshelved, unshelved) = (
-            ("SHELVED", 0, "m"),
-            ("UNSHELVED-AUTO", 0, ""),
-            ("UNSHELVED", 0, "m"),
-        );
+        let shelved = ("SHELVED", 0, "m");
+        let auto_unshelved = ("UNSHELVED-AUTO", 0, "");
+        let unshelved = ("UNSHELVED", 0, "m");
         assert_eq!(
             [
                 count_shelve_violations(&[shelved, auto_unshelved], Some(2)),

@@ -48,7 +48,6 @@ pub struct RequestOutcome<T> {
 
 impl<T> RequestOutcome<T> {
     /// Returns the minimum and maximum number of times that the request can have been executed.
-    #[must_use]
     pub fn possible_executions(&self) -> std::ops::RangeInclusive<usize> {
         match (&self.result, self.in_doubt) {
             (Ok(_), _) => 1..=1,

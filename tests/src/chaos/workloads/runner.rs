@@ -105,7 +105,8 @@ impl WorkloadRunner {
         self.acks.extend(ack_records);
         self.shelves.extend(shelve_records);
         let (acquisitions, writes) = control_records.counts();
-        (self.acquisitions, self.writes) = (self.acquisitions + acquisitions, self.writes + writes);
+        self.acquisitions = self.acquisitions + acquisitions;
+        self.writes = self.writes + writes;
         self.config_changes += config_records
             .iter()
             .filter(|record| record.outcome.result.is_ok())
@@ -226,7 +227,8 @@ impl fmt::Display for WorkloadRunner {
         let actions = self.actions.len();
         let acks = self.acks.len();
         let shelves = self.shelves.len();
-        let (acquisitions, writes) = (self.acquisitions, self.writes);
+        let acquisitions = self.acquisitions;
+        let writes = self.writes;
         write!(
             f,
             "{actions} actions {states:?}, {unknown} unknown outcomes explained by faults; {acquisitions} control lock acquisitions with {writes} writes; "

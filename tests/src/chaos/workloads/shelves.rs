@@ -35,7 +35,6 @@ pub struct ShelveRecord {
 }
 
 /// Returns the part of a site file that configures the alarms. None of them is ever raised.
-#[must_use]
 pub fn site_toml() -> String {
     let mut text = format!(
         "\n[devices.{DEVICE}.tags.calm]\nregister = \"holding:26\"\ntype = \"u32\"\nalarms = [\n"

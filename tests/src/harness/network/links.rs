@@ -32,14 +32,12 @@ pub struct Links {
 
 impl Links {
     /// Returns whether `path` is not cut.
-    #[must_use]
     pub fn passes(&self, path: LinkPath) -> bool {
         !self.cut.contains(&path)
     }
 
     /// Returns whether data passes along `path` on a connection that was opened from `call.0` to
     /// `call.1`.
-    #[must_use]
     pub fn carries(&self, call: LinkPath, path: LinkPath) -> bool {
         let is_blocked = matches!(call, (LinkEnd::Node(caller), LinkEnd::Node(callee)) if self.blocked.contains(&(caller, callee)));
         self.passes(path) && !is_blocked
@@ -52,7 +50,6 @@ impl Links {
     }
 
     /// Returns the nodes whose connections to `callee` are blocked.
-    #[must_use]
     pub fn blocked_callers(&self, callee: usize) -> Vec<usize> {
         self.blocked
             .iter()
@@ -97,7 +94,6 @@ impl Links {
     }
 
     /// Returns the nodes with slow links, and their limits in bytes per second.
-    #[must_use]
     pub fn bandwidth_limits(&self) -> &BTreeMap<usize, u32> {
         &self.bandwidth_limits
     }
@@ -110,7 +106,6 @@ impl Links {
     }
 
     /// Returns the paths that are cut.
-    #[must_use]
     pub fn cut_paths(&self) -> &BTreeSet<LinkPath> {
         &self.cut
     }

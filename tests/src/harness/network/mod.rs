@@ -51,7 +51,8 @@ impl NetworkLocation {
     /// # Errors
     /// Fails if there is no free port.
     pub fn loopback() -> anyhow::Result<Self> {
-        let (first, second) = (Port::reserve()?, Port::reserve()?);
+        let first = Port::reserve()?;
+        let second = Port::reserve()?;
         let peers = first.address();
         Ok(Self {
             first,
@@ -65,7 +66,6 @@ impl NetworkLocation {
 
     /// Returns a location at fixed loopback ports. Use it within a [`PrivateLoopback`], where no
     /// other process uses them.
-    #[must_use]
     pub fn fixed(first: u16, second: u16) -> Self {
         let port = |number: u16| Port::fixed((Ipv4Addr::LOCALHOST, number).into());
         let first = port(first);
@@ -160,7 +160,6 @@ impl Network {
 
     /// Returns the address at which nodes reach the device that the lab's site file puts at
     /// `configured`.
-    #[must_use]
     pub fn device_for_nodes(&self, configured: SocketAddr) -> SocketAddr {
         match &self.backend {
             Backend::Namespaces(_) => self.device_for_plant(configured),
@@ -170,7 +169,6 @@ impl Network {
 
     /// Returns the address at which the plant serves the device that the lab's site file puts at
     /// `configured`.
-    #[must_use]
     pub fn device_for_plant(&self, configured: SocketAddr) -> SocketAddr {
         match &self.backend {
             Backend::Namespaces(_) => (Namespaces::for_devices(), configured.port()).into(),
@@ -179,7 +177,6 @@ impl Network {
     }
 
     /// Returns the source address of a node's connections to the devices.
-    #[must_use]
     pub fn field_address(&self, node: usize) -> IpAddr {
         match &self.backend {
             Backend::Namespaces(_) => Namespaces::field_address(node).into(),
@@ -218,13 +215,11 @@ impl Network {
 
     /// Returns whether connecting across a cut link fails, as on a real network. With proxies the
     /// connection succeeds but carries no data.
-    #[must_use]
     pub fn loses_handshakes(&self) -> bool {
         matches!(self.backend, Backend::Namespaces(_))
     }
 
     /// Returns the current state of the links.
-    #[must_use]
     pub fn links(&self) -> &Links {
         &self.links
     }

@@ -124,43 +124,36 @@ impl Namespaces {
     }
 
     /// Returns the address at which clients reach a node.
-    #[must_use]
     pub fn for_clients(&self, node: usize) -> Ipv4Addr {
         self.client_address(host(node))
     }
 
     /// Returns the address at which the test reaches the plant's control port.
-    #[must_use]
     pub fn plant_control(&self) -> Ipv4Addr {
         self.client_address(PLANT_HOST)
     }
 
     /// Returns the address at which other nodes reach a node.
-    #[must_use]
     pub fn for_nodes(node: usize) -> Ipv4Addr {
         cluster_address(host(node))
     }
 
     /// Returns the source address of a node's connections to the devices.
-    #[must_use]
     pub fn field_address(node: usize) -> Ipv4Addr {
         field_address(host(node))
     }
 
     /// Returns the address at which nodes reach the devices.
-    #[must_use]
     pub fn for_devices() -> Ipv4Addr {
         field_address(PLANT_HOST)
     }
 
     /// Returns the command prefix that runs a program in a node's namespace.
-    #[must_use]
     pub fn node_command_prefix(&self, node: usize) -> Vec<String> {
         self.nodes[node].command_prefix()
     }
 
     /// Returns the command prefix that runs a program in the plant's namespace.
-    #[must_use]
     pub fn plant_command_prefix(&self) -> Vec<String> {
         self.plant.command_prefix()
     }

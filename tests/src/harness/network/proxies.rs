@@ -101,19 +101,16 @@ impl Proxies {
     }
 
     /// Returns the address at which other nodes reach a node.
-    #[must_use]
     pub fn node_address(&self, node: usize) -> SocketAddr {
         self.nodes[node]
     }
 
     /// Returns the address at which nodes reach a device.
-    #[must_use]
     pub fn device_address(&self, device: SocketAddr) -> SocketAddr {
         self.devices.get(&device).copied().unwrap_or(device)
     }
 
     /// Returns the shared cell that holds a node's process id for the proxies.
-    #[must_use]
     pub fn pid(&self, node: usize) -> NodePid {
         self.pids[node].clone()
     }
@@ -133,7 +130,6 @@ impl Drop for Proxies {
 }
 
 /// Returns the source address of a node's connections to the devices.
-#[must_use]
 pub fn field_address(node: usize) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 0, u8::try_from(11 + node).unwrap_or(u8::MAX))
 }
@@ -199,10 +195,8 @@ impl Proxy {
         let Some(node) = owning_node(&self.nodes, client_address, self.address) else {
             return Ok(());
         };
-        let (forward, reverse) = (
-            (LinkEnd::Node(node), self.to),
-            (self.to, LinkEnd::Node(node)),
-        );
+        let forward = (LinkEnd::Node(node), self.to);
+        let reverse = (self.to, LinkEnd::Node(node));
         // Establishing a connection needs both directions.
         self.links
             .wait_for(|links| links.carries(forward, forward) && links.carries(forward, reverse))

@@ -115,7 +115,8 @@ async fn buffered_data_is_dropped_if_the_sender_resets() {
 async fn connection_needs_both_directions_and_a_waiting_client() {
     let mut fixture = Fixture::start().await;
     fixture.set(|links| links.cut_one_way(LinkEnd::Field, LinkEnd::Node(0)));
-    let (mut abandoned, mut waiting) = (fixture.dial().await, fixture.dial().await);
+    let mut abandoned = fixture.dial().await;
+    let mut waiting = fixture.dial().await;
     assert!(
         timeout(SILENCE_TIMEOUT, fixture.device.accept())
             .await

@@ -21,18 +21,17 @@ async fn foreign_origins_dns_rebinding_and_exposed_tokens_are_rejected() -> anyh
         .with_auth()
         .start()
         .await?;
-    let (admin, address) = (&cluster.nodes[0].client, cluster.nodes[0].http.address());
+    let admin = &cluster.nodes[0].client;
+    let address = cluster.nodes[0].http.address();
     let anonymous = admin.without_token();
     let get_tags =
         async |headers: &[(&str, &str)]| admin.request("GET", "/api/v1/tags", headers, "").await;
 
-    let (foreign, rebound) = (
-        [("origin", "https://elsewhere.example")],
-        [
-            ("host", "rebound.example"),
-            ("origin", "https://rebound.example"),
-        ],
-    );
+    let foreign = [("origin", "https://elsewhere.example")];
+    let rebound = [
+        ("host", "rebound.example"),
+        ("origin", "https://rebound.example"),
+    ];
     expect_error(&get_tags(&foreign).await?, 403, ErrorCode::ForeignOrigin)?;
     expect_error(&get_tags(&rebound[..1]).await?, 403, ErrorCode::UnknownHost)?;
     ensure!(
@@ -104,10 +103,8 @@ async fn foreign_origins_dns_rebinding_and_exposed_tokens_are_rejected() -> anyh
         403,
         ErrorCode::TokenInClear,
     )?;
-    let (in_url, plaintext) = (
-        cluster.create_token("in-url", &["viewer"]).await?.secret,
-        cluster.create_token("in-clear", &["viewer"]).await?.secret,
-    );
+    let in_url = cluster.create_token("in-url", &["viewer"]).await?.secret;
+    let plaintext = cluster.create_token("in-clear", &["viewer"]).await?.secret;
     expect_error(
         &get(&anonymous, &format!("tags?access_token={in_url}")).await?,
         400,
@@ -225,7 +222,8 @@ async fn send_head_request(stream: &mut TcpStream, extra_headers: &str) -> anyho
 #[tokio::test]
 async fn unauthenticated_clients_and_single_tokens_have_resource_limits() -> anyhow::Result<()> {
     let cluster = Cluster::start_with_auth(1).await?;
-    let (admin, port) = (&cluster.nodes[0].client, cluster.nodes[0].http.address());
+    let admin = &cluster.nodes[0].client;
+    let port = cluster.nodes[0].http.address();
     let mut authenticated = connect_from(
         port,
         2,

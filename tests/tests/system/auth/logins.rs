@@ -42,10 +42,8 @@ async fn session_is_valid_on_every_node_and_limited_to_its_user() -> anyhow::Res
         .await?;
     let nodes = cluster.clients();
     cluster.add_user("bob", &["operator"]).await?;
-    let (wrong_password, unknown_user) = (
-        login(&nodes[1], "", "bob", "wrong").await?,
-        login(&nodes[1], "", "my-password", PASSWORD).await?,
-    );
+    let wrong_password = login(&nodes[1], "", "bob", "wrong").await?;
+    let unknown_user = login(&nodes[1], "", "my-password", PASSWORD).await?;
     expect_error(&wrong_password, 401, ErrorCode::LoginFailed)?;
     assert_eq!(
         wrong_password.body, unknown_user.body,
@@ -143,7 +141,8 @@ async fn session_is_valid_on_every_node_and_limited_to_its_user() -> anyhow::Res
         )?;
     }
     cluster.add_user("cy", &["admin"]).await?;
-    let (cy, endpoints) = (cluster.log_in("cy").await?, cluster.endpoints());
+    let cy = cluster.log_in("cy").await?;
+    let endpoints = cluster.endpoints();
     let unattended_session = nodes[0].with_token(&cluster.token_of("cy")?);
     expect_error(
         &post(

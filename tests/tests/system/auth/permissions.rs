@@ -153,10 +153,8 @@ async fn every_call_and_route_enforces_the_permission_table() -> anyhow::Result<
                 "\0\0\0\0\0",
             )
             .await?;
-        let (is_shown, is_refused) = (
-            response.body.contains("bank-cryo"),
-            response.header("grpc-status") == "16",
-        );
+        let is_shown = response.body.contains("bank-cryo");
+        let is_refused = response.header("grpc-status") == "16";
         assert_eq!(
             (is_shown, is_refused),
             (caller.is_ok(), caller.is_err()),
@@ -210,14 +208,12 @@ async fn grant_applies_only_in_its_scope_and_audit_is_filtered_by_scope() -> any
     let token = cluster
         .create_token("here", &["engineer@segment/cryo"])
         .await?;
-    let (in_scope, out_of_scope) = (
-        admin.with_token(&token.secret),
-        admin.with_token(
-            &cluster
-                .create_token("there", &["engineer@segment/furnace"])
-                .await?
-                .secret,
-        ),
+    let in_scope = admin.with_token(&token.secret);
+    let out_of_scope = admin.with_token(
+        &cluster
+            .create_token("there", &["engineer@segment/furnace"])
+            .await?
+            .secret,
     );
     let command = setpoint_body(TAG, 5);
     expect_ok(post(&in_scope, "commands", command.clone()).await?)?;

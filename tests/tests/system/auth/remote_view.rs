@@ -45,7 +45,8 @@ fn check_no_leak(text: &str) -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn viewers_see_values_and_alarms_and_nothing_else() -> anyhow::Result<()> {
-    let (view, metrics) = (Port::reserve()?, Port::reserve()?);
+    let view = Port::reserve()?;
+    let metrics = Port::reserve()?;
     let listen = format!(
         "view = \"{}\"\nview_for = \"anyone\"\nmetrics = \"{}\"",
         view.address(),
@@ -56,10 +57,8 @@ async fn viewers_see_values_and_alarms_and_nothing_else() -> anyhow::Result<()> 
         .with_auth()
         .start()
         .await?;
-    let (viewer, scraper) = (
-        Client::new(view.address(), view.address())?,
-        Client::new(metrics.address(), metrics.address())?,
-    );
+    let viewer = Client::new(view.address(), view.address())?;
+    let scraper = Client::new(metrics.address(), metrics.address())?;
     expect_only_routes(
         &viewer.with_token(&cluster.admin_token()?),
         &[&VIEW_ROUTES[..], &SCREEN_ROUTES[..]].concat(),

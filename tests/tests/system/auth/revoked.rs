@@ -107,10 +107,8 @@ async fn streams_end_on_token_revocation_and_when_authentication_is_enabled() ->
         .with_long_lease()
         .start()
         .await?;
-    let (admin, token) = (
-        &cluster.nodes[1].client,
-        cluster.create_token("logger", &["viewer"]).await?,
-    );
+    let admin = &cluster.nodes[1].client;
+    let token = cluster.create_token("logger", &["viewer"]).await?;
     let open = open_everything(&cluster, Some(&token.secret)).await?;
     expect_ok(post(admin, "tokens/revoke", json!({ "tokenId": token.id })).await?)?;
     println!(
@@ -183,14 +181,10 @@ async fn partitioned_node_serves_reads_but_no_writes_for_a_revoked_token() -> an
         .with_auth()
         .start()
         .await?;
-    let (token, isolated) = (
-        cluster.create_token("laptop", &["engineer"]).await?,
-        cluster.follower().await?,
-    );
-    let (revoked_client, admin) = (
-        cluster.nodes[isolated].client.with_token(&token.secret),
-        cluster.nodes[cluster.leader().await?].client.clone(),
-    );
+    let token = cluster.create_token("laptop", &["engineer"]).await?;
+    let isolated = cluster.follower().await?;
+    let revoked_client = cluster.nodes[isolated].client.with_token(&token.secret);
+    let admin = cluster.nodes[cluster.leader().await?].client.clone();
     revoked_client.reading(SET).await?;
     let sides = [
         vec![isolated],

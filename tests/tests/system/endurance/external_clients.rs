@@ -80,10 +80,8 @@ impl ExternalClient {
                 .map(|(driver, segment)| format!("{driver}={segment}")),
         );
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let (address, path) = (
-            address.to_string(),
-            format!("{0}/python/src:{0}/python/tests", root().display()),
-        );
+        let address = address.to_string();
+        let path = format!("{0}/python/src:{0}/python/tests", root().display());
         let env = [
             ("LABKEEPER_FIELD_HOST", address.as_str()),
             ("LABKEEPER_TIMED", "1"),

@@ -167,10 +167,8 @@ impl Instruments {
             ),
         );
         let computed = device_toml(Computed, Computed, COMPUTED_KEYS);
-        let (mut servers, served) = (
-            ExternalClient::servers(&cluster, link.ip(), &SERVED)?,
-            cluster.dir().join("served.toml"),
-        );
+        let mut servers = ExternalClient::servers(&cluster, link.ip(), &SERVED)?;
+        let served = cluster.dir().join("served.toml");
         servers
             .send(&format!("describe {}", served.display()))
             .await?;

@@ -99,7 +99,8 @@ fn time(unix_ms: i64) -> anyhow::Result<String> {
 
 /// Returns the rows of the given tags as CSV.
 async fn rows(cluster: &Cluster, tags: &[&str], period: &Range<i64>) -> anyhow::Result<String> {
-    let (from, to) = (time(period.start)?, time(period.end)?);
+    let from = time(period.start)?;
+    let to = time(period.end)?;
     let args = [
         &["history", "--csv", "--from", &from, "--to", &to][..],
         tags,

@@ -187,10 +187,8 @@ async fn copy_of_a_silent_node_is_made_again_with_its_earlier_samples() -> anyho
         "exactly one other node to store the value",
         wait::SOON,
         || async {
-            let (second, third) = (
-                has_stored(&cluster.nodes[1], from, 1.0).await?,
-                has_stored(&cluster.nodes[2], from, 1.0).await?,
-            );
+            let second = has_stored(&cluster.nodes[1], from, 1.0).await?;
+            let third = has_stored(&cluster.nodes[2], from, 1.0).await?;
             ensure!(second != third, "lab-b: {second}, lab-c: {third}");
             Ok(if second { (1, 2) } else { (2, 1) })
         },

@@ -10,7 +10,8 @@ use labkeeper_tests::harness::site_config::reconfigure;
 #[tokio::test]
 async fn import_reports_and_audits_replaced_measurements_or_keeps_them() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
-    let (endpoints, begin) = (cluster.endpoints(), now_ms()? - DAY_MS);
+    let endpoints = cluster.endpoints();
+    let begin = now_ms()? - DAY_MS;
     set_values(&cluster.clients(), 1..3).await?;
     let history = wait_for_agreement(&cluster, TAG, begin, |history| {
         history

@@ -197,11 +197,11 @@ async fn fetch(args: &ClientArgs) -> Result<Vec<u8>, CliError> {
 
 /// Describes a backup in one line.
 pub(crate) fn describe((record, state): &Backup) -> String {
-    let (time, age) = (
-        value::time(state.time()),
-        value::span(clock::now().saturating_since(state.time())),
-    );
-    let (site, entry, level) = (&state.site().name, state.applied(), state.feature_level());
+    let time = value::time(state.time());
+    let age = value::span(clock::now().saturating_since(state.time()));
+    let site = &state.site().name;
+    let entry = state.applied();
+    let level = state.feature_level();
     format!(
         "site {site:?} at entry {entry}, {time} ({age} old), feature level {level}, created by {} with version {}",
         record.node, record.version

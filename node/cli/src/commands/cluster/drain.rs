@@ -89,7 +89,9 @@ impl DrainProgress {
                 completed.push(takeover);
             }
         }
-        (self.remaining, self.done, self.is_known) = (message.left, message.done, true);
+        self.remaining = message.left;
+        self.done = message.done;
+        self.is_known = true;
         completed
     }
 

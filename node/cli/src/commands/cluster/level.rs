@@ -64,7 +64,8 @@ async fn raise(args: &ClientArgs) -> Result<(), CliError> {
 
 async fn show(args: &ClientArgs) -> Result<(), CliError> {
     let status = status::fetch(&Client::new(args)?).await?;
-    let (level, newest) = (status.level.max(1), status.newest_level.max(1));
+    let level = status.level.max(1);
+    let newest = status.newest_level.max(1);
     let output = Output { json: args.json };
     if output.json {
         let nodes = status.nodes.iter().map(|node| {
@@ -114,11 +115,9 @@ mod tests {
             version: version.into(),
             ..Default::default()
         };
-        let (new, old, lost) = (
-            node("lab-a", 2, "0.2.0"),
-            node("lab-b", 1, "0.1.0"),
-            node("lab-c", 0, ""),
-        );
+        let new = node("lab-a", 2, "0.2.0");
+        let old = node("lab-b", 1, "0.1.0");
+        let lost = node("lab-c", 0, "");
         assert_eq!(
             text(1, 2, &[new.clone(), old, lost]),
             "the site is at feature level 1\n\nlab-a  0.2.0  supports level 2\nlab-b  0.1.0  supports level 1\n\

@@ -137,7 +137,8 @@ impl Folder {
             text: checked.text.into(),
             images: BTreeMap::new(),
         };
-        let (mut images, mut image_paths) = (Images::new(), vec![]);
+        let mut images = Images::new();
+        let mut image_paths = vec![];
         for image in checked.images {
             let own = self.dir.join(name).join(&image);
             let image_path = if own.exists() {
@@ -197,7 +198,8 @@ impl Folder {
     /// Writes an image of a document. It never replaces a different image that is beside the
     /// documents.
     pub(super) fn write_image(&self, name: &str, file: &str, bytes: &[u8]) -> Result<(), CliError> {
-        let (own, shared) = (self.dir.join(name).join(file), self.dir.join(file));
+        let own = self.dir.join(name).join(file);
+        let shared = self.dir.join(file);
         let is_taken = std::fs::read(&shared).is_ok_and(|other| other != bytes);
         write_file(
             if own.exists() || is_taken {

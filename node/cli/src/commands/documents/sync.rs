@@ -544,7 +544,9 @@ mod tests {
 
     #[test]
     fn base_shows_which_side_has_changed() {
-        let (a, b, c) = (Some("a"), Some("b"), Some("c"));
+        let a = Some("a");
+        let b = Some("b");
+        let c = Some("c");
         let cases = [
             ([b, a, b], Changed::Neither),
             ([b, a, a], Changed::File),

@@ -65,7 +65,8 @@ struct SinkJson {
 
 impl NodeJson {
     fn new(node: String, response: Option<v1::CheckHistoryResponse>) -> Self {
-        let (responded, response) = (response.is_some(), response.unwrap_or_default());
+        let responded = response.is_some();
+        let response = response.unwrap_or_default();
         let sink = |sink: v1::HistorySink| SinkJson {
             name: sink.name,
             until: (sink.until_unix_ms > 0).then(|| time(sink.until_unix_ms)),

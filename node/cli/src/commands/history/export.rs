@@ -129,7 +129,8 @@ impl PartialFile {
             .and_then(|name| name.to_str())
             .unwrap_or("export.parquet")
             .to_owned();
-        let (target, path) = (dir.join(&name), dir.join(format!("{name}.part")));
+        let target = dir.join(&name);
+        let path = dir.join(format!("{name}.part"));
         if target.exists() {
             let message = format!("{} already exists", target.display());
             return Err(CliError::usage(

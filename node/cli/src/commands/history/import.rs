@@ -184,7 +184,8 @@ impl<'p> Periods<'p> {
     /// Adds the sorted timestamps of a tag in a file. Returns an earlier file whose period for this
     /// tag overlaps with them.
     fn add(&mut self, tag: &str, times_ms: &[i64], file: &'p Path) -> Option<&'p Path> {
-        let (from_ms, to_ms) = (*times_ms.first()?, *times_ms.last()?);
+        let from_ms = *times_ms.first()?;
+        let to_ms = *times_ms.last()?;
         let periods = self.0.entry(tag.to_owned()).or_default();
         let earlier = periods
             .iter()
@@ -655,7 +656,9 @@ async fn send(
 }
 
 fn show(tags: &[TagCount], sender: &Sender<'_>, output: Output) -> Result<(), CliError> {
-    let (kept, replaced, skipped) = (!sender.args.dry_run, sender.replaced, sender.skipped);
+    let kept = !sender.args.dry_run;
+    let replaced = sender.replaced;
+    let skipped = sender.skipped;
     let imported = |count: &TagCount| {
         count
             .rows

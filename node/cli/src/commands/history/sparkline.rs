@@ -10,7 +10,6 @@ const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█
 const GAP: char = '·';
 
 /// Divides the time range into `width` parts, and draws the value at the end of each.
-#[must_use]
 pub(super) fn line(
     rows: &[Row<'_>],
     gaps: &[v1::HistoryGap],
@@ -20,10 +19,8 @@ pub(super) fn line(
     let length = range.to_ms.saturating_sub(range.from_ms);
     let parts = i64::try_from(width).unwrap_or(1).max(1);
     let value_at = |part: i64| {
-        let (begin, end) = (
-            range.from_ms + length / parts * part,
-            range.from_ms + length / parts * (part + 1),
-        );
+        let begin = range.from_ms + length / parts * part;
+        let end = range.from_ms + length / parts * (part + 1);
         if gaps
             .iter()
             .any(|gap| gap.from_unix_ms <= begin && end <= gap.to_unix_ms)
@@ -37,10 +34,8 @@ pub(super) fn line(
     };
     let values: Vec<Option<f64>> = (0..parts).map(value_at).collect();
     let known = || values.iter().flatten().copied();
-    let (min, max) = (
-        known().fold(f64::INFINITY, f64::min),
-        known().fold(f64::NEG_INFINITY, f64::max),
-    );
+    let min = known().fold(f64::INFINITY, f64::min);
+    let max = known().fold(f64::NEG_INFINITY, f64::max);
     let column = |value: &Option<f64>| value.map_or(GAP, |value| LEVELS[level(value, min, max)]);
     values.iter().map(column).collect()
 }

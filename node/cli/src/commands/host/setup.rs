@@ -243,10 +243,8 @@ fn configure(args: &SetupArgs) -> Result<(), CliError> {
         "Segments whose devices this node can reach (names, * or none)?",
         Some("*".into()),
     )?;
-    let (path, text) = (
-        &args.config,
-        args.settings(&name, &address, &reach).to_toml(),
-    );
+    let path = &args.config;
+    let text = args.settings(&name, &address, &reach).to_toml();
     OUTPUT.lines(format!("# {}\n{text}", path.display()))?;
     doctor::print_findings(
         OUTPUT,

@@ -186,12 +186,10 @@ pub(crate) async fn run(command: PresetCommand) -> Result<(), CliError> {
 }
 
 async fn save(args: SaveArgs) -> Result<(), CliError> {
-    let (client, output) = (
-        Client::new(&args.client)?,
-        Output {
-            json: args.client.json,
-        },
-    );
+    let client = Client::new(&args.client)?;
+    let output = Output {
+        json: args.client.json,
+    };
     let [at] = args.zone.unix_ms(&args.client, [args.at]).await?;
     // The time 0 would mean the current values.
     let at_unix_ms = at.map_or(0, |at| at.max(1));
@@ -277,7 +275,8 @@ async fn save(args: SaveArgs) -> Result<(), CliError> {
 }
 
 async fn list(args: &ClientArgs) -> Result<(), CliError> {
-    let (client, output) = (Client::new(args)?, Output { json: args.json });
+    let client = Client::new(args)?;
+    let output = Output { json: args.json };
     let send = async |channel, _| {
         Ok(PresetServiceClient::new(channel)
             .list_presets(v1::ListPresetsRequest {})
@@ -285,10 +284,8 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
             .into_inner())
     };
     let presets = client.call(Retry::Idempotent, send).await?.presets;
-    let (mut table, mut documents) = (
-        vec![row(["NAME", "ROWS", "SAVED", "BY", "DESCRIPTION"])],
-        Vec::new(),
-    );
+    let mut table = vec![row(["NAME", "ROWS", "SAVED", "BY", "DESCRIPTION"])];
+    let mut documents = Vec::new();
     for preset in presets {
         let saved = preset.revision.unwrap_or_default();
         let time = Timestamp::from_millis(Timestamp(saved.time_unix_ns).as_millis());
@@ -319,7 +316,8 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
 }
 
 async fn show(name: String, args: &ClientArgs) -> Result<(), CliError> {
-    let (client, output) = (Client::new(args)?, Output { json: args.json });
+    let client = Client::new(args)?;
+    let output = Output { json: args.json };
     let request = v1::GetPresetRequest { name };
     let send = async |channel, _| {
         Ok(PresetServiceClient::new(channel)
@@ -328,10 +326,8 @@ async fn show(name: String, args: &ClientArgs) -> Result<(), CliError> {
             .into_inner())
     };
     let response = client.call(Retry::Idempotent, send).await?;
-    let (preset, saved) = (
-        response.preset.unwrap_or_default(),
-        response.revision.unwrap_or_default(),
-    );
+    let preset = response.preset.unwrap_or_default();
+    let saved = response.revision.unwrap_or_default();
     if output.json {
         return output.json(
             &preset_json(&request.name, saved.revision, &preset),
@@ -350,13 +346,12 @@ async fn show(name: String, args: &ClientArgs) -> Result<(), CliError> {
 }
 
 async fn diff(args: DiffArgs) -> Result<(), CliError> {
-    let (client, output) = (
-        Client::new(&args.client)?,
-        Output {
-            json: args.client.json,
-        },
-    );
-    let (other, actor) = (args.other.unwrap_or_default(), args.client.actor());
+    let client = Client::new(&args.client)?;
+    let output = Output {
+        json: args.client.json,
+    };
+    let other = args.other.unwrap_or_default();
+    let actor = args.client.actor();
     let query = v1::ComparePresetRequest {
         name: args.name,
         other,
@@ -379,10 +374,8 @@ async fn diff(args: DiffArgs) -> Result<(), CliError> {
         return output.json(&review::json(&name, &rows), JsonLayout::Document);
     }
     review::warn(rows.iter());
-    let (total, equal) = (
-        rows.len(),
-        rows.iter().filter(|compared| compared.equal).count(),
-    );
+    let total = rows.len();
+    let equal = rows.iter().filter(|compared| compared.equal).count();
     rows.retain(|compared| args.all || !compared.equal);
     if !rows.is_empty() {
         let heading = if query.other.is_empty() {

@@ -279,7 +279,8 @@ async fn follow(
                     restore.rows.len(),
                     row_line(restored)
                 ))?;
-                (*last, *at) = (state, Instant::now());
+                *last = state;
+                *at = Instant::now();
             }
         }
         if restore.state != "running" || options.detach {
@@ -330,7 +331,8 @@ pub(crate) async fn stop(
     reason: String,
     args: &ClientArgs,
 ) -> Result<(), CliError> {
-    let (client, output) = (Client::new(args)?, Output { json: args.json });
+    let client = Client::new(args)?;
+    let output = Output { json: args.json };
     let id = match restore {
         Some(id) if labkeeper_model::CommandId::parse(&id).is_some() => id,
         name => only_active(fetch(&client, "").await?, name.as_deref())?,

@@ -117,7 +117,8 @@ pub(super) fn warn<'a>(rows: impl Iterator<Item = &'a v1::ComparedRow>) {
 /// Estimates how long the ramps of a restore take. A row without waiting overlaps the rows after
 /// it.
 pub(super) fn ramp_time(rows: &[v1::ComparedRow]) -> Duration {
-    let (mut start_ms, mut end_ms) = (0_u64, 0_u64);
+    let mut start_ms = 0_u64;
+    let mut end_ms = 0_u64;
     for compared in rows {
         let row_end_ms = start_ms.saturating_add(compared.ramp_ms);
         end_ms = end_ms.max(row_end_ms);

@@ -227,10 +227,8 @@ pub(super) async fn set_paused(args: PauseArgs, paused: bool) -> Result<(), CliE
 }
 
 pub(super) async fn delete(args: DeleteArgs) -> Result<(), CliError> {
-    let (client, count) = (
-        Client::new(&args.client)?,
-        value::count(args.ids.len(), "run"),
-    );
+    let client = Client::new(&args.client)?;
+    let count = value::count(args.ids.len(), "run");
     for id in &args.ids {
         fetch(&client, *id).await?;
     }

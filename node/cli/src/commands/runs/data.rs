@@ -57,12 +57,10 @@ fn service(channel: Channel) -> RunDataServiceClient<Channel> {
 /// Prints each row once, until the run has ended. The header is printed again when a column is
 /// added.
 pub(super) async fn follow(args: FollowArgs) -> Result<(), CliError> {
-    let (client, output) = (
-        Client::new(&args.client)?,
-        Output {
-            json: args.client.json,
-        },
-    );
+    let client = Client::new(&args.client)?;
+    let output = Output {
+        json: args.client.json,
+    };
     let mut request = v1::ReadRunRowsRequest {
         run: args.id,
         first_row: args.from,
@@ -154,12 +152,10 @@ pub(super) async fn download(args: DownloadArgs) -> Result<(), CliError> {
     if path.exists() {
         return Err(file_error(&path, &"the file already exists"));
     }
-    let (client, output) = (
-        Client::new(&args.client)?,
-        Output {
-            json: args.client.json,
-        },
-    );
+    let client = Client::new(&args.client)?;
+    let output = Output {
+        json: args.client.json,
+    };
     let partial = path.with_extension(format!("{format}.part"));
     let request = v1::DownloadRunRequest {
         run: args.id,
@@ -204,7 +200,8 @@ async fn save(
     path: &Path,
 ) -> Result<u64, CliError> {
     let mut file = File::create(path).map_err(|error| file_error(path, &error))?;
-    let (mut rows, mut noted_at) = (0, Instant::now());
+    let mut rows = 0;
+    let mut noted_at = Instant::now();
     while let Some(chunk) = chunks.message().await.map_err(stream_error)? {
         file.write_all(&chunk.data)
             .map_err(|error| file_error(path, &error))?;

@@ -94,12 +94,10 @@ pub(super) async fn list(args: ListArgs, text: String) -> Result<(), CliError> {
             break;
         }
     }
-    let (output, has_more) = (
-        Output {
-            json: args.client.json,
-        },
-        request.before_id != 0,
-    );
+    let output = Output {
+        json: args.client.json,
+    };
+    let has_more = request.before_id != 0;
     if output.json {
         return output.json(
             &json!({ "runs": runs.iter().map(to_json).collect::<Vec<_>>(), "more": has_more }),
@@ -120,7 +118,8 @@ fn table(runs: &[v1::RunRecord]) -> Vec<Vec<String>> {
     let has_warnings = runs.iter().any(|run| !run.warning.is_empty());
 
     let cells = |run: &v1::RunRecord| {
-        let (id, rows) = (run.id.to_string(), run.rows.to_string());
+        let id = run.id.to_string();
+        let rows = run.rows.to_string();
         let mut cells = row([
             &id,
             &state(run),

@@ -32,7 +32,8 @@ impl From<&Finding> for ProblemJson {
 
 impl From<v1::SiteProblem> for ProblemJson {
     fn from(problem: v1::SiteProblem) -> Self {
-        let (what, remedy) = (problem.what, problem.remedy);
+        let what = problem.what;
+        let remedy = problem.remedy;
         Self {
             severity: severity(problem.is_error),
             line: None,
@@ -66,7 +67,6 @@ pub(crate) struct CheckJson {
 
 impl CheckJson {
     /// Builds the result for a valid or an invalid file.
-    #[must_use]
     pub(crate) fn new(file: &Path, checked: &Result<SiteFile, ConfigError>) -> Self {
         let file = file.display().to_string();
         match checked {
@@ -190,7 +190,6 @@ pub(crate) struct ApplyJson {
 
 impl ApplyJson {
     /// Builds the result from the plan and the response to applying it.
-    #[must_use]
     pub(crate) fn new(plan: v1::PlanSiteResponse, response: v1::ApplySiteResponse) -> Self {
         Self {
             version: response.version,

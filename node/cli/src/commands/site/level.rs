@@ -167,7 +167,8 @@ pub(super) fn adapt(site: &mut SiteSpec) -> Result<Vec<v1::SiteProblem>, CliErro
 
 /// Changes the variables of a server whose arrival can also be verified without `done`.
 fn remove_move_keys(device: &mut DeviceSpec) -> Option<String> {
-    let (is_confirmed, mut changed) = (capabilities(device).confirms_final_value, Vec::new());
+    let is_confirmed = capabilities(device).confirms_final_value;
+    let mut changed = Vec::new();
     for (name, tag) in device.tags.iter_mut() {
         let has_evidence = is_confirmed
             || tag
@@ -178,7 +179,8 @@ fn remove_move_keys(device: &mut DeviceSpec) -> Option<String> {
             && tag.source.variable().is_some()
             && (tag.stop.is_some() || tag.done.is_some())
         {
-            (tag.stop, tag.done) = (None, None);
+            tag.stop = None;
+            tag.done = None;
             changed.push(name.as_str());
         }
     }
@@ -193,7 +195,8 @@ fn remove_move_keys(device: &mut DeviceSpec) -> Option<String> {
 /// A wrapped instrument rounds its setpoints, so it gets the fixed tolerance that version 0.3
 /// generated from its limits.
 fn remove_relative_tolerances(device: &mut DeviceSpec) -> Option<String> {
-    let (may_be_wrapped, mut changed) = (device.driver == DriverKind::Python, Vec::new());
+    let may_be_wrapped = device.driver == DriverKind::Python;
+    let mut changed = Vec::new();
     for (name, tag) in device.tags.iter_mut() {
         let Some(verify) = tag.verify.as_mut().filter(|verify| verify.relative > 0.0) else {
             continue;

@@ -528,7 +528,8 @@ async fn fetch_version(
         let response = match response {
             // Another configuration was applied between two pages. Start again.
             Err(failure) if failure.code() == Some(ErrorCode::SiteConflict) => {
-                (request.page_token, site) = (String::new(), None);
+                request.page_token = String::new();
+                site = None;
                 continue;
             }
             response => response?,

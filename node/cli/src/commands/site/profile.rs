@@ -154,7 +154,8 @@ fn add(profile: Profile, path: &Path, output: Output) -> Result<(), CliError> {
 }
 
 fn update(profile: Profile, path: &Path, output: Output) -> Result<(), CliError> {
-    let (file, name) = (path.display().to_string(), profile.name);
+    let file = path.display().to_string();
+    let name = profile.name;
     let mut json = to_json(&profile);
     let Some(updated) = profile.update_in(&read_text(path, ErrorCode::SiteUnreadable)?, &file)?
     else {

@@ -86,10 +86,8 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
         };
         replace_file(&args.file, &pulled.text).map_err(unwritable)?;
     }
-    let (changes, unapplied) = (
-        diff(&pulled.before, &pulled.after.site),
-        diff(&active, &pulled.after.site),
-    );
+    let changes = diff(&pulled.before, &pulled.after.site);
+    let unapplied = diff(&active, &pulled.after.site);
     let output = Output {
         json: args.client.json,
     };
@@ -156,7 +154,8 @@ async fn closest_version(
                 .map(Response::into_inner)
         })
         .await?;
-    let (mut closest, mut least) = (None, usize::MAX);
+    let mut closest = None;
+    let mut least = usize::MAX;
     for version in listed
         .versions
         .iter()
@@ -167,7 +166,8 @@ async fn closest_version(
         };
         let difference = diff(&site, own).len();
         if difference < least {
-            (closest, least) = (Some(site), difference);
+            closest = Some(site);
+            least = difference;
         }
         if difference == 0 || !version.from_browser {
             break;

@@ -100,10 +100,8 @@ async fn stop_command(client: &Client, args: &StopArgs, id: String) -> Result<()
     let output = Output {
         json: args.client.json,
     };
-    let (tag, is_stopped) = (
-        command.tag.clone(),
-        was_open && command.state() == v1::CommandState::Cancelled,
-    );
+    let tag = command.tag.clone();
+    let is_stopped = was_open && command.state() == v1::CommandState::Cancelled;
     let command = CommandJson::try_from(command)?;
     if output.json {
         return output.json(&command, JsonLayout::Document);

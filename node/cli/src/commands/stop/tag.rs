@@ -221,7 +221,8 @@ pub(crate) async fn steer(
             return Ok(response);
         }
         if Instant::now() >= until {
-            let (code, message) = (ErrorCode::NotStopped, response.unconfirmed);
+            let code = ErrorCode::NotStopped;
+            let message = response.unconfirmed;
             return Err(CliError::from_wire(&v1::Error {
                 code: code.to_string(),
                 message,

@@ -101,10 +101,8 @@ pub(crate) async fn run(args: RunArgs) -> Result<(), CliError> {
     };
     let is_committed = AtomicBool::new(false);
     let call = async |channel, wait_ms_max: u32| {
-        let (mut service, wait_ms_max) = (
-            CommandServiceClient::new(channel),
-            wait_ms_max.min(WAIT_MS_MAX),
-        );
+        let mut service = CommandServiceClient::new(channel);
+        let wait_ms_max = wait_ms_max.min(WAIT_MS_MAX);
         // A query adds no entry to the log, which matters for an action that runs for hours.
         if is_committed.load(Ordering::Relaxed) {
             let query = v1::GetCommandRequest {

@@ -69,7 +69,6 @@ impl TryFrom<v1::TagHold> for Hold {
 }
 
 impl Drift {
-    #[must_use]
     pub(crate) fn json(&self) -> DriftJson {
         DriftJson {
             outcome: self.outcome.clone(),
@@ -80,7 +79,6 @@ impl Drift {
 }
 
 impl Hold {
-    #[must_use]
     pub(crate) fn json(&self) -> HoldJson {
         HoldJson {
             reason: self.reason.clone(),

@@ -139,7 +139,6 @@ pub(crate) async fn fetch_wire(client: &Client, limit: u32) -> Result<Vec<v1::Co
 }
 
 /// Returns the commands as table rows, starting with the header.
-#[must_use]
 pub(crate) fn rows(commands: &[CommandJson]) -> Vec<Vec<String>> {
     let header = row([
         "INDEX", "TIME", "TAG", "VALUE", "STATE", "BY", "REASON", "ERROR",

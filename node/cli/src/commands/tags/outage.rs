@@ -168,12 +168,10 @@ async fn resolve(args: ResolveArgs, resume: bool) -> Result<(), CliError> {
     Client::new(&args.client)?
         .call(Retry::Idempotent, call)
         .await?;
-    let (output, state) = (
-        Output {
-            json: args.client.json,
-        },
-        if resume { "resumed" } else { "ending" },
-    );
+    let output = Output {
+        json: args.client.json,
+    };
+    let state = if resume { "resumed" } else { "ending" };
     if output.json {
         return output.json(
             &json!({ "name": request.name, "state": state }),

@@ -208,7 +208,8 @@ pub(crate) async fn send(
     request: impl AsyncFn(Channel, u32) -> Result<Option<v1::Command>, Status>,
 ) -> Result<CommandOutcome, CliError> {
     let mut deadline = Instant::now() + client.timeout();
-    let (mut is_long_action_running, mut progress) = (false, String::new());
+    let mut is_long_action_running = false;
+    let mut progress = String::new();
     loop {
         let response = client
             .call_until(deadline, Retry::Idempotent, async |channel, time_left| {

@@ -176,7 +176,9 @@ pub(crate) async fn run(command: RampCommand) -> Result<(), CliError> {
         RampCommand::Resume(args) => (v1::RampSteer::Resume, args),
         RampCommand::Stop(args) => (v1::RampSteer::Stop, args),
     };
-    let (tag, actor, reason) = (args.tag, args.client.actor(), args.reason);
+    let tag = args.tag;
+    let actor = args.client.actor();
+    let reason = args.reason;
     let request = v1::SteerRampRequest {
         tag,
         how: how.into(),
@@ -225,7 +227,8 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
         let Some(wire) = reading.ramp.filter(is_active) else {
             continue;
         };
-        let (ramp, unit) = (Ramp::try_from(wire)?, reading.unit);
+        let ramp = Ramp::try_from(wire)?;
+        let unit = reading.unit;
         table.push(row([
             &reading.tag,
             &ramp.target_text(&unit),

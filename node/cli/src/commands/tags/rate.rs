@@ -83,7 +83,8 @@ pub(crate) fn describe(per_s: f64, unit: &str) -> String {
         let hundredths = amount * 100.0;
         (0.1..60.0).contains(&amount) && (hundredths - hundredths.round()).abs() < 1e-6
     };
-    let (per_minute, per_second) = ((per_s * 60.0, "min"), (per_s, "s"));
+    let per_minute = (per_s * 60.0, "min");
+    let per_second = (per_s, "s");
     let fallback = if per_s >= 1.0 { per_second } else { per_minute };
     let (amount, time) = [per_minute, per_second, (per_s * 3_600.0, "h")]
         .into_iter()

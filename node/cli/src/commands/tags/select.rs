@@ -172,7 +172,9 @@ impl SelectOptions {
             value,
             actor,
         } = target;
-        let (id, tag, actor) = (id.to_owned(), tag.to_owned(), actor.to_owned());
+        let id = id.to_owned();
+        let tag = tag.to_owned();
+        let actor = actor.to_owned();
         let request = v1::SelectTagRequest {
             id,
             tag,

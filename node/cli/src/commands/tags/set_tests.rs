@@ -67,7 +67,8 @@ async fn outcome_json_keys_are_stable() {
 
 #[tokio::test]
 async fn command_is_retried_with_the_same_id_until_the_wait_level() {
-    let (failing, fake) = (FakeNode::start().await, FakeNode::start().await);
+    let failing = FakeNode::start().await;
+    let fake = FakeNode::start().await;
     let ids = Arc::new(parking_lot::Mutex::new(BTreeSet::new()));
     let ids_at_failing = ids.clone();
     let ids_at_healthy = ids.clone();

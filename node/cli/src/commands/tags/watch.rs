@@ -250,7 +250,8 @@ mod tests {
 
     #[tokio::test]
     async fn broken_stream_resumes_at_another_node() {
-        let (first, second) = (FakeNode::start().await, FakeNode::start().await);
+        let first = FakeNode::start().await;
+        let second = FakeNode::start().await;
         first.push_watch_stream(vec![snapshot()]);
         second.push_watch_stream(vec![snapshot(), sample(13.0)]);
         let args = WatchArgs {

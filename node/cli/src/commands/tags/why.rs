@@ -44,7 +44,8 @@ struct ReasonJson {
 impl From<v1::ExplainReason> for ReasonJson {
     fn from(reason: v1::ExplainReason) -> Self {
         let non_empty = |text: String| (!text.is_empty()).then_some(text);
-        let (code, remedy) = (non_empty(reason.code), non_empty(reason.remedy));
+        let code = non_empty(reason.code);
+        let remedy = non_empty(reason.remedy);
         Self {
             weight: reason.weight,
             about: reason.about,

@@ -53,7 +53,8 @@ pub(super) fn rewrite(text: &str, before: &SiteSpec, target: &SiteSpec) -> Optio
         result = read(&document);
     }
     if result.as_ref() != Some(target) {
-        let (wrong, new) = (result.as_ref().unwrap_or(before), to_document(target));
+        let wrong = result.as_ref().unwrap_or(before);
+        let new = to_document(target);
         let trees = [tree_of(&document)?, tree_of(&new)?];
         for (name, _) in target
             .devices
@@ -173,7 +174,9 @@ fn write_out(
     let [old_tree, new_tree] = trees
         .each_ref()
         .map(|tree| path.iter().try_fold(tree, |tree, key| tree.get(*key)));
-    let (new_tree, mut source, mut item) = (new_tree?, new.as_item(), document.as_item_mut());
+    let new_tree = new_tree?;
+    let mut source = new.as_item();
+    let mut item = document.as_item_mut();
     for key in path {
         source = source.get(*key)?;
         item = table_at(item, key, source)?;

@@ -276,7 +276,8 @@ fn labels(value: &DeValue<'_>) -> Parsed {
     let table = value
         .as_table()
         .ok_or_else(|| InvalidValue::wrong_type("a table", value).with_remedy(REMEDY))?;
-    let (mut labels, mut codes) = (vec![], BTreeSet::new());
+    let mut labels = vec![];
+    let mut codes = BTreeSet::new();
     for (key, label) in table {
         let code = code(key.get_ref()).ok_or_else(|| {
             InvalidValue::new(format!("{:?} is not an integer", key.get_ref()), REMEDY)

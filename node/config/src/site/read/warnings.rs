@@ -198,7 +198,8 @@ fn gaps_at_takeover(site: &SiteSpec, interlock: &InterlockSpec) -> BTreeMap<Stri
     let mut open = Expression::condition(&interlock.require, site)
         .map(|requirement| requirement.tags())
         .unwrap_or_default();
-    let (mut seen, mut gaps) = (BTreeSet::new(), BTreeMap::new());
+    let mut seen = BTreeSet::new();
+    let mut gaps = BTreeMap::new();
     while let Some(input) = open.pop() {
         let Some((device, tag)) = site.tag(&input).filter(|_| seen.insert(input.clone())) else {
             continue;

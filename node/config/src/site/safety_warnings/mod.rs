@@ -14,7 +14,6 @@ use std::time::Duration;
 pub(super) const TAKEOVER: Duration = Duration::from_secs(2);
 
 /// Returns the warnings about a site's interlocks and safe values. The site need not be valid.
-#[must_use]
 pub fn safety_warnings(site: &SiteSpec) -> Vec<Problem> {
     let mut warnings = outputs::ignored_ramps(site);
     warnings.extend(outputs::ramps_outside_limits(site));

@@ -15,7 +15,6 @@ use table::write_keys;
 use toml_edit::{DocumentMut, InlineTable, Item, Table};
 
 /// Serializes `site` as the text of a site file.
-#[must_use]
 pub fn to_toml(site: &SiteSpec) -> String {
     to_document(site).to_string()
 }

@@ -274,10 +274,8 @@ fn every_fence_and_safe_value_round_trips() {
                 .get_mut("temperature_setpoint")
                 .expect("the tag");
             tag.ramp_per_s = None;
-            (tag.value_type, tag.limits) = (
-                labkeeper_model::site::ValueType::parse(kind).expect("a type"),
-                None,
-            );
+            tag.value_type = labkeeper_model::site::ValueType::parse(kind).expect("a type");
+            tag.limits = None;
             tag.safe = Some(safe.clone());
         });
     }

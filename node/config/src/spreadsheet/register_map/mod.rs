@@ -126,10 +126,8 @@ fn table_headers(headers: &csv::StringRecord, keys: &[Option<&'static str>]) -> 
 }
 
 fn no_device(file: &str, device: &str) -> ConfigError {
-    let (message, remedy) = (
-        "the file has no such Modbus device".to_owned(),
-        "add it first, with segment, driver and address".to_owned(),
-    );
+    let message = "the file has no such Modbus device".to_owned();
+    let remedy = "add it first, with segment, driver and address".to_owned();
     let finding = Finding {
         severity: Severity::Error,
         file: file.to_owned(),

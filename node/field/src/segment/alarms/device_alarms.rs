@@ -65,7 +65,8 @@ impl DeviceAlarms {
         if missed.is_empty() {
             return;
         }
-        let (name, inputs) = (segment.name.as_str(), evaluated_inputs(site));
+        let name = segment.name.as_str();
+        let inputs = evaluated_inputs(site);
         let missed: Vec<String> = missed
             .into_iter()
             .filter(|tag| inputs.contains(&(name, tag.clone())))
@@ -264,7 +265,8 @@ mod tests {
 
     #[test]
     fn stall_of_the_node_does_not_use_up_the_delay_of_an_alarm() {
-        let (mut alarms, mut debounce) = (DeviceAlarms::new(Moment(0)), Debounce::default());
+        let mut alarms = DeviceAlarms::new(Moment(0));
+        let mut debounce = Debounce::default();
         let check = |second: u64| {
             debounce.update(
                 Some(true),

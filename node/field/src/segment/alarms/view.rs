@@ -22,7 +22,6 @@ use std::time::Duration;
 const POLICY_START_MAX: Duration = Duration::from_secs(5);
 
 /// Returns the current time on both clocks.
-#[must_use]
 pub(super) fn now() -> Now {
     Now {
         time: clock::now(),
@@ -31,7 +30,6 @@ pub(super) fn now() -> Now {
 }
 
 /// Returns an alarm's condition as recorded in the replicated state.
-#[must_use]
 pub(super) fn recorded(machine: &Machine, alarm: &AlarmId) -> RecordedCondition {
     let Some(alarm) = machine.alarm(alarm) else {
         return RecordedCondition::default();
@@ -54,7 +52,6 @@ pub(super) fn recorded(machine: &Machine, alarm: &AlarmId) -> RecordedCondition 
 
 /// Converts the detectors' reports for the state machine. Below feature level 5, only the state
 /// machine's own timer ends a delay.
-#[must_use]
 pub(super) fn to_condition_reports(
     pending: &[PendingReport],
     level: FeatureLevel,

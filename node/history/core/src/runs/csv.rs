@@ -79,7 +79,6 @@ pub fn rows(table: &Table, parameters: &[ParameterColumn]) -> Vec<u8> {
 }
 
 /// Formats one value of a valid column.
-#[must_use]
 pub fn format_cell(column: &Column, cell: &[u8]) -> String {
     if column.element == "text" {
         return escape_cell(&String::from_utf8_lossy(cell));

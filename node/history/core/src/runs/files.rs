@@ -33,7 +33,6 @@ pub struct RunKey {
 
 impl RunKey {
     /// `request` is the id of the request that started the run.
-    #[must_use]
     pub fn new(id: u64, request: CommandId) -> Self {
         Self {
             id,
@@ -70,7 +69,6 @@ pub struct RunFile {
 
 impl RunFile {
     /// Returns the name for the bytes `encoded`.
-    #[must_use]
     pub fn new(run: RunKey, content: Content, bytes: usize, encoded: &[u8]) -> Self {
         Self {
             run,
@@ -81,7 +79,6 @@ impl RunFile {
     }
 
     /// Returns `None` for any name that `to_string` does not produce.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (stem, extension) = text.split_once('.')?;
         let parts: Vec<&str> = stem.split('-').collect();
@@ -119,13 +116,11 @@ impl RunFile {
     }
 
     /// Returns whether `encoded` is this file's intact contents.
-    #[must_use]
     pub fn matches(&self, encoded: &[u8]) -> bool {
         crc32fast::hash(encoded) == self.crc32
     }
 
     /// Returns the attempt of a file of rows.
-    #[must_use]
     pub const fn attempt(&self) -> Option<u32> {
         if let Content::Rows { attempt, .. } = self.content {
             Some(attempt)
@@ -135,7 +130,6 @@ impl RunFile {
     }
 
     /// Returns the numbers of the rows. A document has none.
-    #[must_use]
     pub const fn rows(&self) -> Range<u64> {
         if let Content::Rows { first, end, .. } = self.content {
             first..end
@@ -145,7 +139,6 @@ impl RunFile {
     }
 
     /// Returns the name of a document.
-    #[must_use]
     pub fn document(&self) -> Option<&str> {
         if let Content::Document { name, .. } = &self.content {
             Some(name)
@@ -182,7 +175,6 @@ impl fmt::Display for RunFile {
     }
 }
 
-#[must_use]
 pub fn is_document_name(name: &str) -> bool {
     (1..=40).contains(&name.len())
         && name
@@ -200,7 +192,6 @@ pub struct Piece {
 
 impl Piece {
     /// Returns the places of the rows in the file.
-    #[must_use]
     pub fn places(&self) -> Range<usize> {
         let place = |row: u64| usize::try_from(row - self.file.rows().start).unwrap_or(usize::MAX);
         place(self.rows.start)..place(self.rows.end)
@@ -209,7 +200,6 @@ impl Piece {
 
 /// Returns the file of the latest append. Its end is the number of the run's rows, and it has all
 /// of the run's columns.
-#[must_use]
 pub fn last_rows(files: &[RunFile]) -> Option<&RunFile> {
     files
         .iter()
@@ -218,7 +208,6 @@ pub fn last_rows(files: &[RunFile]) -> Option<&RunFile> {
 }
 
 /// Returns the newest version of a document.
-#[must_use]
 pub fn newest_document<'f>(files: &'f [RunFile], name: &str) -> Option<&'f RunFile> {
     files
         .iter()
@@ -227,7 +216,6 @@ pub fn newest_document<'f>(files: &'f [RunFile], name: &str) -> Option<&'f RunFi
 }
 
 /// Returns the source of each row that the files have, in the order of the rows.
-#[must_use]
 pub fn pieces(files: &[RunFile]) -> Vec<Piece> {
     let row_count = last_rows(files).map_or(0, |last| last.rows().end);
     let mut gaps = Vec::from_iter(Some(0..row_count));
@@ -256,7 +244,6 @@ pub fn pieces(files: &[RunFile]) -> Vec<Piece> {
 }
 
 /// Returns the files that have anything that the others lack.
-#[must_use]
 pub fn essential(files: &[RunFile]) -> BTreeSet<RunFile> {
     let mut kept: BTreeSet<RunFile> = files
         .iter()
@@ -279,7 +266,6 @@ pub fn essential(files: &[RunFile]) -> BTreeSet<RunFile> {
 }
 
 /// Returns whether `files` have everything that `wanted` has.
-#[must_use]
 pub fn covers(files: &[RunFile], wanted: &RunFile) -> bool {
     if let Some(name) = wanted.document() {
         return newest_document(files, name).is_some_and(|newest| newest >= wanted);
@@ -302,7 +288,6 @@ pub fn covers(files: &[RunFile], wanted: &RunFile) -> bool {
 
 /// Returns the groups of consecutive pieces that should each become one file. A group never spans
 /// two attempts, because this node may lack the files of an attempt between them.
-#[must_use]
 pub fn merges(files: &[RunFile], has_ended: bool) -> Vec<Vec<Piece>> {
     let mut groups: Vec<Vec<Piece>> = vec![];
     let mut bytes = 0;
@@ -359,7 +344,9 @@ fn cover(files: &[RunFile], attempt: u32) -> Vec<Piece> {
         .filter(|file| file.attempt() == Some(attempt) && !file.rows().is_empty())
         .collect();
     sorted.sort();
-    let (mut pieces, mut next, mut rest) = (vec![], 0, sorted.as_slice());
+    let mut pieces = vec![];
+    let mut next = 0;
+    let mut rest = sorted.as_slice();
     while let Some(first) = rest.first() {
         next = first.rows().start.max(next);
         let (begun, later) = rest.split_at(rest.partition_point(|file| file.rows().start <= next));

@@ -21,7 +21,6 @@ const DIMENSIONS_MAX: usize = 8;
 pub const ABSENT: i32 = -1;
 
 /// Returns the size of an element type in bytes, or `None` if the type is unknown.
-#[must_use]
 pub fn element_bytes(element: &str) -> Option<usize> {
     match element {
         "u8" | "i8" | "bool" | "text" => Some(1),
@@ -76,17 +75,14 @@ impl Table {
         Ok(table)
     }
 
-    #[must_use]
     pub fn columns(&self) -> &[Column] {
         &self.columns
     }
 
-    #[must_use]
     pub fn into_columns(self) -> Vec<Column> {
         self.columns
     }
 
-    #[must_use]
     pub fn rows(&self) -> usize {
         self.columns
             .first()
@@ -94,7 +90,6 @@ impl Table {
     }
 
     /// Returns the size in memory.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.columns
             .iter()
@@ -103,7 +98,6 @@ impl Table {
     }
 
     /// Returns the columns for which `is_wanted` is true, without rows.
-    #[must_use]
     pub fn header(&self, is_wanted: impl Fn(&Column) -> bool) -> Self {
         Self {
             columns: self

@@ -196,7 +196,8 @@ impl World {
             .for_each(|node| self.nodes[*node].recording = None);
         if self.owner.is_none() {
             let owner = reachable[self.rng.random_range(0..reachable.len())];
-            (self.owner, self.epoch) = (Some(owner), self.epoch.next());
+            self.owner = Some(owner);
+            self.epoch = self.epoch.next();
             let node = &mut self.nodes[owner];
             let recording = node.recorder().record(
                 stream(self.epoch.0),

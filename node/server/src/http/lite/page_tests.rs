@@ -132,9 +132,13 @@ fn user_supplied_text_is_escaped() {
     let mut data = page_data();
     let hostile = || HOSTILE.to_owned();
     let cluster = &mut data.cluster;
-    (cluster.site_name, cluster.answered_by, cluster.leader) = (hostile(), hostile(), hostile());
+    cluster.site_name = hostile();
+    cluster.answered_by = hostile();
+    cluster.leader = hostile();
     for segment in &mut cluster.segments {
-        (segment.name, segment.owner, segment.home) = (hostile(), hostile(), hostile());
+        segment.name = hostile();
+        segment.owner = hostile();
+        segment.home = hostile();
     }
     cluster.nodes[0].name = hostile();
     let first = v1::AlarmStatus {
@@ -161,11 +165,9 @@ fn user_supplied_text_is_escaped() {
             .iter_mut()
             .flat_map(|response| &mut response.tags),
     ) {
-        (reading.tag, reading.unit, reading.sample) = (
-            format!("{HOSTILE}/{HOSTILE}/{HOSTILE}"),
-            hostile(),
-            Some(text.clone()),
-        );
+        reading.tag = format!("{HOSTILE}/{HOSTILE}/{HOSTILE}");
+        reading.unit = hostile();
+        reading.sample = Some(text.clone());
     }
     if let Ok(response) = &mut data.values {
         response.next_page_token = hostile();
@@ -195,8 +197,9 @@ fn user_supplied_text_is_escaped() {
 #[test]
 fn page_without_a_leader_does_not_claim_there_are_no_alarms() {
     let mut data = page_data();
-    (data.not_ready_reason, data.cluster.leader, data.alarms) =
-        (Some("no leader is known".into()), String::new(), vec![]);
+    data.not_ready_reason = Some("no leader is known".into());
+    data.cluster.leader = String::new();
+    data.alarms = vec![];
     let html = data.html(&LiteParams::default());
     assert_contains(
         &html,
@@ -275,7 +278,8 @@ fn colours_match_the_web_ui() {
         "/../../ui/src/style.css"
     ))
     .expect("the web UI's stylesheet");
-    let (lite, web_ui) = (colours(include_str!("style.css")), colours(&web_ui));
+    let lite = colours(include_str!("style.css"));
+    let web_ui = colours(&web_ui);
     assert!(
         lite.len() > 10 && lite.is_subset(&web_ui),
         "{:?} are not colours of the web UI",

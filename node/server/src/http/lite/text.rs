@@ -57,7 +57,8 @@ pub(super) fn date_and_time(time: Timestamp, zone: &TimeZone) -> [String; 3] {
 
 /// Formats the time of day, with the date if it is not today.
 pub(super) fn format_time(time: Timestamp, now: Timestamp, zone: &TimeZone) -> String {
-    let ([day, clock, _], [today, ..]) = (date_and_time(time, zone), date_and_time(now, zone));
+    let [day, clock, _] = date_and_time(time, zone);
+    let [today, ..] = date_and_time(now, zone);
     if day == today {
         clock
     } else {

@@ -229,7 +229,8 @@ fn check_deadband(findings: &mut Findings, alarm: &AlarmSpec) {
 /// The deadband moves the clearing points of the low and high limits towards each other. Checks
 /// that some value still clears both.
 fn check_clearing_range(findings: &mut Findings, levels: &Levels, deadband: f64) {
-    let (below, above) = (levels.lo.or(levels.lolo), levels.hi.or(levels.hihi));
+    let below = levels.lo.or(levels.lolo);
+    let above = levels.hi.or(levels.hihi);
     if let (Some(below), Some(above)) = (below, above)
         && above - below <= deadband
     {
@@ -256,7 +257,8 @@ fn check_levels(findings: &mut Findings, tag: &TagSpec, levels: &Levels) {
             );
         }
     }
-    let (below, above) = (levels.lo.or(levels.lolo), levels.hi.or(levels.hihi));
+    let below = levels.lo.or(levels.lolo);
+    let above = levels.hi.or(levels.hihi);
     let is_always_active = matches!((below, above), (Some(below), Some(above)) if below >= above);
     if is_always_active || configured.windows(2).any(|pair| pair[0] > pair[1]) {
         findings.error(&["type"], msg!(levels_out_of_order), msg!(order_limits));

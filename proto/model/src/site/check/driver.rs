@@ -195,8 +195,9 @@ fn check_heartbeat(
 /// any number of segments.
 pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing: UnitSharing) {
     let mut units: BTreeMap<(&str, u8), Vec<(&Name, &DeviceSpec)>> = BTreeMap::new();
-    let (mut connections, mut lines, mut links) =
-        (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    let mut connections = BTreeMap::new();
+    let mut lines = BTreeMap::new();
+    let mut links = BTreeMap::new();
     for (name, device) in &site.devices {
         findings.within(&["devices", name.as_str()], |findings| {
             let (first_name, first) = *links.entry(&device.address).or_insert((name, device));

@@ -99,7 +99,9 @@ fn check_names(findings: &mut Findings, site: &SiteSpec, publish: &PublishSpec) 
     let published = site.tags().filter(|(path, ..)| {
         publish.tags.is_empty() || globs.iter().any(|glob| glob.matches(path))
     });
-    let (mut dotted, mut long, mut is_empty) = (vec![], vec![], true);
+    let mut dotted = vec![];
+    let mut long = vec![];
+    let mut is_empty = true;
     for (path, _, tag) in published {
         is_empty = false;
         let suffix = if tag.access.is_writable() {

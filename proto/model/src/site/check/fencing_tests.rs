@@ -99,11 +99,9 @@ fn devices_on_one_connection_need_the_same_fencing() {
     let pair_errors = |first: Fencing, second: Fencing, address: &str| {
         let mut site = site_with_device(|d| d.fencing = first);
         let mut second_device = site.devices["chiller-1"].clone();
-        (
-            second_device.unit_id,
-            second_device.fencing,
-            second_device.address,
-        ) = (2, second, address.into());
+        second_device.unit_id = 2;
+        second_device.fencing = second;
+        second_device.address = address.into();
         site.devices.insert(name("chiller-2"), second_device);
         errors(&site)
     };
@@ -157,7 +155,8 @@ fn dangerous_tags_warn_without_a_fence_or_a_watchdog() {
     let with_valve = |fencing: Fencing, watchdog: Option<Duration>| {
         site_with_device(|d| {
             d.tags.insert(name("valve"), valve());
-            (d.fencing, d.watchdog) = (fencing, watchdog);
+            d.fencing = fencing;
+            d.watchdog = watchdog;
         })
     };
     let keys = |site: &SiteSpec| -> Vec<String> {

@@ -98,7 +98,8 @@ fn interlock_needs_writable_tags_in_one_segment() {
     );
     let mut two_segments = site();
     let mut device = two_segments.devices["chiller-1"].clone();
-    (device.segment, device.unit_id) = (name("hall"), 2);
+    device.segment = name("hall");
+    device.unit_id = 2;
     two_segments
         .segments
         .insert(name("hall"), SegmentSpec::default());
@@ -223,14 +224,12 @@ fn action_probe_must_be_a_separate_counter_tag() {
     );
     assert_eq!(probe_errors("missing"), ["action.probe"]);
     let by_itself = heater_errors(|tag| {
-        (tag.value_type, tag.action) = (
-            ValueType::U32,
-            Some(ActionSpec {
-                probe: Some(name("heater")),
-                within: None,
-                ..ActionSpec::default()
-            }),
-        )
+        tag.value_type = ValueType::U32;
+        tag.action = Some(ActionSpec {
+            probe: Some(name("heater")),
+            within: None,
+            ..ActionSpec::default()
+        });
     });
     assert_eq!(
         by_itself,
@@ -289,7 +288,9 @@ fn selections_and_ramps_need_a_writable_tag() {
         );
     }
     let read_only = heater_errors(|tag| {
-        (tag.access, tag.select, tag.ramp_per_s) = (Access::Read, Some(SECOND), Some(0.5))
+        tag.access = Access::Read;
+        tag.select = Some(SECOND);
+        tag.ramp_per_s = Some(0.5);
     });
     assert_eq!(read_only, ["select", "ramp"]);
 }

@@ -21,10 +21,8 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
         password,
         equipment_id,
     } = &*device.server;
-    let (is_opcua, is_secop) = (
-        device.driver == DriverKind::OpcUa,
-        device.driver == DriverKind::Secop,
-    );
+    let is_opcua = device.driver == DriverKind::OpcUa;
+    let is_secop = device.driver == DriverKind::Secop;
     let given = [
         ("fingerprint", fingerprint.is_some(), is_opcua),
         ("security", *is_unencrypted, is_opcua),

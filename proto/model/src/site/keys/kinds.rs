@@ -272,13 +272,11 @@ impl<V: 'static> Kind<V> {
     /// value.
     pub(crate) fn or(self, second: Self) -> Self {
         let format = Format::Or(Box::new(self.key.format), Box::new(second.key.format));
-        let (
-            Conversion { get, make },
-            Conversion {
-                get: get_second,
-                make: make_second,
-            },
-        ) = (self.access, second.access);
+        let Conversion { get, make } = self.access;
+        let Conversion {
+            get: get_second,
+            make: make_second,
+        } = second.access;
         let get: Get<V> = Box::new(move |value| {
             Some(get(value))
                 .filter(|it| *it != Setting::Absent)

@@ -122,13 +122,11 @@ pub enum Written {
 
 impl Key {
     /// Returns whether the key is read in this case. Otherwise it is an unknown key.
-    #[must_use]
     pub fn is_known(&self, case: &Case) -> bool {
         case.driver.is_none_or(self.drivers) && (self.when)(case)
     }
 
     /// Returns whether a valid file can have the key in this case.
-    #[must_use]
     pub fn is_allowed(&self, case: &Case) -> bool {
         self.is_known(case) && !self.is_refused && case.driver.is_none_or(self.valid_for)
     }
@@ -176,7 +174,6 @@ pub struct Keys {
 
 impl Keys {
     /// Returns the setting of one key, given one setting for each key.
-    #[must_use]
     pub fn find<'s>(&self, name: &str, settings: &'s [Setting]) -> &'s Setting {
         self.list
             .iter()

@@ -31,12 +31,10 @@ pub enum Setting {
 }
 
 impl Setting {
-    #[must_use]
     pub fn word(word: impl ToString) -> Self {
         Self::Word(word.to_string())
     }
 
-    #[must_use]
     pub fn as_table(&self) -> Option<&[Self]> {
         if let Self::Table(settings) = self {
             Some(settings)
@@ -140,7 +138,6 @@ pub enum Format {
 
 impl Format {
     /// Returns the keys of the table that a value of this format can be or contain.
-    #[must_use]
     pub fn keys(&self) -> Option<&'static Keys> {
         match self {
             Self::Table(keys) | Self::Group(keys) | Self::Named(keys) | Self::FormerName(keys) => {

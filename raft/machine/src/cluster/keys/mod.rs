@@ -46,7 +46,6 @@ pub enum KeyStage {
 
 impl KeyStage {
     /// Returns the stable name of the stage.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Clear => "clear",
@@ -84,7 +83,6 @@ pub struct KeyState {
 
 impl KeyState {
     /// Returns whether no node treats an unauthenticated client as a node.
-    #[must_use]
     pub const fn is_secured(&self) -> bool {
         self.secured
     }
@@ -143,13 +141,11 @@ pub enum KeyCommand {
 
 impl Machine {
     /// Returns the state of the site's keys.
-    #[must_use]
     pub const fn keys(&self) -> &KeyState {
         &self.keys
     }
 
     /// Returns the names of the nodes that have not yet reported the current key step as reached.
-    #[must_use]
     pub fn nodes_awaited_for_keys(&self) -> Vec<String> {
         self.keys
             .awaited
@@ -203,7 +199,8 @@ impl Machine {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         if self.keys.stage == KeyStage::Clear {
             // A single node has no peers to wait for.
-            (self.keys.authorities, self.keys.secured) = (vec![authority], self.nodes.len() == 1);
+            self.keys.authorities = vec![authority];
+            self.keys.secured = self.nodes.len() == 1;
             self.enter_stage(
                 if self.keys.secured {
                     KeyStage::Secure
@@ -228,7 +225,8 @@ impl Machine {
         }
         self.check_not_beyond(KeyStage::Secure)?;
         if self.keys.stage != KeyStage::Clear && !self.keys.undoing {
-            (self.keys.undoing, self.keys.secured) = (true, false);
+            self.keys.undoing = true;
+            self.keys.secured = false;
             self.keys.invites.clear();
             self.enter_next_stage(actor);
         }
@@ -297,8 +295,9 @@ impl Machine {
             KeyStage::Using => self.keys.authorities.reverse(),
             KeyStage::Listening | KeyStage::Speaking | KeyStage::Trusting => {}
         }
-        (self.keys.stage, self.keys.step, self.keys.awaited) =
-            (stage, step, self.nodes.keys().copied().collect());
+        self.keys.stage = stage;
+        self.keys.step = step;
+        self.keys.awaited = self.nodes.keys().copied().collect();
     }
 
     /// Checks that the site has keys, and that all its nodes accept only authenticated members.

@@ -87,7 +87,6 @@ pub struct ControlLock {
 
 impl ControlLock {
     /// Returns the time from which others may take the lock; `None` if no user has requested it.
-    #[must_use]
     pub fn handover_at(&self) -> Option<Timestamp> {
         self.handover_request
             .as_ref()
@@ -137,7 +136,6 @@ pub enum LockLossCause {
 
 impl LockLossCause {
     /// Describes the cause, as a phrase that follows "it".
-    #[must_use]
     pub fn describe(&self) -> Message {
         match self {
             Self::Expired => msg!(lock_expired),

@@ -22,7 +22,6 @@ impl Machine {
 
     /// Returns the lock that covers a device. There is at most one, unless the configuration has
     /// changed since the locks were taken. In that case the oldest lock counts.
-    #[must_use]
     pub fn control_lock_of(&self, device: &str) -> Option<(&Scope, &ControlLock)> {
         let covering = self
             .control_locks()

@@ -44,7 +44,6 @@ pub struct Assignment {
 impl Machine {
     /// Returns whether a tag belongs to an actor, and the site's feature level has the rules for
     /// actors.
-    #[must_use]
     pub fn is_actor_tag(&self, tag: &TagPath) -> bool {
         self.feature_level() >= FeatureLevel::Four
             && self

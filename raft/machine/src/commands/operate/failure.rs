@@ -65,7 +65,6 @@ impl Machine {
 
     /// Returns whether a node must report that it has returned this command to its caller. The
     /// record may come from the leader, and be newer than this replica.
-    #[must_use]
     pub fn may_await_caller(&self, record: &TagCommand) -> bool {
         if self.feature_level < FeatureLevel::Five || !has_failed(record) || !is_attended(record) {
             return false;

@@ -51,7 +51,6 @@ pub enum RampOp {
 
 impl RampOp {
     /// Returns the name that the audit log uses.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Pause => "hold",
@@ -92,7 +91,6 @@ pub enum RampState {
 
 impl RampState {
     /// Returns the stable name that clients see.
-    #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Ramping => "ramping",
@@ -132,7 +130,6 @@ pub struct Ramp {
 impl Ramp {
     /// Estimates from the owner's last report when the ramp will reach its target; `None` if the
     /// ramp is not moving.
-    #[must_use]
     pub fn arrival(&self) -> Option<Timestamp> {
         let (from, at) = self
             .start
@@ -152,7 +149,6 @@ impl Ramp {
 impl Machine {
     /// Returns the latest ramp of a tag; `None` if its setpoint is written in one step, or if no
     /// owner has started the ramp.
-    #[must_use]
     pub fn ramp(&self, tag: &TagPath) -> Option<&Ramp> {
         self.operate.ramps.get(tag)
     }
@@ -308,7 +304,6 @@ impl Machine {
     }
 
     /// Returns the ramp of a command.
-    #[must_use]
     pub fn ramp_of(&self, record: &TagCommand) -> Option<&Ramp> {
         self.ramp(&record.tag)
             .filter(|ramp| ramp.belongs_to(record))
@@ -347,7 +342,9 @@ impl Machine {
             }
             _ => return Ok(Reply::Command(record)),
         };
-        (ramp.since, ramp.by, ramp.reason) = (self.time, actor.to_owned(), reason.to_owned());
+        ramp.since = self.time;
+        ramp.by = actor.to_owned();
+        ramp.reason = reason.to_owned();
         let detail = msg!(ramp_operation, op.as_str(), text::value(&ramp.target));
         self.write_audit(AuditEvent {
             actor,
@@ -514,7 +511,8 @@ impl Machine {
             // after 2^64 changes of one tag.
             let revision = previous.revision.next();
             let state = CommandState::Verified;
-            let (actor, reason) = (ramp.by.clone(), ramp.reason.clone());
+            let actor = ramp.by.clone();
+            let reason = ramp.reason.clone();
             let setpoint = Setpoint {
                 value,
                 revision,
@@ -559,7 +557,9 @@ impl Machine {
             CommandState::Committed | CommandState::Dispatched => {}
             CommandState::Written | CommandState::Verified | CommandState::VerifyFailed => {
                 if ramp.state != RampState::Done {
-                    (ramp.state, ramp.since, ramp.position) = (RampState::Done, self.time, None);
+                    ramp.state = RampState::Done;
+                    ramp.since = self.time;
+                    ramp.position = None;
                 }
             }
             _ => drop(self.operate.ramps.remove(&record.tag)),

@@ -55,7 +55,6 @@ pub struct Selection {
 
 impl Machine {
     /// Returns a tag's selection, if it has a valid one.
-    #[must_use]
     pub fn selection(&self, tag: &TagPath) -> Option<&Selection> {
         self.operate
             .selections

@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 impl Machine {
     /// Returns the stop action of a setpoint.
-    #[must_use]
     pub fn stop_action(&self, setpoint: &TagPath) -> Option<TagPath> {
         self.site
             .stop_action(setpoint)
@@ -22,7 +21,6 @@ impl Machine {
 
     /// Returns whether a command is a stop. It then overtakes other commands, and no hold, control
     /// lock or interlock blocks it.
-    #[must_use]
     pub fn is_stop(&self, record: &TagCommand) -> bool {
         record.kind == CommandKind::Action
             && self
@@ -32,7 +30,6 @@ impl Machine {
 
     /// Returns the value to write if a request for an action is a stop. With another value or with
     /// arguments, it could do anything.
-    #[must_use]
     pub fn accept_as_stop(
         &self,
         tag: &TagPath,
@@ -153,8 +150,8 @@ impl Machine {
             )
         {
             let setpoint = Arc::make_mut(setpoint);
-            (setpoint.state, setpoint.revision) =
-                (CommandState::Cancelled, setpoint.revision.next());
+            setpoint.state = CommandState::Cancelled;
+            setpoint.revision = setpoint.revision.next();
             effects.push(Effect::TagChanged { tag: tag.clone() });
         }
     }

@@ -16,7 +16,6 @@ const WARNINGS_MAX: usize = 1_000;
 
 impl Machine {
     /// Warns of the latches, holds, setpoints and work that a configuration would change or end.
-    #[must_use]
     pub fn edit_warnings(&self, next: &SiteSpec) -> Vec<Problem> {
         let review = Review {
             machine: self,
@@ -31,7 +30,6 @@ impl Machine {
     }
 
     /// Returns the current paths of the tags whose numbers a configuration gives another meaning.
-    #[must_use]
     pub fn tags_rescaled_by(&self, next: &SiteSpec) -> BTreeSet<TagPath> {
         let edits = Succession::new(&self.site, next).edits.into_iter();
         edits

@@ -223,7 +223,8 @@ pub(crate) fn resolve(command: &mut AlarmCommand, machine: &Machine, now: Timest
                 .for_each(|report| from_now(&mut report.at));
             if *epoch == Epoch(CURRENT) {
                 let ownership = machine.ownership(segment);
-                (*node, *epoch) = (ownership.owner.unwrap_or(*node), ownership.epoch);
+                *node = ownership.owner.unwrap_or(*node);
+                *epoch = ownership.epoch;
             }
         }
         AlarmCommand::ReportSystem { node, session, .. } if *session == SessionId(CURRENT) => {
@@ -238,7 +239,8 @@ pub(crate) fn resolve(command: &mut AlarmCommand, machine: &Machine, now: Timest
             ..
         } if *epoch == Epoch(CURRENT) => {
             let ownership = machine.ownership(segment);
-            (*node, *epoch) = (ownership.owner.unwrap_or(*node), ownership.epoch);
+            *node = ownership.owner.unwrap_or(*node);
+            *epoch = ownership.epoch;
         }
         AlarmCommand::ReportSystem { .. }
         | AlarmCommand::ReportOwner { .. }

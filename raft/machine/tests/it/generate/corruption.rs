@@ -202,7 +202,8 @@ pub(crate) fn corruptions() -> BoxedStrategy<Vec<Corruption>> {
         |dump| change_commands(dump, |record| record.deadline = Timestamp(i64::MAX)),
         |dump| {
             dump.control_locks.held.values_mut().for_each(|control| {
-                (control.until, control.duration) = (Timestamp(i64::MAX), Duration::MAX)
+                control.until = Timestamp(i64::MAX);
+                control.duration = Duration::MAX;
             })
         },
         |dump| {
@@ -219,7 +220,9 @@ pub(crate) fn corruptions() -> BoxedStrategy<Vec<Corruption>> {
         },
         |dump| {
             dump.interlocks.states.values_mut().for_each(|state| {
-                (state.epoch, state.latched, state.verdict) = (Epoch::MAX, true, None)
+                state.epoch = Epoch::MAX;
+                state.latched = true;
+                state.verdict = None;
             })
         },
         |dump| {

@@ -58,7 +58,8 @@ pub(crate) fn resolve(command: &mut OperateCommand, machine: &Machine) {
     } = command;
     let ownership = machine.ownership(tag.segment());
     if *epoch == Epoch(super::ownership::CURRENT) {
-        (*node, *epoch) = (ownership.owner.unwrap_or(*node), ownership.epoch);
+        *node = ownership.owner.unwrap_or(*node);
+        *epoch = ownership.epoch;
         tag.segment().clone_into(segment);
         *command = machine
             .setpoint(tag)

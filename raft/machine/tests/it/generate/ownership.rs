@@ -175,7 +175,8 @@ pub(crate) fn resolve(command: &mut LogCommand, machine: &Machine, now: Timestam
     let resolve_owner = |node: &mut NodeId, segment: &str, epoch: &mut Epoch| {
         if epoch.0 == CURRENT {
             let ownership = machine.ownership(segment);
-            (*node, *epoch) = (ownership.owner.unwrap_or(*node), ownership.epoch);
+            *node = ownership.owner.unwrap_or(*node);
+            *epoch = ownership.epoch;
         }
     };
     match command {
@@ -215,7 +216,9 @@ pub(crate) fn resolve(command: &mut LogCommand, machine: &Machine, now: Timestam
                 .filter(|_| *epoch == Epoch(CURRENT))
             {
                 Some((owner, (owned_segment, owned_epoch))) => {
-                    (*node, *segment, *epoch) = (owner, owned_segment, owned_epoch)
+                    *node = owner;
+                    *segment = owned_segment;
+                    *epoch = owned_epoch;
                 }
                 // Occasionally, an owner releases a segment without being asked to.
                 None if *node > NodeId(2) => resolve_owner(node, segment, epoch),

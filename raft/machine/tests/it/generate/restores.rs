@@ -40,7 +40,9 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
     });
     let state = prop_oneof![8 => Just(CommandState::Verified), 2 => Just(CommandState::Written), 1 => Just(CommandState::Failed)];
     let report = state.prop_map(|state| {
-        let (id, epoch, time) = (ROW_IN_PROGRESS, Epoch(1), Timestamp(0));
+        let id = ROW_IN_PROGRESS;
+        let epoch = Epoch(1);
+        let time = Timestamp(0);
         let report = CommandReport {
             id,
             epoch,

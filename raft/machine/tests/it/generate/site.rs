@@ -241,7 +241,8 @@ fn alarms() -> Vec<AlarmSpec> {
             ..Levels::default()
         })
     };
-    let (on_delay, off_delay) = (Duration::from_secs(5), Duration::from_secs(3));
+    let on_delay = Duration::from_secs(5);
+    let off_delay = Duration::from_secs(3);
     let high = AlarmSpec {
         name: name("high"),
         kind: kind(),

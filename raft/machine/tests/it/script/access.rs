@@ -179,10 +179,8 @@ pub(crate) fn authorized_callers(
     command: &LogCommand,
 ) -> String {
     let is_authorized = |command: LogCommand| {
-        let (precheck, mut copy) = (
-            machine.authorize_command(&command, at.time),
-            machine.clone(),
-        );
+        let precheck = machine.authorize_command(&command, at.time);
+        let mut copy = machine.clone();
         let reply = copy.apply(at, command).reply.map(drop);
         let is_denied = reply.as_ref().is_err_and(|rejection| {
             (ErrorCode::ProofNeeded..=ErrorCode::Forbidden).contains(&rejection.code)

@@ -33,7 +33,8 @@ pub(crate) fn command(
             .parse::<u64>()
             .map_err(|error| error.to_string())
     };
-    let (actor, reason) = (text("by"), text("because"));
+    let actor = text("by");
+    let reason = text("because");
     let alarm = || id(args.arg(1)?);
     Ok(Some(match args.arg(0)? {
         "words" => {
@@ -170,7 +171,9 @@ fn system_reports(args: &ScriptArgs) -> Result<Vec<SystemReport>, String> {
 pub(crate) fn add_alarm(args: &ScriptArgs, site: &mut SiteSpec) -> Result<(), String> {
     let mut path = args.arg(1)?.split('/');
     let mut part = || path.next().ok_or("write an alarm as device/tag/alarm");
-    let (device, tag, alarm) = (part()?, part()?, part()?);
+    let device = part()?;
+    let tag = part()?;
+    let alarm = part()?;
     let tag = site
         .devices
         .get_mut(device)

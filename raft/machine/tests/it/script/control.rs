@@ -29,7 +29,8 @@ pub(crate) fn command(args: &ScriptArgs, now: Timestamp) -> Result<Option<LogCom
 fn interlock(args: &ScriptArgs, now: Timestamp) -> Result<LogCommand, String> {
     let text = |key: &str| args.key(key).unwrap_or("").to_owned();
     let name = || site_config::name(args.arg(2)?);
-    let (actor, reason) = (text("by"), text("because"));
+    let actor = text("by");
+    let reason = text("because");
     Ok(match args.arg(1)? {
         "report" => LogCommand::Interlock(report(args)?),
         "reset" => Operation::Interlock(name()?, InterlockOp::Reset)
@@ -93,7 +94,9 @@ fn report(args: &ScriptArgs) -> Result<InterlockCommand, String> {
 fn control_lock(args: &ScriptArgs) -> Result<LogCommand, String> {
     let text = |key: &str| args.key(key).unwrap_or("").to_owned();
     let scope = Scope::parse(args.arg(2)?).ok_or("invalid scope")?;
-    let (actor, client, reason) = (text("by"), text("through"), text("because"));
+    let actor = text("by");
+    let client = text("through");
+    let reason = text("because");
     Ok(match args.arg(1)? {
         "take" => {
             let duration = args
@@ -132,7 +135,8 @@ pub(crate) fn show_control(
             .handover_request
             .as_ref()
             .map_or(String::new(), handover);
-        let (since, until) = (seconds(control.since), seconds(control.until));
+        let since = seconds(control.since);
+        let until = seconds(control.until);
         format!(
             "{scope}: {} through {:?} since {since} until {until}{handover}",
             control.holder, control.client

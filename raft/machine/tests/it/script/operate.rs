@@ -21,7 +21,8 @@ use labkeeper_model::{CommandId, Epoch, TagPath, Timestamp};
 /// command.
 pub(crate) fn command(args: &ScriptArgs, now: Timestamp) -> Result<Option<LogCommand>, String> {
     let text = |key: &str| args.key(key).unwrap_or("").to_owned();
-    let (actor, reason) = (text("by"), text("because"));
+    let actor = text("by");
+    let reason = text("because");
     Ok(Some(match args.arg(0)? {
         "run" => Operation::Action(ActionRequest {
             id: command_id(args)?,

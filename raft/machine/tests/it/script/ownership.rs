@@ -110,8 +110,12 @@ pub(crate) fn command(
             let (devices_reached, devices) = fraction(args.arg(3)?)?;
             let [connected, read, enabled] = ["connected", "read", "enabled"]
                 .map(|key| interpreter::offset(now, args.key(key).unwrap_or("0s")));
-            let (connected, read, enabled) = (connected?, read?, enabled?);
-            let (node, segment, epoch) = (node()?, segment()?, epoch()?);
+            let connected = connected?;
+            let read = read?;
+            let enabled = enabled?;
+            let node = node()?;
+            let segment = segment()?;
+            let epoch = epoch()?;
             LogCommand::ReportTakeover {
                 node: NodeId(node),
                 segment,

@@ -167,7 +167,8 @@ fn describe_session(node: u64, session: &labkeeper_machine::Session) -> String {
     let end = session
         .ended
         .map_or(String::new(), |ended| format!(", ended {}", seconds(ended)));
-    let (opened, renewed) = (seconds(session.opened), seconds(session.renewed));
+    let opened = seconds(session.opened);
+    let renewed = seconds(session.renewed);
     format!(
         "node {node}: session {}, opened {opened}, renewal {} at {renewed}{end}",
         session.id, session.seq

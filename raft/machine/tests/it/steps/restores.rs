@@ -75,7 +75,8 @@ fn check_new_rows(
 }
 
 fn check_state(restore: &Restore, machine: &Machine) -> Result<(), TestCaseError> {
-    let (rows, results) = (&restore.request.rows, &restore.results);
+    let rows = &restore.request.rows;
+    let results = &restore.results;
     for (number, (row, result)) in rows.iter().zip(results).enumerate() {
         let has_succeeded = result.is_ended && !result.is_failure();
         // Only rows to safe values follow a forced row, which `check_restores` checks.

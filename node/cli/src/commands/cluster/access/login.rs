@@ -84,7 +84,8 @@ pub(crate) async fn login(args: LoginArgs) -> Result<(), CliError> {
         )
         .await?
     };
-    let (id, user) = (identity.site_id.clone(), identity.name.clone());
+    let id = identity.site_id.clone();
+    let user = identity.name.clone();
     let file = credentials::save(SiteCredentials {
         id,
         endpoints: args.client.endpoint,

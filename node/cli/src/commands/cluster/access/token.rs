@@ -152,10 +152,8 @@ async fn revoke(
         }
         id => id,
     };
-    let (token_id, user_name) = (
-        id.clone().unwrap_or_default(),
-        user.clone().unwrap_or_default(),
-    );
+    let token_id = id.clone().unwrap_or_default();
+    let user_name = user.clone().unwrap_or_default();
     let text = if id.is_some() {
         format!("revoked token {token_id}")
     } else {

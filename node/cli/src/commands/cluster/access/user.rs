@@ -122,7 +122,8 @@ async fn list(client: &Client, output: Output) -> Result<(), CliError> {
     })
     .await?
     .people;
-    let (mut objects, mut rows) = (vec![], vec![row(["NAME", "LOGIN", "GRANTS"])]);
+    let mut objects = vec![];
+    let mut rows = vec![row(["NAME", "LOGIN", "GRANTS"])];
     for v1::PersonStatus {
         name,
         grants,

@@ -173,7 +173,9 @@ pub(crate) fn restore(file: &Path, state: &Machine, data_dir: &Path, new_site_id
         ));
     }
     for gap in store.index().missing(1, recent.last()) {
-        let (first, last, data_dir) = (gap.start(), gap.end(), data_dir.display());
+        let first = gap.start();
+        let last = gap.end();
+        let data_dir = data_dir.display();
         note(format!(
             "warning: the audit entries {first} to {last} were not found; if an archive has them, copy it into {data_dir}"
         ));

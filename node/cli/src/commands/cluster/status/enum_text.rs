@@ -9,7 +9,6 @@ fn keyword(name: &str, prefix: &str) -> String {
 }
 
 /// Returns the stable keyword of a node role.
-#[must_use]
 pub(super) fn role(number: i32) -> &'static str {
     match v1::NodeRole::try_from(number) {
         Ok(v1::NodeRole::Leader) => "leader",
@@ -22,7 +21,6 @@ pub(super) fn role(number: i32) -> &'static str {
 
 /// Returns the stable keyword for the reason why a segment was assigned to its owner. Returns
 /// `None` if the reason is unspecified or unknown to this version.
-#[must_use]
 pub(super) fn cause(number: i32) -> Option<String> {
     let cause = v1::GrantCause::try_from(number)
         .ok()
@@ -31,7 +29,6 @@ pub(super) fn cause(number: i32) -> Option<String> {
 }
 
 /// Describes why a segment was assigned to its owner, as a clause that can follow "because".
-#[must_use]
 pub(super) fn describe_cause(number: i32) -> &'static str {
     match v1::GrantCause::try_from(number).unwrap_or_default() {
         v1::GrantCause::Unspecified => "of an unknown cause",
@@ -50,7 +47,6 @@ pub(super) fn describe_cause(number: i32) -> &'static str {
 }
 
 /// Returns the stable keyword for the outcome of a new owner's reconciliation of a setpoint.
-#[must_use]
 pub(crate) fn outcome(number: i32) -> String {
     keyword(
         v1::ReconcileOutcome::try_from(number)
@@ -61,7 +57,6 @@ pub(crate) fn outcome(number: i32) -> String {
 }
 
 /// Returns the stable keyword for the reason of a write hold.
-#[must_use]
 pub(crate) fn hold_reason(number: i32) -> String {
     keyword(
         v1::TagHoldReason::try_from(number)
@@ -72,7 +67,6 @@ pub(crate) fn hold_reason(number: i32) -> String {
 }
 
 /// Describes the reason of a write hold.
-#[must_use]
 pub(super) fn describe_hold(number: i32) -> &'static str {
     match v1::TagHoldReason::try_from(number).unwrap_or_default() {
         v1::TagHoldReason::Unspecified => "held after a takeover",

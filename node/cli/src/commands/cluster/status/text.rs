@@ -16,7 +16,6 @@ use std::time::Duration;
 const TAKEOVERS_SHOWN: usize = 5;
 
 /// Formats the cluster status.
-#[must_use]
 pub(crate) fn text(status: &v1::GetClusterStatusResponse) -> String {
     text_at(status, labkeeper_host::clock::now())
 }
@@ -84,8 +83,11 @@ fn headline(status: &v1::GetClusterStatusResponse) -> String {
     } else {
         format!("leader {}", status.leader)
     };
-    let (term, reporter) = (status.term, &status.answered_by);
-    let (name, version, level) = (&status.site_name, status.site_version, status.level.max(1));
+    let term = status.term;
+    let reporter = &status.answered_by;
+    let name = &status.site_name;
+    let version = status.site_version;
+    let level = status.level.max(1);
     format!(
         "site {name:?}, version {version}, feature level {level}; {leader}, term {term}; reported by {reporter}"
     )
@@ -279,14 +281,12 @@ fn segment_warnings(segment: &v1::SegmentStatus, now: Timestamp) -> Vec<String> 
         )
     });
     let drifting = segment.drifting.iter().map(|drifting| {
-        let (setpoint, actual) = (
-            format_value(drifting.desired.as_ref()),
-            format_value(
-                drifting
-                    .drift
-                    .as_ref()
-                    .and_then(|drift| drift.actual.as_ref()),
-            ),
+        let setpoint = format_value(drifting.desired.as_ref());
+        let actual = format_value(
+            drifting
+                .drift
+                .as_ref()
+                .and_then(|drift| drift.actual.as_ref()),
         );
         let outcome = enum_text::outcome(drifting.drift.as_ref().map_or(0, |drift| drift.outcome));
         format!(
@@ -405,7 +405,6 @@ fn format_duration(ms: u64) -> String {
 }
 
 /// Describes a takeover in one line: "cryo: lab-b -> lab-a, uncontrolled for 1911 ms".
-#[must_use]
 pub(crate) fn describe_takeover(takeover: &v1::TakeoverStatus) -> String {
     let v1::TakeoverStatus {
         segment, from, to, ..

@@ -14,7 +14,6 @@ const WIDTH_MAX: usize = 140;
 const BUSY_MIN: Duration = Duration::from_millis(100);
 
 /// Formats the tree as lines.
-#[must_use]
 pub(super) fn lines(tree: &v1::Tree) -> Vec<String> {
     let header = row(["TASK", "STATE", "FOR", "RESTARTS", "MAILBOX", "LAST EXIT"]);
     let rows = tree

@@ -585,10 +585,8 @@ mod tests {
                 .find(|finding| finding.check == "timing")
                 .map(|finding| format!("{}: {}", finding.verdict, finding.text))
         };
-        let (fast, slow) = (
-            "0.66 s (renew 75ms, lease 500ms, guard 150ms)",
-            "1.68 s (renew 75ms, lease 1.5s, guard 150ms)",
-        );
+        let fast = "0.66 s (renew 75ms, lease 500ms, guard 150ms)";
+        let slow = "1.68 s (renew 75ms, lease 1.5s, guard 150ms)";
         let same = Some(format!(
             "ok: a failed node's segments are reassigned after {fast}"
         ));

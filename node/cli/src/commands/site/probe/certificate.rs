@@ -40,7 +40,8 @@ pub(super) fn run(args: &CertificateArgs) -> Result<(), CliError> {
             )
         })?;
     }
-    let (private, public) = (private.display(), public.display());
+    let private = private.display();
+    let public = public.display();
     Output { json: false }.lines(format!(
         "Add {public} to the server's trusted certificates. Then store the key in the site:\n  labkeeper secret set {name} < {private}"
     ))

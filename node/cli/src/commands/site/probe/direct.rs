@@ -74,7 +74,8 @@ impl<'a> DirectConnection<'a> {
             note(format!(
                 "{error}; retrying with long pauses, which some devices need (--limits detects them)"
             ));
-            (self.pause, self.after_connect) = (PAUSE_MAX, AFTER_CONNECT_MAX);
+            self.pause = PAUSE_MAX;
+            self.after_connect = AFTER_CONNECT_MAX;
             response = self.send(request).await;
         }
         response.map_err(|error| no_response_error(&error))

@@ -55,7 +55,8 @@ pub(super) async fn run(args: &ProbeArgs, request: ProbeRequest<'_>) -> Result<(
         limits.pause_ms = Some(shortest_pause(&mut device, request).await.as_millis());
         note("testing long requests");
         let (cells_max, beyond) = longest_request(&mut device, span).await;
-        (limits.cells_max, limits.beyond) = (Some(cells_max), beyond);
+        limits.cells_max = Some(cells_max);
+        limits.beyond = beyond;
     }
     // Behind a gate, connection tests would measure the gate instead of the device.
     if !args.gate {

@@ -101,10 +101,8 @@ impl<'a> OwnerConnection<'a> {
     }
 
     async fn call(&self, question: &str, retry: Retry) -> Result<v1::ProbeDeviceResponse, Failure> {
-        let (address, unit) = (
-            self.args.address.host_port.clone(),
-            self.args.unit.map(u32::from),
-        );
+        let address = self.args.address.host_port.clone();
+        let unit = self.args.unit.map(u32::from);
         let request = v1::ProbeDeviceRequest {
             address,
             unit,

@@ -38,10 +38,8 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
             "use a form such as mqtt://broker 'weather/#'",
         ));
     }
-    let (filter, time) = (
-        args.what.first().map_or("#", String::as_str),
-        args.watch.unwrap_or(LISTEN_FOR),
-    );
+    let filter = args.what.first().map_or("#", String::as_str);
+    let time = args.watch.unwrap_or(LISTEN_FOR);
     let login = BrokerLogin {
         user: args.user.clone(),
         password: None,
