@@ -61,7 +61,7 @@ def test_command_line_stops_a_run_by_its_number_or_its_program(start):
     site, lab = start()
     assert "nothing was stopped" in site.cli("stop", TIDY)
 
-    for name in ("NUMBER", "steps"):
+    for name in ("NUMBER", "steps", f"{TIDY}/running"):
         run = lab.start_run(TIDY, {"dwell": "1h"})
         until(lambda run=run: lab.get_run(run.id).state == "running", "the run has begun")
 

@@ -53,7 +53,7 @@ pub(super) async fn find(
         .into_iter()
         .find(|text| TagPath::parse(text).is_ok())
     {
-        return Ok(Target::Tag(tag.to_owned()));
+        return tag_or_its_program(args, tag).await;
     }
 
     if CommandId::parse(word).is_some() {
@@ -93,6 +93,18 @@ pub(super) async fn find(
         Some(_) => {}
     }
     only(word, found)
+}
+
+/// Returns the tag, or the program if the tag is its `running`. Only the program's stop ends a run.
+async fn tag_or_its_program(args: &ClientArgs, tag: &str) -> Result<Target, CliError> {
+    if let Some(device) = tag.strip_suffix("/running")
+        && let (_, Some(site)) = fetch_config(args).await?
+        && let [program @ Target::Program(_)] = in_site(&site, device).as_slice()
+    {
+        return Ok(program.clone());
+    }
+
+    Ok(Target::Tag(tag.to_owned()))
 }
 
 /// Returns the devices, programs and writable tags whose paths end with `word`.
