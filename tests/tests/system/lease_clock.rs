@@ -4,9 +4,11 @@
 //! Takeovers are checked by the order in which writes reached the devices, because no node's clock
 //! can be trusted here.
 
+use labkeeper_tests::chaos::load::run_then_stop;
 use labkeeper_tests::chaos::outage::until_controlled;
 use labkeeper_tests::{Cluster, Evidence, Lab, Nemesis, Setup, Step, Victim};
 use std::time::{Duration, Instant};
+use tokio::sync::watch;
 
 const HOUR_MS: i64 = 3_600_000;
 /// Longer than the lease, its guard interval and an election together.
@@ -56,6 +58,7 @@ async fn takeovers_are_safe_while_clocks_drift_against_each_other() -> anyhow::R
     let mut nemesis = Nemesis::default();
     let mut evidence = Evidence::default();
     let (owner, epoch) = cluster.owner_and_epoch("cryo").await?;
+    let clients = cluster.clients();
     let others = cluster.clients_except(owner);
     // The worst case: the owner's clock is slow, so its lease seems to last longest, and all other
     // clocks are fast.
@@ -66,31 +69,44 @@ async fn takeovers_are_safe_while_clocks_drift_against_each_other() -> anyhow::R
             .map(|node| Step::ClockRate(Victim::Node(node), 1.01)),
     );
     nemesis.run(&mut cluster, &drift).await?;
-    for (n, fault) in [
-        Step::Freeze(Victim::Node(owner)),
-        Step::Isolate(Victim::Node(owner)),
-    ]
-    .into_iter()
-    .enumerate()
-    {
-        nemesis
-            .run(&mut cluster, std::slice::from_ref(&fault))
-            .await?;
-        let gap =
-            until_controlled(&others, "cryo/bank-cryo/s03", 10 + n as u64, Instant::now()).await?;
-        println!("{fault:?} with clocks 2 % apart: controlled again after {gap:?}");
-        nemesis
-            .run(
-                &mut cluster,
-                &[
-                    Step::Wait(FAULT_DURATION.saturating_sub(gap)),
-                    Step::Unfreeze,
-                    Step::Heal,
-                ],
-            )
-            .await?;
-        cluster.wait_segments_at_home().await?;
-    }
+
+    let faults = async {
+        for (n, fault) in [
+            Step::Freeze(Victim::Node(owner)),
+            Step::Isolate(Victim::Node(owner)),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            nemesis
+                .run(&mut cluster, std::slice::from_ref(&fault))
+                .await?;
+            let gap =
+                until_controlled(&others, "cryo/bank-cryo/s03", 10 + n as u64, Instant::now())
+                    .await?;
+            println!("{fault:?} with clocks 2 % apart: controlled again after {gap:?}");
+            nemesis
+                .run(
+                    &mut cluster,
+                    &[
+                        Step::Wait(FAULT_DURATION.saturating_sub(gap)),
+                        Step::Unfreeze,
+                        Step::Heal,
+                    ],
+                )
+                .await?;
+            cluster.wait_segments_at_home().await?;
+        }
+        anyhow::Ok(())
+    };
+    // A node reports only its latest grants, and a busy host causes more takeovers than that.
+    let (done, is_done) = watch::channel(false);
+    let ((), injected) = tokio::join!(
+        evidence.collect_grants_until(&clients, is_done),
+        run_then_stop(done, faults)
+    );
+    injected?;
+
     assert!(cluster.owner_and_epoch("cryo").await?.1 > epoch + 2);
     evidence.check_without_clocks(&cluster).await?;
     cluster.finish()
