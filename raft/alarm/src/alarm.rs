@@ -7,7 +7,7 @@ use labkeeper_model::{Message, Name, Timestamp, Value, legacy_text};
 use std::collections::BTreeSet;
 
 /// Maximum number of comments that are stored with an alarm. This is enough for one shift. Older
-/// comments remain in the journal.
+/// comments remain in the alarm journal.
 pub const COMMENTS_MAX: usize = 5;
 
 /// The complete state of one alarm.
@@ -178,7 +178,7 @@ impl Alarm {
     }
 
     /// Returns whether the alarm is announced to operators: it is not overridden, and its priority
-    /// is not diagnostic (journal only).
+    /// is not diagnostic (alarm journal only).
     pub fn is_shown(&self) -> bool {
         !self.overrides.any() && self.priority != Priority::Diagnostic
     }
@@ -202,6 +202,7 @@ impl Alarm {
             }
             (None, Condition::Normal | Condition::OffDelay { .. }) => None,
         };
+
         ReportedState {
             active,
             bad: self.quality != Quality::Good,

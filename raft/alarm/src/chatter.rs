@@ -6,9 +6,9 @@
 //! ```
 //!
 //! During an episode the alarm is shown as active throughout and is not announced again. The
-//! journal counts the cycles instead of listing them. It gets one row a minute, averaged from the
-//! start of the episode and including the rows of the first cycles. So an hour of chattering takes
-//! 60 rows, however fast the alarm cycles.
+//! alarm journal counts the cycles instead of listing them. It gets one row a minute, averaged from
+//! the start of the episode and including the rows of the first cycles. So an hour of chattering
+//! takes 60 rows, however fast the alarm cycles.
 //!
 //! `step/merging.rs` has the events that end an episode early.
 //!
@@ -65,8 +65,10 @@ impl Chatter {
         self.recent
             .retain(|ended| now.saturating_since(*ended) < CHATTER_PERIOD);
         self.recent.push(now);
+
         let excess = self.recent.len().saturating_sub(CHATTER_CYCLES);
         self.recent.drain(..excess);
+
         self.recent.len() >= CHATTER_CYCLES
     }
 
@@ -89,6 +91,7 @@ impl Chatter {
         // 2 + 1 = 5 at the third cycle.
         let earlier = u32::try_from(self.recent.len().saturating_sub(1)).unwrap_or(u32::MAX);
         let began = self.recent.first().copied().unwrap_or(now);
+
         self.episode = Some(Episode {
             began,
             last: now,

@@ -42,13 +42,17 @@ impl Step<'_> {
     /// state of the condition during that time is unknown. From feature level 5 on, a short gap
     /// only pauses an on-delay, as it does at the owner.
     fn set_quality_good(&mut self, value: Option<Value>) {
-        self.alarm.value = value.or(self.alarm.value.take());
+        if value.is_some() {
+            self.alarm.value = value;
+        }
+
         let Quality::Bad {
             since: bad_since, ..
         } = self.alarm.quality
         else {
             return;
         };
+
         let gap = self.now.saturating_since(bad_since);
         let is_pause = gap <= AlarmReport::PAUSE_MAX && !self.merges_all_cycles();
 
@@ -62,6 +66,7 @@ impl Step<'_> {
             }
             Condition::Normal | Condition::Active { .. } => {}
         }
+
         self.write(Transition::Quality, automatic("good"));
     }
 
@@ -86,6 +91,7 @@ impl Step<'_> {
             episode.severity = severity;
             return self.escalate(known, severity);
         }
+
         match self.alarm.condition {
             Condition::Normal if self.may_raise_at_once() => self.raise(severity),
             Condition::Normal => {
@@ -121,12 +127,15 @@ impl Step<'_> {
 
         let now = self.now;
         if let Some(episode) = self.alarm.chatter.episode.as_mut() {
-            if std::mem::replace(&mut episode.active, false) {
+            let was_active = episode.active;
+            episode.active = false;
+            if was_active {
                 episode.count(1, now);
                 self.alarm.chatter.total = self.alarm.chatter.total.saturating_add(1);
             }
             return;
         }
+
         match self.alarm.condition {
             Condition::Normal | Condition::OffDelay { .. } => {}
             Condition::OnDelay { .. } => {
@@ -146,6 +155,7 @@ impl Step<'_> {
     /// Begins an occurrence. It is announced unless it is a repeat.
     pub(super) fn raise(&mut self, severity: u8) {
         let already_announced = self.is_repeat(severity);
+
         // The counter saturates after 2^64 occurrences, which takes half a million years at one per
         // microsecond.
         self.alarm.occurrence = self.alarm.occurrence.saturating_add(1);
@@ -160,6 +170,7 @@ impl Step<'_> {
         } else {
             Ack::Unacked
         };
+
         if already_announced {
             self.write(Transition::Raised, Attribution::default())
         } else {
@@ -186,7 +197,9 @@ impl Step<'_> {
         else {
             return;
         };
-        if self.alarm.chatter.record_cycle(self.now) && self.may_chatter() {
+
+        let has_enough_cycles = self.alarm.chatter.record_cycle(self.now);
+        if has_enough_cycles && self.may_chatter() {
             self.alarm.condition = Condition::Active {
                 since: self.alarm.raised,
                 severity,
@@ -196,6 +209,7 @@ impl Step<'_> {
                 .begin_episode(self.now, 1, false, severity);
             return;
         }
+
         self.return_to_normal();
     }
 
@@ -203,23 +217,18 @@ impl Step<'_> {
         if self.now.saturating_since(self.alarm.raised) < FLEETING {
             self.alarm.chatter.fleeting = self.alarm.chatter.fleeting.saturating_add(1);
         }
+
         self.alarm.condition = Condition::Normal;
         self.alarm.latched |= self.rules.latching;
-        self.write(
-            if self.rules.latching {
-                Transition::ClearedLatched
-            } else {
-                Transition::Cleared
-            },
-            Attribution::default(),
-        );
-        if self
-            .alarm
-            .overrides
-            .shelf
-            .as_ref()
-            .is_some_and(|shelf| shelf.one_shot)
-        {
+        let transition = if self.rules.latching {
+            Transition::ClearedLatched
+        } else {
+            Transition::Cleared
+        };
+        self.write(transition, Attribution::default());
+
+        let shelf = self.alarm.overrides.shelf.as_ref();
+        if shelf.is_some_and(|shelf| shelf.one_shot) {
             self.unshelve_automatically();
         }
     }
@@ -232,6 +241,7 @@ impl Step<'_> {
         let known = self.known_severity();
         let now = self.now;
         self.alarm.chatter.total = self.alarm.chatter.total.saturating_add(cycles.into());
+
         if let Some(episode) = self.alarm.chatter.episode.as_mut() {
             episode.count(cycles, now);
             episode.active = active;
@@ -240,6 +250,7 @@ impl Step<'_> {
             }
             return self.escalate(known, severity);
         }
+
         match self.alarm.condition {
             Condition::Normal | Condition::OnDelay { .. } if !self.may_raise_at_once() => {
                 self.alarm.condition = Condition::Normal;
@@ -250,6 +261,7 @@ impl Step<'_> {
             Condition::Normal | Condition::OnDelay { .. } => self.raise(severity),
             Condition::Active { .. } | Condition::OffDelay { .. } => self.escalate(known, severity),
         }
+
         self.alarm.condition = Condition::Active {
             since: self.alarm.raised,
             severity,

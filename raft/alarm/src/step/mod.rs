@@ -28,6 +28,7 @@ impl Alarm {
         if at <= self.last_report_at {
             return StepOutcome::default();
         }
+
         self.last_report_at = at;
         // Only an operator's action can be refused, never a report.
         self.step(rules, now, Event::Report { at, report })
@@ -45,6 +46,7 @@ impl Alarm {
         event: Event,
     ) -> Result<StepOutcome, Refusal> {
         let before = self.state();
+        // The event is applied to a copy, so that a refusal leaves the alarm unchanged.
         let mut step = Step {
             alarm: self.clone(),
             rules,
@@ -52,6 +54,7 @@ impl Alarm {
             rows: Vec::new(),
         };
         step.alarm.priority = rules.priority;
+
         // A delayed report may describe a time before a deadline that has passed since. That
         // deadline must not fire before the report.
         let event_time = if let Event::Report { at, .. } = &event {
@@ -72,6 +75,7 @@ impl Alarm {
         if alarm.state() != before {
             alarm.since = now;
         }
+
         alarm.apply_rules(rules);
         *self = alarm;
         Ok(StepOutcome { rows })
@@ -105,12 +109,12 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Adds a journal row for the alarm's current state, without announcing it.
+    /// Adds an alarm journal row for the alarm's current state, without announcing it.
     fn write(&mut self, transition: Transition, by: Attribution) {
         self.push(transition, false, by);
     }
 
-    /// Adds a journal row that is announced to operators, if the alarm is shown.
+    /// Adds an alarm journal row that is announced to operators, if the alarm is shown.
     fn announce(&mut self, transition: Transition, by: Attribution) {
         let announced = self.alarm.is_shown();
         self.alarm.withheld = self.alarm.overrides.any() && !self.merges_all_cycles();

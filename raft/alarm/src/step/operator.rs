@@ -1,5 +1,5 @@
 //! Applies operators' actions to an alarm. If the alarm is already in the requested state, the
-//! action succeeds and writes no journal row.
+//! action succeeds and writes no row to the alarm journal.
 
 use super::Step;
 use crate::overrides::SECOND_PERSON_WITHIN;
@@ -21,13 +21,16 @@ impl Step<'_> {
         if self.rules.needs_comment && by.text.as_str().trim().is_empty() {
             return Err(Refusal::CommentNeeded);
         }
+
         self.alarm.ack = self.acked(by.actor.clone());
         self.store_comment(&by);
         self.write(Transition::Ack, by);
+
         if self.rules.clears_on_ack && self.alarm.condition.is_active() {
             self.alarm.chatter.episode = None;
             self.return_to_normal();
         }
+
         Ok(())
     }
 
@@ -43,6 +46,7 @@ impl Step<'_> {
             by: by.actor.clone(),
             reason: by.text.as_str().to_owned(),
         };
+
         if !self.rules.shelvable {
             return Err(Refusal::NotShelvable);
         }
@@ -57,10 +61,12 @@ impl Step<'_> {
                 max: self.rules.max_shelve,
             });
         }
+
         if self.alarm.overrides.shelf.as_ref() != Some(&shelf) {
             self.alarm.overrides.shelf = Some(shelf);
             self.write(Transition::Shelved, by);
         }
+
         Ok(())
     }
 
@@ -72,9 +78,9 @@ impl Step<'_> {
         }
 
         self.end_merging_after_override();
+        let is_unannounced = self.alarm.withheld && self.alarm.ack == Ack::Unacked;
         if let Condition::Active { severity, .. } = self.alarm.condition
-            && self.alarm.withheld
-            && self.alarm.ack == Ack::Unacked
+            && is_unannounced
             && self.alarm.is_shown()
         {
             self.write(Transition::Unshelved, by);
@@ -95,11 +101,13 @@ impl Step<'_> {
         if self.alarm.overrides.out_of_service.is_some() {
             return Ok(());
         }
+
         let request = OutOfService {
             since: self.now,
             by: by.actor.clone(),
             reason: by.text.as_str().to_owned(),
         };
+
         let is_pending = |earlier: &OutOfService| {
             self.now.saturating_since(earlier.since) < SECOND_PERSON_WITHIN
         };
@@ -109,6 +117,7 @@ impl Step<'_> {
             .out_of_service_request
             .clone()
             .filter(is_pending);
+
         match earlier {
             Some(earlier) if self.rules.two_person && earlier.by == request.by => {
                 return Err(Refusal::SecondPersonNeeded);
@@ -123,6 +132,7 @@ impl Step<'_> {
                 self.write(Transition::OutOfService, by);
             }
         }
+
         Ok(())
     }
 
@@ -144,6 +154,7 @@ impl Step<'_> {
         if self.alarm.ack == Ack::Unacked {
             return Err(Refusal::ResetUnacknowledged);
         }
+
         self.alarm.latched = false;
         self.write(Transition::Reset, by);
         Ok(())
@@ -153,6 +164,7 @@ impl Step<'_> {
         if by.text.as_str().trim().is_empty() {
             return Err(Refusal::ReasonNeeded);
         }
+
         // A client that does not know whether its comment was applied sends it again.
         let last = self.alarm.comments.last();
         let is_retry = last.is_some_and(|last| {
@@ -162,6 +174,7 @@ impl Step<'_> {
             self.store_comment(&by);
             self.write(Transition::Comment, by);
         }
+
         Ok(())
     }
 
@@ -169,6 +182,7 @@ impl Step<'_> {
         if by.text.as_str().is_empty() {
             return;
         }
+
         let comment = Comment {
             time: self.now,
             occurrence: self.alarm.occurrence,
@@ -176,6 +190,7 @@ impl Step<'_> {
             text: by.text.as_str().to_owned(),
         };
         self.alarm.comments.push(comment);
+
         let excess = self.alarm.comments.len().saturating_sub(COMMENTS_MAX);
         self.alarm.comments.drain(..excess);
     }

@@ -11,6 +11,7 @@ impl Step<'_> {
         if self.alarm.overrides.rule == suppressed {
             return;
         }
+
         self.alarm.overrides.rule = suppressed;
         if suppressed {
             self.write(Transition::Suppressed, automatic(msg!(suppression_true)));
@@ -87,13 +88,10 @@ impl Step<'_> {
     }
 
     /// Acknowledges an occurrence that began and ended under an override. Such an occurrence
-    /// appears only in the journal.
+    /// appears only in the alarm journal.
     pub(super) fn auto_acknowledge(&mut self) {
-        if !self.alarm.condition.is_active()
-            && !self.alarm.latched
-            && !self.alarm.overrides.any()
-            && self.alarm.ack == Ack::Unacked
-        {
+        let is_over = !self.alarm.condition.is_active() && !self.alarm.latched;
+        if is_over && !self.alarm.overrides.any() && self.alarm.ack == Ack::Unacked {
             self.alarm.ack = self.acked(String::new());
         }
     }

@@ -22,6 +22,7 @@ impl Alarm {
         let has_good_quality = self.quality == Quality::Good;
         let shown_active =
             matches!(self.condition, Condition::Active { .. }) && !self.overrides.any();
+
         let delay = match self.condition {
             Condition::OnDelay { since, .. }
                 if has_good_quality && self.overrides.takeover_until.is_none() =>
@@ -33,12 +34,14 @@ impl Alarm {
             }
             _ => None,
         };
+
         let re_alarm = match (&self.ack, rules.re_alarm) {
             (Ack::Acked { at, by }, Some(after)) if shown_active && !by.is_empty() => {
                 Some((at.saturating_add(after), Timer::ReAlarm))
             }
             _ => None,
         };
+
         let episode = self.chatter.episode;
         [
             self.overrides
@@ -123,6 +126,7 @@ impl Step<'_> {
         let Some(episode) = self.alarm.chatter.episode.as_mut() else {
             return;
         };
+
         let cycles = std::mem::take(&mut episode.cycles);
         episode.rows = episode.rows.saturating_add(1);
         self.write(Transition::Chattering, automatic(msg!(chattered, cycles)));
@@ -133,12 +137,14 @@ impl Step<'_> {
         let Some(episode) = self.alarm.chatter.episode.take() else {
             return;
         };
+
         if episode.cycles > 0 {
             self.write(
                 Transition::Chattering,
                 automatic(msg!(chattered_then_stable, episode.cycles)),
             );
         }
+
         if !episode.active {
             self.return_to_normal();
         } else if !self.merges_all_cycles() {

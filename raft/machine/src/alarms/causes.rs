@@ -113,6 +113,7 @@ impl Machine {
         let is_new = self.needs_announcement(&before, &causes, priority)
             || (has_further_cause && self.recurs_only_after_user_action(id));
 
+        // A more urgent priority compares as smaller.
         if priority > before.priority && before.condition.is_active() {
             self.resolve_above(id, &before, priority);
         } else if priority < before.priority && !is_new {

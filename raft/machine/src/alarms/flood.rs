@@ -5,8 +5,8 @@
 //!   more than 10 announced within 10 minutes --> flood --> fewer than 5 within the last 10 minutes --> over
 //! ```
 //! Floods are detected per area, which is usually a segment, because one operator is responsible
-//! for one area. The journal omits nothing during a flood. (The numbers come from EEMUA 191 and
-//! Inductive Automation.)
+//! for one area. The alarm journal omits nothing during a flood. (The numbers come from EEMUA 191
+//! and Inductive Automation.)
 
 use labkeeper_model::{AlarmId, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
@@ -59,12 +59,14 @@ impl Floods {
     pub(super) fn count(&mut self, id: &AlarmId, now: Timestamp) {
         let name = id.area().to_owned();
         let area = self.areas.entry(name.clone()).or_default();
+
         area.recent
             .retain(|(at, _)| now.saturating_since(*at) < WINDOW);
         area.recent.push_back((now, id.clone()));
         if area.recent.len() > BEGINS_AT {
             area.recent.pop_front();
         }
+
         match &mut area.flood {
             Some(flood) => flood.alarms = flood.alarms.saturating_add(1),
             None if area.recent.len() < BEGINS_AT => {}
@@ -93,9 +95,11 @@ impl Floods {
                 });
             }
         }
+
         while self.past.len() > FLOODS_MAX {
             self.past.pop_front();
         }
+
         self.areas.retain(|_, area| {
             area.recent
                 .retain(|(at, _)| now.saturating_since(*at) < WINDOW);
@@ -113,11 +117,13 @@ impl FloodArea {
     /// leaves the window.
     fn ends_at(&self) -> Option<Timestamp> {
         self.flood.as_ref()?;
+
         let fifth_newest = self
             .recent
             .len()
             .checked_sub(ENDS_BELOW)
             .and_then(|at| self.recent.get(at));
+
         // With fewer than five alarms, the flood is already over.
         Some(fifth_newest.map_or(Timestamp(i64::MIN), |(at, _)| at.saturating_add(WINDOW)))
     }

@@ -96,12 +96,14 @@ impl Machine {
         let Some((kind, subject)) = parts(&report.alarm) else {
             return;
         };
+
         let exists = match kind.subject() {
             Subject::Node => self.node_by_name(subject).is_some(),
             Subject::Sink => self.site.sinks.contains_key(subject),
             _ => self.has_segment(subject),
         };
         report.active &= exists;
+
         self.apply_system_report(report, effects);
         if kind == SystemAlarm::NodeStalled {
             self.review_placement(effects);
@@ -118,9 +120,13 @@ impl Machine {
     ) {
         let text = self.stored(text, MESSAGE_LEN_MAX);
         self.set_internal_alarm(id, active, system::priority(id), text.clone(), effects);
-        if self.active_message(id).is_some_and(|known| *known != text)
-            && let Some(mut alarm) = self.alarms.remove(id)
-        {
+
+        let has_other_text = self.active_message(id).is_some_and(|known| *known != text);
+        if !has_other_text {
+            return;
+        }
+
+        if let Some(mut alarm) = self.alarms.remove(id) {
             Arc::make_mut(&mut alarm).text = text;
             self.alarms.insert(id.clone(), alarm);
             effects.push(Effect::AlarmChanged { alarm: id.clone() });

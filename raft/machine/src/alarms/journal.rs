@@ -76,6 +76,7 @@ impl Journal {
             .find(|i| entries[*i].number != entries[i - 1].number.saturating_add(1))
             .unwrap_or(0);
         let from = gapless_from.max(entries.len().saturating_sub(JOURNAL_MAX));
+
         let entries: VecDeque<_> = entries.into_iter().skip(from).collect();
         let last = entries
             .back()

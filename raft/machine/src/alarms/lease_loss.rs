@@ -35,6 +35,7 @@ impl Machine {
                 msg!(lease_loss_needs_level_4),
             ));
         }
+
         let configured = written
             .iter()
             .chain(unconfirmed)
@@ -42,6 +43,7 @@ impl Machine {
         let devices: BTreeSet<(&str, &str)> = configured
             .map(|tag| (tag.segment(), tag.device()))
             .collect();
+
         for (segment, device) in devices {
             let mut text = msg!(lease_not_renewed, self.node_name(node), time_of_day(at));
             let outcomes = [
@@ -66,14 +68,16 @@ impl Machine {
                     text = joined!(text, "; ", outcome, ": ", names.join(", "));
                 }
             }
+
             let alarm_text = self.stored(text.clone(), MESSAGE_LEN_MAX);
-            // The same text means that the report was retried.
-            let Some(id) = SystemAlarm::LeaseLoss
-                .try_id(device)
-                .filter(|id| self.active_message(id) != Some(&alarm_text))
-            else {
+            let Some(id) = SystemAlarm::LeaseLoss.try_id(device) else {
                 continue;
             };
+            // The same text means that the report was retried.
+            if self.active_message(&id) == Some(&alarm_text) {
+                continue;
+            }
+
             let target = format!("{segment}/{device}");
             self.write_audit(AuditEvent {
                 actor: SYSTEM_ACTOR,
@@ -90,6 +94,7 @@ impl Machine {
                 }
             }
         }
+
         Ok(Reply::Done)
     }
 
@@ -105,28 +110,34 @@ impl Machine {
         let Some(of_device) = fallen.get(tag.device()).filter(|tags| tags.contains(tag)) else {
             return;
         };
+
         let takeover = self
             .takeovers
             .iter()
             .rev()
             .find(|takeover| takeover.segment == tag.segment() && takeover.epoch == epoch);
-        if takeover.is_some_and(|takeover| {
+        let was_owner_lost = takeover.is_some_and(|takeover| {
             matches!(
                 takeover.cause,
                 TakeoverCause::SessionExpired | TakeoverCause::Restarted
             )
-        }) && let Some(id) = SystemAlarm::LeaseLoss.try_id(tag.device())
-        {
-            // Only the first text is sent, so it names all of the device's outputs.
-            let text = if of_device.len() > 1 && self.feature_level >= FeatureLevel::Five {
-                let names: Vec<&str> = of_device.iter().map(TagPath::as_str).collect();
-                msg!(found_at_safe_values, short_list(&names))
-            } else {
-                msg!(found_at_safe_value, tag)
-            };
-            self.set_internal_alarm(&id, true, system::priority(&id), text, effects);
-            self.interrupt_work_on(tag, ErrorCode::Cancelled, &msg!(by_lease_loss));
+        });
+        if !was_owner_lost {
+            return;
         }
+        let Some(id) = SystemAlarm::LeaseLoss.try_id(tag.device()) else {
+            return;
+        };
+
+        // Only the first text is sent, so it names all of the device's outputs.
+        let text = if of_device.len() > 1 && self.feature_level >= FeatureLevel::Five {
+            let names: Vec<&str> = of_device.iter().map(TagPath::as_str).collect();
+            msg!(found_at_safe_values, short_list(&names))
+        } else {
+            msg!(found_at_safe_value, tag)
+        };
+        self.set_internal_alarm(&id, true, system::priority(&id), text, effects);
+        self.interrupt_work_on(tag, ErrorCode::Cancelled, &msg!(by_lease_loss));
     }
 
     /// Finds the tags that these outcomes show at their safe values instead of their setpoints.
@@ -145,18 +156,21 @@ impl Machine {
                 of_device.insert(tag.clone());
             }
         }
+
         fallen
     }
 
     fn has_fallen_to_safe_value(&self, tag: &TagPath, outcome: &ReconcileOutcome) -> Option<bool> {
-        let (_, spec) = self
-            .site
-            .tag(tag)
-            .filter(|(device, _)| device.on_lease_loss == OnLeaseLoss::Safe)?;
+        let (device, spec) = self.site.tag(tag)?;
+        if device.on_lease_loss != OnLeaseLoss::Safe {
+            return None;
+        }
+
         let safe = spec.safe.as_ref()?;
         let tolerance = spec
             .verification(&Name::new(tag.tag()).ok()?, safe)?
             .tolerance;
+
         let was_safe =
             self.drifts.contains_key(tag) || self.setpoints.get(tag)?.value.within(safe, tolerance);
         Some(!was_safe && outcome.actual()?.within(safe, tolerance))

@@ -1,6 +1,6 @@
 //! The site's alarms and the operators' actions on them. `labkeeper-alarm` implements the life
 //! cycle of one alarm. This module checks which node may report on which alarm, and updates the
-//! journal, the floods and the notifications.
+//! alarm journal, the floods and the notifications.
 //!
 //! ```text
 //!   an owner's report (report) --------+
@@ -110,13 +110,11 @@ pub enum AlarmCommand {
 impl Machine {
     /// Adds `count` to the occurrence number of every alarm that has occurred.
     pub(crate) fn skip_occurrences(&mut self, count: u64) {
-        for (id, mut alarm) in self
-            .alarms
-            .records()
-            .clone()
-            .into_iter()
-            .filter(|(_, alarm)| alarm.occurrence > 0)
-        {
+        for (id, mut alarm) in self.alarms.records().clone() {
+            if alarm.occurrence == 0 {
+                continue;
+            }
+
             Arc::make_mut(&mut alarm).occurrence = alarm.occurrence.saturating_add(count);
             self.alarms.insert(id, alarm);
         }
@@ -164,6 +162,7 @@ impl Machine {
             // `Due` is never refused, and an alarm without rules has no record.
             let _ = self.apply_alarm_event(&alarm, Event::Due, effects);
         }
+
         self.mark_unowned_alarms_bad(effects);
         self.alarms.end_floods(self.time);
     }
@@ -182,15 +181,18 @@ impl Machine {
         let Some(rules) = self.alarm_rules(id) else {
             return Ok(false);
         };
+
         let stored = self.alarms.get(id);
         let mut alarm =
             stored.map_or_else(|| Alarm::new(rules.priority), |stored| Alarm::clone(stored));
         let outcome = match event {
+            // An owner may send a report again. `apply_report` ignores such a duplicate.
             Event::Report { at, report } if self.is_field_alarm(id) => {
                 alarm.apply_report(&rules, self.time, at, report)
             }
             event => alarm.step(&rules, self.time, event)?,
         };
+
         let unchanged = stored.map_or_else(
             || alarm == Alarm::new(rules.priority),
             |stored| **stored == alarm,
@@ -198,6 +200,7 @@ impl Machine {
         if unchanged {
             return Ok(false);
         }
+
         let was_active = stored.is_some_and(|stored| stored.condition.is_active());
         let is_active = alarm.condition.is_active();
         let raised = alarm.raised;
@@ -206,15 +209,18 @@ impl Machine {
             self.update_repeats(id, &alarm, row.announced);
             self.write_journal_row(id, &alarm, row);
         }
+
         if alarm.is_idle() && !self.is_permanent_alarm(id) {
             self.alarms.remove(id);
         } else {
             self.alarms.insert(id.clone(), Arc::new(alarm));
         }
         effects.push(Effect::AlarmChanged { alarm: id.clone() });
+
         if is_active != was_active {
             self.suspend_for_fault(id, is_active, raised, effects);
         }
+
         Ok(true)
     }
 
@@ -229,15 +235,16 @@ impl Machine {
         } else {
             row.by.text
         };
+
         let is_cleared = matches!(
             row.transition,
             Transition::Cleared | Transition::ClearedLatched
         );
         let is_for_resolved_routes =
             alarm.is_shown() && (is_cleared || row.transition == Transition::Raised);
-        if row.announced
-            || (is_for_resolved_routes && self.site.routes.values().any(|route| route.resolved))
-        {
+        let is_sent = row.announced
+            || (is_for_resolved_routes && self.site.routes.values().any(|route| route.resolved));
+        if is_sent {
             let notification = Notification {
                 alarm: id.clone(),
                 occurrence: row.occurrence,
@@ -257,9 +264,11 @@ impl Machine {
                 self.notify_resolved_routes(&notification, alarm.raised);
             }
         }
+
         if row.announced && row.transition == Transition::Raised {
             self.alarms.count_for_flood(id, self.time);
         }
+
         let entry = JournalEntry {
             number: self.alarms.journal.next_number(),
             log_index: self.applied,
@@ -319,6 +328,7 @@ impl Machine {
         let tag = configured.as_ref().map(|configured| configured.tag);
         let unit = tag.map_or("", |tag| tag.unit.as_str());
         let has_bounds = tag.is_some_and(|tag| tag.range_bounds().next().is_some());
+
         let value = alarm.value.as_ref().map(|value| match value {
             // A number that is beyond its instrument's range is given in words, without a unit.
             Value::Text(side) if has_bounds => side.clone(),
@@ -327,10 +337,12 @@ impl Machine {
             }
             _ => crate::text::with_unit(&crate::text::tag_value(tag, value), unit),
         });
+
         let action = configured
             .map(|configured| configured.spec.guidance.action.clone())
             .filter(|action| with_guidance && !action.is_empty());
         let text = Some(text).filter(|text| !text.as_stored().is_empty());
+
         let parts = [
             Some(id.to_message()),
             value.map(Message::from),

@@ -43,6 +43,7 @@ impl Machine {
             text: origin.reason.into(),
         };
         let (event, description) = to_event(op, by.clone());
+
         check_len("the actor", &by.actor, ACTOR_LEN_MAX)?;
         check_len("the reason", by.text.as_stored(), REASON_LEN_MAX)?;
         if self.alarm_rules(alarm).is_none() {
@@ -51,6 +52,7 @@ impl Machine {
                 msg!(unknown_alarm, alarm),
             ));
         }
+
         let before = self.alarm_state_name(alarm);
         let changed = self
             .apply_alarm_event(alarm, event, effects)
@@ -67,6 +69,7 @@ impl Machine {
             };
             self.audit_change(audit_event, &before, &after);
         }
+
         Ok(Reply::Done)
     }
 

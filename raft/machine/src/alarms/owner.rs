@@ -55,6 +55,7 @@ impl Machine {
                 msg!(too_many_owner_reports, reports.len(), OWNER_REPORTS_MAX),
             ));
         }
+
         let mut refused: u32 = 0;
         for report in reports {
             if self.is_owner_alarm_of(segment, &report.alarm) {
@@ -63,6 +64,7 @@ impl Machine {
                 refused = refused.saturating_add(1);
             }
         }
+
         Ok(Reply::Reported { refused })
     }
 
@@ -73,6 +75,7 @@ impl Machine {
             let Some((kind, subject)) = parts(&id) else {
                 continue;
             };
+
             let is_from_owner =
                 kind == SystemAlarm::LeaseLoss || kind.raised_by() == RaisedBy::Owner;
             if is_from_owner && !self.site.devices.contains_key(subject) {

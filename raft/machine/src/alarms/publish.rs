@@ -12,11 +12,14 @@ impl Machine {
     /// is the node's shared alarm.
     pub fn publisher_alarms(&self, node: &str) -> Vec<(&Name, AlarmId)> {
         let alarm_of = |publisher: &Name| {
-            let own = SystemAlarm::NotPublished
-                .try_id(&format!("{node}.{publisher}"))
-                .filter(|_| self.feature_level >= FeatureLevel::Four);
-            own.or_else(|| SystemAlarm::NotPublished.try_id(node))
+            if self.feature_level >= FeatureLevel::Four
+                && let Some(own) = SystemAlarm::NotPublished.try_id(&format!("{node}.{publisher}"))
+            {
+                return Some(own);
+            }
+            SystemAlarm::NotPublished.try_id(node)
         };
+
         self.site
             .publish
             .keys()
@@ -39,6 +42,7 @@ impl Machine {
             .values()
             .flat_map(|node| self.publisher_alarms(node.name.as_str()));
         let known: BTreeSet<AlarmId> = of_nodes.map(|(_, alarm)| alarm).collect();
+
         for alarm in self.alarms.ids_of_kind(SystemAlarm::NotPublished) {
             if !known.contains(&alarm) {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);

@@ -39,7 +39,8 @@ impl Machine {
         // A planned stop can be the last entry before the quorum is lost. The site is not shut down
         // while another session is alive.
         let (newest, is_planned_stop) = self.commit_gap(now)?;
-        (!is_planned_stop || self.sessions.values().any(|session| session.alive)).then_some(newest)
+        let is_shut_down = is_planned_stop && !self.sessions.values().any(|session| session.alive);
+        if is_shut_down { None } else { Some(newest) }
     }
 
     /// Returns the time of the last session activity if that is too long ago, and whether the
@@ -59,9 +60,9 @@ impl Machine {
             command,
             LogCommand::OpenSession { .. } | LogCommand::RenewSession { .. }
         );
-        self.commit_gap(self.time)
-            .filter(|(_, is_planned_stop)| is_activity && !is_planned_stop)
-            .map(|(newest, _)| newest)
+        let (newest, is_planned_stop) = self.commit_gap(self.time)?;
+
+        (is_activity && !is_planned_stop).then_some(newest)
     }
 
     /// Raises and clears the alarm for an outage that has just ended.
@@ -77,8 +78,10 @@ impl Machine {
                 time_of_day(time)
             }
         });
+
         let lasted = Duration::from_secs(self.time.saturating_since(since).as_secs());
         let text = msg!(quorum_was_lost, duration(lasted), from, to);
+
         self.set_internal_alarm(&alarm, true, system::priority(&alarm), text, effects);
         self.set_internal_alarm(&alarm, false, system::priority(&alarm), "", effects);
     }

@@ -48,6 +48,7 @@ impl Machine {
                 ),
             ));
         }
+
         let owned = self.require_owner(node, segment, epoch).is_ok();
         let mut refused: u32 = 0;
         for report in reports {
@@ -58,6 +59,7 @@ impl Machine {
                 refused = refused.saturating_add(1);
             }
         }
+
         Ok(Reply::Reported { refused })
     }
 
@@ -70,6 +72,7 @@ impl Machine {
     ) {
         let ConditionReport { alarm, at, report } = condition;
         let at = at.min(self.time.saturating_add(CLOCK_AHEAD_MAX));
+
         let may_raise = matches!(
             report,
             AlarmReport::Active { .. } | AlarmReport::Chattering { .. }
@@ -80,6 +83,7 @@ impl Machine {
         {
             let _ = self.apply_alarm_event(&alarm, Event::TakeoverBegan { until }, effects);
         }
+
         // Reports are never refused.
         let _ = self.apply_alarm_event(
             &alarm,
@@ -99,21 +103,19 @@ impl Machine {
             .iter()
             .rev()
             .find(|record| record.segment == segment && record.epoch == epoch)?;
-        record
-            .report
-            .is_none()
-            .then(|| record.assigned.saturating_add(TAKEOVER_GRACE))
+
+        if record.report.is_some() {
+            return None;
+        }
+        Some(record.assigned.saturating_add(TAKEOVER_GRACE))
     }
 
     /// Ends the suppression of communication faults after a completed takeover. If a device is
     /// still unreachable, the takeover is not the cause.
     pub(crate) fn end_takeover_grace(&mut self, segment: &str, effects: &mut Vec<Effect>) {
         for alarm in self.alarms.ids_with_prefix(&format!("{segment}/")) {
-            if self
-                .alarms
-                .get(&alarm)
-                .is_some_and(|alarm| alarm.overrides.takeover_until.is_some())
-            {
+            let record = self.alarms.get(&alarm);
+            if record.is_some_and(|record| record.overrides.takeover_until.is_some()) {
                 let _ = self.apply_alarm_event(&alarm, Event::TakeoverEnded, effects);
             }
         }
@@ -126,6 +128,7 @@ impl Machine {
             let Some(stored) = self.alarms.get(&id).cloned() else {
                 continue;
             };
+
             let needs_config = id.area() != "system";
             if needs_config && !self.is_permanent_alarm(&id) {
                 self.remove_alarm(&id, &stored, effects);
@@ -160,6 +163,7 @@ impl Machine {
             };
             self.alarms.journal.push(entry);
         }
+
         effects.push(Effect::AlarmChanged { alarm: id.clone() });
     }
 }
@@ -169,6 +173,7 @@ fn sanitize(report: AlarmReport) -> AlarmReport {
     let value = |value: Option<Value>| {
         value.filter(|value| !matches!(value, Value::Text(text) if text.len() > VALUE_LEN_MAX))
     };
+
     match report {
         AlarmReport::Active {
             severity,

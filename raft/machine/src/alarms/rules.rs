@@ -30,7 +30,10 @@ impl Machine {
         let mut parts = id.as_str().split('/');
         let segment = parts.next()?;
         let device = parts.next()?;
-        (parts.next() == Some("comm-fault") && parts.next().is_none()).then_some(())?;
+        if parts.next() != Some("comm-fault") || parts.next().is_some() {
+            return None;
+        }
+
         self.site
             .devices
             .get(device)
@@ -60,7 +63,10 @@ impl Machine {
     pub(super) fn interlock_of_alarm(&self, id: &AlarmId) -> Option<&InterlockSpec> {
         let rest = id.as_str().strip_prefix("interlock/")?;
         let (name, alarm_kind) = rest.split_once('/')?;
-        matches!(alarm_kind, "tripped" | "defeated").then_some(())?;
+        if !matches!(alarm_kind, "tripped" | "defeated") {
+            return None;
+        }
+
         self.site.interlocks.get(name)
     }
 
@@ -112,9 +118,11 @@ impl Machine {
                 class.unwrap_or(&AlarmClass::default()),
             ));
         }
+
         if let Some(device) = self.comm_fault_device(id) {
             return Some(Rules::plain(device.comm_priority));
         }
+
         let exists = self.is_permanent_alarm(id) || self.alarms.get(id).is_some();
         exists.then(|| self.internal_rules(id, None))
     }

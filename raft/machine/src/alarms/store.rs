@@ -1,4 +1,4 @@
-//! Stores the alarm records, indexed by id and by deadline, together with the journal and the
+//! Stores the alarm records, indexed by id and by deadline, together with the alarm journal and the
 //! floods.
 
 use super::flood::Floods;
@@ -33,6 +33,7 @@ impl Alarms {
             .iter()
             .filter_map(|(id, alarm)| Some((alarm.due?, id.clone())))
             .collect();
+
         Self {
             records,
             due,

@@ -78,14 +78,13 @@ impl Machine {
         // occurrence.
         let rules = self.internal_rules(alarm, Some(priority));
         let mut record = stored.map_or_else(|| Alarm::new(priority), |stored| Alarm::clone(stored));
-        record.text = if active {
-            self.stored(text, MESSAGE_LEN_MAX)
-        } else {
-            record.text
-        };
+        if active {
+            record.text = self.stored(text, MESSAGE_LEN_MAX);
+        }
         record.causes.set(BTreeSet::new(), self.time);
         record.apply_rules(&rules);
         self.alarms.insert(alarm.clone(), Arc::new(record));
+
         let report = if active {
             AlarmReport::Active {
                 severity: 1,
@@ -186,6 +185,7 @@ impl Machine {
                 }
             })
             .collect();
+
         if site_changed {
             self.apply_config_to_alarms(effects);
             self.clear_orphaned_owner_alarms(effects);
@@ -200,17 +200,20 @@ impl Machine {
         if owners_changed && !self.is_sessionless() {
             self.update_no_owner_alarms(effects);
         }
+
         let reach_changed = effects
             .iter()
             .any(|effect| matches!(effect, Effect::ReachChanged { .. }));
-        if (owners_changed && self.feature_level.has_alarm(SystemAlarm::NoFailover))
-            || (reach_changed && self.feature_level() >= FeatureLevel::Four)
-        {
+        let owners_affect_failover =
+            owners_changed && self.feature_level.has_alarm(SystemAlarm::NoFailover);
+        let reach_affects_failover = reach_changed && self.feature_level() >= FeatureLevel::Four;
+        if owners_affect_failover || reach_affects_failover {
             self.update_failover_alarms(effects);
         }
         if devices_changed {
             self.update_quarantine_alarms(effects);
         }
+
         for command in changed_commands {
             self.raise_if_outcome_unknown(&command, effects);
             self.raise_if_message_lost(&command, effects);
@@ -229,15 +232,14 @@ impl Machine {
 
     fn update_no_owner_alarms(&mut self, effects: &mut Vec<Effect>) {
         self.clear_orphaned_alarms(SystemAlarm::NoOwner, effects);
+
         let segments: Vec<(Name, bool)> = self
             .site
             .segments
             .keys()
             .map(|segment| {
-                (
-                    segment.clone(),
-                    self.stored_ownership(segment.as_str()).owner.is_none(),
-                )
+                let owner = self.stored_ownership(segment.as_str()).owner;
+                (segment.clone(), owner.is_none())
             })
             .collect();
         for (segment, unowned) in segments {
@@ -262,11 +264,13 @@ impl Machine {
         if self.feature_level() >= FeatureLevel::Four {
             without_failover.extend(self.segments_without_standby_path());
         }
+
         for alarm in self.alarms.ids_of_kind(SystemAlarm::NoFailover) {
             if parts(&alarm).is_none_or(|(_, segment)| !without_failover.contains_key(segment)) {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
             }
         }
+
         for (segment, no_failover) in without_failover {
             let alarm = SystemAlarm::NoFailover.id(&segment);
             let NoFailover { cause, .. } = no_failover;
@@ -284,6 +288,7 @@ impl Machine {
             self.stored_ownership(segment.as_str()).owner.is_none()
                 && no_owner_alarm.is_some_and(|alarm| alarm.condition.is_active())
         };
+
         let unowned: Vec<Name> = self
             .site
             .segments
@@ -291,6 +296,7 @@ impl Machine {
             .filter(is_unowned)
             .cloned()
             .collect();
+
         for segment in unowned {
             for alarm in self.tag_alarm_ids(&segment) {
                 let Some(stored) = self
@@ -299,12 +305,12 @@ impl Machine {
                 else {
                     continue;
                 };
+
                 // The time must be later than every report of an owner whose clock was ahead.
-                let at = self.time.max(
-                    stored
-                        .last_report_at
-                        .saturating_add(Duration::from_nanos(1)),
-                );
+                let after_last_report = stored
+                    .last_report_at
+                    .saturating_add(Duration::from_nanos(1));
+                let at = self.time.max(after_last_report);
                 let report = AlarmReport::Bad {
                     cause: self.stored(msg!(segment_has_no_owner, segment), MESSAGE_LEN_MAX),
                 };
@@ -320,6 +326,7 @@ impl Machine {
                 self.set_internal_alarm(&alarm, false, priority(&alarm), "", effects);
             }
         }
+
         let quarantined: Vec<(Name, String)> = self
             .quarantined
             .iter()
@@ -332,18 +339,19 @@ impl Machine {
     }
 
     fn raise_if_outcome_unknown(&mut self, command: &CommandId, effects: &mut Vec<Effect>) {
-        let Some(record) = self
-            .commands
-            .get(command)
-            .filter(|record| record.state() == CommandState::Unknown)
-        else {
+        let Some(record) = self.commands.get(command) else {
             return;
         };
+        if record.state() != CommandState::Unknown {
+            return;
+        }
+
         let text = msg!(outcome_unknown, record.tag);
         if self.alarms.ids_of_kind(SystemAlarm::OutcomeUnknown).len() >= UNKNOWN_OUTCOME_ALARMS_MAX
         {
             return;
         }
+
         if let Some(alarm) = SystemAlarm::OutcomeUnknown.try_id(&command.to_string()) {
             self.set_internal_alarm(&alarm, true, priority(&alarm), text, effects);
         }
@@ -383,6 +391,8 @@ impl Machine {
                 msg!(too_many_system_reports, reports.len(), SYSTEM_REPORTS_MAX),
             ));
         }
+
+        // Every report is checked before any is applied, so a rejected command changes nothing.
         for SystemReport { alarm, text, .. } in &reports {
             check_len("the text", text, MESSAGE_LEN_MAX)?;
             if !self.may_report(&name, alarm) {
@@ -392,6 +402,7 @@ impl Machine {
                 ));
             }
         }
+
         for report in reports {
             let alarm = &report.alarm;
             if is_health_alarm(alarm) {
@@ -412,6 +423,7 @@ impl Machine {
                 );
             }
         }
+
         Ok(Reply::Done)
     }
 }

@@ -34,6 +34,7 @@ impl Machine {
         {
             return alarm.priority;
         }
+
         self.highest_alarm_priority(segment)
             .map_or(declared, |highest| highest.min(declared))
     }

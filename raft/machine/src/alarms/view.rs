@@ -24,9 +24,9 @@ impl Machine {
             .collect();
         ids.sort_unstable();
         ids.dedup();
+
         ids.into_iter()
-            .filter_map(|id| Some((self.alarm(&id)?, id)))
-            .map(|(alarm, id)| (id, alarm))
+            .filter_map(|id| self.alarm(&id).map(|alarm| (id, alarm)))
             .collect()
     }
 
@@ -90,6 +90,7 @@ impl Machine {
                 AlarmId::interlock_defeated(name),
             ]
         });
+
         tag_alarms.chain(comm_faults).chain(interlocks)
     }
 }

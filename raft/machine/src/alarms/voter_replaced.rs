@@ -17,6 +17,7 @@ impl Machine {
         new: NodeId,
     ) -> Option<LogCommand> {
         let session = self.session(leader).filter(|session| session.alive)?.id;
+
         let old = self.node_name(old);
         let new = self.node_name(new);
         let text = format!("{old} stayed unreachable or far behind, so its vote goes to {new}");
@@ -25,6 +26,7 @@ impl Machine {
             true,
             text,
         )];
+
         Some(LogCommand::Alarm(AlarmCommand::ReportSystem {
             node: leader,
             session,
@@ -35,10 +37,11 @@ impl Machine {
     /// Returns the name of the member that a `voter-replaced` alarm is about.
     pub(super) fn replaced_voter<'a>(&self, id: &'a AlarmId) -> Option<&'a str> {
         let (kind, name) = system::parts(id)?;
-        (self.feature_level.has_alarm(kind)
+
+        let is_replacement = self.feature_level.has_alarm(kind)
             && kind == SystemAlarm::VoterReplaced
-            && self.node_by_name(name).is_some())
-        .then_some(name)
+            && self.node_by_name(name).is_some();
+        is_replacement.then_some(name)
     }
 
     pub(super) fn record_voter_replacement(

@@ -34,9 +34,11 @@ impl Machine {
             .collect();
         let is_allowed =
             |name: &Name| self.allowed_voters.contains(name) || successors.contains(name.as_str());
+
         if !self.nodes.values().any(|node| is_allowed(&node.name)) {
             return BTreeSet::new();
         }
+
         self.nodes
             .iter()
             .filter(|(_, node)| !is_allowed(&node.name))
@@ -67,6 +69,7 @@ impl Machine {
                 msg!(unknown_node, name),
             ));
         }
+
         if nodes != self.allowed_voters {
             let names = nodes
                 .iter()
@@ -87,6 +90,7 @@ impl Machine {
             });
             self.allowed_voters = nodes;
         }
+
         Ok(Reply::Done)
     }
 }

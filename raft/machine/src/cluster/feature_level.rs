@@ -98,6 +98,7 @@ impl Machine {
                 msg!(members_changed),
             ));
         }
+
         let detail = joined!(self.feature_level, " -> ", level);
         self.write_audit(AuditEvent {
             actor,
@@ -106,6 +107,7 @@ impl Machine {
             detail,
             reason: "",
         });
+
         self.feature_level = level;
         effects.push(Effect::NodesChanged);
         Ok(Reply::Done)
@@ -121,6 +123,7 @@ impl Machine {
         if newest >= self.feature_level {
             return Ok(());
         }
+
         let message = msg!(node_too_old, name, newest, self.feature_level);
         Err(Rejection::new(ErrorCode::NodeTooOld, message))
     }

@@ -48,6 +48,7 @@ impl Machine {
             ));
         }
         check_node(&node)?;
+
         self.site_id = Some(site_id);
         self.feature_level = level;
         self.audit_node(
@@ -67,6 +68,7 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         check_node(&node)?;
         self.check_level_supported(node.name.as_str(), level)?;
+
         let existing_id = self
             .nodes
             .iter()
@@ -77,6 +79,7 @@ impl Machine {
             self.change_node(id, node, effects);
             return Ok(Reply::Node(id));
         }
+
         let id = self.applied;
         if id <= FIRST_NODE.0 || self.nodes.contains_key(&NodeId(id)) {
             return Err(Rejection::new(
@@ -90,6 +93,7 @@ impl Machine {
                 msg!(too_many_nodes, NODES_MAX),
             ));
         }
+
         self.audit_node(&node, node.name.as_str(), msg!(node_admitted, id));
         self.put_node(NodeId(id), node, effects);
         Ok(Reply::Node(NodeId(id)))
@@ -107,6 +111,7 @@ impl Machine {
             let message = msg!(other_data_directory, id, existing.name);
             return Err(Rejection::new(ErrorCode::DuplicateNodeName, message));
         }
+
         self.check_name(&node, Some(id))?;
         self.change_node(id, node, effects);
         Ok(Reply::Done)
@@ -130,6 +135,7 @@ impl Machine {
             let message = msg!(node_just_admitted, node.name);
             return Err(Rejection::new(ErrorCode::MembershipChanging, message));
         }
+
         let node = node.clone();
         self.audit_node(&node, actor, msg!(node_removed, id));
         self.nodes.remove(&id);
@@ -139,11 +145,13 @@ impl Machine {
         for reports in self.reach_reports.values_mut() {
             reports.remove(&id);
         }
+
         // A live session stays until it ends or expires, because the process may still be
         // controlling its segments.
         if self.sessions.get(&id).is_some_and(|session| !session.alive) {
             self.sessions.remove(&id);
         }
+
         effects.push(Effect::NodesChanged);
         self.review_placement(effects);
         Ok(Reply::Done)
@@ -160,6 +168,7 @@ impl Machine {
         let Some(existing) = self.nodes.get(&id).filter(|existing| **existing != node) else {
             return;
         };
+
         let detail = describe_changes(existing, &node);
         self.audit_node(&node, node.name.as_str(), detail);
         self.put_node(id, node, effects);
@@ -211,23 +220,26 @@ fn check_node(node: &NodeInfo) -> Result<(), Rejection> {
         }
         check_len(label, address, ADDRESS_LEN_MAX)?;
     }
-    if node.driver_digests.len() > DRIVER_DIGESTS_MAX
-        || !node
+
+    let has_valid_digests = node.driver_digests.len() <= DRIVER_DIGESTS_MAX
+        && node
             .driver_digests
             .iter()
-            .all(|digest| PythonOptions::is_digest(digest))
-    {
+            .all(|digest| PythonOptions::is_digest(digest));
+    if !has_valid_digests {
         return Err(Rejection::new(
             ErrorCode::BadRequest,
             msg!(invalid_driver_digests, node.name, DRIVER_DIGESTS_MAX),
         ));
     }
+
     if node.reach.len() > REACH_MAX {
         return Err(Rejection::new(
             ErrorCode::BadRequest,
             msg!(reach_too_long, node.name, REACH_MAX),
         ));
     }
+
     match node
         .reach
         .iter()
@@ -254,6 +266,7 @@ fn describe_changes(old: &NodeInfo, new: &NodeInfo) -> Message {
         ("http", &old.http, &new.http),
         ("reach", &old_reach, &new_reach),
     ];
+
     let changed = fields.into_iter().filter(|(_, old, new)| old != new);
     let drivers = [("installed", new, old), ("removed", old, new)]
         .into_iter()
@@ -269,6 +282,7 @@ fn describe_changes(old: &NodeInfo, new: &NodeInfo) -> Message {
                 msg!(more_driver_code_changed, change, first, more)
             })
         });
+
     Message::join(
         changed
             .map(|(label, old, new)| joined!(label, ": ", old, " -> ", new))
@@ -282,13 +296,10 @@ pub(crate) fn missing_driver<'s>(
     node: &NodeInfo,
     segment: &str,
 ) -> Option<&'s PythonOptions> {
-    let needed = site.devices.values().filter_map(|device| {
-        device
-            .python
-            .as_ref()
-            .filter(|_| device.segment.as_str() == segment)
-    });
-    needed
+    site.devices
+        .values()
+        .filter(|device| device.segment.as_str() == segment)
+        .filter_map(|device| device.python.as_ref())
         .filter(|python| python.link != PythonLink::Host)
         .find(|python| !node.driver_digests.contains(&python.digest))
 }

@@ -95,6 +95,7 @@ impl Machine {
             level,
             actor,
         } = recovery;
+
         let is_stale = source == RecoverySource::Backup
             || stamp.time.saturating_since(self.time) > STALE_AFTER;
         let previous_id = self.site_id.replace(site_id).unwrap_or_default();
@@ -105,6 +106,7 @@ impl Machine {
             CommandId(site_id),
             node.name
         );
+
         self.advance(stamp);
         self.feature_level = self.feature_level.max(level);
         if self.feature_level >= FeatureLevel::Two {
@@ -114,6 +116,7 @@ impl Machine {
                 addresses,
             });
         }
+
         let action = if source == RecoverySource::Backup {
             "restore"
         } else {
@@ -126,12 +129,14 @@ impl Machine {
             detail,
             reason: "",
         });
+
         let effects = &mut vec![Effect::NodesChanged];
         self.remove_all_nodes(effects);
         self.nodes.insert(NodeId(self.applied), node);
         self.reset_keys(authority);
         self.review_placement(effects);
         self.fail_restores_after_recovery(effects);
+
         if is_stale {
             self.end_outstanding_commands(effects);
             self.hold_tags_after_restore();
@@ -147,6 +152,7 @@ impl Machine {
             self.control_locks = ControlLocks::default();
             self.operate = OperateState::default();
         }
+
         self.update_restores(effects);
         self.update_outages(effects);
         self.update_system_alarms(effects);
@@ -161,13 +167,16 @@ impl Machine {
         self.reach_reports.clear();
         self.path_reports.clear();
         self.cooldowns.clear();
+
         for node in self.sessions.keys().copied().collect::<Vec<NodeId>>() {
             self.close_session(node, TakeoverCause::SessionExpired, effects);
         }
+
         let min_epoch = self.min_epoch();
         for ownership in self.ownerships.values_mut() {
             ownership.epoch = ownership.epoch.max(min_epoch);
         }
+
         self.clear_node_reported_alarms(effects);
     }
 
@@ -191,6 +200,7 @@ impl Machine {
             .iter()
             .filter(|record| self.commands.is_outstanding(record))
             .collect();
+
         for record in outstanding {
             let (state, code) = match record.kind {
                 // This includes an action that had not been started: the lost cluster may have
@@ -224,6 +234,7 @@ impl Machine {
                 setpoint.state = CommandState::Unknown;
             }
         }
+
         let reason = if self.feature_level >= FeatureLevel::Two {
             HoldReason::Restored
         } else {

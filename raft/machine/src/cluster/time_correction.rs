@@ -60,11 +60,15 @@ impl TimeStep {
     }
 
     fn adjust_timers<'a>(self, times: impl IntoIterator<Item = &'a mut Timestamp>) {
-        times.into_iter().for_each(|time| self.adjust_timer(time));
+        for time in times {
+            self.adjust_timer(time);
+        }
     }
 
     fn adjust_dates<'a>(self, times: impl IntoIterator<Item = &'a mut Timestamp>) {
-        times.into_iter().for_each(|time| self.adjust_date(time));
+        for time in times {
+            self.adjust_date(time);
+        }
     }
 
     fn adjust_alarm(self, alarm: &mut Alarm, has_re_alarm: bool) {
@@ -72,6 +76,7 @@ impl TimeStep {
         // The next owner's reports must be accepted, even if the previous owner's clock was far
         // ahead.
         alarm.last_report_at = alarm.last_report_at.min(self.to);
+
         match &mut alarm.condition {
             Condition::OnDelay { since, .. } | Condition::OffDelay { since, .. } => {
                 self.adjust_timer(since)
@@ -87,6 +92,7 @@ impl TimeStep {
         if let Quality::Bad { since, .. } = &mut alarm.quality {
             self.adjust_date(since);
         }
+
         let overrides = &mut alarm.overrides;
         self.adjust_timers(
             overrides
@@ -106,6 +112,7 @@ impl TimeStep {
                 .iter_mut()
                 .map(|record| &mut record.since),
         );
+
         self.adjust_timers(&mut alarm.chatter.recent);
         self.adjust_timers(alarm.causes.ended.values_mut());
         self.adjust_timers(
@@ -151,6 +158,7 @@ impl Machine {
         if to >= self.time || self.feature_level < FeatureLevel::Four {
             return None;
         }
+
         let running = self.commands.all_outstanding().find(|record| {
             let ownership = self.stored_ownership(record.tag.segment());
             let is_owned =
@@ -159,6 +167,7 @@ impl Machine {
                 && record.state() == CommandState::Dispatched
                 && is_owned
         });
+
         running.map(|record| &record.tag)
     }
 
@@ -187,6 +196,7 @@ impl Machine {
             let message = msg!(action_delays_correction, tag);
             return Err(Rejection::new(ErrorCode::BadRequest, message));
         }
+
         self.time_corrections = corrections.saturating_add(1);
         let from = std::mem::replace(&mut self.time, to);
         let detail = if to < from {
@@ -201,6 +211,7 @@ impl Machine {
             detail,
             reason,
         });
+
         self.correct_outages(from, to, effects);
         let step = TimeStep {
             from,
@@ -216,11 +227,13 @@ impl Machine {
         } else {
             // Mark the sessions as renewed, so that the skipped time does not look like a loss of
             // quorum.
-            self.sessions
-                .values_mut()
-                .filter(|session| session.alive)
-                .for_each(|session| session.renewed = to);
+            for session in self.sessions.values_mut() {
+                if session.alive {
+                    session.renewed = to;
+                }
+            }
         }
+
         Ok(Reply::Done)
     }
 
@@ -230,14 +243,16 @@ impl Machine {
         self.adjust_ownership(step);
         self.adjust_operations(step);
         self.adjust_alarms(step, effects);
-        self.restores
-            .iter_mut()
-            .for_each(|restore| Arc::make_mut(restore).correct_times(step));
+
+        for restore in self.restores.iter_mut() {
+            Arc::make_mut(restore).correct_times(step);
+        }
         self.notifications.correct_times(step);
-        self.runs
-            .values_mut()
-            .for_each(|run| run.correct_times(step));
+        for run in self.runs.values_mut() {
+            run.correct_times(step);
+        }
         self.run_records.correct_times(step);
+
         if step.level >= FeatureLevel::Four {
             // An outage counts only from the start of a run, and a reading only from the date of a
             // setpoint.
@@ -249,6 +264,7 @@ impl Machine {
             step.adjust_dates(later.filter_map(|setpoint| Arc::make_mut(setpoint).time.as_mut()));
             self.adjust_actor_timers(step, effects);
         }
+
         step.adjust_timers(
             self.keys
                 .invites
@@ -276,6 +292,7 @@ impl Machine {
                 );
             }
         }
+
         self.review_placement(effects);
     }
 
@@ -287,6 +304,7 @@ impl Machine {
                     .chain(&mut session.ended),
             );
         }
+
         for ownership in self.ownerships.values_mut() {
             step.adjust_timer(&mut ownership.since);
             step.adjust_timers(
@@ -296,6 +314,7 @@ impl Machine {
                     .flat_map(|vacancy| [&mut vacancy.last_renewal, &mut vacancy.since]),
             );
         }
+
         step.adjust_timers(
             self.reach_reports
                 .values_mut()
@@ -307,6 +326,7 @@ impl Machine {
                 .values_mut()
                 .map(|cooldown| &mut cooldown.moved),
         );
+
         step.adjust_dates(self.holds.values_mut().map(|hold| &mut hold.since));
         step.adjust_dates(self.drifts.values_mut().map(|drift| &mut drift.since));
         step.adjust_dates(
@@ -326,11 +346,13 @@ impl Machine {
             .map(|session| session.opened)
             .min()
             .unwrap_or(step.from);
+
         let mut records: Vec<_> = self.commands.stored().cloned().collect();
         for stored in &mut records {
             let Some(mut record) = stored.load() else {
                 continue;
             };
+
             let is_current = self.command_phase(&record) != CommandPhase::Ended
                 || record.steps.iter().any(|(_, time)| *time >= started);
             if is_current && step.level >= FeatureLevel::Four {
@@ -347,16 +369,16 @@ impl Machine {
             {
                 let record = Arc::make_mut(&mut record);
                 step.adjust_date(&mut record.deadline);
-                record
-                    .steps
-                    .iter_mut()
-                    .for_each(|(_, time)| *time = step.to.min(*time));
+                for (_, time) in record.steps.iter_mut() {
+                    *time = step.to.min(*time);
+                }
             } else {
                 continue;
             }
             // Later entries pack it again. Doing that here would delay lease renewals.
             *stored = record.into();
         }
+
         self.commands = CommandTable::from_records(records, |record| self.command_phase(record));
     }
 
@@ -376,6 +398,7 @@ impl Machine {
                 .values_mut()
                 .map(|loss| &mut loss.at),
         );
+
         for state in self.interlocks.states.values_mut() {
             step.adjust_date(&mut state.since);
             if let Some(defeat) = &mut state.defeat {
@@ -383,6 +406,7 @@ impl Machine {
                 step.adjust_timer(&mut defeat.until);
             }
         }
+
         for failure in &mut self.operate.unseen {
             step.adjust_timer(&mut failure.due);
         }
@@ -412,11 +436,13 @@ impl Machine {
             }
             effects.push(Effect::AlarmChanged { alarm: id.clone() });
         }
+
         let mut floods = self.alarms.floods().clone();
         for area in floods.areas.values_mut() {
             step.adjust_timers(area.recent.iter_mut().map(|(time, _)| time));
             step.adjust_dates(area.flood.iter_mut().map(|flood| &mut flood.began));
         }
+
         self.alarms = Alarms::restore(
             records,
             self.alarms.journal().cloned().collect(),
@@ -438,6 +464,7 @@ impl Machine {
             let has_user = user.is_none_or(|user| {
                 user.is_some_and(|user| !user.disabled && user.created <= credential.created)
             });
+
             if credential.created > step.to {
                 step.shift(&mut credential.created);
                 step.shift(&mut credential.expires);
@@ -448,12 +475,14 @@ impl Machine {
                     .iter_mut()
                     .chain([&mut credential.last_used]),
             );
+
             if had_expired && (credential.is_session() || !has_user) {
                 credential.expires = credential.expires.min(step.to);
             } else if had_expired && credential.is_valid(step.to) {
                 valid_again.push(credential.id());
             }
         }
+
         for user in self
             .access
             .users
@@ -462,6 +491,7 @@ impl Machine {
         {
             step.shift(&mut Arc::make_mut(user).created);
         }
+
         for id in valid_again {
             let detail = msg!(token_valid_again);
             self.write_audit(AuditEvent {
@@ -472,6 +502,7 @@ impl Machine {
                 reason: "",
             });
         }
+
         self.update_token_alarms(effects);
         effects.push(Effect::AccessChanged);
     }

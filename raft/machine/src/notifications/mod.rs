@@ -146,9 +146,11 @@ impl Machine {
         command: NotificationCommand,
     ) -> Result<Reply, Rejection> {
         match command {
-            NotificationCommand::Sent { numbers } => numbers
-                .into_iter()
-                .for_each(|number| self.record_delivery(number)),
+            NotificationCommand::Sent { numbers } => {
+                for number in numbers {
+                    self.record_delivery(number);
+                }
+            }
             NotificationCommand::Failed {
                 number,
                 attempt,
@@ -182,6 +184,7 @@ impl Machine {
             NotificationCommand::RecipientsRefused { .. }
             | NotificationCommand::TestResponse { .. } => {}
         }
+
         Ok(Reply::Done)
     }
 
@@ -206,6 +209,7 @@ impl Machine {
         else {
             return vec![];
         };
+
         self.pending_notifications()
             .filter(|earlier| earlier.attempts > 0 && earlier.precedes(later))
             .cloned()
@@ -241,6 +245,7 @@ impl Machine {
             self.notifications
                 .abandon(&earlier, msg!(notification_overtaken));
         }
+
         if self.feature_level >= FeatureLevel::Four {
             self.notifications.mark_sent_and_recover(number, self.time);
         } else {
@@ -261,6 +266,7 @@ impl Machine {
                 .mark_failed(number, attempt, &error, self.time);
             return;
         }
+
         let Some(pending) = self
             .notifications
             .reschedule(number, attempt, &error, self.time)
@@ -284,15 +290,16 @@ impl Machine {
     /// Returns whether a notification is its route's latest one about an active alarm. A recurring
     /// alarm thus cannot fill the outbox.
     fn announces_active_alarm(&self, pending: &PendingNotification) -> bool {
-        let mut later = self
+        let alarm = self.alarms.records().get(&pending.alarm);
+        let is_active = alarm.is_some_and(|alarm| alarm.condition.is_active());
+        if !is_active || pending.transition.starts_with(CLEARED_PREFIX) {
+            return false;
+        }
+
+        !self
             .pending_notifications()
-            .filter(|other| other.number > pending.number);
-        self.alarms
-            .records()
-            .get(&pending.alarm)
-            .is_some_and(|alarm| alarm.condition.is_active())
-            && !pending.transition.starts_with(CLEARED_PREFIX)
-            && !later.any(|other| other.route == pending.route && other.alarm == pending.alarm)
+            .filter(|other| other.number > pending.number)
+            .any(|other| other.route == pending.route && other.alarm == pending.alarm)
     }
 
     /// Queues a test notification for one route, regardless of the route's filters. It tests only
@@ -311,6 +318,7 @@ impl Machine {
                 msg!(unknown_route, route),
             ));
         }
+
         let alarm = AlarmId::notify_test(route);
         let text = self.stored(msg!(route_test, actor, route, reason), MESSAGE_LEN_MAX);
         let notification = Notification {
@@ -329,6 +337,7 @@ impl Machine {
             self.time,
             self.feature_level,
         );
+
         self.write_audit(AuditEvent {
             actor,
             action: "notify",
@@ -411,6 +420,7 @@ impl Machine {
                 .retain_routes(|route| site.routes.contains_key(route));
             self.reconfigure_repeats();
         }
+
         while let Some(route) = self.notifications.pop_dirty_route() {
             self.update_route_alarm(&route, effects);
         }
@@ -429,13 +439,13 @@ impl Machine {
         if was_active == error.is_some() {
             return;
         }
-        let text = error
-            .as_ref()
-            .map_or_else(Message::default, |error| msg!(route_failing, route, error));
-        let detail = if error.is_some() {
-            text.clone()
-        } else {
-            msg!(route_recovered)
+
+        let (text, detail) = match &error {
+            Some(error) => {
+                let text = msg!(route_failing, route, error);
+                (text.clone(), text)
+            }
+            None => (Message::default(), msg!(route_recovered)),
         };
         self.write_audit(AuditEvent {
             actor: SYSTEM_ACTOR,
@@ -444,6 +454,7 @@ impl Machine {
             detail,
             reason: "",
         });
+
         self.set_internal_alarm(
             &alarm,
             error.is_some(),

@@ -167,9 +167,11 @@ impl Outbox {
         while pending.len() > OUTBOX_MAX {
             pending.pop_first();
         }
+
         let last = pending.keys().next_back().copied().unwrap_or(0).max(last);
         let excess = given_up.len().saturating_sub(GIVEN_UP_MAX);
         let given_up = given_up.into_iter().skip(excess).map(Arc::new).collect();
+
         Self {
             pending,
             last,
@@ -218,6 +220,7 @@ impl Outbox {
                 stored(msg!(outbox_full, OUTBOX_MAX), level, DETAIL_LEN_MAX),
             );
         }
+
         // The number saturates after 2^64 notifications, which takes half a million years at one
         // per microsecond.
         self.last = self.last.saturating_add(1);
@@ -253,6 +256,7 @@ impl Outbox {
         let Some(newest) = self.pending.get(&self.last).cloned() else {
             return;
         };
+
         if let Some(earlier) = self
             .pending
             .values_mut()
@@ -267,6 +271,7 @@ impl Outbox {
         let Some(pending) = self.pending.remove(&number) else {
             return;
         };
+
         let stats = self.routes.entry(pending.route.clone()).or_default();
         stats.sent = stats.sent.saturating_add(1);
         stats.last_sent_at = Some(now);
@@ -285,16 +290,19 @@ impl Outbox {
         else {
             return;
         };
+
         let cause = self
             .routes
             .get(&route)
             .and_then(|stats| stats.failing.clone());
         self.mark_sent(number, now);
         let Some(cause) = cause else { return };
+
         // The route works, so a failed notification about its own failure is obsolete.
         self.pending.retain(|_, pending| {
             !(pending.route == route && pending.attempts > 0 && pending.is_about_own_route())
         });
+
         let mut is_failing = false;
         for pending in self
             .pending
@@ -312,9 +320,10 @@ impl Outbox {
     /// Schedules a retry after a failed attempt, or gives up after the last one. This is the rule
     /// below feature level 4.
     pub(super) fn mark_failed(&mut self, number: u64, attempt: u32, error: &str, now: Timestamp) {
-        if let Some(last) = self
-            .reschedule(number, attempt, error, now)
-            .filter(|_| attempt >= ATTEMPTS_MAX)
+        let rescheduled = self.reschedule(number, attempt, error, now);
+
+        if let Some(last) = rescheduled
+            && attempt >= ATTEMPTS_MAX
         {
             self.give_up(
                 &last,
@@ -336,9 +345,11 @@ impl Outbox {
         error: &str,
         now: Timestamp,
     ) -> Option<Arc<PendingNotification>> {
-        let is_next_attempt =
-            |pending: &&mut Arc<PendingNotification>| pending.attempts.saturating_add(1) == attempt;
-        let pending = self.pending.get_mut(&number).filter(is_next_attempt)?;
+        let pending = self.pending.get_mut(&number)?;
+        if pending.attempts.saturating_add(1) != attempt {
+            return None;
+        }
+
         let backoff = BACKOFF_MIN
             .saturating_mul(1 << attempt.saturating_sub(1).min(31))
             .min(BACKOFF_MAX);
@@ -349,6 +360,7 @@ impl Outbox {
             error: error.into(),
             ..PendingNotification::clone(pending)
         };
+
         *pending = Arc::new(rescheduled);
         Some(Arc::clone(pending))
     }
@@ -395,6 +407,7 @@ impl Outbox {
         self.pending.remove(&pending.number);
         let stats = self.routes.entry(pending.route.clone()).or_default();
         stats.given_up = stats.given_up.saturating_add(1);
+
         self.given_up.push_back(Arc::new(PendingNotification {
             error,
             ..pending.clone()

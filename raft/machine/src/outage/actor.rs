@@ -18,11 +18,13 @@ impl Machine {
         else {
             return false;
         };
+
         let is_waiting = |record: &Arc<TagCommand>| {
             record.tag.device() == actor.as_str()
                 && record.deadline > self.time
                 && self.is_in_mailbox(record)
         };
+
         !self.running_timers(actor).is_empty()
             || self.outstanding(device.segment.as_str()).any(is_waiting)
     }
@@ -35,6 +37,7 @@ impl Machine {
                 .and_then(|due| due.value.as_f64())
                 .is_some_and(|due| due > 0.0)
         };
+
         self.actions_of(actor)
             .iter()
             .filter_map(|action| self.due_tag(action))
@@ -46,6 +49,7 @@ impl Machine {
         let Some(device) = self.site.devices.get(actor) else {
             return Vec::new();
         };
+
         let actions = device.tags.iter().filter(|(_, spec)| spec.action.is_some());
         actions
             .map(|(name, _)| TagPath::new(&device.segment, actor, name))
@@ -71,6 +75,7 @@ impl Machine {
         if self.outages.work.is_empty() || !self.is_in_mailbox(record) {
             return false;
         }
+
         let outage = Name::new(record.tag.device())
             .ok()
             .and_then(|actor| self.suspension(&Work::Actor(actor)));
@@ -78,6 +83,7 @@ impl Machine {
             self.due_tag(&record.tag)
                 .is_some_and(|due| !self.was_set_since_takeover(&due))
         };
+
         outage.is_some_and(|outage| {
             record.log_index < outage.index
                 || (record.accepted == Some(Value::Bool(false)) && is_earlier_timer())
@@ -99,15 +105,14 @@ impl Machine {
         origin: &RequestOrigin,
         effects: &mut Vec<Effect>,
     ) {
-        let messages = self
+        let messages: Vec<CommandId> = self
             .commands
             .all_outstanding()
-            .filter(|record| record.tag.device() == actor.as_str());
-        for id in messages
+            .filter(|record| record.tag.device() == actor.as_str())
             .filter(|record| self.is_suspended_message(record))
             .map(|record| record.id)
-            .collect::<Vec<CommandId>>()
-        {
+            .collect();
+        for id in messages {
             self.end_command(
                 &id,
                 CommandState::Cancelled,
@@ -115,6 +120,7 @@ impl Machine {
                 effects,
             );
         }
+
         for tag in self.running_timers(actor) {
             self.adopt_reading(
                 &tag,
@@ -129,6 +135,7 @@ impl Machine {
             }
             effects.push(Effect::TagChanged { tag });
         }
+
         self.outages.work.remove(&Work::Actor(actor.clone()));
     }
 }

@@ -36,6 +36,7 @@ impl Machine {
         if !effects.iter().any(is_relevant) {
             return;
         }
+
         let held: BTreeSet<String> = self
             .tags_held_after_outage()
             .take(CAUSES_MAX)

@@ -22,19 +22,23 @@ impl Machine {
     fn is_setpoint_for_faulty_device(&self, record: &TagCommand) -> bool {
         let has_senders = !self.outages.programs.is_empty()
             || self.restores.iter().any(|restore| restore.ended.is_none());
-        let is_faulty = has_senders
-            && record.kind == CommandKind::Setpoint
-            && self.has_comm_fault(&record.tag)
+        if !has_senders || record.kind != CommandKind::Setpoint {
+            return false;
+        }
+
+        let is_faulty = self.has_comm_fault(&record.tag)
             && self
                 .site
                 .tag(&record.tag)
                 .is_some_and(|(device, _)| device.alive.is_none());
+        if !is_faulty {
+            return false;
+        }
+
         let is_sibling = |tag: &TagPath| tag.device() == record.tag.device() && *tag != record.tag;
-        is_faulty
-            && self
-                .work_using(is_sibling)
-                .iter()
-                .any(|work| self.commands_of(work).get(&record.tag) == Some(&record.id))
+        self.work_using(is_sibling)
+            .iter()
+            .any(|work| self.commands_of(work).get(&record.tag) == Some(&record.id))
     }
 
     /// A program can always switch its other devices off, with safe values or with its cleanup.
@@ -47,6 +51,7 @@ impl Machine {
         let Some((program, sent)) = sender else {
             return false;
         };
+
         let is_lost = |tag: &TagPath| {
             *tag != record.tag && self.has_comm_fault(tag) && self.must_keep_setpoint(tag)
         };
@@ -67,6 +72,7 @@ impl Machine {
         else {
             return false;
         };
+
         let has_returned = fault.occurrence > 0
             && !fault.condition.is_active()
             && fault.since.max(fault.last_report_at) >= *committed;
@@ -76,6 +82,7 @@ impl Machine {
                 .is_some_and(|outage| !outage.follows_restart);
         let is_ramping =
             record.state() != CommandState::Committed && self.active_ramp(&record.tag).is_some();
+
         has_returned && is_recent && !is_ramping && self.is_in_finally_block(program, record)
     }
 
@@ -86,6 +93,7 @@ impl Machine {
             .commands_of(work)
             .into_keys()
             .filter(|tag| self.must_keep_setpoint(tag));
+
         let tags = written.chain(self.equal_rows_of(work).iter().map(|row| row.tag.clone()));
         tags.filter(|tag| tag.device() == device.as_str() && !self.has_comm_fault(tag))
             .collect()
@@ -131,6 +139,7 @@ impl Machine {
         let Some(((_, spec), setpoint)) = self.site.tag(tag).zip(self.setpoints.get(tag)) else {
             return false;
         };
+
         spec.setpoint_alarm
             && setpoint.state == CommandState::Verified
             && !spec.is_safe(&setpoint.value)
@@ -145,6 +154,7 @@ impl Machine {
         let stop = running
             .filter(|setpoint| setpoint.value == Value::Bool(false))
             .and_then(|setpoint| self.commands.get(&setpoint.command_id));
+
         stop.is_some_and(|stop| stop.log_index < record.log_index)
             || self.is_in_finally_block(program, record)
     }
@@ -153,6 +163,7 @@ impl Machine {
         let Some((run, (_, committed))) = self.runs.get(program).zip(record.steps.first()) else {
             return false;
         };
+
         let commands = run.steps.iter().rev().filter(|step| step.kind == "once");
         commands
             .take_while(|step| step.replay.contains(CLEANUP_KEY))

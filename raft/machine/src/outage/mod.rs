@@ -132,16 +132,18 @@ impl Machine {
         if self.is_suspended_message(record) {
             return true;
         }
+
         let is_ramp_suspended = !self.outages.work.is_empty()
             && self.suspension(&Work::Ramp(record.tag.clone())).is_some();
-        if (!is_ramp_suspended && !self.is_sender_waiting(record))
-            || self.is_delayed_cleanup(record)
-        {
+        let must_wait = is_ramp_suspended || self.is_sender_waiting(record);
+        if !must_wait || self.is_delayed_cleanup(record) {
             return false;
         }
+
         if record.kind == CommandKind::Action {
             return record.state() == CommandState::Committed && !self.is_stop(record);
         }
+
         let is_safe = self.site.tag(&record.tag).is_some_and(|(_, spec)| {
             record.accepted.as_ref().is_some_and(|value| {
                 spec.is_safe(value) && spec.ramp_rate(value, record.ramp_per_s).is_none()
@@ -156,7 +158,9 @@ impl Machine {
     /// Returns whether a command's work must wait. The owner also checks this when it retries an
     /// action that it has not sent yet.
     pub fn is_sender_waiting(&self, record: &TagCommand) -> bool {
-        (self.suspended_sender(record).is_some() || self.awaits_end_of_fault(record))
+        let must_wait = self.suspended_sender(record).is_some() || self.awaits_end_of_fault(record);
+
+        must_wait
             && !self.is_delayed_cleanup(record)
             && !self.is_admitted_cleanup(record)
             && !self.is_safe_move(record)
@@ -172,11 +176,13 @@ impl Machine {
         else {
             return;
         };
+
         let since = takeover.last_controlled();
         let follows_restart = self
             .sessions
             .get(&takeover.to)
             .is_some_and(|session| session.opened >= takeover.began());
+
         for work in self.work_using(|tag| tag.segment() == takeover.segment) {
             self.suspend(work, since, follows_restart, effects);
         }
@@ -198,10 +204,12 @@ impl Machine {
         else {
             return;
         };
+
         let follows_restart = self
             .sessions
             .get(&takeover.to)
             .is_some_and(|session| session.opened >= requested);
+
         let work = Work::Program(device.clone());
         if self.work_using(|used| *used == tag).contains(&work)
             && let Some(run) = self.runs.get_mut(device)
@@ -228,6 +236,7 @@ impl Machine {
         else {
             return;
         };
+
         for work in self.work_using(|tag| tag.segment() == segment && tag.device() == device) {
             let is_affected = match work {
                 Work::Ramp(_) => true,
@@ -250,6 +259,7 @@ impl Machine {
         if self.feature_level < FeatureLevel::Four || self.site.resume_unattended {
             return Vec::new();
         }
+
         self.work_in_progress()
             .into_iter()
             .filter(|work| self.tags_used_by(work).iter().any(&is_affected))
@@ -263,12 +273,13 @@ impl Machine {
         follows_restart: bool,
         effects: &mut Vec<Effect>,
     ) {
-        let Some((id, started)) = self
-            .identify_work(&work)
-            .filter(|_| !self.is_paused_by_outage(&work))
-        else {
+        let Some((id, started)) = self.identify_work(&work) else {
             return;
         };
+        if self.is_paused_by_outage(&work) {
+            return;
+        }
+
         // An outage lasts until a check has passed, however often the owner changes.
         let since = self
             .suspension(&work)
@@ -283,6 +294,7 @@ impl Machine {
         let waits_stopped = self
             .suspension(&work)
             .map_or(since, |earlier| earlier.waits_stopped);
+
         self.outages.work.insert(
             work.clone(),
             Outage {
@@ -296,6 +308,7 @@ impl Machine {
                 state: OutageState::Checking,
             },
         );
+
         self.pause_if_too_long(&work, self.time.saturating_since(since), effects);
     }
 
@@ -307,6 +320,7 @@ impl Machine {
         if !is_current || !self.may_owner_pause(&ramp) {
             return None;
         }
+
         Some(self.dependent_sender(record).unwrap_or(ramp))
     }
 
@@ -343,6 +357,7 @@ impl Machine {
             }
             return Reply::Done;
         }
+
         let current = self
             .outages
             .work
@@ -351,6 +366,7 @@ impl Machine {
         let Some(outage) = current else {
             return Reply::Done;
         };
+
         let length = self.time.saturating_since(outage.since);
         outage.state = OutageState::Continued(length);
         if problem.is_empty() {
@@ -358,6 +374,7 @@ impl Machine {
         } else {
             self.pause_work(&work, problem.into(), effects);
         }
+
         self.advance_restores(effects);
         Reply::Done
     }
@@ -377,14 +394,15 @@ impl Machine {
                 self.suspend(work, from, true, effects);
             }
         }
+
         let mut lengths = Vec::new();
+        let shift_ns = to.0.saturating_sub(from.0);
         for (work, outage) in &mut self.outages.work {
-            outage.waits_stopped.0 = outage
-                .waits_stopped
-                .0
-                .saturating_add(to.0.saturating_sub(from.0));
+            outage.waits_stopped.0 = outage.waits_stopped.0.saturating_add(shift_ns);
+
             if to < from || !outage.follows_restart {
-                outage.since.0 = outage.since.0.saturating_add(to.0.saturating_sub(from.0));
+                // The start moves with the time, so the outage keeps its length.
+                outage.since.0 = outage.since.0.saturating_add(shift_ns);
             } else if let OutageState::Continued(length) = &mut outage.state {
                 outage.waits_stopped = to;
                 *length = length.saturating_add(to.saturating_since(from));
@@ -395,6 +413,7 @@ impl Machine {
                 lengths.push((work.clone(), to.saturating_since(outage.since)));
             }
         }
+
         for (work, length) in lengths {
             self.pause_if_too_long(&work, length, effects);
         }
@@ -436,18 +455,18 @@ impl Machine {
     /// or the run ends.
     pub(crate) fn pause_work(&mut self, work: &Work, cause: Message, effects: &mut Vec<Effect>) {
         let cause = self.stored(cause, MESSAGE_LEN_MAX);
-        let Some(outage) = self
-            .outages
-            .work
-            .get(work)
-            .filter(|_| !self.is_paused_by_outage(work))
-        else {
+        let Some(outage) = self.outages.work.get(work) else {
             return;
         };
+        if self.is_paused_by_outage(work) {
+            return;
+        }
+
         let paused = Outage {
             state: OutageState::Paused(cause.clone()),
             ..outage.clone()
         };
+
         for record in self.unwritten_commands_of(work) {
             let ramp = Work::Ramp(record.tag.clone());
             if let Some((id, _)) = self.identify_work(&ramp)
@@ -465,6 +484,7 @@ impl Machine {
                 });
             }
         }
+
         self.outages.work.insert(work.clone(), paused);
         let detail = msg!(paused_because, cause);
         self.write_audit(AuditEvent {
@@ -489,43 +509,45 @@ impl Machine {
     /// command.
     pub(crate) fn update_outages(&mut self, effects: &mut Vec<Effect>) {
         self.update_outage_hold_alarm(effects);
+
         let runs = &self.runs;
         self.outages.programs.retain(|device, sent| {
             runs.get(device)
                 .is_some_and(|run| run.id == sent.run && run.end.is_none())
         });
+
         if self.outages.work.is_empty() {
             return;
         }
-        let obsolete = self
+
+        let obsolete: Vec<Work> = self
             .outages
             .work
             .iter()
-            .filter(|(work, outage)| self.is_obsolete(work, outage));
-        for work in obsolete
+            .filter(|(work, outage)| self.is_obsolete(work, outage))
             .map(|(work, _)| work.clone())
-            .collect::<Vec<Work>>()
-        {
+            .collect();
+        for work in obsolete {
             if self.suspension(&work).is_some() && matches!(work, Work::Program(_)) {
                 self.cancel_single_writes(&work, SYSTEM_ACTOR, effects);
             }
             self.outages.work.remove(&work);
         }
+
         self.update_paused_work_alarm(effects);
     }
 
     fn is_obsolete(&self, work: &Work, outage: &Outage) -> bool {
         let is_settled = match outage.state {
             OutageState::Continued(length) if outage.follows_restart => {
-                matches!(work, Work::Actor(_))
-                    && self
-                        .time
-                        .saturating_since(outage.since.saturating_add(length))
-                        > ACTOR_CORRECTED_WITHIN
+                let continued_at = outage.since.saturating_add(length);
+                let running_for = self.time.saturating_since(continued_at);
+                matches!(work, Work::Actor(_)) && running_for > ACTOR_CORRECTED_WITHIN
             }
             OutageState::Continued(_) => true,
             OutageState::Checking | OutageState::Paused(_) => false,
         };
+
         is_settled
             || self
                 .identify_work(work)

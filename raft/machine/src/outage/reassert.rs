@@ -20,16 +20,21 @@ impl Machine {
 
     /// Returns whether a tag is reasserted only after an outage that is known to be short.
     pub fn has_reassert_limit(&self, tag: &TagPath) -> bool {
-        self.feature_level >= FeatureLevel::Four
-            && !self.site.resume_unattended
-            && self
-                .site
-                .tag(tag)
-                .is_some_and(|(_, spec)| spec.takeover == Takeover::Reassert)
-            && self
-                .setpoints
-                .get(tag)
-                .is_some_and(|setpoint| setpoint.state == CommandState::Verified)
+        if self.feature_level < FeatureLevel::Four || self.site.resume_unattended {
+            return false;
+        }
+
+        let is_reasserted = self
+            .site
+            .tag(tag)
+            .is_some_and(|(_, spec)| spec.takeover == Takeover::Reassert);
+        let is_verified = self
+            .setpoints
+            .get(tag)
+            .is_some_and(|setpoint| setpoint.state == CommandState::Verified);
+
+        is_reasserted
+            && is_verified
             && Name::new(tag.device()).is_ok_and(|device| !is_program(&self.site, &device))
     }
 
@@ -71,6 +76,7 @@ impl Machine {
         let ReconcileOutcome::Held { actual } = &outcome else {
             return outcome;
         };
+
         // The owner asks for this hold after a long fault, or if its clock has not counted the
         // outage.
         if self.has_reassert_limit(tag) {
@@ -81,6 +87,7 @@ impl Machine {
                 actual: None,
             });
         }
+
         let is_kept = || {
             let wanted = &self.setpoints.get(tag)?.value;
             let (_, spec) = self.site.tag(tag)?;
@@ -89,15 +96,15 @@ impl Machine {
                 .tolerance;
             Some(spec.takeover == Takeover::Reassert && actual.within(wanted, tolerance))
         };
-        if self
+        let has_outage_hold = self
             .holds
             .get(tag)
-            .is_some_and(|hold| hold.reason == HoldReason::Outage)
-            && is_kept() == Some(true)
-        {
+            .is_some_and(|hold| hold.reason == HoldReason::Outage);
+        if has_outage_hold && is_kept() == Some(true) {
             self.holds.remove(tag);
             return ReconcileOutcome::Matches;
         }
+
         outcome
     }
 

@@ -28,11 +28,13 @@ impl Machine {
             let message = msg!(work_not_waiting, work);
             return Err(Rejection::new(ErrorCode::BadRequest, message));
         }
+
         if resume {
             self.resume_work(work, actor, effects)?;
         } else {
             self.end_work(work, origin, effects)?;
         }
+
         let detail = if resume {
             msg!(work_resumed)
         } else {
@@ -45,6 +47,7 @@ impl Machine {
             detail,
             reason,
         });
+
         self.advance_restores(effects);
         Ok(Reply::Done)
     }
@@ -60,6 +63,7 @@ impl Machine {
         if self.is_paused_by_outage(&work) {
             return self.resolve_outage(&work, true, origin, effects).map(drop);
         }
+
         self.check_parent(&work)
     }
 
@@ -70,6 +74,7 @@ impl Machine {
         else {
             return Ok(());
         };
+
         let message = msg!(parent_work_paused, work, parent);
         Err(Rejection::new(ErrorCode::BadRequest, message))
     }
@@ -83,6 +88,7 @@ impl Machine {
         self.check_parent(work)?;
         self.check_work_may_write(work, actor)
             .map_err(|(code, message)| Rejection::new(code, message))?;
+
         if let Work::Program(device) = work
             && let Some(outage) = self.outages.work.get(work)
             && let Some(run) = self.runs.get_mut(device)
@@ -95,6 +101,7 @@ impl Machine {
             // The user accepts the outputs as they are.
             sent.forced.clear();
         }
+
         let tags: Vec<TagPath> = self
             .unwritten_commands_of(work)
             .iter()
@@ -103,6 +110,7 @@ impl Machine {
         for resumed in tags.iter().cloned().map(Work::Ramp).chain([work.clone()]) {
             self.release_work(&resumed);
         }
+
         effects.extend(tags.into_iter().map(|tag| Effect::TagChanged { tag }));
         Ok(())
     }
@@ -125,14 +133,16 @@ impl Machine {
         {
             return Err((ErrorCode::Held, message));
         }
+
         let mut writer = Some(actor);
         if let Work::Program(device) = work {
-            self.running_tag(device).map_or(Ok(()), |tag| {
-                self.check_control_lock(&tag, &Value::Bool(true), actor)
-            })?;
+            if let Some(tag) = self.running_tag(device) {
+                self.check_control_lock(&tag, &Value::Bool(true), actor)?;
+            }
             // A program writes under its own name, and may have control of its devices.
             writer = None;
         }
+
         for record in self.unwritten_commands_of(work) {
             if let Some(value) = &record.accepted {
                 self.check_control_and_interlocks(
@@ -142,6 +152,7 @@ impl Machine {
                 )?;
             }
         }
+
         Ok(())
     }
 
@@ -185,6 +196,7 @@ impl Machine {
             Work::Actor(device) => self.end_actor_work(device, origin, effects),
             Work::Ramp(_) => {}
         }
+
         self.cancel_single_writes(work, &origin.actor, effects);
         for record in self.unwritten_commands_of(work) {
             if cleanup.contains(&record.id) {
@@ -194,6 +206,7 @@ impl Machine {
                 });
                 continue;
             }
+
             // This is rejected for an action that has started, which runs to its end.
             let _ = self.ramp_op(
                 &record.tag,
@@ -249,6 +262,8 @@ impl Machine {
         let value = self
             .admit_write((&tag, spec), &Value::Bool(false), &origin.actor)
             .map_err(|(code, text)| Rejection::new(code, text))?;
+
+        // Every replica must derive the same command id, so it is a hash and not a random number.
         let hash = Sha256::new()
             .chain_update(tag.as_str())
             .chain_update(self.applied.to_be_bytes())
@@ -257,6 +272,7 @@ impl Machine {
         let deadline = self.time.saturating_add(STOP_DEADLINE);
         self.check_selection((&tag, spec), &id, &value, &origin.actor)
             .map_err(|(code, text)| Rejection::new(code, text))?;
+
         let request = SetpointRequest {
             id,
             tag,

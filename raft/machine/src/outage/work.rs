@@ -86,6 +86,7 @@ impl Machine {
             .iter()
             .filter(|(_, device)| device.is_actor())
             .map(|(name, _)| Work::Actor(name.clone()));
+
         programs
             .chain(restores)
             .chain(actors)
@@ -100,6 +101,7 @@ impl Machine {
             !matches!(work, Work::Ramp(_))
                 && self.commands_of(work).get(&record.tag) == Some(&record.id)
         };
+
         self.work_in_progress().iter().any(is_sender)
     }
 
@@ -144,6 +146,7 @@ impl Machine {
                 let Some(restore) = self.find_restore(id) else {
                     return BTreeMap::new();
                 };
+
                 let started = restore
                     .request
                     .rows
@@ -168,6 +171,7 @@ impl Machine {
             .commands_of(work)
             .into_iter()
             .filter_map(|(tag, id)| self.commands.get(&id).filter(|record| record.tag == tag));
+
         records
             .filter(|record| {
                 matches!(
@@ -243,6 +247,7 @@ impl Machine {
         if self.feature_level < FeatureLevel::Four || self.site.resume_unattended || has_started {
             return None;
         }
+
         self.dependent_sender(record)
     }
 
@@ -254,6 +259,7 @@ impl Machine {
             .iter()
             .filter(|restore| restore.is_active())
             .map(|restore| Work::Restore(restore.request.id));
+
         programs
             .chain(restores)
             .find(|work| self.has_sent(work, record))
@@ -289,10 +295,9 @@ impl Machine {
     /// Returns the suspended restore or program of which a ramp is a part.
     pub fn suspended_parent(&self, work: &Work) -> Option<&Work> {
         let Work::Ramp(tag) = work else { return None };
-        self.suspended_sender(
-            self.commands
-                .get(&self.outstanding_setpoint_command(tag)?)?,
-        )
+
+        let id = self.outstanding_setpoint_command(tag)?;
+        self.suspended_sender(self.commands.get(&id)?)
     }
 
     /// Returns whether a program's process has received a stop that was requested after the log
@@ -308,15 +313,19 @@ impl Machine {
         else {
             return false;
         };
-        setpoint.value == Value::Bool(false)
-            && matches!(
-                setpoint.state,
-                CommandState::Written | CommandState::Verified
-            )
-            && self
-                .commands
-                .get(&setpoint.command_id)
-                .is_some_and(|record| record.log_index > after)
+
+        let is_stop = setpoint.value == Value::Bool(false);
+        let has_arrived = matches!(
+            setpoint.state,
+            CommandState::Written | CommandState::Verified
+        );
+        if !is_stop || !has_arrived {
+            return false;
+        }
+
+        self.commands
+            .get(&setpoint.command_id)
+            .is_some_and(|record| record.log_index > after)
     }
 
     /// Returns the program that a new command claims to come from. Programs of every version use
@@ -328,15 +337,18 @@ impl Machine {
             .actor
             .strip_prefix(PROGRAM_PREFIX)?
             .split_once('/')?;
+
         let id = match &request.operation {
             Operation::Setpoint(setpoint) => setpoint.id,
             Operation::Action(action) => action.id,
             Operation::StartRestore(restore) => restore.id,
             _ => return None,
         };
-        let device = Name::new(device).ok().filter(|_| {
-            self.feature_level >= FeatureLevel::Four && self.commands.get(&id).is_none()
-        })?;
+        let device = Name::new(device).ok()?;
+        if self.feature_level < FeatureLevel::Four || self.commands.get(&id).is_some() {
+            return None;
+        }
+
         if let Some(caller) = self.identify_caller(request, self.time).ok()? {
             let resume = Operation::ResolveOutage {
                 work: Work::Program(device.clone()),
@@ -344,6 +356,7 @@ impl Machine {
             };
             self.authorize_operation(&caller, &resume, self.time).ok()?;
         }
+
         Some((device, id))
     }
 
@@ -366,13 +379,16 @@ impl Machine {
         let Some(run) = self.runs.get(&device).filter(|run| run.end.is_none()) else {
             return;
         };
+
         let sent = self.outages.programs.entry(device.clone()).or_default();
         sent.run.clone_from(&run.id);
-        sent.commands
-            .extend(record.map(|record| (record.tag.clone(), id)));
+        if let Some(record) = record {
+            sent.commands.insert(record.tag.clone(), id);
+        }
         for tag in restored {
             sent.commands.entry(tag).or_insert(id);
         }
+
         self.record_needed_values(&device, id, equal_rows);
     }
 }

@@ -55,26 +55,28 @@ impl Machine {
         let leaving = self.site.devices.values().filter(|device| {
             !unmoved.contains(&(device.segment.as_str(), device.address.as_str()))
         });
+
         // A writable device can also leave a gateway or broker at which its segment keeps other
         // devices.
         let moving = self.site.devices.iter().filter(|(name, device)| {
+            let changes_segment = next
+                .devices
+                .get(*name)
+                .is_some_and(|next| next.segment != device.segment);
             self.feature_level() >= FeatureLevel::Four
-                && next
-                    .devices
-                    .get(*name)
-                    .is_some_and(|next| next.segment != device.segment)
+                && changes_segment
                 && device.tags.values().any(|tag| tag.access.is_writable())
         });
+
         let controlled: Vec<(String, SessionId)> = leaving
             .chain(moving.map(|(_, device)| device))
             .map(|device| {
-                (
-                    device.address.clone(),
-                    self.stored_ownership(device.segment.as_str()).session,
-                )
+                let ownership = self.stored_ownership(device.segment.as_str());
+                (device.address.clone(), ownership.session)
             })
             .filter(|(_, session)| *session != SessionId(0))
             .collect();
+
         for (address, session) in controlled {
             self.device_moves
                 .entry(address)
@@ -110,6 +112,7 @@ impl Machine {
             sessions.retain(|previous, left_in| *previous != session || *left_in > version);
             !sessions.is_empty()
         });
+
         if self.device_moves.len() != before {
             effects.push(Effect::SiteChanged);
         }

@@ -67,10 +67,12 @@ impl Machine {
         segment: &'a str,
         input: &PlacementInput,
     ) -> Box<dyn Iterator<Item = Disturbance> + 'a> {
-        let home = optional_return(input).filter(|_| self.feature_level >= FeatureLevel::Five);
-        let (Some(owner), Some(home)) = (input.owner, home) else {
+        let (Some(owner), Some(home)) = (input.owner, optional_return(input)) else {
             return Box::new(std::iter::empty());
         };
+        if self.feature_level < FeatureLevel::Five {
+            return Box::new(std::iter::empty());
+        }
 
         let missed_by_owner = self.missed_by(segment, owner);
         let lost = self.missed_by(segment, home).difference(missed_by_owner);
@@ -193,6 +195,7 @@ impl Machine {
         let Some(setpoint) = self.setpoints.get(tag) else {
             return false;
         };
+
         let is_set_safe = self.is_safe_value(tag, &setpoint.value);
         if is_set_safe && self.is_setpoint_lost(tag) {
             return true;
@@ -241,6 +244,7 @@ impl Machine {
                 continue;
             }
 
+            // A computed tag also depends on the inputs of its formula.
             if device.is_computed()
                 && let Ok(formula) = Formula::new(spec, site)
             {
@@ -263,6 +267,7 @@ impl Machine {
             }
             longest = longest.max(gap);
         }
+
         longest
     }
 }

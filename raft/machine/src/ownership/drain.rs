@@ -28,6 +28,7 @@ impl Machine {
         if self.feature_level() < FeatureLevel::Four {
             return;
         }
+
         let handover = self
             .takeovers_without_control(segment)
             .find(|record| record.cause == TakeoverCause::Drained);
@@ -36,6 +37,7 @@ impl Machine {
         let Some(node) = recent.and_then(|record| record.from) else {
             return;
         };
+
         let is_alive = self
             .sessions
             .get(&node)
@@ -43,7 +45,12 @@ impl Machine {
         let is_needed = self
             .reach_view(node, segment)
             .is_some_and(|view| view.have_all_failed && !view.has_reported_poor());
-        if is_alive && is_needed && self.draining.remove(&node) {
+        if !is_alive || !is_needed {
+            return;
+        }
+
+        let was_draining = self.draining.remove(&node);
+        if was_draining {
             let name = self.node_name(node);
             let detail = msg!(drain_undone, segment);
             self.write_audit(AuditEvent {
@@ -73,6 +80,7 @@ impl Machine {
             .ok_or_else(|| unknown_node(node))?
             .name
             .to_string();
+
         let changed = if draining {
             self.draining.insert(node)
         } else {
@@ -94,6 +102,7 @@ impl Machine {
             effects.push(Effect::NodesChanged);
             self.review_placement(effects);
         }
+
         Ok(Reply::Done)
     }
 }

@@ -25,14 +25,13 @@ impl Machine {
         let mut needed: BTreeMap<&Name, Vec<&PythonOptions>> = BTreeMap::new();
         for device in site.devices.values() {
             // The driver of a host link runs on another computer.
-            if let Some(python) = device
-                .python
-                .as_ref()
-                .filter(|python| python.link != PythonLink::Host)
+            if let Some(python) = &device.python
+                && python.link != PythonLink::Host
             {
                 needed.entry(&device.segment).or_default().push(python);
             }
         }
+
         needed
             .into_iter()
             .filter_map(|(segment, drivers)| {
@@ -52,6 +51,7 @@ impl Machine {
                 .flatten()
                 .any(|(_, report)| report.is_poor())
         };
+
         let segments = self.site.segments.keys().filter(has_poor_report);
         segments
             .filter_map(|segment| Some((segment.clone(), self.no_standby_path(segment.as_str())?)))
@@ -67,17 +67,25 @@ impl Machine {
             .stored_ownership(segment)
             .owner
             .filter(|owner| !is_poor(*owner))?;
+
         let standbys = self
             .placement(segment)?
             .candidates
             .into_iter()
             .filter(|candidate| candidate.eligible && candidate.node != owner);
-        let causes = standbys.map(|standby| {
-            matches!(standby.reason, PlacementReason::PoorReach { .. })
-                .then(|| joined!(self.node_name(standby.node), " ", standby.reason))
-        });
-        let causes = causes.collect::<Option<Vec<Message>>>()?;
-        (!causes.is_empty()).then(|| NoFailover {
+
+        let mut causes: Vec<Message> = Vec::new();
+        for standby in standbys {
+            if !matches!(standby.reason, PlacementReason::PoorReach { .. }) {
+                return None;
+            }
+            causes.push(joined!(self.node_name(standby.node), " ", standby.reason));
+        }
+        if causes.is_empty() {
+            return None;
+        }
+
+        Some(NoFailover {
             cause: Message::join(causes, ", "),
             remedy: msg!(check_standby_connections),
         })
@@ -91,6 +99,7 @@ impl Machine {
             message: msg!(no_failover, no_failover.cause),
             remedy: no_failover.remedy,
         };
+
         self.segments_without_failover(site)
             .into_iter()
             .map(warning)
@@ -103,6 +112,7 @@ impl Machine {
             .values()
             .filter(|node| reaches(node, segment))
             .collect();
+
         let describe_obstacle = |node: &&NodeInfo| {
             let driver = drivers
                 .iter()
@@ -115,11 +125,15 @@ impl Machine {
             ))
         };
         let obstacles: Vec<Message> = candidates.iter().filter_map(describe_obstacle).collect();
-        (candidates.len() > 1 && obstacles.len().saturating_add(1) >= candidates.len()).then(|| {
-            NoFailover {
-                cause: Message::join(obstacles, ", "),
-                remedy: msg!(install_driver_on_nodes),
-            }
+
+        let has_two_able_nodes = obstacles.len().saturating_add(1) < candidates.len();
+        if candidates.len() <= 1 || has_two_able_nodes {
+            return None;
+        }
+
+        Some(NoFailover {
+            cause: Message::join(obstacles, ", "),
+            remedy: msg!(install_driver_on_nodes),
         })
     }
 }

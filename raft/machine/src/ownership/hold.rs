@@ -48,26 +48,24 @@ impl Machine {
             .filter(|(.., tag)| tag.access.is_writable());
         let held: Vec<(TagPath, HoldReason)> = tags
             .filter_map(|(path, device, tag)| {
-                Some((
-                    path.clone(),
-                    self.hold_reason(&path, device, tag, (previous_epoch, cause))?,
-                ))
+                let reason = self.hold_reason(&path, device, tag, (previous_epoch, cause))?;
+                Some((path, reason))
             })
             .collect();
         if held.is_empty() {
             return;
         }
+
         let epoch = self.stored_ownership(segment).epoch;
         let names: Vec<&str> = held.iter().map(|(tag, _)| tag.as_str()).collect();
         let detail = msg!(tags_held, epoch, names.join(" "));
         // A reason is always a plain text, so it gets a wording that never changes.
-        let reason = cause
-            .describe()
-            .worded(if self.feature_level < FeatureLevel::Four {
-                Wording::Level3
-            } else {
-                Wording::Pinned
-            });
+        let wording = if self.feature_level < FeatureLevel::Four {
+            Wording::Level3
+        } else {
+            Wording::Pinned
+        };
+        let reason = cause.describe().worded(wording);
         self.write_audit(AuditEvent {
             actor: SYSTEM_ACTOR,
             action: "hold",
@@ -75,6 +73,7 @@ impl Machine {
             detail,
             reason: &reason,
         });
+
         for (tag, reason) in held {
             let since = self
                 .holds
@@ -106,22 +105,24 @@ impl Machine {
         if tag.dangerous && device.fencing.level() == FencingLevel::F1 && cause.is_unplanned() {
             return Some(HoldReason::Dangerous);
         }
-        // An owner writes before it reports the write. So any setpoint may have been written,
-        // unless the segment never had an owner.
-        let may_have_been_written = previous_epoch > Epoch(0) && self.setpoints.contains_key(path);
+
         // A hold persists across further takeovers.
-        let earlier = self.holds.get(path).map(|hold| hold.reason);
+        if let Some(earlier) = self.holds.get(path) {
+            return Some(earlier.reason);
+        }
+
         let takeover = self.takeovers_of(path.segment()).next();
-        if earlier.is_none()
-            && takeover.is_some_and(|takeover| {
-                self.is_too_late_to_reassert(path, takeover.last_controlled())
-            })
+        if let Some(takeover) = takeover
+            && self.is_too_late_to_reassert(path, takeover.last_controlled())
         {
             return Some(HoldReason::Outage);
         }
-        earlier
-            .or((tag.takeover == Takeover::Hold && may_have_been_written)
-                .then_some(HoldReason::Policy))
+
+        // An owner writes before it reports the write. So any setpoint may have been written,
+        // unless the segment never had an owner.
+        let may_have_been_written = previous_epoch > Epoch(0) && self.setpoints.contains_key(path);
+        let is_held_by_policy = tag.takeover == Takeover::Hold && may_have_been_written;
+        is_held_by_policy.then_some(HoldReason::Policy)
     }
 
     pub(crate) fn release_hold(
@@ -137,6 +138,7 @@ impl Machine {
             .site
             .tag(tag)
             .ok_or_else(|| Rejection::new(ErrorCode::UnknownTag, msg!(unknown_tag, tag)))?;
+
         // A later takeover may write the adopted value, so it must be valid as a setpoint.
         let adopt = adopt.filter(is_storable).map(|reading| {
             spec.accept(&reading)
@@ -145,6 +147,7 @@ impl Machine {
         let adopt = adopt
             .transpose()
             .map_err(|(code, message)| Rejection::new(code, message))?;
+
         // Releasing a tag that is not held succeeds, so that a retry is harmless.
         let Some(hold) = self.holds.remove(tag) else {
             return Ok(Reply::Done);
@@ -158,9 +161,12 @@ impl Machine {
             |actual| msg!(reading, crate::text::value(actual)),
         );
         let released = msg!(hold_released, actual, hold.reason.describe());
-        let adopted =
-            adopt.and_then(|value| self.adopt_reading(tag, value, (actor, reason), effects));
+        let adopted = match adopt {
+            Some(value) => self.adopt_reading(tag, value, (actor, reason), effects),
+            None => None,
+        };
         let detail = joined!(released, adopted.unwrap_or_default());
+
         self.write_audit(AuditEvent {
             actor,
             action: "hold",
@@ -191,6 +197,7 @@ impl Machine {
         }
         self.end_drift(tag, effects);
         self.operate.ramps.remove(tag);
+
         let time = self.new_setpoint_time();
         let setpoint = Arc::make_mut(self.setpoints.get_mut(tag)?);
         let detail = msg!(
@@ -198,6 +205,7 @@ impl Machine {
             crate::text::value(&setpoint.value),
             crate::text::value(&value)
         );
+
         let revision = setpoint.revision.next();
         let state = CommandState::Verified;
         let command_id = setpoint.command_id;
@@ -210,6 +218,7 @@ impl Machine {
             reason: reason.to_owned(),
             time,
         };
+
         Some(detail)
     }
 }

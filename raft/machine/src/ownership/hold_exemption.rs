@@ -31,6 +31,7 @@ impl Machine {
         if !self.holds.contains_key(tag) {
             return false;
         }
+
         let record = self
             .ramp(tag)
             .and_then(|ramp| self.commands.get(&ramp.command));
@@ -57,6 +58,7 @@ impl Machine {
         let passes = self.feature_level >= FeatureLevel::Five
             && self.is_safe_value(tag, value)
             && (is_person || !self.has_restore_hold(tag));
+
         (!passes).then_some(description)
     }
 }

@@ -89,6 +89,7 @@ impl Machine {
         if self.is_sessionless() {
             return self.assign_without_sessions(effects);
         }
+
         let mut loads = NodeLoads::of(self);
         for segment in self.site.segments.keys().cloned().collect::<Vec<Name>>() {
             let before = self.stored_ownership(segment.as_str());
@@ -103,13 +104,15 @@ impl Machine {
             }
             loads.record_move(before, self.stored_ownership(segment.as_str()));
         }
-        for segment in self
+
+        // A removed segment has no successor. Its owner still has to release it.
+        let removed: Vec<String> = self
             .ownerships
             .keys()
             .filter(|segment| !self.has_segment(segment))
             .cloned()
-            .collect::<Vec<String>>()
-        {
+            .collect();
+        for segment in removed {
             self.plan_move(&segment, None, effects);
         }
     }
@@ -141,6 +144,7 @@ impl Machine {
                 ..before
             };
             loads.record_move(before, vacant);
+
             let choice =
                 configured.and_then(|name| self.placement_decision(&name, vacant, &loads).choice);
             self.grant(&segment, choice, Some(exit), effects);
@@ -162,10 +166,11 @@ impl Machine {
             .and_then(|to| self.sessions.get(&to))
             .filter(|session| session.alive)
             .map_or(SessionId(0), |session| session.id);
-        let owner = to.filter(|_| session != SessionId(0));
+        let owner = if session == SessionId(0) { None } else { to };
         if owner.is_none() && before.owner.is_none() {
             return;
         }
+
         let epoch = self.next_epoch(before.epoch);
         let vacancy = self.vacancy(before, exit);
         let after = Ownership {
@@ -174,33 +179,34 @@ impl Machine {
             epoch,
             since: self.time,
             successor: None,
-            vacancy: vacancy.filter(|_| owner.is_none()),
+            vacancy: if owner.is_none() { vacancy } else { None },
         };
+
         self.check_grant(segment, before, after);
         self.ownerships.insert(segment.to_owned(), after);
         self.audit_grant(segment, before, after, vacancy);
         effects.push(Effect::OwnershipChanged {
             segment: segment.to_owned(),
         });
+
         self.outdate_path_reports(segment);
         self.end_quarantines(segment, effects);
+
         if let Some(to) = owner {
             self.begin_takeover(segment, to, vacancy);
             if let Some(vacancy) = vacancy {
                 self.force_for_takeover(segment, vacancy.since, effects);
             }
             self.suspend_for_takeover(effects);
+
             let same_process = before.owner == owner
                 && vacancy.is_some_and(|vacancy| vacancy.cause != TakeoverCause::Restarted);
             if !same_process {
-                self.hold_tags(
-                    segment,
-                    before.epoch,
-                    vacancy.map_or(TakeoverCause::FirstOwner, |vacancy| vacancy.cause),
-                    effects,
-                );
+                let cause = vacancy.map_or(TakeoverCause::FirstOwner, |vacancy| vacancy.cause);
+                self.hold_tags(segment, before.epoch, cause, effects);
             }
         }
+
         if vacancy.is_some_and(|vacancy| vacancy.cause == TakeoverCause::PoorReach) {
             self.start_cooldown(segment);
         }
@@ -217,6 +223,7 @@ impl Machine {
         if self.feature_level < FeatureLevel::Two {
             return next;
         }
+
         next.max(self.min_epoch())
     }
 
@@ -227,8 +234,10 @@ impl Machine {
         const MINUTE_NS: u64 = 60 * 1_000_000_000;
         // Ten years, in minutes. The 32 bits of a fence register hold 800 such offsets.
         const EPOCH_OFFSET: u64 = 5_259_600;
+
         let minutes =
             u64::try_from(self.time.0.saturating_sub(YEAR_2020.0)).unwrap_or(0) / MINUTE_NS;
+
         self.previous_clusters
             .iter()
             .fold(Epoch(minutes), |epoch, _| {
@@ -239,22 +248,16 @@ impl Machine {
     /// Returns how the last owner left: the current owner, or an earlier one if the segment is
     /// unowned.
     fn vacancy(&self, before: Ownership, exit: Option<OwnerExit>) -> Option<Vacancy> {
-        let exiting_owner = before.owner.zip(exit);
-        let vacancy = exiting_owner.map(
-            |(
-                from,
-                OwnerExit {
-                    cause,
-                    last_renewal,
-                },
-            )| Vacancy {
-                from,
-                cause,
-                last_renewal,
-                since: self.time,
-            },
-        );
-        vacancy.or(before.vacancy)
+        let (Some(from), Some(exit)) = (before.owner, exit) else {
+            return before.vacancy;
+        };
+
+        Some(Vacancy {
+            from,
+            cause: exit.cause,
+            last_renewal: exit.last_renewal,
+            since: self.time,
+        })
     }
 
     fn check_grant(&mut self, segment: &str, before: Ownership, after: Ownership) {
@@ -263,19 +266,11 @@ impl Machine {
             .check(grows, Invariant::EpochGrows, self.applied, || {
                 format!("{segment}: {after:?} after {before:?}")
             });
-        let node = after
-            .owner
-            .filter(|_| after.owner != before.owner)
-            .map(|owner| self.nodes.get(&owner));
-        let configured = self
-            .site
-            .segments
-            .get_key_value(segment)
-            .map(|(name, _)| name);
-        let reached = node.is_none_or(|node| {
-            node.zip(configured)
-                .is_some_and(|(node, name)| reaches(node, name))
-        });
+
+        let new_owner = after.owner.filter(|owner| before.owner != Some(*owner));
+        let configured = self.site.segments.get_key_value(segment);
+        let reached = new_owner
+            .is_none_or(|owner| configured.is_some_and(|(name, _)| self.is_in_reach(owner, name)));
         self.violation_log
             .check(reached, Invariant::OwnerReaches, self.applied, || {
                 format!("{segment}: {after:?} after {before:?}")
@@ -294,6 +289,7 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         let last_renewal = self.live_session(node, session)?.last_timely_renewal();
         let before = self.require_owner(node, segment, epoch)?;
+
         let configured = self
             .site
             .segments
@@ -304,35 +300,27 @@ impl Machine {
             .map(|name| self.placement_decision(name, before, &NodeLoads::of(self)));
         let planned = planned
             .filter(|decision| decision.choice == before.successor && before.successor.is_some());
-        match planned {
-            Some(PlacementDecision { choice, cause, .. }) => {
-                let cause = cause.unwrap_or(TakeoverCause::Released);
-                self.grant(
-                    segment,
-                    choice,
-                    Some(OwnerExit {
-                        cause,
-                        last_renewal,
-                    }),
-                    effects,
-                );
-            }
-            None => {
-                let cause = if configured.is_some() {
-                    TakeoverCause::Released
-                } else {
-                    TakeoverCause::SiteChanged
-                };
-                self.reassign_segments(
-                    vec![segment.to_owned()],
-                    OwnerExit {
-                        cause,
-                        last_renewal,
-                    },
-                    effects,
-                );
-            }
+
+        if let Some(PlacementDecision { choice, cause, .. }) = planned {
+            let cause = cause.unwrap_or(TakeoverCause::Released);
+            let exit = OwnerExit {
+                cause,
+                last_renewal,
+            };
+            self.grant(segment, choice, Some(exit), effects);
+        } else {
+            let cause = if configured.is_some() {
+                TakeoverCause::Released
+            } else {
+                TakeoverCause::SiteChanged
+            };
+            let exit = OwnerExit {
+                cause,
+                last_renewal,
+            };
+            self.reassign_segments(vec![segment.to_owned()], exit, effects);
         }
+
         self.review_placement(effects);
         Ok(Reply::Done)
     }
@@ -351,6 +339,7 @@ impl Machine {
         if ownership.owner == Some(node) && ownership.epoch == epoch {
             return Ok(ownership);
         }
+
         let segment = crate::text::truncate(segment.to_owned(), 100);
         let owner = self.owner_name(ownership.owner);
         Err(Rejection::new(
@@ -374,13 +363,12 @@ impl Machine {
     /// log.
     fn alive_since(&self, node: NodeId) -> Option<Timestamp> {
         let session = self.sessions.get(&node).filter(|session| session.alive)?;
-        Some(
-            if session.seq == 0 && self.feature_level >= FeatureLevel::Four {
-                self.time
-            } else {
-                session.opened
-            },
-        )
+
+        if session.seq == 0 && self.feature_level >= FeatureLevel::Four {
+            Some(self.time)
+        } else {
+            Some(session.opened)
+        }
     }
 
     /// Collects the input for `placement`.
@@ -397,6 +385,7 @@ impl Machine {
             .and_then(|spec| spec.home.as_ref());
         let reports = self.reach_reports.get(segment.as_str());
         let next = ownership.successor.or(ownership.owner);
+
         let nodes = self.nodes.iter().map(|(id, node)| NodeView {
             id: *id,
             is_home: home == Some(&node.name),
@@ -410,10 +399,12 @@ impl Machine {
                 .owner
                 .is_some_and(|owner| self.reaches_forced_output(segment.as_str(), owner, *id)),
             skips_cooldown: self.skips_cooldown(segment.as_str(), *id),
+            // The loads include this segment, which must not count against the node that has it.
             segments: loads
                 .of_node(*id)
                 .saturating_sub(usize::from(next == Some(*id))),
         });
+
         let mut input = PlacementInput {
             now: self.time,
             failback: self.site.failback,
@@ -430,10 +421,8 @@ impl Machine {
     }
 
     fn plan_move(&mut self, segment: &str, successor: Option<NodeId>, effects: &mut Vec<Effect>) {
-        if let Some(ownership) = self
-            .ownerships
-            .get_mut(segment)
-            .filter(|ownership| ownership.successor != successor)
+        if let Some(ownership) = self.ownerships.get_mut(segment)
+            && ownership.successor != successor
         {
             ownership.successor = successor;
             effects.push(Effect::OwnershipChanged {
@@ -459,6 +448,7 @@ impl Machine {
             after.epoch,
             cause
         );
+
         self.write_audit(AuditEvent {
             actor: SYSTEM_ACTOR,
             action: "ownership",

@@ -89,6 +89,7 @@ impl Machine {
 
         let is_owner = ownership.owner == Some(node);
         if is_owner {
+            // A standby's report is current only if it follows the owner's.
             self.outdate_path_reports(&segment);
         }
 
@@ -132,6 +133,7 @@ impl Machine {
                     .differing_outputs
                     .retain(|tag| tag.segment() == segment && site.tag(tag).is_some());
             }
+
             !reports.is_empty() && site.segments.contains_key(segment.as_str())
         });
     }

@@ -105,6 +105,7 @@ pub(crate) fn decide(input: &PlacementInput) -> PlacementDecision {
             due: None,
         };
     };
+
     let keep_owner = PlacementDecision {
         choice: Some(owner),
         cause: None,
@@ -117,13 +118,20 @@ pub(crate) fn decide(input: &PlacementInput) -> PlacementDecision {
             due: None,
         })
     };
+
     if let Some(cause) = forced_move_cause(input, owner) {
         return move_to(suitable_successor(input, owner), cause).unwrap_or(keep_owner);
     }
+
     let forced = path_to_forced_output(input);
-    let home = home_return(input, owner).filter(|_| !input.is_return_deferred);
+    let home = if input.is_return_deferred {
+        None
+    } else {
+        home_return(input, owner)
+    };
     let reach = better_reach(input, owner);
-    let is_due = |due: &(NodeId, Timestamp)| due.1 <= input.now;
+    let is_due = |&(_, due): &(NodeId, Timestamp)| due <= input.now;
+
     if let Some((node, _)) = forced.filter(is_due) {
         return move_to(Some(node), TakeoverCause::PoorReach).unwrap_or(keep_owner);
     }
@@ -133,6 +141,8 @@ pub(crate) fn decide(input: &PlacementInput) -> PlacementDecision {
     if let Some((node, _)) = reach.filter(is_due) {
         return move_to(Some(node), TakeoverCause::PoorReach).unwrap_or(keep_owner);
     }
+
+    // No move is due yet. The earliest one tells the leader when to decide again.
     PlacementDecision {
         due: home
             .into_iter()
@@ -193,6 +203,7 @@ fn suitable_successor(input: &PlacementInput, owner: NodeId) -> Option<NodeId> {
             .iter()
             .filter(|node| node.id != owner && node.is_suitable())
     };
+
     suitable()
         .find(|node| Some(node.id) == input.successor)
         .map(|node| node.id)
@@ -206,9 +217,11 @@ fn home_return(input: &PlacementInput, owner: NodeId) -> Option<(NodeId, Timesta
         .nodes
         .iter()
         .find(|node| node.is_home && node.id != owner && node.is_suitable())?;
+
+    let alive_since = home.alive_since?;
     let since = home
-        .alive_since?
-        .max(home.reach.map_or(home.alive_since?, |report| report.since));
+        .reach
+        .map_or(alive_since, |report| report.since.max(alive_since));
     Some((home.id, since.saturating_add(input.failback?)))
 }
 
@@ -221,7 +234,8 @@ pub(super) fn optional_return(input: &PlacementInput) -> Option<NodeId> {
         .find(|node| Some(node.id) == input.owner)?;
     let (home, _) = home_return(input, owner.id)?;
 
-    (owner.is_suitable() && input.successor != Some(home)).then_some(home)
+    let can_wait = owner.is_suitable() && input.successor != Some(home);
+    can_wait.then_some(home)
 }
 
 /// Returns a node that can make an output safe to which the owner has no path, and the time from
@@ -243,6 +257,7 @@ fn better_reach(input: &PlacementInput, owner: NodeId) -> Option<(NodeId, Timest
         .find(|node| node.id == owner)?
         .reach
         .filter(ReachReport::is_poor)?;
+
     let others = input
         .nodes
         .iter()
@@ -254,6 +269,7 @@ fn better_reach(input: &PlacementInput, owner: NodeId) -> Option<(NodeId, Timest
             report.at >= owner_report.at && report.is_clearly_better_than(&owner_report)
         })
     });
+
     best_after_cooldown(input, better_nodes)
 }
 
@@ -265,6 +281,7 @@ fn best_after_cooldown<'a>(
 ) -> Option<(NodeId, Timestamp)> {
     let reached = |node: &NodeView| node.reach.map_or(0, |report| report.reached);
     let must_wait = |node: &NodeView| !node.skips_cooldown && input.cooldown_until > input.now;
+    // The smallest rank wins, and `false` sorts before `true`.
     let rank = |node: &&NodeView| {
         (
             Some(node.id) != input.successor,
@@ -275,15 +292,14 @@ fn best_after_cooldown<'a>(
             node.id,
         )
     };
+
     let node = nodes.min_by_key(rank)?;
-    Some((
-        node.id,
-        if node.skips_cooldown {
-            input.now
-        } else {
-            input.cooldown_until
-        },
-    ))
+    let from = if node.skips_cooldown {
+        input.now
+    } else {
+        input.cooldown_until
+    };
+    Some((node.id, from))
 }
 
 /// The placement decision for a segment, with the reason for or against each node.
@@ -397,14 +413,18 @@ pub(crate) fn candidates(input: &PlacementInput) -> Vec<Candidate> {
 fn candidate_reason(input: &PlacementInput, node: &NodeView) -> PlacementReason {
     let reaches_more = || {
         let (better, from) = better_reach(input, input.owner?)?;
-        node.reach
-            .filter(|_| better == node.id)
-            .map(|report| PlacementReason::ReachesMore {
-                reached: report.reached,
-                total: report.total,
-                from,
-            })
+        if better != node.id {
+            return None;
+        }
+
+        let report = node.reach?;
+        Some(PlacementReason::ReachesMore {
+            reached: report.reached,
+            total: report.total,
+            from,
+        })
     };
+
     match node.reach {
         _ if node.alive_since.is_none() => PlacementReason::NotAlive,
         _ if !node.in_reach => PlacementReason::DoesNotReach,
@@ -425,12 +445,15 @@ fn candidate_reason(input: &PlacementInput, node: &NodeView) -> PlacementReason 
 
 /// Returns the reason for a home node that is suitable and is not the owner.
 fn home_reason(input: &PlacementInput) -> PlacementReason {
-    match input.owner.map(|owner| home_return(input, owner)) {
-        None => PlacementReason::Home,
-        Some(Some(_)) if input.is_return_deferred => PlacementReason::ReturnDeferred,
-        Some(Some((_, due))) if due <= input.now => PlacementReason::Home,
-        Some(Some((_, until))) => PlacementReason::FailbackPending { until },
-        Some(None) => PlacementReason::FailbackOff,
+    let Some(owner) = input.owner else {
+        return PlacementReason::Home;
+    };
+
+    match home_return(input, owner) {
+        Some(_) if input.is_return_deferred => PlacementReason::ReturnDeferred,
+        Some((_, due)) if due <= input.now => PlacementReason::Home,
+        Some((_, until)) => PlacementReason::FailbackPending { until },
+        None => PlacementReason::FailbackOff,
     }
 }
 

@@ -25,6 +25,7 @@ impl Machine {
 
             let ownership = self.stored_ownership(segment.as_str());
             let mut input = self.placement_input(segment, ownership, &loads);
+            // Ordinary placement starts every move that is not deferred.
             if !input.is_return_deferred {
                 continue;
             }
@@ -43,6 +44,7 @@ impl Machine {
         let ownership = self.stored_ownership(segment.as_str());
         let home = next.segments.get(segment)?.home.as_ref();
         let owner = ownership.owner?;
+
         // The latest possible time includes the moves that wait for `failback`.
         let mut input = PlacementInput {
             now: Timestamp(i64::MAX),
@@ -50,11 +52,13 @@ impl Machine {
             ..self.placement_input(segment, ownership, &NodeLoads::of(self))
         };
         let unedited = decide(&input).choice;
+
         input.failback = next.failback;
         for (view, node) in input.nodes.iter_mut().zip(self.nodes.values()) {
             view.is_home = home == Some(&node.name);
             view.has_drivers = missing_driver(next, node, segment.as_str()).is_none();
         }
+
         decide(&input)
             .choice
             .filter(|choice| *choice != owner && Some(*choice) != unedited)

@@ -28,6 +28,7 @@ impl Machine {
         let segment = segment
             .ok_or_else(|| Rejection::new(ErrorCode::BadRequest, msg!(unknown_device, device)))?;
         self.require_owner(node, segment.as_str(), epoch)?;
+
         let reason = reason.map(|reason| truncate(reason, MESSAGE_LEN_MAX));
         let current_reason = self
             .quarantined
@@ -36,6 +37,7 @@ impl Machine {
         if current_reason == reason.as_ref() {
             return Ok(Reply::Done);
         }
+
         match reason {
             Some(reason) => {
                 self.audit_quarantine(&device, msg!(quarantined, reason));
@@ -55,20 +57,21 @@ impl Machine {
                 self.quarantined.remove(&device);
             }
         }
+
         effects.push(Effect::DeviceChanged { device });
         Ok(Reply::Done)
     }
 
     /// Ends the quarantines of a segment after a new grant.
     pub(crate) fn end_quarantines(&mut self, segment: &str, effects: &mut Vec<Effect>) {
-        let in_segment = self
+        let devices: Vec<Name> = self
             .quarantined
             .iter()
-            .filter(|(_, quarantine)| quarantine.segment.as_str() == segment);
-        for device in in_segment
+            .filter(|(_, quarantine)| quarantine.segment.as_str() == segment)
             .map(|(device, _)| device.clone())
-            .collect::<Vec<_>>()
-        {
+            .collect();
+
+        for device in devices {
             self.quarantined.remove(&device);
             self.audit_quarantine(&device, msg!(quarantine_ended_by_takeover, segment));
             effects.push(Effect::DeviceChanged { device });
@@ -81,6 +84,7 @@ impl Machine {
         let Quarantine { node, segment, .. } = self.quarantined.get(device)?;
         let node = self.node_name(*node);
         let bus = DeviceSpec::bus_name(&self.site.devices.get(device)?.address);
+
         Some(format!(
             "Find the cause with `labkeeper tree {node}`, and fix it. \
              Then run `labkeeper tree release {node}/ownership/segments/{segment}/{bus}`. \

@@ -18,7 +18,7 @@
 
 use super::takeover::TAKEOVERS_MAX;
 use crate::reply::{Effect, Rejection, Reply};
-use crate::state::{Cooldown, ReachReport, Session, TakeoverCause, TakeoverRecord};
+use crate::state::{Cooldown, ReachReport, TakeoverCause, TakeoverRecord};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::{Epoch, ErrorCode, NodeId, SessionId, Timestamp, msg};
 use std::time::Duration;
@@ -52,7 +52,7 @@ impl Machine {
         update: &ReachUpdate<'_>,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        let Session { .. } = self.live_session(update.node, update.session)?;
+        self.live_session(update.node, update.session)?;
         if let Some(epoch) = update.epoch {
             self.require_owner(update.node, update.segment, epoch)?;
         }
@@ -63,6 +63,7 @@ impl Machine {
                 msg!(unknown_segment_or_node, segment, update.node),
             ));
         }
+
         let ownership = self.stored_ownership(update.segment);
         let mut report = ReachReport {
             reached: update.reached.min(update.total),
@@ -70,19 +71,19 @@ impl Machine {
             at: self.time,
             since: self.time,
         };
+
         // A report without an epoch is the result of a path check, possibly from before the grant.
         // A check does not show every fault. It therefore only replaces the owner's poor report,
         // and gets the time of the grant so that it does not confirm the owner.
         let is_path_check = update.epoch.is_none() && ownership.owner == Some(update.node);
         if is_path_check && !report.is_poor() && self.feature_level() >= FeatureLevel::Four {
-            if self
-                .reach_report(update.segment, update.node)
-                .is_none_or(|before| !before.is_poor())
-            {
+            let before = self.reach_report(update.segment, update.node);
+            if before.is_none_or(|before| !before.is_poor()) {
                 return Ok(Reply::Done);
             }
             report.at = ownership.since;
         }
+
         self.store_reach_report(update.segment, update.node, report, effects);
         self.store_takeover_result(update.segment);
         self.undo_failed_drain(update.segment, effects);
@@ -116,12 +117,12 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) {
         let reports = self.reach_reports.entry(segment.to_owned()).or_default();
-        if let Some(before) = reports
-            .get(&node)
-            .filter(|before| before.is_poor() == report.is_poor())
+        if let Some(before) = reports.get(&node)
+            && before.is_poor() == report.is_poor()
         {
             report.since = before.since;
         }
+
         reports.insert(node, report);
         effects.push(Effect::ReachChanged {
             segment: segment.to_owned(),
@@ -137,6 +138,7 @@ impl Machine {
         let duration = before.map_or(COOLDOWN_MIN, |before| {
             before.duration.saturating_mul(2).min(COOLDOWN_MAX)
         });
+
         self.cooldowns.insert(
             segment.to_owned(),
             Cooldown {
@@ -160,22 +162,30 @@ impl Machine {
     pub(crate) fn skips_cooldown(&self, segment: &str, node: NodeId) -> bool {
         let is_running =
             self.feature_level() >= FeatureLevel::Four && self.cooldown_until(segment) > self.time;
-        let Some(cooldown) = self.cooldowns.get(segment).filter(|_| is_running) else {
+        if !is_running {
+            return false;
+        }
+        let Some(cooldown) = self.cooldowns.get(segment) else {
             return false;
         };
+
         let is_recent = |record: &TakeoverRecord| {
             self.granted_at(record).saturating_add(COOLDOWN_RESET_AFTER) > cooldown.moved
         };
+        // A full list may have lost the record of a recent loss. The cooldown then applies to every
+        // node.
         let may_lack_records = self.takeovers.len() >= TAKEOVERS_MAX
             && self
                 .takeovers
                 .get(self.next_evicted_takeover())
                 .is_some_and(|oldest| is_recent(oldest));
+
         let is_loss = |record: &TakeoverRecord| {
             record.from == Some(node)
                 && record.cause == TakeoverCause::PoorReach
                 && is_recent(record)
         };
+
         !may_lack_records && !self.takeovers_of(segment).any(is_loss)
     }
 
@@ -186,11 +196,13 @@ impl Machine {
         let Some(info) = self.nodes.get(&node) else {
             return vec![];
         };
+
         let is_candidate = self
             .sessions
             .get(&node)
             .is_some_and(|session| session.alive)
             && !self.draining.contains(&node);
+
         let segments = self.site.segments.iter().filter(|(segment, spec)| {
             let is_home = spec.home.as_ref() == Some(&info.name);
             is_candidate
@@ -204,14 +216,16 @@ impl Machine {
         let Some(owner) = self.ownership(segment).owner.filter(|owner| *owner != node) else {
             return false;
         };
+
         let report = |node| self.reach_report(segment, node);
         let is_old = |report: ReachReport| report.at.saturating_add(PROBE_INTERVAL) <= self.time;
-        match (
-            report(owner).filter(|report| report.is_poor()),
-            report(node),
-        ) {
-            (Some(owner_report), own_report) => own_report
-                .is_none_or(|own_report| own_report.at < owner_report.at || is_old(own_report)),
+        let poor_owner_report = report(owner).filter(|report| report.is_poor());
+
+        match (poor_owner_report, report(node)) {
+            (Some(_), None) => true,
+            (Some(owner_report), Some(own_report)) => {
+                own_report.at < owner_report.at || is_old(own_report)
+            }
             (None, Some(own_report)) => is_home && own_report.is_poor() && is_old(own_report),
             (None, None) => false,
         }

@@ -52,14 +52,17 @@ impl Machine {
     /// placement, because it is not configured to reach the segment, or no other node is.
     pub fn reach_view(&self, node: NodeId, segment: &str) -> Option<ReachView> {
         let (name, _) = self.site.segments.get_key_value(segment)?;
-        if !reaches(self.nodes.get(&node)?, name)
-            || !self
-                .nodes
-                .iter()
-                .any(|(id, other)| *id != node && reaches(other, name))
-        {
+        if !self.is_in_reach(node, name) {
             return None;
         }
+        let has_alternative = self
+            .nodes
+            .iter()
+            .any(|(id, other)| *id != node && reaches(other, name));
+        if !has_alternative {
+            return None;
+        }
+
         let ownership = self.stored_ownership(segment);
         let reports = self.reach_reports.get(segment).into_iter().flatten();
         let takeover = self
@@ -82,6 +85,7 @@ impl Machine {
                 .is_some_and(|report| report.devices_reached < report.devices),
             ..ReachView::default()
         };
+
         if view.is_owner_poor() {
             // Suitability does not depend on the loads, and counting them would visit every
             // segment.
@@ -94,6 +98,7 @@ impl Machine {
             view.is_requested = could_take_over && self.is_probe_due(node, segment, false);
             view.have_all_failed = !nodes.iter().any(|other| other.is_suitable());
         }
+
         Some(view)
     }
 }

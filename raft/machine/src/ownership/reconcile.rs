@@ -29,6 +29,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.require_owner(node, segment, epoch)?;
+
         let mut refused: u32 = 0;
         let mut accepted = BTreeMap::new();
         for (tag, outcome) in outcomes {
@@ -40,6 +41,7 @@ impl Machine {
                 refused = refused.saturating_add(1);
             }
         }
+
         self.audit_reconciled(segment, &accepted);
 
         let fallen = self.fallen_outputs(&accepted);
@@ -52,6 +54,7 @@ impl Machine {
             let outcome = self.review_outage_hold(&tag, outcome, epoch);
             self.store_outcome(tag, outcome, epoch, effects);
         }
+
         self.announce_switch_off(
             &switched_off,
             |tags| msg!(outputs_switched_off, tags),
@@ -71,6 +74,7 @@ impl Machine {
         if let (Some(hold), Some(actual)) = (self.holds.get_mut(&tag), outcome.actual()) {
             hold.actual = Some(actual.clone());
         }
+
         if self.has_drifted(&tag, &outcome) {
             if self.keeps_safe_drift(&tag, &outcome) {
                 return;
@@ -94,6 +98,7 @@ impl Machine {
         } else {
             self.drifts.remove(&tag);
         }
+
         effects.push(Effect::TagChanged { tag });
     }
 
@@ -106,6 +111,7 @@ impl Machine {
             .site
             .tag(tag)
             .is_some_and(|(_, spec)| spec.takeover == Takeover::Safe);
+
         self.was_driven_safe(tag)
             && !has_safe_policy
             && !matches!(outcome, ReconcileOutcome::DrivenSafe { .. })
@@ -114,13 +120,13 @@ impl Machine {
     /// Returns whether the device differs from the setpoint after this outcome. A setpoint that is
     /// committed but not started is still to be written, so it does not count as drift.
     fn has_drifted(&self, tag: &TagPath, outcome: &ReconcileOutcome) -> bool {
-        let Some(setpoint) = self
-            .setpoints
-            .get(tag)
-            .filter(|setpoint| setpoint.state != CommandState::Committed)
-        else {
+        let Some(setpoint) = self.setpoints.get(tag) else {
             return false;
         };
+        if setpoint.state == CommandState::Committed {
+            return false;
+        }
+
         match outcome {
             ReconcileOutcome::Matches | ReconcileOutcome::Reasserted { .. } => false,
             ReconcileOutcome::Adopted { actual } | ReconcileOutcome::Held { actual } => {
@@ -144,15 +150,17 @@ impl Machine {
         if outcomes.is_empty() {
             return;
         }
+
         let matching = outcomes
             .values()
             .filter(|outcome| **outcome == ReconcileOutcome::Matches)
             .count();
         let mut lines = vec![msg!(reconciled, matching, outcomes.len())];
-        for (tag, outcome) in outcomes
-            .iter()
-            .filter(|(_, outcome)| **outcome != ReconcileOutcome::Matches)
-        {
+        for (tag, outcome) in outcomes {
+            if *outcome == ReconcileOutcome::Matches {
+                continue;
+            }
+
             let desired = self
                 .setpoints
                 .get(tag)
@@ -162,6 +170,7 @@ impl Machine {
                 .map_or_else(|| msg!(no_reading), |actual| value(actual).into());
             lines.push(msg!(reconciled_tag, tag, outcome.as_str(), actual, desired));
         }
+
         self.write_audit(AuditEvent {
             actor: SYSTEM_ACTOR,
             action: "reconcile",

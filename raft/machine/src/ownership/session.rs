@@ -53,10 +53,8 @@ impl Machine {
             .ok_or_else(|| unknown_node(node))?
             .name
             .to_string();
-        if let Some(newer) = self
-            .sessions
-            .get(&node)
-            .filter(|current| current.id > after)
+        if let Some(newer) = self.sessions.get(&node)
+            && newer.id > after
         {
             let message = msg!(newer_session_exists, name, newer.id, after);
             return Err(Rejection::new(ErrorCode::Fenced, message));
@@ -67,9 +65,11 @@ impl Machine {
                 msg!(invalid_lease_terms, name, format!("{terms:?}")),
             ));
         }
+
         if self.is_sessionless() {
             self.end_sessionless_mode(effects);
         }
+
         // The id saturates after 2^64 sessions, which takes half a million years at one per
         // microsecond. `last_session` is already the largest id, unless a dump was damaged.
         let newest = self
@@ -88,6 +88,7 @@ impl Machine {
             ended: None,
             terms,
         };
+
         self.last_session = id;
         let earlier = self.sessions.insert(node, session);
         self.violation_log.check(
@@ -96,8 +97,10 @@ impl Machine {
             self.applied,
             || format!("{id} after {earlier:?}"),
         );
+
         self.audit_session(&name, msg!(session_opened, id));
         effects.push(Effect::SessionChanged { node });
+
         if let Some(earlier) = earlier {
             self.end_device_moves(earlier.id, u64::MAX, effects);
             self.regrant_after_restart(
@@ -109,6 +112,7 @@ impl Machine {
                 effects,
             );
         }
+
         self.clear_node_lost(node, effects);
         self.review_placement(effects);
         Ok(Reply::Session(id))
@@ -128,6 +132,7 @@ impl Machine {
             let reached = configured
                 .zip(self.nodes.get(&node))
                 .is_some_and(|(name, node)| reaches(node, name));
+
             if reached {
                 // A successor also gets the cause `Restarted`, which tells it that the lease was
                 // lost and that outputs may have been made safe.
@@ -176,6 +181,7 @@ impl Machine {
                 msg!(renewal_outdated, seq, session, newest),
             ));
         }
+
         if let Some(current) = self.sessions.get_mut(&node) {
             if self.feature_level >= FeatureLevel::Four {
                 current.lapse = current.lapse_after_renewal(self.time);
@@ -194,15 +200,16 @@ impl Machine {
         seq: u64,
         effects: &mut Vec<Effect>,
     ) -> Reply {
-        let Some(name) = self
-            .live_session(node, session)
-            .ok()
-            .filter(|current| current.seq == seq)
-            .map(|_| self.node_name(node))
-        else {
+        // A renewal that was ordered before this entry keeps the session alive.
+        let current = self.live_session(node, session);
+        let is_expired = current.is_ok_and(|current| current.seq == seq);
+        if !is_expired {
             return Reply::Expired { ended: false };
-        };
+        }
+
+        let name = self.node_name(node);
         self.audit_session(&name, msg!(session_expired, session, seq));
+
         self.close_session(node, TakeoverCause::SessionExpired, effects);
         self.raise_node_lost(node, effects);
         Reply::Expired { ended: true }
@@ -215,6 +222,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.live_session(node, session)?;
+
         let name = self.node_name(node);
         self.audit_session(&name, msg!(session_ended, session));
         self.close_session(node, TakeoverCause::SessionEnded, effects);
@@ -231,11 +239,13 @@ impl Machine {
         let Some(session) = self.sessions.get_mut(&node) else {
             return;
         };
+
         session.alive = false;
         session.ended = Some(self.time);
         let last_renewal = session.last_timely_renewal();
         let ended = session.id;
         effects.push(Effect::SessionChanged { node });
+
         self.end_device_moves(ended, u64::MAX, effects);
         self.reassign_segments(
             self.owned_by(node),
@@ -245,6 +255,8 @@ impl Machine {
             },
             effects,
         );
+
+        // A node that was removed from the site keeps its session only until it ends.
         if !self.nodes.contains_key(&node) {
             self.sessions.remove(&node);
         }
@@ -260,16 +272,11 @@ impl Machine {
         node: NodeId,
         session: SessionId,
     ) -> Result<Session, Rejection> {
-        let current = self
-            .sessions
-            .get(&node)
-            .filter(|current| current.alive && current.id == session);
-        current.copied().ok_or_else(|| {
-            match self.sessions.get(&node).filter(|current| current.alive) {
-                Some(other) => fenced(node, session, msg!(session_replaced, other.id)),
-                None => fenced(node, session, msg!(no_live_session)),
-            }
-        })
+        match self.sessions.get(&node).filter(|current| current.alive) {
+            Some(current) if current.id == session => Ok(*current),
+            Some(other) => Err(fenced(node, session, msg!(session_replaced, other.id))),
+            None => Err(fenced(node, session, msg!(no_live_session))),
+        }
     }
 
     fn audit_session(&mut self, node: &str, detail: Message) {

@@ -43,6 +43,7 @@ impl Machine {
         let wanted = assignment
             .into_iter()
             .map(|(segment, owner)| (segment.to_string(), owner));
+
         for (segment, owner) in unassigned.into_iter().chain(wanted) {
             self.assign_sessionless(segment, owner, effects);
         }
@@ -51,14 +52,14 @@ impl Machine {
     /// Removes every sessionless assignment. From here on, only a node with a session can own a
     /// segment.
     pub(crate) fn end_sessionless_mode(&mut self, effects: &mut Vec<Effect>) {
-        let owned = self
+        let owned: Vec<String> = self
             .ownerships
             .iter()
-            .filter(|(_, ownership)| ownership.owner.is_some());
-        for segment in owned
+            .filter(|(_, ownership)| ownership.owner.is_some())
             .map(|(segment, _)| segment.clone())
-            .collect::<Vec<_>>()
-        {
+            .collect();
+
+        for segment in owned {
             self.assign_sessionless(segment, None, effects);
         }
     }
@@ -69,30 +70,26 @@ impl Machine {
         let mut unplaced = Vec::new();
         for (segment, spec) in &self.site.segments {
             let current_owner = self.stored_ownership(segment.as_str()).owner;
-            let fixed_owner = match &spec.home {
-                Some(home) => Some(
-                    self.node_by_name(home.as_str())
-                        .filter(|(_, node)| reaches(node, segment))
-                        .map(|(id, _)| id),
-                ),
-                None => current_owner
-                    .filter(|id| {
-                        self.nodes
-                            .get(id)
-                            .is_some_and(|node| reaches(node, segment))
-                    })
-                    .map(Some),
-            };
-            match fixed_owner {
-                Some(owner) => drop(assignment.insert(segment.clone(), owner)),
-                None => unplaced.push(segment),
+            let current_node = current_owner.and_then(|id| self.nodes.get(&id));
+
+            if let Some(home) = &spec.home {
+                let owner = self
+                    .node_by_name(home.as_str())
+                    .filter(|(_, node)| reaches(node, segment))
+                    .map(|(id, _)| id);
+                assignment.insert(segment.clone(), owner);
+            } else if current_node.is_some_and(|node| reaches(node, segment)) {
+                assignment.insert(segment.clone(), current_owner);
+            } else {
+                unplaced.push(segment);
             }
         }
+
         let mut load: BTreeMap<NodeId, usize> = self.nodes.keys().map(|id| (*id, 0)).collect();
-        assignment
-            .values()
-            .flatten()
-            .for_each(|owner| *load.entry(*owner).or_default() += 1);
+        for owner in assignment.values().flatten() {
+            *load.entry(*owner).or_default() += 1;
+        }
+
         for segment in unplaced {
             let candidates = self
                 .nodes
@@ -105,6 +102,7 @@ impl Machine {
             }
             assignment.insert(segment.clone(), owner);
         }
+
         assignment
     }
 
@@ -118,6 +116,7 @@ impl Machine {
         if before.owner == owner {
             return;
         }
+
         // The times stay zero: snapshots of format 1 have none, so a replica that starts from one
         // could not know them. The epoch saturates after 2^64 changes of one segment: half a
         // million years at one per microsecond.
@@ -126,6 +125,7 @@ impl Machine {
             epoch: before.epoch.next(),
             ..Ownership::default()
         };
+
         let detail = msg!(
             owner_assigned,
             self.owner_name(before.owner),
@@ -139,6 +139,7 @@ impl Machine {
             detail,
             reason: "",
         });
+
         self.ownerships.insert(segment.clone(), after);
         effects.push(Effect::OwnershipChanged { segment });
     }

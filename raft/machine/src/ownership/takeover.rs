@@ -40,6 +40,7 @@ impl Machine {
             gained_control: None,
         };
         self.takeovers.push_back(Arc::new(record));
+
         while self.takeovers.len() > TAKEOVERS_MAX {
             self.takeovers.remove(self.next_evicted_takeover());
         }
@@ -58,6 +59,7 @@ impl Machine {
                     .takeovers_without_control(&record.segment)
                     .any(|unfinished| unfinished.epoch == record.epoch)
         };
+
         self.takeovers
             .iter()
             .take(TAKEOVERS_MAX / 2)
@@ -84,8 +86,8 @@ impl Machine {
     /// this takeover.
     fn in_force_since(&self, takeover: &TakeoverRecord) -> Option<Timestamp> {
         let ownership = self.stored_ownership(&takeover.segment);
-        ((ownership.owner, ownership.epoch) == (Some(takeover.to), takeover.epoch))
-            .then_some(ownership.since)
+        let is_in_force = ownership.owner == Some(takeover.to) && ownership.epoch == takeover.epoch;
+        is_in_force.then_some(ownership.since)
     }
 
     /// Returns the takeovers of a segment since an owner last gained control of it, newest first.
@@ -100,14 +102,19 @@ impl Machine {
     /// The owner must have read half of the instruments, or have confirmed that its path is not the
     /// reason why it has not.
     fn has_gained_control(&self, takeover: &TakeoverRecord) -> bool {
-        takeover.report.is_some_and(|report| {
-            takeover
-                .gained_control
-                .unwrap_or_else(|| self.has_read_half(&takeover.segment, report))
-                || self.in_force_since(takeover).is_some_and(|since| {
-                    self.has_good_reach_since(&takeover.segment, takeover.to, since)
-                })
-        })
+        let Some(report) = takeover.report else {
+            return false;
+        };
+
+        let had_control = takeover
+            .gained_control
+            .unwrap_or_else(|| self.has_read_half(&takeover.segment, report));
+        if had_control {
+            return true;
+        }
+
+        self.in_force_since(takeover)
+            .is_some_and(|since| self.has_good_reach_since(&takeover.segment, takeover.to, since))
     }
 
     /// A program starts on any node, so it does not count.
@@ -122,6 +129,7 @@ impl Machine {
             .count();
         let instruments =
             |devices: u32| devices.saturating_sub(u32::try_from(programs).unwrap_or(u32::MAX));
+
         report.devices_reached >= report.devices
             || instruments(report.devices_reached) >= instruments(report.devices).div_ceil(2).max(1)
     }
@@ -132,10 +140,12 @@ impl Machine {
         if self.feature_level() < FeatureLevel::Four {
             return;
         }
+
         let result = self
             .takeovers_of(segment)
             .next()
             .and_then(|record| record.report.map(|_| self.has_gained_control(record)));
+
         if let Some(record) = self
             .takeovers
             .iter_mut()
@@ -154,6 +164,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.require_owner(node, segment, epoch)?;
+
         let is_unreported = |record: &&mut Arc<TakeoverRecord>| {
             record.segment == segment && record.epoch == epoch && record.report.is_none()
         };
@@ -163,53 +174,60 @@ impl Machine {
         let Some(record) = self.takeovers.iter_mut().rev().find(is_unreported) else {
             return Ok(Reply::Done);
         };
+
         let record = Arc::make_mut(record);
         record.report = Some(clamp_step_times(reported, record.assigned, latest));
         let takeover = record.clone();
+
         self.store_takeover_result(segment);
         self.audit_takeover(&takeover);
         effects.push(Effect::TakenOver {
             segment: segment.to_owned(),
         });
         self.end_takeover_grace(segment, effects);
+
         // These counts include programs. From feature level 4 on, every owner corrects its own
         // report, and counts only instruments.
-        if self.feature_level() < FeatureLevel::Four
-            && takeover.report.is_some_and(|report| {
-                u64::from(report.devices_reached) * 2 >= u64::from(report.devices)
-            })
-        {
+        let has_reached_half = takeover.report.is_some_and(|report| {
+            u64::from(report.devices_reached) * 2 >= u64::from(report.devices)
+        });
+        if self.feature_level() < FeatureLevel::Four && has_reached_half {
             self.correct_reach_report(&takeover, effects);
         }
+
         Ok(Reply::Done)
     }
 
     /// Replaces a poor reach report from an earlier probe, because the new owner has now reached
     /// its devices.
     fn correct_reach_report(&mut self, takeover: &TakeoverRecord, effects: &mut Vec<Effect>) {
+        let Some(report) = takeover.report else {
+            return;
+        };
         let is_poor = self
-            .reach_reports
-            .get(&takeover.segment)
-            .and_then(|reports| reports.get(&takeover.to))
+            .reach_report(&takeover.segment, takeover.to)
             .is_some_and(|reach| reach.is_poor());
-        if let Some(report) = takeover.report.filter(|_| {
-            is_poor && self.has_segment(&takeover.segment) && self.nodes.contains_key(&takeover.to)
-        }) {
-            let reach = ReachReport {
-                reached: report.devices_reached,
-                total: report.devices,
-                at: self.time,
-                since: self.time,
-            };
-            self.store_reach_report(&takeover.segment, takeover.to, reach, effects);
-            self.review_placement(effects);
+        let is_configured =
+            self.has_segment(&takeover.segment) && self.nodes.contains_key(&takeover.to);
+        if !is_poor || !is_configured {
+            return;
         }
+
+        let reach = ReachReport {
+            reached: report.devices_reached,
+            total: report.devices,
+            at: self.time,
+            since: self.time,
+        };
+        self.store_reach_report(&takeover.segment, takeover.to, reach, effects);
+        self.review_placement(effects);
     }
 
     fn audit_takeover(&mut self, takeover: &TakeoverRecord) {
         let (Some(report), Some(gap)) = (takeover.report, takeover.gap()) else {
             return;
         };
+
         let elapsed_ms = |time: Timestamp| time.saturating_since(takeover.began()).as_millis();
         let from = self.owner_name(takeover.from);
         let detail = msg!(
@@ -226,6 +244,7 @@ impl Machine {
             report.devices_reached,
             report.devices
         );
+
         self.write_audit(AuditEvent {
             actor: SYSTEM_ACTOR,
             action: "takeover",
@@ -247,6 +266,7 @@ fn clamp_step_times(
     let connected = report.connected.clamp(assigned, latest);
     let read = report.read.clamp(connected, latest);
     let enabled = report.enabled.clamp(read, latest);
+
     TakeoverReport {
         connected,
         read,

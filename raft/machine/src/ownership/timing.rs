@@ -11,7 +11,12 @@ use std::time::Duration;
 /// Returns why a node with these terms cannot write to the device, or `None` if it can.
 pub fn write_timing_problem(device: &DeviceSpec, node: &Name, terms: LeaseTerms) -> Option<String> {
     let limit = remaining_after(terms, 2);
-    let effect = duration(ungated_effect(device).filter(|effect| *effect > limit)?);
+    let effect = ungated_effect(device)?;
+    if effect <= limit {
+        return None;
+    }
+
+    let effect = duration(effect);
     let limit = duration(limit);
     Some(format!(
         "`effect` is {effect}, but the lease of {node} allows {limit}: writes to this address are refused, including safe values"
@@ -28,10 +33,18 @@ fn early_safe_value_problem(
     // The node's write timeout is not replicated. It is at most its guard.
     let limit =
         remaining_after(terms, 3).saturating_sub(terms.guard.min(LeaseTerms::WRITE_TIMEOUT));
-    ungated_effect(device).filter(|effect| *effect > limit)?;
-    site.devices.values().find(|other| {
-        other.address == device.address && other.on_lease_loss == OnLeaseLoss::Safe
-    })?;
+    if ungated_effect(device)? <= limit {
+        return None;
+    }
+
+    let writes_safe_values = site
+        .devices
+        .values()
+        .any(|other| other.address == device.address && other.on_lease_loss == OnLeaseLoss::Safe);
+    if !writes_safe_values {
+        return None;
+    }
+
     Some(format!(
         "with an `effect` above {}, one slow renewal of the lease of {node} would write safe values",
         duration(limit)
@@ -45,9 +58,10 @@ const fn remaining_after(terms: LeaseTerms, renewals: u32) -> Duration {
 }
 
 fn ungated_effect(device: &DeviceSpec) -> Option<Duration> {
-    device
-        .effect
-        .filter(|_| !matches!(device.fencing, Fencing::Gate { .. }))
+    match device.fencing {
+        Fencing::Gate { .. } => None,
+        _ => device.effect,
+    }
 }
 
 impl Machine {
@@ -61,11 +75,15 @@ impl Machine {
                 .filter(|(_, node)| reaches(node, &device.segment))
                 .find_map(|(id, node)| {
                     // With the default timing, the same problems are errors of the configuration.
-                    let terms = Some(self.session(*id)?.terms)
-                        .filter(|terms| *terms != LeaseTerms::default())?;
+                    let terms = self.session(*id)?.terms;
+                    if terms == LeaseTerms::default() {
+                        return None;
+                    }
+
                     write_timing_problem(device, &node.name, terms)
                         .or_else(|| early_safe_value_problem(site, device, &node.name, terms))
                 })?;
+
             let path = vec!["devices".to_owned(), name.to_string(), "effect".to_owned()];
             let remedy =
                 "put a gate in front of the device, or set a longer `lease` in node.toml".into();
@@ -76,6 +94,7 @@ impl Machine {
                 remedy,
             })
         };
+
         site.devices.iter().filter_map(warning).collect()
     }
 }

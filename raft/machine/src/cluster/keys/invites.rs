@@ -59,6 +59,7 @@ impl Machine {
         let Some(invite) = self.keys.invites.iter().find(|invite| invite.code == code) else {
             return refuse(ErrorCode::JoinCodeUnknown, msg!(unknown_join_code));
         };
+
         let existing_id = self
             .nodes
             .iter()
@@ -66,6 +67,7 @@ impl Machine {
             .map(|(id, _)| *id);
         let has_other_key =
             existing_id.is_some_and(|id| self.keys.node_keys.get(&id) != Some(&key));
+
         match invite.used_by {
             Some(id) if existing_id != Some(id) || has_other_key => refuse(
                 ErrorCode::JoinCodeUsed,
@@ -102,6 +104,7 @@ impl Machine {
         self.check_secured()?;
         // During a CA rotation, the code would name a CA that is about to be replaced.
         self.check_not_beyond(KeyStage::Secure)?;
+
         if self.keys.invites.iter().all(|invite| invite.code != code) {
             if self.keys.invites.len() >= INVITES_MAX {
                 self.keys.invites.remove(0);
@@ -131,19 +134,18 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         self.check_ticket(&node, Some(ticket))?;
         let reply = self.admit_node(node, level, effects)?;
-        if let (Reply::Node(id), Some(invite)) = (
-            &reply,
-            self.keys
-                .invites
-                .iter_mut()
-                .find(|invite| invite.code == ticket.code),
-        ) {
+
+        let mut invites = self.keys.invites.iter_mut();
+        if let Reply::Node(id) = &reply
+            && let Some(invite) = invites.find(|invite| invite.code == ticket.code)
+        {
             invite.used_by = Some(*id);
             self.keys.node_keys.insert(*id, ticket.key);
             // The node that sent the keys to the new node may have been one key step behind, so the
             // new node must still report the current step.
             self.keys.awaited.insert(*id);
         }
+
         Ok(reply)
     }
 }

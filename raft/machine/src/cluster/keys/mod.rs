@@ -165,6 +165,7 @@ impl Machine {
                 msg!(keys_need_level_2),
             ));
         }
+
         match command {
             KeyCommand::Secure { authority, actor } => self.secure(authority, &actor)?,
             KeyCommand::Undo { actor } => self.undo_secure(&actor)?,
@@ -185,6 +186,7 @@ impl Machine {
                 ticket,
             } => return self.admit_invited(node, level, ticket, effects),
         }
+
         Ok(Reply::Done)
     }
 
@@ -197,21 +199,22 @@ impl Machine {
 
     fn secure(&mut self, authority: Hash, actor: &str) -> Result<(), Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
+
         if self.keys.stage == KeyStage::Clear {
             // A single node has no peers to wait for.
             self.keys.authorities = vec![authority];
             self.keys.secured = self.nodes.len() == 1;
-            self.enter_stage(
-                if self.keys.secured {
-                    KeyStage::Secure
-                } else {
-                    KeyStage::Listening
-                },
-                actor,
-            );
-        } else if std::mem::take(&mut self.keys.undoing) {
+            let stage = if self.keys.secured {
+                KeyStage::Secure
+            } else {
+                KeyStage::Listening
+            };
+            self.enter_stage(stage, actor);
+        } else if self.keys.undoing {
+            self.keys.undoing = false;
             self.enter_next_stage(actor);
         }
+
         Ok(())
     }
 
@@ -224,12 +227,14 @@ impl Machine {
             ));
         }
         self.check_not_beyond(KeyStage::Secure)?;
+
         if self.keys.stage != KeyStage::Clear && !self.keys.undoing {
             self.keys.undoing = true;
             self.keys.secured = false;
             self.keys.invites.clear();
             self.enter_next_stage(actor);
         }
+
         Ok(())
     }
 
@@ -238,6 +243,7 @@ impl Machine {
     fn rekey(&mut self, authority: Hash, actor: &str) -> Result<(), Rejection> {
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         self.check_secured()?;
+
         if !self.keys.authorities.contains(&authority) {
             self.check_not_beyond(KeyStage::Trusting)?;
             self.keys.authorities.truncate(1);
@@ -245,6 +251,7 @@ impl Machine {
             self.keys.invites.clear();
             self.enter_stage(KeyStage::Trusting, actor);
         }
+
         Ok(())
     }
 
@@ -254,9 +261,12 @@ impl Machine {
             .get(&node)
             .ok_or_else(|| unknown_node(node))?
             .name;
-        if self.keys.stage != KeyStage::Clear
-            && *self.keys.node_keys.entry(node).or_insert(key) != key
-        {
+        if self.keys.stage == KeyStage::Clear {
+            return Ok(());
+        }
+
+        let registered = *self.keys.node_keys.entry(node).or_insert(key);
+        if registered != key {
             return Err(Rejection::new(
                 ErrorCode::KeysUnusable,
                 msg!(node_key_differs, name),
@@ -266,7 +276,8 @@ impl Machine {
     }
 
     fn stop_awaiting(&mut self, node: NodeId) {
-        if self.keys.awaited.remove(&node) && self.keys.awaited.is_empty() {
+        let was_awaited = self.keys.awaited.remove(&node);
+        if was_awaited && self.keys.awaited.is_empty() {
             self.keys.secured = self.keys.stage >= KeyStage::Secure;
             self.enter_next_stage(SYSTEM_ACTOR);
         }
@@ -287,6 +298,7 @@ impl Machine {
             detail,
             reason: "",
         });
+
         // Each entry makes one step, so there are never more steps than entries.
         let step = self.keys.step.saturating_add(1);
         match stage {
@@ -295,6 +307,7 @@ impl Machine {
             KeyStage::Using => self.keys.authorities.reverse(),
             KeyStage::Listening | KeyStage::Speaking | KeyStage::Trusting => {}
         }
+
         self.keys.stage = stage;
         self.keys.step = step;
         self.keys.awaited = self.nodes.keys().copied().collect();
