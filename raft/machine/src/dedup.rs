@@ -65,6 +65,7 @@ impl DedupTable {
         if self.by_id.insert(id, request).is_none() {
             self.order.push_back(id);
         }
+
         if self.order.len() > DEDUP_ENTRIES_MAX
             && let Some(oldest) = self.order.pop_front()
         {
@@ -76,9 +77,9 @@ impl DedupTable {
 impl FromIterator<(CommandId, Arc<ClientRequest>)> for DedupTable {
     fn from_iter<I: IntoIterator<Item = (CommandId, Arc<ClientRequest>)>>(requests: I) -> Self {
         let mut table = Self::default();
-        requests
-            .into_iter()
-            .for_each(|(id, request)| table.insert(id, request));
+        for (id, request) in requests {
+            table.insert(id, request);
+        }
         table
     }
 }
@@ -104,6 +105,7 @@ impl Machine {
                 msg!(request_id_not_accepted),
             ));
         }
+
         let redacted = without_secrets(request.clone());
         match self.dedup_table.get(&id) {
             Some(executed) if *executed == redacted => Ok(Reply::Done),
@@ -140,6 +142,7 @@ fn without_secrets(mut request: ClientRequest) -> ClientRequest {
         Operation::ChangeDocument(change) => change.reduce_to_hashes(),
         _ => {}
     }
+
     request
 }
 

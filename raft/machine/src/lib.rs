@@ -198,26 +198,31 @@ impl Machine {
         self.advance(stamp);
         let position = (self.applied, self.time);
         let corrections = self.time_corrections;
+
         let mut effects = Vec::new();
         let outage_start = self.outage_ended_by(&command);
         let reply = self.dispatch(command, &mut effects);
         if let (Some(since), Ok(_)) = (outage_start, &reply) {
             self.record_quorum_loss(since, &mut effects);
         }
+
         self.update_restores(&mut effects);
         self.update_run_queues(&mut effects);
         self.update_outages(&mut effects);
         self.update_system_alarms(&mut effects);
         self.update_route_alarms(&mut effects);
+
         self.commands.evict(self.time);
         self.commands.pack_some();
         self.evict_uploads();
+
         let is_forward =
             position == (self.applied, self.time) || corrections < self.time_corrections;
         self.violation_log
             .check(is_forward, Invariant::TimeForward, self.applied, || {
                 format!("{position:?}")
             });
+
         ApplyResult { reply, effects }
     }
 
@@ -240,6 +245,7 @@ impl Machine {
                 msg!(not_initialized),
             ));
         }
+
         match command {
             LogCommand::Request(request) => {
                 let sender = self.sending_program(&request);

@@ -211,6 +211,7 @@ impl Machine {
             }
         };
         let authorization = self.authorize_operation(&caller, &request.operation, self.time);
+
         // The caller is removed from the request, so that a retry after a new login still counts as
         // the same request.
         let from = request
@@ -223,17 +224,18 @@ impl Machine {
             ..AuditIdentity::new(&caller.name, &caller.auth_method(), &from)
         };
         request.origin.actor.clone_from(&audit_identity.actor);
+
         // The web UI renews control automatically, even when no user is present. So a renewal does
         // not count as a use of the credential.
-        let used = audit_identity
-            .credential
-            .filter(|_| !matches!(request.operation, Operation::Control(_, ControlOp::Renew)));
+        let is_renewal = matches!(request.operation, Operation::Control(_, ControlOp::Renew));
+        let credential = audit_identity.credential;
         let reply = self.with_audit_identity(audit_identity, |machine| {
             machine.execute_or_audit_refusal(request, authorization, effects)
         })?;
-        if let Some(id) = used {
+        if !is_renewal && let Some(id) = credential {
             self.mark_used(id);
         }
+
         Ok(reply)
     }
 

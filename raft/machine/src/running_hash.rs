@@ -28,6 +28,7 @@ impl Machine {
         if self.feature_level < FeatureLevel::Two {
             return;
         }
+
         let mut hasher = Sha256::new();
         hasher.update(self.running_hash);
         hasher.update(self.applied.to_be_bytes());
@@ -36,6 +37,7 @@ impl Machine {
         for refusal in refusals {
             hasher.update(refusal.map_or(0, ErrorCode::number).to_be_bytes());
         }
+
         self.running_hash = hasher.finalize().into();
     }
 

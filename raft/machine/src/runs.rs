@@ -105,13 +105,13 @@ impl Run {
     fn store(&mut self, mut step: RunStep, now: Timestamp, bytes_max: usize) {
         let index = step.number as usize;
         let stored = self.steps.get(index);
-        if self.is_full
-            || stored.is_some_and(|stored| {
-                (stored.repeats, stored.has_ended()) >= (step.repeats, step.has_ended())
-            })
-        {
+        let is_stale = stored.is_some_and(|stored| {
+            (stored.repeats, stored.has_ended()) >= (step.repeats, step.has_ended())
+        });
+        if self.is_full || is_stale {
             return;
         }
+
         let bytes = self
             .bytes
             .saturating_sub(stored.map_or(0, |stored| stored.bytes()))
@@ -120,6 +120,7 @@ impl Run {
             self.is_full = true;
             return;
         }
+
         step.started = stored.map_or(now, |stored| stored.started);
         step.ended = step.has_ended().then_some(now);
         step.deadline = match stored {
@@ -128,6 +129,7 @@ impl Run {
                 .wait_ms
                 .map(|wait_ms| now.saturating_add(Duration::from_millis(wait_ms))),
         };
+
         self.bytes = bytes;
         match self.steps.get_mut(index) {
             Some(stored) => *stored = Arc::new(step),
@@ -147,6 +149,7 @@ impl Run {
             let (Some(deadline), Some(wait_ms)) = (&mut step.deadline, &mut step.wait_ms) else {
                 continue;
             };
+
             let left = deadline
                 .saturating_since(stopped)
                 .min(Duration::from_millis(*wait_ms));
@@ -190,6 +193,7 @@ impl RunAppend {
         check_len("the run id", &self.run, ID_LEN_MAX)?;
         check_len("the writer", &self.writer, ID_LEN_MAX)?;
         check_len("the code", &self.code, NAME_LEN_MAX)?;
+
         if let Some(step) = &self.step {
             check_len("a step's kind", &step.kind, ID_LEN_MAX)?;
             check_len("a step's state", &step.state, ID_LEN_MAX)?;
@@ -197,6 +201,7 @@ impl RunAppend {
             check_len("a step's result", &step.result, RESULT_LEN_MAX)?;
             check_len("a step's replay data", &step.replay, 2 * RESULT_LEN_MAX)?;
         }
+
         let Some(end) = &self.end else { return Ok(()) };
         check_len("the run's state", &end.state, ID_LEN_MAX)?;
         check_len("the run's message", &end.message, DETAIL_LEN_MAX)?;
@@ -246,6 +251,7 @@ impl Machine {
                 msg!(not_a_program, append.device),
             ));
         }
+
         let stored_attempt = self.runs.get(&append.device).map_or(0, |run| run.attempt);
         let same_run = self
             .runs
@@ -257,11 +263,11 @@ impl Machine {
             let message = msg!(stale_run_writer, append.device, stored_attempt);
             return Err(Rejection::new(ErrorCode::StaleRunWriter, message));
         }
+
         let (next, is_full) = same_run.map_or((0, false), |run| (run.steps.len(), run.is_full));
-        if let Some(step) = append
-            .step
-            .as_ref()
-            .filter(|step| !is_full && step.number as usize > next)
+        if let Some(step) = &append.step
+            && !is_full
+            && step.number as usize > next
         {
             return Err(Rejection::new(
                 ErrorCode::BadRequest,
@@ -271,6 +277,7 @@ impl Machine {
         if same_run.is_none() {
             self.check_new_journal(&append.device, &append.run)?;
         }
+
         let RunAppend {
             device,
             run: id,
@@ -284,6 +291,7 @@ impl Machine {
         let now = self.time;
         let stored = self.runs.remove(&device).filter(|run| run.id == id);
         let is_new = stored.is_none();
+
         let mut run = Run {
             attempt,
             writer,
@@ -294,6 +302,7 @@ impl Machine {
                 ..Run::default()
             })
         };
+
         let was_open = run.end.is_none();
         if was_open {
             if let Some(step) = &step
@@ -304,6 +313,7 @@ impl Machine {
                     run.bytes.saturating_add(step.bytes()).min(RUN_BYTES_MAX),
                 );
             }
+
             let other_bytes: usize = self.runs.values().map(|other| other.bytes).sum();
             let bytes_max = RUN_BYTES_MAX.min(ALL_RUNS_BYTES_MAX.saturating_sub(other_bytes));
             if let Some(step) = step {
@@ -311,8 +321,9 @@ impl Machine {
             }
             run.end = end.map(|end| RunEnd { time: now, ..end });
         }
-        let new_end = run.end.clone().filter(|_| was_open);
+        let new_end = if was_open { run.end.clone() } else { None };
         self.runs.insert(device.clone(), run);
+
         if is_new {
             self.suspend_late_start(&device, effects);
             self.record_new_journal(&device, actor, effects);
@@ -323,20 +334,19 @@ impl Machine {
         if let Some(end) = new_end {
             self.record_journal_end(&device, &end, effects);
         }
+
         Ok(Reply::Done)
     }
 
     /// Drops the steps of finished runs, oldest first, until `needed_bytes` are free. Each run
     /// keeps its outcome and its attempt.
     fn drop_finished_journals(&mut self, needed_bytes: usize) {
-        while self
-            .runs
-            .values()
-            .map(|run| run.bytes)
-            .sum::<usize>()
-            .saturating_add(needed_bytes)
-            > ALL_RUNS_BYTES_MAX
-        {
+        loop {
+            let used_bytes: usize = self.runs.values().map(|run| run.bytes).sum();
+            if used_bytes.saturating_add(needed_bytes) <= ALL_RUNS_BYTES_MAX {
+                return;
+            }
+
             let finished = self
                 .runs
                 .values_mut()
@@ -345,6 +355,7 @@ impl Machine {
             else {
                 return;
             };
+
             oldest.steps = Vec::new();
             oldest.bytes = 0;
             oldest.is_full = true;
@@ -361,6 +372,7 @@ impl Machine {
             traceback: String::new(),
             time: self.time,
         };
+
         for run in self.runs.values_mut().filter(|run| run.end.is_none()) {
             run.end = Some(end.clone());
         }

@@ -117,11 +117,15 @@ impl Machine {
             running_hash: dump.running_hash,
             violation_log: ViolationLog::default(),
         };
+
+        // The phase of a command depends on the site and the setpoints, so the table is built last.
         machine.commands =
             CommandTable::from_records(dump.commands, |record| machine.command_phase(record));
+
         for violation in machine.violations_when_restored() {
             machine.violation_log.record(violation);
         }
+
         machine
     }
 }

@@ -84,6 +84,7 @@ pub(crate) fn quoted(text: &str) -> String {
             c => out.push(c),
         }
     }
+
     out.push('"');
     out
 }
@@ -154,6 +155,7 @@ pub(crate) fn date_and_time(time: Timestamp) -> String {
     let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
     let month = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * month + 2) / 5 + 1;
+
     format!(
         "{}-{:02}-{day:02} {}",
         era * 400 + year + month / 10,

@@ -22,12 +22,9 @@ impl Machine {
             self.access.next_timer(),
             self.operate.next_timer(),
             self.notifications.repeats.next_timer(),
+            self.run_records.next_timer(),
         ];
-        parts
-            .into_iter()
-            .chain([self.run_records.next_timer()])
-            .flatten()
-            .min()
+        parts.into_iter().flatten().min()
     }
 
     pub(crate) fn fire_timers(&mut self, effects: &mut Vec<Effect>) -> Reply {
@@ -36,10 +33,12 @@ impl Machine {
         self.fire_failure_timers(effects);
         self.fire_access_timers(effects);
         self.fire_run_timers();
+
         // Alarm timers fire after those above, which can raise alarms.
         self.fire_alarms_timers(effects);
         // An alarm that was just announced needs no repeat.
         self.fire_repeat_timers();
+
         Reply::Done
     }
 }

@@ -79,13 +79,16 @@ impl Machine {
                 msg!(uploads_need_level_4),
             ));
         }
+
         let stored = self.uploaded_bytes(&part.id);
         if part.is_last || part.offset > stored {
             return Err(parts_missing());
         }
+        // A part with a smaller offset is a retry, and is already stored.
         if part.offset < stored || part.data.is_empty() {
             return Ok(Reply::Done);
         }
+
         let total = self
             .uploads
             .values()
@@ -97,6 +100,7 @@ impl Machine {
                 msg!(too_many_uploads),
             ));
         }
+
         let upload = self.uploads.entry(part.id).or_default();
         upload.parts.push(part.data);
         upload.updated = self.time;

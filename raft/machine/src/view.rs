@@ -136,6 +136,7 @@ impl Machine {
         let loads = NodeLoads::of(self);
         let decision = self.placement_decision(name, ownership, &loads);
         let candidates = candidates(&self.placement_input(name, ownership, &loads));
+
         let choice = String::from(self.owner_name(decision.choice));
         let summary = match (ownership.owner, decision.choice, decision.cause) {
             (None, None, _) => format!("no node can own {segment}"),
@@ -146,6 +147,7 @@ impl Machine {
             ),
             (Some(_), ..) => format!("{segment} stays with {choice}"),
         };
+
         Some(Placement {
             choice: decision.choice,
             candidates,
@@ -160,6 +162,7 @@ impl Machine {
         if self.is_sessionless() {
             return None;
         }
+
         let loads = NodeLoads::of(self);
         let due = self.site.segments.keys().filter_map(|segment| {
             let ownership = self.stored_ownership(segment.as_str());

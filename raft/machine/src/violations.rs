@@ -27,6 +27,7 @@ impl Machine {
         checker.check(indexes_agree, Invariant::IndexesAgree, || {
             "an index of the commands is off".into()
         });
+
         checker.violations
     }
 
@@ -46,6 +47,7 @@ impl Machine {
             machine: self,
             violations: Vec::new(),
         };
+
         checker.nodes();
         checker.sessions();
         checker.ownerships();
@@ -57,6 +59,7 @@ impl Machine {
         checker.notifications();
         checker.keys();
         checker.dedup_table();
+
         checker
     }
 
@@ -94,6 +97,7 @@ impl StateChecker<'_> {
         let instances: BTreeSet<_> = nodes.values().map(|node| node.instance).collect();
         let unique = names.len() == nodes.len() && instances.len() == nodes.len();
         self.check(unique, Invariant::NodesUnique, || format!("{nodes:?}"));
+
         // The first node has id 1, even if the entry that initialized the site has a smaller index.
         let last = nodes.keys().next_back().copied().unwrap_or(NodeId(0));
         self.check(
@@ -115,11 +119,13 @@ impl StateChecker<'_> {
                     machine.last_session
                 )
             });
+
             let is_member_or_alive = machine.nodes.contains_key(node) || session.alive;
             self.check(is_member_or_alive, Invariant::SessionsGrow, || {
                 format!("{session:?} of node {node}, which was removed")
             });
         }
+
         let ids: BTreeSet<_> = machine
             .sessions
             .values()
@@ -134,11 +140,11 @@ impl StateChecker<'_> {
 
     fn ownerships(&mut self) {
         let machine = self.machine;
-        for (segment, ownership) in machine
-            .ownerships
-            .iter()
-            .filter(|_| !machine.is_sessionless())
-        {
+        if machine.is_sessionless() {
+            return;
+        }
+
+        for (segment, ownership) in &machine.ownerships {
             let session = ownership
                 .owner
                 .and_then(|owner| machine.sessions.get(&owner))
@@ -148,11 +154,13 @@ impl StateChecker<'_> {
             self.check(alive, Invariant::OwnerAlive, || {
                 format!("{segment}: {ownership:?} under {session:?}")
             });
+
             let is_clean_if_unowned = ownership.owner.is_some()
                 || (ownership.session == SessionId(0) && ownership.successor.is_none());
             self.check(is_clean_if_unowned, Invariant::OwnerAlive, || {
                 format!("{segment}: {ownership:?}")
             });
+
             let has_valid_successor = ownership
                 .successor
                 .is_none_or(|next| Some(next) != ownership.owner && self.is_usable(next, segment));
@@ -160,12 +168,8 @@ impl StateChecker<'_> {
                 format!("{segment}: {ownership:?}")
             });
         }
-        for segment in machine
-            .site
-            .segments
-            .keys()
-            .filter(|_| !machine.is_sessionless())
-        {
+
+        for segment in machine.site.segments.keys() {
             let unowned = machine.stored_ownership(segment.as_str()).owner.is_none();
             let usable = machine
                 .nodes
@@ -206,6 +210,7 @@ impl StateChecker<'_> {
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
             format!("{unconfigured:?}")
         });
+
         let unknown = machine
             .quarantined
             .keys()
@@ -213,6 +218,7 @@ impl StateChecker<'_> {
         self.check(unknown.is_none(), Invariant::RecordsConfigured, || {
             format!("{unknown:?}")
         });
+
         let unconfigured = machine
             .reach_reports
             .keys()
@@ -222,6 +228,7 @@ impl StateChecker<'_> {
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
             format!("{unconfigured:?}")
         });
+
         let unknown_node = machine
             .reach_reports
             .values()
@@ -231,22 +238,27 @@ impl StateChecker<'_> {
         self.check(unknown_node.is_none(), Invariant::RecordsConfigured, || {
             format!("node {unknown_node:?}")
         });
+
         let unconfigured = machine.control_locks.first_unconfigured(&machine.site);
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
             format!("control of {unconfigured:?}")
         });
+
         let unconfigured = machine.interlocks.first_unconfigured(&machine.site);
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
             format!("interlock {unconfigured:?}")
         });
+
         let removed = machine.first_removed_forcing();
         self.check(removed.is_none(), Invariant::RecordsConfigured, || {
             format!("unfinished forcing of {removed:?}")
         });
+
         let unconfigured = machine.operate.first_unconfigured(&machine.site);
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
             format!("ramp or selection of {unconfigured:?}")
         });
+
         let unconfigured = machine
             .runs
             .keys()
@@ -254,16 +266,19 @@ impl StateChecker<'_> {
         self.check(unconfigured.is_none(), Invariant::RecordsConfigured, || {
             format!("run of {unconfigured:?}")
         });
+
         let logbook_bytes = machine.logbook.bytes();
         self.check(
             logbook_bytes <= crate::logbook::LOGBOOK_BYTES_MAX,
             Invariant::MemoryBounded,
             || format!("{logbook_bytes} bytes of notes"),
         );
+
         let exceeded = machine.documents.exceeded_limit();
         self.check(exceeded.is_none(), Invariant::MemoryBounded, || {
             format!("documents: {exceeded:?}")
         });
+
         let takeovers = machine.takeovers.len();
         self.check(takeovers <= TAKEOVERS_MAX, Invariant::MemoryBounded, || {
             format!("{takeovers} takeovers")
@@ -277,6 +292,7 @@ impl StateChecker<'_> {
                 Invariant::SetpointConfigured,
                 || tag.to_string(),
             );
+
             let Some(record) = self.machine.commands.get(&setpoint.command_id) else {
                 continue;
             };
@@ -299,6 +315,7 @@ impl StateChecker<'_> {
                 Invariant::LifecycleForward,
                 || format!("{record:?}"),
             );
+
             let phase = self.machine.command_phase(&record);
             let unfinished = matches!(
                 record.state(),
@@ -309,8 +326,11 @@ impl StateChecker<'_> {
                 Invariant::OneOutstanding,
                 || format!("{record:?}"),
             );
-            outstanding += usize::from(phase == CommandPhase::Outstanding);
+            if phase == CommandPhase::Outstanding {
+                outstanding += 1;
+            }
         }
+
         let bounded = commands.len() <= COMMANDS_MAX.max(outstanding);
         self.check(bounded, Invariant::MemoryBounded, || {
             format!("{} commands", commands.len())
@@ -323,6 +343,7 @@ impl StateChecker<'_> {
             .windows(2)
             .all(|pair| pair[1] == pair[0].saturating_add(1));
         self.check(gapless, Invariant::AuditGapless, || format!("{numbers:?}"));
+
         self.check(numbers.len() <= AUDIT_MAX, Invariant::MemoryBounded, || {
             format!("{} audit entries", numbers.len())
         });
@@ -337,6 +358,7 @@ impl StateChecker<'_> {
             Invariant::IndexesAgree,
             || "the deadlines of alarms are off".into(),
         );
+
         let numbers: Vec<u64> = machine.alarm_journal().map(|entry| entry.number).collect();
         let gapless = numbers
             .windows(2)
@@ -347,6 +369,7 @@ impl StateChecker<'_> {
             Invariant::MemoryBounded,
             || format!("{} rows of the alarm journal", numbers.len()),
         );
+
         let unconfigured = machine
             .alarm_records()
             .map(|(id, _)| id)
@@ -378,6 +401,7 @@ impl StateChecker<'_> {
         self.check(bounded, Invariant::MemoryBounded, || {
             format!("{waiting} notifications wait, {given_up} were abandoned")
         });
+
         let unconfigured = self
             .machine
             .pending_notifications()
@@ -395,6 +419,7 @@ impl StateChecker<'_> {
             Invariant::MemoryBounded,
             || format!("{stored} requests"),
         );
+
         let found = self.machine.dedup_table().iter().count();
         self.check(found == stored, Invariant::IndexesAgree, || {
             format!("{stored} requests in order, of which {found} are known by their ids")
@@ -414,6 +439,7 @@ fn has_valid_steps(record: &TagCommand) -> bool {
         .steps
         .first()
         .is_some_and(|(state, _)| initial_states.contains(state));
+
     has_valid_start
         && record
             .steps

@@ -32,6 +32,7 @@ impl Machine {
         let accepted = spec
             .accept(requested)
             .map_err(|value_error| invalid_value_error(tag, spec, requested, &value_error))?;
+
         // This is not checked in the driver, because the steps of a ramp pass through such values.
         if self.feature_level() >= FeatureLevel::Three
             && !spec.is_safe(&accepted)
@@ -42,10 +43,12 @@ impl Machine {
             let message = msg!(value_rounded_by_format, tag, wanted, sent);
             return Err((ErrorCode::OutOfRange, message));
         }
+
         if let Some(message) = self.hold_refusal(tag, &accepted, actor) {
             return Err((ErrorCode::Held, message));
         }
         self.check_control_and_interlocks(tag, &accepted, actor)?;
+
         Ok(accepted)
     }
 
@@ -94,6 +97,7 @@ pub(crate) fn invalid_value_error(
         TagValueError::OutOfLimits { .. } => ErrorCode::OutOfLimits,
         TagValueError::OutOfRange { .. } | TagValueError::TooLong { .. } => ErrorCode::OutOfRange,
     };
+
     let unit = match value_error {
         TagValueError::OutOfLimits { .. } | TagValueError::OutOfRange { .. } => spec.unit.as_str(),
         _ => "",

@@ -82,6 +82,8 @@ impl Machine {
                 format!("the site has no tag {tag}"),
             )];
         };
+
+        // No hold, control lock or interlock blocks a stop.
         if self.accept_as_stop(tag, None, "").is_some() {
             return self.explain_owner(tag);
         }
@@ -107,6 +109,7 @@ impl Machine {
         explanations.extend(self.explain_owner(tag));
         explanations.extend(self.explain_paused_ramp(tag));
         explanations.extend(explain_limits(tag, spec));
+
         explanations.sort_by_key(|explanation| explanation.impact);
         explanations
     }
@@ -158,6 +161,7 @@ impl Machine {
         if let Err((code, message)) = self.check_control_for_any_value(tag, device, actor) {
             return Some(Explanation::refuses("control", code, message));
         }
+
         let (scope, lock) = self.control_lock_of(tag.device())?;
         let requested = lock
             .handover_request
@@ -165,6 +169,7 @@ impl Machine {
             .map_or_else(String::new, |request| {
                 format!("; {} has requested it", request.actor)
             });
+
         let until = text::time_of_day(lock.until);
         Some(Explanation::informs(
             "control",
@@ -185,6 +190,7 @@ impl Machine {
                     self.describe_blocked(name, tag, &view),
                 );
             }
+
             let message = match view.defeat() {
                 Some(defeat) => {
                     let until = text::time_of_day(defeat.until);
@@ -199,6 +205,7 @@ impl Machine {
             };
             Explanation::informs("interlock", message)
         };
+
         self.interlocks_of(tag).map(explain).collect()
     }
 
@@ -218,6 +225,7 @@ impl Machine {
             let message = format!("{} is quarantined: {}", tag.device(), quarantine.reason);
             explanations.push(Explanation::delays("device", message));
         }
+
         if self.ownership(tag.segment()).owner.is_none() {
             let cause = self
                 .placement(tag.segment())
@@ -227,6 +235,7 @@ impl Machine {
                 format!("{} has no owner{cause}", tag.segment()),
             ));
         }
+
         explanations
     }
 }
@@ -241,6 +250,7 @@ fn explain_limits(tag: &TagPath, spec: &TagSpec) -> Vec<Explanation> {
             text::tag_value(Some(spec), safe)
         )
     });
+
     let with_unit =
         |message: String| Explanation::informs("limits", text::with_unit(&message, &spec.unit));
     limits

@@ -38,6 +38,7 @@ impl Machine {
         {
             return None;
         }
+
         Some(spec)
     }
 
@@ -46,13 +47,12 @@ impl Machine {
     pub(crate) fn kept_value(&self, tag: &TagPath) -> Option<Value> {
         let spec = self.kept_spec(tag)?;
         let setpoint = self.setpoints.get(tag)?;
-        if self
-            .drifts
-            .get(tag)
-            .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }))
-        {
+
+        let drift = self.drifts.get(tag);
+        if drift.is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. })) {
             return spec.safe.clone();
         }
+
         match setpoint.state {
             CommandState::Committed => self
                 .commands
@@ -72,12 +72,13 @@ impl Machine {
                 .setpoints
                 .get(tag)
                 .is_some_and(|setpoint| setpoint.state == CommandState::Committed);
-        let Some(id) = self
-            .outstanding_setpoint_command(tag)
-            .filter(|_| is_waiting)
-        else {
+        if !is_waiting {
+            return;
+        }
+        let Some(id) = self.outstanding_setpoint_command(tag) else {
             return;
         };
+
         let Some(mut record) = self.commands.remove(&id) else {
             return;
         };
@@ -88,13 +89,13 @@ impl Machine {
     /// Makes the previous value the setpoint again, if this command of a kept tag has just ended
     /// without being sent.
     pub(crate) fn undo_undelivered(&mut self, record: &TagCommand, effects: &mut Vec<Effect>) {
-        let Some(previous) = record
-            .probe_before
-            .as_ref()
-            .filter(|_| is_undelivered(record.state()))
-        else {
+        if !is_undelivered(record.state()) {
+            return;
+        }
+        let Some(previous) = &record.probe_before else {
             return;
         };
+
         let is_current = self
             .setpoints
             .get(&record.tag)
@@ -103,7 +104,7 @@ impl Machine {
             .site
             .tag(&record.tag)
             .and_then(|(_, spec)| spec.accept(previous).ok());
-        if let Some(value) = accepted.filter(|_| is_current) {
+        if is_current && let Some(value) = accepted {
             self.adopt_reading(&record.tag, value, (SYSTEM_ACTOR, ""), effects);
             effects.push(Effect::TagChanged {
                 tag: record.tag.clone(),

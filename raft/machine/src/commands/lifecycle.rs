@@ -105,6 +105,7 @@ impl Machine {
         if record.kind == CommandKind::Action {
             return phase_by_state(&self.site, record);
         }
+
         let is_latest = self
             .setpoints
             .get(&record.tag)
@@ -136,6 +137,7 @@ impl Machine {
         let Some(mut record) = self.commands.remove(id) else {
             return;
         };
+
         let before = record.state();
         self.violation_log.check(
             is_valid_transition(before, step.state),
@@ -143,6 +145,7 @@ impl Machine {
             self.applied,
             || format!("command {id} from {before} to {}", step.state),
         );
+
         let changed = Arc::make_mut(&mut record);
         let earliest = changed.steps.last().map_or(step.time, |last| last.1);
         changed.steps.push((step.state, step.time.max(earliest)));
@@ -154,24 +157,26 @@ impl Machine {
             changed.probe_before = intent.probe_before;
             changed.dispatched_epoch = Some(intent.epoch);
         }
-        if let Some(setpoint) = self
-            .setpoints
-            .get_mut(&record.tag)
-            .filter(|setpoint| is_set_by(setpoint, &record))
+
+        if let Some(setpoint) = self.setpoints.get_mut(&record.tag)
+            && is_set_by(setpoint, &record)
         {
             Arc::make_mut(setpoint).state = step.state;
         }
         self.audit_outcome(&record);
+
         let phase = self.command_phase(&record);
         let may_undo = before == CommandState::Committed
             && record.kind == CommandKind::Setpoint
             && record.probe_before.is_some();
         // A ramp that has started may have taken a step.
         let unsent = (may_undo && self.ramp_of(&record).is_none()).then(|| Arc::clone(&record));
+
         self.replace_forcing_if_sent(&record);
         self.commands.insert(record, phase);
         self.sync_ramp_with_command(id);
         effects.push(Effect::CommandChanged { id: *id });
+
         if let Some(record) = unsent {
             self.undo_undelivered(&record, effects);
         }

@@ -105,6 +105,7 @@ impl CommandTable {
             .into_iter()
             .map(|stored| (stored.id(), stored))
             .collect();
+
         let mut commands = Self::default();
         let mut by_log = Vec::new();
         let mut ended = Vec::new();
@@ -116,6 +117,7 @@ impl CommandTable {
                 CommandPhase::Outstanding => commands.index_outstanding(&record),
             }
         }
+
         Self {
             records,
             by_log: by_log.into_iter().collect(),
@@ -208,6 +210,7 @@ impl CommandTable {
     pub(crate) fn insert(&mut self, record: Arc<TagCommand>, phase: CommandPhase) {
         let id = record.id;
         self.remove(&id);
+
         self.by_log.insert((record.log_index, id));
         self.call_bytes += record.call.bytes();
         match phase {
@@ -216,6 +219,7 @@ impl CommandTable {
             }
             CommandPhase::Outstanding => self.index_outstanding(&record),
         }
+
         self.records.insert(id, record.into());
     }
 
@@ -228,6 +232,7 @@ impl CommandTable {
             self.outstanding
                 .insert(segment.to_owned(), BTreeSet::from([key]));
         }
+
         if record.state() == CommandState::Committed {
             self.waiting.insert((record.deadline, record.id));
         }
@@ -238,6 +243,7 @@ impl CommandTable {
         let Some(mut record) = self.records.remove(id).and_then(|stored| stored.load()) else {
             return;
         };
+
         let before = record.call.bytes();
         update(&mut Arc::make_mut(&mut record).call);
         self.call_bytes = self.call_bytes.saturating_sub(before) + record.call.bytes();
@@ -247,6 +253,7 @@ impl CommandTable {
     /// Removes a command from the table and from all indexes.
     pub(crate) fn remove(&mut self, id: &CommandId) -> Option<Arc<TagCommand>> {
         let record = self.records.remove(id)?.load()?;
+
         self.by_log.remove(&(record.log_index, *id));
         self.call_bytes = self.call_bytes.saturating_sub(record.call.bytes());
         self.ended.remove(&(retry_safe_from(&record), *id));
@@ -257,15 +264,20 @@ impl CommandTable {
                 self.outstanding.remove(record.tag.segment());
             }
         }
+
         Some(record)
     }
 
     /// Evicts ended commands: all that exceed the capacity, and a few of those that are older than
     /// [`RETENTION`].
     pub(crate) fn evict(&mut self, now: Timestamp) {
-        while (self.records.len() > COMMANDS_MAX || self.call_bytes > CALL_BYTES_MAX)
-            && self.evict_oldest(|_| true)
-        {}
+        while self.records.len() > COMMANDS_MAX || self.call_bytes > CALL_BYTES_MAX {
+            if !self.evict_oldest(|_| true) {
+                // Only outstanding commands remain, and those are never evicted.
+                break;
+            }
+        }
+
         for _ in 0..EVICT_PER_ENTRY_MAX {
             if !self.evict_oldest(|from| from.saturating_add(RETENTION) < now) {
                 break;
@@ -274,15 +286,10 @@ impl CommandTable {
     }
 
     fn evict_oldest(&mut self, may_evict: impl Fn(Timestamp) -> bool) -> bool {
-        let Some((_, id)) = self
-            .ended
-            .first()
-            .copied()
-            .filter(|(from, _)| may_evict(*from))
-        else {
-            return false;
-        };
-        self.remove(&id).is_some()
+        match self.ended.first().copied() {
+            Some((from, id)) if may_evict(from) => self.remove(&id).is_some(),
+            _ => false,
+        }
     }
 
     /// Packs the next few records. Repeated calls pass over the whole table, and then start again.
@@ -290,6 +297,7 @@ impl CommandTable {
         if self.records.len() < PACKED_TABLE_MIN {
             return;
         }
+
         let from = self.next_to_pack.take().unwrap_or(CommandId([0; 16]));
         let mut packed = 0;
         for (visited, (id, stored)) in self.records.range_mut(from..).enumerate() {
@@ -297,26 +305,21 @@ impl CommandTable {
                 self.next_to_pack = Some(*id);
                 break;
             }
-            packed += usize::from(stored.pack());
+            if stored.pack() {
+                packed += 1;
+            }
         }
     }
 
     /// Checks that the indexes match the records exactly, given the phase of each command.
     pub(crate) fn indexes_agree(&self, phase_of: impl Fn(&TagCommand) -> CommandPhase) -> bool {
         let rebuilt = Self::from_records(self.stored().cloned(), phase_of);
-        (
-            &rebuilt.by_log,
-            &rebuilt.outstanding,
-            &rebuilt.waiting,
-            &rebuilt.ended,
-            rebuilt.call_bytes,
-        ) == (
-            &self.by_log,
-            &self.outstanding,
-            &self.waiting,
-            &self.ended,
-            self.call_bytes,
-        )
+
+        rebuilt.by_log == self.by_log
+            && rebuilt.outstanding == self.outstanding
+            && rebuilt.waiting == self.waiting
+            && rebuilt.ended == self.ended
+            && rebuilt.call_bytes == self.call_bytes
     }
 }
 

@@ -10,6 +10,7 @@ use labkeeper_model::{
 pub(super) fn pack(record: &TagCommand) -> Vec<u8> {
     // Enough for a typical command. The buffer grows for longer ones.
     let mut out = Writer(Vec::with_capacity(256));
+
     out.0.extend(record.id.0);
     out.signed(record.deadline.0);
     out.text(record.tag.as_str());
@@ -23,6 +24,7 @@ pub(super) fn pack(record: &TagCommand) -> Vec<u8> {
     out.text(&record.actor);
     out.text(&record.reason);
     out.number(record.log_index);
+
     out.steps(&record.steps, record.deadline);
     out.optional(record.error.as_ref(), |out, (code, message)| {
         out.number(code.number().into());
@@ -33,6 +35,7 @@ pub(super) fn pack(record: &TagCommand) -> Vec<u8> {
     out.optional(record.ramp_per_s, Writer::float);
     out.optional(record.probe_before.as_ref(), Writer::value);
     out.optional(record.dispatched_epoch.map(|epoch| epoch.0), Writer::number);
+
     out.0
 }
 
@@ -41,6 +44,7 @@ pub(super) fn unpack(bytes: &[u8]) -> Option<TagCommand> {
     let (id, rest) = bytes.split_first_chunk::<16>()?;
     let mut input = Reader(rest);
     let deadline = Timestamp(input.signed()?);
+
     Some(TagCommand {
         id: CommandId(*id),
         deadline,
@@ -181,12 +185,10 @@ impl<'b> Reader<'b> {
         for _ in 0..self.number()? {
             let variant = self.byte()?;
             time = Timestamp(time.0.wrapping_add(self.signed()?));
-            steps.push((
-                CommandState::ALL
-                    .into_iter()
-                    .find(|state| *state as u8 == variant)?,
-                time,
-            ));
+            let state = CommandState::ALL
+                .into_iter()
+                .find(|state| *state as u8 == variant)?;
+            steps.push((state, time));
         }
         Some(steps)
     }

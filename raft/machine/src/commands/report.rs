@@ -43,6 +43,7 @@ impl Machine {
                 refused = refused.saturating_add(1);
             }
         }
+
         Reply::Reported { refused }
     }
 
@@ -52,14 +53,16 @@ impl Machine {
         let Some(record) = self.commands.get(&report.id) else {
             return false;
         };
+
         let ownership = self.stored_ownership(record.tag.segment());
-        ownership.owner == Some(node)
-            && ownership.epoch == report.epoch
-            && self.commands.is_outstanding(record)
-            && (is_reportable(report.state)
-                || (report.state == CommandState::Cancelled
-                    && record.call.stop_requested_by.is_some()))
-            && (is_valid_transition(record.state(), report.state) || is_progress(record, report))
+        let is_from_owner = ownership.owner == Some(node) && ownership.epoch == report.epoch;
+        let confirms_stop =
+            report.state == CommandState::Cancelled && record.call.stop_requested_by.is_some();
+        let may_report_state = is_reportable(report.state) || confirms_stop;
+        let may_follow =
+            is_valid_transition(record.state(), report.state) || is_progress(record, report);
+
+        is_from_owner && self.commands.is_outstanding(record) && may_report_state && may_follow
     }
 
     fn apply_command_report(
@@ -71,6 +74,7 @@ impl Machine {
         let Some(record) = self.commands.get(&report.id) else {
             return;
         };
+
         if is_progress(record, report) {
             self.commands.update_call(&report.id, |call| {
                 call.progress = truncate(report.output.clone(), MESSAGE_LEN_MAX)
@@ -78,6 +82,7 @@ impl Machine {
             effects.push(Effect::CommandChanged { id: report.id });
             return;
         }
+
         if report.state == CommandState::Written
             && !report.assignments.is_empty()
             && let Err(cause) = self.store_assignments(&report.id, &report.assignments, effects)
@@ -90,6 +95,7 @@ impl Machine {
             );
             return;
         }
+
         // The driver's runtime rejects a longer result. Truncating it would give invalid JSON.
         if report.state == CommandState::Written
             && (1..=ACTION_JSON_BYTES_MAX).contains(&report.output.len())
@@ -97,17 +103,19 @@ impl Machine {
             self.commands
                 .update_call(&report.id, |call| call.result.clone_from(&report.output));
         }
+
         let time = report.time.min(self.time.saturating_add(CLOCK_AHEAD_MAX));
         let reported = report.error.clone();
         let error = default_error(report.state).map(|default| reported.unwrap_or(default));
-        if let (
-            CommandState::Failed | CommandState::VerifyFailed | CommandState::Expired,
-            Some((_, cause)),
-        ) = (report.state, &error)
-        {
+        let has_failed = matches!(
+            report.state,
+            CommandState::Failed | CommandState::VerifyFailed | CommandState::Expired
+        );
+        if has_failed && let Some((_, cause)) = &error {
             self.raise_ramp_failed(&report.id, cause, effects);
             self.await_caller(&report.id, effects);
         }
+
         let probe_before = report.probe_before.clone().filter(is_storable);
         let intent = (report.state == CommandState::Dispatched).then_some(DispatchIntent {
             epoch: report.epoch,
@@ -140,12 +148,15 @@ impl Machine {
         let Some(record) = self.commands.get(id) else {
             return;
         };
+
         let segment = record.tag.segment();
         let ownership = self.stored_ownership(segment);
         if ownership.owner.is_some() {
             return;
         }
+
         let (state, code, circumstance) = if ownership.epoch == Epoch(0) {
+            // The segment has never had an owner, so nothing can have been written.
             (
                 CommandState::Expired,
                 ErrorCode::Expired,
@@ -159,6 +170,7 @@ impl Machine {
                 msg!(before_owner_started, segment),
             )
         } else {
+            // A previous owner may have written a setpoint or a stop without reporting it.
             let circumstance = msg!(while_without_owner, segment);
             (
                 CommandState::Unknown,
@@ -166,6 +178,7 @@ impl Machine {
                 circumstance,
             )
         };
+
         let message = msg!(deadline_passed, record.tag, circumstance);
         self.await_caller(id, effects);
         self.end_command(id, state, (code, message), effects);

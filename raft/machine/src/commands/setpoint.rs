@@ -49,13 +49,16 @@ impl Machine {
         if let Some(existing) = self.commands.get(&request.id) {
             return check_retry(existing, &request).map(Reply::Command);
         }
+
         check_text_lengths(&request, &origin)?;
+
         let validated = self.validate_setpoint(&request, &origin);
         self.consume_selection(&request.tag, &request.id);
         let refusal = validated
             .as_ref()
             .err()
             .map(|refusal| refusal.message.clone());
+
         let record = match validated {
             Ok(accepted) => self.commit_setpoint(request, origin, accepted, effects),
             Err(refusal) => self.refuse_setpoint(request, origin, refusal, effects),
@@ -70,7 +73,9 @@ impl Machine {
         mut record: Arc<TagCommand>,
         refusal: Option<Message>,
     ) -> Reply {
-        if let Some(message) = refusal.filter(|_| self.feature_level() < FeatureLevel::Four) {
+        if let Some(message) = refusal
+            && self.feature_level() < FeatureLevel::Four
+        {
             let error = record.error.as_ref().map(|(code, _)| {
                 (
                     *code,
@@ -93,6 +98,7 @@ impl Machine {
             code,
             message,
         };
+
         let tag = &request.tag;
         let (_, spec) = self
             .site
@@ -101,13 +107,14 @@ impl Machine {
         if spec.action.is_some() {
             return Err(rejected(ErrorCode::TagIsAction, msg!(tag_is_action, tag)));
         }
-        if request
-            .ramp_per_s
-            .is_some_and(|rate| !rate.is_finite() || rate <= 0.0)
-            || (request.ramp_per_s.is_some() && !spec.value_type.is_number())
+
+        let is_invalid_rate = |rate: f64| !rate.is_finite() || rate <= 0.0;
+        if let Some(rate) = request.ramp_per_s
+            && (is_invalid_rate(rate) || !spec.value_type.is_number())
         {
             return Err(rejected(ErrorCode::BadRamp, msg!(invalid_ramp_rate, tag)));
         }
+
         let accepted = self
             .admit_write((tag, spec), &request.value, &origin.actor)
             .map_err(|(code, message)| rejected(code, message))?;
@@ -115,19 +122,20 @@ impl Machine {
             .map_err(|(code, message)| rejected(code, message))?;
         self.check_repeated_start(tag, &accepted)
             .map_err(|(code, message)| rejected(code, message))?;
+
         let revision = self
             .setpoints
             .get(tag)
             .map_or(Revision(0), |setpoint| setpoint.revision);
-        if let Some(expected) = request
-            .expected_revision
-            .filter(|expected| *expected != revision)
+        if let Some(expected) = request.expected_revision
+            && expected != revision
         {
             return Err(rejected(
                 ErrorCode::RevisionConflict,
                 msg!(revision_conflict, tag, revision, expected),
             ));
         }
+
         if request.deadline > self.time.saturating_add(DEADLINE_AHEAD_MAX) {
             let hours = DEADLINE_AHEAD_MAX.as_secs() / 3600;
             return Err(rejected(
@@ -143,6 +151,7 @@ impl Machine {
                 message,
             });
         }
+
         Ok(accepted)
     }
 
@@ -154,11 +163,15 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Arc<TagCommand> {
         self.note_start_or_stop(&request, &accepted, &origin);
+
+        // The kept value depends on the state of the open command, so it is read before that
+        // command is superseded.
         let kept_value = self.kept_value(&request.tag);
         if let Some(id) = self.outstanding_setpoint_command(&request.tag) {
             let error = (ErrorCode::Superseded, msg!(superseded_by, request.id));
             self.end_command(&id, CommandState::Superseded, error, effects);
         }
+
         let previous = self.setpoints.get(&request.tag).map(Arc::clone);
         // The revision saturates after 2^64 changes of one tag, which takes half a million years at
         // one per microsecond.
@@ -174,6 +187,7 @@ impl Machine {
             state: CommandState::Committed,
             time: self.new_setpoint_time(),
         };
+
         let previous_value = previous.as_ref().map(|previous| &previous.value);
         let detail = self
             .describe_program_setpoint(&request, previous_value, &accepted)
@@ -181,6 +195,7 @@ impl Machine {
                 self.describe_setpoint_change(&request.tag, previous.as_deref(), &accepted)
                     .into()
             });
+
         let replaced = self
             .setpoints
             .insert(request.tag.clone(), Arc::new(setpoint))
@@ -191,8 +206,10 @@ impl Machine {
             self.applied,
             || format!("{}: {revision} after {replaced}", request.tag),
         );
+
         self.end_drift(&request.tag, effects);
         self.operate.ramps.remove(&request.tag);
+
         let record = self.store_setpoint_command(
             request,
             origin,
@@ -221,6 +238,7 @@ impl Machine {
             ..refusal
         };
         let message = refusal.message.clone();
+
         let record = self.store_setpoint_command(request, origin, Err(refusal), effects);
         self.audit_command(&record, None, message);
         record
@@ -256,6 +274,7 @@ impl Machine {
                 Some((refusal.code, refusal.message)),
             ),
         };
+
         let record = Arc::new(TagCommand {
             id: request.id,
             tag: request.tag,
@@ -276,6 +295,7 @@ impl Machine {
             dispatched_epoch: None,
             call: crate::ActionCall::default(),
         });
+
         self.commands.insert(Arc::clone(&record), phase);
         effects.push(Effect::CommandChanged { id: record.id });
         record
@@ -289,10 +309,11 @@ impl Machine {
     ) -> String {
         let spec = self.site.tag(tag).map(|(_, spec)| spec);
         let unit = spec.map_or("", |spec| spec.unit.as_str());
-        let before = previous.map_or_else(
-            || "unset".to_owned(),
-            |previous| text::tag_value(spec, &previous.value),
-        );
+        let before = match previous {
+            Some(previous) => text::tag_value(spec, &previous.value),
+            None => "unset".to_owned(),
+        };
+
         text::with_unit(
             &format!("{before} -> {}", text::tag_value(spec, accepted)),
             unit,
@@ -323,6 +344,7 @@ fn check_retry(
     if is_same {
         return Ok(Arc::clone(existing));
     }
+
     let describe = |tag: &TagPath, value: &Value, expected: Option<Revision>| {
         let condition =
             expected.map_or_else(Message::default, |revision| msg!(if_at_revision, revision));
@@ -335,6 +357,7 @@ fn check_retry(
             condition
         )
     };
+
     let stored = describe(
         &existing.tag,
         &existing.requested,

@@ -91,14 +91,14 @@ impl StoredCommand {
             Form::Plain(record) => record,
             Form::Packed { unpacked, .. } => return unpacked.take().is_some(),
         };
-        if record.kind == CommandKind::Action
-            || matches!(
-                record.state(),
-                CommandState::Committed | CommandState::Dispatched
-            )
-        {
+        let is_unwritten = matches!(
+            record.state(),
+            CommandState::Committed | CommandState::Dispatched
+        );
+        if record.kind == CommandKind::Action || is_unwritten {
             return false;
         }
+
         let bytes = pack(record);
         // Deduplication depends on the record, so it stays plain unless it unpacks to an equal one.
         let is_equal = unpack(&bytes).is_some_and(|unpacked| unpacked == *record);
@@ -108,6 +108,7 @@ impl StoredCommand {
                 unpacked: OnceLock::new(),
             };
         }
+
         is_equal
     }
 }

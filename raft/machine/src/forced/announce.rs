@@ -140,11 +140,10 @@ impl Machine {
             .raised_since_setpoint(SystemAlarm::RampFailed, tag)
             .is_some_and(|alarm| alarm.causes.ended.contains_key(tag.as_str()));
 
-        self.has_urgent_trip(tag)
-            || is_by_lease_loss
-            || self.is_urgently_forced(tag)
-            || was_left_safe
-            || (is_cancelled && has_ramp_failed)
+        let has_trip_alarm = self.has_urgent_trip(tag) || self.is_urgently_forced(tag);
+        let has_lease_alarm = is_by_lease_loss || was_left_safe;
+        let has_ramp_alarm = is_cancelled && has_ramp_failed;
+        has_trip_alarm || has_lease_alarm || has_ramp_alarm
     }
 
     /// Returns whether a reading differs from the safe value; `None` if the tag has no readback.

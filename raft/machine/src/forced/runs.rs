@@ -51,14 +51,13 @@ impl Machine {
             rows.extend(&restore.request.rows);
             rows.extend(&restore.request.equal_rows);
         }
+
         let mut written = Vec::new();
         for row in rows {
             written.push((row.tag.clone(), self.is_safe_value(&row.tag, &row.value)));
         }
-        if let Some(record) = self
-            .commands
-            .get(&id)
-            .filter(|record| record.accepted.is_some())
+        if let Some(record) = self.commands.get(&id)
+            && record.accepted.is_some()
         {
             written.push((record.tag.clone(), self.sets_safe_value(record)));
         }

@@ -18,16 +18,16 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.check_interlock_op(interlock, actor, reason)?;
-        let view = self.interlock(interlock.as_str());
-        if let Some(view) = view.filter(|view| {
-            matches!(
+        if let Some(view) = self.interlock(interlock.as_str())
+            && matches!(
                 view.status(),
                 InterlockStatus::Tripped | InterlockStatus::Unknown
             )
-        }) {
+        {
             let message = msg!(reset_while_tripped, interlock, view.describe_requirement());
             return Err(Rejection::new(ErrorCode::ResetWhileTripped, message));
         }
+
         // Resetting an interlock that is not latched succeeds, so that a retry is harmless.
         let Some(state) = self
             .interlocks
@@ -37,6 +37,7 @@ impl Machine {
         else {
             return Ok(Reply::Done);
         };
+
         state.latched = false;
         let detail = msg!(interlock_reset, std::mem::take(&mut state.latch_cause));
         self.write_audit(AuditEvent {
@@ -46,6 +47,7 @@ impl Machine {
             detail,
             reason,
         });
+
         self.interlock_changed(interlock, effects);
         Ok(Reply::Done)
     }
@@ -70,6 +72,7 @@ impl Machine {
             let message = msg!(invalid_defeat_time, interlock, hours);
             return Err(Rejection::new(ErrorCode::BadDefeatTime, message));
         }
+
         let existing = self
             .interlocks
             .states
@@ -85,6 +88,7 @@ impl Machine {
         if existing == Some(&defeat) {
             return Ok(Reply::Done);
         }
+
         self.interlocks
             .states
             .entry(interlock.clone())
@@ -100,6 +104,7 @@ impl Machine {
             detail,
             reason,
         });
+
         self.interlock_changed(interlock, effects);
         Ok(Reply::Done)
     }
@@ -112,6 +117,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.check_interlock_op(interlock, actor, reason)?;
+
         if self.clear_defeat(interlock) {
             let detail = msg!(defeat_ended);
             self.write_audit(AuditEvent {
@@ -123,6 +129,7 @@ impl Machine {
             });
             self.interlock_changed(interlock, effects);
         }
+
         Ok(Reply::Done)
     }
 
@@ -134,15 +141,15 @@ impl Machine {
                 .as_ref()
                 .is_some_and(|defeat| defeat.until <= self.time)
         };
-        let expired = self
+        let expired: Vec<Name> = self
             .interlocks
             .states
             .iter()
-            .filter(|(_, state)| has_expired(state));
-        for interlock in expired
+            .filter(|(_, state)| has_expired(state))
             .map(|(interlock, _)| interlock.clone())
-            .collect::<Vec<_>>()
-        {
+            .collect();
+
+        for interlock in expired {
             self.clear_defeat(&interlock);
             let detail = msg!(defeat_expired);
             self.write_audit(AuditEvent {
@@ -170,6 +177,7 @@ impl Machine {
         if state.defeat.take().is_none() {
             return false;
         }
+
         if let Some(Verdict::Tripped { reason }) = state.verdict.clone() {
             latch(state, stage, &reason);
         }

@@ -157,6 +157,7 @@ impl Machine {
             finished,
             found_on,
         } = command;
+
         self.report_interlocks(
             node,
             &segment,

@@ -38,6 +38,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.require_owner(node, segment, epoch)?;
+
         let mut refused: u32 = 0;
         for (interlock, verdict) in report.states {
             let configured_stage = self
@@ -92,6 +93,7 @@ impl Machine {
                 refused = refused.saturating_add(1);
             }
         }
+
         Ok(Reply::Reported { refused })
     }
 
@@ -109,6 +111,7 @@ impl Machine {
                 reason: truncate(reason, MESSAGE_LEN_MAX),
             },
         };
+
         let previous = self
             .interlocks
             .states
@@ -119,6 +122,7 @@ impl Machine {
         if previous.epoch == epoch && !has_changed {
             return;
         }
+
         // An edit may have added tags to an interlock that stays tripped or latched.
         let follows_edit = previous.epoch == Epoch(0);
         let has_tripped = has_changed && verdict != Verdict::Healthy;
@@ -132,6 +136,7 @@ impl Machine {
             since,
             ..previous
         };
+
         let detail = match &verdict {
             Verdict::Tripped { reason } => {
                 // A safe value of the previous trip may have arrived after that trip had ended.
@@ -150,10 +155,12 @@ impl Machine {
                 }
             }
         };
+
         // The very first verdict is not audited if it is healthy.
         let needs_audit = has_changed && (state.verdict.is_some() || verdict != Verdict::Healthy);
         state.verdict = Some(verdict);
         self.interlocks.states.insert(interlock.clone(), state);
+
         if has_tripped || follows_edit {
             self.start_forcing(interlock);
         }
@@ -166,6 +173,7 @@ impl Machine {
                 reason: "",
             });
         }
+
         self.interlock_changed(interlock, effects);
     }
 
@@ -196,13 +204,13 @@ impl Machine {
     /// Records that an interlock has run a tag's stop action, and cancels the move. A move to the
     /// safe value continues.
     fn record_stopped_tag(&mut self, interlock: &Name, tag: &TagPath, effects: &mut Vec<Effect>) {
-        let Some((_, spec)) = self
-            .site
-            .tag(tag)
-            .filter(|_| self.stop_action(tag).is_some())
-        else {
+        if self.stop_action(tag).is_none() {
+            return;
+        }
+        let Some((_, spec)) = self.site.tag(tag) else {
             return;
         };
+
         let is_to_safe = self
             .setpoints
             .get(tag)
@@ -211,25 +219,29 @@ impl Machine {
         if !has_safe || (!is_to_safe && self.outstanding_setpoint_command(tag).is_some()) {
             self.cancel_move(tag, (&format!("interlock {interlock}"), ""), effects);
         }
-        if !has_safe
-            && self
-                .interlocks
-                .states
-                .get_mut(interlock)
-                .is_some_and(|state| state.forced.insert(tag.clone()))
-        {
-            let detail = msg!(stopped_by, interlock);
-            self.write_audit(AuditEvent {
-                actor: SYSTEM_ACTOR,
-                action: "interlock",
-                target: tag.as_str(),
-                detail,
-                reason: "",
-            });
-            effects.push(Effect::InterlockChanged {
-                interlock: interlock.clone(),
-            });
+
+        // `record_forced_tag` records a tag that has a safe value.
+        if has_safe {
+            return;
         }
+        let Some(state) = self.interlocks.states.get_mut(interlock) else {
+            return;
+        };
+        if !state.forced.insert(tag.clone()) {
+            return;
+        }
+
+        let detail = msg!(stopped_by, interlock);
+        self.write_audit(AuditEvent {
+            actor: SYSTEM_ACTOR,
+            action: "interlock",
+            target: tag.as_str(),
+            detail,
+            reason: "",
+        });
+        effects.push(Effect::InterlockChanged {
+            interlock: interlock.clone(),
+        });
     }
 
     /// Records that a tag was forced to its safe value. If that differs from the setpoint, it is
@@ -249,12 +261,14 @@ impl Machine {
             return;
         };
         self.keep_safe_value(tag, &safe);
+
         let Some(state) = self.interlocks.states.get_mut(interlock) else {
             return;
         };
         if !state.forced.insert(tag.clone()) {
             return;
         }
+
         let unit = self
             .site
             .tag(tag)
@@ -271,6 +285,7 @@ impl Machine {
             detail,
             reason: "",
         });
+
         if self
             .setpoints
             .get(tag)
@@ -283,6 +298,7 @@ impl Machine {
             };
             self.drifts.insert(tag.clone(), drift);
         }
+
         effects.push(Effect::TagChanged { tag: tag.clone() });
         effects.push(Effect::InterlockChanged {
             interlock: interlock.clone(),
@@ -305,11 +321,13 @@ impl Machine {
             else {
                 continue;
             };
+
             let is_written = setpoint.state == CommandState::Written;
             let stays_open = is_written && self.feature_level() < FeatureLevel::Five;
             if stays_open || spec.is_safe(&setpoint.value) {
                 continue;
             }
+
             if self.stop_action(&tag).is_some() {
                 self.cancel_move(&tag, (&format!("interlock {interlock}"), ""), effects);
             } else if spec.safe.is_some() {
@@ -353,6 +371,7 @@ impl Machine {
         effects.push(Effect::InterlockChanged {
             interlock: interlock.clone(),
         });
+
         let priority = self
             .site
             .interlocks
@@ -368,14 +387,14 @@ impl Machine {
             Some(Verdict::Tripped { reason }) => (true, reason.as_str().into()),
             _ => (state.latched, msg!(needs_reset_after, state.latch_cause)),
         };
-        if tripped
-            && state.defeat.is_none()
-            && state.epoch != Epoch(0)
-            && self.feature_level() >= FeatureLevel::Four
-        {
+
+        // With epoch 0, the verdict refers to an earlier configuration.
+        let is_enforced = state.defeat.is_none() && state.epoch != Epoch(0);
+        if tripped && is_enforced && self.feature_level() >= FeatureLevel::Four {
             self.end_forced_setpoints(interlock, effects);
             self.end_undone_actions(interlock, effects);
         }
+
         self.set_internal_alarm(
             &AlarmId::interlock_tripped(interlock),
             tripped,
@@ -383,6 +402,7 @@ impl Machine {
             reason,
             effects,
         );
+
         let describe_defeat = |defeat: &super::Defeat| {
             msg!(
                 defeated_by,
@@ -418,6 +438,7 @@ impl Machine {
             let Some(state) = self.interlocks.states.get_mut(&interlock) else {
                 continue;
             };
+
             match spec {
                 Some(spec) if Some(spec) == before => continue,
                 Some(spec) => {
@@ -430,6 +451,7 @@ impl Machine {
                 }
                 None => drop(self.interlocks.states.remove(&interlock)),
             }
+
             self.interlock_changed(&interlock, effects);
         }
     }

@@ -39,6 +39,7 @@ impl Machine {
                 }
             }
         }
+
         forcings
     }
 
@@ -113,14 +114,17 @@ impl Machine {
                 .site
                 .tag(tag)
                 .is_some_and(|(_, spec)| spec.action.is_some());
-            if is_action
-                && devices.contains(tag.device())
-                && !self.is_safe_action(tag)
-                && self.accept_as_stop(tag, None, "").is_none()
-            {
+            let is_on_safe_device = devices.contains(tag.device());
+            if !is_action || !is_on_safe_device {
+                continue;
+            }
+
+            let is_stop = self.accept_as_stop(tag, None, "").is_some();
+            if !self.is_safe_action(tag) && !is_stop {
                 undone.insert(tag.clone());
             }
         }
+
         undone
     }
 
@@ -184,11 +188,11 @@ impl Machine {
             let Some((_, spec)) = self.site.tag(&tag) else {
                 continue;
             };
-            if matches!(spec.safe_ramp, Some(SafeRamp::PerSecond(_)))
-                && spec.takeover != Takeover::Safe
-                && !self.is_forcing_unfinished(&tag)
-                && self.outstanding_setpoint_command(&tag).is_none()
-            {
+
+            let has_safe_rate = matches!(spec.safe_ramp, Some(SafeRamp::PerSecond(_)));
+            let was_interrupted = has_safe_rate && !self.is_forcing_unfinished(&tag);
+            let has_command = self.outstanding_setpoint_command(&tag).is_some();
+            if was_interrupted && spec.takeover != Takeover::Safe && !has_command {
                 self.withdraw_setpoint(&tag, effects);
             }
         }

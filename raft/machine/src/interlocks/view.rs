@@ -103,6 +103,7 @@ impl Machine {
             .first()
             .map_or(Epoch(0), |tag| self.ownership(tag.segment()).epoch);
         let is_current = state.epoch == epoch && epoch != Epoch(0);
+
         Some(InterlockView {
             spec,
             state,
@@ -160,14 +161,16 @@ impl Machine {
         tag: &TagPath,
         value: &Value,
     ) -> Result<(), (ErrorCode, Message)> {
-        let safe = self
-            .site
-            .tag(tag)
-            .is_some_and(|(_, spec)| spec.is_safe(value));
-        match self
-            .interlocks_of(tag)
-            .find(|(_, view)| !safe && view.blocks() && !self.awaits_verdict(view))
+        if let Some((_, spec)) = self.site.tag(tag)
+            && spec.is_safe(value)
         {
+            return Ok(());
+        }
+
+        let blocking = self
+            .interlocks_of(tag)
+            .find(|(_, view)| view.blocks() && !self.awaits_verdict(view));
+        match blocking {
             None => Ok(()),
             Some((name, view)) => Err((
                 ErrorCode::InterlockTripped,
@@ -191,6 +194,7 @@ impl Machine {
             ))
         });
         let exception = safe.map_or_else(Message::default, |safe| msg!(except_to, safe));
+
         let stage = view.spec.stage.as_str();
         let reason = view.describe_requirement();
         msg!(interlock_blocks, stage, name, tag, exception, reason)

@@ -40,6 +40,7 @@ impl Machine {
             self.copy_results(index);
             self.advance_restore(index, effects);
         }
+
         // A new row may have superseded a command of a restore that has ended. Running restores
         // have no tags in common.
         for index in 0..self.restores.len() {
@@ -61,6 +62,7 @@ impl Machine {
         let Some(restore) = self.restores.get(index) else {
             return;
         };
+
         let in_progress = restore
             .results
             .iter()
@@ -70,6 +72,7 @@ impl Machine {
             .map(|(row, _)| (row, self.command_result(&restore.request.command_id(row))))
             .filter(|(row, result)| restore.results[*row] != *result)
             .collect();
+
         for (row, result) in changed {
             Arc::make_mut(&mut self.restores[index]).results[row] = result;
         }
@@ -77,18 +80,19 @@ impl Machine {
 
     fn command_result(&self, id: &CommandId) -> RowResult {
         // A command in progress is never evicted, so only a corrupt state lacks the record.
-        self.commands.get(id).map_or(
-            RowResult {
+        let Some(record) = self.commands.get(id) else {
+            return RowResult {
                 state: CommandState::Unknown,
                 is_ended: true,
                 error: None,
-            },
-            |record| RowResult {
-                state: record.state(),
-                is_ended: !self.commands.is_outstanding(record),
-                error: record.error.clone(),
-            },
-        )
+            };
+        };
+
+        RowResult {
+            state: record.state(),
+            is_ended: !self.commands.is_outstanding(record),
+            error: record.error.clone(),
+        }
     }
 
     /// Submits rows until one must be waited for, and ends the restore if a row has failed or all
@@ -102,11 +106,12 @@ impl Machine {
         {
             let rows = &restore.request.rows;
             let results = &restore.results;
-            if let Some((row, result)) = rows
+
+            let fatal = rows
                 .iter()
                 .zip(results)
-                .find(|(row, result)| self.is_fatal(&restore, row, result))
-            {
+                .find(|(row, result)| self.is_fatal(&restore, row, result));
+            if let Some((row, result)) = fatal {
                 let (code, cause) = result
                     .error
                     .clone()
@@ -116,40 +121,46 @@ impl Machine {
                 } else {
                     joined!(row.tag, ": ", cause)
                 };
+
+                // A trip abandons the restore instead of ending it, so that its rows to safe values
+                // are still submitted.
                 if !restore.is_abandoned() && self.has_trip_failed(row, result) {
                     let message = self.stored(message, MESSAGE_LEN_MAX);
                     Arc::make_mut(&mut self.restores[index]).error = Some((code, message));
                     continue;
                 }
+
                 self.fail_restore(index, (code, message), effects);
                 return;
             }
+
             if let Some(error) = &restore.error
                 && !self.has_safe_rows_left(&restore)
             {
                 self.fail_restore(index, error.clone(), effects);
                 return;
             }
-            if !restore.is_abandoned()
-                && self
-                    .suspension(&Work::Restore(restore.request.id))
-                    .is_some()
-            {
+
+            let work = Work::Restore(restore.request.id);
+            if !restore.is_abandoned() && self.suspension(&work).is_some() {
                 return;
             }
+
             if results.len() >= rows.len() {
                 if results.iter().all(|result| result.is_ended) {
                     self.end_restore(index, RestoreState::Done, None, (SYSTEM_ACTOR, ""));
                 }
                 return;
             }
-            if rows
+
+            let must_wait = rows
                 .iter()
                 .zip(results)
-                .any(|(row, result)| row.wait && !result.is_ended)
-            {
+                .any(|(row, result)| row.wait && !result.is_ended);
+            if must_wait {
                 return;
             }
+
             let result = self
                 .submit_next_row(&restore, effects)
                 .unwrap_or_else(|rejection| RowResult {
@@ -160,6 +171,7 @@ impl Machine {
                         self.stored(rejection.message, MESSAGE_LEN_MAX),
                     )),
                 });
+
             // Without this reference, the record is changed in place.
             drop(restore);
             Arc::make_mut(&mut self.restores[index])
@@ -181,6 +193,7 @@ impl Machine {
             .rows
             .get(number)
             .ok_or_else(|| Rejection::new(ErrorCode::Internal, msg!(restore_has_no_row)))?;
+
         if restore.is_abandoned() && !self.is_safe_row(row) {
             let message = self.stored(msg!(row_skipped), MESSAGE_LEN_MAX);
             return Ok(RowResult {
@@ -189,6 +202,7 @@ impl Machine {
                 error: Some((ErrorCode::Cancelled, message)),
             });
         }
+
         if let Some((code, message)) = self.unit_refusal(row) {
             return Err(Rejection::new(code, message));
         }
@@ -199,6 +213,7 @@ impl Machine {
                 msg!(row_id_in_use, id),
             ));
         }
+
         let request = SetpointRequest {
             id,
             tag: row.tag.clone(),
@@ -208,6 +223,7 @@ impl Machine {
             ramp_per_s: None,
         };
         let identity = self.authorize_later_setpoint(restore.caller.as_ref(), &request)?;
+
         let kind = if restore.request.undoes.is_some() {
             "undo of preset"
         } else {
@@ -221,6 +237,7 @@ impl Machine {
             ),
             REASON_LEN_MAX,
         );
+
         let outer_identity = std::mem::replace(&mut self.audit_identity, identity);
         let reply = self.submit_setpoint(
             request,
@@ -228,6 +245,7 @@ impl Machine {
             effects,
         );
         self.audit_identity = outer_identity;
+
         reply.map(|_| self.command_result(&id))
     }
 
@@ -238,14 +256,15 @@ impl Machine {
         request: &SetpointRequest,
     ) -> Result<Option<AuditIdentity>, Rejection> {
         let Some(caller) = caller else {
-            let rejection =
-                || Rejection::new(ErrorCode::ProofNeeded, msg!(authentication_turned_on));
-            return if self.requires_auth() {
-                Err(rejection())
-            } else {
-                Ok(None)
-            };
+            if self.requires_auth() {
+                return Err(Rejection::new(
+                    ErrorCode::ProofNeeded,
+                    msg!(authentication_turned_on),
+                ));
+            }
+            return Ok(None);
         };
+
         let identity = self.identify_starter(&caller.authentication)?;
         self.authorize_operation(&identity, &Operation::Setpoint(request.clone()), self.time)?;
         let audit_identity =
@@ -273,6 +292,7 @@ impl Machine {
         {
             return Ok(identity);
         }
+
         self.identify(authentication, self.time)
     }
 
@@ -291,6 +311,7 @@ impl Machine {
         else {
             return;
         };
+
         let text = msg!(
             restore_failed,
             restore.request.preset,
@@ -299,12 +320,14 @@ impl Machine {
         );
         let kind = SystemAlarm::RestoreFailed;
         let alarm = kind.id(&restore.request.preset);
+
         self.end_restore(
             index,
             RestoreState::Failed,
             Some((code, message)),
             (SYSTEM_ACTOR, ""),
         );
+
         let stored = self.alarms.ids_of_kind(kind);
         if stored.len() < FAILURE_ALARMS_MAX || stored.contains(&alarm) {
             // Each restore is a cause of its own, and fails in one entry.

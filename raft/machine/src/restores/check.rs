@@ -32,6 +32,7 @@ impl Machine {
                     .map(move |row| (&row.tag, restore))
             })
             .collect();
+
         let refusals_of = |row: &RestoreRow| {
             let mut refusals = self.row_refusals(row, actor);
             if let Some(restore) = in_use.get(&row.tag) {
@@ -45,6 +46,7 @@ impl Machine {
             }
             refusals
         };
+
         rows.iter().map(refusals_of).collect()
     }
 
@@ -56,9 +58,12 @@ impl Machine {
         if spec.action.is_some() {
             return vec![(ErrorCode::TagIsAction, msg!(preset_row_is_action, tag))];
         }
-        if let Some(refusal) = self.unit_refusal(row).filter(|_| !row.unit.is_empty()) {
+        if !row.unit.is_empty()
+            && let Some(refusal) = self.unit_refusal(row)
+        {
             return vec![refusal];
         }
+
         let value = spec
             .accept(&row.value)
             .unwrap_or_else(|_| row.value.clone());
@@ -67,6 +72,7 @@ impl Machine {
             .setpoints
             .get(tag)
             .map_or(Revision(0), |setpoint| setpoint.revision);
+
         let checks = [
             self.admit_write((tag, spec), &row.value, actor).err(),
             self.hold_refusal(tag, &value, actor)
@@ -86,6 +92,7 @@ impl Machine {
                 )
             }),
         ];
+
         let mut refusals = Vec::new();
         for refusal in checks.into_iter().flatten() {
             // `admit_write` returns the first of the next three refusals, unless the value itself
@@ -103,6 +110,7 @@ impl Machine {
         if spec.unit == row.unit || Unit::new(&spec.unit) == Unit::new(&row.unit) {
             return None;
         }
+
         let [current, saved] =
             [&spec.unit, &row.unit].map(|unit| text::quoted(&text::truncate(unit.clone(), 40)));
         Some((
@@ -122,6 +130,7 @@ impl Machine {
             let message = msg!(wrong_number_of_rows, RESTORE_ROWS_MAX, rows.len());
             return Err(Rejection::new(ErrorCode::BadRequest, message));
         }
+
         // The commands of a restore are usually retained for longer than the restore itself.
         let is_used = |row: usize| self.commands.get(&request.command_id(row)).is_some();
         if self.find_restore(&request.id).is_some() || (0..rows.len()).any(is_used) {
@@ -130,21 +139,19 @@ impl Machine {
                 msg!(restore_id_reused, request.id),
             ));
         }
+
         if request.deadline <= self.time {
             return Err(Rejection::new(ErrorCode::Expired, msg!(restore_expired)));
         }
-        if self
-            .restores
-            .iter()
-            .filter(|restore| restore.is_active())
-            .count()
-            >= ACTIVE_RESTORES_MAX
-        {
+
+        let active = self.restores.iter().filter(|restore| restore.is_active());
+        if active.count() >= ACTIVE_RESTORES_MAX {
             return Err(Rejection::new(
                 ErrorCode::RestoreRunning,
                 msg!(too_many_restores, ACTIVE_RESTORES_MAX),
             ));
         }
+
         let mut tags = BTreeSet::new();
         for row in rows {
             if !tags.insert(&row.tag) {
@@ -153,10 +160,8 @@ impl Machine {
                     msg!(duplicate_row, row.tag),
                 ));
             }
-            if row
-                .before
-                .as_ref()
-                .is_some_and(|before| !is_storable(before))
+            if let Some(before) = &row.before
+                && !is_storable(before)
             {
                 return Err(Rejection::new(
                     ErrorCode::BadRequest,
@@ -164,16 +169,19 @@ impl Machine {
                 ));
             }
         }
+
         let refused: Vec<AdmissionError> = self
             .restore_refusals(rows, actor)
             .into_iter()
             .filter_map(|all| all.into_iter().next())
             .collect();
-        refused.first().map_or(Ok(()), |(code, message)| {
-            Err(Rejection::new(
-                *code,
-                msg!(rows_refused, refused.len(), message),
-            ))
-        })
+        let Some((code, message)) = refused.first() else {
+            return Ok(());
+        };
+
+        Err(Rejection::new(
+            *code,
+            msg!(rows_refused, refused.len(), message),
+        ))
     }
 }

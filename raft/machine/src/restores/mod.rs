@@ -163,9 +163,10 @@ impl Restore {
     }
 
     pub(crate) fn correct_times(&mut self, step: TimeStep) {
-        std::iter::once(&mut self.started)
-            .chain(&mut self.ended)
-            .for_each(|time| step.adjust_date(time));
+        step.adjust_date(&mut self.started);
+        if let Some(ended) = &mut self.ended {
+            step.adjust_date(ended);
+        }
     }
 }
 
@@ -191,13 +192,13 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.check_restore_origin(&origin)?;
-        if self
-            .find_restore(&request.id)
-            .is_some_and(|stored| request.is_retry_of(&stored.request))
+        if let Some(stored) = self.find_restore(&request.id)
+            && request.is_retry_of(&stored.request)
         {
             return Ok(Reply::Done);
         }
         self.check_restore(&request, &origin.actor)?;
+
         request
             .equal_rows
             .truncate(RESTORE_ROWS_MAX.saturating_sub(request.rows.len()));
@@ -208,6 +209,7 @@ impl Machine {
                 .map(|(_, spec)| spec.unit.clone())
                 .unwrap_or_default();
         }
+
         if self.restores.len() >= RESTORES_MAX
             && let Some(oldest) = self
                 .restores
@@ -216,6 +218,7 @@ impl Machine {
         {
             self.restores.remove(oldest);
         }
+
         let RequestOrigin { actor, reason, .. } = origin;
         let undo = request
             .undoes
@@ -228,6 +231,7 @@ impl Machine {
             detail,
             reason: &reason,
         });
+
         self.restores.push(Arc::new(Restore {
             request: Arc::new(request),
             actor,
@@ -239,6 +243,7 @@ impl Machine {
             error: None,
             results: Vec::new(),
         }));
+
         self.advance_restores(effects);
         Ok(Reply::Done)
     }
@@ -262,6 +267,7 @@ impl Machine {
                 msg!(unknown_restore, id),
             ));
         };
+
         let RequestOrigin { actor, reason, .. } = origin;
         let error = (ErrorCode::Cancelled, msg!(cancelled_by, actor));
         self.end_restore(
@@ -270,6 +276,7 @@ impl Machine {
             Some(error),
             (actor.as_str(), reason.as_str()),
         );
+
         let request = Arc::clone(&self.restores[index].request);
         for (number, row) in request.rows.iter().enumerate() {
             if self.outstanding_setpoint_command(&row.tag) == Some(request.command_id(number)) {
@@ -283,6 +290,7 @@ impl Machine {
                 );
             }
         }
+
         Ok(Reply::Done)
     }
 
@@ -293,6 +301,7 @@ impl Machine {
                 msg!(restores_need_level_3),
             ));
         }
+
         text::check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
         text::check_len("the reason", &origin.reason, REASON_LEN_MAX)
     }
@@ -314,6 +323,7 @@ impl Machine {
         else {
             return;
         };
+
         let restore = Arc::make_mut(stored);
         let request = Arc::clone(&restore.request);
         let cause = error
@@ -329,6 +339,7 @@ impl Machine {
             total,
             cause
         );
+
         restore.state = state;
         restore.ended = Some(now);
         restore.error = error;
@@ -345,19 +356,19 @@ impl Machine {
 /// Returns the caller of the request that is being applied. A caller without a credential has used
 /// the admin socket.
 pub(crate) fn caller_of(identity: &AuditIdentity) -> AuthenticatedCaller {
-    let local = || {
-        Authentication::Local(
-            identity
+    let authentication = match identity.credential {
+        Some(id) => Authentication::Credential(id),
+        None => {
+            let name = identity
                 .actor
                 .strip_prefix("local:")
-                .unwrap_or(&identity.actor)
-                .to_owned(),
-        )
+                .unwrap_or(&identity.actor);
+            Authentication::Local(name.to_owned())
+        }
     };
+
     AuthenticatedCaller {
-        authentication: identity
-            .credential
-            .map_or_else(local, Authentication::Credential),
+        authentication,
         from: identity.from.clone(),
     }
 }

@@ -2,7 +2,7 @@
 //! level 4 on.
 //!
 //! ```text
-//!   queued ── the program is idle ──► starting ── it opens its journal ──► running ── the journal ends ──► done, stopped or failed
+//!   queued ── the program is idle ──► starting ── it opens its run journal ──► running ── that journal ends ──► done, stopped or failed
 //!      │                                 ├── its `running` command fails ──► failed
 //!      └──────────── a stop ─────────────┴──► cancelled
 //! ```
@@ -93,7 +93,7 @@ impl RunState {
 pub struct RunRecord {
     pub id: u64,
     /// For a program, it is also the id of the command that sets `running`, and the id of the
-    /// journal.
+    /// run journal.
     pub request_id: CommandId,
     /// A hash of the original request, which identifies a retry after an edit. `None` for a start
     /// through the tag `running`.
@@ -178,6 +178,7 @@ impl RunRecord {
             &self.warning,
             &self.edited_by,
         ];
+
         RECORD_OVERHEAD_BYTES
             + texts.iter().map(|text| text.len()).sum::<usize>()
             + parameters::bytes(&self.parameters)
@@ -221,7 +222,9 @@ impl RunRecords {
             last_id,
             ..Self::default()
         };
-        records.into_iter().for_each(|record| table.insert(record));
+        for record in records {
+            table.insert(record);
+        }
         table
     }
 
@@ -299,9 +302,9 @@ impl RunRecords {
     }
 
     pub(crate) fn correct_times(&mut self, step: TimeStep) {
-        self.deadlines
-            .values_mut()
-            .for_each(|deadline| step.adjust_timer(deadline));
+        for deadline in self.deadlines.values_mut() {
+            step.adjust_timer(deadline);
+        }
     }
 }
 
@@ -317,6 +320,7 @@ impl Machine {
     /// Stores a new record, and drops the oldest finished ones that are beyond the limits.
     fn add_run_record(&mut self, record: RunRecord, effects: &mut Vec<Effect>) {
         self.run_records.insert(record);
+
         while self.run_records.is_above(100) {
             let Some(oldest) = self
                 .run_records
@@ -329,6 +333,7 @@ impl Machine {
             self.run_records.remove(oldest.id);
             self.audit_run(&oldest, msg!(run_dropped), (SYSTEM_ACTOR, ""));
         }
+
         self.update_runs_full_alarm(effects);
     }
 
@@ -354,12 +359,16 @@ impl Machine {
         else {
             return;
         };
+
         if let Some(program) = &record.program {
             let queue = self.run_records.queue_mut(program);
             queue.waiting.retain(|waiting| *waiting != id);
-            queue.current = queue.current.filter(|current| *current != id);
+            if queue.current == Some(id) {
+                queue.current = None;
+            }
         }
         self.run_records.deadlines.remove(&id);
+
         let message = self.stored(message, DETAIL_LEN_MAX);
         let now = self.time;
         let separator = if message.as_stored().is_empty() {
@@ -368,6 +377,7 @@ impl Machine {
             ": "
         };
         self.audit_run(&record, joined!(state.as_str(), separator, message), by);
+
         self.run_records.update(id, |record| {
             record.state = state;
             record.message = message;
@@ -396,6 +406,7 @@ impl Machine {
             .filter(|(_, deadline)| **deadline <= self.time)
             .map(|(id, _)| *id)
             .collect();
+
         for id in due {
             self.run_records.deadlines.remove(&id);
             self.end_run(

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// Maximum length of a label. It fits a sample's name with a remark, and one line of a table.
 const LABEL_LEN_MAX: usize = 200;
-/// Maximum length of a code version. It equals the limit of a journal.
+/// Maximum length of a code version. It equals the limit of a run journal.
 const CODE_LEN_MAX: usize = 500;
 /// Maximum number of queued runs in a site. It fits a plate of 1,536 samples. Even the largest
 /// records then take half of their space.
@@ -166,6 +166,7 @@ impl Machine {
                 caller.require(permission, &record.access_target(&caller.name))
             })
         };
+
         caller.require(Permission::Operate, &AccessTarget::Anywhere)?;
         match op {
             RunOp::Start(RunStart {
@@ -185,14 +186,12 @@ impl Machine {
                 let is_own = self
                     .run_record(*id)
                     .is_some_and(|record| record.user == caller.name);
-                require_on(
-                    *id,
-                    if is_own {
-                        Permission::Operate
-                    } else {
-                        Permission::Configure
-                    },
-                )
+                let permission = if is_own {
+                    Permission::Operate
+                } else {
+                    Permission::Configure
+                };
+                require_on(*id, permission)
             }),
         }
     }
@@ -234,6 +233,7 @@ impl Machine {
         check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
         check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
         op.check()?;
+
         match op {
             RunOp::Start(start) => self.start_run(start, origin, effects)?,
             RunOp::Stop { id } => self.stop_run(id, origin, effects)?,
@@ -244,6 +244,7 @@ impl Machine {
             RunOp::Report(report) => self.report_run(report, &origin.actor)?,
             RunOp::Delete { ids } => self.delete_runs(&ids, origin, effects)?,
         }
+
         Ok(Reply::Done)
     }
 
@@ -265,6 +266,7 @@ impl Machine {
                 msg!(command_id_is_zero),
             ));
         }
+
         let request_hash = Some(start.hash());
         match self.run_records.by_request(&start.request_id) {
             Some(stored) if stored.request_hash == request_hash => return Ok(()),
@@ -276,6 +278,7 @@ impl Machine {
             }
             None => {}
         }
+
         let record = RunRecord {
             request_hash,
             program: start.program.clone(),
@@ -285,6 +288,7 @@ impl Machine {
             reason: origin.reason.clone(),
             ..RunRecord::new(self.run_records.next_id(), start.request_id, self.time)
         };
+
         match start.program {
             Some(program) => self.request_program_run(&program, record, start.queue, effects),
             None => self.open_client_run(
@@ -310,6 +314,7 @@ impl Machine {
         let is_busy = self.is_program_busy(program);
         let must_wait = is_busy || (may_wait && queue.is_some_and(|queue| queue.pause.is_some()));
         let parameters = self.admit_run(program, &record)?;
+
         if must_wait {
             if !may_wait {
                 return Err(Rejection::new(
@@ -323,20 +328,17 @@ impl Machine {
                     msg!(selected_start_cannot_wait, program),
                 ));
             }
-            if self
-                .run_records
-                .queues
-                .values()
-                .map(|queue| queue.waiting.len())
-                .sum::<usize>()
-                >= QUEUED_RUNS_MAX
-            {
+
+            let queues = self.run_records.queues.values();
+            let queued: usize = queues.map(|queue| queue.waiting.len()).sum();
+            if queued >= QUEUED_RUNS_MAX {
                 return Err(Rejection::new(
                     ErrorCode::TooLarge,
                     msg!(too_many_queued_runs, QUEUED_RUNS_MAX),
                 ));
             }
         }
+
         let caller = self.audit_identity.as_ref().map(caller_of);
         let record = RunRecord {
             segment,
@@ -345,12 +347,15 @@ impl Machine {
             ..record
         };
         let id = record.id;
+
         self.audit_new_run(&record);
         self.add_run_record(record, effects);
+
         if must_wait {
             self.run_records.queue_mut(program).waiting.push(id);
             return Ok(());
         }
+
         // A user who starts the program again has dealt with the cause of the pause. Queued runs
         // still need a decision of their own.
         if self.run_records.queue_mut(program).waiting.is_empty() {
@@ -365,10 +370,8 @@ impl Machine {
         record: RunRecord,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
-        if let Some(segment) = record
-            .segment
-            .as_ref()
-            .filter(|segment| !self.site.segments.contains_key(*segment))
+        if let Some(segment) = &record.segment
+            && !self.site.segments.contains_key(segment)
         {
             return Err(Rejection::new(
                 ErrorCode::UnknownScope,
@@ -381,6 +384,7 @@ impl Machine {
                 msg!(too_many_client_runs, CLIENT_RUNS_MAX),
             ));
         }
+
         self.run_records
             .deadlines
             .insert(record.id, self.time.saturating_add(CLIENT_SILENCE_MAX));
@@ -393,6 +397,7 @@ impl Machine {
             },
             effects,
         );
+
         Ok(())
     }
 
@@ -407,6 +412,7 @@ impl Machine {
             ": "
         };
         let parameters = format!("{separator}{}", parameters::describe(&record.parameters));
+
         self.audit_run(
             record,
             msg!(
@@ -442,14 +448,14 @@ impl Machine {
             }
             _ => self.end_run(id, RunState::Stopped, Message::default(), by),
         }
+
         Ok(())
     }
 
     fn edit_run(&mut self, edit: RunEdit, origin: &RequestOrigin) -> Result<(), Rejection> {
         let record = self.known_run(edit.id)?;
-        if edit
-            .expected_revision
-            .is_some_and(|expected| expected != record.revision)
+        if let Some(expected) = edit.expected_revision
+            && expected != record.revision
         {
             let message = msg!(run_edit_conflict, record.edited_by, record.id);
             return Err(Rejection::new(ErrorCode::RunStateConflict, message));
@@ -465,12 +471,8 @@ impl Machine {
         }
 
         let mut detail = msg!(run_edited);
-        match record
-            .program
-            .as_ref()
-            .filter(|_| record.state == RunState::Queued)
-        {
-            Some(program) => {
+        match &record.program {
+            Some(program) if record.state == RunState::Queued => {
                 self.check_control_of_queue(program, &origin.actor)?;
                 if !edit.parameters.is_empty() {
                     edited.parameters.extend(edit.parameters);
@@ -485,15 +487,18 @@ impl Machine {
                     detail = msg!(run_moved, edit.position);
                 }
             }
-            None if edit.position != 0 || !edit.parameters.is_empty() => {
+            _ if edit.position != 0 || !edit.parameters.is_empty() => {
                 return Err(wrong_state(&record, msg!(only_label_can_change)));
             }
-            None => {}
+            _ => {}
         }
-        if self.record_run_changes(&record, &mut edited, origin) && edit.position == 0 {
+
+        let has_audited_changes = self.record_run_changes(&record, &mut edited, origin);
+        if has_audited_changes && edit.position == 0 {
             self.run_records.insert(edited);
             return Ok(());
         }
+
         let [before, after] = [&*record, &edited].map(|run| {
             format!(
                 "{} {}",
@@ -501,6 +506,7 @@ impl Machine {
                 parameters::describe(&run.parameters)
             )
         });
+
         let detail = msg!(run_event, edit.id, detail);
         let event = AuditEvent {
             actor: &origin.actor,
@@ -538,12 +544,13 @@ impl Machine {
             );
             return Ok(());
         }
+
         self.check_control_of_queue(program, actor)?;
+
         // Otherwise the runs of a user who has lost access could never start.
         for id in self.run_records.queue_mut(program).waiting.clone() {
-            if let Some(record) = self
-                .run_record(id)
-                .filter(|record| self.authorize_queued_run(program, record).is_err())
+            if let Some(record) = self.run_record(id)
+                && self.authorize_queued_run(program, record).is_err()
             {
                 let mut record = RunRecord::clone(record);
                 self.audit_run(&record, msg!(run_taken_over, record.user), (actor, reason));
@@ -551,6 +558,7 @@ impl Machine {
                 self.run_records.insert(record);
             }
         }
+
         self.write_audit(AuditEvent {
             actor,
             action: "run",
@@ -558,6 +566,7 @@ impl Machine {
             detail: msg!(queue_resumed),
             reason,
         });
+
         self.end_pause(program, effects);
         self.advance_queue(program, effects);
         Ok(())
@@ -581,6 +590,7 @@ impl Machine {
             });
             return Ok(());
         }
+
         if record.state != RunState::Running {
             return Err(wrong_state(&record, msg!(run_has_not_begun)));
         }
@@ -591,6 +601,7 @@ impl Machine {
         if !report.end.is_none_or(can_end_as) {
             return Err(Rejection::new(ErrorCode::BadRequest, msg!(invalid_run_end)));
         }
+
         let mut parameters = report.parameters;
         if let Some(device) = record
             .program
@@ -605,8 +616,10 @@ impl Machine {
                     .unwrap_or_default();
             }
         }
+        // A stored parameter takes precedence over a reported one of the same name.
         parameters.extend(record.parameters.clone());
         parameters::check(&parameters)?;
+
         self.run_records.update(report.id, |record| {
             record.parameters = parameters;
             record.rows = record.rows.max(report.rows);
@@ -614,12 +627,14 @@ impl Machine {
                 record.warning = report.warning;
             }
         });
+
         if let Some(deadline) = self.run_records.deadlines.get_mut(&report.id) {
             *deadline = self.time.saturating_add(CLIENT_SILENCE_MAX);
         }
         if let Some(state) = report.end {
             self.end_run(report.id, state, report.message.into(), (actor, ""));
         }
+
         Ok(())
     }
 
@@ -629,13 +644,12 @@ impl Machine {
         origin: &RequestOrigin,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
-        if let Some(unfinished) = ids
-            .iter()
-            .filter_map(|id| self.run_record(*id))
-            .find(|record| !record.state.has_ended())
-        {
+        let mut records = ids.iter().filter_map(|id| self.run_record(*id));
+        let unfinished = records.find(|record| !record.state.has_ended());
+        if let Some(unfinished) = unfinished {
             return Err(wrong_state(unfinished, msg!(stop_run_first)));
         }
+
         for id in ids {
             if let Some(record) = self.run_records.remove(*id) {
                 self.audit_run(
@@ -645,6 +659,7 @@ impl Machine {
                 );
             }
         }
+
         self.update_runs_full_alarm(effects);
         Ok(())
     }

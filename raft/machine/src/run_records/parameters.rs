@@ -58,6 +58,7 @@ pub(super) fn check(parameters: &Parameters) -> Result<(), Rejection> {
             ),
         ));
     }
+
     for (name, parameter) in parameters {
         check_len("a parameter's name", name, NAME_LEN_MAX)?;
         check_len("a parameter's unit", &parameter.unit, NAME_LEN_MAX)?;
@@ -72,6 +73,7 @@ pub(super) fn check(parameters: &Parameters) -> Result<(), Rejection> {
             _ => {}
         }
     }
+
     Ok(())
 }
 
@@ -108,6 +110,7 @@ impl Machine {
         actor: &str,
     ) -> Result<Parameters, Rejection> {
         let device = self.program_spec(program)?;
+
         let mut admitted = Parameters::new();
         for (name, parameter) in given {
             let Some((tag, spec)) =
@@ -127,6 +130,7 @@ impl Machine {
                     msg!(unknown_parameter, program, text::quoted(name), known),
                 ));
             };
+
             let path = TagPath::new(&device.segment, program, tag);
             let value = self
                 .admit_write((&path, spec), &parameter.value, actor)
@@ -137,6 +141,7 @@ impl Machine {
                     msg!(parameter_needs_selection, path),
                 ));
             }
+
             admitted.insert(
                 name.clone(),
                 Parameter {
@@ -145,6 +150,7 @@ impl Machine {
                 },
             );
         }
+
         check(&admitted)?;
         Ok(admitted)
     }

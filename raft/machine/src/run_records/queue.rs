@@ -1,5 +1,5 @@
 //! Starts the runs of programs, and keeps their records in step with the tag `running` and the
-//! journal.
+//! run journal.
 //!
 //! A run starts with an ordinary `running = true` command under its user's name. The log entry that
 //! ends one run also submits that command for the next run. No node has a task for this, so a
@@ -51,14 +51,12 @@ impl Machine {
     /// runtime is too old.
     pub fn check_takes_requests(&self, program: &Name) -> Result<(), Rejection> {
         self.check_has_run_records()?;
-        if self
-            .program_spec(program)?
-            .tags
-            .get(RECORD_TAG)
-            .is_some_and(|tag| !tag.access.is_writable())
-        {
+
+        let record_tag = self.program_spec(program)?.tags.get(RECORD_TAG);
+        if record_tag.is_some_and(|tag| !tag.access.is_writable()) {
             return Ok(());
         }
+
         Err(Rejection::new(
             ErrorCode::UnknownTag,
             msg!(record_tag_missing, program),
@@ -96,6 +94,7 @@ impl Machine {
         let start = self
             .running_setpoint(program)
             .filter(|start| start.value == Value::Bool(true) && !is_undelivered(start.state))?;
+
         let queue = self.run_records.queues.get(program);
         let has_record_ended = queue.is_some_and(|queue| {
             queue.current.is_none() && queue.last_start == Some(start.command_id)
@@ -104,6 +103,7 @@ impl Machine {
             .runs
             .get(program)
             .is_some_and(|run| run.end.is_some() && run.id == start.command_id.to_string());
+
         (!has_record_ended && !has_journal_ended).then_some(start)
     }
 
@@ -119,6 +119,7 @@ impl Machine {
         if tag.tag() != "running" || self.feature_level < FeatureLevel::Four {
             return None;
         }
+
         let program = Name::new(tag.device())
             .ok()
             .filter(|device| self.program_spec(device).is_ok())?;
@@ -133,15 +134,16 @@ impl Machine {
         tag: &TagPath,
         value: &Value,
     ) -> Result<(), AdmissionError> {
-        let Some((program, earlier)) = self
-            .start_of_tag(tag)
-            .filter(|_| *value == Value::Bool(true))
-        else {
+        if *value != Value::Bool(true) {
+            return Ok(());
+        }
+        let Some((program, earlier)) = self.start_of_tag(tag) else {
             return Ok(());
         };
         let Some(device) = self.site.devices.get(&program) else {
             return Ok(());
         };
+
         let record = self.current_run(&program);
         let own_name = format!("program {}/{program}", device.segment);
         let has_changed = |name: &Name| {
@@ -157,6 +159,7 @@ impl Machine {
                     && Some(&setpoint.value) != used
             })
         };
+
         let is_requested_run = record.is_some_and(|record| {
             record.request_hash.is_some() && record.request_id == earlier.command_id
         });
@@ -166,6 +169,7 @@ impl Machine {
                 msg!(program_busy_with_other_parameters, program),
             ));
         }
+
         Ok(())
     }
 
@@ -184,10 +188,11 @@ impl Machine {
         let Some(queue) = self.run_records.queues.get_mut(&program) else {
             return;
         };
+
         if *value == Value::Bool(true) {
-            queue.last_start = queue
-                .last_start
-                .map(|last| if last == earlier { request.id } else { last });
+            if queue.last_start == Some(earlier) {
+                queue.last_start = Some(request.id);
+            }
         } else if queue.pause.is_none() && !queue.waiting.is_empty() {
             // A user who stops a run does not expect the next one to begin, even if this one
             // finishes before it sees the stop.
@@ -213,6 +218,7 @@ impl Machine {
                 msg!(request_id_reused, record.request_id),
             ));
         }
+
         let missing = || Rejection::new(ErrorCode::UnknownTag, msg!(running_tag_missing, program));
         let tag = self.running_tag(program).ok_or_else(missing)?;
         let (_, spec) = self.site.tag(&tag).ok_or_else(missing)?;
@@ -221,6 +227,7 @@ impl Machine {
                 self.check_selection((&tag, spec), &record.request_id, &value, &record.user)
             })
             .map_err(|(code, message)| Rejection::new(code, message))?;
+
         self.admit_parameters(program, &record.parameters, &record.user)
     }
 
@@ -263,6 +270,7 @@ impl Machine {
         let Some(request) = self.start_request(program, record.request_id) else {
             return;
         };
+
         let separator = if record.reason.is_empty() { "" } else { ": " };
         let reason = truncate(
             format!("run {id}{separator}{}", record.reason),
@@ -273,6 +281,7 @@ impl Machine {
             RequestOrigin::new(record.user.clone(), reason),
             effects,
         );
+
         let segment = self
             .site
             .devices
@@ -282,6 +291,7 @@ impl Machine {
             record.state = RunState::Starting;
             record.segment = segment;
         });
+
         let queue = self.run_records.queue_mut(program);
         queue.waiting.retain(|waiting| *waiting != id);
         queue.current = Some(id);
@@ -296,6 +306,7 @@ impl Machine {
         if self.run_records.queues.is_empty() {
             return;
         }
+
         let programs: BTreeSet<Name> = if effects.contains(&Effect::SiteChanged) {
             self.drop_removed_programs(effects);
             self.run_records.queues.keys().cloned().collect()
@@ -305,6 +316,7 @@ impl Machine {
                 .filter_map(|effect| self.program_of_effect(effect))
                 .collect()
         };
+
         for program in programs {
             self.follow_start(&program, effects);
             self.advance_queue(&program, effects);
@@ -313,8 +325,11 @@ impl Machine {
 
     /// Returns the device, if an effect is about a tag `running` or one of its commands.
     fn program_of_effect(&self, effect: &Effect) -> Option<Name> {
-        let device_of =
-            |tag: &TagPath| (tag.tag() == "running").then(|| Name::new(tag.device()).ok())?;
+        let device_of = |tag: &TagPath| match tag.tag() {
+            "running" => Name::new(tag.device()).ok(),
+            _ => None,
+        };
+
         match effect {
             Effect::TagChanged { tag } => device_of(tag),
             Effect::CommandChanged { id } => device_of(&self.commands.get(id)?.tag),
@@ -331,15 +346,16 @@ impl Machine {
         else {
             return;
         };
+
         let drift = self
             .running_tag(program)
             .and_then(|tag| self.drifts.get(&tag));
         let was_made_safe =
             drift.is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
-        let (state, message) = match self
+        let own_start = self
             .running_setpoint(program)
-            .filter(|setpoint| setpoint.command_id == record.request_id)
-        {
+            .filter(|setpoint| setpoint.command_id == record.request_id);
+        let (state, message) = match own_start {
             Some(_) if was_made_safe => (RunState::Failed, msg!(run_stopped_by_safe_value)),
             Some(start) if !is_undelivered(start.state) => return,
             Some(start) => {
@@ -347,17 +363,15 @@ impl Machine {
                     .commands
                     .get(&start.command_id)
                     .and_then(|command| command.error.clone());
-                (
-                    RunState::Failed,
-                    msg!(
-                        run_start_failed,
-                        error
-                            .map_or_else(|| start.state.to_string().into(), |(_, message)| message)
-                    ),
-                )
+                let cause: Message = match error {
+                    Some((_, message)) => message,
+                    None => start.state.to_string().into(),
+                };
+                (RunState::Failed, msg!(run_start_failed, cause))
             }
             None => (RunState::Cancelled, msg!(run_stopped_before_start)),
         };
+
         if state == RunState::Failed {
             self.raise_queue_alarm(
                 program,
@@ -385,6 +399,7 @@ impl Machine {
         if self.is_program_busy(program) {
             return;
         }
+
         let admitted = self
             .authorize_queued_run(program, &next)
             .and_then(|identity| {
@@ -415,12 +430,14 @@ impl Machine {
             .iter()
             .zip(admitted.values())
             .find(|((_, queued), current)| queued.unit != current.unit);
-        changed.map_or(Ok(()), |((name, _), _)| {
-            Err(Rejection::new(
-                ErrorCode::WrongUnit,
-                msg!(parameter_unit_changed, name),
-            ))
-        })
+        let Some(((name, _), _)) = changed else {
+            return Ok(());
+        };
+
+        Err(Rejection::new(
+            ErrorCode::WrongUnit,
+            msg!(parameter_unit_changed, name),
+        ))
     }
 
     /// Refuses a new journal for a start that has ended or was replaced. The process then reads the
@@ -433,15 +450,19 @@ impl Machine {
         let Some(queue) = self.run_records.queues.get(program) else {
             return Ok(());
         };
+
         let is_last_start = queue
             .last_start
             .is_some_and(|start| start.to_string() == journal_id);
         let is_starting = self
             .current_run(program)
             .is_some_and(|record| record.state == RunState::Starting);
+        // A run that is starting needs the journal of its own start. If no run is starting, the
+        // last start has already been used.
         if is_starting == is_last_start {
             return Ok(());
         }
+
         Err(Rejection::new(
             ErrorCode::StaleRunWriter,
             msg!(run_start_outdated, program),
@@ -456,16 +477,17 @@ impl Machine {
         writer: &str,
         effects: &mut Vec<Effect>,
     ) {
-        let Some(journal) = self
-            .runs
-            .get(program)
-            .filter(|_| self.feature_level >= FeatureLevel::Four)
-        else {
+        if self.feature_level < FeatureLevel::Four {
+            return;
+        }
+        let Some(journal) = self.runs.get(program) else {
             return;
         };
+
         let request_id = CommandId::parse(&journal.id).unwrap_or(CommandId([0; 16]));
         let code = journal.code.clone();
         let now = self.time;
+
         if let Some(id) = self
             .current_run(program)
             .filter(|record| record.state == RunState::Starting)
@@ -478,7 +500,9 @@ impl Machine {
             });
             return;
         }
+
         self.end_current_run(program, RunState::Failed, msg!(run_replaced), effects);
+
         let start = self
             .running_setpoint(program)
             .filter(|setpoint| setpoint.value == Value::Bool(true));
@@ -488,10 +512,11 @@ impl Machine {
             .as_ref()
             .map(|command| (&command.actor, &command.reason))
             .or(start.map(|start| (&start.actor, &start.reason)));
-        let (user, reason) = known.map_or_else(
-            || (writer.to_owned(), String::new()),
-            |(user, reason)| (user.clone(), reason.clone()),
-        );
+        let (user, reason) = match known {
+            Some((user, reason)) => (user.clone(), reason.clone()),
+            None => (writer.to_owned(), String::new()),
+        };
+
         let record = RunRecord {
             program: Some(program.clone()),
             segment: self
@@ -510,6 +535,7 @@ impl Machine {
                 start.and_then(|start| start.time).unwrap_or(now),
             )
         };
+
         let queue = self.run_records.queue_mut(program);
         queue.current = Some(record.id);
         queue.last_start = Some(last_start);
@@ -529,17 +555,18 @@ impl Machine {
         let state = RunState::parse(&end.state)
             .filter(|state| matches!(state, RunState::Done | RunState::Stopped));
         let state = state.unwrap_or(RunState::Failed);
+
         if let Some(id) = self.record_of_journal(program).map(|record| record.id) {
             let queue = self.run_records.queue_mut(program);
             let last_start = queue.last_start;
             let has_next = !queue.waiting.is_empty();
+
             // A safe value is written without a command, so the start is still the tag's setpoint.
             // The trip may have ended by now.
-            if state == RunState::Stopped
-                && self
-                    .running_setpoint(program)
-                    .is_some_and(|start| Some(start.command_id) == last_start)
-            {
+            let is_start_current = self
+                .running_setpoint(program)
+                .is_some_and(|start| Some(start.command_id) == last_start);
+            if state == RunState::Stopped && is_start_current {
                 self.end_current_run(program, state, msg!(run_stopped_by_safe_value), effects);
                 if has_next {
                     self.pause_with_alarm(
@@ -552,15 +579,13 @@ impl Machine {
                 self.end_current_run(program, state, end.message.as_str().into(), effects);
             }
         } else if state == RunState::Failed
-            && self
-                .run_records
-                .queues
-                .get(program)
-                .is_some_and(|queue| !queue.waiting.is_empty())
+            && let Some(queue) = self.run_records.queues.get(program)
+            && !queue.waiting.is_empty()
         {
             // This run began below feature level 4, and has no record.
             self.pause_with_alarm(program, msg!(earlier_run_failed), effects);
         }
+
         self.advance_queue(program, effects);
     }
 
@@ -575,10 +600,12 @@ impl Machine {
         let Some(id) = self.current_run(program).map(|record| record.id) else {
             return;
         };
+
         self.end_run(id, state, message, (SYSTEM_ACTOR, ""));
         if state != RunState::Failed {
             return;
         }
+
         if self.run_records.queue_mut(program).waiting.is_empty() {
             self.pause_queue(
                 program,
@@ -638,15 +665,15 @@ impl Machine {
 
     /// Ends the runs of the programs that were removed from the configuration. Their records stay.
     fn drop_removed_programs(&mut self, effects: &mut Vec<Effect>) {
-        let removed = self
+        let removed: Vec<_> = self
             .run_records
             .queues
             .iter()
-            .filter(|(program, _)| !is_program(&self.site, program));
-        for (program, queue) in removed
+            .filter(|(program, _)| !is_program(&self.site, program))
             .map(|(program, queue)| (program.clone(), queue.clone()))
-            .collect::<Vec<_>>()
-        {
+            .collect();
+
+        for (program, queue) in removed {
             let failed = queue.current.map(|id| (id, RunState::Failed));
             let ended: Vec<_> = failed
                 .into_iter()
@@ -655,6 +682,7 @@ impl Machine {
             for (id, state) in &ended {
                 self.end_run(*id, *state, msg!(run_program_removed), (SYSTEM_ACTOR, ""));
             }
+
             if !ended.is_empty() {
                 self.raise_queue_alarm(
                     &program,
@@ -672,16 +700,17 @@ impl Machine {
         if self.feature_level < FeatureLevel::Four {
             return;
         }
+
         self.run_records.last_id = self.run_records.last_id.saturating_add(ids_to_skip);
+
         let of_programs = self
             .run_records
             .queues
             .values()
             .filter_map(|queue| queue.current);
-        for id in of_programs
-            .chain(self.run_records.deadlines.keys().copied())
-            .collect::<Vec<u64>>()
-        {
+        let of_clients = self.run_records.deadlines.keys().copied();
+        let unfinished: Vec<u64> = of_programs.chain(of_clients).collect();
+        for id in unfinished {
             self.end_run(
                 id,
                 RunState::Failed,
@@ -689,15 +718,15 @@ impl Machine {
                 (SYSTEM_ACTOR, ""),
             );
         }
-        let waiting = self
+
+        let with_queued_runs: Vec<Name> = self
             .run_records
             .queues
             .iter()
-            .filter(|(_, queue)| !queue.waiting.is_empty());
-        for program in waiting
+            .filter(|(_, queue)| !queue.waiting.is_empty())
             .map(|(program, _)| program.clone())
-            .collect::<Vec<Name>>()
-        {
+            .collect();
+        for program in with_queued_runs {
             self.pause_with_alarm(&program, msg!(queue_restored), effects);
         }
     }

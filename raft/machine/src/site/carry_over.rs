@@ -86,7 +86,12 @@ impl Machine {
         let old = quantity(&setpoint.value, edit.old);
         let is_open = self.outstanding_setpoint_command(tag).is_some();
 
-        let Some(value) = edit.setpoint(&setpoint.value).filter(|_| !is_open) else {
+        let converted = if is_open {
+            None
+        } else {
+            edit.setpoint(&setpoint.value)
+        };
+        let Some(value) = converted else {
             return Some(CarriedSetpoint {
                 value: edit.reading(&setpoint.value),
                 is_ended: true,

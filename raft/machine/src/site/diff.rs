@@ -28,6 +28,7 @@ pub(super) const NONE: &str = "none";
 pub fn diff(old: &SiteSpec, new: &SiteSpec) -> Vec<String> {
     let mut lines = Vec::new();
     plain(&keys::SITE)("site", old, new, &mut lines);
+
     diff_maps(
         "segments",
         &old.segments,
@@ -42,6 +43,7 @@ pub fn diff(old: &SiteSpec, new: &SiteSpec) -> Vec<String> {
         &mut lines,
         diff_devices,
     );
+
     diff_maps(
         "groups",
         &old.groups,
@@ -70,6 +72,7 @@ pub fn diff(old: &SiteSpec, new: &SiteSpec) -> Vec<String> {
         &mut lines,
         plain(&keys::CLASS),
     );
+
     diff_maps(
         "notify",
         &old.routes,
@@ -99,6 +102,7 @@ pub fn diff(old: &SiteSpec, new: &SiteSpec) -> Vec<String> {
             lines.extend(diff_keys(path, &keys::PUBLISH, &layout::PUBLISH, old, new));
         },
     );
+
     lines
 }
 
@@ -237,6 +241,7 @@ fn changed_keys<T>(section: &Section<T>, layout: &Layout<T>, old: &T, new: &T) -
         [Some(&section.get(old)), Some(&section.get(new))],
         &mut changes,
     );
+
     changes.retain(|(key, _)| !layout.summarized.contains(&key.as_str()));
     for ((key, old), (_, new)) in (layout.summaries)(old)
         .into_iter()
@@ -245,6 +250,7 @@ fn changed_keys<T>(section: &Section<T>, layout: &Layout<T>, old: &T, new: &T) -
         changes.retain(|(other, _)| other != key);
         changes.push((key.to_owned(), [old, new]));
     }
+
     changes.retain(|(_, [old, new])| old != new);
     changes.sort_by_key(|(key, _)| {
         layout
@@ -253,6 +259,7 @@ fn changed_keys<T>(section: &Section<T>, layout: &Layout<T>, old: &T, new: &T) -
             .position(|listed| listed == key)
             .unwrap_or(usize::MAX)
     });
+
     changes
 }
 
@@ -273,6 +280,7 @@ fn collect_changes(
             }
             continue;
         }
+
         // Equal numbers can be printed differently, as 0 and -0 are. Only a setting without numbers
         // is skipped unseen.
         if settings[0] == settings[1]
@@ -283,28 +291,31 @@ fn collect_changes(
         {
             continue;
         }
+
         let name = format!("{prefix}{}", key.name);
         let [old, new] = settings.map(|setting| match setting {
             None if layout::NONE_WITHOUT_TABLE.contains(&name.as_str()) => NONE.to_owned(),
             _ => show(setting.unwrap_or(&key.default)),
         });
-        if let Some(inner) = key
-            .format
-            .keys()
-            .filter(|_| tables.iter().any(Option::is_some))
+        if let Some(inner) = key.format.keys()
+            && tables.iter().any(Option::is_some)
         {
             collect_changes(&format!("{name}."), inner, tables, changes);
         }
+
         if old == new {
             continue;
         }
+
         // Two drivers can have a key of the same name, such as `user`.
         match changes.iter_mut().find(|(other, _)| *other == name) {
-            Some((_, texts)) => texts
-                .iter_mut()
-                .zip([old, new])
-                .filter(|(text, _)| *text == NONE)
-                .for_each(|(text, other)| *text = other),
+            Some((_, texts)) => {
+                for (text, other) in texts.iter_mut().zip([old, new]) {
+                    if *text == NONE {
+                        *text = other;
+                    }
+                }
+            }
             None => changes.push((name, [old, new])),
         }
     }

@@ -105,6 +105,7 @@ fn device(device: &DeviceSpec) -> Vec<Summary> {
             quoted(&exchange.expect)
         )
     };
+
     vec![
         ("fence", device.fencing.to_string()),
         (
@@ -158,6 +159,7 @@ fn tag(tag: &TagSpec) -> Vec<Summary> {
              timeout,
              ..
          }: &Verify| format!("{readback} within {tolerance} in {}", duration(*timeout));
+
     let done_values = tag
         .done
         .iter()
@@ -173,6 +175,7 @@ fn tag(tag: &TagSpec) -> Vec<Summary> {
                 .map(|labels| quoted(&labels[flag])),
         )
     };
+
     let words = tag.invalid_words.iter().map(|word| quoted(word));
     let invalid = match &tag.invalid {
         NoValueCodes::Never if tag.invalid_words.is_empty() => "false".to_owned(),
@@ -180,6 +183,7 @@ fn tag(tag: &TagSpec) -> Vec<Summary> {
         NoValueCodes::TypeDefault => "true".to_owned(),
         NoValueCodes::Codes(codes) => list(codes.iter().map(f64::to_string).chain(words)),
     };
+
     vec![
         ("limits", or_none(tag.limits.map(range))),
         ("valid", or_none(tag.valid.map(range))),
@@ -253,6 +257,7 @@ fn action(action: &ActionSpec) -> String {
         needs_value,
         ..
     } = action;
+
     let within = within
         .map(|within| format!(" within {}", duration(within)))
         .unwrap_or_default();
@@ -260,10 +265,12 @@ fn action(action: &ActionSpec) -> String {
         || "true".to_owned(),
         |probe| format!("probed by {probe}{within}"),
     );
+
     let timeout = timeout.map(|timeout| format!(", timeout {}", duration(timeout)));
     let parameters =
         (!parameters.is_empty()).then(|| format!(", parameters {}", quoted(&parameters.join(" "))));
     let needs_value = needs_value.then(|| ", needs a value".to_owned());
+
     [Some(probed), timeout, parameters, needs_value]
         .into_iter()
         .flatten()

@@ -53,6 +53,7 @@ impl Machine {
             self.edit_warnings(site),
         ]
         .concat();
+
         SitePlan {
             changes: diff(&self.site, site),
             problems,
@@ -68,10 +69,13 @@ impl Machine {
     ) -> Result<(), Rejection> {
         check_len("the actor", &origin.actor, ACTOR_LEN_MAX)?;
         check_len("the reason", &origin.reason, REASON_LEN_MAX)?;
-        if let Some(expected) = expected_version.filter(|expected| *expected != self.site_version) {
+        if let Some(expected) = expected_version
+            && expected != self.site_version
+        {
             let message = msg!(site_version_conflict, self.site_version, expected);
             return Err(Rejection::new(ErrorCode::SiteConflict, message));
         }
+
         check_site(site, self.feature_level())?;
         self.check_secrets(site)
     }
@@ -93,11 +97,12 @@ impl Machine {
 
         let mut changes = diff(&self.site, &site);
         if self.feature_level() >= FeatureLevel::Two {
-            changes
-                .iter_mut()
-                .for_each(crate::site::diff::redact_secrets);
+            for line in &mut changes {
+                crate::site::diff::redact_secrets(line);
+            }
         }
         let moved = self.moves_that_raise_epochs(&site);
+
         // The version saturates after 2^64 changes of the site, which takes half a million years at
         // one per microsecond.
         self.site_version = self.site_version.saturating_add(1);
@@ -105,11 +110,13 @@ impl Machine {
         if self.feature_level() >= FeatureLevel::Five {
             self.carry_over(&site, effects);
         }
+
         let previous = std::mem::replace(&mut self.site, Arc::new(site));
         if self.feature_level() >= FeatureLevel::Four {
             self.record_site_version(&previous, &changes, origin);
         }
         effects.push(Effect::SiteChanged);
+
         if self.feature_level() >= FeatureLevel::Five {
             self.audit_changed_limits(&previous, origin);
         }
@@ -127,14 +134,17 @@ impl Machine {
             &versions[0],
             &versions[1],
         );
+
         self.drop_removed_tags(effects);
         self.drop_unconfigured_records();
         self.drop_unconfigured_locks(effects);
         self.apply_config_to_interlocks(&previous, effects);
+
         self.reindex_written_commands(&previous);
         self.raise_epochs_after_moves(&moved, effects);
         self.move_to_new_homes(&previous, effects);
         self.review_placement(effects);
+
         Ok(Reply::SiteVersion(self.site_version))
     }
 
@@ -146,6 +156,7 @@ impl Machine {
             .filter(|tag| self.site.tag(tag).is_none())
             .cloned()
             .collect();
+
         for tag in removed {
             if let Some(id) = self.outstanding_setpoint_command(&tag) {
                 let error = (ErrorCode::Cancelled, msg!(tag_removed, tag));
@@ -153,6 +164,7 @@ impl Machine {
             }
             self.setpoints.remove(&tag);
         }
+
         self.drop_removed_actions(effects);
     }
 
@@ -163,6 +175,7 @@ impl Machine {
             site.tag(tag)
                 .is_some_and(|(_, spec)| spec.access.is_writable())
         };
+
         self.holds.retain(|tag, _| is_writable(tag));
         self.drifts.retain(|tag, _| is_writable(tag));
         self.operate.drop_unconfigured(&site);
@@ -191,6 +204,7 @@ impl Machine {
                     Fencing::DeviceToken { .. } | Fencing::Gate { .. }
                 )
         };
+
         let pairs = next
             .devices
             .iter()
@@ -213,11 +227,13 @@ impl Machine {
         if self.is_sessionless() {
             return;
         }
+
         for (from, to) in moved {
             let previous_epoch = self.stored_ownership(from.as_str()).epoch;
             let ownership = self.ownerships.entry(to.to_string()).or_default();
             ownership.epoch = ownership.epoch.max(previous_epoch);
         }
+
         for to in moved.iter().map(|(_, to)| to).collect::<BTreeSet<_>>() {
             let owner = self.stored_ownership(to.as_str()).owner;
             let session = owner.and_then(|owner| self.sessions.get(&owner));
@@ -244,6 +260,7 @@ impl Machine {
             .filter(|s| s.state == CommandState::Written)
             .map(|s| s.command_id)
             .collect();
+
         for id in written
             .into_iter()
             .chain(self.actions_with_changed_verify(previous))
@@ -266,6 +283,7 @@ impl Machine {
             0 => Message::default(),
             more => msg!(and_more_changes, more),
         };
+
         msg!(site_changed, self.site_version, shown, more)
     }
 }
@@ -279,6 +297,7 @@ fn check_site(site: &SiteSpec, level: FeatureLevel) -> Result<(), Rejection> {
     let first = problems
         .iter()
         .find(|problem| problem.severity == Severity::Error);
+
     match first {
         None => Ok(()),
         Some(first) => {
@@ -310,6 +329,11 @@ fn find_problems(site: &SiteSpec, level: FeatureLevel) -> Vec<Problem> {
             remedy: msg!(give_text_length, ValueType::TEXT_LEN_MAX),
         })
         .collect();
+
+    if !problems.is_empty() {
+        return problems;
+    }
+
     let units = if level >= FeatureLevel::Two {
         UnitSharing::Shared
     } else {
@@ -330,12 +354,9 @@ fn find_problems(site: &SiteSpec, level: FeatureLevel) -> Vec<Problem> {
     } else {
         SafeLimits::Enforced
     };
-    if problems.is_empty() {
-        check_with(site, units, level >= FeatureLevel::Four, safe_limits)
-            .into_iter()
-            .chain(check_site_with(site, functions, rules))
-            .collect()
-    } else {
-        problems
-    }
+
+    check_with(site, units, level >= FeatureLevel::Four, safe_limits)
+        .into_iter()
+        .chain(check_site_with(site, functions, rules))
+        .collect()
 }

@@ -65,7 +65,10 @@ impl<'a> TagEdit<'a> {
 
     /// Returns the value that an unchanged device shows after the edit, if it showed `value` before.
     pub(super) fn reading(&self, value: &Value) -> Value {
-        let Some(number) = value.as_f64().filter(|_| self.changes_scaling()) else {
+        if !self.changes_scaling() {
+            return value.clone();
+        }
+        let Some(number) = value.as_f64() else {
             return value.clone();
         };
 
@@ -100,6 +103,7 @@ impl<'a> TagEdit<'a> {
                 return None;
             }
         }
+
         self.new.accept(&reading).ok()
     }
 

@@ -75,6 +75,7 @@ impl Machine {
             replaced,
             added,
         }));
+
         let mut items: usize = self
             .site_versions
             .iter()
@@ -96,6 +97,7 @@ pub fn site_at(active: (u64, &SiteSpec), versions: &SiteVersions, number: u64) -
     if number == 0 || later_count > versions.len() {
         return None;
     }
+
     let mut site = active.1.clone();
     for version in versions.iter().rev().take(later_count) {
         site = version.undo(site);
@@ -114,6 +116,7 @@ pub fn undone_edits<'v>(
         .iter()
         .map(|line| undone_edit(versions, line))
         .collect();
+
     // No version has lines for the keys of an item that was removed and added again. They are
     // compared with the item before its removal.
     for version in versions
@@ -136,6 +139,7 @@ pub fn undone_edits<'v>(
             .filter_map(|line| line.strip_prefix("- "))
             .filter(|item| !is_set_by_file(item))
             .collect();
+
         let mut open = planned
             .iter()
             .zip(&mut edits)
@@ -145,6 +149,7 @@ pub fn undone_edits<'v>(
         if open.is_empty() {
             continue;
         }
+
         let Some(before) = site_at(active, versions, version.number.saturating_sub(1)) else {
             continue;
         };
@@ -153,6 +158,7 @@ pub fn undone_edits<'v>(
             *edit = restoring.contains(line).then_some(&**version);
         }
     }
+
     planned
         .iter()
         .zip(edits)
@@ -239,6 +245,7 @@ fn difference(old: &SiteSpec, new: &SiteSpec) -> (SiteSpec, BTreeSet<String>) {
             ));
         }
     }
+
     let replaced = SiteSpec {
         devices,
         segments: replaced_items("segments", &old.segments, &new.segments, &mut added),
@@ -265,6 +272,7 @@ fn replaced_items<T: Clone + PartialEq>(
             .filter(|name| !old.contains_key(*name))
             .map(|name| format!("{table}/{name}")),
     );
+
     old.iter()
         .filter(|(name, item)| new.get(*name) != Some(*item))
         .map(|(name, item)| (name.clone(), item.clone()))
@@ -285,6 +293,7 @@ impl SiteVersion {
                 ));
             }
         }
+
         SiteSpec {
             devices: self.restore::<DeviceSpec>("devices", site.devices, &devices),
             segments: self.restore("segments", site.segments, &replaced.segments),
@@ -323,6 +332,7 @@ impl SiteVersion {
             publish,
             ..
         } = &self.replaced;
+
         let tags: usize = devices.values().map(|device| device.tags.len()).sum();
         let tables = [
             segments.len(),

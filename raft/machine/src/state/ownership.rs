@@ -44,11 +44,8 @@ impl Session {
 
     /// Returns the time of the last renewal that extended the lease.
     pub(crate) fn last_timely_renewal(&self) -> Timestamp {
-        Timestamp(
-            self.renewed
-                .0
-                .saturating_sub(i64::try_from(self.lapse.as_nanos()).unwrap_or(i64::MAX)),
-        )
+        let lapse_ns = i64::try_from(self.lapse.as_nanos()).unwrap_or(i64::MAX);
+        Timestamp(self.renewed.0.saturating_sub(lapse_ns))
     }
 }
 
@@ -192,13 +189,15 @@ impl TakeoverRecord {
     /// renewal. Otherwise it is the time of its release, or the time of the grant if there was no
     /// previous owner.
     pub fn began(&self) -> Timestamp {
-        let lost = self.last_renewal.filter(|_| {
-            matches!(
-                self.cause,
-                TakeoverCause::SessionExpired | TakeoverCause::Restarted
-            )
-        });
-        lost.or(self.ended).unwrap_or(self.assigned)
+        let was_lost = matches!(
+            self.cause,
+            TakeoverCause::SessionExpired | TakeoverCause::Restarted
+        );
+        if was_lost && let Some(last_renewal) = self.last_renewal {
+            return last_renewal;
+        }
+
+        self.ended.unwrap_or(self.assigned)
     }
 
     /// Returns when the previous owner was last known to have control. A planned exit can be

@@ -31,21 +31,21 @@ impl Machine {
         check_actor(actor)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         self.check_scope(scope)?;
+
         for other in self.conflicting_locks(scope, actor) {
-            let now = self.time;
-            let Some(lock) = self
-                .control_locks
-                .held
-                .get_mut(&other)
-                .filter(|lock| lock.handover_request.is_none())
-            else {
+            let Some(lock) = self.control_locks.held.get_mut(&other) else {
                 continue;
             };
+            if lock.handover_request.is_some() {
+                continue;
+            }
+
             lock.handover_request = Some(HandoverRequest {
                 actor: actor.to_owned(),
                 reason: reason.to_owned(),
-                at: now,
+                at: self.time,
             });
+
             let handover_at = lock
                 .handover_at()
                 .map_or_else(String::new, text::time_of_day);
@@ -59,6 +59,7 @@ impl Machine {
             });
             effects.push(Effect::ControlChanged { scope: other });
         }
+
         Ok(Reply::Done)
     }
 
@@ -78,6 +79,7 @@ impl Machine {
             ));
         }
         self.check_scope(scope)?;
+
         for other in self.conflicting_locks(scope, actor) {
             self.end_control(
                 &other,
@@ -88,6 +90,7 @@ impl Machine {
                 effects,
             );
         }
+
         Ok(Reply::Done)
     }
 }

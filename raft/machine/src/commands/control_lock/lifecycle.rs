@@ -31,16 +31,19 @@ impl Machine {
             ));
         }
         self.check_scope(&scope)?;
+
         let conflicts = self.conflicting_locks(&scope, &origin.actor);
-        if let Some((other, lock)) = conflicts.iter().find_map(|other| {
+        let blocking = conflicts.iter().find_map(|other| {
             let lock = self.control_locks.held.get(other)?;
             (!lock.is_handover_due(self.time)).then_some((other, lock))
-        }) {
+        });
+        if let Some((other, lock)) = blocking {
             return Err(Rejection::new(
                 ErrorCode::ControlTaken,
                 describe_lock(other, lock),
             ));
         }
+
         // End expired locks first, because this entry may come before the `FireTimers` entry that
         // would record their expiry.
         self.fire_control_lock_timers(effects);
@@ -53,6 +56,7 @@ impl Machine {
                 effects,
             );
         }
+
         self.begin_control(scope, duration, origin, effects);
         Ok(Reply::Done)
     }
@@ -71,10 +75,13 @@ impl Machine {
             (&lock.client, &lock.reason, lock.duration)
                 == (&origin.client, &origin.reason, duration)
         });
-        let (since, handover_request) = same_holder.map_or((self.time, None), |lock| {
-            (lock.since, lock.handover_request.clone())
-        });
+        // A holder who takes the lock again does not escape a handover request.
+        let (since, handover_request) = match same_holder {
+            Some(lock) => (lock.since, lock.handover_request.clone()),
+            None => (self.time, None),
+        };
         let until = self.time.saturating_add(duration);
+
         if !is_repeat {
             let client_suffix = if origin.client.is_empty() {
                 Message::default()
@@ -90,6 +97,7 @@ impl Machine {
                 reason: &origin.reason,
             });
         }
+
         let lock = ControlLock {
             holder: origin.actor,
             client: origin.client,
@@ -111,6 +119,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         self.check_scope(scope)?;
+
         let now = self.time;
         let held = self.control_locks.held.get_mut(scope);
         let own_lock = held
@@ -118,6 +127,7 @@ impl Machine {
         let Some(lock) = own_lock else {
             return Err(self.not_held_error(scope, actor));
         };
+
         lock.until = now.saturating_add(lock.duration);
         effects.push(Effect::ControlChanged {
             scope: scope.clone(),
@@ -134,6 +144,7 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         check_actor(actor)?;
         self.check_scope(scope)?;
+
         let Some(lock) = self
             .control_locks
             .held
@@ -145,6 +156,7 @@ impl Machine {
         if lock.holder != actor {
             return Err(self.not_held_error(scope, actor));
         }
+
         self.control_locks.held.remove(scope);
         self.write_audit(AuditEvent {
             actor,
@@ -181,6 +193,7 @@ impl Machine {
         let Some(lock) = self.control_locks.held.remove(scope) else {
             return;
         };
+
         let (actor, description, reason) = match &cause {
             LockLossCause::Expired => (SYSTEM_ACTOR, msg!(holder_did_not_renew), ""),
             LockLossCause::Taken { by } => (by.as_str(), msg!(holder_lost_on_request), ""),
@@ -196,6 +209,7 @@ impl Machine {
             detail,
             reason,
         });
+
         let loss = LockLoss {
             holder: lock.holder,
             client: lock.client,
@@ -227,6 +241,7 @@ impl Machine {
             });
             effects.push(Effect::ControlChanged { scope });
         }
+
         let site = &self.site;
         self.control_locks
             .lost
@@ -234,17 +249,14 @@ impl Machine {
     }
 
     pub(super) fn check_scope(&self, scope: &Scope) -> Result<(), Rejection> {
-        let missing = || {
-            Rejection::new(
-                ErrorCode::UnknownScope,
-                msg!(unknown_scope, scope.kind(), scope.name()),
-            )
-        };
         if scope.is_configured(&self.site) {
-            Ok(())
-        } else {
-            Err(missing())
+            return Ok(());
         }
+
+        Err(Rejection::new(
+            ErrorCode::UnknownScope,
+            msg!(unknown_scope, scope.kind(), scope.name()),
+        ))
     }
 
     /// Builds the rejection for an actor who does not hold a lock. The message names the holder, or
@@ -261,6 +273,7 @@ impl Machine {
             .get(scope)
             .filter(|loss| loss.holder == actor)
             .map(|loss| msg!(lock_loss, loss.cause.describe()));
+
         let message = match (current, loss) {
             (Some(lock), _) if lock.holder == actor => msg!(
                 control_held_through_client,

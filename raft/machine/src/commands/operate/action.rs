@@ -70,6 +70,7 @@ impl Machine {
             &request.arguments,
             ACTION_JSON_BYTES_MAX,
         )?;
+
         let requested = request
             .value
             .clone()
@@ -79,50 +80,49 @@ impl Machine {
                 && existing.tag == request.tag
                 && is_same_value(&existing.requested, &requested)
                 && existing.call.arguments == request.arguments;
-            let conflict_message = || {
-                msg!(
-                    command_id_reused,
-                    request.id,
-                    existing.kind.as_str(),
-                    existing.tag
-                )
-            };
-            return if is_same {
-                Ok(Reply::Command(Arc::clone(existing)))
-            } else {
-                Err(Rejection::new(
-                    ErrorCode::CommandIdReused,
-                    conflict_message(),
-                ))
-            };
+            if is_same {
+                return Ok(Reply::Command(Arc::clone(existing)));
+            }
+
+            let message = msg!(
+                command_id_reused,
+                request.id,
+                existing.kind.as_str(),
+                existing.tag
+            );
+            return Err(Rejection::new(ErrorCode::CommandIdReused, message));
         }
+
         let outcome = self.validate_action(&request, &origin, &requested);
         self.consume_selection(&request.tag, &request.id);
         let refusal = outcome
             .as_ref()
             .err()
             .map(|refusal| refusal.message.clone());
+
         let record = self.new_action_record(request, origin, requested, outcome);
-        self.commands.insert(
-            Arc::clone(&record),
-            if record.error.is_none() {
-                CommandPhase::Outstanding
-            } else {
-                CommandPhase::Ended
-            },
-        );
+        let is_accepted = record.error.is_none();
+        let phase = if is_accepted {
+            CommandPhase::Outstanding
+        } else {
+            CommandPhase::Ended
+        };
+        self.commands.insert(Arc::clone(&record), phase);
         effects.push(Effect::CommandChanged { id: record.id });
+
         let detail = match &record.error {
             None if !record.call.arguments.is_empty() => msg!(action_run, record.call.arguments),
             None => msg!(action_run, text::value(&record.requested)),
             Some((_, message)) => message.clone(),
         };
         self.audit_command(&record, None, detail);
-        if record.error.is_none() && self.is_stop(&record) {
+
+        if is_accepted && self.is_stop(&record) {
             self.cancel_for_stop(&record, effects);
-        } else if record.error.is_none() && !self.sets_safe_value(&record) {
+        } else if is_accepted && !self.sets_safe_value(&record) {
             self.replace_safe_actions(&record.tag);
         }
+
         Ok(self.command_reply(record, refusal))
     }
 
@@ -138,6 +138,7 @@ impl Machine {
             code,
             message,
         };
+
         let tag = &request.tag;
         let (_, spec) = self
             .site
@@ -146,6 +147,7 @@ impl Machine {
         if spec.action.is_none() {
             return Err(rejected(ErrorCode::TagIsNoAction, msg!(not_an_action, tag)));
         }
+
         if request.value.is_none() && request.arguments.is_empty() && !spec.has_default_value() {
             return Err(rejected(
                 ErrorCode::BadRequest,
@@ -172,15 +174,18 @@ impl Machine {
                 ));
             }
         }
+
         let stop = self.accept_as_stop(tag, Some(requested), &request.arguments);
         let is_stop = stop.is_some();
-        let admitted = stop.map_or_else(
-            || self.admit_write((tag, spec), requested, &origin.actor),
-            Ok,
-        );
-        let accepted = admitted.map_err(|(code, message)| rejected(code, message))?;
+        let accepted = match stop {
+            Some(value) => value,
+            None => self
+                .admit_write((tag, spec), requested, &origin.actor)
+                .map_err(|(code, message)| rejected(code, message))?,
+        };
         self.check_selection((tag, spec), &request.id, &accepted, &origin.actor)
             .map_err(|(code, message)| rejected(code, message))?;
+
         if request.deadline > self.time.saturating_add(DEADLINE_AHEAD_MAX) {
             let hours = DEADLINE_AHEAD_MAX.as_secs() / 3600;
             return Err(rejected(
@@ -196,27 +201,26 @@ impl Machine {
                 message,
             });
         }
-        if let Some(message) = self
-            .find_deadlock(&request.sender, tag)
-            .filter(|_| !is_stop)
-        {
+
+        if !is_stop && let Some(message) = self.find_deadlock(&request.sender, tag) {
             return Err(rejected(ErrorCode::Deadlock, message));
         }
+
         let is_device_action = |record: &&Arc<TagCommand>| {
             record.kind == CommandKind::Action && record.tag.device() == tag.device()
         };
         // Other actions must not crowd out a stop or a safe action.
         let has_own_limit = is_stop || spec.safe_action_value().as_ref() == Some(&accepted);
-        if self
+        let queued = self
             .outstanding(tag.segment())
             .filter(is_device_action)
             .filter(|record| !has_own_limit || record.tag == *tag)
-            .count()
-            >= ACTIONS_MAX
-        {
+            .count();
+        if queued >= ACTIONS_MAX {
             let message = msg!(too_many_actions, ACTIONS_MAX, tag.device());
             return Err(rejected(ErrorCode::TooManyActions, message));
         }
+
         Ok(accepted)
     }
 
@@ -235,6 +239,7 @@ impl Machine {
                 Some((refusal.code, self.stored(refusal.message, MESSAGE_LEN_MAX))),
             ),
         };
+
         Arc::new(TagCommand {
             id: request.id,
             tag: request.tag,
@@ -280,6 +285,7 @@ impl Machine {
             .filter(is_unconfigured)
             .map(|record| (record.id, (record.state(), record.tag.clone())))
             .collect();
+
         for (id, (state, tag)) in unconfigured {
             let (state, code) = match state {
                 CommandState::Committed => (CommandState::Cancelled, ErrorCode::Cancelled),
@@ -303,6 +309,7 @@ impl Machine {
         if changed.is_empty() {
             return Vec::new();
         }
+
         let is_written = |record: &&Arc<TagCommand>| record.state() == CommandState::Written;
         self.commands
             .actions()

@@ -70,6 +70,8 @@ impl Machine {
         else {
             return Ok(());
         };
+
+        // All values are checked before the first one is stored.
         let accepted = assignments
             .iter()
             .map(|assignment| self.accept_assignment(&action, assignment))
@@ -82,14 +84,12 @@ impl Machine {
             if let Some(waiting) = self.outstanding_setpoint_command(&tag) {
                 // A setpoint that was committed during the action follows it, unless it can only
                 // expire.
-                if revision != assignment.revision
-                    && self
-                        .commands
-                        .get(&waiting)
-                        .is_some_and(|record| record.deadline > self.time)
-                {
+                let is_newer = revision != assignment.revision;
+                let record = self.commands.get(&waiting);
+                if is_newer && record.is_some_and(|record| record.deadline > self.time) {
                     continue;
                 }
+
                 self.end_command(
                     &waiting,
                     CommandState::Superseded,
@@ -97,6 +97,7 @@ impl Machine {
                     effects,
                 );
             }
+
             let setpoint = Setpoint {
                 value,
                 revision: revision.next(),
@@ -112,6 +113,7 @@ impl Machine {
             self.operate.ramps.remove(&tag);
             effects.push(Effect::TagChanged { tag });
         }
+
         Ok(())
     }
 
@@ -143,14 +145,15 @@ impl Machine {
     pub(crate) fn adjust_actor_timers(&mut self, step: TimeStep, effects: &mut Vec<Effect>) {
         let mut shift = Timestamp(0);
         step.adjust_timer(&mut shift);
+
         for (tag, setpoint) in &mut self.setpoints {
-            let Some((action, (device, _))) = tag
-                .tag()
-                .strip_suffix("_due")
-                .and_then(|name| Some((name, self.site.tag(tag)?)))
-            else {
+            let Some(action) = tag.tag().strip_suffix("_due") else {
                 continue;
             };
+            let Some((device, _)) = self.site.tag(tag) else {
+                continue;
+            };
+
             let is_timer = device.is_actor()
                 && device
                     .tags
@@ -161,6 +164,7 @@ impl Machine {
                 .commands
                 .get(&setpoint.command_id)
                 .is_none_or(|record| record.kind == CommandKind::Action);
+
             if let Value::F64(due) = setpoint.value
                 && is_timer
                 && is_assigned
@@ -182,11 +186,13 @@ impl Machine {
         let ActionSender::Blocked { device: caller, .. } = sender else {
             return None;
         };
+
         let waits: Vec<(&Name, &TagPath)> = self
             .commands
             .all_outstanding()
             .filter_map(|record| Some((self.blocked_actor(record)?, &record.tag)))
             .collect();
+
         let mut visited = BTreeSet::new();
         let mut chains = VecDeque::from([(tag, format!("{caller} -> {tag}"))]);
         while let Some((last, chain)) = chains.pop_front() {
@@ -200,6 +206,7 @@ impl Machine {
                 chains.extend(calls.map(|(_, next)| (*next, format!("{chain} -> {next}"))));
             }
         }
+
         None
     }
 
@@ -209,6 +216,7 @@ impl Machine {
         let ActionSender::Blocked { device, wait } = &record.call.sender else {
             return None;
         };
+
         let (_, sent) = *record.steps.first()?;
         let owned_since = self
             .stored_ownership(self.site.devices.get(device)?.segment.as_str())
@@ -228,6 +236,7 @@ impl Machine {
         else {
             return;
         };
+
         let is_cast = record.call.sender == ActionSender::Cast;
         let is_lost = match record.state() {
             CommandState::Expired => is_cast || self.is_actor_tag(&record.tag),
@@ -235,9 +244,13 @@ impl Machine {
             CommandState::Cancelled => is_cast && self.site.tag(&record.tag).is_none(),
             _ => false,
         };
-        let Some((_, cause)) = record.error.as_ref().filter(|_| is_lost) else {
+        if !is_lost {
+            return;
+        }
+        let Some((_, cause)) = &record.error else {
             return;
         };
+
         let text = msg!(message_lost, record.id, record.actor, record.tag, cause);
         let Some(alarm) = SystemAlarm::MessageLost.try_id(record.tag.device()) else {
             return;

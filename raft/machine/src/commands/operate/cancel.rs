@@ -21,6 +21,7 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         text::check_len("the actor", actor, ACTOR_LEN_MAX)?;
         text::check_len("the reason", reason, REASON_LEN_MAX)?;
+
         let unknown = || Rejection::new(ErrorCode::UnknownCommand, msg!(unknown_command, id));
         let record = self
             .commands
@@ -31,6 +32,7 @@ impl Machine {
             // Cancelling twice succeeds, so that a retry is harmless.
             return Ok(Reply::Command(record));
         }
+
         if self.is_stoppable(&record) {
             if record.call.stop_requested_by.is_none() {
                 self.commands
@@ -45,24 +47,26 @@ impl Machine {
                     reason,
                 });
             }
+
             return self
                 .commands
                 .get(id)
                 .map(|record| Reply::Command(std::sync::Arc::clone(record)))
                 .ok_or_else(unknown);
         }
+
         // An owner may write a setpoint or a stop before it reports the write. For another action,
         // it reports before it writes.
         let was_owned = self.stored_ownership(record.tag.segment()).epoch > Epoch(0);
         let is_certainly_unsent =
             (record.kind == CommandKind::Action && !self.is_stop(&record)) || !was_owned;
-        if record.state() != CommandState::Committed
-            || !self.commands.is_outstanding(&record)
-            || !is_certainly_unsent
-        {
+        let is_waiting =
+            record.state() == CommandState::Committed && self.commands.is_outstanding(&record);
+        if !is_waiting || !is_certainly_unsent {
             let message = msg!(command_not_cancellable, id, record.tag, record.state());
             return Err(Rejection::new(ErrorCode::NotCancellable, message));
         }
+
         let error = (ErrorCode::Cancelled, msg!(withdrawn_by, actor));
         self.end_command(id, CommandState::Cancelled, error, effects);
         let detail = msg!(command_cancelled, id);
@@ -73,6 +77,7 @@ impl Machine {
             detail,
             reason,
         });
+
         self.commands
             .get(id)
             .map(|record| Reply::Command(std::sync::Arc::clone(record)))

@@ -44,6 +44,7 @@ impl Machine {
         let Some(record) = self.commands.get(id) else {
             return;
         };
+
         let has_own_alarm = match self.sender_of(record) {
             Some(Work::Restore(_)) => true,
             // A program that does not wait may go on for hours before its run fails.
@@ -72,19 +73,13 @@ impl Machine {
 
         let stored = self.commands.get(&record.id);
         let is_behind = stored.is_none_or(|stored| !stored.state().is_terminal());
-        is_behind
-            || self
-                .operate
-                .unseen
-                .iter()
-                .any(|failure| failure.command == record.id)
+        let unseen = &self.operate.unseen;
+        is_behind || unseen.iter().any(|failure| failure.command == record.id)
     }
 
     pub(crate) fn report_failure_seen(&mut self, id: &CommandId) -> Reply {
-        if self
-            .commands
-            .get(id)
-            .is_some_and(|record| is_attended(record))
+        if let Some(record) = self.commands.get(id)
+            && is_attended(record)
         {
             self.operate.unseen.retain(|failure| failure.command != *id);
         }
@@ -115,10 +110,8 @@ impl Machine {
     }
 
     pub(crate) fn fire_failure_timers(&mut self, effects: &mut Vec<Effect>) {
-        while self
-            .operate
-            .next_timer()
-            .is_some_and(|due| due <= self.time)
+        while let Some(due) = self.operate.next_timer()
+            && due <= self.time
         {
             self.announce_oldest_failure(effects);
         }

@@ -131,14 +131,15 @@ impl Ramp {
     /// Estimates from the owner's last report when the ramp will reach its target; `None` if the
     /// ramp is not moving.
     pub fn arrival(&self) -> Option<Timestamp> {
-        let (from, at) = self
-            .start
-            .as_ref()
-            .filter(|_| self.state == RampState::Ramping)?;
+        if self.state != RampState::Ramping {
+            return None;
+        }
+
+        let (from, at) = self.start.as_ref()?;
         let distance = (self.target.as_f64()? - from.as_f64()?).abs();
-        Some(at.saturating_add(
-            Duration::try_from_secs_f64(distance / self.rate_per_s).unwrap_or(Duration::MAX),
-        ))
+        let duration =
+            Duration::try_from_secs_f64(distance / self.rate_per_s).unwrap_or(Duration::MAX);
+        Some(at.saturating_add(duration))
     }
 
     fn belongs_to(&self, record: &TagCommand) -> bool {
@@ -187,31 +188,14 @@ impl Machine {
         {
             return;
         }
+
         // This runs after every command. Usually no tag is held, and then no ramp is visited.
-        let ramps = (!self.holds.is_empty())
-            .then_some(&self.operate.ramps)
-            .into_iter()
-            .flatten();
-        let mut stalled: BTreeMap<AlarmId, BTreeMap<String, Message>> = BTreeMap::new();
-        for (tag, ramp) in
-            ramps.filter(|(tag, ramp)| ramp.state == RampState::Ramping && self.is_ramp_held(tag))
-        {
-            let Some(alarm) = SystemAlarm::RampStalled.try_id(tag.device()) else {
-                continue;
-            };
-            let unit = self
-                .site
-                .tag(tag)
-                .map_or("", |(_, spec)| spec.unit.as_str());
-            stalled.entry(alarm).or_default().insert(
-                tag.to_string(),
-                msg!(
-                    ramp_to,
-                    tag,
-                    text::with_unit(&text::value(&ramp.target), unit)
-                ),
-            );
-        }
+        let stalled = if self.holds.is_empty() {
+            BTreeMap::new()
+        } else {
+            self.stalled_ramps()
+        };
+
         for alarm in self
             .alarms
             .ids_of_kind(SystemAlarm::RampStalled)
@@ -226,6 +210,7 @@ impl Machine {
                 effects,
             );
         }
+
         for (alarm, ramps) in stalled {
             let tags = ramps.keys().cloned().collect();
             let text = msg!(ramp_held, Message::join(ramps.into_values(), msg!(and)));
@@ -237,6 +222,32 @@ impl Machine {
                 effects,
             );
         }
+    }
+
+    /// Describes the ramps that should be moving but are held, by alarm and by tag.
+    fn stalled_ramps(&self) -> BTreeMap<AlarmId, BTreeMap<String, Message>> {
+        let mut stalled: BTreeMap<AlarmId, BTreeMap<String, Message>> = BTreeMap::new();
+        for (tag, ramp) in &self.operate.ramps {
+            if ramp.state != RampState::Ramping || !self.is_ramp_held(tag) {
+                continue;
+            }
+            let Some(alarm) = SystemAlarm::RampStalled.try_id(tag.device()) else {
+                continue;
+            };
+
+            let unit = self
+                .site
+                .tag(tag)
+                .map_or("", |(_, spec)| spec.unit.as_str());
+            let target = text::with_unit(&text::value(&ramp.target), unit);
+            let description = msg!(ramp_to, tag, target);
+            stalled
+                .entry(alarm)
+                .or_default()
+                .insert(tag.to_string(), description);
+        }
+
+        stalled
     }
 
     /// Raises `system/ramp-failed/DEVICE` if a command that is about to fail is a ramp that has
@@ -278,6 +289,7 @@ impl Machine {
         if self.feature_level() < FeatureLevel::Four || !has_started || self.has_sender(record) {
             return;
         }
+
         let text = msg!(
             ramp_failed,
             record.tag,
@@ -320,12 +332,14 @@ impl Machine {
         if op == RampOp::Halt {
             return self.halt(tag, actor_and_reason, effects);
         }
+
         let (actor, reason) = actor_and_reason;
         text::check_len("the actor", actor, ACTOR_LEN_MAX)?;
         text::check_len("the reason", reason, REASON_LEN_MAX)?;
         let Some((record, mut ramp)) = self.active_ramp(tag) else {
             return self.ramp_op_without_ramp(tag, op);
         };
+
         ramp.state = match (op, ramp.state) {
             (RampOp::Pause, RampState::Ramping) => RampState::Paused,
             (RampOp::Resume, RampState::Paused) => {
@@ -342,9 +356,11 @@ impl Machine {
             }
             _ => return Ok(Reply::Command(record)),
         };
+
         ramp.since = self.time;
         ramp.by = actor.to_owned();
         ramp.reason = reason.to_owned();
+
         let detail = msg!(ramp_operation, op.as_str(), text::value(&ramp.target));
         self.write_audit(AuditEvent {
             actor,
@@ -353,6 +369,7 @@ impl Machine {
             detail,
             reason,
         });
+
         let is_stopped = ramp.state == RampState::Stopping
             && self.stored_ownership(tag.segment()).owner.is_none();
         self.operate.ramps.insert(tag.clone(), ramp);
@@ -361,6 +378,7 @@ impl Machine {
             // The segment has no owner that could report the final value.
             self.finish_ramp_stop(tag, None, effects);
         }
+
         Ok(Reply::Command(
             self.commands.get(&record.id).map_or(record, Arc::clone),
         ))
@@ -377,10 +395,15 @@ impl Machine {
             record.state(),
             CommandState::Committed | CommandState::Dispatched
         );
+        if !is_in_progress {
+            return None;
+        }
+
         let target = record
             .accepted
             .clone()
-            .filter(|target| is_in_progress && target.as_f64().is_some_and(f64::is_finite))?;
+            .filter(|target| target.as_f64().is_some_and(f64::is_finite))?;
+
         let existing = self.ramp_of(record).cloned();
         let rate_per_s = spec.ramp_rate(&target, record.ramp_per_s)?;
         let new_ramp = || Ramp {
@@ -406,6 +429,7 @@ impl Machine {
                 msg!(unknown_tag, tag),
             ));
         }
+
         let stopped = self
             .ramp(tag)
             .filter(|ramp| op == RampOp::Stop && ramp.state == RampState::Stopped);
@@ -414,15 +438,16 @@ impl Machine {
                 .get(&ramp.command)
                 .filter(|record| ramp.belongs_to(record))
         });
+        if let Some(record) = record {
+            return Ok(Reply::Command(Arc::clone(record)));
+        }
+
         let reason = if self.is_forcing_unfinished(tag) {
             msg!(ramp_is_forced, tag)
         } else {
             msg!(no_ramp, tag)
         };
-        let no_ramp_error = || Rejection::new(ErrorCode::NoRamp, reason);
-        record
-            .map(|record| Reply::Command(Arc::clone(record)))
-            .ok_or_else(no_ramp_error)
+        Err(Rejection::new(ErrorCode::NoRamp, reason))
     }
 
     /// Checks that the actor could set the ramp's target, because resuming writes to the device.
@@ -452,12 +477,14 @@ impl Machine {
         let (node, segment, epoch) = reporter;
         let (tag, command) = subject;
         self.require_owner(node, segment, epoch)?;
+
         let active = self
             .active_ramp(tag)
             .filter(|(record, _)| record.id == *command && tag.segment() == segment);
         let Some((_, ramp)) = active.filter(|(_, ramp)| is_valid_progress(ramp, &progress)) else {
             return Ok(Reply::Reported { refused: 1 });
         };
+
         if let RampProgress::Stopped(position) = progress {
             self.finish_ramp_stop(tag, position, effects);
         } else {
@@ -482,10 +509,11 @@ impl Machine {
         let Some(ramp) = self.operate.ramps.get(tag).cloned() else {
             return;
         };
-        let position_text = position.as_ref().map_or_else(
-            || msg!(position_unknown),
-            |position| msg!(at_position, text::value(position)),
-        );
+
+        let position_text = match &position {
+            Some(position) => msg!(at_position, text::value(position)),
+            None => msg!(position_unknown),
+        };
         self.end_command(
             &ramp.command,
             CommandState::Cancelled,
@@ -495,6 +523,7 @@ impl Machine {
             ),
             effects,
         );
+
         let accepted = position
             .as_ref()
             .and_then(|position| self.site.tag(tag)?.1.accept(position).ok());
@@ -507,6 +536,7 @@ impl Machine {
                 reason: &ramp.reason,
             };
             self.audit_change(event, &text::value(&previous.value), &text::value(&value));
+
             // The value was read from the device, so it counts as verified. The revision saturates
             // after 2^64 changes of one tag.
             let revision = previous.revision.next();
@@ -524,6 +554,8 @@ impl Machine {
             };
             self.setpoints.insert(tag.clone(), Arc::new(setpoint));
         }
+
+        // Cancelling the command has removed the ramp, so it is stored again.
         self.operate.ramps.insert(
             tag.clone(),
             Ramp {
@@ -553,6 +585,7 @@ impl Machine {
         else {
             return;
         };
+
         match record.state() {
             CommandState::Committed | CommandState::Dispatched => {}
             CommandState::Written | CommandState::Verified | CommandState::VerifyFailed => {

@@ -73,6 +73,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
         check_request(&request, &origin)?;
+
         let SelectionRequest { id, tag, .. } = &request;
         let RequestOrigin { actor, client, .. } = &origin;
         if self.commands.get(id).is_some() {
@@ -81,6 +82,7 @@ impl Machine {
                 msg!(command_already_sent, id),
             ));
         }
+
         let (value, duration) = self.validate_selection(&request, &origin)?;
         if let Some(current) = self.selection(tag) {
             let is_own = (&current.actor, &current.client) == (actor, client);
@@ -94,6 +96,7 @@ impl Machine {
                 return Ok(Reply::Done);
             }
         }
+
         let until = self.time.saturating_add(duration);
         let detail = msg!(selected, text::value(&value), text::duration(duration));
         self.write_audit(AuditEvent {
@@ -104,6 +107,7 @@ impl Machine {
             reason: "",
         });
         effects.push(Effect::TagChanged { tag: tag.clone() });
+
         let SelectionRequest { id, tag, .. } = request;
         let RequestOrigin { actor, client, .. } = origin;
         self.operate.selections.insert(
@@ -141,12 +145,14 @@ impl Machine {
             ))
         };
         let duration = spec.select.ok_or_else(not_needed)?;
+
         let default = || {
             spec.has_default_value()
                 .then(|| self.default_action_value(tag))
         };
         let missing = || refused((ErrorCode::BadRequest, msg!(selection_value_missing, tag)));
         let requested = request.value.clone().or_else(default).ok_or_else(missing)?;
+
         let value = self
             .admit_write((tag, spec), &requested, &origin.actor)
             .map_err(|(code, message)| match self.holds.get(tag) {
@@ -159,6 +165,7 @@ impl Machine {
                 }
                 _ => refused((code, message)),
             })?;
+
         Ok((value, duration))
     }
 
@@ -178,6 +185,7 @@ impl Machine {
             .filter(|current| current.id == *id)
             .zip(self.site.tag(tag))
             .ok_or_else(stale_selection)?;
+
         if !spec.two_person {
             return Err(Rejection::new(
                 ErrorCode::BadRequest,
@@ -190,6 +198,7 @@ impl Machine {
                 msg!(cannot_countersign_own, actor, tag),
             ));
         }
+
         let missing = || {
             Rejection::new(
                 ErrorCode::BadRequest,
@@ -206,6 +215,7 @@ impl Machine {
         let agreed = spec.accept(&requested).unwrap_or(requested);
         check_value(tag, current, &agreed)
             .map_err(|(code, message)| Rejection::new(code, message))?;
+
         if current.countersigned_by.is_none() {
             let detail = msg!(countersigned, text::value(&agreed), current.actor);
             let signed = Selection {
@@ -222,6 +232,7 @@ impl Machine {
             });
             effects.push(Effect::TagChanged { tag: tag.clone() });
         }
+
         Ok(Reply::Done)
     }
 
@@ -248,6 +259,7 @@ impl Machine {
                 describe_selection(tag, current),
             ));
         }
+
         self.operate.selections.remove(tag);
         self.write_audit(AuditEvent {
             actor,
@@ -275,12 +287,14 @@ impl Machine {
         if spec.select.is_none() || spec.is_safe(value) {
             return Ok(());
         }
+
         let selection_needed = || (ErrorCode::SelectionNeeded, msg!(selection_needed, tag, id));
         let current = self
             .operate
             .selections
             .get(tag)
             .ok_or_else(selection_needed)?;
+
         let is_valid = self.is_selection_valid(current);
         if is_valid && current.actor != actor {
             return Err((
@@ -303,7 +317,9 @@ impl Machine {
                 msg!(selection_invalid, tag, reason),
             ));
         }
+
         check_value(tag, current, value)?;
+
         // The actor must be an authenticated user. Otherwise the person who countersigned could
         // send the command under a claimed name, as root, or with a token of the site.
         let user = || {
@@ -325,16 +341,14 @@ impl Machine {
                 msg!(countersignature_needed, tag),
             ));
         }
+
         Ok(())
     }
 
     /// Removes the selection that was made for a command, whether or not the command was accepted.
     pub(crate) fn consume_selection(&mut self, tag: &TagPath, id: &CommandId) {
-        if self
-            .operate
-            .selections
-            .get(tag)
-            .is_some_and(|current| current.id == *id)
+        if let Some(current) = self.operate.selections.get(tag)
+            && current.id == *id
         {
             self.operate.selections.remove(tag);
         }
@@ -349,19 +363,20 @@ impl Machine {
         actor: &str,
     ) -> Option<(Option<ErrorCode>, Message)> {
         spec.select?;
-        let other_users_selection = self.selection(tag).filter(|current| current.actor != actor);
+
+        if let Some(current) = self.selection(tag)
+            && current.actor != actor
+        {
+            let message = describe_selection(tag, current);
+            return Some((Some(ErrorCode::SelectionOfOther), message));
+        }
+
         let countersign_clause = if spec.two_person {
             msg!(and_countersigned)
         } else {
             Message::default()
         };
-        let general_rule = || (None, msg!(selection_rule, tag, countersign_clause));
-        Some(other_users_selection.map_or_else(general_rule, |current| {
-            (
-                Some(ErrorCode::SelectionOfOther),
-                describe_selection(tag, current),
-            )
-        }))
+        Some((None, msg!(selection_rule, tag, countersign_clause)))
     }
 }
 
@@ -373,6 +388,7 @@ fn check_value(
     if is_same_value(&selection.value, value) {
         return Ok(());
     }
+
     let [selected, requested] =
         [&selection.value, value].map(|value| text::truncate(text::value(value), 100));
     Err((

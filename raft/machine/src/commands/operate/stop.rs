@@ -36,10 +36,11 @@ impl Machine {
         value: Option<&Value>,
         arguments: &str,
     ) -> Option<Value> {
-        let (_, spec) = self
-            .site
-            .tag(tag)
-            .filter(|_| self.feature_level() >= FeatureLevel::Four && arguments.is_empty())?;
+        if self.feature_level() < FeatureLevel::Four || !arguments.is_empty() {
+            return None;
+        }
+
+        let (_, spec) = self.site.tag(tag)?;
         let accepted = spec
             .stop_value()
             .filter(|stop| value.is_none_or(|value| spec.accept(value).as_ref() == Ok(stop)))?;
@@ -53,6 +54,7 @@ impl Machine {
         for tag in &setpoints {
             self.cancel_move(tag, (&stop.actor, &stop.reason), effects);
         }
+
         let is_affected = |tag: &TagPath| {
             setpoints
                 .iter()
@@ -69,20 +71,21 @@ impl Machine {
         (actor, reason): (&str, &str),
         effects: &mut Vec<Effect>,
     ) {
-        if self.outstanding_setpoint_command(tag).is_some()
-            && self
-                .ramp_op(tag, RampOp::Stop, (actor, reason), effects)
-                .is_ok()
-            && self
+        if self.outstanding_setpoint_command(tag).is_some() {
+            let stop = self.ramp_op(tag, RampOp::Stop, (actor, reason), effects);
+            let is_stopping = self
                 .ramp(tag)
-                .is_some_and(|ramp| ramp.state == RampState::Stopping)
-        {
-            // The device may lag behind the ramp, so its last step must not become the setpoint.
-            self.finish_ramp_stop(tag, None, effects);
+                .is_some_and(|ramp| ramp.state == RampState::Stopping);
+            if stop.is_ok() && is_stopping {
+                // The device may lag behind the ramp, so its last step must not become the
+                // setpoint.
+                self.finish_ramp_stop(tag, None, effects);
+            }
         }
         if let Some(id) = self.outstanding_setpoint_command(tag) {
             self.end_command(&id, CommandState::Cancelled, stopped_by(actor), effects);
         }
+
         let has_evidence = self.site.tag(tag).is_some_and(|(_, spec)| {
             spec.done.is_some()
                 || spec
@@ -90,14 +93,13 @@ impl Machine {
                     .as_ref()
                     .is_some_and(|verify| verify.readback.as_str() != tag.tag())
         });
-        if !has_evidence
-            || self.drifts.contains_key(tag)
-            || self
-                .ramp(tag)
-                .is_some_and(|ramp| ramp.state == RampState::Stopped)
-        {
+        let is_ramp_stopped = self
+            .ramp(tag)
+            .is_some_and(|ramp| ramp.state == RampState::Stopped);
+        if !has_evidence || self.drifts.contains_key(tag) || is_ramp_stopped {
             self.withdraw_setpoint(tag, effects);
         }
+
         self.end_policy_ramp(tag, effects);
     }
 
@@ -115,19 +117,18 @@ impl Machine {
             Ok(_) if self.outstanding_setpoint_command(tag).is_some() => return Ok(Reply::Done),
             Ok(_) => {}
         }
+
         let effects_before = effects.len();
         let is_unwritten = self
             .setpoints
             .get(tag)
             .is_some_and(|setpoint| setpoint.state != CommandState::Written);
-        if let Some(id) = self
-            .outstanding_setpoint_command(tag)
-            .filter(|_| is_unwritten)
-        {
+        if is_unwritten && let Some(id) = self.outstanding_setpoint_command(tag) {
             self.end_command(&id, CommandState::Cancelled, stopped_by(actor), effects);
         }
         self.cancel_actions(tag.segment(), |action| action == tag, actor, effects);
         self.end_policy_ramp(tag, effects);
+
         if effects.len() > effects_before {
             self.write_audit(AuditEvent {
                 actor,
@@ -189,6 +190,7 @@ impl Machine {
             .filter(|record| !self.is_stop(record) && record.call.stop_requested_by.is_none())
             .cloned()
             .collect();
+
         for record in actions {
             if record.state() == CommandState::Committed {
                 self.end_command(

@@ -14,6 +14,7 @@ impl Review<'_> {
             self.warn_of_released_latch(name, spec, warnings);
             self.warn_of_ended_forcings(name, spec, warnings);
         }
+
         self.warn_of_ended_defeats(warnings);
         self.warn_of_released_holds(warnings);
         self.warn_of_rewired_tags(warnings);
@@ -28,11 +29,8 @@ impl Review<'_> {
         let latching = self.tags_after(name, |stage| stage == InterlockStage::Protect);
         let mut released = Vec::new();
         for tag in &spec.tags {
-            if self
-                .succession
-                .tag(tag)
-                .is_none_or(|new| !latching.contains(new))
-            {
+            let successor = self.succession.tag(tag);
+            if successor.is_none_or(|new| !latching.contains(new)) {
                 released.push(tag.as_str());
             }
         }
