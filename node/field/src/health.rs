@@ -122,6 +122,7 @@ pub async fn check_node(
     let mut self_check = SelfCheck::new(lease);
     let mut handover = Handover::default();
     let mut ticks = ticks();
+
     ctx.ready();
     while ctx
         .token()
@@ -132,11 +133,13 @@ pub async fn check_node(
         let Some(me) = cluster.status().node_id else {
             continue;
         };
+
         let states = peers.states();
         let others: PeerMap = states
             .iter()
             .map(|state| (NodeId(state.node_id), peer_from_wire(state, me)))
             .collect();
+
         let session = *lease_handle.session().borrow();
         let lost_time = health.lateness.lock().lost_time();
         let resources = Resources {
@@ -146,11 +149,13 @@ pub async fn check_node(
             is_link_flapping: peers.own_link.lock().check(),
             failed_segments: health.failed_segments.lock().clone(),
         };
+
         let local_health = self_check.check(cluster.progress(), &others, resources);
         peers
             .own_link
             .lock()
             .excuse_starvation(local_health.is_starved, &others);
+
         cluster.set_findings(HealthFindings {
             blocked: local_health
                 .stall
@@ -167,9 +172,11 @@ pub async fn check_node(
             .is_hung
             .store(self_check.is_hung(), Ordering::Relaxed);
         let before = std::mem::replace(&mut *health.local.lock(), local_health.clone());
+
         if let Some(to) = handover.check(&local_health, &others, &cluster.transfer_candidates()) {
             spawn(transfer(cluster.clone(), to, local_health.clone()));
         }
+
         if local_health.is_starved && !before.is_starved {
             tracing::info!(
                 ?lost_time,
@@ -194,10 +201,9 @@ async fn transfer(cluster: Cluster, to: NodeId, local_health: NodeHealth) {
         links = local_health.links,
         "transferring leadership to a healthier node"
     );
-    if !matches!(
-        timeout(ATTEMPT_TIMEOUT, cluster.transfer(to)).await,
-        Ok(Ok(_))
-    ) {
+
+    let transferred = timeout(ATTEMPT_TIMEOUT, cluster.transfer(to)).await;
+    if !matches!(transferred, Ok(Ok(_))) {
         tracing::warn!(to = to.0, "the leadership transfer was not confirmed");
     }
 }
@@ -220,6 +226,7 @@ pub async fn check_site(owner: OwnerContext, ctx: Context) -> Result<(), ChildEr
     let mut site_check = SiteCheck::default();
     let mut ticks = ticks();
     let mut reports = JoinSet::new();
+
     ctx.ready();
     while ctx
         .token()
@@ -241,8 +248,10 @@ pub async fn check_site(owner: OwnerContext, ctx: Context) -> Result<(), ChildEr
                 polled: polled_segments(&bus_registry),
             },
         );
+
         let session = *lease_handle.session().borrow();
         let callers = peers.callers();
+
         while reports.try_join_next().is_some() {}
         let may_report = reports.is_empty() && cluster.is_leader();
         let changes = cluster.read(|machine| {
@@ -254,6 +263,7 @@ pub async fn check_site(owner: OwnerContext, ctx: Context) -> Result<(), ChildEr
                 vec![]
             }
         });
+
         let Some(session) = session else { continue };
         for alarm_reports in changes.chunks(SYSTEM_REPORTS_MAX) {
             let cluster = cluster.clone();
@@ -291,6 +301,7 @@ fn peer_from_wire(state: &v1::GetNodeStateResponse, me: NodeId) -> Peer {
         links: u32::try_from(reached).unwrap_or(0),
         ..Default::default()
     };
+
     let v1::NodeHealth {
         stall,
         blocked,

@@ -52,6 +52,7 @@ pub async fn run(
         lag,
         shortages: Shortages::default(),
     };
+
     loop {
         // Nodes of earlier versions expect every node to have all segments.
         let has_level = cluster.read(|machine| machine.feature_level() >= FeatureLevel::Four);
@@ -116,6 +117,7 @@ impl Needs {
             .keys()
             .map(|name| (name.to_string(), history_needed_by(site, name.as_str())))
             .collect();
+
         let mut moves = BTreeSet::new();
         for (path, _, tag) in site.tags() {
             moves.extend(
@@ -124,6 +126,7 @@ impl Needs {
                     .map(|former| (path.segment().to_owned(), former.tag.segment().to_owned())),
             );
         }
+
         Self {
             site: site.clone(),
             computed,
@@ -137,6 +140,7 @@ impl Needs {
                 kept.extend(needed.iter().cloned());
             }
         }
+
         while let Some((_, former)) = self
             .moves
             .iter()
@@ -172,6 +176,7 @@ impl Planner<'_> {
             ..Placement::default()
         };
         let mut newest = Positions::new();
+
         self.members.0.retain(|id, _| ids.contains(id));
         self.members.note(self.me, Some(&placement.local), now);
         let me = self.me;
@@ -193,6 +198,7 @@ impl Planner<'_> {
             }
             self.members.note(id, placement.peers.get(&id), now);
         }
+
         self.choose_segments(&mut placement, &site, now);
         self.check_progress(&mut placement, newest, now);
         placement.copies_alarm = self.check_copies(&placement, &site, now);
@@ -203,12 +209,14 @@ impl Planner<'_> {
         // Only the nodes that have data of a removed segment know its name, so they keep it.
         let mut kept = self.recorder.stored_segments();
         kept.retain(|segment| !site.segments.contains_key(segment.as_str()));
+
         let of_peers = placement.peers.values().flat_map(|peer| &peer.segments);
         placement.segments = of_peers
             .chain(&kept)
             .cloned()
             .chain(site.segments.keys().map(ToString::to_string))
             .collect();
+
         placement.local.segments = match placement.local.scope {
             HistoryScope::All => placement.segments.clone(),
             HistoryScope::Nothing => Segments::new(),
@@ -222,6 +230,7 @@ impl Planner<'_> {
                         .filter(|segment| assign(segment, &candidates, copies).contains(&self.me))
                         .cloned(),
                 );
+
                 if !Arc::ptr_eq(&self.needs.site, site) {
                     self.needs = run_blocking(|| Needs::of(site));
                 }
@@ -259,6 +268,7 @@ impl Planner<'_> {
     fn check_progress(&mut self, placement: &mut Placement, mut newest: Positions, now: Moment) {
         let positions = self.recorder.positions();
         let previous = self.recorder.placement();
+
         // Only current streams count, because the end of another stream may exist only in files.
         self.cluster.read(|machine| {
             newest.retain(|stream, _| {
@@ -266,6 +276,7 @@ impl Planner<'_> {
                     && machine.ownership(&stream.segment).epoch == stream.epoch
             });
         });
+
         let mut complete = placement.local.segments.clone();
         complete
             .retain(|segment| self.recorder.is_readable() && self.recorder.has_fetched(segment));
@@ -280,6 +291,7 @@ impl Planner<'_> {
                 complete.remove(&stream.segment);
             }
         }
+
         placement.local.complete = complete;
 
         let segments = lagging.join(", ");
@@ -306,6 +318,7 @@ impl Planner<'_> {
                 owner(segment.as_str()),
             )
         });
+
         let counts: BTreeMap<&str, usize> = segments
             .map(|segment| (segment.as_str(), placement.sources(segment.as_str()).len()))
             .collect();

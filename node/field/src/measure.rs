@@ -31,16 +31,20 @@ pub async fn read_owned(
     for tag in &request.tags {
         paths.push(TagPath::parse(tag).map_err(|error| format!("{tag:?}: {error}"))?);
     }
+
     let mut reads = vec![];
     let mut refusals: Vec<String> = vec![];
     for tags in paths.chunk_by(|a, b| a.device() == b.device()) {
         let bus = find_bus(site, buses, &tags[0]);
-        refusals.extend(bus.as_ref().err().cloned());
+        if let Err(reason) = &bus {
+            refusals.push(reason.clone());
+        }
         reads.push(read_device(bus, tags, request.fresh, until));
     }
     if refusals.len() == reads.len() {
         return Err(refusals.pop().unwrap_or_default());
     }
+
     let by_device = join_all(reads).await;
     let samples = (0u32..)
         .zip(by_device.into_iter().flatten())
@@ -56,6 +60,7 @@ pub async fn read_owned(
                 unreliable: false,
             }
         });
+
     Ok(v1::ReadOwnedResponse {
         samples: samples.collect(),
         unrecorded_trips: vec![],
@@ -78,7 +83,7 @@ fn check_lease(bus: &BusHandle) -> Result<(), String> {
     if bus.is_read_only() {
         Ok(())
     } else {
-        bus.check_lease()
+        bus.check_lease().map_err(String::from)
     }
 }
 
@@ -92,11 +97,13 @@ async fn read_device(
         Ok(bus) => bus,
         Err(reason) => return vec![bad(BadReason::NotYetRead, reason); paths.len()],
     };
+
     let device = paths[0].device();
     let tags: Vec<&str> = paths.iter().map(TagPath::tag).collect();
     if !is_fresh {
         return read_after_writes(&bus, device, &tags, until).await;
     }
+
     let outcome = timeout_at(until, bus.measure(device, &tags)).await;
     // A read that overlapped the end of the lease may have failed for that reason alone.
     let failure = match (check_lease(&bus), outcome) {
@@ -137,9 +144,11 @@ async fn read_after_writes(
         }
         latest.push(measured);
     }
+
     if outdated_tags.is_empty() {
         return latest;
     }
+
     let outcome = timeout_at(until, bus.measure(device, &outdated_tags)).await;
     if let Ok(Ok(fresh)) = outcome {
         for (place, measured) in outdated_places.into_iter().zip(fresh) {

@@ -156,19 +156,22 @@ impl Peers {
         loop {
             ticks.tick().await;
             let me = cluster.identity().map(|identity| identity.node_id);
+
             // A node that has just started still assumes its last known leader, whose address may
             // have changed.
-            if cluster
-                .status()
-                .leader
-                .is_none_or(|leader| Some(leader) != me && self.state(leader).is_none())
-            {
+            let leader = cluster.status().leader;
+            let lacks_leader =
+                leader.is_none_or(|leader| Some(leader) != me && self.state(leader).is_none());
+            if lacks_leader {
                 cluster.discover_members(seeds).await;
             }
-            if cluster.is_removed() && !std::mem::replace(&mut was_removed, true) {
+
+            if cluster.is_removed() && !was_removed {
+                was_removed = true;
                 let code = ErrorCode::NodeRemoved;
                 tracing::error!(%code, "the site has removed this node; {}", code.remedy());
             }
+
             let others: Vec<(NodeId, String)> = cluster.read(|machine| {
                 machine
                     .nodes()
@@ -178,6 +181,7 @@ impl Peers {
                     .collect()
             });
             let polled = others.iter().map(|(id, _)| *id).collect();
+
             let retransmitted_before = retransmitted_segments();
             let late = futures::future::join_all(
                 others
@@ -186,6 +190,7 @@ impl Peers {
             )
             .await;
             *self.polled.lock() = polled;
+
             let lost_packets =
                 retransmitted_before.is_none() || retransmitted_segments() != retransmitted_before;
             self.own_link.lock().record_round(
@@ -204,12 +209,14 @@ impl Peers {
             CALLER_HEADER,
             cluster.status().node_id.unwrap_or_default().0.into(),
         );
+
         // Read the clocks in this order, so that a pause between the two reads counts as part of
         // the round trip.
         let started = Instant::now();
         let sent_at = clock::host_time();
         let response = timeout(REQUEST_TIMEOUT, client.get_node_state(request)).await;
         let took = started.elapsed();
+
         let was_reachable = self.state(id).is_some();
         let has_responded_recently = self
             .states
@@ -217,6 +224,7 @@ impl Peers {
             .get(&id)
             .is_some_and(|(at, _)| at.elapsed() < SILENT_PEER_TIMEOUT);
         let is_late = took >= self.round_trip(id).unwrap_or_default() + RESPONSE_DELAY_MAX;
+
         match response {
             // Check the id, because another node may now have this address.
             Ok(Ok(response)) if response.get_ref().node_id == id.0 => {
@@ -234,11 +242,13 @@ impl Peers {
             }
             _ if was_reachable => {}
             _ => {
-                if self.round_trips.lock().remove(&id).is_some() {
+                let had_round_trips = self.round_trips.lock().remove(&id).is_some();
+                if had_round_trips {
                     tracing::warn!(node = id.0, grpc, "a node has stopped responding");
                 }
             }
         }
+
         has_responded_recently.then_some(is_late)
     }
 }

@@ -32,6 +32,7 @@ impl StartClock {
         let Some(booted) = clock::unset_boot_time() else {
             return Self::Trusted;
         };
+
         let first_takeover =
             cluster.read(|machine| machine.takeovers().next().map(|takeover| takeover.assigned));
         Self::after_unset_start(

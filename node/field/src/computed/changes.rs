@@ -36,6 +36,7 @@ impl InputChanges {
             .iter()
             .map(|tag| (tag.clone(), inputs.is_local(tag)))
             .collect();
+
         let kept = previous.filter(|previous| {
             previous.tags == placed && tags.iter().all(|tag| keeps_reading(old, site, tag))
         });
@@ -70,6 +71,7 @@ impl InputChanges {
                 evaluator.evaluate(index, &mut Round::between_polls(&sources, clock::now())),
             )
         });
+
         let is_missing = |outcome: &Outcome| {
             outcome.keeps_last_good
                 || outcome.evaluation.quality == Quality::Bad(BadReason::NotYetRead)

@@ -62,6 +62,7 @@ impl InputWindow {
             }
             self.next_refill = last.time + REFILL_DELAY_S * 3.0_f64.powi(self.refills);
         }
+
         self.is_refilling = false;
         self.refills = self.refills.saturating_add(1);
     }
@@ -76,6 +77,7 @@ impl InputWindow {
             }
             self.last_seen = now;
         }
+
         self.readings.push(point);
         let must_refill = !self.is_refilling
             && point.time >= self.next_refill
@@ -235,6 +237,7 @@ impl Evaluator {
         let indexes: BTreeMap<TagPath, usize> = self.paths().cloned().zip(0..).collect();
         let mut previous = std::mem::take(&mut self.windows);
         let mut previous_totals = std::mem::take(&mut self.totals);
+
         for tag in &mut self.tags {
             let formula = match Formula::new(&tag.spec, site) {
                 Ok(formula) => formula,
@@ -243,6 +246,7 @@ impl Evaluator {
                     continue;
                 }
             };
+
             let mut windows = vec![];
             for Window {
                 tag: input, length, ..
@@ -255,6 +259,7 @@ impl Evaluator {
                 let poll = tag.poll.max(input_poll);
                 let key = (input.clone(), unit.clone(), *length, poll);
                 let kept = previous.remove(&key);
+
                 let create = || {
                     let readings = SlidingWindow::new(*length, poll);
                     let window = InputWindow {
@@ -274,11 +279,13 @@ impl Evaluator {
                         .or_insert_with(|| kept.unwrap_or_else(create)),
                 ));
             }
+
             let computed_inputs = formula
                 .tags()
                 .iter()
                 .map(|input| indexes.get(input).copied())
                 .collect();
+
             let key = (tag.path.clone(), tag.spec.unit.clone());
             let total = formula
                 .is_integral()
@@ -287,6 +294,7 @@ impl Evaluator {
                 total.lock().set_poll(tag.poll);
                 self.totals.insert(key, Arc::clone(total));
             }
+
             tag.compiled = Ok(Compiled {
                 formula,
                 computed_inputs,
@@ -305,6 +313,8 @@ impl Evaluator {
             Some(None) => return Outcome::invalid("the tag depends on itself".into()),
             None => {}
         }
+
+        // `None` marks an evaluation in progress, which reveals a cycle.
         round.outcomes.insert(index, None);
         let outcome = match &self.tags[index].compiled {
             Ok(compiled) => self.evaluate_compiled(&self.tags[index].path, compiled, round),
@@ -343,30 +353,37 @@ impl Evaluator {
                 readings.push(reading);
             }
         }
+
         let snapshot = Snapshot {
             compiled,
             readings,
             is_poll: round.is_poll,
             input_age: Cell::new(Duration::ZERO),
         };
+
         // Every window gets its reading, also in a branch of `if` that is not taken.
         for (window, shared) in compiled.formula.windows().iter().zip(&compiled.windows) {
-            if let Some((input, time)) = snapshot.reading(&window.tag)
-                && let Some(value) = input.value.as_ref().and_then(Value::as_f64)
-                && round.is_poll
-                && input.quality == Quality::Good
-                && value.is_finite()
-                && shared.lock().push(
-                    Point {
-                        time: seconds(*time),
-                        value,
-                    },
-                    round.boot,
-                )
-            {
+            let Some((input, time)) = snapshot.reading(&window.tag) else {
+                continue;
+            };
+            let Some(value) = input.value.as_ref().and_then(Value::as_f64) else {
+                continue;
+            };
+            let is_good = input.quality == Quality::Good && value.is_finite();
+            if !round.is_poll || !is_good {
+                continue;
+            }
+
+            let point = Point {
+                time: seconds(*time),
+                value,
+            };
+            let must_refill = shared.lock().push(point, round.boot);
+            if must_refill {
                 round.refills.push(Arc::clone(shared));
             }
         }
+
         let mut evaluation = compiled.formula.eval(&snapshot);
         if let Some((total, reset)) = compiled
             .total
@@ -375,6 +392,7 @@ impl Evaluator {
         {
             evaluation = integrate(path, total, evaluation, reset, round);
         }
+
         // A formula such as `1 / x` reverses the sides, so a bound says nothing about its result.
         if matches!(
             evaluation.quality,
@@ -382,6 +400,7 @@ impl Evaluator {
         ) {
             evaluation.quality = Quality::Bad(BadReason::NoValue);
         }
+
         keeps_last_good &=
             evaluation.value.is_none() && evaluation.quality != Quality::Bad(BadReason::NoValue);
         Outcome {
@@ -402,11 +421,8 @@ fn integrate(
     round: &mut Round<'_>,
 ) -> Evaluation {
     let mut total = shared.lock();
-    if let Some(per_second) = rate
-        .value
-        .as_ref()
-        .and_then(Value::as_f64)
-        .filter(|_| round.is_poll)
+    if round.is_poll
+        && let Some(per_second) = rate.value.as_ref().and_then(Value::as_f64)
     {
         if rate.quality == Quality::Good && reset.as_bool().is_some() {
             let time = round.boot.map_or(seconds(round.now), |boot| {
@@ -414,15 +430,18 @@ fn integrate(
             });
             total.add(per_second, time, round.now);
         }
-        if !std::mem::replace(&mut total.is_requested, true) {
+        if !total.is_requested {
+            total.is_requested = true;
             round.new_totals.push((path.clone(), Arc::clone(shared)));
         }
     }
+
     match reset.as_bool() {
         Some(true) if round.is_poll => total.reset(),
         Some(_) => {}
         None => return reset,
     }
+
     match total.value() {
         _ if rate.value.is_none() => rate,
         Some(sum) if total.omission.is_some() => Evaluation {
@@ -458,6 +477,7 @@ fn as_input(outcome: Outcome, spec: &TagSpec) -> Input {
         .valid
         .zip(number)
         .is_some_and(|(Limits { min, max }, number)| number < min || number > max);
+
     let quality = if is_outside {
         Quality::Uncertain(UncertainReason::OutOfRange)
     } else {
@@ -520,12 +540,13 @@ impl Inputs for Snapshot<'_> {
                 format!("there is no window over {}", window.tag),
             ));
         };
+
         let state = shared.lock();
-        let end = state
-            .readings
-            .last()
-            .filter(|_| !self.is_poll)
-            .map_or(seconds(*time), |last| last.time);
+        let end = match state.readings.last() {
+            Some(last) if !self.is_poll => last.time,
+            _ => seconds(*time),
+        };
+
         match (state.readings.statistics(end), window.statistic) {
             (Ok(statistics), Statistic::Mean) => Ok(statistics.mean()),
             (Ok(statistics), Statistic::Rate) => Ok(statistics.slope()),

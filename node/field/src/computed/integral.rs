@@ -68,9 +68,12 @@ impl Total {
     pub(super) fn add(&mut self, rate: f64, seconds: f64, date: Timestamp) {
         self.first.get_or_insert((date, rate));
         self.join_previous();
-        if let Some((before, previous)) = self.last.replace((seconds, rate))
-            && !self.join(seconds - before, f64::midpoint(previous, rate))
-        {
+
+        let Some((before, previous)) = self.last.replace((seconds, rate)) else {
+            return;
+        };
+        let is_joined = self.join(seconds - before, f64::midpoint(previous, rate));
+        if !is_joined {
             self.omit(seconds - before, date);
         }
     }
@@ -92,10 +95,12 @@ impl Total {
         let Some(previous) = self.previous.take() else {
             return;
         };
+
         let outage = first.saturating_since(previous.held_until).as_secs_f64();
         // A constant total is rarely recorded, so its date does not show when the outage began.
         let is_at_rest = rate == 0.0 && outage <= self.join_max + RECORD_INTERVAL_S;
-        if !self.join(first.saturating_since(previous.date).as_secs_f64(), rate) && !is_at_rest {
+        let is_joined = self.join(first.saturating_since(previous.date).as_secs_f64(), rate);
+        if !is_joined && !is_at_rest {
             self.omit(outage, first);
         }
     }
@@ -122,15 +127,18 @@ impl Total {
     /// Adds the previous total, and the increase between its date and the first reading. `None`
     /// means that none was found.
     pub(super) fn resume(&mut self, previous: Option<PreviousTotal>) {
-        if std::mem::replace(&mut self.is_complete, true) {
+        if self.is_complete {
             return;
         }
+        self.is_complete = true;
+
         if previous.is_some_and(|previous| previous.is_uncertain) {
             self.omission = Some("the total continues from an uncertain value".into());
         } else if previous.is_none() && self.expects_previous {
             self.omission =
                 Some("the total has started at 0, because no running node has its history".into());
         }
+
         self.sum += previous.map_or(0.0, |previous| previous.value);
         self.previous = previous;
         self.join_previous();

@@ -101,8 +101,10 @@ impl State {
             .into_values()
             .flatten()
             .collect();
+
         let paths: Vec<&TagPath> = self.evaluator.paths().collect();
         let Some(first) = paths.first() else { return };
+
         let mut latest = LATEST_WINDOWS.lock();
         latest.retain(|segment, _| site.segments.contains_key(segment.as_str()));
         latest.insert(
@@ -113,6 +115,7 @@ impl State {
             ),
         );
         drop(latest);
+
         let evaluated: BTreeSet<TagPath> = evaluated_inputs(site)
             .into_iter()
             .map(|(_, tag)| tag)
@@ -166,6 +169,7 @@ impl SegmentCalculator {
             devices: BTreeMap::new(),
             followed: BTreeMap::new(),
         };
+
         if context
             .cluster
             .read(|machine| machine.has_kept_owner(segment))
@@ -174,6 +178,7 @@ impl SegmentCalculator {
                 LATEST_WINDOWS.lock().remove(segment).unwrap_or_default();
             state.evaluator.compile(site);
         }
+
         let had_owner = context.cluster.read(|machine| {
             let grant = machine
                 .takeovers()
@@ -181,11 +186,10 @@ impl SegmentCalculator {
             let is_restored = machine.first_site_id() != machine.site_id();
             is_restored || grant.is_some_and(|grant| grant.cause != TakeoverCause::FirstOwner)
         });
-        state
-            .evaluator
-            .totals
-            .values()
-            .for_each(|total| total.lock().expects_previous = had_owner);
+        for total in state.evaluator.totals.values() {
+            total.lock().expects_previous = had_owner;
+        }
+
         state.index_tags(raw_readings);
         let inputs = TagInputs::new(
             context.me,
@@ -195,6 +199,7 @@ impl SegmentCalculator {
             Arc::clone(raw_readings),
         );
         state.follow_inputs(site, &inputs);
+
         let cluster = context.cluster.clone();
         let recorder = Arc::clone(&context.recorder);
         let previous_totals = PreviousTotals {
@@ -231,6 +236,7 @@ impl SegmentCalculator {
     pub(crate) fn update_total_alarm(&self, segment: &str, device: &Name, alarms: &OwnerAlarms) {
         let state = self.state.lock();
         let kind = SystemAlarm::TotalIncomplete;
+
         let totals = || {
             state
                 .evaluator
@@ -238,6 +244,7 @@ impl SegmentCalculator {
                 .iter()
                 .filter(|((tag, _), _)| tag.device() == device.as_str())
         };
+
         let omissions: Vec<String> = totals()
             .filter_map(|((tag, _), total)| {
                 total
@@ -252,6 +259,7 @@ impl SegmentCalculator {
             .filter(|(_, total)| total.lock().omission.is_some())
             .map(|((tag, _), _)| tag.to_string());
         let report = SystemReport::of_text(kind.id(device), text).with_causes(incomplete);
+
         let (is_acknowledged, is_shown) = self.cluster.read(|machine| {
             (
                 machine.is_owner_alarm_acknowledged(kind, device),
@@ -259,7 +267,9 @@ impl SegmentCalculator {
             )
         });
         if is_acknowledged && is_shown {
-            totals().for_each(|(_, total)| total.lock().omission = None);
+            for (_, total) in totals() {
+                total.lock().omission = None;
+            }
         }
 
         // A new owner restores the totals one by one, and must not announce them again.
@@ -269,6 +279,7 @@ impl SegmentCalculator {
                 .read(|machine| machine.recorded_report(&report.alarm))
                 .is_some_and(|recorded| recorded.causes.is_superset(&report.causes))
         };
+
         if is_acknowledged {
             alarms.set(kind, device, None);
         } else if is_restored || (report.active && !is_recorded()) {
@@ -292,13 +303,13 @@ impl SegmentCalculator {
         let windows: Vec<_> = windows.iter().map(Arc::downgrade).collect();
         let cluster = self.cluster.clone();
         let recorder = Arc::clone(&self.recorder);
+
         spawn(async move {
             let _thread = REFILL_THREAD.acquire().await;
             let refill_all = move || {
-                windows
-                    .iter()
-                    .filter_map(Weak::upgrade)
-                    .for_each(|window| refill_window(&window, &cluster, &recorder))
+                for window in windows.iter().filter_map(Weak::upgrade) {
+                    refill_window(&window, &cluster, &recorder);
+                }
             };
             if let Err(error) = spawn_blocking(refill_all).await {
                 tracing::warn!(%error, "windows of computed tags were not refilled from the history");
@@ -315,6 +326,7 @@ fn refill_window(shared: &Mutex<InputWindow>, cluster: &Cluster, recorder: &Reco
     let current = state.readings.last();
     let mut window = state.readings.emptied();
     drop(state);
+
     if let Some(current) = current {
         let (epoch, owner) = cluster.read(|machine| {
             let ownership = machine.ownership(tag.segment());
@@ -326,6 +338,7 @@ fn refill_window(shared: &Mutex<InputWindow>, cluster: &Cluster, recorder: &Reco
                     .unwrap_or_default(),
             )
         });
+
         let context = QueryContext {
             now_ms: clock::now().as_millis(),
             epoch,
@@ -338,6 +351,7 @@ fn refill_window(shared: &Mutex<InputWindow>, cluster: &Cluster, recorder: &Reco
             rows_max: REFILL_ROWS_MAX,
             interval_ms: 0,
         };
+
         match recorder.query(
             &Series::readings(tag.clone()),
             from_ms,
@@ -351,6 +365,7 @@ fn refill_window(shared: &Mutex<InputWindow>, cluster: &Cluster, recorder: &Reco
             }
         }
     }
+
     shared.lock().finish_refill(window);
 }
 
@@ -370,6 +385,7 @@ impl Calculator for SegmentCalculator {
         let now = clock::boot();
         let mut changes = vec![];
         let mut dropped = vec![];
+
         for (tag, inputs) in state
             .followed
             .get(device.as_str())
@@ -379,6 +395,7 @@ impl Calculator for SegmentCalculator {
             let (index, Some(raw)) = &state.devices[device.as_str()][*tag] else {
                 continue;
             };
+
             let (outcomes, is_incomplete) =
                 inputs.evaluate(&state.evaluator, *index, &self.inputs, now);
             if is_incomplete {
@@ -387,6 +404,7 @@ impl Calculator for SegmentCalculator {
             let Some((_, newest)) = outcomes.last() else {
                 continue;
             };
+
             let mut raw = raw.lock();
             raw.readings.set_input_age(newest.input_age);
             let mut shown = raw
@@ -402,6 +420,7 @@ impl Calculator for SegmentCalculator {
                 }
             }
         }
+
         changes.sort_by_key(|(at, ..)| *at);
         (
             changes
@@ -420,6 +439,7 @@ impl Calculator for SegmentCalculator {
         let Some(device_tags) = devices.get(device.as_str()) else {
             return vec![];
         };
+
         let mut round = Round::new(&self.inputs, clock::now());
         round.boot = Some(clock::boot());
         let mut readings = Vec::with_capacity(tags.len());
@@ -431,6 +451,7 @@ impl Calculator for SegmentCalculator {
             }
             readings.push(to_reading(outcome));
         }
+
         for (tag, total) in &round.new_totals {
             spawn(
                 self.previous_totals

@@ -55,6 +55,7 @@ impl PreviousTotals {
             .and_then(|sample| Some((sample.time, sample.value?.as_f64()?)));
         let is_recent =
             relayed.is_some_and(|(date, _)| clock::now().saturating_since(date) <= RELAYED_AGE_MAX);
+
         while total.strong_count() > 0 {
             let thread = SEARCH_THREAD.acquire().await;
             let sources = self.clone();
@@ -69,6 +70,7 @@ impl PreviousTotals {
                 total.lock().resume(previous);
                 return;
             }
+
             drop(thread);
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
@@ -83,6 +85,7 @@ impl PreviousTotals {
                 machine.nodes().keys().copied().collect::<Vec<_>>(),
             )
         });
+
         let local = self.recorder.positions();
         let has_no_more = |node: NodeId| {
             let Some(state) = self.peers.state(node) else {
@@ -93,6 +96,7 @@ impl PreviousTotals {
                 .filter(|(stream, _)| stream.segment == segment && stream.epoch < epoch);
             earlier.all(|(stream, next)| local.get(&stream).is_some_and(|local| *local >= next))
         };
+
         self.recorder.is_readable()
             && nodes
                 .into_iter()
@@ -105,21 +109,23 @@ impl PreviousTotals {
             .cluster
             .read(|machine| machine.site().tag(tag).map(|(_, spec)| spec.clone()))?;
         let unit = Unit::new(&spec.unit);
+
         let under_former_name = || {
             let found = spec.was.iter().filter_map(|former| {
                 let (total, former_unit) = self.last_recorded(&former.tag)?;
-                Some(former.factor.map_or((total, former_unit), |factor| {
-                    (
-                        PreviousTotal {
-                            value: total.value * factor,
-                            ..total
-                        },
-                        unit.clone(),
-                    )
-                }))
+                let Some(factor) = former.factor else {
+                    return Some((total, former_unit));
+                };
+
+                let converted = PreviousTotal {
+                    value: total.value * factor,
+                    ..total
+                };
+                Some((converted, unit.clone()))
             });
             found.max_by_key(|(total, _)| total.date.0)
         };
+
         newest(
             self.last_recorded(tag).or_else(under_former_name),
             relayed,
@@ -138,6 +144,7 @@ impl PreviousTotals {
             rows_max: REFILL_ROWS_MAX,
             interval_ms: 0,
         };
+
         let mut from_ms = now_ms - FIRST_SPAN_MS;
         let mut to_ms = context.now_ms;
         while self.recorder.is_readable() && to_ms > 0 && from_ms < to_ms {
@@ -154,11 +161,10 @@ impl PreviousTotals {
             {
                 Ok(Some(found)) => return Some(found),
                 Ok(None) => {
-                    (from_ms, to_ms) = (
-                        (from_ms - (now_ms - from_ms).abs() - FIRST_SPAN_MS).max(0),
-                        from_ms,
-                    )
+                    to_ms = from_ms;
+                    from_ms = (from_ms - (now_ms - from_ms).abs() - FIRST_SPAN_MS).max(0);
                 }
+                // The period has too many rows, so only its newer half is searched next.
                 Err(_) => from_ms += (to_ms - from_ms + 1) / 2,
             }
         }
@@ -178,8 +184,10 @@ fn last_value(history: &QueryResult) -> Option<Recorded> {
                 Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
             )
         };
+
         let row = (0..rows.len())
             .rfind(|row| rows.value[*row].is_finite() && (is_usable(*row) || is_uncertain(*row)))?;
+
         let time_ms = rows.time_ms[row];
         let gaps = history
             .gaps
@@ -190,6 +198,7 @@ fn last_value(history: &QueryResult) -> Option<Recorded> {
             .chain(rows.time_ms.get(row + 1).copied())
             .min()
             .unwrap_or(time_ms);
+
         let [date, held_until] = [time_ms, until_ms].map(Timestamp::from_millis);
         Some((
             PreviousTotal {
@@ -214,6 +223,7 @@ fn newest(
     let Some((total, recorded_unit)) = recorded else {
         return relayed;
     };
+
     match relayed.filter(|relayed| {
         relayed.date.as_millis() > total.date.as_millis() && recorded_unit == *unit
     }) {

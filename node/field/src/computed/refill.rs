@@ -35,6 +35,7 @@ pub(super) fn fill(window: &mut SlidingWindow, history: &QueryResult, unit: &str
             )
         })
     });
+
     // An unchanged value is recorded rarely. It is known to hold until the next gap, unless a
     // sample that is not good comes first.
     let mut held_until = 0.0;

@@ -65,6 +65,7 @@ impl Moments {
         if added <= 0.0 {
             return;
         }
+
         let is_first = self.duration == 0.0;
         self.min = if is_first {
             other.min
@@ -77,6 +78,7 @@ impl Moments {
             self.max.max(other.max)
         };
         self.increase += other.increase * fraction;
+
         let share = added / (self.duration + added);
         let time_difference = other.mean_time - self.mean_time;
         let value_difference = other.mean_value - self.mean_value;
@@ -84,6 +86,7 @@ impl Moments {
             other.time_time * fraction + self.duration * share * time_difference * time_difference;
         self.time_value += other.time_value * fraction
             + self.duration * share * time_difference * value_difference;
+
         self.mean_time += share * time_difference;
         self.mean_value += share * value_difference;
         self.duration += added;
@@ -160,11 +163,13 @@ impl SlidingWindow {
         let Some(last) = &mut self.last else {
             return 0.0;
         };
+
         let step = time - last.time - elapsed;
         let is_false_gap = (time - last.time).abs() > self.join_max && elapsed <= self.join_max;
         if !is_false_gap && step.abs() <= self.join_max {
             return 0.0;
         }
+
         last.time += step;
         for bucket in &mut self.buckets {
             bucket.start += step;
@@ -218,6 +223,7 @@ impl SlidingWindow {
         } else {
             to.value - from.value
         };
+
         let oldest = to.time - self.length;
         let mut start = from.time.max(oldest);
         while start < to.time {
@@ -240,6 +246,7 @@ impl SlidingWindow {
             }
             start = end;
         }
+
         while self
             .buckets
             .front()
@@ -277,6 +284,7 @@ impl SlidingWindow {
             sum.min = sum.min.min(last.value);
             sum.max = sum.max.max(last.value);
         }
+
         let coverage = sum.duration / self.length;
         if coverage >= COVERAGE_MIN {
             Ok(sum)

@@ -111,6 +111,7 @@ impl OwnerContext {
                 earlier.push(latest.sample.time);
             }
         }
+
         Lead::after(&earlier, clock::boot(), clock::now())
     }
 }

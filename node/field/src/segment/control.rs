@@ -58,8 +58,10 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
     edits.mark_changed();
     let mut checks = interval(CHECK_INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     ctx.ready();
     control.update_takeover();
+
     // The loop runs after each applied entry, and a job that it starts usually runs only once the
     // loop waits again. Work that visits every bus therefore belongs in a branch below, or it would
     // delay each setpoint.
@@ -67,6 +69,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
         ctx.progress();
         control.handle_takeover_events();
         control.start_jobs();
+
         tokio::select! {
             biased;
             () = ctx.cancelled() => return Ok(()),
@@ -89,6 +92,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             changed = applied.changed() => if changed.is_err() { return Ok(()) },
         }
     }
+
     // The segment has a successor, so each job exits before its next step. The lease can still end
     // while the buses close.
     loop {
@@ -189,6 +193,7 @@ impl Control {
             .context
             .cluster
             .read(|machine| EarlierTrips::new(machine, &segment.name, segment.epoch));
+
         Self {
             segment,
             inherited_until,
@@ -208,6 +213,7 @@ impl Control {
     fn follow_edit(&mut self) {
         let segment = self.segment.current();
         let old = std::mem::replace(&mut self.segment, Arc::clone(&segment));
+
         let next = Takeover::new(
             &segment.site,
             &segment.name,
@@ -217,6 +223,7 @@ impl Control {
         );
         self.takeover
             .reconfigure(next, |device| segment.continues(&old, device));
+
         let interrupted_before = self.interrupted.len();
         segment.context.cluster.read(|machine| {
             let has_restarted = |tag: &TagPath| {
@@ -228,6 +235,7 @@ impl Control {
                     .is_some_and(|record| has_restarted(&record.tag))
             }));
         });
+
         if self.interrupted.len() > interrupted_before {
             self.inherited_at = Instant::now();
         }
@@ -250,6 +258,7 @@ impl Control {
         let now = clock::now();
         let segment = Arc::clone(&self.segment);
         let progress = |device: &Name| progress_of(&segment, device);
+
         for device in self.takeover.handle_progress(devices, progress, now) {
             let decisions = self.reconcile(device);
             for policy in Policy::behind_commands(&segment, device, &decisions) {
@@ -257,6 +266,7 @@ impl Control {
             }
             self.takeover.handle_read(device, decisions, now);
         }
+
         for (interlock, reason) in self.earlier_trips.take_trips(
             &segment.site,
             &|tag| good_value(&segment, tag),
@@ -264,6 +274,7 @@ impl Control {
         ) {
             segment.interlocks.trip(&interlock, reason);
         }
+
         self.takeover.handle_timeout(clock::boot());
     }
 
@@ -277,6 +288,7 @@ impl Control {
             .context
             .cluster
             .read(|machine| reconcile_device(machine, device, &readings));
+
         for output in self.earlier_trips.handle_read(
             &segment.site,
             device,
@@ -295,13 +307,15 @@ impl Control {
                 // The setpoint has no open command, or its policy ends that command.
                 continue;
             }
-            if segment
+
+            let is_left_to_outage_check = segment
                 .context
                 .cluster
-                .read(|machine| output.is_left_to_outage_check(machine))
-            {
+                .read(|machine| output.is_left_to_outage_check(machine));
+            if is_left_to_outage_check {
                 continue;
             }
+
             let applied = self.inherited_until;
             let code = ErrorCode::WriteFailed;
             let reason = "the tag went to its safe value before the takeover, after the command was accepted".to_owned();
@@ -316,6 +330,7 @@ impl Control {
                 },
             );
         }
+
         // A correction of the time can precede the takeover, which then looks short. A clock that
         // was set late is therefore not enough.
         if StartClock::of(&segment.context.cluster) != StartClock::Trusted {
@@ -333,6 +348,7 @@ impl Control {
                 }
             }
         }
+
         decisions
     }
 
@@ -412,6 +428,7 @@ impl Control {
                 .map(|record| record.id)
                 .collect()
         });
+
         self.started
             .retain(|id, running| running.is_some() || outstanding.contains(id));
         self.interrupted.retain(|id| self.started.contains_key(id));
@@ -427,6 +444,7 @@ impl Control {
             if !Arc::ptr_eq(machine.site(), &segment.site) {
                 return vec![];
             }
+
             let has_job = |id: &CommandId| {
                 self.started
                     .get(id)
@@ -439,6 +457,7 @@ impl Control {
                     || record.log_index <= self.inherited_until;
                 assignment::is_overdue(machine, record, now, is_inherited.then_some(inherited_for))
             };
+
             let commands = assignment::commands_from(
                 machine,
                 &segment.name,
@@ -452,11 +471,13 @@ impl Control {
                 .map(|(record, _)| (is_overdue(&record), record))
                 .collect()
         });
+
         for (is_overdue, record) in executable {
             let Some(runner) = Runner::new(Arc::clone(&segment), Arc::clone(&record), is_overdue)
             else {
                 continue;
             };
+
             let is_inherited =
                 self.interrupted.remove(&record.id) || record.log_index <= self.inherited_until;
             let Some(execution) = Execution::for_command(&runner, is_inherited) else {

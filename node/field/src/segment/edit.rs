@@ -59,11 +59,15 @@ impl Segment {
             site: Arc::clone(site),
             ..self.clone()
         };
+
         for device in &edit.changed {
             self.stop_jobs(device);
-            self.bus_of(device).inspect(|bus| bus.retire(device));
+            if let Some(bus) = self.bus_of(device) {
+                bus.retire(device);
+            }
             next.runs.remove(device);
         }
+
         if edit.changed.is_empty() {
             self.recording.apply_config(site);
         } else {
@@ -79,6 +83,7 @@ impl Segment {
                 clock::boot(),
             ));
         }
+
         self.interlocks.reconfigure(site, &self.name);
         next.buses
             .retain(|address, _| !edit.addresses.contains_key(address));

@@ -124,15 +124,16 @@ impl InterlockEntry {
     /// Trips the interlock if a reading since the last call violated the requirement.
     fn handle_violation(&self, record: RecordedInterlock) {
         let mut state = self.state.lock();
-        let requirement = match self
-            .monitor
-            .as_ref()
-            .and_then(|monitor| monitor.take_violation(clock::boot()))
-        {
+        let Some(monitor) = &self.monitor else {
+            return;
+        };
+
+        let requirement = match monitor.take_violation(clock::boot()) {
             Some(Violation::False) => Requirement::Violated(self.not_met.clone()),
             Some(Violation::Undecidable(reason)) => Requirement::Indeterminate(reason),
             None => return,
         };
+
         self.excuse(&requirement, &mut state, record);
         state.handle(requirement, record, clock::boot());
     }
@@ -167,6 +168,7 @@ impl InterlockEvaluator {
             time_corrections,
             wakeup: Arc::default(),
         };
+
         evaluator.reconfigure(site, segment);
         evaluator
     }
@@ -177,6 +179,7 @@ impl InterlockEvaluator {
     pub fn reconfigure(&self, site: &Arc<SiteSpec>, segment: &str) {
         let old = self.config();
         let mut changed = ChangedInputs::new(&old.site, site);
+
         let mut interlocks = vec![];
         for (name, spec) in of_segment(site, segment) {
             let mut entry = InterlockEntry {
@@ -194,6 +197,7 @@ impl InterlockEvaluator {
                 state: Arc::new(Mutex::new(Interlock::new(spec, clock::boot()))),
                 awaited: Mutex::default(),
             };
+
             let times = (clock::boot(), entry.state.lock().grace_until());
             let restarted = entry
                 .require
@@ -201,6 +205,7 @@ impl InterlockEvaluator {
                 .flat_map(Expression::tags)
                 .filter(|tag| changed.contains(tag));
             entry.awaited = Mutex::new(restarted.map(|tag| (tag, times)).collect());
+
             self.start(
                 &mut entry,
                 spec,
@@ -209,6 +214,7 @@ impl InterlockEvaluator {
             );
             interlocks.push(entry);
         }
+
         *self.config.write() = Arc::new(Config {
             site: Arc::clone(site),
             interlocks,
@@ -232,16 +238,9 @@ impl InterlockEvaluator {
             {
                 previous.monitor.clone()
             }
-            _ => entry
-                .require
-                .clone()
-                .ok()
-                .map(|requirement| Monitor::new(requirement, spec.max_age, site))
-                .inspect(|monitor| {
-                    self.inputs.connect(monitor);
-                    monitor.set_wakeup(Some(&self.wakeup), clock::boot());
-                }),
+            _ => self.connect_monitor(entry, spec, site),
         };
+
         if let Some(previous) = previous {
             // A monitor that is replaced does not get the rest of its poll.
             if let (Some(old), Some(new)) = (&previous.monitor, &entry.monitor)
@@ -250,9 +249,11 @@ impl InterlockEvaluator {
                 old.flush();
             }
             previous.handle_violation(record);
+
             for (tag, times) in previous.awaited.lock().iter() {
                 entry.awaited.get_mut().entry(tag.clone()).or_insert(*times);
             }
+
             entry.state = Arc::clone(&previous.state);
             entry.state.lock().reconfigure(spec);
         } else {
@@ -262,6 +263,22 @@ impl InterlockEvaluator {
                 .lock()
                 .handle(requirement, record, clock::boot());
         }
+    }
+
+    /// Creates the monitor of an entry, and connects it to the readings. Returns `None` if the
+    /// requirement cannot be evaluated.
+    fn connect_monitor(
+        &self,
+        entry: &InterlockEntry,
+        spec: &InterlockSpec,
+        site: &SiteSpec,
+    ) -> Option<Arc<Monitor>> {
+        let requirement = entry.require.clone().ok()?;
+
+        let monitor = Monitor::new(requirement, spec.max_age, site);
+        self.inputs.connect(&monitor);
+        monitor.set_wakeup(Some(&self.wakeup), clock::boot());
+        Some(monitor)
     }
 
     fn config(&self) -> Arc<Config> {
@@ -277,6 +294,7 @@ impl InterlockEvaluator {
             return;
         }
         *known = corrections;
+
         let config = self.config();
         let now = clock::boot();
         for interlock in &config.interlocks {
@@ -295,11 +313,12 @@ impl InterlockEvaluator {
     fn update_awaited(&self, interlock: &InterlockEntry) {
         interlock.awaited.lock().retain(|tag, (since, until)| {
             let now = clock::boot();
-            now < *until
-                && self
-                    .inputs
-                    .last_good(tag)
-                    .is_none_or(|(_, age)| age >= now.saturating_since(*since))
+            if now >= *until {
+                return false;
+            }
+
+            let last_good = self.inputs.last_good(tag);
+            last_good.is_none_or(|(_, age)| age >= now.saturating_since(*since))
         });
     }
 
@@ -374,6 +393,7 @@ impl InterlockEvaluator {
             drop(state);
             self.update_awaited(interlock);
         }
+
         evaluation
     }
 
@@ -447,42 +467,50 @@ impl InterlockEvaluator {
     /// interlock does. The tag's safe value is never blocked.
     pub fn check_write(&self, tag: &TagPath, value: &Value) -> Option<Blocked> {
         let config = self.config();
-        if config
+        let is_safe_value = config
             .site
             .tag(tag)
-            .is_some_and(|(_, spec)| spec.is_safe(value))
-        {
+            .is_some_and(|(_, spec)| spec.is_safe(value));
+        if is_safe_value {
             return None;
         }
-        config
-            .interlocks
-            .iter()
-            .filter(|interlock| interlock.tags.contains(tag))
-            .find_map(|interlock| {
-                if self
-                    .cluster
-                    .read(|machine| machine.accept_as_stop(tag, Some(value), "").is_some())
-                {
-                    return None;
-                }
-                let record = self.recorded(&interlock.name);
-                let settled = self.evaluate_settled(interlock);
-                let is_settled = settled.is_some();
-                let requirement = settled.unwrap_or_else(|| self.evaluate(interlock));
-                interlock.handle_violation(record);
-                let mut state = interlock.state.lock();
-                interlock.excuse(&requirement, &mut state, record);
-                let reason = block_reason(state.verdict(), &requirement, record)?;
-                let is_known = match state.verdict() {
-                    Verdict::Unknown => false,
-                    Verdict::Healthy => is_settled,
-                    Verdict::Tripped(_) => true,
-                };
-                Some(Blocked {
-                    reason: format!("interlock {}: {reason}", interlock.name),
-                    is_known,
-                })
-            })
+
+        for interlock in &config.interlocks {
+            if !interlock.tags.contains(tag) {
+                continue;
+            }
+
+            let is_stop = self
+                .cluster
+                .read(|machine| machine.accept_as_stop(tag, Some(value), "").is_some());
+            if !is_stop && let Some(blocked) = self.check_interlock(interlock) {
+                return Some(blocked);
+            }
+        }
+        None
+    }
+
+    /// Returns why one interlock blocks writes to its tags right now, or `None` if it does not.
+    fn check_interlock(&self, interlock: &InterlockEntry) -> Option<Blocked> {
+        let record = self.recorded(&interlock.name);
+        let settled = self.evaluate_settled(interlock);
+        let is_settled = settled.is_some();
+        let requirement = settled.unwrap_or_else(|| self.evaluate(interlock));
+        interlock.handle_violation(record);
+
+        let mut state = interlock.state.lock();
+        interlock.excuse(&requirement, &mut state, record);
+        let reason = block_reason(state.verdict(), &requirement, record)?;
+
+        let is_known = match state.verdict() {
+            Verdict::Unknown => false,
+            Verdict::Healthy => is_settled,
+            Verdict::Tripped(_) => true,
+        };
+        Some(Blocked {
+            reason: format!("interlock {}: {reason}", interlock.name),
+            is_known,
+        })
     }
 
     /// Returns whether an interlock forces a tag of the device, or has no verdict yet.
@@ -496,9 +524,11 @@ impl InterlockEvaluator {
             else {
                 continue;
             };
+
             let record = self.recorded(&interlock.name);
             let holds = self.evaluate(interlock) == Requirement::Holds;
             interlock.handle_violation(record);
+
             let state = interlock.state.lock();
             if state.forces(record) {
                 return Some(Restriction::Protected(format!(
@@ -506,12 +536,14 @@ impl InterlockEvaluator {
                     interlock.name
                 )));
             }
+
             // The verdict follows a violated requirement only at the next evaluation.
             let is_about_to_trip = *state.verdict() == Verdict::Healthy && !holds;
             if (*state.verdict() == Verdict::Unknown || is_about_to_trip) && !record.is_defeated {
                 restriction = Some(Restriction::Undecided);
             }
         }
+
         restriction
     }
 
@@ -533,11 +565,13 @@ impl InterlockEvaluator {
             Ok(expression) => expression,
             Err(error) => return Requirement::Indeterminate(error.clone()),
         };
+
         let evaluated = expression.eval(&InputsWithMaxAge {
             inputs: &self.inputs,
             max_age: interlock.max_age,
         });
         self.await_inputs_after_time_correction();
+
         match evaluated.as_bool() {
             Some(true) => Requirement::Holds,
             Some(false) => Requirement::Violated(interlock.not_met.clone()),
@@ -583,13 +617,14 @@ fn read_recorded(machine: &Machine, interlock: &Name, epoch: Epoch) -> RecordedI
     let Some(status) = machine.interlock(interlock.as_str()) else {
         return RecordedInterlock::default();
     };
+
     let state = &status.state;
     let is_own_epoch = status.is_current && state.epoch == epoch;
-    let tripped = state
-        .verdict
-        .as_ref()
-        .filter(|_| is_own_epoch)
-        .map(|verdict| matches!(verdict, ReportedVerdict::Tripped { .. }));
+    let tripped = match &state.verdict {
+        Some(verdict) if is_own_epoch => Some(matches!(verdict, ReportedVerdict::Tripped { .. })),
+        _ => None,
+    };
+
     RecordedInterlock {
         tripped,
         is_latched: state.latched,

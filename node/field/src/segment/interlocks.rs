@@ -51,15 +51,18 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
     };
     task.check_timing();
     ctx.ready();
+
     loop {
         ctx.progress();
         if task.segment.handover.is_cancelled() {
             return Ok(());
         }
+
         task.follow_edit();
         let is_verdict_waiting = task.evaluate();
         task.serve_stopped_buses();
         task.report_owner_alarms();
+
         tokio::select! {
             biased;
             () = ctx.cancelled() => return Ok(()),
@@ -98,6 +101,7 @@ impl InterlockTask {
                     .is_ok_and(|device| segment.continues(&self.segment, &device))
             };
             self.trips.retain(continues);
+
             self.segment = segment;
             self.outputs = None;
             self.check_timing();
@@ -133,6 +137,7 @@ impl InterlockTask {
             let forced: Vec<_> = std::mem::take(&mut self.trips.unreported)
                 .into_iter()
                 .collect();
+
             let level = self
                 .segment
                 .context
@@ -153,6 +158,7 @@ impl InterlockTask {
                 finished,
                 found_on,
             };
+
             let cluster = self.segment.context.cluster.clone();
             self.reports.spawn(async move {
                 let deadline = Instant::now() + REPORT_TIMEOUT;
@@ -175,6 +181,7 @@ impl InterlockTask {
                 }
             });
         }
+
         is_verdict_waiting
     }
 
@@ -216,6 +223,7 @@ impl InterlockTask {
         if !self.alarm_reports.is_empty() {
             return;
         }
+
         let segment = &self.segment;
         let reports = segment.context.cluster.read(|machine| {
             segment
@@ -225,12 +233,14 @@ impl InterlockTask {
         if reports.is_empty() {
             return;
         }
+
         let report = AlarmCommand::ReportOwner {
             node: segment.context.me,
             segment: segment.name.clone(),
             epoch: segment.epoch,
             reports,
         };
+
         let cluster = segment.context.cluster.clone();
         self.alarm_reports.spawn(async move {
             if let Err(error) = cluster

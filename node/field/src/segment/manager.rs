@@ -59,6 +59,7 @@ pub async fn run(context: OwnerContext, ctx: Context) -> Result<(), ChildError> 
         "{}/{SEGMENTS}",
         parent.rsplit_once('/').map_or("", |(parent, _)| parent)
     );
+
     let system = ctx.system().clone();
     let mut manager = SegmentManager {
         read_only_policy: ReadOnlyPolling::new(context.terms, clock::boot()),
@@ -73,27 +74,33 @@ pub async fn run(context: OwnerContext, ctx: Context) -> Result<(), ChildError> 
         must_check_buses: true,
     };
     manager.stop_orphaned_segments().await?;
+
     let mut state_watch = manager.context.cluster.state_watch();
     let mut session = manager.context.lease_handle.session();
     let mut tree = ctx.system().changes();
     let mut next_bus_check = Instant::now();
     ctx.ready();
+
     loop {
         ctx.progress();
         let held = *session.borrow_and_update();
         manager
             .read_only_policy
             .handle_session(held.is_some(), clock::boot());
+
         // Read-only polling of a device must stop before the device is taken over.
         let wanted = manager.wanted_read_only();
         manager.stop_read_only(&wanted).await?;
         manager.reconcile(held).await?;
         manager.start_read_only(wanted).await;
-        if std::mem::take(&mut manager.must_check_buses) {
+
+        if manager.must_check_buses {
+            manager.must_check_buses = false;
             manager.retry_quarantined().await;
             manager.report_quarantines();
             next_bus_check = Instant::now() + CHECK_INTERVAL;
         }
+
         let next_check = manager
             .release_due_at
             .values()
@@ -110,6 +117,7 @@ pub async fn run(context: OwnerContext, ctx: Context) -> Result<(), ChildError> 
         }
         manager.must_check_buses = true;
     }
+
     manager.stop_read_only(&BTreeMap::new()).await?;
     manager.stop_in_order().await?;
     manager.reconcile(None).await?;
@@ -146,9 +154,11 @@ impl SegmentManager {
             .into_iter()
             .filter_map(|child| Some(child.path.strip_prefix(&prefix)?.to_owned()))
             .collect();
+
         for segment in orphaned.iter().filter(|path| !path.contains('/')) {
             self.stop_subtree(segment).await?;
         }
+
         self.context.bus_registry.lock().clear();
         self.context.lease_handle.set_controlling(None);
         Ok(())
@@ -164,6 +174,7 @@ impl SegmentManager {
                 machine.site_version(),
             )
         });
+
         // A segment is stopped and taken over again if it belongs to another session, or if it has
         // stopped and its successor is withdrawn.
         let is_current = |name: &String, running: &RunningSegment| {
@@ -173,26 +184,25 @@ impl SegmentManager {
             Some(running.segment.session) == session
                 && (running.phase() == Phase::Running || is_handed_over)
         };
-        let epochs = self
-            .controlled
-            .iter()
-            .map(|(name, running)| {
-                (
-                    name.clone(),
-                    if is_current(name, running) {
-                        running.segment.epoch
-                    } else {
-                        Epoch(0)
-                    },
-                )
-            })
-            .collect();
+
+        let mut epochs = BTreeMap::new();
+        for (name, running) in &self.controlled {
+            let epoch = if is_current(name, running) {
+                running.segment.epoch
+            } else {
+                // No grant has epoch 0, so the steps disconnect this segment.
+                Epoch(0)
+            };
+            epochs.insert(name.clone(), epoch);
+        }
+
         let was_released = |segment: &str, epoch: Epoch| {
             self.release_due_at
                 .contains_key(&(segment.to_owned(), epoch))
         };
         let steps = assignment::steps(&assignments, &epochs, was_released);
         self.must_check_buses |= !steps.is_empty();
+
         for step in steps {
             match step {
                 Step::Disconnect { segment, .. } => {
@@ -202,7 +212,11 @@ impl SegmentManager {
                         && running.map(|running| running.segment.session) == session;
                     if !is_planned {
                         self.disconnect(&segment).await?;
-                    } else if self.stop(&segment).is_some() {
+                        continue;
+                    }
+
+                    let has_stopped = self.stop(&segment).is_some();
+                    if has_stopped {
                         self.disconnect(&segment).await?;
                         // The next recording starts at once, and would hide the samples of this one
                         // that share its first millisecond.
@@ -211,10 +225,11 @@ impl SegmentManager {
                 }
                 Step::Release { segment, epoch } => self.release(session, segment, epoch).await?,
                 Step::TakeOver { segment, epoch } => {
-                    let Some(session) = session.filter(|_| !self.controlled.contains_key(&segment))
-                    else {
+                    let Some(session) = session else { continue };
+                    if self.controlled.contains_key(&segment) {
                         continue;
-                    };
+                    }
+
                     self.take_over(Segment::open(
                         self.context.clone(),
                         segment,
@@ -226,11 +241,13 @@ impl SegmentManager {
                 }
             }
         }
+
         self.release_due_at.retain(|(segment, epoch), _| {
             assignments
                 .get(segment)
                 .is_some_and(|assigned| assigned.epoch == *epoch)
         });
+
         if self.update_buses(&site).await {
             self.confirm_site(session, version);
         }
@@ -241,18 +258,21 @@ impl SegmentManager {
     /// whether all outdated buses have ended.
     async fn update_buses(&mut self, site: &Arc<SiteSpec>) -> bool {
         for (name, running) in &mut self.controlled {
-            if running.apply_config(site) {
+            let has_new_snapshot = running.apply_config(site);
+            if has_new_snapshot {
                 register_buses(&self.context, name, running.segment.factories());
                 self.must_check_buses = true;
             }
             setpoint_history::record(&running.segment);
         }
+
         let closing: Vec<_> = self
             .controlled
             .values()
             .flat_map(RunningSegment::closing_buses)
             .cloned()
             .collect();
+
         if self.must_check_buses {
             let tree = self
                 .system
@@ -264,6 +284,7 @@ impl SegmentManager {
                 running.start_buses(&tree, &closing).await;
             }
         }
+
         closing.is_empty()
     }
 
@@ -289,6 +310,7 @@ impl SegmentManager {
         let Some(running) = self.controlled.get_mut(segment) else {
             return Some(false);
         };
+
         running.stop();
         if let Phase::Stopped { is_settled } = running.phase() {
             Some(is_settled)
@@ -300,20 +322,18 @@ impl SegmentManager {
     /// Stops all segments in order, for as long as the lease lasts.
     async fn stop_in_order(&mut self) -> Result<(), ChildError> {
         self.controlled.values_mut().for_each(RunningSegment::stop);
+
         let mut session = self.context.lease_handle.session();
         while self
             .controlled
             .values()
             .any(|running| running.phase() == Phase::Stopping)
         {
-            let Some(remaining) = self
-                .context
-                .lease_handle
-                .remaining()
-                .filter(|remaining| !remaining.is_zero())
-            else {
+            let remaining = self.context.lease_handle.remaining().unwrap_or_default();
+            if remaining.is_zero() {
                 break;
-            };
+            }
+
             tokio::select! {
                 _ = session.changed() => break,
                 ended = self.progress() => ended?,
@@ -326,11 +346,13 @@ impl SegmentManager {
     async fn take_over(&mut self, segment: Arc<Segment>) {
         let name = segment.name.clone();
         let epoch = segment.epoch;
+
         // Publish this before the first connection is made, because opening a new session waits
         // until no segment is controlled.
         self.context
             .lease_handle
             .set_controlling(Some(segment.session));
+
         // Log before the segment's tasks start, so that this line precedes their first connection
         // and their own log lines.
         tracing::info!(segment = name, epoch = epoch.0, "taking a segment over");
@@ -339,6 +361,7 @@ impl SegmentManager {
             self.publish_controlling_session();
             return;
         }
+
         register_buses(&self.context, &name, segment.factories());
         let children = self
             .system
@@ -376,12 +399,14 @@ impl SegmentManager {
                 *epoch == polled.epoch && Arc::ptr_eq(site, &polled.site)
             })
         };
+
         let obsolete: Vec<String> = self
             .read_only
             .iter()
             .filter(|(name, polled)| !is_current(name, polled))
             .map(|(name, _)| name.clone())
             .collect();
+
         for name in obsolete {
             self.read_only.remove(&name);
             self.stop_subtree(&name).await?;
@@ -395,6 +420,7 @@ impl SegmentManager {
             if self.read_only.contains_key(&name) {
                 continue;
             }
+
             let polled = ReadOnlySegment::open(&self.context, &name, epoch, site);
             if let Err(error) = self
                 .children
@@ -404,6 +430,7 @@ impl SegmentManager {
                 tracing::error!(segment = name, %error, "failed to start read-only polling of a segment");
                 continue;
             }
+
             tracing::warn!(
                 segment = name,
                 epoch = epoch.0,
@@ -423,6 +450,7 @@ impl SegmentManager {
             recording.stop(clock::boot());
             tracing::info!(segment = name, "stopped controlling a segment");
         }
+
         self.publish_controlling_session();
         Ok(())
     }
@@ -440,6 +468,7 @@ impl SegmentManager {
             }
             Ok(()) => {}
         }
+
         self.context
             .bus_registry
             .lock()
@@ -461,6 +490,7 @@ impl SegmentManager {
             return Ok(());
         };
         self.disconnect(&segment).await?;
+
         // A frame that was sent just before its connection was closed can still take effect. Wait
         // that long, because the successor starts as soon as the release is committed.
         let delay = if is_settled {
@@ -468,6 +498,7 @@ impl SegmentManager {
         } else {
             self.context.max_write_effect()
         };
+
         let due_at = self
             .release_due_at
             .entry((segment.clone(), epoch))
@@ -494,13 +525,13 @@ impl SegmentManager {
             .cluster
             .read(|machine| machine.site_version_to_confirm(session))
             .is_some_and(|wanted| wanted <= version);
-        if !is_wanted
-            || self
-                .confirmation_started_at
-                .is_some_and(|at| at.elapsed() < RELEASE_RETRY_DELAY)
-        {
+        let has_just_started = self
+            .confirmation_started_at
+            .is_some_and(|at| at.elapsed() < RELEASE_RETRY_DELAY);
+        if !is_wanted || has_just_started {
             return;
         }
+
         self.confirmation_started_at = Some(Instant::now());
         let cluster = self.context.cluster.clone();
         let me = self.context.me;
@@ -508,6 +539,7 @@ impl SegmentManager {
         // A connection that stays open for other devices may retransmit a frame for twice the write
         // timeout.
         let max_write_effect = max_write_effect.max(self.context.write_timeout * 2);
+
         spawn(async move {
             // A frame that was sent just before its connection was reset can still take effect.
             // Wait that long, because the next owner starts as soon as this entry is committed.
@@ -544,6 +576,7 @@ impl SegmentManager {
                 .collect();
             self.retries.update(buses.into_iter())
         };
+
         for path in due {
             tracing::info!(path, "retrying a quarantined bus");
             if let Err(error) = self.system.release(&path).await {
@@ -561,16 +594,18 @@ impl SegmentManager {
         for segment in self.segments() {
             let device_states =
                 quarantine::states(segment, self.children.path(), &tree, &self.retries);
-            device_states
-                .iter()
-                .filter_map(|state| state.quarantined_device())
-                .for_each(|device| {
-                    segment
-                        .recording
-                        .mark_not_polled(device, BadReason::Quarantined, clock::boot())
-                });
+            for state in &device_states {
+                if let Some(device) = state.quarantined_device() {
+                    segment.recording.mark_not_polled(
+                        device,
+                        BadReason::Quarantined,
+                        clock::boot(),
+                    );
+                }
+            }
             states.extend(device_states);
         }
+
         let has_failed = |segment: &&String| {
             let path = format!("{}/{segment}", self.children.path());
             tree.iter()
@@ -579,13 +614,14 @@ impl SegmentManager {
         self.context
             .health
             .set_failed_segments(self.controlled.keys().filter(has_failed).cloned().collect());
+
         let changes = self
             .context
             .cluster
             .read(|machine| quarantine::changes(machine, self.context.me, states.into_iter()));
-        changes
-            .into_iter()
-            .for_each(|command| self.propose(command));
+        for command in changes {
+            self.propose(command);
+        }
     }
 
     /// Proposes in the background. A lost proposal is still due at the next check, and is repeated
@@ -602,6 +638,7 @@ fn register_buses(context: &OwnerContext, segment: &str, buses: &Buses) {
         segment: segment.to_owned(),
         address: address.clone(),
     };
+
     let mut registry = context.bus_registry.lock();
     registry.retain(|key, _| key.segment != segment);
     registry.extend(

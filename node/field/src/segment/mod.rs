@@ -37,6 +37,7 @@ use crate::telemetry::alarm_feed::AlarmFeed;
 use crate::telemetry::inputs::TagInputs;
 use crate::telemetry::raw_readings::RawReadings;
 use crate::telemetry::sink::{BusSink, Listeners};
+use labkeeper_drivers::WriteDenied;
 use labkeeper_drivers::bus::{
     BusFactory, BusHandle, BusOptions, BusSpec, LeaseCheck, WriteRules, buses,
 };
@@ -114,17 +115,20 @@ pub(crate) fn open_buses(
             write_timeout,
             ..
         } = *context;
+
         let node = context.name.to_string();
         let mqtt = context.mqtt.clone();
         let mut python = context.python.clone();
         let lease_handle = context.lease_handle.clone();
         python.lease_remaining = Arc::new(move || lease_handle.remaining_of(session));
         let rules = Arc::clone(&rules);
+
         let protocols = labkeeper_drivers::ProtocolSettings {
             mqtt,
             python,
             calculator: calculator.clone(),
         };
+
         let lease_handle = context.lease_handle.clone();
         let options = BusOptions {
             node,
@@ -137,6 +141,7 @@ pub(crate) fn open_buses(
             lease_check: lease_check(&spec),
             has_lease: Arc::new(move || !lease_handle.remaining_of(session).is_zero()),
         };
+
         let sink = BusSink::new(
             &spec,
             context.latest.clone(),
@@ -149,6 +154,7 @@ pub(crate) fn open_buses(
             BusHandle::open(spec, options, Arc::new(sink), Arc::new(NodeClock)),
         )
     };
+
     buses(devices.into_iter()).into_iter().map(open).collect()
 }
 
@@ -175,6 +181,7 @@ impl Segment {
             context.peers.clone(),
             raw_readings.clone(),
         );
+
         let mut segment = Self {
             interlocks: Arc::new(InterlockEvaluator::new(
                 context.cluster.clone(),
@@ -223,13 +230,14 @@ impl Segment {
         for (name, _) in &devices {
             self.runs.entry(name.clone()).or_default();
         }
+
         let lease_check = |bus: &BusSpec| -> LeaseCheck {
             let effect = effect::longest(bus.devices.values());
             let lease_handle = context.lease_handle.clone();
             let cluster = context.cluster.clone();
             let bus = bus.address.clone();
             Arc::new(move || {
-                lease_handle.check_write_fence(session, effect, || {
+                let check_move = || {
                     let is_move_pending =
                         cluster.read(|machine| machine.is_move_pending(&bus, session));
                     if is_move_pending {
@@ -237,9 +245,13 @@ impl Segment {
                     } else {
                         Ok(())
                     }
-                })
+                };
+                lease_handle
+                    .check_write_fence(session, effect, check_move)
+                    .map_err(WriteDenied::from)
             })
         };
+
         let listeners = Listeners {
             raw_readings: &self.raw_readings,
             alarm_feed: &self.alarm_feed,
@@ -254,6 +266,7 @@ impl Segment {
             interlocks: Arc::clone(&self.interlocks),
             outputs: Arc::clone(&self.outputs),
         });
+
         let buses = open_buses(
             context,
             (self.epoch, session),
@@ -307,6 +320,7 @@ impl Segment {
         let Some(spec) = self.site.devices.get(device) else {
             return BTreeMap::new();
         };
+
         let local_sample = |tag: &Name| {
             let measured = self
                 .context
@@ -325,6 +339,7 @@ impl Segment {
         // `not-controlled` and a drain wait for the report of a takeover, and it never becomes
         // outdated.
         let must_arrive = matches!(command, LogCommand::ReportTakeover { .. });
+
         spawn(async move {
             loop {
                 // Retrying is safe, because the state machine applies each report only once.
@@ -342,7 +357,10 @@ impl Segment {
                     }
                     Err(error) => tracing::warn!(%error, "a segment report could not be delivered"),
                 }
-                if proposed.is_ok() || !must_arrive || *held.borrow() != Some(session) {
+
+                let must_repeat =
+                    proposed.is_err() && must_arrive && *held.borrow() == Some(session);
+                if !must_repeat {
                     break;
                 }
             }

@@ -67,6 +67,7 @@ impl OwnerAlarms {
         if now < wanted.compare_at {
             return vec![];
         }
+
         wanted.reports.retain(|alarm, _| {
             let device = SystemAlarm::parse(alarm.as_str())
                 .and_then(|(_, device)| machine.site().devices.get(device));

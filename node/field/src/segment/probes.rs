@@ -61,6 +61,7 @@ pub async fn run(context: ProbeContext, ctx: Context) -> Result<(), ChildError> 
         outputs: DifferingOutputs::default(),
     };
     ctx.ready();
+
     loop {
         ctx.progress();
         probes.apply_config();
@@ -96,6 +97,7 @@ impl Probes {
         if Arc::ptr_eq(&site, &self.site) {
             return;
         }
+
         self.segments
             .retain(|segment, _| site.segments.contains_key(segment));
         for segment in site.segments.keys() {
@@ -115,8 +117,10 @@ impl Probes {
                     contact: Contact::Waiting,
                 }
             });
-            self.segments.entry(segment.clone()).or_default().1 = instruments.collect();
+            let (_, known_instruments) = self.segments.entry(segment.clone()).or_default();
+            *known_instruments = instruments.collect();
         }
+
         self.site = site;
     }
 
@@ -124,6 +128,7 @@ impl Probes {
         let context = &self.context;
         let session = *context.lease_handle.session().borrow();
         let Some(session) = session else { return };
+
         let mut contacts = None;
         for (segment, (reach, instruments)) in &mut self.segments {
             let views = context.cluster.read(|machine| {
@@ -133,6 +138,7 @@ impl Probes {
             let Some((view, paths)) = views else {
                 continue;
             };
+
             if view.is_owner {
                 let contacts =
                     contacts.get_or_insert_with(|| bus_registry::contacts(&context.buses));
@@ -225,12 +231,10 @@ fn check(
     for (name, device) in
         checked.filter_map(|instrument| site.devices.get_key_value(&instrument.name))
     {
-        buses
-            .entry(&device.address)
-            .or_insert((device, vec![]))
-            .1
-            .push(name);
+        let (_, names) = buses.entry(&device.address).or_insert((device, vec![]));
+        names.push(name);
     }
+
     let devices: Vec<&DeviceSpec> = buses.values().map(|(device, _)| *device).collect();
     let answers =
         path::check(&devices, source, is_routine)
@@ -240,6 +244,7 @@ fn check(
                 Err(ErrorKind::ConnectionRefused) => Answer::Refused,
                 Err(_) => Answer::Missing,
             });
+
     buses
         .into_values()
         .zip(answers)
@@ -270,6 +275,7 @@ async fn report(
             "this node reaches the devices of a segment"
         );
     }
+
     let command = LogCommand::ReportReach {
         node: context.me,
         session,

@@ -37,6 +37,7 @@ impl Retries {
     pub fn update<'a>(&mut self, buses: impl Iterator<Item = BusState<'a>>) -> Vec<String> {
         let mut earlier = std::mem::take(&mut self.0);
         let mut due = Vec::new();
+
         for BusState {
             path,
             state,
@@ -55,8 +56,9 @@ impl Retries {
                 State::Running if elapsed >= STABLE_AFTER => None,
                 _ => earlier.remove(path),
             };
-            self.0
-                .extend(reason.map(|reason| (path.to_owned(), reason)));
+            if let Some(reason) = reason {
+                self.0.insert(path.to_owned(), reason);
+            }
         }
         due
     }
@@ -116,10 +118,11 @@ pub struct DeviceQuarantine {
 impl DeviceQuarantine {
     /// Returns the device if it is quarantined and is not being read.
     pub fn quarantined_device(&self) -> Option<&Name> {
-        self.reason
-            .as_ref()
-            .filter(|_| !self.is_retried)
-            .map(|_| &self.device)
+        if self.reason.is_some() && !self.is_retried {
+            Some(&self.device)
+        } else {
+            None
+        }
     }
 }
 
@@ -135,10 +138,12 @@ pub fn states(
         let Some(bus) = find_bus(segment, address, segments_path, tree) else {
             continue;
         };
+
         let (reason, is_retried) = match &bus.state {
             State::Quarantined { reason } => (Some(first_line(reason)), false),
             _ => (retries.0.get(&bus.path).cloned(), true),
         };
+
         let epoch = segment.epoch;
         devices.extend(handle.spec().devices.keys().map(|device| DeviceQuarantine {
             device: device.clone(),
@@ -165,6 +170,7 @@ pub fn changes(
         epoch: state.epoch,
         reason: state.reason,
     };
+
     states.filter(is_outdated).map(to_command).collect()
 }
 

@@ -41,6 +41,7 @@ impl ReadOnlySegment {
             alarm_feed: &alarm_feed,
             recording: &recording,
         };
+
         let reject_writes = |_: &BusSpec| -> LeaseCheck {
             Arc::new(|| Err("this node is polling read-only".into()))
         };
@@ -52,6 +53,7 @@ impl ReadOnlySegment {
             SegmentCalculator::new(context, &site, name, &raw_readings),
             (reject_writes, Arc::new(NoRules)),
         );
+
         Self {
             epoch,
             site,
@@ -73,6 +75,7 @@ fn pollable_devices(site: &SiteSpec, segment: &str) -> Vec<(Name, DeviceSpec)> {
         .filter(|(_, device)| !capabilities(device).allows_other_connections)
         .map(|(_, device)| device.address.as_str())
         .collect();
+
     let without_claims = |device: &DeviceSpec| match device.fencing {
         Fencing::DeviceToken { .. } => DeviceSpec {
             fencing: Fencing::LeaseOnly,
@@ -87,6 +90,7 @@ fn pollable_devices(site: &SiteSpec, segment: &str) -> Vec<(Name, DeviceSpec)> {
             ..device.clone()
         },
     };
+
     segment_devices()
         .filter(|(_, device)| !exclusive.contains(device.address.as_str()))
         .map(|(name, device)| (name.clone(), without_claims(device)))

@@ -31,6 +31,7 @@ impl SegmentEdit {
                 edit.addresses.insert(device.address.clone(), false);
             }
         }
+
         // Validation ensures that the devices at one address agree on the settings of their
         // connection.
         let before: BTreeMap<_, _> = devices_of(old, segment)
@@ -46,6 +47,7 @@ impl SegmentEdit {
                         && gate(previous) == gate(device));
             }
         }
+
         edit
     }
 
@@ -107,18 +109,20 @@ impl<'s> ChangedInputs<'s> {
                 self.old.devices.contains_key(tag.device())
                     && !is_unchanged(self.old, self.new, tag.device())
             };
-            if *self
+            let is_restarting = *self
                 .devices
                 .entry(tag.device().to_owned())
-                .or_insert_with(restarts)
-            {
+                .or_insert_with(restarts);
+            if is_restarting {
                 return true;
             }
-            open.extend(
-                crate::computed::inputs_of(self.new, &tag)
-                    .into_iter()
-                    .filter(|input| seen.insert(input.clone())),
-            );
+
+            for input in crate::computed::inputs_of(self.new, &tag) {
+                let is_new = seen.insert(input.clone());
+                if is_new {
+                    open.push(input);
+                }
+            }
         }
         false
     }
@@ -139,6 +143,7 @@ fn control_config(mut device: DeviceSpec) -> DeviceSpec {
             action.help.clear();
         }
     }
+
     descriptor(&device).omit_defaults(&mut device);
     DeviceSpec {
         description: String::new(),

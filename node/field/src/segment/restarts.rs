@@ -52,6 +52,7 @@ impl Restarts {
             .context
             .cluster
             .read(|machine| lost_tags(segment, machine));
+
         // This comes second, so that it includes the connection over which the loss was read.
         let previous = std::mem::take(&mut evidence.interruptions);
         for (device, count) in interruptions(segment) {
@@ -63,6 +64,7 @@ impl Restarts {
                 .interruptions
                 .insert(device.clone(), unchanged.unwrap_or((count, now)));
         }
+
         let new: BTreeSet<TagPath> = lost
             .difference(&evidence.lost)
             .filter(|tag| evidence.follows_interruption(segment, tag, now))
@@ -77,6 +79,7 @@ impl Restarts {
                 self.request_check(segment, work, String::new());
             }
         }
+
         evidence.lost = lost;
     }
 
@@ -92,7 +95,11 @@ impl Restarts {
     ) -> Result<(), String> {
         for (device, count) in interruptions(segment) {
             let is_read = self.read_after.lock().get(device) == Some(&count);
-            let Some(bus) = segment.bus_of(device).filter(|_| !is_read) else {
+            if is_read {
+                continue;
+            }
+
+            let Some(bus) = segment.bus_of(device) else {
                 continue;
             };
             let Some(tags) = segment
@@ -102,6 +109,7 @@ impl Restarts {
             else {
                 continue;
             };
+
             for tag in &tags {
                 if let Err(error) = bus.read_back(device, tag).await.0
                     && !error.device_responded()
@@ -111,6 +119,7 @@ impl Restarts {
                     ));
                 }
             }
+
             // The first read may have opened a new connection.
             let count = bus.interruptions(device);
             self.update(segment);
@@ -126,6 +135,7 @@ impl Restarts {
         let pending = Arc::clone(&self.pending);
         let held = segment.context.lease_handle.session();
         let session = segment.session;
+
         pending.fetch_add(1, Ordering::SeqCst);
         spawn(async move {
             let request = LogCommand::ReportOutageCheck(OutageCheck {
@@ -153,14 +163,15 @@ impl Restarts {
 
 impl Evidence {
     fn follows_interruption(&self, segment: &Segment, tag: &TagPath, now: Moment) -> bool {
-        segment
-            .site
-            .tag(tag)
-            .zip(self.interruptions.get(tag.device()))
-            .is_some_and(|((device, spec), (_, at))| {
-                now.saturating_since(*at)
-                    <= READ_WITHIN.saturating_add(device.poll_interval(spec).saturating_mul(2))
-            })
+        let Some((device, spec)) = segment.site.tag(tag) else {
+            return false;
+        };
+        let Some((_, interrupted_at)) = self.interruptions.get(tag.device()) else {
+            return false;
+        };
+
+        let two_polls = device.poll_interval(spec).saturating_mul(2);
+        now.saturating_since(*interrupted_at) <= READ_WITHIN.saturating_add(two_polls)
     }
 }
 
@@ -186,6 +197,7 @@ fn tags_to_read(machine: &Machine, work: &Work, device: &Name) -> Option<BTreeSe
     if !needed.is_empty() && machine.tags_needed_on(work, device).is_empty() {
         return None;
     }
+
     let readbacks: Vec<TagPath> = needed
         .iter()
         .filter_map(|tag| VerifiedSetpoint::of(machine, tag)?.separate_readback)
@@ -210,6 +222,7 @@ fn lost_tags(segment: &Segment, machine: &Machine) -> BTreeSet<TagPath> {
         is_reachable: &|_| true,
         now: clock::now(),
     };
+
     let is_here = |tag: &TagPath| tag.segment() == segment.name.as_str();
     let mut lost = BTreeSet::new();
     for work in machine.work_using(is_here) {
@@ -219,12 +232,14 @@ fn lost_tags(segment: &Segment, machine: &Machine) -> BTreeSet<TagPath> {
                 .into_iter()
                 .filter(|tag| is_here(tag) && is_lost(&readings, tag)),
         );
+
         let rows = machine
             .equal_rows_of(&work)
             .iter()
             .filter(|row| is_here(&row.tag) && has_changed(&readings, row) == Some(true));
         lost.extend(rows.map(|row| row.tag.clone()));
     }
+
     lost
 }
 
@@ -239,13 +254,13 @@ fn has_changed(readings: &Readings<'_>, row: &RestoreRow) -> Option<bool> {
         .machine
         .setpoint(&row.tag)
         .is_none_or(|setpoint| setpoint.revision == row.revision);
-    Some(
-        is_current
-            && !readings
-                .sample(&row.tag, device)
-                .value?
-                .within(&row.value, tolerance),
-    )
+
+    if !is_current {
+        return Some(false);
+    }
+
+    let value = readings.sample(&row.tag, device).value?;
+    Some(!value.within(&row.value, tolerance))
 }
 
 fn is_lost(readings: &Readings<'_>, tag: &TagPath) -> bool {
@@ -257,6 +272,7 @@ fn is_lost(readings: &Readings<'_>, tag: &TagPath) -> bool {
     else {
         return false;
     };
+
     let sample = |tag: &TagPath| Some(readings.sample(tag, device));
     // A separate readback of a number can overshoot.
     let may_settle =
@@ -266,5 +282,6 @@ fn is_lost(readings: &Readings<'_>, tag: &TagPath) -> bool {
     } else {
         verified.loss(sample).is_some()
     };
+
     differs && spec.setpoint_alarm && !verified.is_forced()
 }

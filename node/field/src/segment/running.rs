@@ -110,6 +110,7 @@ impl RunningSegment {
         if self.phase != Phase::Running || Arc::ptr_eq(&self.segment.site, site) {
             return false;
         }
+
         let old = Arc::clone(&self.segment);
         let edit = SegmentEdit::new(&old.site, site, &old.name);
         if !edit.changed.is_empty() {
@@ -119,16 +120,19 @@ impl RunningSegment {
                 "applying a new configuration to the changed devices"
             );
         }
+
         let next = old.edited(site, &edit);
-        for (address, bus) in old
-            .buses()
-            .filter(|(address, _)| edit.addresses.contains_key(*address))
-        {
-            let end = match next
-                .buses
-                .get(address)
-                .filter(|_| edit.keeps_connection(address))
-            {
+        for (address, bus) in old.buses() {
+            if !edit.addresses.contains_key(address) {
+                continue;
+            }
+
+            let replacement = if edit.keeps_connection(address) {
+                next.buses.get(address)
+            } else {
+                None
+            };
+            let end = match replacement {
                 Some((replacement, _)) => timeout(STOP_TIME_MAX, bus.replace_with(replacement))
                     .map(|kept| kept.ok().flatten())
                     .boxed(),
@@ -139,6 +143,7 @@ impl RunningSegment {
             };
             self.stop_child_after(bus, end);
         }
+
         self.segment = next.publish();
         true
     }
@@ -150,6 +155,7 @@ impl RunningSegment {
         if self.closing.contains_key(&address) {
             return;
         }
+
         self.closing.insert(address.clone(), bus.clone());
         self.waits.spawn(async move {
             let kept = end.await;
@@ -169,6 +175,7 @@ impl RunningSegment {
         if self.phase != Phase::Running {
             return;
         }
+
         for (address, bus) in self.segment.factories() {
             // A kept connection has unchanged devices, which must not wait for another segment at
             // the same gateway or broker.
@@ -181,12 +188,9 @@ impl RunningSegment {
                         .keys()
                         .any(|name| bus.0.spec().devices.contains_key(name))
             };
-            if tree.contains(&format!(
-                "{}/{}",
-                self.children.path(),
-                DeviceSpec::bus_name(address)
-            )) || closing.iter().any(overlaps)
-            {
+
+            let path = format!("{}/{}", self.children.path(), DeviceSpec::bus_name(address));
+            if tree.contains(&path) || closing.iter().any(overlaps) {
                 continue;
             }
 
@@ -209,19 +213,23 @@ impl RunningSegment {
             return;
         }
         self.phase = Phase::Stopping;
+
         let segment = Arc::clone(&self.segment);
         let was_edited = !self.closing.is_empty();
-        segment
-            .runs
-            .keys()
-            .for_each(|device| segment.stop_jobs(device));
+        for device in segment.runs.keys() {
+            segment.stop_jobs(device);
+        }
+
         self.waits.spawn(async move {
             let buses: Vec<&BusHandle> = segment.factories().values().map(|bus| &bus.0).collect();
             let finished = join_all(buses.iter().map(|bus| wait_for_jobs(&segment, bus))).await;
             segment.handover.cancel();
             let written = shut_down_all(&segment, &buses).await;
+
+            let have_jobs_finished = !finished.contains(&false);
+            let has_written = written.contains(&true);
             Ok(Ended::Segment {
-                is_settled: !(was_edited || finished.contains(&false) || written.contains(&true)),
+                is_settled: !was_edited && have_jobs_finished && !has_written,
             })
         });
     }
@@ -236,7 +244,9 @@ impl RunningSegment {
             match ended?? {
                 Ended::Bus { address, kept } => {
                     self.closing.remove(&address);
-                    self.kept.extend(kept.map(|kept| (address, kept)));
+                    if let Some(kept) = kept {
+                        self.kept.insert(address, kept);
+                    }
                 }
                 Ended::Segment { is_settled } => self.phase = Phase::Stopped { is_settled },
             }
@@ -248,9 +258,10 @@ impl RunningSegment {
     /// Resets the connections that no bus has, and fails the commands of the buses that never
     /// started. Stop the subtree first.
     pub(super) async fn abort(mut self) {
-        self.segment
-            .buses()
-            .for_each(|(_, bus)| drop(bus.shut_down(Duration::ZERO)));
+        for (_, bus) in self.segment.buses() {
+            // The call itself requests the end of the bus. Its future only waits for that.
+            drop(bus.shut_down(Duration::ZERO));
+        }
         self.waits.shutdown().await;
     }
 }
@@ -271,6 +282,7 @@ async fn wait_for_jobs(segment: &Segment, bus: &BusHandle) -> bool {
     } else {
         FINISH_TIMEOUT
     };
+
     let ends: Vec<_> = devices
         .keys()
         .filter_map(|device| segment.runs.get(device))
@@ -286,18 +298,20 @@ async fn shut_down_all(segment: &Segment, buses: &[&BusHandle]) -> Vec<bool> {
         .iter()
         .map(|bus| shut_down(segment, bus).shared())
         .collect();
+
     let mut marks = vec![];
     for (bus, end) in buses.iter().zip(ends.clone()) {
         marks.push(async move {
             end.await;
             sleep(UNMARKED_PAUSE_MAX).await;
-            bus.spec().devices.keys().for_each(|device| {
+            for device in bus.spec().devices.keys() {
                 segment
                     .recording
-                    .mark_not_polled(device, BadReason::NotOwned, clock::boot())
-            });
+                    .mark_not_polled(device, BadReason::NotOwned, clock::boot());
+            }
         });
     }
+
     tokio::select! {
         written = join_all(ends) => written,
         never = join_all(marks).then(|_| std::future::pending()) => never,
@@ -312,6 +326,7 @@ fn shut_down(segment: &Segment, bus: &BusHandle) -> impl Future<Output = bool> +
         .read(|machine| machine.reach_view(segment.context.me, &segment.name));
     let is_failing_over =
         segment.handover.is_cancelled() && reach.is_some_and(|reach| reach.is_owner_poor());
+
     bus.shut_down(if is_failing || is_failing_over {
         FAILING_SHUT_DOWN_TIMEOUT
     } else {

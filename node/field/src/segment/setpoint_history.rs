@@ -17,10 +17,12 @@ pub(crate) fn record(segment: &Segment) {
     let Some(recorded) = recorder.setpoint_cursor(recording, clock::now()) else {
         return;
     };
+
     let is_new = |command: &TagCommand| {
         command.log_index > recorded.entry && committed_at(command) >= recorded.time
     };
     let is_in_segment = |tag: &TagPath| tag.segment() == segment.name;
+
     let (mut committed, current, until) = segment.context.cluster.read(|machine| {
         let newest = machine
             .recent_commands()
@@ -40,6 +42,7 @@ pub(crate) fn record(segment: &Segment) {
             .chain(assigned)
             .chain(newest.filter_map(|command| to_history_entry(command)))
             .collect();
+
         let current: BTreeMap<TagPath, Value> = if recording.needs_current_setpoints() {
             let is_committed =
                 |tag: &TagPath| !committed.iter().any(|setpoint| setpoint.tag == *tag);
@@ -52,6 +55,7 @@ pub(crate) fn record(segment: &Segment) {
         } else {
             BTreeMap::new()
         };
+
         (
             committed,
             current,
@@ -61,9 +65,11 @@ pub(crate) fn record(segment: &Segment) {
             },
         )
     });
+
     if recording.needs_current_setpoints() {
         recording.set_current_setpoints(&current);
     }
+
     // The commands were collected newest first.
     committed.reverse();
     committed.sort_by_key(|setpoint| setpoint.time);
@@ -86,6 +92,7 @@ fn assigned_setpoints<'a>(
             .keys()
             .map(move |tag| TagPath::new(&device.segment, name, tag))
     });
+
     tags.filter_map(move |tag| {
         let setpoint = machine.setpoint(&tag)?;
         let is_assigned = machine.command(&setpoint.command_id)?.kind == CommandKind::Action;

@@ -48,6 +48,7 @@ const BACKOFF_RESET_AFTER: Duration = PERIOD;
 pub fn subtree(segment: &Arc<Segment>) -> ChildSpec {
     let mut children = vec![];
     let name = segment.name.as_str();
+
     let control = task("control", segment, control::run);
     // The task is transient because it finishes normally when the node stops.
     let restart = Restart::Transient;
@@ -59,6 +60,7 @@ pub fn subtree(segment: &Arc<Segment>) -> ChildSpec {
         hang_after,
         ..control
     });
+
     let interlock_task = task("interlocks", segment, interlocks::run);
     // If this task exceeds the restart limit, the whole segment fails, because safe values would
     // not be enforced.
@@ -75,6 +77,7 @@ pub fn subtree(segment: &Arc<Segment>) -> ChildSpec {
         hang_after,
         ..interlock_task
     });
+
     let detectors = task("alarms", segment, alarms::run);
     // If the alarm task exceeds the restart limit, only that task is quarantined, so that control
     // continues without alarms.
@@ -90,6 +93,7 @@ pub fn subtree(segment: &Arc<Segment>) -> ChildSpec {
         on_give_up: OnGiveUp::Quarantine,
         ..detectors
     });
+
     segment_supervisor(name, children)
 }
 
@@ -118,6 +122,7 @@ fn segment_supervisor(name: &str, children: Vec<ChildSpec>) -> ChildSpec {
         period: PERIOD,
         children,
     };
+
     // A segment that keeps failing is quarantined, so that it does not affect the other segments.
     ChildSpec {
         on_give_up: OnGiveUp::Quarantine,
@@ -142,11 +147,13 @@ pub(super) fn bus_child(
 ) -> ChildSpec {
     let kept = parking_lot::Mutex::new(kept);
     let hang_after = factory.longest_step() * 2;
+
     let run = move |ctx: Context| {
         let handle = handle.clone();
         let factory = factory.clone();
         let kept = kept.lock().take();
         let span = takeover.as_ref().map_or_else(Span::none, TakeoverId::span);
+
         async move {
             ctx.mailbox(move || {
                 let (depth, capacity, dropped) = handle.mailbox();
@@ -157,6 +164,7 @@ pub(super) fn bus_child(
                 }
             });
             ctx.ready();
+
             let progress = ctx.clone();
             let token = ctx.token().clone();
             let fault = factory
@@ -167,6 +175,7 @@ pub(super) fn bus_child(
             fault.map_or(Ok(()), |fault| Err(ChildError::from(fault)))
         }
     };
+
     ChildSpec {
         // A bus finishes normally when it is shut down or replaced.
         restart: Restart::Transient,

@@ -13,6 +13,7 @@
 
 use super::interlock_evaluator::InterlockEvaluator;
 use crate::output::Controllers;
+use labkeeper_drivers::WriteDenied;
 use labkeeper_drivers::bus::{Restriction, WriteRules};
 use labkeeper_host::clock;
 use labkeeper_model::{Epoch, LogIndex, Name, NodeId, SessionId, TagPath, Value};
@@ -31,7 +32,7 @@ pub(super) struct SegmentRules {
 }
 
 impl WriteRules for SegmentRules {
-    fn check_owner(&self) -> Result<(), String> {
+    fn check_owner(&self) -> Result<(), WriteDenied> {
         let is_owner = self
             .cluster
             .read(|machine| machine.owns_segment(self.me, self.session, &self.segment, self.epoch));
@@ -42,22 +43,25 @@ impl WriteRules for SegmentRules {
         }
     }
 
-    fn check_tag(&self, device: &Name, tag: &Name, value: &Value) -> Result<(), String> {
+    fn check_tag(&self, device: &Name, tag: &Name, value: &Value) -> Result<(), WriteDenied> {
         let path = TagPath::new(
             &Name::new(&self.segment).map_err(|error| error.to_string())?,
             device,
             tag,
         );
-        if self
+
+        let is_stop = self
             .cluster
-            .read(|machine| machine.accept_as_stop(&path, Some(value), "").is_some())
-        {
+            .read(|machine| machine.accept_as_stop(&path, Some(value), "").is_some());
+        if is_stop {
             return Ok(());
         }
+
         self.cluster.read(|machine| {
             if machine.has_restore_hold(&path) && !machine.restore_hold_admits(&path, value) {
                 return Err("the tag has been under a write hold since the site was restored");
             }
+
             let is_exempt = || {
                 machine
                     .site()
@@ -70,10 +74,12 @@ impl WriteRules for SegmentRules {
                 Ok(())
             }
         })?;
+
         self.outputs.check_write(&path, value, clock::boot())?;
-        self.interlocks
-            .check_write(&path, value)
-            .map_or(Ok(()), |blocked| Err(blocked.reason))
+        match self.interlocks.check_write(&path, value) {
+            Some(blocked) => Err(blocked.reason.into()),
+            None => Ok(()),
+        }
     }
 
     fn applied(&self) -> LogIndex {
@@ -86,15 +92,17 @@ impl WriteRules for SegmentRules {
         tag: &Name,
         value: &Value,
         began: LogIndex,
-    ) -> Result<(), String> {
+    ) -> Result<(), WriteDenied> {
         let path = TagPath::new(
             &Name::new(&self.segment).map_err(|error| error.to_string())?,
             device,
             tag,
         );
-        self.outputs
-            .refusal(&path, value, began)
-            .map_or(Ok(()), |(_, reason)| Err(reason))
+
+        match self.outputs.refusal(&path, value, began) {
+            Some((_, reason)) => Err(reason.into()),
+            None => Ok(()),
+        }
     }
 
     fn restriction(&self, device: &Name) -> Option<Restriction> {
@@ -105,6 +113,7 @@ impl WriteRules for SegmentRules {
                 .find(|tag| tag.device() == device.as_str())
                 .cloned()
         });
+
         self.interlocks
             .restriction(device)
             .or_else(|| held.map(|tag| Restriction::Protected(format!("{tag} is held"))))

@@ -110,12 +110,12 @@ impl TagInput {
 
     /// Queues a reading if its tag is enabled. Never waits.
     pub fn offer(&self, sample: &Sample) {
-        if self.is_wanted.load(Ordering::Relaxed)
-            && self
-                .sender
-                .try_send((self.tag.clone(), sample.clone()))
-                .is_err()
-        {
+        if !self.is_wanted.load(Ordering::Relaxed) {
+            return;
+        }
+
+        let queued = self.sender.try_send((self.tag.clone(), sample.clone()));
+        if queued.is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -131,10 +131,8 @@ mod tests {
         let tag = |name: &str| TagPath::parse(name).expect("a tag");
         let feed = AlarmFeed::new([tag("s/d/a"), tag("s/d/b")].into_iter());
         assert!(feed.input(&tag("s/d/c")).is_none());
-        let (input, other) = (
-            feed.input(&tag("s/d/a")).expect("an input"),
-            feed.input(&tag("s/d/b")).expect("an input"),
-        );
+        let input = feed.input(&tag("s/d/a")).expect("an input");
+        let other = feed.input(&tag("s/d/b")).expect("an input");
         let sample = Sample {
             time: Timestamp(0),
             value: Some(Value::I64(1)),

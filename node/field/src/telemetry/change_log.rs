@@ -49,6 +49,7 @@ impl<T: Clone> ChangeLog<T> {
     /// discarded.
     pub(super) fn since(&mut self, next: u64, now: Moment) -> (Vec<(u32, T)>, Vec<u32>) {
         self.trim(now);
+
         let skipped = usize::try_from(next.saturating_sub(self.first)).unwrap_or(usize::MAX);
         let changes = self
             .changes
@@ -56,11 +57,13 @@ impl<T: Clone> ChangeLog<T> {
             .skip(skipped)
             .map(|(_, tag, change)| (*tag, change.clone()))
             .collect();
+
         let missed = self
             .discarded
             .iter()
             .filter(|(_, number)| **number >= next)
             .map(|(tag, _)| *tag);
+
         (
             changes,
             if next < self.first {

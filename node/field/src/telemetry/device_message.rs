@@ -17,6 +17,7 @@ pub fn sanitize(message: &str) -> Arc<str> {
             line.push(character)
         }
     }
+
     if line.len() > BYTES_MAX {
         line.truncate(line.floor_char_boundary(BYTES_MAX - '…'.len_utf8()));
         line.push('…');

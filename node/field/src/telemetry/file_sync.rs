@@ -61,6 +61,7 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
         });
         let placement = recorder.placement();
         let kept = &placement.local;
+
         // A node that does not keep a segment may still have files of it, so all nodes are asked.
         for (id, grpc) in others {
             let mut has_all = true;
@@ -74,27 +75,27 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
                     has_all = false;
                 }
             }
-            if let Some(peer) = placement.peers.get(&id).filter(|_| has_all) {
+            if has_all && let Some(peer) = placement.peers.get(&id) {
                 recorder.mark_fetched(kept.segments.intersection(&peer.complete).cloned());
             }
             is_complete &= has_all;
         }
+
         if is_complete {
             recorder.mark_fetched(kept.segments.iter().cloned());
         }
+
         // This waits while the journal is replayed from the disk.
         let target = recorder.clone();
         let _ = spawn_blocking(move || target.set_complete(is_complete)).await;
+
         // Compare again when the recorder detects missing data or the timeout expires.
-        let _ = timeout(
-            if is_complete {
-                COMPARE_INTERVAL
-            } else {
-                retry_delay
-            },
-            recorder.wait_for_missing_data(),
-        )
-        .await;
+        let wait = if is_complete {
+            COMPARE_INTERVAL
+        } else {
+            retry_delay
+        };
+        let _ = timeout(wait, recorder.wait_for_missing_data()).await;
         retry_delay = if is_complete {
             RETRY_DELAY_MIN
         } else {
@@ -132,6 +133,7 @@ async fn catch_up(
     if !kept.keeps_all() && kept.segments.is_empty() {
         return Ok(());
     }
+
     let segments: Vec<String> = if kept.keeps_all() {
         vec![]
     } else {
@@ -143,6 +145,7 @@ async fn catch_up(
     let mut client = cluster.peer(grpc).map_err(error_message)?;
     let mut to_day = day_of(clock::now().as_millis()) + 2;
     let mut result = Ok(());
+
     loop {
         let from_day = (to_day - DAYS_PER_REQUEST).max(oldest_day);
         let source = recorder.clone();
@@ -154,6 +157,7 @@ async fn catch_up(
             .into_iter()
             .map(day_to_wire)
             .collect();
+
         let request = v1::CompareHistoryRequest {
             from_day,
             to_day,
@@ -170,21 +174,30 @@ async fn catch_up(
             Err(status) if status.code() == Code::Unimplemented => return Ok(()),
             Err(status) => return Err(error_message(status)),
         };
+
         for file in response.files {
             if !recorder.placement().local.keeps(&file.segment) {
                 return Err(format!("this node has stopped keeping {}", file.segment));
             }
+
             let source = recorder.clone();
             let stored = stored_from_wire(&file);
-            if spawn_blocking(move || source.needs_file(tier, &stored))
+            let is_needed = spawn_blocking(move || source.needs_file(tier, &stored))
                 .await
                 .map_err(error_message)?
-                .map_err(error_message)?
-            {
+                .map_err(error_message)?;
+            if !is_needed {
+                continue;
+            }
+
+            match fetch(cluster, grpc, recorder, file).await {
+                Ok(()) => {}
                 // A damaged or deleted file must not prevent fetching the others.
-                result = result.and(fetch(cluster, grpc, recorder, file).await?);
+                Err(FetchError::File(why)) => result = result.and(Err(why)),
+                Err(FetchError::Transfer(why)) => return Err(why),
             }
         }
+
         match response.older_day.filter(|day| *day >= oldest_day) {
             Some(day) => to_day = day + 1,
             None => return result,
@@ -192,15 +205,28 @@ async fn catch_up(
     }
 }
 
-/// Fetches and stores one file. The outer error means that the request to the node failed. The
-/// inner error concerns only this file.
+/// Why a file was not fetched.
+enum FetchError {
+    /// Only this file is affected, so the node's other files can still be fetched.
+    File(String),
+    /// A request to the node has failed, or the task that stores the file did not finish.
+    Transfer(String),
+}
+
+impl FetchError {
+    fn transfer(error: impl Display) -> Self {
+        Self::Transfer(error.to_string())
+    }
+}
+
+/// Fetches and stores one file.
 async fn fetch(
     cluster: &Cluster,
     grpc: &str,
     recorder: &Arc<Recorder>,
     file: v1::HistoryFile,
-) -> Result<Result<(), String>, String> {
-    let mut client = cluster.peer(grpc).map_err(error_message)?;
+) -> Result<(), FetchError> {
+    let mut client = cluster.peer(grpc).map_err(FetchError::transfer)?;
     let tier = tier(file.hours);
     let segment = file.segment.clone();
     let day = file.day;
@@ -213,6 +239,7 @@ async fn fetch(
         nexts: vec![],
         ..file
     };
+
     while bytes.len() < size {
         let request = v1::PullHistoryFileRequest {
             file: Some(name.clone()),
@@ -223,18 +250,20 @@ async fn fetch(
         let sent_at = Instant::now();
         let piece = timeout(REQUEST_TIMEOUT, client.pull_history_file(request))
             .await
-            .map_err(error_message)?
-            .map_err(error_message)?;
+            .map_err(FetchError::transfer)?
+            .map_err(FetchError::transfer)?;
+
         // The file has been merged into another one, which the next comparison will list.
         let Some(piece) = piece.into_inner().data.filter(|piece| !piece.is_empty()) else {
-            return Ok(Err(
-                "the file does not exist on that node any more".to_owned()
+            return Err(FetchError::File(
+                "the file does not exist on that node any more".to_owned(),
             ));
         };
         piece_size.adapt(piece.len(), sent_at.elapsed());
         bytes.extend_from_slice(&piece);
         sleep(PIECE_PAUSE).await;
     }
+
     tracing::info!(
         node = grpc,
         segment,
@@ -242,13 +271,12 @@ async fn fetch(
         bytes = size,
         "fetched a history file"
     );
+
     let recorder = recorder.clone();
-    Ok(
-        spawn_blocking(move || recorder.store_file(tier, &segment, day, bytes))
-            .await
-            .map_err(error_message)?
-            .map_err(error_message),
-    )
+    let stored = spawn_blocking(move || recorder.store_file(tier, &segment, day, bytes))
+        .await
+        .map_err(FetchError::transfer)?;
+    stored.map_err(|error| FetchError::File(error.to_string()))
 }
 
 fn error_message(error: impl Display) -> String {
@@ -285,6 +313,7 @@ pub async fn compare(
             },
         )
         .collect();
+
     let compare = move || {
         let mut files = recorder.stored_files(tier, from_day..to_day)?;
         files.retain(|file| {
@@ -293,6 +322,7 @@ pub async fn compare(
                     .iter()
                     .any(|segment| segment == base_segment(&file.name.segment))
         });
+
         let files = differing_files(files, &peer_digests);
         let files = files
             .into_iter()
@@ -320,6 +350,7 @@ pub async fn serve(
     let file = request.file.unwrap_or_default();
     let tier = tier(file.hours);
     let name = stored_from_wire(&file).name;
+
     let piece = PEER_READS
         .run(move || recorder.read_file_range(tier, &name, request.at, request.bytes_max as usize))
         .await?;
@@ -361,6 +392,7 @@ fn stored_to_wire(
     let epochs = column(|(key, _)| key.0.0);
     let firsts = column(|(key, _)| key.1);
     let nexts = column(|(_, next)| *next);
+
     v1::HistoryFile {
         segment,
         day,

@@ -35,6 +35,7 @@ impl Filter {
         if self.origin.is_some_and(|wanted| wanted != origin) {
             return false;
         }
+
         let id = id as usize;
         if self.matched.len() <= id {
             self.matched.resize(id + 1, None);

@@ -67,8 +67,10 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>, peers: A
             .iter()
             .filter_map(|id| Some((*id, positions_from_wire(&peers.state(*id)?.history))))
             .collect();
+
         let mut sources = choose_sources(&recorder.positions(), me, &others, &recording);
         let placement = recorder.placement();
+
         followed.retain(|id, _| nodes.contains(id));
         for id in nodes {
             let (wanted, _) = followed.entry(id).or_insert_with(|| {
@@ -83,10 +85,12 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>, peers: A
                     ))),
                 )
             });
+
             let mut streams = sources.remove(&id).unwrap_or_default();
             streams.retain(|stream| placement.local.keeps(&stream.segment));
             wanted.send_replace(streams);
         }
+
         sleep(CHECK_INTERVAL).await;
     }
 }
@@ -101,6 +105,7 @@ async fn follow(
     let mut part: Option<PartialRecord> = None;
     let mut window = PullWindow::default();
     let mut rotation = PullOrder::default();
+
     loop {
         let streams = wanted.borrow_and_update().clone();
         let next_positions =
@@ -108,16 +113,19 @@ async fn follow(
         let from = part
             .as_ref()
             .map_or_else(next_positions, |part| vec![part.position.clone()]);
+
         let grpc = cluster.read(|machine| machine.nodes().get(&id).map(|node| node.grpc.clone()));
-        let Some(mut client) = grpc
-            .filter(|_| !from.is_empty())
-            .and_then(|grpc| cluster.peer(&grpc).ok())
-        else {
+        let client = match grpc {
+            Some(grpc) if !from.is_empty() => cluster.peer(&grpc).ok(),
+            _ => None,
+        };
+        let Some(mut client) = client else {
             if wanted.changed().await.is_err() {
                 return;
             }
             continue;
         };
+
         size.measure_if_due(&mut client).await;
         let sent_at = Instant::now();
         let skip_bytes = part.as_ref().map_or(0, |part| {
@@ -134,6 +142,7 @@ async fn follow(
             sleep(CHECK_INTERVAL).await;
             continue;
         };
+
         let v1::PullHistoryResponse {
             records,
             waited_ms,
@@ -146,6 +155,7 @@ async fn follow(
                 .elapsed()
                 .saturating_sub(Duration::from_millis(waited_ms.into())),
         );
+
         let records = match part_of {
             None => {
                 part = None;
@@ -161,6 +171,7 @@ async fn follow(
                 bytes
             }
         };
+
         if !window.push(&recorder, records.into()).await {
             sleep(CHECK_INTERVAL).await;
         }
@@ -217,6 +228,7 @@ pub async fn serve(
         let source = recorder.clone();
         let wanted = request.clone();
         let response = PEER_READS.run(move || read_piece(&source, &wanted)).await?;
+
         let remaining = LONG_POLL_TIMEOUT.saturating_sub(received_at.elapsed());
         if !response.records.is_empty() || remaining.is_zero() {
             let waited_ms = u32::try_from(received_at.elapsed().as_millis()).unwrap_or(u32::MAX);
@@ -248,6 +260,7 @@ fn read_piece(
             (request.bytes_max as usize).saturating_sub(piece.len()),
         )?;
         piece.extend_from_slice(&records);
+
         if piece.is_empty() {
             let (records, left_bytes) = recorder.record_fragment(
                 &stream,
@@ -265,6 +278,7 @@ fn read_piece(
             }
         }
     }
+
     Ok(v1::PullHistoryResponse {
         records: piece.into(),
         ..Default::default()

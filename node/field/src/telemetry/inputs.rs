@@ -127,6 +127,7 @@ impl TagInputs {
     pub(crate) fn timed_input(&self, tag: &TagPath) -> Option<(Input, Timestamp)> {
         self.cluster.read(|machine| {
             let (device, spec) = machine.site().tag(tag)?;
+
             let (sample, age) = if let Some(shared) = self.raw_readings.tag(tag) {
                 let reading = shared.lock().readings.last.clone();
                 let now = clock::boot();
@@ -136,6 +137,7 @@ impl TagInputs {
                 let age = reading
                     .as_ref()
                     .map_or(Duration::MAX, |reading| reading.age(now));
+
                 (
                     mark_if_stale(
                         reading.map(|reading| reading.sample),
@@ -154,6 +156,7 @@ impl TagInputs {
                     now,
                 }
                 .sample(tag, device);
+
                 let age = if sample.value.is_some() {
                     now.saturating_since(sample.time)
                 } else {
@@ -161,6 +164,7 @@ impl TagInputs {
                 };
                 (sample, age)
             };
+
             Some((
                 Input {
                     value: sample.value,
@@ -212,6 +216,7 @@ fn mark_if_stale(sample: Option<Sample>, age: Duration, poll: Duration) -> Sampl
         quality: Quality::Bad(BadReason::NotYetRead),
     };
     let sample = sample.unwrap_or_else(not_yet_read);
+
     match sample.quality {
         Quality::Good if age > stale_after(poll) => Sample {
             quality: Quality::Uncertain(UncertainReason::Stale),

@@ -129,20 +129,20 @@ impl Tags {
         let Some(row) = self.rows.get_mut(id as usize) else {
             return;
         };
+
         row.count += 1;
         let origin = measured.origin;
         let is_good = measured.sample.quality == Quality::Good;
+
         if let Some(readers) = &row.readers {
-            readers
-                .monitors
-                .iter()
-                .for_each(|monitor| deliver(monitor, &measured.sample));
-            readers
-                .alarm_feeds
-                .iter()
-                .filter_map(Weak::upgrade)
-                .for_each(|feed| feed.offer(&measured.sample));
+            for monitor in &readers.monitors {
+                deliver(monitor, &measured.sample);
+            }
+            for feed in readers.alarm_feeds.iter().filter_map(Weak::upgrade) {
+                feed.offer(&measured.sample);
+            }
         }
+
         if measured.sample.quality == Quality::Uncertain(UncertainReason::Stale) {
             row.stale = Some(Box::new(measured.clone()));
         }
@@ -158,11 +158,11 @@ impl Tags {
         {
             row.good = Some(Box::new(previous));
         }
+
         self.published += 1;
-        self.watchers
-            .iter()
-            .filter_map(Weak::upgrade)
-            .for_each(|watcher| watcher.mark(id, &row.path, origin));
+        for watcher in self.watchers.iter().filter_map(Weak::upgrade) {
+            watcher.mark(id, &row.path, origin);
+        }
     }
 }
 
@@ -170,10 +170,9 @@ impl Row {
     fn invalidate_last_good(&mut self) {
         self.good = None;
         if let Some(readers) = &self.readers {
-            readers
-                .monitors
-                .iter()
-                .for_each(|monitor| monitor.invalidate_last_good(clock::boot()));
+            for monitor in &readers.monitors {
+                monitor.invalidate_last_good(clock::boot());
+            }
         }
     }
 }
@@ -209,6 +208,7 @@ impl Cursor {
     /// number of older samples that were skipped.
     pub fn read(&mut self, latest: &LatestSamples) -> (Vec<(u32, MeasuredSample)>, u64) {
         self.select_new_rows(latest);
+
         let mut changed = vec![];
         let mut skipped = 0;
         for chunk in self.selected.chunks_mut(ROWS_PER_LOCK) {
@@ -216,11 +216,15 @@ impl Cursor {
             for (id, seen_count) in chunk {
                 let row = &tags.rows[*id as usize];
                 if row.count > *seen_count {
-                    skipped += row.count - std::mem::replace(seen_count, row.count) - 1;
-                    changed.extend(row.measured.clone().map(|measured| (*id, measured)));
+                    skipped += row.count - *seen_count - 1;
+                    *seen_count = row.count;
+                    if let Some(measured) = &row.measured {
+                        changed.push((*id, measured.clone()));
+                    }
                 }
             }
         }
+
         (changed, skipped)
     }
 
@@ -235,13 +239,14 @@ impl Cursor {
             if rows.is_empty() {
                 return;
             }
+
             for (path, count) in rows {
-                if self.selectors.is_empty()
+                let is_selected = self.selectors.is_empty()
                     || self
                         .selectors
                         .iter()
-                        .any(|selector| selector.matches(&path))
-                {
+                        .any(|selector| selector.matches(&path));
+                if is_selected {
                     self.selected.push((
                         u32::try_from(self.compared).unwrap_or(u32::MAX),
                         count.saturating_sub(1),
@@ -259,10 +264,13 @@ impl LatestSamples {
         if let Some(id) = self.tags.read().ids.get(path) {
             return *id;
         }
+
+        // Another thread may add the tag before this one has the write lock.
         let mut tags = self.tags.write();
         if let Some(id) = tags.ids.get(path) {
             return *id;
         }
+
         let id = u32::try_from(tags.rows.len()).unwrap_or(u32::MAX);
         tags.ids.insert(path.clone(), id);
         tags.rows.push(Row {
@@ -294,6 +302,7 @@ impl LatestSamples {
             quality_message,
             is_unreliable: false,
         };
+
         let is_same = |previous: &MeasuredSample| {
             previous.sample.value == measured.sample.value
                 && previous.sample.quality == measured.sample.quality
@@ -304,6 +313,7 @@ impl LatestSamples {
         {
             self.log_change(id, &measured, row.is_urgent);
         }
+
         tags.store(id, measured);
     }
 
@@ -354,6 +364,7 @@ impl LatestSamples {
         if !self.is_remote_input(id) {
             return;
         }
+
         let mut tags = self.tags.write();
         let Tags { rows, watchers, .. } = &mut *tags;
         let Some(row) = rows.get_mut(id as usize) else {
@@ -362,6 +373,7 @@ impl LatestSamples {
         let Some(measured) = &mut row.measured else {
             return;
         };
+
         // A new owner reports these qualities while it waits for the first push. They do not
         // contradict the previous owner's sample.
         if matches!(
@@ -370,12 +382,12 @@ impl LatestSamples {
         ) {
             return;
         }
+
         measured.is_unreliable = true;
         self.log_change(id, measured, row.is_urgent && row.good.is_some());
-        watchers
-            .iter()
-            .filter_map(Weak::upgrade)
-            .for_each(|watcher| watcher.mark(id, &row.path, measured.origin));
+        for watcher in watchers.iter().filter_map(Weak::upgrade) {
+            watcher.mark(id, &row.path, measured.origin);
+        }
         row.invalidate_last_good();
     }
 
@@ -386,6 +398,7 @@ impl LatestSamples {
         let Some(row) = tags.rows.get_mut(id as usize) else {
             return;
         };
+
         let feeds = &mut row.readers.get_or_insert_default().alarm_feeds;
         feeds.retain(|feed| feed.strong_count() > 0);
         feeds.push(Arc::downgrade(feed));
@@ -424,11 +437,14 @@ impl LatestSamples {
         let Some(row) = tags.rows.get_mut(id as usize) else {
             return;
         };
-        row.good
-            .as_deref()
-            .into_iter()
-            .chain(&row.measured)
-            .for_each(|measured| deliver(&monitor, &measured.sample));
+
+        if let Some(good) = &row.good {
+            deliver(&monitor, &good.sample);
+        }
+        if let Some(measured) = &row.measured {
+            deliver(&monitor, &measured.sample);
+        }
+
         let monitors = &mut row.readers.get_or_insert_default().monitors;
         monitors.retain(MonitorInput::is_open);
         monitors.push(monitor);
@@ -449,10 +465,12 @@ impl LatestSamples {
             .changes
             .lock()
             .since(next_change.unwrap_or(end), clock::boot());
+
         let queued: BTreeMap<u32, _> = samples
             .iter()
             .map(|(id, measured)| (*id, measured.sample.time))
             .collect();
+
         let mut ids = take_ids();
         ids.sort_by_key(|id| !tags.rows[*id as usize].is_remote_input);
         let latest = ids
@@ -460,6 +478,7 @@ impl LatestSamples {
             .filter_map(|id| Some((id, tags.rows[id as usize].measured.clone()?)));
         samples
             .extend(latest.filter(|(id, measured)| queued.get(id) != Some(&measured.sample.time)));
+
         RelayBatch {
             samples,
             next_change: end,
@@ -526,6 +545,7 @@ impl LatestSamples {
         tags.watchers.retain(|w| w.strong_count() > 0);
         tags.watchers.push(Arc::downgrade(&watcher));
         drop(tags);
+
         for (id, row) in (0u32..).zip(&self.tags.read().rows) {
             if let Some(measured) = &row.measured {
                 watcher.mark(id, &row.path, measured.origin);

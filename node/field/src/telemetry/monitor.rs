@@ -122,6 +122,7 @@ impl Monitor {
                 },
             ))
         };
+
         let inputs = tags.into_iter().filter_map(slot).collect();
         let state = Mutex::new(State {
             inputs,
@@ -198,6 +199,7 @@ impl Monitor {
         if !is_incomplete {
             state.keep();
         }
+
         std::mem::take(&mut state.kept)
     }
 
@@ -236,13 +238,16 @@ impl MonitorInput {
         let Some(monitor) = self.monitor.upgrade() else {
             return;
         };
+
         let mut guard = monitor.state.lock();
         let state = &mut *guard;
         let Some(slot) = state.inputs.get(self.tag()) else {
             return;
         };
+
         let mut readings = slot.readings.clone();
         change(&mut readings);
+
         let effective = |readings: &TagReadings| {
             readings
                 .last_good()
@@ -270,6 +275,7 @@ impl MonitorInput {
             state.unevaluated.push((Arc::clone(&self.tag), time));
             state.changed_at = now;
         }
+
         if let Some(slot) = state.inputs.get_mut(self.tag()) {
             slot.readings = readings;
         }
@@ -295,7 +301,9 @@ impl State {
 
         let (states, has_dropped) = &mut self.kept;
         *has_dropped |= states.len() >= STATES_MAX;
+        // If the list is full, the new state replaces the newest one.
         states.truncate(STATES_MAX - 1);
+
         let readings = self
             .inputs
             .values()
@@ -318,22 +326,22 @@ pub(super) struct InputsAt<'a> {
 impl Inputs for InputsAt<'_> {
     fn input(&self, tag: &TagPath) -> Option<Input> {
         let Slot { readings, unit, .. } = self.slots.get(tag)?;
-        let (value, quality, age) = readings.last.as_ref().map_or(
-            (None, Quality::Bad(BadReason::NotYetRead), Duration::MAX),
-            |reading| {
-                (
-                    reading.sample.value.clone(),
-                    reading.sample.quality,
-                    self.now.saturating_since(reading.at),
-                )
-            },
-        );
+        let (value, quality, age) = match &readings.last {
+            Some(reading) => (
+                reading.sample.value.clone(),
+                reading.sample.quality,
+                self.now.saturating_since(reading.at),
+            ),
+            None => (None, Quality::Bad(BadReason::NotYetRead), Duration::MAX),
+        };
+
         let good = readings.last_good().map(|good| {
             (
                 good.sample.value.clone(),
                 self.now.saturating_since(good.at),
             )
         });
+
         Some(apply_max_age(
             Input {
                 value,

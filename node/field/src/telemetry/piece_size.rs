@@ -67,6 +67,7 @@ impl PieceSize {
         if !self.may_be_distant || self.measured_in == period {
             return;
         }
+
         sleep(PAUSE.saturating_sub(Duration::from_nanos(now_ns % PERIOD_NS))).await;
         let times = [ping(client).await, ping(client).await];
         self.round_trip = times.into_iter().flatten().min().unwrap_or_default();

@@ -57,6 +57,7 @@ impl TagReadings {
             at,
             input_age: self.input_age,
         });
+
         if sample.quality == Quality::Good {
             self.good = None;
         } else if previous.as_ref().is_some_and(TimedReading::is_good) {
@@ -126,6 +127,7 @@ impl MonitoredReadings {
         {
             monitor.put(&reading.sample, reading.at, now);
         }
+
         self.monitors.retain(MonitorInput::is_open);
         self.monitors.push(monitor);
     }
@@ -162,6 +164,7 @@ impl RawReadings {
             }
             tags.push((path, shared));
         }
+
         // A map that is built at once fills its nodes. Inserting in order would leave them half
         // empty.
         let tags = tags.into_iter().collect();

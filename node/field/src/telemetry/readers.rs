@@ -17,6 +17,7 @@ pub(super) fn remote_inputs(site: &SiteSpec) -> BTreeSet<TagPath> {
             .into_iter()
             .map(move |input| (device.segment.as_str(), input))
     });
+
     condition_inputs(site)
         .into_iter()
         .chain(of_computed)

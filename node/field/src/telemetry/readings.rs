@@ -52,6 +52,7 @@ pub fn effective_quality(measured: Option<&MeasuredSample>, context: QualityCont
     if context.is_quarantined {
         return Quality::Bad(BadReason::Quarantined);
     }
+
     match measured {
         Some(MeasuredSample { origin, sample, .. }) if *origin == owner => {
             let is_old = context.now.saturating_since(sample.time) > stale_after(context.poll);
@@ -90,16 +91,11 @@ pub struct Readings<'a> {
 impl Readings<'_> {
     /// Returns a tag's latest sample with its effective quality.
     pub fn sample(&self, path: &TagPath, device: &DeviceSpec) -> Sample {
-        effective_sample(
-            self.latest.get(path),
-            self.quality_context(
-                path,
-                device
-                    .tags
-                    .get(path.tag())
-                    .map_or(device.poll, |tag| device.poll_interval(tag)),
-            ),
-        )
+        let poll = device
+            .tags
+            .get(path.tag())
+            .map_or(device.poll, |tag| device.poll_interval(tag));
+        effective_sample(self.latest.get(path), self.quality_context(path, poll))
     }
 
     /// Returns the message that explains the quality `shown`. See [`quality_message`].

@@ -47,6 +47,7 @@ pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers
     let mut streams: BTreeMap<NodeId, (String, AbortOnDropHandle<()>)> = BTreeMap::new();
     let mut applied = cluster.applied();
     let mut known_site = Arc::default();
+
     loop {
         let site = cluster.read(|machine| Arc::clone(machine.site()));
         if !Arc::ptr_eq(&site, &known_site) {
@@ -54,6 +55,7 @@ pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers
             latest.set_urgent_inputs(&urgent_inputs(&site));
             known_site = site;
         }
+
         let nodes: BTreeMap<NodeId, String> = cluster.read(|machine| {
             machine
                 .nodes()
@@ -77,6 +79,7 @@ pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers
                 (grpc, AbortOnDropHandle::new(task))
             });
         }
+
         if applied.changed().await.is_err() {
             return;
         }
@@ -102,6 +105,7 @@ impl OpenStream {
         let mut client = cluster
             .peer(grpc)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
+
         let origin = origin.map(|id| id.0);
         let request = v1::WatchOwnedRequest {
             node: cluster.read(|machine| machine.node_name(me)),
@@ -113,6 +117,7 @@ impl OpenStream {
             .await
             .map_err(|_| timed_out())??
             .into_inner();
+
         let mut stream = Self { first: None, rest };
         let first = stream.next().await?;
         if first.origin != origin {
@@ -120,6 +125,7 @@ impl OpenStream {
                 "the node's version cannot forward samples",
             ));
         }
+
         stream.first = Some(first);
         Ok(stream)
     }
@@ -162,6 +168,7 @@ impl Receiver {
                 opened = self.open_direct(&grpc, delay) => opened,
                 () = self.receive_forwarded() => continue,
             };
+
             delay = Duration::ZERO;
             // If a third node has delivered changes meanwhile, this stream would repeat them, so it
             // is opened again.
@@ -220,19 +227,31 @@ impl Receiver {
             peers,
             ..
         } = self;
+
         let forwarding = via.map(|via| Forwarding {
             via,
             since: Instant::now(),
         });
         let log_failure = |status: &Status| tracing::debug!(node = origin.0, %status, "a node's sample stream failed");
+
         let mut tags: HashMap<u32, Option<(u32, TagPath)>> = HashMap::new();
-        while let Ok(mut message) = stream.next().await.inspect_err(log_failure) {
-            let samples =
-                take_samples(&mut message).map_err(|error| Status::data_loss(error.to_string()));
-            let Ok(samples) = samples.inspect_err(log_failure) else {
-                return;
+        loop {
+            let mut message = match stream.next().await {
+                Ok(message) => message,
+                Err(status) => {
+                    log_failure(&status);
+                    return;
+                }
+            };
+            let samples = match take_samples(&mut message) {
+                Ok(samples) => samples,
+                Err(error) => {
+                    log_failure(&Status::data_loss(error.to_string()));
+                    return;
+                }
             };
             peers.record_relay_message(*origin, forwarding);
+
             let current = cluster.read(|machine| {
                 current_segments(&message.segments, |segment| {
                     machine.ownership(segment).epoch.0
@@ -243,6 +262,7 @@ impl Receiver {
                     .ok()
                     .map(|path| (latest.id(&path), path))
             });
+
             let accept = |owned: v1::OwnedSample| {
                 let (tag, _) = tags
                     .get(&owned.id)?
@@ -261,13 +281,14 @@ impl Receiver {
                 ))
             };
             latest.publish_relayed(samples.into_iter().filter_map(accept).collect());
-            let missed = message
-                .missed
-                .iter()
-                .filter_map(|name| TagPath::parse(name).ok());
-            missed
-                .filter(|tag| current.contains(tag.segment()))
-                .for_each(|tag| latest.record_missed(tag));
+
+            for name in &message.missed {
+                if let Ok(tag) = TagPath::parse(name)
+                    && current.contains(tag.segment())
+                {
+                    latest.record_missed(tag);
+                }
+            }
             if message.next_change.is_some() {
                 *self.next_change.lock() = message.next_change;
             }
@@ -290,15 +311,13 @@ pub async fn forward(
     let Ok(mut stream) = OpenStream::open(&cluster, me, &grpc, None, next_change).await else {
         return;
     };
+
     while let Ok(message) = stream.next().await {
-        if out
-            .send(Ok(v1::WatchOwnedResponse {
-                origin: Some(origin.0),
-                ..message
-            }))
-            .await
-            .is_err()
-        {
+        let forwarded = v1::WatchOwnedResponse {
+            origin: Some(origin.0),
+            ..message
+        };
+        if out.send(Ok(forwarded)).await.is_err() {
             return;
         }
     }
@@ -335,12 +354,14 @@ pub async fn serve(
         .relay_rounds
         .get_or_init(|| tokio::sync::Mutex::new(RelayRounds::new(&latest, me, Instant::now())));
     let pending = Arc::clone(&rounds.lock().await.pending);
+
     let mut position = Position {
         round: 0,
         next_change,
     };
     let mut writer = StreamWriter::new(accepts_encoded);
     let mut urgent_end = latest.urgent_end.subscribe();
+
     loop {
         let mut locked = rounds.lock().await;
         let batch = locked.read(&latest, &mut position, Instant::now());

@@ -39,6 +39,7 @@ impl EncodedBatch {
         } else {
             samples.chunks(MESSAGE_SAMPLES_MAX).map(Part::new).collect()
         };
+
         Self {
             parts,
             missed: batch.missed.clone(),
@@ -62,6 +63,7 @@ impl Part {
                 unreliable: measured.is_unreliable,
             }
         };
+
         let encoded = v1::OwnedSamples {
             samples: samples.iter().map(convert).collect(),
         }
@@ -98,18 +100,21 @@ impl StreamWriter {
         index: usize,
     ) -> Option<v1::WatchOwnedResponse> {
         let part = batch.parts.get(index)?;
+
         let name = |id: &u32| {
             latest
                 .path(*id)
                 .map(|path| path.to_string())
                 .unwrap_or_default()
         };
-        let name_ids: Vec<u32> = part
-            .ids
-            .iter()
-            .copied()
-            .filter(|id| self.mark_named(*id as usize))
-            .collect();
+        let mut name_ids = vec![];
+        for &id in &part.ids {
+            let is_first_use = self.mark_named(id as usize);
+            if is_first_use {
+                name_ids.push(id);
+            }
+        }
+
         let mut message = v1::WatchOwnedResponse {
             names: name_ids.iter().map(name).collect(),
             name_ids,
@@ -122,6 +127,7 @@ impl StreamWriter {
             next_change: (index + 1 == batch.parts.len()).then_some(batch.next_change),
             ..Default::default()
         };
+
         if let Some(ids) = &mut self.consecutive_ids {
             message.name_ids.clear();
             message.samples =

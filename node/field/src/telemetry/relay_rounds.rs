@@ -96,6 +96,7 @@ impl RelayRounds {
             Some(sent) => Arc::new(EncodedBatch::new(batch, sent)),
             None => Arc::new(EncodedBatch::new(&self.catch_up(latest, position), 0)),
         };
+
         *position = Position {
             round: self.round,
             next_change: Some(encoded.next_change),
@@ -108,6 +109,7 @@ impl RelayRounds {
         self.batch = latest.read_for_relay(self.first_change, || self.pending.take());
         self.encoded = None;
         self.round += 1;
+
         for (id, _) in &self.batch.samples {
             let index = *id as usize;
             if self.last_rounds.len() <= index {
@@ -115,6 +117,7 @@ impl RelayRounds {
             }
             self.last_rounds[index] = self.round;
         }
+
         self.signal.send_replace(());
     }
 
@@ -134,6 +137,7 @@ impl RelayRounds {
             .map(|(id, _)| id)
             .collect();
         let mut batch = latest.read_for_relay(position.next_change, || ids);
+
         // Another node may have taken a tag over since its last round.
         batch
             .samples

@@ -103,6 +103,7 @@ impl RunFiles {
                 .map(|id| async move { (id, self.list(id, request).await) }),
         )
         .await;
+
         let mut holders: BTreeMap<RunFile, Vec<NodeId>> = self
             .store()?
             .files(run)
@@ -118,6 +119,7 @@ impl RunFiles {
                 holders.entry(file).or_default().push(id);
             }
         }
+
         Ok(RunView {
             files: holders.keys().cloned().collect(),
             holders,
@@ -155,6 +157,7 @@ impl RunFiles {
         if others.is_empty() && status.voters == [me] {
             return Ok(1);
         }
+
         // If no other node keeps the segment, any node takes the second copy.
         let placement = self.recorder.placement();
         others.sort_by_key(|id| {
@@ -165,6 +168,7 @@ impl RunFiles {
                 self.peers.round_trip(*id),
             )
         });
+
         let mut error = io::Error::other("no other node responds");
         for id in others {
             let request = v1::CopyRunFileRequest {
@@ -205,6 +209,7 @@ impl RunFiles {
                 },
             )]
         };
+
         let files = runs
             .iter()
             .flat_map(|(_, run)| store.files(*run))
@@ -258,6 +263,7 @@ impl RunFiles {
         if covers(&self.store()?.files(file.run), &file) {
             return Ok(());
         }
+
         let bytes = self.pull(from, &file, pause).await?;
         self.with_store(move |store| store.put(&file, &bytes)).await
     }
@@ -285,6 +291,7 @@ impl RunFiles {
         let mut client = self.client(from)?;
         let mut bytes = Vec::new();
         let mut size = PieceSize::default();
+
         loop {
             size.measure_if_due(&mut client).await;
             let request = v1::PullRunFileRequest {
@@ -296,6 +303,7 @@ impl RunFiles {
             let piece = call(REQUEST_TIMEOUT, client.pull_run_file(request)).await?;
             size.adapt(piece.data.len(), sent_at.elapsed());
             bytes.extend_from_slice(&piece.data);
+
             if piece.data.is_empty() || bytes.len() as u64 >= piece.file_bytes {
                 break;
             }
@@ -303,6 +311,7 @@ impl RunFiles {
                 sleep(pause).await;
             }
         }
+
         let file = file.clone();
         let verify = move || {
             if file.matches(&bytes) {

@@ -65,16 +65,17 @@ async fn fetch_forever(files: &RunFiles, store: &RunStore) {
     let mut seen = BTreeMap::<NodeId, u64>::new();
     let mut compared_at = Instant::now();
     let mut compared_for = None;
+
     loop {
         sleep(ROUND_PAUSE).await;
         // A site without runs may still have nodes that do not know these calls.
-        if files
+        let has_no_runs = files
             .cluster
-            .read(|machine| machine.run_records().last_id() == 0)
-            || !store.has_free_space()
-        {
+            .read(|machine| machine.run_records().last_id() == 0);
+        if has_no_runs || !store.has_free_space() {
             continue;
         }
+
         let needs = Some((
             store.losses(),
             files.recorder.placement().local.segments.clone(),
@@ -84,6 +85,7 @@ async fn fetch_forever(files: &RunFiles, store: &RunStore) {
             compared_at = Instant::now();
             compared_for = needs;
         }
+
         for id in files.responding() {
             if let Err(error) = fetch_changes(files, store, id, seen.entry(id).or_default()).await {
                 tracing::debug!(node = id.0, %error, "failed to fetch the files of runs from a node");
@@ -102,6 +104,7 @@ async fn fetch_changes(
 ) -> io::Result<()> {
     let mut since = *seen;
     let mut result = Ok(());
+
     loop {
         let list = files
             .list(
@@ -115,6 +118,7 @@ async fn fetch_changes(
         if list.last_change <= since {
             return result;
         }
+
         let listed: Vec<RunFile> = list
             .files
             .iter()
@@ -131,6 +135,7 @@ async fn fetch_changes(
                 }
                 _ => continue,
             }
+
             for file in &essential(of_run) - &BTreeSet::from_iter(store.files(run)) {
                 // A damaged file must not prevent fetching the others.
                 result = result.and(files.fetch_if_missing(id, file, PIECE_PAUSE).await);
@@ -139,6 +144,7 @@ async fn fetch_changes(
                 }
             }
         }
+
         since = list.last_change;
         if result.is_ok() {
             *seen = since;
@@ -163,6 +169,7 @@ async fn tidy_forever(files: &RunFiles, store: &Arc<RunStore>) {
     loop {
         sleep(ROUND_PAUSE).await;
         tidying.report_rows(files, store).await;
+
         let files = files.clone();
         let store = store.clone();
         let round = spawn_blocking(move || {
@@ -173,6 +180,7 @@ async fn tidy_forever(files: &RunFiles, store: &Arc<RunStore>) {
         (tidying, result) = round
             .await
             .unwrap_or_else(|panicked| (Tidying::default(), Err(io::Error::other(panicked))));
+
         if let Err(error) = result {
             tracing::warn!(%error, "cannot merge or delete the files of runs; will retry");
             sleep(FAILURE_PAUSE).await;
@@ -186,12 +194,15 @@ impl Tidying {
             self.seen = change;
             self.pending.insert(run);
         }
+
         let mut result = self.apply_retention(files, store);
         self.pending.retain(
             |run| match files.cluster.read(|machine| listing(machine, *run)) {
                 Listing::Listed { has_ended, .. } => match store.compact(*run, has_ended) {
                     Ok(has_merged) => {
-                        self.uncounted.extend(has_ended.then_some(*run));
+                        if has_ended {
+                            self.uncounted.insert(*run);
+                        }
                         has_merged || !has_ended
                     }
                     Err(error) => {
@@ -227,15 +238,15 @@ impl Tidying {
                 };
                 let command = Operation::Run(RunOp::Report(report))
                     .into_command(RequestOrigin::new("labkeeper", ""));
-                if files
+                let proposed = files
                     .cluster
                     .propose(command, Instant::now() + ROUND_PAUSE)
-                    .await
-                    .is_err()
-                {
+                    .await;
+                if proposed.is_err() {
                     return;
                 }
             }
+
             self.uncounted.remove(&run);
         }
     }
@@ -247,11 +258,14 @@ impl Tidying {
                 (machine.run_records().last_id(), machine.run_records().len()),
             )
         });
-        let Some(site) =
-            site.filter(|_| files.cluster.is_recovered() && self.records != Some(records))
-        else {
+
+        let Some(site) = site else {
             return Ok(());
         };
+        if !files.cluster.is_recovered() || self.records == Some(records) {
+            return Ok(());
+        }
+
         let mut deleted = vec![];
         let mut taken = vec![];
         for run in store.runs() {
@@ -261,6 +275,7 @@ impl Tidying {
                 Listing::Listed { .. } | Listing::Future => {}
             }
         }
+
         store.apply_retention(&CommandId(site).to_string(), &deleted, &taken)?;
         self.records = Some(records);
         Ok(())

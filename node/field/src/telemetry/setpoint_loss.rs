@@ -50,6 +50,7 @@ impl<'a> VerifiedSetpoint<'a> {
             .site()
             .tag(path)
             .filter(|(_, spec)| spec.access.is_writable() && spec.action.is_none())?;
+
         let mut verify = spec.verification(&Name::new(path.tag()).ok()?, &setpoint.value)?;
         let mut separate_readback = None;
         if verify.readback.as_str() != path.tag() {
@@ -60,6 +61,7 @@ impl<'a> VerifiedSetpoint<'a> {
             ));
             verify.tolerance *= SEPARATE_READBACK_MARGIN;
         }
+
         Some(Self {
             machine,
             path,
@@ -87,11 +89,14 @@ impl<'a> VerifiedSetpoint<'a> {
         let contradiction = |Sample { value, time, .. }: Sample| {
             value.filter(|value| self.is_contradicted_by(value, time))
         };
+
         let own = self.own_contradiction(&sample_of);
         let readback = sample_of(self.readback()).filter(|sample| sample.value.is_some());
-        let actual = own
-            .and_then(|sample| sample.value)
-            .or_else(|| readback.map_or_else(|| self.recorded_difference(), contradiction))?;
+        let actual = match (own.and_then(|sample| sample.value), readback) {
+            (Some(value), _) => value,
+            (None, Some(readback)) => contradiction(readback)?,
+            (None, None) => self.recorded_difference()?,
+        };
         Some(SetpointLoss {
             cause: self.cause(&actual),
             actual,
@@ -108,6 +113,7 @@ impl<'a> VerifiedSetpoint<'a> {
         if self.separate_readback.is_none() || matches!(self.setpoint.value, Value::Bool(_)) {
             return None;
         }
+
         let sample = sample_of(self.path).filter(|sample| sample.quality == Quality::Good)?;
         self.is_contradicted_by(sample.value.as_ref()?, sample.time)
             .then_some(sample)
@@ -147,6 +153,7 @@ impl<'a> VerifiedSetpoint<'a> {
                 .alarm(id)
                 .is_some_and(|alarm| alarm.occurrence > 0 && alarm.raised > self.verified_at())
         };
+
         let outcome = self.machine.drift(self.path).map(|drift| &drift.outcome);
         let is_safe = self
             .spec
@@ -156,6 +163,7 @@ impl<'a> VerifiedSetpoint<'a> {
             .is_some_and(|safe| actual.within(&safe, self.verify.tolerance));
         let was_set_safe = matches!(outcome, Some(ReconcileOutcome::DrivenSafe { .. }))
             && (is_safe || self.separate_readback.is_some());
+
         if was_set_safe {
             let mut interlocks = self
                 .machine
@@ -168,6 +176,7 @@ impl<'a> VerifiedSetpoint<'a> {
                 return Some(format!("the interlock {name} wrote the safe value"));
             }
         }
+
         let cause = if (is_safe || was_set_safe) && was_raised(&SystemAlarm::LeaseLoss.id(&device))
         {
             "the owner wrote the safe value when it was losing its lease"

@@ -64,6 +64,7 @@ impl BusSink {
             alarm_feed,
             recording,
         } = listeners;
+
         let tags = bus.devices.iter().map(|(name, device)| {
             let tags = device.tags.iter().map(|(tag, spec)| {
                 let path = TagPath::new(&device.segment, name, tag);
@@ -77,6 +78,7 @@ impl BusSink {
                 // The array from a replaced bus belongs to the latest sample, so it stays until the
                 // next reading.
                 let array = spec.array.as_ref().map(|_| latest.arrays.slot(&path));
+
                 (
                     tag.clone(),
                     TagSink {
@@ -93,6 +95,7 @@ impl BusSink {
             });
             (name.clone(), tags.collect())
         });
+
         Self {
             tags: tags.collect(),
             latest,
@@ -121,24 +124,25 @@ impl BusSink {
         let Some((_, row)) = self.tags.get(device).and_then(|tags| tags.get(index)) else {
             return;
         };
+
         let now = clock::boot();
         if let Some(tag) = &row.raw_readings {
             let mut shared = tag.lock();
             shared.readings.put(&sample, now);
-            shared
-                .monitors
-                .iter()
-                .for_each(|monitor| monitor.put(&sample, now, now));
+            for monitor in &shared.monitors {
+                monitor.put(&sample, now, now);
+            }
         }
+
         if let Some(recorded) = &row.recorded {
             record(recorded.as_ref(), &sample, now);
         }
         if let Some(alarms) = &row.alarms {
             alarms.offer(&sample);
         }
-        if row.deadband.lock().passes(&sample, row.deadband_width)
-            || self.latest.is_remote_input(row.id)
-        {
+
+        let passes_deadband = row.deadband.lock().passes(&sample, row.deadband_width);
+        if passes_deadband || self.latest.is_remote_input(row.id) {
             let quality_message = if sample.quality == Quality::Good {
                 None
             } else {
@@ -162,14 +166,14 @@ impl SampleSink for BusSink {
         let Some(row) = self.find(device, tag) else {
             return;
         };
+
         self.latest.mark_unreliable(row.id);
         if let Some(tag) = &row.raw_readings {
             let mut shared = tag.lock();
             shared.readings.invalidate_last_good();
-            shared
-                .monitors
-                .iter()
-                .for_each(|monitor| monitor.invalidate_last_good(clock::boot()));
+            for monitor in &shared.monitors {
+                monitor.invalidate_last_good(clock::boot());
+            }
         }
     }
 
@@ -177,6 +181,7 @@ impl SampleSink for BusSink {
         let Some(row) = self.find(device, tag) else {
             return;
         };
+
         *row.quality_message.lock() = message.map(device_message::sanitize);
         // Reset the deadband, because a changed message must be published even if the quality is
         // the same.

@@ -47,6 +47,7 @@ impl Subscription {
         if !state.filter.matches(id, path, origin) {
             return;
         }
+
         let index = id as usize;
         if state.queued.len() <= index {
             state.queued.resize(index + 1, false);
@@ -55,6 +56,7 @@ impl Subscription {
             state.skipped += 1;
             return;
         }
+
         state.queued[index] = true;
         state.queue.push(id);
         if state.queue.len() == 1 {

@@ -65,6 +65,7 @@ impl DeviceAlarms {
         if missed.is_empty() {
             return;
         }
+
         let name = segment.name.as_str();
         let inputs = evaluated_inputs(site);
         let missed: Vec<String> = missed
@@ -72,6 +73,7 @@ impl DeviceAlarms {
             .filter(|tag| inputs.contains(&(name, tag.clone())))
             .map(|tag| tag.to_string())
             .collect();
+
         if !missed.is_empty() {
             self.loss = Some((
                 now,
@@ -85,7 +87,9 @@ impl DeviceAlarms {
 
     /// Starts a check, and returns its time for the delays of the alarms.
     fn advance(&mut self, now: Moment) -> Moment {
-        let gap = now.saturating_since(std::mem::replace(&mut self.checked_at, now));
+        let gap = now.saturating_since(self.checked_at);
+        self.checked_at = now;
+
         self.running_time = self.running_time.saturating_add(gap.min(CHECK_GAP_MAX));
         self.running_time
     }
@@ -100,24 +104,30 @@ impl DeviceAlarms {
     ) {
         let mut unevaluated: BTreeMap<&str, Vec<(&AlarmId, &str)>> = BTreeMap::new();
         for (alarm, cause) in detectors.unevaluated() {
-            unevaluated
-                .entry(alarm.as_str().split('/').nth(1).unwrap_or_default())
-                .or_default()
-                .push((alarm, cause));
+            let device = alarm.as_str().split('/').nth(1).unwrap_or_default();
+            unevaluated.entry(device).or_default().push((alarm, cause));
         }
+
         self.check_relay(segment, site, now.moment);
         let running_time = self.advance(now.moment);
-        self.loss
-            .take_if(|(at, _)| now.moment.saturating_since(*at) >= LOSS_SHOWN_FOR);
-        let announcer = self
-            .loss
-            .as_ref()
-            .and_then(|_| first_device_with_alarms(site, &segment.name));
+
+        if let Some((at, _)) = &self.loss
+            && now.moment.saturating_since(*at) >= LOSS_SHOWN_FOR
+        {
+            self.loss = None;
+        }
+        let announcer = if self.loss.is_some() {
+            first_device_with_alarms(site, &segment.name)
+        } else {
+            None
+        };
+
         self.devices.retain(|name, _| {
             site.devices
                 .get(name)
                 .is_some_and(|device| device.segment.as_str() == segment.name)
         });
+
         for (name, device) in site
             .devices
             .iter()
@@ -143,6 +153,7 @@ impl DeviceAlarms {
                     setpoints.update(&readings, &segment.outputs, name, device, running_time),
                 )
             });
+
             segment.owner_alarms.set_report(lost);
             segment
                 .owner_alarms
@@ -150,6 +161,7 @@ impl DeviceAlarms {
             segment
                 .calculator
                 .update_total_alarm(&segment.name, name, &segment.owner_alarms);
+
             let delay = NOT_EVALUATED_AFTER
                 .saturating_add(device.timeout.saturating_mul(COMM_FAULT_TIMEOUTS));
 
@@ -195,13 +207,14 @@ fn samples_lost(segment: &Segment, device: &Name, now: Moment) -> SystemReport {
 /// Describes the samples of a device that the history has recently lost.
 fn describe_lost_samples(segment: &Segment, device: &Name, now: Moment) -> Option<String> {
     let (at, tag) = segment.context.recorder.losses.of_device(device.as_str())?;
-    let text = || {
-        format!(
-            "the history lacks changes of {}/{tag}; they came too fast, or the connection or the owner was interrupted",
-            segment.name
-        )
-    };
-    (now.saturating_since(at) < LOSS_SHOWN_FOR).then(text)
+    if now.saturating_since(at) >= LOSS_SHOWN_FOR {
+        return None;
+    }
+
+    Some(format!(
+        "the history lacks changes of {}/{tag}; they came too fast, or the connection or the owner was interrupted",
+        segment.name
+    ))
 }
 
 /// Adds a fault that affects every alarm of the segment to a report of `not-evaluated`.

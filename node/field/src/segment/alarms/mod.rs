@@ -70,6 +70,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
     let Ok(name) = Name::new(&segment.name) else {
         return Ok(());
     };
+
     let mut readings = segment.alarm_feed.readings().await;
     let mut task = AlarmTask::new(segment, name);
     let mut ticks = interval(TICK_INTERVAL);
@@ -78,6 +79,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
     edits.mark_changed();
     let mut batch = Vec::new();
     ctx.ready();
+
     loop {
         ctx.progress();
         task.send_reports();
@@ -176,9 +178,11 @@ impl AlarmTask {
                 "readings were dropped because alarm evaluation could not keep up"
             );
         }
+
         if self.reconciled_at.elapsed() >= RECONCILE_INTERVAL {
             self.reconcile();
         }
+
         let now = now();
         let has_lease = may_send(&self.segment);
         for (_, bus) in self.segment.buses() {
@@ -194,6 +198,7 @@ impl AlarmTask {
                     let report = device_alarms::not_subscribed(&device, missed.unwrap_or_default());
                     self.segment.owner_alarms.set_report(report);
                 }
+
                 let is_quarantined = self
                     .segment
                     .context
@@ -211,8 +216,10 @@ impl AlarmTask {
                     .handle_device(&device, responding, error.as_deref(), now);
             }
         }
+
         self.detectors.handle_time(now, &self.inputs);
         self.segment.restarts.update(&self.segment);
+
         if self.checked_at.elapsed() >= RECONCILE_INTERVAL {
             self.checked_at = Instant::now();
             self.device_alarms
@@ -260,10 +267,12 @@ impl AlarmTask {
         if !self.reports.is_empty() {
             return;
         }
+
         let pending = self.detectors.pending(REPORTS_MAX);
         if pending.is_empty() {
             return;
         }
+
         let Segment {
             context,
             name,
@@ -278,6 +287,7 @@ impl AlarmTask {
         {
             tracing::debug!(%alarm, at = at.0, ?word, "reporting an alarm condition");
         }
+
         let level = context.cluster.read(|machine| machine.feature_level());
         let reports = to_condition_reports(&pending, level);
         let report = AlarmCommand::Report {
@@ -286,6 +296,7 @@ impl AlarmTask {
             epoch: *epoch,
             reports,
         };
+
         self.reports.spawn(deliver(
             context.cluster.clone(),
             LogCommand::Alarm(report),
@@ -331,17 +342,16 @@ fn build_detectors(segment: &Segment, name: &Name) -> SegmentDetectors {
             now(),
         )
     });
+
     let sources: Vec<TagPath> = detectors.sources().cloned().collect();
     for tag in &sources {
-        if let Some(value) = segment
-            .context
-            .latest
-            .get(tag)
-            .and_then(|measured| measured.sample.value)
+        if let Some(measured) = segment.context.latest.get(tag)
+            && let Some(value) = measured.sample.value
         {
             detectors.handle_last_known(tag, &value);
         }
     }
+
     segment.alarm_feed.set_wanted(&sources.iter().collect());
     detectors
 }
@@ -354,6 +364,7 @@ fn connect_remote_inputs(segment: &Segment, detectors: &SegmentDetectors) -> Vec
         segment.context.latest.connect_alarms(tag, &input);
         input
     };
+
     detectors
         .sources()
         .filter(|tag| tag.segment() != segment.name)

@@ -57,7 +57,9 @@ impl SetpointCheck {
         let alarm = SystemAlarm::SetpointLost.id(name);
         let recorded = readings.machine.recorded_report(&alarm);
         let recorded_tags = recorded.as_ref().map(RecordedTags::of).unwrap_or_default();
-        let is_inherited = !std::mem::replace(&mut self.has_run, true);
+        let is_inherited = !self.has_run;
+        self.has_run = true;
+
         let mut previous = std::mem::take(&mut self.tags);
         let mut undecided = vec![];
         for (tag, spec) in device
@@ -83,16 +85,17 @@ impl SetpointCheck {
                 }
                 continue;
             };
+
             // A discrepancy alarm covers the tag with its own limits, except after a takeover or an
             // interlock has left another value.
-            if spec
+            let has_discrepancy_alarm = spec
                 .alarms
                 .iter()
-                .any(|alarm| matches!(alarm.kind, AlarmKind::Discrepancy { .. }))
-                && readings.machine.drift(&path).is_none()
-            {
+                .any(|alarm| matches!(alarm.kind, AlarmKind::Discrepancy { .. }));
+            if has_discrepancy_alarm && readings.machine.drift(&path).is_none() {
                 continue;
             }
+
             let revision = verified.setpoint.revision;
             let check = previous
                 .remove(&path)
@@ -102,19 +105,23 @@ impl SetpointCheck {
                 is_inherited,
                 ..TagCheck::default()
             });
+
             let is_ramping = outputs.ramp_position(&path).is_some();
             let is_lost = check.update(readings, &verified, device, is_ramping, now);
             if is_lost.is_none() && check.is_inherited && recorded_tags.may_contain(&path) {
                 undecided.push(path.to_string());
             }
+
             if is_lost == Some(true) {
                 check.priority = Some(readings.machine.lost_setpoint_priority(&path));
+                check.lost_since = check.lost_since.or(Some(now));
+            } else {
+                check.lost_since = None;
             }
-            check.lost_since = (is_lost == Some(true)).then_some(check.lost_since.unwrap_or(now));
             self.tags.insert(path, check);
         }
 
-        let inherited = recorded.filter(|_| !undecided.is_empty());
+        let inherited = if undecided.is_empty() { None } else { recorded };
         let mut lost: Vec<_> = self
             .tags
             .iter()
@@ -217,6 +224,7 @@ fn lacks_new_setpoint(
     ) else {
         return false;
     };
+
     let sample = readings.sample(
         &TagPath::new(&device.segment, &name, &verify.readback),
         device,
@@ -246,23 +254,32 @@ impl TagCheck {
         let own = verified.own_contradiction(|tag| Some(readings.sample(tag, device)));
         let may_settle = verified.separate_readback.is_some() && own.is_none();
         let sample = own.unwrap_or_else(|| readings.sample(verified.readback(), device));
+
         // The samples of a slow bus are stale for a part of each poll, which must not restart the
         // delay.
         if sample.quality == Quality::Uncertain(UncertainReason::Stale) {
             return self.is_lost;
         }
+
         let is_live = matches!(
             sample.quality,
             Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
         );
-        let differs = sample.value.filter(|_| is_live).and_then(|value| {
-            if !verified.is_contradicted_by(&value, sample.time) {
-                return Some(false);
+        let differs = match sample.value {
+            Some(value) if is_live => {
+                if verified.is_contradicted_by(&value, sample.time) {
+                    self.cause = verified.cause(&value);
+                    // The interlock's own alarm covers a forced tag, and a ramp checks its own
+                    // progress.
+                    let is_covered = is_ramping || verified.is_forced();
+                    if is_covered { None } else { Some(true) }
+                } else {
+                    Some(false)
+                }
             }
-            self.cause = verified.cause(&value);
-            // The interlock's own alarm covers a forced tag, and a ramp checks its own progress.
-            (!is_ramping && !verified.is_forced()).then_some(true)
-        });
+            _ => None,
+        };
+
         // A separate readback may leave its tolerance for as long as it was given to arrive. Two
         // polls ensure a second reading.
         let settle = if may_settle {
@@ -274,6 +291,7 @@ impl TagCheck {
             .tags
             .get(&verified.verify.readback)
             .map_or(device.poll, |readback| device.poll_interval(readback));
+
         self.is_lost = self.debounce.update(
             differs,
             RAISE_AFTER.max(settle).max(poll.saturating_mul(2)),

@@ -34,6 +34,7 @@ pub(super) fn recorded(machine: &Machine, alarm: &AlarmId) -> RecordedCondition 
     let Some(alarm) = machine.alarm(alarm) else {
         return RecordedCondition::default();
     };
+
     let reported = alarm.reported();
     RecordedCondition {
         level: reported.active.map_or(ConditionLevel::Clear, |severity| {
@@ -164,16 +165,21 @@ fn commanded_ramp(machine: &Machine, tag: &TagPath) -> Option<RampPosition> {
 /// Returns the last value written to a tag, and its age. Returns `None` while a command is in
 /// flight, after a command has failed, and if a takeover left a different value.
 fn last_write(machine: &Machine, tag: &TagPath, now: Timestamp) -> Option<LastWrite> {
-    let setpoint = machine
-        .setpoint(tag)
-        .filter(|_| machine.drift(tag).is_none())?;
+    let setpoint = machine.setpoint(tag)?;
+    if machine.drift(tag).is_some() {
+        return None;
+    }
+
     let is_written = |state| {
         matches!(
             state,
             CommandState::Written | CommandState::Verified | CommandState::VerifyFailed
         )
     };
-    is_written(setpoint.state).then_some(())?;
+    if !is_written(setpoint.state) {
+        return None;
+    }
+
     // A command that has been evicted was written long ago, because commands are retained for
     // longer than any settling time.
     let steps = machine
@@ -184,6 +190,7 @@ fn last_write(machine: &Machine, tag: &TagPath, now: Timestamp) -> Option<LastWr
         .iter()
         .find(|(state, _)| is_written(*state))
         .map_or(Timestamp(0), |(_, at)| *at);
+
     Some(LastWrite {
         value: setpoint.value.clone(),
         age: now.saturating_since(at),
