@@ -14,6 +14,7 @@ use super::action_runner::has_committed_intent;
 use super::actor_state::Revisions;
 use super::runner::{Runner, WAITS_AFTER_OUTAGE, failure_event, may_execute};
 use crate::segment::reconfigure::is_unchanged;
+use labkeeper_drivers::WriteDenied;
 use labkeeper_drivers::capabilities;
 use labkeeper_drivers::driver::{
     ActionReply, ActionStart, ActionStep, Delivery, NotSentReason, RunningCall, WriteError,
@@ -56,18 +57,15 @@ impl Runner {
             let now = self.now_for(action);
             return action.handle(blocked, now);
         }
+
         let started = Instant::now();
         let (actor, revisions) = self.actor_state().unzip();
-        match self
-            .send_step(
-                &value,
-                ActionStep::Start(ActionStart {
-                    arguments: self.record.call.arguments.clone(),
-                    actor,
-                }),
-            )
-            .await
-        {
+        let start = ActionStep::Start(ActionStart {
+            arguments: self.record.call.arguments.clone(),
+            actor,
+        });
+
+        match self.send_step(&value, start).await {
             Ok(reply) => {
                 let end = self
                     .run_remaining_steps(&value, reply, started, &revisions.unwrap_or_default())
@@ -82,6 +80,7 @@ impl Runner {
         }
     }
 
+    /// Resumes the method until it returns. If it must end earlier, its cleanup is run.
     async fn run_remaining_steps(
         &self,
         value: &Value,
@@ -91,6 +90,7 @@ impl Runner {
     ) -> CallEnd {
         let mut reported = String::new();
         let mut next_report_at = started;
+
         let end = loop {
             let progress = match reply {
                 ActionReply::Yielded(progress) => progress,
@@ -108,33 +108,29 @@ impl Runner {
                 ActionReply::Interrupted(reason) => return CallEnd::Interrupted(reason),
                 ActionReply::Deadlocked(cycle) => return CallEnd::Deadlocked(cycle),
             };
+
             if progress != reported && Instant::now() >= next_report_at {
                 self.report_progress(progress.clone()).await;
                 reported = progress;
                 next_report_at = Instant::now() + PROGRESS_EVERY;
             }
+
             if let Some(end) = self.reason_to_stop(started.elapsed()) {
                 break end;
             }
             reply = match self.send_step_with_retry(value, ActionStep::Resume).await {
                 Ok(reply) => reply,
-                Err(error) => {
-                    let stopped_by = self
-                        .stop_requested_by()
-                        .filter(|_| matches!(error, WriteError::NotSent(_)));
-                    break stopped_by.map_or_else(
-                        || CallEnd::Interrupted(format!("a step failed: {error}")),
-                        CallEnd::Stopped,
-                    );
-                }
+                Err(error) => break self.end_after_failed_step(&error),
             };
         };
+
         let cleanup_error = match self.send_step_with_retry(value, ActionStep::Stop).await {
             Ok(ActionReply::Returned(..) | ActionReply::Yielded(_)) => return end,
             Ok(ActionReply::Interrupted(reason)) => reason,
             Ok(ActionReply::Deadlocked(cycle)) => format!("deadlock: {cycle}"),
             Err(error) => error.to_string(),
         };
+
         let cause = if let CallEnd::Interrupted(reason) = end {
             reason
         } else {
@@ -145,22 +141,34 @@ impl Runner {
         ))
     }
 
+    /// Returns how the action ends after a step has failed. It counts as stopped by a user only if
+    /// that step was not sent.
+    fn end_after_failed_step(&self, error: &WriteError) -> CallEnd {
+        match self.stop_requested_by() {
+            Some(user) if matches!(error, WriteError::NotSent(_)) => CallEnd::Stopped(user),
+            _ => CallEnd::Interrupted(format!("a step failed: {error}")),
+        }
+    }
+
     /// Returns how the action ends if it must not run another step.
     fn reason_to_stop(&self, elapsed: Duration) -> Option<CallEnd> {
         if let Some(user) = self.stop_requested_by() {
             return Some(CallEnd::Stopped(user));
         }
+
         let (device, tag) = self.segment.site.tag(&self.record.tag)?;
         let timeout = tag
             .action
             .as_ref()
             .and_then(|action| action.timeout)
             .unwrap_or(device.timeout);
+
         if elapsed >= timeout {
             return Some(CallEnd::Interrupted(format!(
                 "it was stopped after its timeout of {timeout:?}"
             )));
         }
+
         self.withdrawal()
             .map(|cause| CallEnd::Interrupted(format!("it was stopped because {cause}")))
     }
@@ -184,15 +192,17 @@ impl Runner {
 
     /// Returns why this node must not continue the action.
     fn withdrawal(&self) -> Option<&'static str> {
-        (!self.should_continue()).then(|| {
-            let is_changed = self.segment.context.cluster.read(|machine| {
-                !is_unchanged(&self.segment.site, machine.site(), self.device.as_str())
-            });
-            if is_changed {
-                "its device was reconfigured"
-            } else {
-                "its segment was handed over"
-            }
+        if self.should_continue() {
+            return None;
+        }
+
+        let is_changed = self.segment.context.cluster.read(|machine| {
+            !is_unchanged(&self.segment.site, machine.site(), self.device.as_str())
+        });
+        Some(if is_changed {
+            "its device was reconfigured"
+        } else {
+            "its segment was handed over"
         })
     }
 
@@ -214,6 +224,7 @@ impl Runner {
         {
             return output;
         }
+
         tracing::warn!(tag = %self.record.tag, "the output of an action was dropped, because storing it needs feature level 3");
         String::new()
     }
@@ -222,6 +233,7 @@ impl Runner {
         let id = self.record.id;
         let epoch = self.segment.epoch;
         let output = self.storable(progress);
+
         if !output.is_empty() {
             let report = CommandReport {
                 id,
@@ -254,6 +266,7 @@ impl Runner {
                     NotSentReason::Busy | NotSentReason::Driver(_)
                 ))
             );
+
             if !is_unsent || Instant::now() >= until || !self.should_continue() {
                 return outcome;
             }
@@ -266,6 +279,7 @@ impl Runner {
             .handle
             .with_deadline(Some(self.current_record().deadline));
         let condition = self.step_condition(value.clone(), matches!(step, ActionStep::Start(_)));
+
         let receipt = handle
             .write_step(
                 &self.device,
@@ -275,6 +289,7 @@ impl Runner {
                 condition,
             )
             .await?;
+
         match receipt.delivery {
             Delivery::Step(reply) => Ok(reply),
             Delivery::Running(call) => self.wait_for_result(call).await,
@@ -292,13 +307,14 @@ impl Runner {
         &self,
         value: Value,
         is_start: bool,
-    ) -> impl Fn() -> Result<(), String> + Send + 'static {
+    ) -> impl Fn() -> Result<(), WriteDenied> + Send + 'static {
         let epoch = self.segment.epoch;
         let is_first_check = AtomicBool::new(true);
         let segment = Arc::clone(&self.segment);
         let record = Arc::clone(&self.record);
         let is_open =
             self.write_condition(value, move |_, record| has_committed_intent(record, epoch));
+
         move || {
             // A stop may have overtaken this step in the bus's queue.
             let is_stopped = || {
@@ -306,12 +322,14 @@ impl Runner {
                     record.call.stop_requested_by.is_some()
                 })
             };
-            if is_first_check.swap(false, Ordering::Relaxed) {
+
+            let is_first = is_first_check.swap(false, Ordering::Relaxed);
+            if is_first {
                 if is_stopped() {
-                    return Err("a user has stopped it".to_owned());
+                    return Err("a user has stopped it".into());
                 }
                 if is_start && may_execute(&segment, &record, Machine::is_sender_waiting) {
-                    return Err(WAITS_AFTER_OUTAGE.to_owned());
+                    return Err(WAITS_AFTER_OUTAGE.into());
                 }
             }
             is_open()

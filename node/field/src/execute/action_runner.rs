@@ -7,8 +7,8 @@
 
 use super::runner::{Runner, sleep_unless_zero};
 use labkeeper_host::clock;
-use labkeeper_machine::CommandReport;
 use labkeeper_machine::state::TagCommand;
+use labkeeper_machine::{CommandReport, Machine};
 use labkeeper_model::site::ActionSpec;
 use labkeeper_model::{CommandState, Epoch, Name, Value};
 use labkeeper_ownership::action::{ActionJob, CallEnd, Next, uncounted_before};
@@ -41,6 +41,7 @@ impl Runner {
         } = action_run;
         let now = self.now_for(&mut action);
         let mut next = action.start(now);
+
         loop {
             let is_finished = next == Next::End;
             if !is_finished && !self.should_continue() {
@@ -48,17 +49,21 @@ impl Runner {
                 next = Next::End;
                 continue;
             }
-            if !self.send_reports(action.take_reports(), is_finished).await || is_finished {
+
+            let is_queued = self.send_reports(action.take_reports(), is_finished).await;
+            if !is_queued || is_finished {
                 return;
             }
+
             next = match next {
                 Next::End => return,
-                Next::CommitIntent { ref mark } if self.commit_intent(mark.clone()).await => {
-                    action.handle_intent_committed()
-                }
-                Next::CommitIntent { .. } => {
-                    action.handle_withdrawn(clock::now());
-                    Next::End
+                Next::CommitIntent { mark } => {
+                    if self.commit_intent(mark).await {
+                        action.handle_intent_committed()
+                    } else {
+                        action.handle_withdrawn(clock::now());
+                        Next::End
+                    }
                 }
                 Next::Probe(pause) => {
                     sleep_unless_zero(pause).await;
@@ -99,6 +104,7 @@ impl Runner {
                 .as_ref()
                 .filter(|action| action.probe.as_ref() == probe)
         };
+
         let within = device
             .tags
             .keys()
@@ -106,6 +112,7 @@ impl Runner {
             .map(ActionSpec::within_or_default)
             .max()
             .unwrap_or_default();
+
         self.segment.context.cluster.read(|machine| {
             let mut records = machine
                 .recent_actions()
@@ -114,6 +121,7 @@ impl Runner {
             let Some(action) = records.next() else {
                 return 0.0;
             };
+
             let earlier = records.filter(|record| {
                 record.tag.device() == action.tag.device()
                     && action_with_probe(record.tag.tag()).is_some()
@@ -150,12 +158,16 @@ impl Runner {
             output: String::new(),
             assignments: vec![],
         };
-        self.report(intent).await
-            && self
-                .wait_until(|record| has_committed_intent(record, epoch))
-                .await
+
+        if !self.report(intent).await {
+            return false;
+        }
+        self.wait_until(|record| has_committed_intent(record, epoch))
+            .await
     }
 
+    /// Queues the reports. A finished job also waits until the last one is applied. Returns `false`
+    /// if the queue is closed.
     async fn send_reports(&self, reports: Vec<CommandReport>, is_finished: bool) -> bool {
         let last = reports.last().map(|report| report.state);
         for report in reports {
@@ -163,13 +175,12 @@ impl Runner {
                 return false;
             }
         }
-        if let Some(last) = last.filter(|_| is_finished) {
+
+        if is_finished && let Some(last) = last {
+            let is_applied =
+                |record: &TagCommand| record.state() == last || record.state().is_terminal();
             // The job ends even if the outcome is not applied in time.
-            let _ = timeout(
-                OUTCOME_APPLY_TIMEOUT,
-                self.wait_until(|record| record.state() == last || record.state().is_terminal()),
-            )
-            .await;
+            let _ = timeout(OUTCOME_APPLY_TIMEOUT, self.wait_until(is_applied)).await;
         }
         true
     }
@@ -185,6 +196,7 @@ impl Runner {
             if record.is_some_and(|record| condition(&record)) {
                 return true;
             }
+
             if !self.is_owned() || applied.changed().await.is_err() {
                 return false;
             }
@@ -195,17 +207,14 @@ impl Runner {
     /// committed under this epoch at the moment of the write.
     async fn write_once(&self, value: Value) -> Event {
         let epoch = self.segment.epoch;
-        self.write_if(
-            None,
-            value,
-            Some(self.current_record().deadline),
-            move |machine, record| {
-                has_committed_intent(record, epoch)
-                    && record.call.stop_requested_by.is_none()
-                    && !machine.is_sender_waiting(record)
-            },
-        )
-        .await
+        let may_send = move |machine: &Machine, record: &TagCommand| {
+            has_committed_intent(record, epoch)
+                && record.call.stop_requested_by.is_none()
+                && !machine.is_sender_waiting(record)
+        };
+
+        let deadline = self.current_record().deadline;
+        self.write_if(None, value, Some(deadline), may_send).await
     }
 }
 

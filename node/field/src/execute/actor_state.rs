@@ -34,21 +34,26 @@ impl Runner {
     pub(super) fn actor_state(&self) -> Option<(ActorState, Revisions)> {
         let (device, action) = self.segment.site.tag(&self.record.tag)?;
         let path = |tag: &Name| TagPath::new(&device.segment, &self.device, tag);
-        let mut values = vec![];
-        let mut revisions = Revisions::default();
-        self.segment.context.cluster.read(|machine| {
-            machine.is_actor_tag(&self.record.tag).then(|| {
-                for tag in device.tags.keys() {
-                    let Some(setpoint) = machine.setpoint(&path(tag)) else {
-                        continue;
-                    };
-                    revisions.0.insert(tag.clone(), setpoint.revision);
-                    if is_in_effect(machine, &path(tag), setpoint) {
-                        values.push((tag.clone(), setpoint.value.clone()));
-                    }
+
+        let (mut values, revisions) = self.segment.context.cluster.read(|machine| {
+            if !machine.is_actor_tag(&self.record.tag) {
+                return None;
+            }
+
+            let mut values = vec![];
+            let mut revisions = Revisions::default();
+            for tag in device.tags.keys() {
+                let Some(setpoint) = machine.setpoint(&path(tag)) else {
+                    continue;
+                };
+                revisions.0.insert(tag.clone(), setpoint.revision);
+                if is_in_effect(machine, &path(tag), setpoint) {
+                    values.push((tag.clone(), setpoint.value.clone()));
                 }
-            })
+            }
+            Some((values, revisions))
         })?;
+
         // The interlocks read the state themselves, so they are asked without its lock.
         values.retain(|(tag, value)| {
             self.segment
@@ -56,6 +61,7 @@ impl Runner {
                 .check_write(&path(tag), value)
                 .is_none()
         });
+
         let timeout = action
             .action
             .as_ref()
@@ -78,5 +84,6 @@ fn is_in_effect(machine: &Machine, tag: &TagPath, setpoint: &Setpoint) -> bool {
     let was_made_safe = machine
         .drift(tag)
         .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
+
     is_due && !was_made_safe && machine.hold(tag).is_none()
 }

@@ -20,6 +20,7 @@ use labkeeper_model::Value;
 use labkeeper_model::site::{ActionSpec, DeviceSpec, TagSpec};
 use labkeeper_ownership::action::{ActionJob, ActionSettings};
 use labkeeper_ownership::output::{CommandStart, Demand};
+use restart_check::RestartCheck;
 use runner::{Runner, SUSPENSION_CHECK_INTERVAL};
 use std::sync::Arc;
 
@@ -66,20 +67,25 @@ impl Execution {
         match self {
             Self::Demand(link) => setpoint::run(runner, *link).await,
             Self::Action(action_run) => {
-                // An action waits before its intent is committed. After its deadline, the job ends
-                // it without sending it.
-                while runner.should_continue()
-                    && clock::now() < runner.current_record().deadline
-                    && (runner.check_restarts().await.is_err()
-                        || runner.is_suspended()
-                        || runner.awaits_verdict())
-                {
+                // An action waits before its intent is committed.
+                while action_must_wait(runner).await {
                     tokio::time::sleep(SUSPENSION_CHECK_INTERVAL).await;
                 }
                 runner.run_action(*action_run).await;
             }
         }
     }
+}
+
+/// Returns whether an action waits after an outage, or for the verdict of an interlock. It does not
+/// wait beyond its deadline, after which its job ends it without sending it.
+async fn action_must_wait(runner: &Runner) -> bool {
+    if !runner.should_continue() || clock::now() >= runner.current_record().deadline {
+        return false;
+    }
+
+    let check = runner.check_restarts().await;
+    matches!(check, RestartCheck::MustWait(_)) || runner.is_suspended() || runner.awaits_verdict()
 }
 
 fn action_run(
@@ -91,6 +97,7 @@ fn action_run(
 ) -> action_runner::ActionRun {
     let probe = tag.action.as_ref().and_then(|action| action.probe.clone());
     let readback = tag.verify.as_ref().map(|verify| verify.readback.clone());
+
     // A frame without a response can still take effect for the longest of the write timeout, the
     // device's timeout and its effect time.
     let settle = segment
@@ -103,12 +110,14 @@ fn action_run(
         .as_ref()
         .map(ActionSpec::within_or_default)
         .unwrap_or_default();
+
     let settings = ActionSettings {
         has_probe: probe.is_some(),
         verification: tag.verify.clone(),
         settle,
         within,
     };
+
     let action = ActionJob::new(
         record,
         value,

@@ -26,14 +26,13 @@ pub(super) fn may_delay(site: &SiteSpec, tag: &TagPath) -> bool {
     if capabilities(device).confirms_final_value {
         return false;
     }
+
     let has_interlock = site
         .interlocks
         .values()
         .any(|interlock| interlock.tags.contains(tag));
-    !has_interlock
-        && device.on_lease_loss != OnLeaseLoss::Safe
-        && spec.done.is_none()
-        && site.stop_action(tag).is_none()
+    let may_be_forced = has_interlock || device.on_lease_loss == OnLeaseLoss::Safe;
+    !may_be_forced && spec.done.is_none() && site.stop_action(tag).is_none()
 }
 
 /// The reports of one job that are not queued yet. They are also queued if the job is aborted.
@@ -73,7 +72,9 @@ impl<'a> PendingReports<'a> {
         {
             return result;
         }
-        join(read, self.flush()).await.0
+
+        let (result, _) = join(read, self.flush()).await;
+        result
     }
 }
 

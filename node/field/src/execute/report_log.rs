@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The journal drops all lines of a service beyond 10,000 in this time.
+/// The systemd journal drops all lines of a service beyond 10,000 in this time.
 const WINDOW: Duration = Duration::from_secs(30);
 /// A script that repeats a failing command uses at most a hundredth of that limit.
 const FAILURES_MAX: usize = 100;
@@ -36,7 +36,8 @@ pub(super) fn log(tag: &TagPath, report: &CommandReport) {
     let Some((code, error)) = &report.error else {
         return;
     };
-    if LOGGED.lock().admit(Instant::now()) {
+    let is_admitted = LOGGED.lock().admit(Instant::now());
+    if is_admitted {
         tracing::info!(target: LOG_TARGET, state, %tag, %code, %error, "execution failed");
     }
 }

@@ -50,6 +50,7 @@ pub async fn run(
 ) -> Result<(), ChildError> {
     ctx.ready();
     let mut queue = reports.queue.lock().await;
+
     let deliver_all = async {
         let mut batch = Vec::new();
         while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
@@ -61,6 +62,7 @@ pub async fn run(
             deliver(&cluster, LogCommand::ReportCommands { node: me, reports }).await;
         }
     };
+
     ctx.token().run_until_cancelled(deliver_all).await;
     Ok(())
 }
@@ -74,9 +76,11 @@ async fn deliver(cluster: &Cluster, command: LogCommand) {
         }
         true
     };
+
     let delivered = cluster
         .propose_with_retry(command, None, should_retry)
         .await;
+
     if has_warned {
         tracing::info!("command reports are being delivered again");
     }

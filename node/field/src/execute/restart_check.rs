@@ -5,21 +5,32 @@
 
 use super::runner::{Runner, WAITS_AFTER_OUTAGE};
 
+/// The result of the check before a write.
+pub(super) enum RestartCheck {
+    /// The command does not belong to work that needs the check.
+    NotNeeded,
+    /// The write may be sent.
+    Passed,
+    /// The write must wait, for this reason.
+    MustWait(String),
+}
+
 impl Runner {
-    /// Checks the interrupted devices before a write. Returns whether the command belongs to work
-    /// that needs this check, or the reason why the write must wait.
-    pub(super) async fn check_restarts(&self) -> Result<bool, String> {
+    /// Checks the interrupted devices before a write.
+    pub(super) async fn check_restarts(&self) -> RestartCheck {
         let cluster = &self.segment.context.cluster;
         let Some(sender) = cluster.read(|machine| machine.sender_to_check(&self.record)) else {
-            return Ok(false);
+            return RestartCheck::NotNeeded;
         };
 
         let segment = self.segment.current();
-        segment.restarts.read_interrupted(&segment, &sender).await?;
+        if let Err(reason) = segment.restarts.read_interrupted(&segment, &sender).await {
+            return RestartCheck::MustWait(reason);
+        }
 
         if segment.restarts.has_pending_request() {
-            return Err(WAITS_AFTER_OUTAGE.into());
+            return RestartCheck::MustWait(WAITS_AFTER_OUTAGE.into());
         }
-        Ok(true)
+        RestartCheck::Passed
     }
 }

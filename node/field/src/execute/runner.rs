@@ -5,8 +5,10 @@
 //! controller, because they move no output to a value.
 
 use super::report_log;
+use super::restart_check::RestartCheck;
 use crate::output::Link;
 use crate::segment::Segment;
+use labkeeper_drivers::WriteDenied;
 use labkeeper_drivers::bus::{BusHandle, WriteReceipt};
 use labkeeper_drivers::driver::{Delivery, DriverError, NotSentReason, TransientCause, WriteError};
 use labkeeper_host::clock;
@@ -45,6 +47,14 @@ pub struct Runner {
     is_overdue: bool,
 }
 
+/// The reason why a command's write has no receipt.
+enum WriteFailure {
+    /// The write was not passed to the bus, for this reason.
+    NotSubmitted(String),
+    /// The bus has returned an error. The write may have reached the device.
+    Bus(WriteError),
+}
+
 impl Runner {
     /// Creates a runner. Returns `None` if the command's device has no bus in this segment, or is
     /// stopping.
@@ -59,7 +69,8 @@ impl Runner {
         let _job = segment.register_job(&device)?;
         // A written command has met its deadline, and its long setter may be called again.
         let is_overdue = is_overdue && record.state() != CommandState::Written;
-        Some(Self {
+
+        let runner = Self {
             segment,
             record,
             handle,
@@ -68,8 +79,11 @@ impl Runner {
             _job,
             is_stop,
             is_overdue,
-        })
-        .filter(|runner| !runner.must_end())
+        };
+        if runner.must_end() {
+            return None;
+        }
+        Some(runner)
     }
 
     /// Returns the site time, and moves the job's timers if that time has been corrected. One read
@@ -137,12 +151,13 @@ impl Runner {
         deadline: Option<Timestamp>,
         precondition: impl Fn(&Machine, &TagCommand) -> bool + Copy + Send + 'static,
     ) -> Event {
-        match self.send(link, value.clone(), deadline, precondition).await {
-            Some(event) => event,
-            None => self
-                .wait_for_confirmation(&value)
-                .await
-                .map_or_else(Event::forwarded, Event::Written),
+        if let Some(event) = self.send(link, value.clone(), deadline, precondition).await {
+            return event;
+        }
+
+        match self.wait_for_confirmation(&value).await {
+            Some(at) => Event::Written(at),
+            None => Event::forwarded(),
         }
     }
 
@@ -150,19 +165,16 @@ impl Runner {
     /// has accepted so far. Such a sample counts as the device's confirmation. Returns the time of
     /// the sample.
     async fn wait_for_confirmation(&self, value: &Value) -> Option<Timestamp> {
-        let verify = self
-            .segment
-            .site
-            .tag(&self.record.tag)?
-            .1
-            .verification(&self.tag, value)?;
+        let (_, spec) = self.segment.site.tag(&self.record.tag)?;
+        let verify = spec.verification(&self.tag, value)?;
         let until = Instant::now() + verify.timeout;
+        let is_confirmed = |sample: &Sample| {
+            current_value(sample).is_some_and(|actual| actual.within(value, verify.tolerance))
+        };
+
         loop {
             match self.read_back(Some(&verify.readback)).await {
-                Ok(sample)
-                    if current_value(&sample)
-                        .is_some_and(|actual| actual.within(value, verify.tolerance)) =>
-                {
+                Ok(sample) if is_confirmed(&sample) => {
                     return Some(sample.time);
                 }
                 Err(_) if self.must_end() => return None,
@@ -190,21 +202,20 @@ impl Runner {
                 let condition = self.write_condition(value.clone(), precondition);
                 let outcome = link.write(value, deadline, condition).await;
                 self.notify_stopped_outputs();
-                outcome
+                outcome.map_err(WriteFailure::Bus)
             }
-            _ => match self
-                .write_checked(link, value, deadline, precondition)
-                .await
-            {
-                Ok(outcome) => outcome,
-                Err(reason) => return Some(Event::NotSent(reason)),
-            },
+            _ => {
+                self.write_checked(link, value, deadline, precondition)
+                    .await
+            }
         };
+
         Some(match outcome {
             Ok(written) if written.delivery == Delivery::Forwarded => return None,
             Ok(written) if self.is_stop => self.settle_stop(written.at).await,
             Ok(written) => Event::Written(written.at),
-            Err(error) => failure_event(error),
+            Err(WriteFailure::NotSubmitted(reason)) => Event::NotSent(reason),
+            Err(WriteFailure::Bus(error)) => failure_event(error),
         })
     }
 
@@ -217,16 +228,26 @@ impl Runner {
         value: Value,
         deadline: Option<Timestamp>,
         precondition: impl Fn(&Machine, &TagCommand) -> bool + Copy + Send + 'static,
-    ) -> Result<Result<WriteReceipt, WriteError>, String> {
+    ) -> Result<WriteReceipt, WriteFailure> {
         let handle = self.handle.with_deadline(deadline);
         let mut is_first = true;
+
         loop {
+            // The count is taken before the check, so that the guard also sees an interruption
+            // during the check.
             let count = handle.interruptions(&self.device);
-            let is_guarded = Box::pin(self.check_restarts()).await? && is_first;
+            let is_guarded = match Box::pin(self.check_restarts()).await {
+                RestartCheck::NotNeeded => false,
+                RestartCheck::Passed => is_first,
+                RestartCheck::MustWait(reason) => return Err(WriteFailure::NotSubmitted(reason)),
+            };
+
             let _turn = handle.turn(&self.device).await;
             if !self.should_continue() {
-                return Err("this node has stopped executing the command".into());
+                let reason = "this node has stopped executing the command";
+                return Err(WriteFailure::NotSubmitted(reason.into()));
             }
+
             let bus = handle.clone();
             let device = self.device.clone();
             let condition = self.write_condition(self.target(&value).clone(), precondition);
@@ -234,7 +255,7 @@ impl Runner {
             let must_repeat = is_unchecked.clone();
             let guard = move || {
                 if is_unchecked() {
-                    Err(WAITS_AFTER_OUTAGE.to_owned())
+                    Err(WriteDenied::from(WAITS_AFTER_OUTAGE))
                 } else {
                     condition()
                 }
@@ -245,13 +266,14 @@ impl Runner {
                 Some(link) => link.write(value, deadline, guard).await,
                 None => handle.write(&self.device, &self.tag, value, guard).await,
             };
+
             match outcome {
                 Err(WriteError::NotSent(reason))
                     if !matches!(reason, NotSentReason::Driver(_)) && must_repeat() =>
                 {
                     is_first = false
                 }
-                outcome => return Ok(outcome),
+                outcome => return outcome.map_err(WriteFailure::Bus),
             }
         }
     }
@@ -270,17 +292,13 @@ impl Runner {
     /// Returns the outcome of a write of `value` if an interlock blocks it, or if the tag was
     /// forced to its safe value after the commit.
     pub(super) fn interlock_event(&self, value: &Value) -> Option<Event> {
-        let Some(blocked) = self
-            .segment
-            .interlocks
-            .check_command(&self.record.tag, value)
-        else {
-            let (code, reason) =
-                self.segment
-                    .outputs
-                    .refusal(&self.record.tag, value, self.record.log_index)?;
+        let tag = &self.record.tag;
+        let Some(blocked) = self.segment.interlocks.check_command(tag, value) else {
+            let outputs = &self.segment.outputs;
+            let (code, reason) = outputs.refusal(tag, value, self.record.log_index)?;
             return Some(Event::Refused(code, reason));
         };
+
         // Right after a takeover, the interlock's verdict is unknown. The command waits instead of
         // failing.
         Some(if blocked.is_known {
@@ -310,14 +328,19 @@ impl Runner {
     /// Returns whether the device is stopping. A stop command is still sent while a handover waits
     /// for other jobs.
     pub(super) fn must_end(&self) -> bool {
-        let is_bus_open = || {
-            !self.segment.handover.is_cancelled()
-                && self
-                    .segment
-                    .current()
-                    .continues(&self.segment, &self.device)
-        };
-        self.segment.is_stopping(&self.device) && !(self.is_stop && is_bus_open())
+        if !self.segment.is_stopping(&self.device) {
+            return false;
+        }
+        if !self.is_stop {
+            return true;
+        }
+
+        let is_bus_open = !self.segment.handover.is_cancelled()
+            && self
+                .segment
+                .current()
+                .continues(&self.segment, &self.device);
+        !is_bus_open
     }
 
     /// Returns whether the command is still open and this node owns its segment, even if a handover
@@ -332,10 +355,11 @@ impl Runner {
         &self,
         value: Value,
         precondition: impl Fn(&Machine, &TagCommand) -> bool + Send + 'static,
-    ) -> impl Fn() -> Result<(), String> + Send + 'static {
+    ) -> impl Fn() -> Result<(), WriteDenied> + Send + 'static {
         let segment = Arc::clone(&self.segment);
         let record = Arc::clone(&self.record);
         let is_overdue = self.is_overdue;
+
         move || {
             if is_overdue {
                 return Err("the deadline has passed".into());
@@ -345,11 +369,12 @@ impl Runner {
                     .outputs
                     .refusal(&record.tag, &value, record.log_index)
             {
-                return Err(reason);
+                return Err(reason.into());
             }
             if is_suspended(&segment, &record) {
                 return Err(WAITS_AFTER_OUTAGE.into());
             }
+
             if may_execute(&segment, &record, &precondition) {
                 Ok(())
             } else {

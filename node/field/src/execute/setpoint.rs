@@ -46,7 +46,8 @@ pub(super) async fn run(runner: &Runner, link: Link) {
     };
     drive(&mut command).await;
 
-    if command.pending.flush().await && command.has_written && runner.must_end() {
+    let is_queued = command.pending.flush().await;
+    if is_queued && command.has_written && runner.must_end() {
         command.wait_for_write_report().await;
     }
 }
@@ -66,6 +67,7 @@ impl Source for Command<'_> {
         {
             self.link.add_verdict(target, &mut facts);
         }
+
         // This precedes the state, because a request ends when the state has its result.
         if (self.link.is_ramp() || may_have_long_setter) && segment.restarts.has_pending_request() {
             facts.suspension = Suspension::Requested;
@@ -119,6 +121,7 @@ impl Command<'_> {
         // A long setter that has started in time may be called again after its deadline.
         let is_repeated = self.has_written || runner.record.state() == CommandState::Written;
         let deadline = (!is_repeated).then(|| runner.current_record().deadline);
+
         let sent = runner.send(Some(&self.link), value, deadline, |_, _| true);
         let Some(event) = sent.await else {
             return Response::Forwarded;

@@ -3,6 +3,7 @@
 
 use super::runner::Runner;
 use crate::segment::Segment;
+use labkeeper_drivers::bus::BusHandle;
 use labkeeper_drivers::capabilities;
 use labkeeper_host::clock;
 use labkeeper_machine::Machine;
@@ -24,24 +25,28 @@ const SETTLE_MAX: Duration = Duration::from_secs(10);
 /// Returns whether a tag without `done` may still be moving. Its driver gives no current readback
 /// until the value is final.
 pub(crate) async fn is_settling(segment: &Segment, tag: &TagPath) -> bool {
-    let find = || {
-        let (device, spec) = segment.site.tag(tag)?;
-        let own = Name::new(tag.tag())
-            .ok()
-            .filter(|_| spec.access.is_readable());
-        let readback = own.or_else(|| Some(spec.verify.as_ref()?.readback.clone()))?;
-        let name = Name::new(tag.device())
-            .ok()
-            .filter(|_| spec.done.is_none() && capabilities(device).confirms_final_value)?;
-        Some((segment.bus_of(&name)?.clone(), name, readback))
-    };
-    let Some((handle, device, readback)) = find() else {
+    let Some((handle, device, readback)) = settling_readback(segment, tag) else {
         return false;
     };
-    !handle
-        .read_priority(&device, &readback)
-        .await
-        .is_ok_and(|sample| current_value(&sample).is_some())
+
+    let reading = handle.read_priority(&device, &readback).await;
+    !reading.is_ok_and(|sample| current_value(&sample).is_some())
+}
+
+/// Returns the bus, the device and the tag whose reading shows that `tag` has settled. Returns
+/// `None` if no reading shows that.
+fn settling_readback(segment: &Segment, tag: &TagPath) -> Option<(BusHandle, Name, Name)> {
+    let (device, spec) = segment.site.tag(tag)?;
+    if spec.done.is_some() || !capabilities(device).confirms_final_value {
+        return None;
+    }
+
+    let readback = match Name::new(tag.tag()) {
+        Ok(own) if spec.access.is_readable() => own,
+        _ => spec.verify.as_ref()?.readback.clone(),
+    };
+    let name = Name::new(tag.device()).ok()?;
+    Some((segment.bus_of(&name)?.clone(), name, readback))
 }
 
 /// Returns whether a tag's unverified setpoint was sent so recently that the device may not show
@@ -53,6 +58,7 @@ pub fn may_start_late(machine: &Machine, tag: &TagPath) -> bool {
     let Some(record) = setpoint.and_then(|setpoint| machine.command(&setpoint.command_id)) else {
         return false;
     };
+
     let sent = record
         .steps
         .iter()
@@ -69,10 +75,12 @@ impl Runner {
         self.segment.context.cluster.read(|machine| {
             tags.retain(|tag| tag.device() == self.device.as_str() && may_start_late(machine, tag))
         });
+
         for _ in 0..LATE_CHECKS {
             if tags.is_empty() || !self.should_continue() {
                 return;
             }
+
             sleep(START_DELAY_MAX / LATE_CHECKS).await;
             if self.may_move(&tags).await {
                 // The outcome is that of the first stop. Readings decide whether the device is at
@@ -87,16 +95,16 @@ impl Runner {
         }
     }
 
+    /// Returns `false` only if the `done` tag of each of `tags` reports rest.
     async fn may_move(&self, tags: &[TagPath]) -> bool {
         for tag in tags {
-            let Some((device, Some(done))) = self
-                .segment
-                .site
-                .tag(tag)
-                .map(|(device, spec)| (device, &spec.done))
-            else {
+            let Some((device, spec)) = self.segment.site.tag(tag) else {
                 return true;
             };
+            let Some(done) = &spec.done else {
+                return true;
+            };
+
             let reading = self
                 .handle
                 .read_priority(&self.device, &done.tag)
@@ -117,6 +125,7 @@ impl Runner {
         if let Some(value) = &self.record.accepted {
             self.stop_late_moves(value).await;
         }
+
         for tag in self.segment.site.stopped_by(&self.record.tag) {
             while is_settling(&self.segment, &tag).await {
                 if Instant::now() >= until || !self.should_continue() {

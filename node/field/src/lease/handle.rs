@@ -72,21 +72,21 @@ impl LeaseHandle {
     ) -> Result<(), String> {
         let condition = condition();
         let held = *self.held.lock();
-        match held {
-            None => Err("this node's lease has ended".into()),
-            Some(held) if held.session != session => {
-                Err("this node's lease session has changed".into())
-            }
-            Some(held)
-                if clock::boot()
-                    >= held
-                        .write_until
-                        .min(held.valid_until.saturating_sub(effect)) =>
-            {
-                Err("this node's lease is about to end and was not renewed".into())
-            }
-            Some(_) => condition,
+
+        let Some(held) = held else {
+            return Err("this node's lease has ended".into());
+        };
+        if held.session != session {
+            return Err("this node's lease session has changed".into());
         }
+
+        let write_until = held
+            .write_until
+            .min(held.valid_until.saturating_sub(effect));
+        if clock::boot() >= write_until {
+            return Err("this node's lease is about to end and was not renewed".into());
+        }
+        condition
     }
 
     /// Returns how long the lease lasts without a renewal, or `None` without a session.
@@ -126,6 +126,7 @@ impl LeaseHandle {
             _ => None,
         };
         *self.held.lock() = held;
+
         let session = held.map(|held| held.session);
         self.session
             .send_if_modified(|before| std::mem::replace(before, session) != session);

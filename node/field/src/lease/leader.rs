@@ -36,11 +36,13 @@ pub async fn run(cluster: Cluster, ctx: Context) -> Result<(), ChildError> {
     // For each node, the last session whose expiry was logged.
     let mut logged: BTreeMap<NodeId, SessionId> = BTreeMap::new();
     ctx.ready();
+
     loop {
         ctx.progress();
         let raft = cluster.status();
         let is_leader = raft.role == Role::Leader;
         expiry.handle_leadership(is_leader, raft.term, clock::boot());
+
         // The clock is read after the state. Otherwise, a pause between the two could start a timer
         // before its renewal was sent.
         cluster.read(|machine| {
@@ -52,9 +54,11 @@ pub async fn run(cluster: Cluster, ctx: Context) -> Result<(), ChildError> {
                 clock::boot(),
             )
         });
+
         for expired in expiry.handle_timeout(clock::boot()) {
             // Log each expiry only once. Without a quorum, it is proposed four times a second.
-            if logged.insert(expired.node, expired.session) != Some(expired.session) {
+            let last_logged = logged.insert(expired.node, expired.session);
+            if last_logged != Some(expired.session) {
                 tracing::warn!(
                     node = expired.node.0,
                     session = expired.session.0,
@@ -63,12 +67,14 @@ pub async fn run(cluster: Cluster, ctx: Context) -> Result<(), ChildError> {
             }
             propose_expiry(&cluster, expired);
         }
+
         if is_leader && Instant::now() >= next_check {
             next_check = Instant::now() + CHECK_INTERVAL;
-            due_commands(&cluster)
-                .into_iter()
-                .for_each(|command| propose(&cluster, command));
+            for command in due_commands(&cluster) {
+                propose(&cluster, command);
+            }
         }
+
         let until_expiry = expiry
             .poll_timeout()
             .map(|(at, _)| at.saturating_since(clock::boot()));
@@ -95,6 +101,7 @@ fn due_commands(cluster: &Cluster) -> Vec<LogCommand> {
             machine.next_timer(),
         )
     });
+
     let is_due = |at: Option<labkeeper_model::Timestamp>| at.is_some_and(|at| now >= at);
     let overdue = is_due(deadline).then_some(LogCommand::ExpireCommands);
     let review = is_due(review).then_some(LogCommand::PlaceSegments);

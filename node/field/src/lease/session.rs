@@ -81,6 +81,7 @@ pub async fn run(context: SessionContext, ctx: Context) -> Result<(), ChildError
         clock::boot(),
     );
     let mut state_watch = context.cluster.state_watch();
+
     let mut session = SessionTask {
         context,
         lease,
@@ -88,10 +89,12 @@ pub async fn run(context: SessionContext, ctx: Context) -> Result<(), ChildError
         site: Arc::default(),
     };
     ctx.ready();
+
     loop {
         ctx.progress();
         session.observe_replica();
         session.run_lease_actions().await;
+
         tokio::select! {
             biased;
             () = ctx.cancelled() => break,
@@ -100,6 +103,7 @@ pub async fn run(context: SessionContext, ctx: Context) -> Result<(), ChildError
             () = sleep(session.time_to_next_action()) => {}
         }
     }
+
     session.end().await;
     Ok(())
 }
@@ -120,11 +124,13 @@ impl SessionTask {
             self.context.cluster.durable_index(),
             *self.context.cluster.applied().borrow(),
         );
+
         let site = self.context.cluster.read(|machine| machine.site().clone());
         if !Arc::ptr_eq(&site, &self.site) {
             self.lease.handle_effects(EffectTimes::of(&site));
             self.site = site;
         }
+
         let me = self.context.me;
         let newest = self.context.cluster.read(|machine| {
             machine
@@ -150,6 +156,7 @@ impl SessionTask {
             .cluster
             .read(|machine| machine.nodes().get(&me).map(|node| node.grpc.clone()))
             .unwrap_or_default();
+
         let message = format!("another process at {other} has opened a session as node {me}");
         self.context
             .cluster
@@ -163,6 +170,7 @@ impl SessionTask {
             let Some(action) = self.lease.handle_timeout(now) else {
                 break;
             };
+
             // Publish the lease before any await, so that an expired lease fences writes
             // immediately.
             self.context.lease_handle.set(&self.lease);
@@ -182,6 +190,7 @@ impl SessionTask {
                 }
             }
         }
+
         self.context.lease_handle.set(&self.lease);
     }
 
@@ -217,6 +226,7 @@ impl SessionTask {
             after,
             terms: self.context.terms,
         };
+
         self.propose(command, move |reply, entry| match reply {
             Ok(Reply::Session(session)) => Some(SessionResponse::Opened {
                 sent,
@@ -237,6 +247,7 @@ impl SessionTask {
             session,
             seq,
         };
+
         self.propose(command, move |reply, entry| match reply {
             Ok(_) => Some(SessionResponse::Renewed { seq, entry }),
             Err(ErrorCode::Fenced) => Some(SessionResponse::Fenced { seq }),
@@ -257,6 +268,7 @@ impl SessionTask {
         let responses = self.responses.clone();
         // A response that takes longer than the lease is useless.
         let deadline = Instant::now() + self.context.terms.lease;
+
         spawn(async move {
             let (reply, entry) = match cluster.propose(command, deadline).await {
                 Ok(proposed) => (
@@ -265,6 +277,7 @@ impl SessionTask {
                 ),
                 Err(error) => (Err(error.code()), 0),
             };
+
             if let Some(response) = response(reply, entry) {
                 // If the session task has exited, the response is not needed.
                 let _ = responses.send(response).await;
@@ -287,14 +300,12 @@ impl SessionTask {
         self.context.lease_handle.set(&self.lease);
         self.context.lease_handle.wait_until_disconnected().await;
         let Some(session) = session else { return };
+
         // A frame that was sent just before its connection was reset can still take effect. Wait
         // that long, because the successor starts as soon as this entry is committed.
-        sleep(
-            self.context
-                .write_timeout
-                .max(EffectTimes::of(&self.site).any),
-        )
-        .await;
+        let effect = EffectTimes::of(&self.site).any;
+        sleep(self.context.write_timeout.max(effect)).await;
+
         let command = LogCommand::EndSession {
             node: self.context.me,
             session,
@@ -306,6 +317,7 @@ impl SessionTask {
                 .propose(command, Instant::now() + END_SESSION_TIMEOUT),
         )
         .await;
+
         if matches!(ended, Ok(Ok(_))) {
             tracing::info!(
                 session = session.0,

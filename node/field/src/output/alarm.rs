@@ -17,12 +17,8 @@ pub(crate) fn update_alarms(segment: &Segment, outputs: &[(TagPath, Safety)]) {
         }
     }
 
-    for (device, _) in segment
-        .site
-        .devices
-        .iter()
-        .filter(|(_, device)| device.segment.as_str() == segment.name)
-    {
+    let devices = segment.site.devices.iter();
+    for (device, _) in devices.filter(|(_, device)| device.segment.as_str() == segment.name) {
         let Some(outputs) = unconfirmed.get(device.as_str()) else {
             segment.owner_alarms.set(SystemAlarm::NotSafe, device, None);
             continue;

@@ -23,10 +23,12 @@ pub struct Controllers {
 impl Controllers {
     pub(super) fn add(self: &Arc<Self>, tag: &TagPath, demand: Demand) -> DemandHandle {
         let mut by_tag = self.by_tag.lock();
+        let id = by_tag.entry(tag.clone()).or_default().add(demand);
+
         DemandHandle {
             controllers: Arc::clone(self),
             tag: tag.clone(),
-            id: by_tag.entry(tag.clone()).or_default().add(demand),
+            id,
         }
     }
 

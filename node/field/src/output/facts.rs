@@ -93,6 +93,8 @@ impl Link {
         Some(sample)
     }
 
+    /// Returns whether this output's stop action would also stop an output that has not reached its
+    /// forced safe value yet.
     fn stops_safe_move(&self) -> bool {
         let site = &self.segment.site;
         let Some(action) = site.stop_action(self.spec.path()) else {
@@ -107,6 +109,7 @@ impl Link {
             let (input, _) = self.segment.inputs().timed_input(&readback)?;
             Some(!input.value?.within(&safe, verify.tolerance))
         };
+
         let stopped = site.stopped_by(&action);
         stopped.iter().any(|tag| is_on_its_way(tag) == Some(true))
     }

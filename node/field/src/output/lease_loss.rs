@@ -67,21 +67,23 @@ async fn write_and_report(segment: Arc<Segment>, outputs: Vec<LeaseLoss>) {
         for _ in 0..2 {
             sleep(segment.context.write_timeout / 3).await;
             for device in &devices {
-                segment.bus_of(device).inspect(|bus| bus.interrupt(device));
+                if let Some(bus) = segment.bus_of(device) {
+                    bus.interrupt(device);
+                }
             }
         }
     };
     let (writes, ()) = tokio::join!(writes, interruptions);
+
     sleep_until(lease_end).await;
-    if !segment
-        .context
-        .lease_handle
-        .remaining_of(segment.session)
-        .is_zero()
-    {
+    let remaining = segment.context.lease_handle.remaining_of(segment.session);
+    let was_renewed = !remaining.is_zero();
+    if was_renewed {
         report_drift(&segment, &writes);
     }
+    // The report can wait for a leader for a long time, and must not keep the segment in memory.
     drop(segment);
+
     if cluster.read(Machine::feature_level) >= FeatureLevel::Four {
         let tags = |is_written| {
             writes
@@ -96,6 +98,7 @@ async fn write_and_report(segment: Arc<Segment>, outputs: Vec<LeaseLoss>) {
             written: tags(true),
             unconfirmed: tags(false),
         };
+
         if let Err(error) = cluster
             .propose_with_retry(LogCommand::Alarm(report), None, |_| true)
             .await
@@ -176,17 +179,24 @@ impl Source for LeaseLoss {
 /// Records that the tags have lost their setpoints. The lease was renewed after all, so no takeover
 /// will find that.
 fn report_drift(segment: &Segment, writes: &[SafeWrite]) {
-    let outcomes: Vec<_> = segment.context.cluster.read(|machine| {
-        let replacing = writes
-            .iter()
-            .filter(|write| write.is_written && write.replaced.is_some());
-        let replacing = replacing.filter_map(|write| Some((write, write.safe.clone()?)));
-        let current = replacing
-            .filter(|(write, safe)| other_setpoint(machine, &write.tag, safe) == write.replaced);
-        current
-            .map(|(write, actual)| (write.tag.clone(), ReconcileOutcome::DrivenSafe { actual }))
-            .collect()
+    let mut outcomes = vec![];
+    segment.context.cluster.read(|machine| {
+        for write in writes {
+            if !write.is_written || write.replaced.is_none() {
+                continue;
+            }
+            let Some(safe) = &write.safe else {
+                continue;
+            };
+
+            let is_same_setpoint = other_setpoint(machine, &write.tag, safe) == write.replaced;
+            if is_same_setpoint {
+                let actual = safe.clone();
+                outcomes.push((write.tag.clone(), ReconcileOutcome::DrivenSafe { actual }));
+            }
+        }
     });
+
     if !outcomes.is_empty() {
         segment.report(LogCommand::ReportReconciled {
             node: segment.context.me,
@@ -197,6 +207,7 @@ fn report_drift(segment: &Segment, writes: &[SafeWrite]) {
     }
 }
 
+/// Returns the revision of the tag's setpoint, unless that setpoint is the safe value.
 fn other_setpoint(machine: &Machine, tag: &TagPath, safe: &Value) -> Option<Revision> {
     machine
         .setpoint(tag)

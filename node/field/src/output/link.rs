@@ -3,6 +3,7 @@
 use super::controllers::DemandHandle;
 use crate::execute::settling::is_settling;
 use crate::segment::Segment;
+use labkeeper_drivers::WriteDenied;
 use labkeeper_drivers::bus::{BusHandle, WriteReceipt};
 use labkeeper_drivers::capabilities;
 use labkeeper_drivers::driver::{Delivery, Shortfall, WriteError};
@@ -86,7 +87,7 @@ impl Link {
     pub(crate) async fn perform(
         &self,
         operation: Operation,
-        condition: impl Fn() -> Result<(), String> + Send + 'static,
+        condition: impl Fn() -> Result<(), WriteDenied> + Send + 'static,
     ) -> Response {
         match operation {
             Operation::Wait | Operation::End => Response::Waited,
@@ -108,12 +109,16 @@ impl Link {
         &self,
         value: Value,
         deadline: Option<Timestamp>,
-        condition: impl Fn() -> Result<(), String> + Send + 'static,
+        condition: impl Fn() -> Result<(), WriteDenied> + Send + 'static,
     ) -> Result<WriteReceipt, WriteError> {
         let demand = Arc::clone(&self.demand);
         let bus = self.bus.clone();
         let device = self.device.clone();
-        let check = Arc::new(move || demand.check_write(bus.interruptions(&device)));
+        let check = Arc::new(move || {
+            demand
+                .check_write(bus.interruptions(&device))
+                .map_err(WriteDenied::from)
+        });
 
         // A long setter keeps its guard after this call, and may outlast the demand.
         let while_writing = Arc::downgrade(&check);
@@ -175,7 +180,8 @@ impl Link {
         let own = self.spec.own_reading();
         let mut own_error = None;
         if self.has_priority && own.is_some() && own != self.spec.readback() {
-            own_error = self.read(own, limit).await.0.err();
+            let (reading, _) = self.read(own, limit).await;
+            own_error = reading.err();
         }
 
         let motion = match &self.spec.tag().done {
@@ -204,7 +210,12 @@ impl Link {
             }
             (motion, _) => motion,
         };
-        Response::Evidence(motion, own_error.map_or(reading, Err))
+
+        let reading = match own_error {
+            Some(error) => Err(error),
+            None => reading,
+        };
+        Response::Evidence(motion, reading)
     }
 
     /// Sends the output's stop action, which may belong to another device on the same connection.
@@ -226,7 +237,8 @@ impl Link {
         others.retain(|other| other != tag);
         segment.outputs.handle_stop(&others);
 
-        if outcome.map_err(|error| error.to_string())?.delivery == Delivery::Forwarded {
+        let receipt = outcome.map_err(|error| error.to_string())?;
+        if receipt.delivery == Delivery::Forwarded {
             return Err("not confirmed by the device".into());
         }
         if confirms && is_settling(segment, tag).await {

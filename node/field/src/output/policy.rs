@@ -118,9 +118,13 @@ impl Policy {
 
         let mut policies = vec![];
         for (name, tag) in &spec.tags {
-            let Some(safe) = tag.safe.as_ref().filter(|_| tag.takeover == Takeover::Safe) else {
+            let Some(safe) = &tag.safe else {
                 continue;
             };
+            if tag.takeover != Takeover::Safe {
+                continue;
+            }
+
             let path = TagPath::new(&spec.segment, device, name);
             if !decided.contains(&path) && !cluster.read(|machine| machine.has_restore_hold(&path))
             {
@@ -174,11 +178,14 @@ impl Policy {
         self.link.latest(self.link.spec.position_tag()?)
     }
 
+    /// Returns whether the policy's demand still applies.
     fn stands(&mut self) -> bool {
         !self.link.segment.is_stopping(&self.link.device)
             && self.newer_setpoint() != NewerSetpoint::InEffect
     }
 
+    /// Classifies the tag's current setpoint. A safe value continues after a setpoint that has
+    /// failed, so the policy then takes over that setpoint's revision.
     fn newer_setpoint(&mut self) -> NewerSetpoint {
         let Some(current) = current_setpoint(&self.link.segment, self.link.spec.path()) else {
             return NewerSetpoint::InEffect;
@@ -272,7 +279,7 @@ impl Source for Policy {
         let revision = self.revision;
         let is_current = move || match current_setpoint(&segment, &tag) {
             Some(current) if Some(current.revision) == revision => Ok(()),
-            _ => Err("there is a newer setpoint".to_owned()),
+            _ => Err("there is a newer setpoint".into()),
         };
 
         self.link.perform(operation, is_current).await

@@ -60,10 +60,13 @@ impl Trips {
 
         let wanted: BTreeSet<&TagPath> = tripped.iter().map(|(tag, _)| tag).collect();
         self.forced.retain(|tag, output| {
-            wanted.contains(tag)
-                || (!output.demand.is_delivered()
-                    && cluster.read(|machine| output.is_still_owed(machine, tag)))
+            if wanted.contains(tag) {
+                return true;
+            }
+            !output.demand.is_delivered()
+                && cluster.read(|machine| output.is_still_owed(machine, tag))
         });
+
         for (tag, interlock) in tripped {
             self.force(segment, tag, interlock);
         }
@@ -157,6 +160,7 @@ impl ForcedOutput {
         let Some((_, spec)) = machine.site().tag(tag) else {
             return false;
         };
+
         let is_enforced = machine.interlocks_of(tag).any(|(name, view)| {
             *name == self.interlock && view.spec.stage.forces_safe() && view.defeat().is_none()
         });
@@ -165,7 +169,8 @@ impl ForcedOutput {
         });
 
         // An action has no setpoint, so only the replicated state knows when it is replaced.
-        is_enforced && !is_replaced && spec.action.is_none() && !machine.has_restore_hold(tag)
+        let can_outlast_trip = is_enforced && spec.action.is_none();
+        can_outlast_trip && !is_replaced && !machine.has_restore_hold(tag)
     }
 }
 
