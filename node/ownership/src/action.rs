@@ -141,9 +141,8 @@ pub struct ActionJob {
 impl crate::job::Timed for ActionJob {
     fn move_deadline(&mut self, deadline: Timestamp) {
         if let Phase::Verifying { until } = &mut self.phase {
-            until.0 = until
-                .0
-                .saturating_add(deadline.0.saturating_sub(self.deadline.0));
+            let correction = deadline.0.saturating_sub(self.deadline.0);
+            until.0 = until.0.saturating_add(correction);
         }
         self.deadline = deadline;
     }
@@ -168,6 +167,7 @@ impl ActionJob {
             },
             _ => Phase::InDoubt,
         };
+
         let id = record.id;
         let deadline = record.deadline;
         Self {
@@ -296,9 +296,8 @@ impl ActionJob {
     /// reported its intent but has not sent the write, the action fails. An action in doubt is left
     /// for the successor to resolve.
     pub fn handle_withdrawn(&mut self, now: Timestamp) {
-        if self.has_reported_intent
-            && matches!(self.phase, Phase::CommittingIntent | Phase::Writing)
-        {
+        let is_unsent = matches!(self.phase, Phase::CommittingIntent | Phase::Writing);
+        if self.has_reported_intent && is_unsent {
             let message =
                 "not executed: the device was reconfigured or handed over before anything was sent"
                     .to_owned();
@@ -360,6 +359,7 @@ impl ActionJob {
         if self.settings.verification.is_none() {
             return Next::End;
         }
+
         self.phase = Phase::Verifying {
             until: at.saturating_add(verify_timeout(&self.settings)),
         };
@@ -372,6 +372,7 @@ impl ActionJob {
             self.last_error = error;
             return Next::Write(pause);
         }
+
         let message =
             format!("not executed: the device did not accept it before the deadline: {error}");
         self.end(
@@ -388,21 +389,23 @@ impl ActionJob {
         if !self.settings.has_probe || self.mark.is_none() {
             return self.end_as_unknown(now, "no counter on the device can confirm it");
         }
+
         self.phase = Phase::InDoubt;
         Next::Probe(self.settings.settle)
     }
 
+    /// Decides from a reading of the counter whether the action was executed.
     fn resolve_doubt(&mut self, reading: Result<Sample, String>, now: Timestamp) -> Next {
-        let (elapsed, uncounted) = self
-            .observation
-            .map_or((Duration::ZERO, 0.0), |observation| {
-                (observation.elapsed, observation.uncounted)
-            });
+        let (elapsed, uncounted) = match self.observation {
+            Some(observation) => (observation.elapsed, observation.uncounted),
+            None => (Duration::ZERO, 0.0),
+        };
         let increase = |count: &Value| Some(count.as_f64()? - self.mark.as_ref()?.as_f64()?);
         let may_still_count = |count: &Value| {
             elapsed < self.settings.within
                 && increase(count).is_some_and(|delta| (0.0..=uncounted).contains(&delta))
         };
+
         match good_value(reading) {
             Ok(count) if may_still_count(&count) => Next::Probe(RETRY_AFTER),
             Ok(count) if self.mark.as_ref() == Some(&count) => {
@@ -457,9 +460,11 @@ impl ActionJob {
             Ok(value) => value.to_string(),
             Err(error) => error,
         };
+
         if is_still_waiting(until, now, verify_timeout(&self.settings)) {
             return Next::Verify(self.verify_pause());
         }
+
         let message = msg!(readback_differs, "", self.wanted, actual);
         self.report(
             CommandState::VerifyFailed,
@@ -487,6 +492,7 @@ impl ActionJob {
         };
         let message =
             format!("not executed: the deadline passed before it could be started{cause}");
+
         self.end(
             CommandState::Expired,
             now,
@@ -570,19 +576,28 @@ pub fn uncounted_before<'a>(
     let Some((mark, dispatched_at)) = marked(action) else {
         return 0.0;
     };
-    let mut next = (mark, dispatched_at);
+
+    let (mut next_mark, mut next_dispatched_at) = (mark, dispatched_at);
     let mut executed = 0.0;
     let mut expected = mark;
-    for (marked, written) in
-        earlier.filter_map(|record| Some((marked(record)?, step(record, CommandState::Written)?)))
-    {
+    for record in earlier {
+        let Some((earlier_mark, earlier_dispatched_at)) = marked(record) else {
+            continue;
+        };
+        let Some(written_at) = step(record, CommandState::Written) else {
+            continue;
+        };
+
         // Older actions are irrelevant once the counter had time to catch up, or was reset.
-        if next.1.saturating_since(written) > within || marked.0 > next.0 {
+        let has_caught_up = next_dispatched_at.saturating_since(written_at) > within;
+        let was_reset = earlier_mark > next_mark;
+        if has_caught_up || was_reset {
             break;
         }
+
         executed += 1.0;
-        expected = expected.max(marked.0 + executed);
-        next = marked;
+        expected = expected.max(earlier_mark + executed);
+        (next_mark, next_dispatched_at) = (earlier_mark, earlier_dispatched_at);
     }
     expected - mark
 }

@@ -60,8 +60,8 @@ pub(crate) struct Arrival {
 impl Arrival {
     pub(crate) fn handle(&mut self, motion: Motion, elapsed: Duration) {
         self.has_moved |= matches!(motion, Motion::Moving(_));
-        self.at_rest_since = matches!(motion, Motion::AtRest | Motion::Short(_))
-            .then_some(self.at_rest_since.unwrap_or(elapsed));
+        let is_at_rest = matches!(motion, Motion::AtRest | Motion::Short(_));
+        self.at_rest_since = is_at_rest.then_some(self.at_rest_since.unwrap_or(elapsed));
         self.motion = motion;
         self.elapsed = elapsed;
     }
@@ -85,9 +85,9 @@ impl Arrival {
     /// pointless.
     pub(crate) fn has_ended(&self) -> bool {
         let has_failed = matches!(self.motion, Motion::Faulty(_) | Motion::Interrupted { .. });
-        (has_failed && self.elapsed >= START_DELAY_MAX)
-            || self
-                .at_rest_since
-                .is_some_and(|since| self.elapsed.saturating_sub(since) >= READBACK_LAG_MAX)
+        let has_long_rested = self
+            .at_rest_since
+            .is_some_and(|since| self.elapsed.saturating_sub(since) >= READBACK_LAG_MAX);
+        (has_failed && self.elapsed >= START_DELAY_MAX) || has_long_rested
     }
 }

@@ -57,6 +57,7 @@ pub fn assignments(
     let Some(session) = session else {
         return BTreeMap::new();
     };
+
     let owned = machine
         .ownerships()
         .filter(|(_, ownership)| ownership.owner == Some(me) && ownership.session == session);
@@ -69,6 +70,7 @@ pub fn assignments(
             },
         )
     });
+
     // This includes segments that were removed from the site. They belong to this node until it
     // releases them.
     let handed_over = machine
@@ -120,35 +122,35 @@ pub fn steps(
     running: &BTreeMap<String, Epoch>,
     was_released: impl Fn(&str, Epoch) -> bool,
 ) -> Vec<Step> {
-    let is_running = |segment: &String, epoch: Epoch| running.get(segment) == Some(&epoch);
-    let obsolete = running.iter().filter(|(segment, epoch)| {
-        assigned
-            .get(*segment)
-            .is_none_or(|assignment| assignment.epoch != **epoch)
-    });
-    let disconnects = obsolete.map(|(segment, epoch)| Step::Disconnect {
-        segment: segment.clone(),
-        epoch: *epoch,
-    });
-    let releases_and_takeovers =
-        assigned
-            .iter()
-            .filter_map(|(segment, assignment)| match assignment.mode {
-                _ if was_released(segment, assignment.epoch) => Some(Step::Release {
-                    segment: segment.clone(),
-                    epoch: assignment.epoch,
-                }),
-                AssignmentMode::HandOver => Some(Step::Release {
-                    segment: segment.clone(),
-                    epoch: assignment.epoch,
-                }),
-                AssignmentMode::Control if is_running(segment, assignment.epoch) => None,
-                AssignmentMode::Control => Some(Step::TakeOver {
-                    segment: segment.clone(),
-                    epoch: assignment.epoch,
-                }),
+    let mut steps = vec![];
+    for (segment, &epoch) in running {
+        let is_obsolete = assigned
+            .get(segment)
+            .is_none_or(|assignment| assignment.epoch != epoch);
+        if is_obsolete {
+            steps.push(Step::Disconnect {
+                segment: segment.clone(),
+                epoch,
             });
-    disconnects.chain(releases_and_takeovers).collect()
+        }
+    }
+
+    for (segment, &Assignment { epoch, mode }) in assigned {
+        let must_release = was_released(segment, epoch) || mode == AssignmentMode::HandOver;
+        let is_running = running.get(segment) == Some(&epoch);
+        if must_release {
+            steps.push(Step::Release {
+                segment: segment.clone(),
+                epoch,
+            });
+        } else if !is_running {
+            steps.push(Step::TakeOver {
+                segment: segment.clone(),
+                epoch,
+            });
+        }
+    }
+    steps
 }
 
 /// Returns the commands of a segment that may be executed now, each with its verification. A
@@ -188,6 +190,7 @@ pub fn commands_from(
     } else {
         machine.applied().saturating_add(1)
     };
+
     let mut with_command = BTreeSet::new();
     let mut with_action = BTreeSet::new();
     let mut ready = vec![];
@@ -196,6 +199,7 @@ pub fn commands_from(
         let is_action = record.kind == CommandKind::Action;
         let is_stop = machine.is_stop(record);
         let is_allowed = is_stop || (takeover.is_enabled(device) && machine.hold_admits(record));
+
         let blocked = if is_action {
             &with_command
         } else {
@@ -205,11 +209,14 @@ pub fn commands_from(
         if !has_job(&record.id) && (is_next || is_overdue(record)) {
             ready.extend(with_verification(machine, record));
         }
+
         if !is_allowed {
             *cursor = record.log_index.min(*cursor);
         } else if has_action && is_in_progress(machine, record) {
             with_command.insert(device);
-            with_action.extend(is_action.then_some(device));
+            if is_action {
+                with_action.insert(device);
+            }
         }
     }
     ready
@@ -242,16 +249,10 @@ fn with_verification(
     machine: &Machine,
     record: &Arc<TagCommand>,
 ) -> Option<(Arc<TagCommand>, Option<Verify>)> {
-    let (name, spec) = machine
-        .site()
-        .tag(&record.tag)?
-        .0
-        .tags
-        .get_key_value(record.tag.tag())?;
-    Some((
-        Arc::clone(record),
-        spec.verification(name, record.accepted.as_ref()?),
-    ))
+    let (device, _) = machine.site().tag(&record.tag)?;
+    let (name, spec) = device.tags.get_key_value(record.tag.tag())?;
+    let verification = spec.verification(name, record.accepted.as_ref()?);
+    Some((Arc::clone(record), verification))
 }
 
 /// Returns whether later commands may have to wait for this one.

@@ -44,18 +44,19 @@ impl Output {
         let setpoint = machine
             .setpoint(&tag)
             .filter(|setpoint| !spec.is_safe(&setpoint.value) && !machine.has_restore_hold(&tag))?;
+
         let forcing: Vec<_> = machine
             .interlocks_of(&tag)
             .filter(|(_, view)| view.spec.stage.forces_safe() && view.defeat().is_none())
             .collect();
         let drift = machine.drift(&tag);
-        let is_recorded = forcing
+        let has_tripped = forcing
             .iter()
-            .any(|(_, view)| matches!(view.state.verdict, Some(Verdict::Tripped { .. })))
-            || (spec.takeover != Takeover::Safe
-                && drift.is_some_and(|drift| {
-                    matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. })
-                }));
+            .any(|(_, view)| matches!(view.state.verdict, Some(Verdict::Tripped { .. })));
+        let was_driven_safe =
+            drift.is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
+        let is_recorded = has_tripped || (spec.takeover != Takeover::Safe && was_driven_safe);
+
         // A lost lease explains the safe value, and has its own alarm.
         let goes_safe = device.on_lease_loss == OnLeaseLoss::Safe;
         let was_sent = drift.is_none()
@@ -64,11 +65,15 @@ impl Output {
                 CommandState::Dispatched | CommandState::Written | CommandState::Verified
             );
         let is_possible = was_owner_lost && was_sent && (goes_safe || !forcing.is_empty());
+        if !is_recorded && !is_possible {
+            return None;
+        }
+
         let latching = forcing.iter().filter(|(_, view)| {
             view.spec.stage == InterlockStage::Protect && !goes_safe && !is_recorded
         });
         let latching = latching.map(|(name, _)| (*name).clone()).collect();
-        (is_recorded || is_possible).then(|| Self {
+        Some(Self {
             tag: tag.clone(),
             safe,
             setpoint: setpoint.value.clone(),
@@ -139,6 +144,7 @@ impl EarlierTrips {
             .rev()
             .find(|takeover| takeover.segment == segment && takeover.epoch == epoch);
         let was_owner_lost = grant.is_some_and(|grant| is_loss(grant.cause));
+
         let unread = machine
             .site()
             .tags_of(segment)
@@ -164,13 +170,12 @@ impl EarlierTrips {
         let made_safe: Vec<_> = of_device
             .filter(|output| output.was_made_safe(site, readings))
             .collect();
+
         for output in &made_safe {
-            self.suspected.extend(
-                output
-                    .latching
-                    .iter()
-                    .map(|name| (name.clone(), (output.tag.clone(), now))),
-            );
+            for name in &output.latching {
+                self.suspected
+                    .insert(name.clone(), (output.tag.clone(), now));
+            }
         }
         made_safe
     }
@@ -185,14 +190,23 @@ impl EarlierTrips {
     ) -> Vec<(Name, String)> {
         let mut trips = vec![];
         self.suspected.retain(|interlock, (found, since)| {
-            let others = safe_values(site, interlock).into_iter().filter(|(tag, _)| *tag != *found);
-            let are_safe: Vec<_> = others.map(|(tag, safe)| shows(site, &tag, &safe, readings)).collect();
+            let others = safe_values(site, interlock)
+                .into_iter()
+                .filter(|(tag, _)| *tag != *found);
+            let are_safe: Vec<_> = others
+                .map(|(tag, safe)| shows(site, &tag, &safe, readings))
+                .collect();
             if are_safe.contains(&Some(false)) {
                 return false;
             }
-            let is_waiting = are_safe.contains(&None) && now.saturating_since(*since) < REPORT_AFTER;
+
+            let is_waiting =
+                are_safe.contains(&None) && now.saturating_since(*since) < REPORT_AFTER;
             if !is_waiting {
-                trips.push((interlock.clone(), format!("{found} was found at its safe value, so the lost owner may have seen a trip")));
+                let reason = format!(
+                    "{found} was found at its safe value, so the lost owner may have seen a trip"
+                );
+                trips.push((interlock.clone(), reason));
             }
             is_waiting
         });
@@ -204,11 +218,17 @@ impl EarlierTrips {
 /// separate readback may lag.
 fn shows(site: &SiteSpec, tag: &TagPath, value: &Value, readings: Readings<'_>) -> Option<bool> {
     let (_, spec) = site.tag(tag)?;
-    let verify = spec.verify.clone().filter(|_| !spec.access.is_readable());
-    let verify = TagSpec {
+    let verify = if spec.access.is_readable() {
+        None
+    } else {
+        spec.verify.clone()
+    };
+    let spec = TagSpec {
         verify,
         ..spec.clone()
-    }
-    .verification(&Name::new(tag.tag()).ok()?, value)?;
-    Some(readings(&tag.sibling(&verify.readback)?)?.within(value, verify.tolerance))
+    };
+    let verify = spec.verification(&Name::new(tag.tag()).ok()?, value)?;
+
+    let actual = readings(&tag.sibling(&verify.readback)?)?;
+    Some(actual.within(value, verify.tolerance))
 }

@@ -141,30 +141,32 @@ impl Expiry {
 
     /// Returns when [`Expiry::handle_timeout`] is next due, and why.
     pub fn poll_timeout(&self) -> Option<(Moment, &'static str)> {
-        self.timers
-            .values()
-            .map(|timer| (timer.due, "a session was not renewed"))
-            .min()
-            .filter(|_| self.term.is_some())
+        let is_leader = self.term.is_some();
+        if !is_leader {
+            return None;
+        }
+
+        let due = self.timers.values().map(|timer| timer.due).min()?;
+        Some((due, "a session was not renewed"))
     }
 
     /// Returns the expiries to propose now. Each is returned again periodically while its session
     /// is alive.
     pub fn handle_timeout(&mut self, now: Moment) -> Vec<Expire> {
         let is_leader = self.term.is_some();
-        let due = self
-            .timers
-            .iter_mut()
-            .filter(|(_, timer)| is_leader && now >= timer.due);
-        due.map(|(node, timer)| {
-            timer.due = now.saturating_add(EXPIRE_RETRY_DELAY);
-            Expire {
-                node: *node,
-                session: timer.session,
-                seq: timer.seq,
+
+        let mut expiries = vec![];
+        for (node, timer) in &mut self.timers {
+            if is_leader && now >= timer.due {
+                timer.due = now.saturating_add(EXPIRE_RETRY_DELAY);
+                expiries.push(Expire {
+                    node: *node,
+                    session: timer.session,
+                    seq: timer.seq,
+                });
             }
-        })
-        .collect()
+        }
+        expiries
     }
 }
 

@@ -58,6 +58,7 @@ impl Drift {
         let [Some(first), Some(second), Some(third)] = self.changed_at else {
             return Duration::ZERO;
         };
+
         let pause = second
             .saturating_since(first)
             .min(third.saturating_since(second));
@@ -81,23 +82,22 @@ impl ForcedStop {
         let Some((value, tolerance)) = readback else {
             return Motion::Unreadable("its readback is not good".into());
         };
-        if self
-            .position
-            .as_ref()
-            .is_none_or(|position| !position.within(value, tolerance))
-        {
-            if let Some((from, to)) = self
-                .position
-                .as_ref()
-                .and_then(Value::as_f64)
-                .zip(value.as_f64())
+
+        let previous = self.position.as_ref();
+        if previous.is_none_or(|position| !position.within(value, tolerance)) {
+            if let Some(from) = previous.and_then(Value::as_f64)
+                && let Some(to) = value.as_f64()
             {
                 self.drift.record(to > from, now);
             }
-            self.moved_at = self.position.replace(value.clone()).map(|_| now);
+            // The first reading is not a move.
+            self.moved_at = previous.is_some().then_some(now);
+            self.position = Some(value.clone());
         }
+
         let is_moving = self.moved_at.is_some_and(|at| {
-            now.saturating_since(at) < STILL_AFTER.max(2 * poll).max(self.drift.pause_max())
+            let still_after = STILL_AFTER.max(2 * poll).max(self.drift.pause_max());
+            now.saturating_since(at) < still_after
         });
         if is_moving {
             Motion::Moving("its readback is changing".into())
@@ -110,13 +110,15 @@ impl ForcedStop {
     /// so it contradicts `done` only if it keeps changing.
     pub fn combine(&mut self, done: Motion, readback: Motion) -> Motion {
         let is_contradicted = done == Motion::AtRest && matches!(readback, Motion::Moving(_));
-        self.first_moved_at = self
-            .first_moved_at
-            .or(self.moved_at)
-            .filter(|_| is_contradicted);
+        self.first_moved_at = if is_contradicted {
+            self.first_moved_at.or(self.moved_at)
+        } else {
+            None
+        };
         if done != Motion::AtRest {
             self.moved_at = None;
         }
+
         let keeps_changing = self
             .first_moved_at
             .zip(self.moved_at)

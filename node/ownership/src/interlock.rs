@@ -181,6 +181,7 @@ pub fn block_reason(
     if record.is_defeated {
         return None;
     }
+
     match (requirement, verdict) {
         (Requirement::Violated(reason) | Requirement::Indeterminate(reason), _) => {
             Some(reason.clone())
@@ -206,6 +207,7 @@ pub fn safe_values(site: &SiteSpec, interlock: &Name) -> Vec<(TagPath, Value)> {
     else {
         return vec![];
     };
+
     let safe = |path: &TagPath| {
         let (_, tag) = site.tag(path).filter(|(_, tag)| tag.action.is_none())?;
         Some((path.clone(), tag.safe.clone()?))

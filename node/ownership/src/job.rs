@@ -150,9 +150,8 @@ pub trait Timed {
 impl Timed for SetpointJob {
     fn move_deadline(&mut self, deadline: Timestamp) {
         if let Phase::Verifying { until } = &mut self.phase {
-            until.0 = until
-                .0
-                .saturating_add(deadline.0.saturating_sub(self.deadline.0));
+            let correction = deadline.0.saturating_sub(self.deadline.0);
+            until.0 = until.0.saturating_add(correction);
         }
         self.deadline = deadline;
     }
@@ -172,6 +171,7 @@ impl SetpointJob {
         let is_dispatched = matches!(state, CommandState::Dispatched | CommandState::Written);
         let may_be_written = is_inherited || is_dispatched;
         let reads_first = may_be_written && verification.is_some();
+
         Self {
             id: record.id,
             epoch,
@@ -226,6 +226,7 @@ impl SetpointJob {
         let phase = Phase::Verifying {
             until: at.saturating_add(timeout),
         };
+
         let job = Self::new(record, wanted, verification, epoch, false);
         Self {
             phase,
@@ -297,34 +298,19 @@ impl SetpointJob {
     fn handle_reading(&mut self, reading: Result<Sample, String>, now: Timestamp) -> Next {
         let tolerance = self.verification.as_ref().map_or(0.0, |v| v.tolerance);
         let actual = match reading {
-            Ok(sample)
-                if current_value(&sample)
-                    .is_some_and(|value| value.within(&self.wanted, tolerance)) =>
-            {
-                if self.objection().is_none() {
-                    return self.end(CommandState::Verified, sample.time, None);
+            Ok(sample) => match current_value(&sample) {
+                Some(value) if value.within(&self.wanted, tolerance) => {
+                    if self.objection().is_none() {
+                        return self.end(CommandState::Verified, sample.time, None);
+                    }
+                    value.to_string()
                 }
-                sample
-                    .value
-                    .map(|value| value.to_string())
-                    .unwrap_or_default()
-            }
-            Ok(sample)
-                if self.is_readback_final
-                    && self.was_written
-                    && current_value(&sample).is_some() =>
-            {
-                return self.verify_failed(
-                    &sample
-                        .value
-                        .map(|value| value.to_string())
-                        .unwrap_or_default(),
-                    now,
-                );
-            }
-            Ok(sample) => {
-                current_value(&sample).map_or_else(|| sample.quality.to_string(), Value::to_string)
-            }
+                Some(value) if self.is_readback_final && self.was_written => {
+                    return self.verify_failed(&value.to_string(), now);
+                }
+                Some(value) => value.to_string(),
+                None => sample.quality.to_string(),
+            },
             Err(error) => {
                 self.last_error.clone_from(&error);
                 // Nothing is written to a device that cannot be read.
@@ -334,6 +320,7 @@ impl SetpointJob {
                 error
             }
         };
+
         match self.phase {
             Phase::Verifying { until }
                 if is_still_waiting(until, now, self.verify_timeout())
@@ -360,6 +347,7 @@ impl SetpointJob {
         self.mark_sent(at);
         self.report(CommandState::Written, at, None);
         self.was_written = true;
+
         if self.verification.is_some() {
             self.verify_from(at)
         } else {
@@ -373,6 +361,7 @@ impl SetpointJob {
         if self.verification.is_some() {
             return self.verify_from(now);
         }
+
         if self.sent >= WRITES_MAX {
             self.give_up(now)
         } else {
@@ -391,11 +380,12 @@ impl SetpointJob {
 
     fn objection(&self) -> Option<&str> {
         let may_start_late = self.is_own_readback && !self.is_readback_final;
-        self.arrival.objection(if may_start_late {
+        let start_delay = if may_start_late {
             START_DELAY_MAX.min(self.verify_timeout())
         } else {
             Duration::ZERO
-        })
+        };
+        self.arrival.objection(start_delay)
     }
 
     fn verify_from(&mut self, at: Timestamp) -> Next {
@@ -419,6 +409,7 @@ impl SetpointJob {
         let elapsed = self
             .verify_timeout()
             .saturating_sub(until.saturating_since(now));
+
         if self.was_written {
             elapsed.clamp(VERIFY_PAUSE_MIN, interval)
         } else {
@@ -432,6 +423,7 @@ impl SetpointJob {
             .map(|objection| format!("{objection:.OBJECTION_CHARS_MAX$}: "))
             .unwrap_or_default();
         let message = msg!(readback_differs, cause, self.wanted, actual);
+
         self.report(
             CommandState::VerifyFailed,
             now,
@@ -463,6 +455,7 @@ impl SetpointJob {
         } else {
             format!(": {}", self.last_error)
         };
+
         if self.may_be_written {
             let message = format!(
                 "the device may have accepted {}, but the write is unconfirmed{cause}",
@@ -474,6 +467,7 @@ impl SetpointJob {
                 Some((ErrorCode::OutcomeUnknown, message)),
             );
         }
+
         let message = format!("the deadline passed before the device could be reached{cause}");
         self.end(
             CommandState::Expired,
@@ -515,12 +509,10 @@ impl SetpointJob {
 /// Returns the device's current value. Returns `None` for a bad or stale sample, whose value is old
 /// and proves nothing about a write.
 pub fn current_value(sample: &Sample) -> Option<&Value> {
-    sample.value.as_ref().filter(|_| {
-        matches!(
-            sample.quality,
-            Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
-        )
-    })
+    match sample.quality {
+        Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange) => sample.value.as_ref(),
+        _ => None,
+    }
 }
 
 /// Returns whether a wait that ends at `until` is still running. `at_most` is the wait's full

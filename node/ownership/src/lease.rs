@@ -250,20 +250,13 @@ impl Lease {
         let State::Held(held) = &mut self.state else {
             return;
         };
-        let period = i64::try_from(
-            self.terms
-                .renew
-                .saturating_sub(LeaseTerms::RENEWAL_WAIT)
-                .as_nanos(),
-        )
-        .unwrap_or(i64::MAX);
-        let left =
-            i64::try_from(held.renew_at.saturating_since(now).as_nanos()).unwrap_or(i64::MAX);
-        let past_grid = wall
-            .0
-            .saturating_add(left)
-            .checked_rem_euclid(period)
-            .unwrap_or(0);
+
+        let nanos = |duration: Duration| i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
+        let period = nanos(self.terms.renew.saturating_sub(LeaseTerms::RENEWAL_WAIT));
+        let left = nanos(held.renew_at.saturating_since(now));
+        let renewal_wall_time = wall.0.saturating_add(left);
+        let past_grid = renewal_wall_time.checked_rem_euclid(period).unwrap_or(0);
+
         held.renew_at = held
             .renew_at
             .saturating_sub(Duration::from_nanos(past_grid.unsigned_abs()));
@@ -287,6 +280,7 @@ impl Lease {
         if !self.is_opening(sent) {
             return;
         }
+
         self.newest_known = self.newest_known.max(session);
         let valid_until = sent.saturating_add(self.terms.lease);
         self.state = if now < valid_until {
@@ -326,6 +320,7 @@ impl Lease {
         let Some(sent) = held.sent.remove(&seq) else {
             return;
         };
+
         held.sent.retain(|_, older| *older > sent);
         held.valid_until = held.valid_until.max(sent.saturating_add(lease));
         held.has_gone_safe &= now >= held.valid_until.saturating_sub(safe_margin);
@@ -344,10 +339,11 @@ impl Lease {
     /// the held session but never confirm it.
     pub fn handle_replica_session(&mut self, newest: SessionId, is_alive: bool, _now: Moment) {
         self.newest_known = self.newest_known.max(newest);
-        if self
+
+        let has_ended = self
             .held()
-            .is_some_and(|held| newest > held.session || (newest == held.session && !is_alive))
-        {
+            .is_some_and(|held| newest > held.session || (newest == held.session && !is_alive));
+        if has_ended {
             self.state = State::PendingFence {
                 reason: "the replicated state has ended the session",
             };
@@ -357,7 +353,8 @@ impl Lease {
     /// Records the log entry that committed one of this node's openings or renewals.
     pub fn handle_committed(&mut self, entry: LogIndex) {
         if entry > self.log.acknowledged {
-            self.log.acknowledged_before = std::mem::replace(&mut self.log.acknowledged, entry);
+            self.log.acknowledged_before = self.log.acknowledged;
+            self.log.acknowledged = entry;
         }
     }
 
@@ -430,6 +427,7 @@ impl Lease {
                 reason: "the lease ran out",
             });
         }
+
         let State::Held(held) = &mut self.state else {
             return None;
         };
@@ -437,6 +435,7 @@ impl Lease {
             held.has_gone_safe = true;
             return Some(LeaseAction::GoSafe);
         }
+
         if now < held.renew_at {
             return None;
         }
@@ -444,6 +443,7 @@ impl Lease {
         if !self.log.may_renew() {
             return None;
         }
+
         // This saturates after 2^64 renewals, which is unreachable at three per second.
         self.last_seq = self.last_seq.saturating_add(1);
         held.sent

@@ -153,11 +153,12 @@ impl Ramp {
     /// is exactly the target.
     pub fn step(&mut self, now: Moment) -> Option<f64> {
         self.advance(now);
+        if self.is_paused || self.position == self.written {
+            return None;
+        }
+
         let is_large_enough = (self.position - self.written).abs() >= self.profile.resolution;
-        (!self.is_paused
-            && self.position != self.written
-            && (is_large_enough || self.is_at_target(self.position)))
-        .then_some(self.position)
+        (is_large_enough || self.is_at_target(self.position)).then_some(self.position)
     }
 
     /// Records that the last step was written with this value.
@@ -189,6 +190,7 @@ impl Ramp {
         if self.is_paused {
             return;
         }
+
         let distance = self.profile.rate_per_s * elapsed.as_secs_f64();
         let remaining = self.target - self.position;
         self.position = if remaining.abs() <= distance {

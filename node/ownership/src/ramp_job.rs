@@ -152,6 +152,7 @@ impl RampJob {
         if control == RampControl::Stop {
             return self.stop(Some(ramp.written()));
         }
+
         self.set_paused(&mut ramp, control == RampControl::Pause, at);
         let step = ramp.step(at);
         self.phase = Phase::Ramping(ramp);
@@ -214,6 +215,7 @@ impl RampJob {
                         (ErrorCode::OutcomeUnknown, message),
                     );
                 }
+
                 self.last_error = error;
                 self.read(control, READ_RETRY_DELAY, now)
             }
@@ -249,6 +251,7 @@ impl RampJob {
             self.reports
                 .push(RampReport::Started(as_value(reading, &self.plan.target)));
         }
+
         self.phase = Phase::Ramping(Ramp::new(reading, self.target, self.plan.profile, at));
         self.tick(control, now, at)
     }
@@ -273,9 +276,11 @@ impl RampJob {
         let Phase::Ramping(mut ramp) = self.phase else {
             return Next::Read(READ_RETRY_DELAY);
         };
+
         ramp.handle_written(ramp.position());
         self.phase = Phase::Ramping(ramp);
         self.mark_dispatched(time);
+
         if ramp.is_at_target(ramp.written()) {
             self.arrive(time)
         } else {
@@ -350,6 +355,7 @@ impl RampJob {
                 "before the first step",
             )
         };
+
         self.end(
             state,
             now,
@@ -392,6 +398,7 @@ fn start_value(reading: Result<Sample, String>) -> Result<f64, String> {
         .as_ref()
         .and_then(Value::as_f64)
         .filter(|value| value.is_finite());
+
     match (sample.quality, value) {
         (Quality::Good, Some(value)) => Ok(value),
         (Quality::Good, None) => Err("the reading is not a number".into()),

@@ -45,14 +45,11 @@ impl ReadOnlyPolling {
 
     /// Records whether this node has a session.
     pub fn handle_session(&mut self, is_held: bool, now: Moment) {
-        self.begins_at = if is_held {
-            None
-        } else {
-            Some(
-                self.begins_at
-                    .unwrap_or_else(|| now.saturating_add(self.wait)),
-            )
-        };
+        if is_held {
+            self.begins_at = None;
+        } else if self.begins_at.is_none() {
+            self.begins_at = Some(now.saturating_add(self.wait));
+        }
     }
 
     /// Returns the segments to poll, with the epochs under which this node controlled them. As far
@@ -61,6 +58,7 @@ impl ReadOnlyPolling {
         if self.begins_at.is_none_or(|begins_at| now < begins_at) {
             return BTreeMap::new();
         }
+
         let owned = machine
             .ownerships()
             .filter(|(_, ownership)| ownership.owner == Some(me));

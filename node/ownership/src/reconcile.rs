@@ -61,6 +61,7 @@ pub fn reconcile_device(
     let Some(spec) = machine.site().devices.get(device) else {
         return vec![];
     };
+
     let reconcile_tag = |(name, tag): (&Name, &TagSpec)| {
         let path = TagPath::new(&spec.segment, device, name);
         let setpoint = machine.setpoint(&path)?;
@@ -145,16 +146,19 @@ fn override_of(machine: &Machine, path: &TagPath, spec: &TagSpec) -> PolicyOverr
             status.state.latched || matches!(status.state.verdict, Some(Verdict::Tripped { .. }));
         status.spec.stage.forces_safe() && status.defeat().is_none() && has_tripped
     };
+    let is_forced = || {
+        was_forced()
+            || machine.is_forcing_unfinished(path)
+            || machine
+                .interlocks_of(path)
+                .any(|(_, interlock)| may_force(interlock))
+    };
+
     if machine.has_restore_hold(path) {
         PolicyOverride::Held
     } else if spec.takeover == Takeover::Safe {
         PolicyOverride::Free
-    } else if was_forced()
-        || machine.is_forcing_unfinished(path)
-        || machine
-            .interlocks_of(path)
-            .any(|(_, interlock)| may_force(interlock))
-    {
+    } else if is_forced() {
         PolicyOverride::Forced
     } else if machine.hold(path).is_some() || machine.has_fault_outdated_reassert(path) {
         PolicyOverride::Held
@@ -179,10 +183,12 @@ pub fn reconcile(
     if !may_be_unsafe && !matches!(setpoint.state, Written | Verified | VerifyFailed | Unknown) {
         return None;
     }
+
     let verification = spec.verification(name, &setpoint.value);
     if !may_be_unsafe && verification.is_some() && setpoint.state == Written {
         return None;
     }
+
     let tolerance = verification.as_ref().map_or(0.0, |verify| verify.tolerance);
     let reading = verification.and_then(|verify| readings.get(&verify.readback));
     // A stopped PLC applies its outputs when it runs again, so they must still be made safe or
@@ -190,21 +196,13 @@ pub fn reconcile(
     let is_protected_while_stopped = matches!(spec.takeover, Takeover::Safe | Takeover::Hold)
         && reading
             .is_some_and(|sample| sample.quality == Quality::Uncertain(UncertainReason::Source));
-    let Some(actual) = reading
+    let actual = reading
         .filter(|sample| sample.quality == Quality::Good || is_protected_while_stopped)
-        .and_then(|sample| sample.value.clone())
-    else {
-        let write = spec
-            .safe
-            .clone()
-            .filter(|_| spec.takeover == Takeover::Safe && policy_override == PolicyOverride::Free);
-        // Report nothing for a forced tag, so that the replicated state keeps its record of the
-        // forcing.
-        return (policy_override != PolicyOverride::Forced).then_some(Decision {
-            outcome: ReconcileOutcome::Unreadable,
-            write,
-        });
+        .and_then(|sample| sample.value.clone());
+    let Some(actual) = actual else {
+        return reconcile_unreadable(spec, policy_override);
     };
+
     let matches = |wanted: &Value| !is_protected_while_stopped && actual.within(wanted, tolerance);
     let report_only = |outcome| {
         Some(Decision {
@@ -212,6 +210,7 @@ pub fn reconcile(
             write: None,
         })
     };
+
     match (spec.takeover, &spec.safe) {
         _ if policy_override == PolicyOverride::Forced => {
             report_only(ReconcileOutcome::DrivenSafe { actual })
@@ -244,6 +243,22 @@ pub fn reconcile(
         }),
         _ => report_only(ReconcileOutcome::Adopted { actual }),
     }
+}
+
+/// Decides about a setpoint without a usable reading.
+fn reconcile_unreadable(spec: &TagSpec, policy_override: PolicyOverride) -> Option<Decision> {
+    let write = match policy_override {
+        // Report nothing for a forced tag, so that the replicated state keeps its record of the
+        // forcing.
+        PolicyOverride::Forced => return None,
+        PolicyOverride::Free if spec.takeover == Takeover::Safe => spec.safe.clone(),
+        PolicyOverride::Free | PolicyOverride::Held => None,
+    };
+
+    Some(Decision {
+        outcome: ReconcileOutcome::Unreadable,
+        write,
+    })
 }
 
 #[cfg(test)]

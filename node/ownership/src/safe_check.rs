@@ -27,6 +27,7 @@ pub fn doubt(
 ) -> Option<&'static str> {
     let differs =
         |sample: &Sample| shown_value(sample).is_some_and(|value| !value.within(safe, tolerance));
+
     match &state.readback {
         Some(readback) if readback.quality != Quality::Good || readback.value.is_none() => {
             Some("it has no good readback")
@@ -63,12 +64,14 @@ impl SafeCheck {
     /// Handles the current doubt about the output, if there is one.
     pub fn handle(&mut self, doubt: Option<String>, now: Moment) -> Safety {
         if let Some(cause) = doubt {
-            self.doubted = Some((self.doubted.map_or(now, |(first, _)| first), now));
+            let first = self.doubted.map_or(now, |(first, _)| first);
+            self.doubted = Some((first, now));
             self.cause = cause;
         }
         self.doubted = self
             .doubted
             .filter(|(_, latest)| now.saturating_since(*latest) < SAFE_AFTER);
+
         match self.doubted {
             None => Safety::Confirmed,
             Some((first, latest)) if latest.saturating_since(first) < ALARM_AFTER => {

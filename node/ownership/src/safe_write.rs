@@ -107,6 +107,7 @@ impl SafeWriteSchedule {
     ) -> bool {
         // An offline device may be restarting, and then forgets the write.
         self.was_acknowledged &= !state.is_offline;
+
         if let Some(value) = state.output.as_ref().and_then(shown_value) {
             self.handle_output(value, safe, tolerance, now);
         }
@@ -114,42 +115,27 @@ impl SafeWriteSchedule {
         if let Some(value) = readback.flatten() {
             self.handle_readback(value, safe, tolerance, now);
         }
+
         let is_absent = state.is_offline || readback == Some(None);
-        let has_returned = std::mem::replace(&mut self.was_absent, is_absent) && !is_absent;
+        let has_returned = self.was_absent && !is_absent;
+        self.was_absent = is_absent;
+
         let is_safe = self.is_safe(safe, tolerance, state);
         if is_safe {
             self.prompt_attempts = 0;
         } else if has_returned {
             self.prompt_attempts = WRITES_MAX;
         }
-        let stored = state
-            .output
-            .as_ref()
-            .or(state.readback.as_ref())
-            .and_then(shown_value);
-        if self.was_unanswered && stored.is_none_or(|value| !value.within(safe, tolerance)) {
-            self.attempts = self.attempts.min(ATTEMPTS_LOST_MAX);
-        }
-        if state
-            .output
-            .as_ref()
-            .is_some_and(|sample| sample.quality != Quality::Good)
-        {
-            self.attempts_before_fault.get_or_insert(self.attempts);
-        } else if let Some(before) = self.attempts_before_fault.take().filter(|_| !is_safe) {
-            // Attempts during a fault must not delay the write to a device that has recovered.
-            self.attempts = self.attempts.min(before);
-        }
-        if is_safe || state.is_offline {
-            self.attempts = self.attempts.min(ATTEMPTS_KEPT_MAX);
-        }
-        if is_safe
-            || self
-                .last_attempt
-                .is_some_and(|last| now.saturating_since(last) < self.retry_delay())
-        {
+
+        self.limit_attempts(safe, tolerance, state, is_safe);
+
+        let is_backing_off = self
+            .last_attempt
+            .is_some_and(|last| now.saturating_since(last) < self.retry_delay());
+        if is_safe || is_backing_off {
             return false;
         }
+
         self.last_attempt = Some(now);
         self.closest = None;
         self.was_offline = state.is_offline;
@@ -162,6 +148,7 @@ impl SafeWriteSchedule {
         self.was_unanswered = outcome == SafeWriteOutcome::Unanswered;
         self.was_reached =
             self.was_acknowledged || (outcome != SafeWriteOutcome::NotSent && !self.was_offline);
+
         self.attempts = self.attempts.saturating_add(u32::from(self.was_reached));
         self.prompt_attempts = if self.was_acknowledged {
             0
@@ -176,40 +163,68 @@ impl SafeWriteSchedule {
         self.prompt_attempts = 1;
     }
 
+    /// Lowers the number of attempts, and thereby the backoff, after a lost write, a fault, or a
+    /// time in which the output is safe or its device is offline.
+    fn limit_attempts(&mut self, safe: &Value, tolerance: f64, state: &OutputState, is_safe: bool) {
+        let output = state.output.as_ref();
+        let stored = output.or(state.readback.as_ref()).and_then(shown_value);
+        let was_lost =
+            self.was_unanswered && stored.is_none_or(|value| !value.within(safe, tolerance));
+        if was_lost {
+            self.attempts = self.attempts.min(ATTEMPTS_LOST_MAX);
+        }
+
+        let has_fault = output.is_some_and(|sample| sample.quality != Quality::Good);
+        if has_fault {
+            self.attempts_before_fault.get_or_insert(self.attempts);
+        } else {
+            // Attempts during a fault must not delay the write to a device that has recovered.
+            let before_fault = self.attempts_before_fault.take();
+            if !is_safe && let Some(before) = before_fault {
+                self.attempts = self.attempts.min(before);
+            }
+        }
+
+        if is_safe || state.is_offline {
+            self.attempts = self.attempts.min(ATTEMPTS_KEPT_MAX);
+        }
+    }
+
     fn is_safe(&self, safe: &Value, tolerance: f64, state: &OutputState) -> bool {
         let shows_safe =
             |sample: &Sample| shown_value(sample).map(|value| value.within(safe, tolerance));
         let is_good = |sample: &Sample| sample.quality == Quality::Good;
         let output = state.output.as_ref();
         let readback = state.readback.as_ref();
-        !state.needs_write
-            && output.and_then(shows_safe) != Some(false)
-            && readback.is_none_or(|sample| shows_safe(sample) == Some(true))
-            && (self.was_acknowledged
-                || (output.is_some_and(is_good) && readback.is_some_and(is_good)))
+
+        let output_differs = output.and_then(shows_safe) == Some(false);
+        let readback_agrees = readback.is_none_or(|sample| shows_safe(sample) == Some(true));
+        if state.needs_write || output_differs || !readback_agrees {
+            return false;
+        }
+
+        let are_both_good = output.is_some_and(is_good) && readback.is_some_and(is_good);
+        self.was_acknowledged || are_both_good
     }
 
     /// Restarts the backoff if the output was set to another value. An output that approaches its
     /// safe value keeps backing off.
     fn handle_output(&mut self, value: &Value, safe: &Value, tolerance: f64, now: Moment) {
-        if self
-            .left_at
-            .as_ref()
-            .is_some_and(|left_at| value.within(left_at, tolerance))
-        {
+        let left_at = self.left_at.as_ref();
+        if left_at.is_some_and(|left_at| value.within(left_at, tolerance)) {
             return;
         }
-        let is_closer = self
-            .left_at
-            .as_ref()
-            .is_some_and(|old| is_closer(value, old, safe));
+
+        let is_closer = left_at.is_some_and(|old| is_closer(value, old, safe));
         let was_settled = self
             .changed_at
-            .replace(now)
             .is_some_and(|at| now.saturating_since(at) >= SETTLED_AFTER);
+
         if !is_closer || was_settled {
             self.attempts = 0;
         }
+
+        self.changed_at = Some(now);
         self.left_at = Some(value.clone());
     }
 
@@ -225,20 +240,19 @@ impl SafeWriteSchedule {
         if distance > closest * RISE_FACTOR + 2.0 * tolerance {
             self.prompt_attempts = WRITES_MAX;
         }
-        if self
-            .readback
-            .as_ref()
-            .is_some_and(|old| value.within(old, tolerance))
-        {
+
+        let previous = self.readback.as_ref();
+        if previous.is_some_and(|old| value.within(old, tolerance)) {
             return;
         }
-        let is_away = self
-            .readback
-            .replace(value.clone())
-            .is_some_and(|old| !is_closer(value, &old, safe));
-        if is_away && !value.within(safe, tolerance) && is_long_ago(self.rose_at.replace(now), now)
-        {
-            self.prompt_attempts = WRITES_MAX;
+        let is_away = previous.is_some_and(|old| !is_closer(value, old, safe));
+        self.readback = Some(value.clone());
+
+        if is_away && !value.within(safe, tolerance) {
+            if is_long_ago(self.rose_at, now) {
+                self.prompt_attempts = WRITES_MAX;
+            }
+            self.rose_at = Some(now);
         }
     }
 

@@ -151,6 +151,7 @@ impl Takeover {
                 )
             })
             .collect();
+
         let report_at = Some(now.saturating_add(REPORT_AFTER));
         let mut takeover = Self {
             waiting: devices.len(),
@@ -161,6 +162,7 @@ impl Takeover {
             enabled: None,
             events: VecDeque::new(),
         };
+
         if takeover.devices.is_empty() {
             takeover.connected = Some(at);
             takeover.read = Some(at);
@@ -284,8 +286,10 @@ impl Takeover {
         else {
             return;
         };
+
         state.stage = Stage::Reconciling;
         self.read = self.read.max(Some(at));
+
         for (tag, Decision { outcome, write }) in decisions {
             match write {
                 None => state.settled.push((tag, outcome)),
@@ -318,6 +322,7 @@ impl Takeover {
         let Some((outcome, value)) = state.writing.remove(tag) else {
             return;
         };
+
         let outcome = match outcome.actual() {
             Some(actual) if !is_written => ReconcileOutcome::Adopted {
                 actual: actual.clone(),
@@ -326,6 +331,7 @@ impl Takeover {
             None if is_written => ReconcileOutcome::DrivenSafe { actual: value },
             _ => outcome,
         };
+
         state.settled.push((tag.clone(), outcome));
         self.enable_if_settled(device, at);
     }
@@ -345,6 +351,7 @@ impl Takeover {
         let Some(at) = self.report_at.filter(|at| now >= *at) else {
             return;
         };
+
         if self.enabled.is_some() {
             self.report();
         } else {
@@ -366,8 +373,10 @@ impl Takeover {
         if device.stage() != Stage::Reconciling || !device.writing.is_empty() {
             return;
         }
+
         device.stage = Stage::Enabled;
         self.enabled = self.enabled.max(Some(at));
+
         let outcomes = std::mem::take(&mut device.settled);
         if !outcomes.is_empty() {
             self.events.push_back(Event::Reconciled(outcomes));
@@ -388,9 +397,12 @@ impl Takeover {
         else {
             return;
         };
-        if self.report_at.take().is_none() {
+        // The takeover is reported only once.
+        if self.report_at.is_none() {
             return;
         }
+        self.report_at = None;
+
         // A site has at most 100,000 tags, so it has at most that many devices.
         let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
         let reached = self
@@ -400,6 +412,7 @@ impl Takeover {
             .count();
         let devices_reached = count(reached);
         let devices = count(self.devices.len());
+
         self.events.push_back(Event::Completed(TakeoverReport {
             connected,
             read,

@@ -61,6 +61,7 @@ impl Handover {
         } else {
             LINGER
         };
+
         // A voter that acknowledges entries but sends no status is still a better choice than a
         // blocked leader. It is also better than a leader that has just lost all of its links. The
         // second rule expires, so that a fault of all nodes does not rotate leadership.
@@ -70,6 +71,7 @@ impl Handover {
         };
         let rank_of =
             |id: &NodeId| rank(peers.get(id).map_or(&without_status, |peer| &peer.health));
+
         // A leader that no peer can call is worse than a voter with equally few links, because no
         // lease can be renewed through it.
         let (is_blocked, links, has_stall) = rank(local_health);
@@ -79,6 +81,7 @@ impl Handover {
             .copied()
             .min_by_key(rank_of)
             .filter(|id| rank_of(id) < (is_blocked, links, has_stall || is_unreachable));
+
         // A leader whose link flaps has no candidates while the link is down. That must not restart
         // the count.
         if !candidates.is_empty() {
@@ -88,9 +91,14 @@ impl Handover {
                 0
             };
         }
+
         self.pause = self.pause.saturating_sub(1);
-        let to = better
-            .filter(|_| self.pause == 0 && (local_health.is_blocked || self.outranked >= SETTLE))?;
+        let to = better?;
+        let is_due = local_health.is_blocked || self.outranked >= SETTLE;
+        if self.pause > 0 || !is_due {
+            return None;
+        }
+
         self.outranked = 0;
         self.pause = SETTLE;
         Some(to)

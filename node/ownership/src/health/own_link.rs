@@ -56,8 +56,11 @@ impl OwnLink {
 
     /// Makes one check, and returns whether the link flaps.
     pub fn check(&mut self) -> bool {
-        self.ages.iter_mut().for_each(|age| *age += 1);
+        for age in &mut self.ages {
+            *age += 1;
+        }
         self.ages.retain(|age| *age < LINGER);
+
         self.flapping = self.flapping.saturating_sub(1);
         self.flapping > 0
     }

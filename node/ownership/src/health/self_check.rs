@@ -132,12 +132,14 @@ impl SelfCheck {
                 fault.to_owned()
             }
         });
+
         let starved_lease = self
             .starved_lease
             .check(&resources)
             .then(|| starvation_fault(LOSES_LEASE));
         let flapping = resources.is_link_flapping.then(|| FLAPPING.to_owned());
         let intermittent = self.intermittent_fault(progress, &resources);
+
         // A link to a flapping peer is not counted, or healthy nodes would outrank each other in
         // turn.
         let links = peers
@@ -146,6 +148,7 @@ impl SelfCheck {
                 peer.reaches_us && !peer.health.is_flapping && !resources.is_link_flapping
             })
             .count();
+
         NodeHealth {
             is_blocked: blocked.is_some(),
             is_flapping: blocked.is_none() && flapping.is_some(),
@@ -174,12 +177,14 @@ impl SelfCheck {
         } else {
             apply
         };
+
         // A node whose disk is busy is receiving entries, however slowly it stores them.
         let is_idle = committed <= applied && !progress.is_syncing;
         let receive = self.receive.check(
             applied.wrapping_add(progress.syncs),
             is_idle && peers.values().any(|peer| peer.applied > applied),
         );
+
         self.is_hung = sync.max(apply) >= checks(self.lease * HUNG_AFTER_LEASES);
         let log_limit = checks(self.lease + APPLY_GRACE);
         if sync >= checks(self.lease) {
@@ -216,6 +221,7 @@ impl SelfCheck {
         } else {
             None
         };
+
         let lingering = self
             .intermittent
             .take()

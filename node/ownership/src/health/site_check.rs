@@ -60,21 +60,26 @@ impl NodeHistory {
     fn track_session(&mut self, session: Option<Session>) {
         self.outage = self.outage.saturating_sub(1);
         self.unstable = self.unstable.saturating_sub(1);
-        let before = std::mem::replace(&mut self.session, session);
-        let Some((before, now)) = before
-            .zip(session)
-            .filter(|(before, now)| (before.id, before.seq) != (now.id, now.seq))
-        else {
-            self.since_renewal = self.since_renewal.saturating_add(1);
-            return;
+
+        let previous = std::mem::replace(&mut self.session, session);
+        let (before, now) = match (previous, session) {
+            (Some(before), Some(now)) if (before.id, before.seq) != (now.id, now.seq) => {
+                (before, now)
+            }
+            _ => {
+                self.since_renewal = self.since_renewal.saturating_add(1);
+                return;
+            }
         };
         self.was_late = self.is_renewal_overdue(&before);
         self.since_renewal = 0;
+
         let was_planned = has_ended_as_planned(&before);
         // After a partition, a delayed opening can be committed just before the node's next one.
         // Both belong to the same outage.
         let was_unused = before.id != now.id && before.alive && before.seq == 0;
-        if (self.was_late || before.id != now.id) && !was_planned && !was_unused {
+        let was_interrupted = self.was_late || before.id != now.id;
+        if was_interrupted && !was_planned && !was_unused {
             if self.outage > 0 {
                 self.unstable = LINGER;
             }
@@ -158,8 +163,8 @@ impl SiteCheck {
         peers: &PeerMap,
         callers: &BTreeSet<NodeId>,
     ) {
-        let kept_session =
-            std::mem::replace(&mut self.own_session, session) == session && session.is_some();
+        let kept_session = session.is_some() && self.own_session == session;
+        self.own_session = session;
         let is_site_steady =
             kept_session && self.nodes.get(&me).is_some_and(NodeHistory::is_renewing);
         self.settling = if is_site_steady {
@@ -167,6 +172,7 @@ impl SiteCheck {
         } else {
             SETTLE
         };
+
         let is_observer_starved = peers.get(&me).is_some_and(|own| own.health.is_starved);
         self.nodes.retain(|id, _| machine.nodes().contains_key(id));
         for id in machine.nodes().keys() {
@@ -177,6 +183,7 @@ impl SiteCheck {
                 // fault.
                 node.outage = 0;
             }
+
             node.starved = match peers.get(id) {
                 Some(peer) if peer.health.is_starved => LINGER,
                 _ => node.starved.saturating_sub(1),
@@ -195,13 +202,11 @@ impl SiteCheck {
             // segments would return during each pause.
             let is_silent =
                 !peers.contains_key(id) && node.session.is_some_and(|session| session.alive);
-            if fault.is_none()
-                && is_silent
-                && node
-                    .fault
-                    .as_ref()
-                    .is_some_and(|(_, elapsed_checks)| *elapsed_checks >= STALLED_AFTER)
-            {
+            let is_stalled = node
+                .fault
+                .as_ref()
+                .is_some_and(|(_, elapsed_checks)| *elapsed_checks >= STALLED_AFTER);
+            if fault.is_none() && is_silent && is_stalled {
                 continue;
             }
 
@@ -222,6 +227,7 @@ impl SiteCheck {
                 )
             });
         }
+
         self.absences.check(machine, session.is_some());
         self.update_segment_timers(machine, peers);
         self.update_segment_causes(machine, peers);
@@ -264,11 +270,16 @@ impl SiteCheck {
     /// Returns how long a segment has been uncontrolled, if its alarm is overdue. The quorum is
     /// then lost, or too slow to commit the alarm.
     pub fn unreported_outage(&self, machine: &Machine) -> Option<Duration> {
+        if machine.feature_level() < FeatureLevel::Three {
+            return None;
+        }
+
         let is_reported = |segment| {
             machine
                 .alarm(&SystemAlarm::NotControlled.id(segment))
                 .is_some_and(|alarm| alarm.reported().active.is_some())
         };
+
         let overdue = self
             .uncontrolled
             .iter()
@@ -278,7 +289,6 @@ impl SiteCheck {
         overdue
             .map(|(_, elapsed_checks)| CHECK_EVERY * *elapsed_checks)
             .max()
-            .filter(|_| machine.feature_level() >= FeatureLevel::Three)
     }
 
     fn update_segment_timers(&mut self, machine: &Machine, peers: &PeerMap) {
@@ -289,12 +299,14 @@ impl SiteCheck {
         };
         self.silence = (machine.applied(), silent);
         self.has_had_session |= self.own_session.is_some();
+
         let before = std::mem::take(&mut self.uncontrolled);
         // A site without a quorum has its own alarm. When the quorum is back, and after a start,
         // the segments get the usual time for their takeovers.
         if !self.has_had_session || silent >= checks(COMMIT_GAP_MAX) {
             return;
         }
+
         // On a very slow quorum, each renewal is committed after its lease has run out. Such a
         // renewal does not end an outage.
         let was_late = |segment: &Name| {
@@ -308,6 +320,7 @@ impl SiteCheck {
             !self.is_controlled(machine, segment.as_str(), peers)
                 || (before.contains_key(*segment) && was_late(segment))
         };
+
         let uncontrolled = machine.site().segments.keys().filter(is_uncontrolled);
         let elapsed = |segment| {
             before
@@ -350,6 +363,7 @@ impl SiteCheck {
         else {
             return false;
         };
+
         let takeover = machine
             .takeovers()
             .rev()
@@ -368,6 +382,7 @@ impl SiteCheck {
                 .and_then(|node| node.fault.as_ref())
                 .map(|(fault, _)| fault.clone())
         };
+
         let Some(owner) = machine.ownership(segment.as_str()).owner else {
             let candidates = machine
                 .placement(segment.as_str())
@@ -383,6 +398,7 @@ impl SiteCheck {
                 reasons.collect::<Vec<_>>().join("; ")
             );
         };
+
         let name = machine.node_name(owner);
         match fault(owner) {
             Some(fault) => format!("its owner {fault}"),
@@ -412,6 +428,7 @@ fn link_fault(
             .contains(&id)
             .then(|| format!("accepts no connection from {observer}"));
     };
+
     // If several peers respond and none of them can call this node, the fault is on this node.
     let others = || peers.iter().filter(|(other, _)| **other != me);
     let is_unreachable = others().count() > 1 && others().all(|(_, other)| !other.reaches_us);

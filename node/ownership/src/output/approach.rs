@@ -197,8 +197,9 @@ impl Approach {
         // A user may change the device during a pause, but may not know of its restart.
         let is_users_choice =
             facts.control == RampControl::Stop || (self.job.is_paused() && !follows_interruption);
-        let Some(position) = self.position.as_mut().filter(|_| !is_users_choice) else {
-            return self.start_at(value, facts);
+        let position = match &mut self.position {
+            Some(position) if !is_users_choice => position,
+            _ => return self.start_at(value, facts),
         };
 
         let reached = position.value();

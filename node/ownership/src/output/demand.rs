@@ -123,10 +123,12 @@ impl Demand {
         // Without `safe_ramp`, a heater must not start to switch off slowly in an emergency.
         let keeps_rate = cause == Cause::Takeover || spec.tag().safe_ramp.is_some();
         let target = spec.safe_value();
-        let profile = target
-            .as_ref()
-            .filter(|_| keeps_rate && spec.position_tag().is_some())
-            .and_then(|safe| RampProfile::of(spec.device(), spec.tag(), safe, None));
+        let profile = match &target {
+            Some(safe) if keeps_rate && spec.position_tag().is_some() => {
+                RampProfile::of(spec.device(), spec.tag(), safe, None)
+            }
+            _ => None,
+        };
 
         let movement = match target.clone() {
             Some(safe) => Move::Forced(Box::new(Forced::new(spec, safe, profile, &forcing, now))),

@@ -132,7 +132,8 @@ impl Forced {
     pub(super) fn safety(&mut self, now: Moment) -> Safety {
         let doubt = match &self.ramp {
             Some(ramp) => ramp.doubt(now),
-            None => self.doubt.clone().filter(|_| !self.is_on_schedule),
+            None if self.is_on_schedule => None,
+            None => self.doubt.clone(),
         };
 
         match self.check.handle(doubt, now) {
@@ -158,6 +159,7 @@ impl Forced {
             if !may_write {
                 return self.watch(facts, turn, reports);
             }
+
             // A safe target whose move has not started stays stale, which the evidence explains.
             if let Response::Position(Ok(sample)) = &response
                 && sample.quality == Quality::Uncertain(UncertainReason::Stale)
@@ -168,17 +170,20 @@ impl Forced {
                 }
                 return Operation::ReadEvidence(Some(READ_TIMEOUT)).into();
             }
+
             if let Some(request) = ramp.next(response.clone(), facts) {
                 self.ramp = Some(ramp);
                 return request;
             }
+
             // The ramp has found the output at the safe value, but the attempt needs a write.
             if !matches!(response, Response::Write(_) | Response::Forwarded) {
                 return Operation::Write(self.safe.clone()).into();
             }
         }
 
-        let starts_ramp = std::mem::take(&mut self.awaits_readback) && may_write;
+        let starts_ramp = self.awaits_readback && may_write;
+        self.awaits_readback = false;
         match response {
             Response::Evidence(_, readback) if starts_ramp => {
                 return self.write_or_ramp(readback.ok(), facts);
@@ -221,8 +226,9 @@ impl Forced {
         }
 
         let may_write = *turn == Turn::Chosen && !facts.is_held && !self.proof.needs_read;
-        if may_write
-            && !self.is_responding(&state, facts.now)
+        let is_write_useful = may_write && !self.is_responding(&state, facts.now);
+        // `is_due` records an attempt, so it is called only if the write can follow.
+        if is_write_useful
             && self
                 .schedule
                 .is_due(&self.safe, self.tolerance, &state, facts.now)
@@ -237,6 +243,7 @@ impl Forced {
             };
             return Operation::ReadEvidence(Some(timeout)).into();
         }
+
         if self.is_proved() && self.is_delivered {
             // Otherwise the first outputs of a large trip would cost work until its last is safe.
             let delay = self.spec.device().poll / 2;

@@ -89,7 +89,9 @@ impl ForcedRamp {
         self.continued_at = facts.now;
         if let Response::Write(event) = &response {
             // One failure says little, and the next step of a slow ramp is later than the alarm.
-            if let Some(error) = event.error().filter(|_| self.has_step_failed) {
+            if self.has_step_failed
+                && let Some(error) = event.error()
+            {
                 self.setback = Some(format!("a step of its ramp was {error}"));
             }
             self.has_step_failed = event.error().is_some();

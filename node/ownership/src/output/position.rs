@@ -30,7 +30,9 @@ impl Digit {
         let shown = DIGITS.into_iter().find(fits).unwrap_or(0.0);
 
         let largest = DIGIT_SHARE_MAX * reading.abs().max(target.abs());
-        *self.0.insert(self.0.unwrap_or(largest).min(shown))
+        let digit = self.0.unwrap_or(largest).min(shown);
+        self.0 = Some(digit);
+        digit
     }
 }
 

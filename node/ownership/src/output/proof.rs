@@ -38,6 +38,7 @@ impl Proof {
         if self.needs_read {
             self.arrival = Arrival::default();
         }
+
         // Without a write, no move is about to start.
         let elapsed = self
             .sent_at
@@ -48,11 +49,13 @@ impl Proof {
         self.needs_read = false;
         self.is_outdated = false;
         self.was_read = Some(is_ok);
-        self.next_read = facts.now.saturating_add(if is_ok || facts.is_polled {
+
+        let interval = if is_ok || facts.is_polled {
             READ_INTERVAL
         } else {
             READ_INTERVAL_FAILING
-        });
+        };
+        self.next_read = facts.now.saturating_add(interval);
     }
 
     /// Returns whether the device has been asked since the forcing began and since the last write,
@@ -72,6 +75,7 @@ impl Proof {
     pub(super) fn is_read_due(&self, spec: &OutputSpec, facts: &Facts, is_elsewhere: bool) -> bool {
         // Polls lack the driver's statement, so they do not make up for a failed read.
         let is_open = !self.is_complete(spec) || self.was_read == Some(false);
+
         // Polls show when a device recovers. Until then, a read would only delay other devices.
         let readback = facts.readings.readback.as_ref();
         let is_absent = facts.readings.is_offline

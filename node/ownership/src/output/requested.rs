@@ -62,15 +62,18 @@ impl Requested {
             repetition = Some(Repetition::new(&spec, &record, target.clone(), start.epoch));
         }
 
-        let approach = profile.filter(|_| is_unwritten).and_then(|profile| {
-            let plan = RampPlan {
-                target: target.clone(),
-                profile,
-                epoch: start.epoch,
-                is_inherited: start.is_inherited,
-            };
-            Approach::new(&spec, &record, plan)
-        });
+        let approach = match profile {
+            Some(profile) if is_unwritten => {
+                let plan = RampPlan {
+                    target: target.clone(),
+                    profile,
+                    epoch: start.epoch,
+                    is_inherited: start.is_inherited,
+                };
+                Approach::new(&spec, &record, plan)
+            }
+            _ => None,
+        };
 
         let verify = spec.verification(&target);
         let mut job = SetpointJob::new(&record, target, verify, start.epoch, start.is_inherited);
@@ -150,9 +153,9 @@ impl Requested {
 
     /// Keeps the verification from failing a long setter that may be called again.
     fn check_setter(&mut self, response: Response, facts: &Facts, turn: &Turn) -> Decision {
-        let was_written = self.job.was_written();
-        let Some(repetition) = self.repetition.as_mut().filter(|_| was_written) else {
-            return Decision::Verify(response);
+        let repetition = match &mut self.repetition {
+            Some(repetition) if self.job.was_written() => repetition,
+            _ => return Decision::Verify(response),
         };
 
         if matches!(turn, Turn::Refused(..)) {
@@ -294,10 +297,10 @@ impl Requested {
         // A setter that was called again has started a new move.
         let is_repeated = self.repetition.as_ref().is_some_and(Repetition::has_called);
         let dispatched_epoch = self.record.dispatched_epoch;
-        let may_be_stopped = dispatched_epoch.is_some_and(|epoch| epoch != self.epoch)
-            && !is_repeated
-            && self.spec.device().on_lease_loss == OnLeaseLoss::Safe
-            && self.spec.tag().stop.is_some();
+        let has_new_owner = dispatched_epoch.is_some_and(|epoch| epoch != self.epoch);
+        let stops_at_lease_loss =
+            self.spec.device().on_lease_loss == OnLeaseLoss::Safe && self.spec.tag().stop.is_some();
+        let may_be_stopped = has_new_owner && !is_repeated && stops_at_lease_loss;
         let hides_stop = self.spec.is_own_readback() && !self.spec.confirms_final_value;
 
         (*motion == Motion::AtRest && may_be_stopped && hides_stop)

@@ -64,6 +64,7 @@ impl Failure {
         if self.has_successor_worked {
             return view.is_owner_poor();
         }
+
         self.failed_nodes.extend(&view.poor_nodes);
         self.confirmed_since = view
             .is_owner_confirmed
@@ -71,6 +72,7 @@ impl Failure {
         self.has_successor_worked = self
             .confirmed_since
             .is_some_and(|since| now.saturating_since(since) >= CONFIRM_AFTER);
+
         let has_device_recovered = self.has_successor_worked
             && view
                 .owner

@@ -162,7 +162,10 @@ impl Checks {
     }
 
     fn start_if_due(&mut self, now: Moment) -> Option<CheckId> {
-        self.due.filter(|due| now >= *due)?;
+        if self.due.is_none_or(|due| now < due) {
+            return None;
+        }
+
         self.schedule(Some(now.saturating_add(CHECK_EVERY)));
         Some(self.id)
     }
@@ -206,15 +209,20 @@ impl SegmentReach {
     /// Compares this node's findings with the replicated state. Call it only while the node has a
     /// session.
     pub fn update(&mut self, view: &ReachView, instruments: &[Instrument], now: Moment) -> Actions {
-        if self.epoch.replace(view.epoch) != Some(view.epoch) {
-            (self.owner, self.was_requested, self.was_poor) = Default::default();
+        if self.epoch != Some(view.epoch) {
+            self.epoch = Some(view.epoch);
+            self.owner = OwnerReach::default();
+            self.was_requested = false;
+            self.was_poor = None;
             self.paths.start_epoch();
+
             // The new owner connects first. A device with a single socket would refuse it during a
             // check.
-            self.checks.schedule(
-                (view.owner.is_some() && !view.is_owner).then(|| now.saturating_add(RETRY_AFTER)),
-            );
+            let is_standby = view.owner.is_some() && !view.is_owner;
+            self.checks
+                .schedule(is_standby.then(|| now.saturating_add(RETRY_AFTER)));
         }
+
         let report = if view.is_owner {
             self.update_owner(view, instruments, now)
         } else {
@@ -251,6 +259,7 @@ impl SegmentReach {
         now: Moment,
     ) -> Option<Report> {
         let count = self.owner.update(instruments, &mut self.checks, now)?;
+
         let responding = ReachCount::of(instruments, |instrument| {
             instrument.contact == Contact::Responding
         });
@@ -263,18 +272,25 @@ impl SegmentReach {
         // that are switched off.
         let has_control =
             is_working || (!count.is_poor() && !logged_in.is_poor() && responding.reached > 0);
+
         self.follows_poor_owner &= !is_working;
         self.failure = count
             .is_poor()
             .then(|| Failure::new(self.owner.lost(), view, !self.follows_poor_owner));
+
         // Nodes that have failed, and a drain that waits for this takeover, need to know that this
         // owner works.
-        let must_confirm = !view.is_owner_confirmed
-            && ((has_control && view.is_takeover_partial)
-                || (is_working && !view.poor_nodes.is_empty()));
+        let is_drain_waiting = has_control && view.is_takeover_partial;
+        let are_failed_nodes_waiting = is_working && !view.poor_nodes.is_empty();
+        let must_confirm =
+            !view.is_owner_confirmed && (is_drain_waiting || are_failed_nodes_waiting);
+        if !must_confirm && !is_news(count, view) {
+            return None;
+        }
+
         let epoch = (has_control || count.is_poor()).then_some(view.epoch);
-        ((must_confirm || is_news(count, view)) && self.owner.take_report_slot(now))
-            .then_some(Report { count, epoch })
+        let may_report = self.owner.take_report_slot(now);
+        may_report.then_some(Report { count, epoch })
     }
 
     fn update_standby(
@@ -285,24 +301,18 @@ impl SegmentReach {
     ) -> Option<Report> {
         // Any usable node gets a segment without an owner, so a check would decide nothing.
         view.owner?;
-        let is_owner_poor = view.is_owner_poor();
-        if std::mem::replace(&mut self.follows_poor_owner, is_owner_poor) && !is_owner_poor {
-            self.checks.schedule(Some(now.saturating_add(RETRY_AFTER)));
-        }
-        if !std::mem::replace(&mut self.was_requested, view.is_requested) && view.is_requested {
-            self.checks.schedule(Some(now));
-        }
-        if self
-            .failure
-            .take_if(|failure| failure.is_outdated(view, now))
-            .is_some()
-        {
-            self.was_poor = Some(false);
-            self.checks.schedule(Some(now));
-        }
+        self.schedule_standby_check(view, now);
+
         let answers = self.checks.answers.take()?;
-        self.failure
-            .take_if(|failure| failure.is_repaired(&answers));
+        let is_repaired = self
+            .failure
+            .as_ref()
+            .is_some_and(|failure| failure.is_repaired(&answers));
+        if is_repaired {
+            self.failure = None;
+        }
+
+        let is_owner_poor = view.is_owner_poor();
         // While the owner is connected, a device that allows only one connection refuses the next.
         let needed = if is_owner_poor {
             Answer::Accepted
@@ -316,18 +326,44 @@ impl SegmentReach {
                     .as_ref()
                     .is_none_or(|failure| !failure.includes(name))
         });
-        let is_repeated = self
-            .was_poor
-            .replace(count.is_poor())
-            .unwrap_or(view.has_reported_poor())
-            == count.is_poor();
-        if !is_news(count, view) && (count.is_poor() || !view.is_requested) {
+
+        let was_poor = self.was_poor.unwrap_or(view.has_reported_poor());
+        let is_repeated = was_poor == count.is_poor();
+        self.was_poor = Some(count.is_poor());
+
+        let is_offer = view.is_requested && !count.is_poor();
+        if !is_news(count, view) && !is_offer {
             return None;
         }
+
         self.checks
             .schedule(Some(now.saturating_add(CONFIRM_AFTER)));
-        (is_repeated || !(count.is_poor() || is_owner_poor))
-            .then_some(Report { count, epoch: None })
+        let needs_confirmation = count.is_poor() || is_owner_poor;
+        (is_repeated || !needs_confirmation).then_some(Report { count, epoch: None })
+    }
+
+    /// Schedules a standby's next check after a change in the replicated state.
+    fn schedule_standby_check(&mut self, view: &ReachView, now: Moment) {
+        let is_owner_poor = view.is_owner_poor();
+        if self.follows_poor_owner && !is_owner_poor {
+            self.checks.schedule(Some(now.saturating_add(RETRY_AFTER)));
+        }
+        self.follows_poor_owner = is_owner_poor;
+
+        if view.is_requested && !self.was_requested {
+            self.checks.schedule(Some(now));
+        }
+        self.was_requested = view.is_requested;
+
+        let Some(failure) = &mut self.failure else {
+            return;
+        };
+        let is_outdated = failure.is_outdated(view, now);
+        if is_outdated {
+            self.failure = None;
+            self.was_poor = Some(false);
+            self.checks.schedule(Some(now));
+        }
     }
 }
 

@@ -61,6 +61,7 @@ impl Findings {
             }
             return false;
         }
+
         let failing_for = now.saturating_since(*self.failing_since.get_or_insert(now));
         self.is_unusable |= match instrument.coverage {
             Coverage::Complete => false,
@@ -74,7 +75,10 @@ impl Findings {
                     && failing_for >= SUSPECT_AFTER + instrument.timeout.max(RETRY_AFTER)
             }
         };
-        failing_for >= SUSPECT_AFTER && !std::mem::replace(&mut self.is_suspect, true)
+
+        let has_become_suspect = failing_for >= SUSPECT_AFTER && !self.is_suspect;
+        self.is_suspect |= has_become_suspect;
+        has_become_suspect
     }
 
     fn handle_answer(&mut self, answer: Answer, contact: Contact, now: Moment) {
@@ -83,6 +87,7 @@ impl Findings {
             && contact == Contact::Silent
             && self.failing_for(now) >= LOGIN_FAILURE_MAX;
         let answer = if is_busy { Answer::Accepted } else { answer };
+
         self.answer = Some(answer);
         self.is_path_lost = match answer {
             // This includes an instrument whose next poll is not due yet.
@@ -92,6 +97,7 @@ impl Findings {
             }
             Answer::Accepted => false,
         };
+
         if answer != Answer::Accepted {
             self.reconnect_by = now.saturating_add(RECONNECT_MAX);
             self.is_unusable = false;
@@ -120,10 +126,12 @@ impl OwnerReach {
             .iter()
             .all(|instrument| instrument.contact == Contact::Responding)
         {
-            (self.findings, self.is_check_pending) = Default::default();
+            self.findings.clear();
+            self.is_check_pending = false;
             checks.schedule(None);
             return Some(ReachCount::of(instruments, |_| true));
         }
+
         let answers = checks.answers.take();
         let mut has_new_suspect = false;
         for instrument in instruments {
@@ -136,6 +144,7 @@ impl OwnerReach {
             }
             has_new_suspect |= findings.handle_contact(instrument, now);
         }
+
         let count = |is_reached: fn(&Findings) -> bool| {
             ReachCount::of(instruments, |instrument| {
                 self.findings.get(&instrument.name).is_some_and(is_reached)
@@ -146,18 +155,23 @@ impl OwnerReach {
             !findings.is_lost()
                 && (findings.failing_since.is_none() || findings.answer == Some(Answer::Accepted))
         });
+
         if answers.is_some() {
             self.is_check_pending = false;
-            checks.schedule(Some(now.saturating_add(if at_least.is_poor() {
+            let pause = if at_least.is_poor() {
                 RETRY_AFTER
             } else {
                 CHECK_EVERY
-            })));
+            };
+            checks.schedule(Some(now.saturating_add(pause)));
         }
-        if has_new_suspect && !std::mem::replace(&mut self.is_check_pending, true) {
+        if has_new_suspect && !self.is_check_pending {
+            self.is_check_pending = true;
             checks.schedule(Some(now));
         }
-        (at_most.is_poor() == at_least.is_poor()).then_some(at_least)
+
+        let is_known = at_most.is_poor() == at_least.is_poor();
+        is_known.then_some(at_least)
     }
 
     /// Returns the lost instruments, each with its last answer.

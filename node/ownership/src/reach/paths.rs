@@ -42,7 +42,8 @@ impl Paths {
         now: Moment,
     ) -> Option<BTreeSet<Name>> {
         // The owner must notice before the standbys that a device was switched on.
-        if self.answers.take().is_some() && view.is_urgent {
+        let answers = self.answers.take();
+        if answers.is_some() && view.is_urgent {
             checks.bring_forward(now.saturating_add(RETRY_AFTER));
         }
 
