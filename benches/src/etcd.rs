@@ -16,6 +16,7 @@ use generated::maintenance_client::MaintenanceClient;
 use labkeeper_tests::harness::ports::Port;
 use labkeeper_tests::harness::process::Process;
 use labkeeper_tests::harness::wait;
+use labkeeper_tests::harness::web::plain_client_builder;
 use rustix::process::Signal;
 use std::path::{Path, PathBuf};
 use tonic::transport::{Channel, Endpoint};
@@ -218,7 +219,7 @@ impl Etcd {
     /// # Errors
     /// Fails if a member does not respond, or lacks the metric.
     pub(crate) async fn metric_sum(&self, name: &str) -> anyhow::Result<f64> {
-        let http = reqwest::Client::builder()
+        let http = plain_client_builder()
             .no_proxy()
             .timeout(wait::SOON)
             .build()?;

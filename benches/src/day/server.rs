@@ -4,6 +4,7 @@ use anyhow::ensure;
 use labkeeper_tests::harness::ports::Port;
 use labkeeper_tests::harness::process::Process;
 use labkeeper_tests::harness::wait;
+use labkeeper_tests::harness::web::plain_client;
 use reqwest::{Client, Method, Url};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -31,7 +32,7 @@ impl Server {
         let server = Self {
             _process: process,
             port,
-            client: Client::new(),
+            client: plain_client(),
         };
         wait::until(program, wait::SOON, || {
             server.request(Method::GET, health, &[], Vec::new())

@@ -6,27 +6,18 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http::header::{AUTHORIZATION, HOST, PROXY_AUTHORIZATION};
 use http::uri::PathAndQuery;
-use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri};
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::{Bytes, Incoming};
-use hyper::client::conn::http1;
-use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::client::legacy::connect::proxy::Tunnel;
+use http::{HeaderMap, HeaderValue, Method, Response, Uri};
+use hyper_util::client::legacy::Error as PoolError;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
-use hyper_util::rt::TokioIo;
-use labkeeper_host::task::spawn;
 use labkeeper_host::trust::host_config;
 use percent_encoding::percent_decode_str;
-use rustls::ClientConfig;
-use std::error::Error;
+use reqwest::{Client, Proxy, Url, redirect, retry};
+use rustls::{ClientConfig, RootCertStore};
+use std::error::Error as _;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout_at};
-use tokio_util::task::AbortOnDropHandle;
-use tower::Service as _;
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// The connect timeout. It allows for two lost SYN packets, which are retransmitted after 1 s and
 /// 2 s.
@@ -44,7 +35,7 @@ pub struct HttpClient {
     body_bytes_max: usize,
     body_timeout: Duration,
     /// Created on first use, because a host may have no CA certificates and need none.
-    tls: OnceLock<Result<Arc<ClientConfig>, String>>,
+    tls: OnceLock<Result<ClientConfig, String>>,
 }
 
 impl HttpClient {
@@ -83,108 +74,128 @@ impl HttpClient {
     ) -> Result<Response<Vec<u8>>, String> {
         let invalid_url = || "the URL is invalid".to_owned();
         let (uri, login) = split_login(url).ok_or_else(invalid_url)?;
+        let target = Url::parse(&uri.to_string()).map_err(|_| invalid_url())?;
         let host = uri
             .authority()
             .and_then(|host| HeaderValue::from_str(host.as_str()).ok())
             .ok_or_else(invalid_url)?;
+
         headers.insert(HOST, host);
         if let Some(login) = login {
             headers.entry(AUTHORIZATION).or_insert(login);
         }
-        let proxy = self.proxies.intercept(&uri).filter(|_| !is_loopback(&uri));
-        // A proxy forwards a request without TLS itself, so it needs the whole URL. With TLS, it
-        // only provides a tunnel.
-        let target = match &proxy {
-            Some(proxy) if !is_https(&uri) => {
-                if let Some(login) = proxy.basic_auth() {
-                    headers.insert(PROXY_AUTHORIZATION, login.clone());
-                }
-                uri.to_string()
-            }
-            _ => uri.query().map_or_else(
-                || uri.path().to_owned(),
-                |query| format!("{}?{query}", uri.path()),
-            ),
+
+        let proxy = if is_loopback(&uri) {
+            None
+        } else {
+            self.proxies.intercept(&uri)
         };
-        let mut request = Request::builder()
-            .method(method)
-            .uri(target)
-            .body(Full::from(body))
-            .map_err(|_| invalid_url())?;
-        *request.headers_mut() = headers;
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let error_prefix = if proxy.is_some() {
+        // The proxy's own login replaces a configured header. With TLS, the header is not for the
+        // proxy, which only provides a tunnel.
+        if !is_https(&uri) && proxy.as_ref().and_then(Intercept::basic_auth).is_some() {
+            headers.remove(PROXY_AUTHORIZATION);
+        }
+        let prefix = if proxy.is_some() {
             "through the proxy: "
         } else {
             ""
         };
-        let timed_out = || {
-            format!(
-                "{error_prefix}no answer within {} s",
-                REQUEST_TIMEOUT.as_secs()
-            )
+
+        let client = self
+            .client_for(&uri, proxy.as_ref())
+            .map_err(|reason| format!("{prefix}{reason}"))?;
+        let request = client.request(method, target).headers(headers).body(body);
+        let response = match timeout(REQUEST_TIMEOUT, request.send()).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(error)) if error.is_connect() => {
+                return Err(format!("{prefix}{}", describe_cause(error)));
+            }
+            Ok(Err(error)) => return Err(describe_cause(error)),
+            Err(_) => {
+                let seconds = REQUEST_TIMEOUT.as_secs();
+                return Err(format!("{prefix}no answer within {seconds} s"));
+            }
         };
-        let stream = timeout_at(deadline, self.connect(uri, proxy))
-            .await
-            .map_err(|_| timed_out())?;
-        let stream = stream.map_err(|reason| format!("{error_prefix}{reason}"))?;
-        let (mut sender, connection) = http1::handshake::<_, Full<Bytes>>(stream)
-            .await
-            .map_err(describe_error)?;
-        let _connection = AbortOnDropHandle::new(spawn(connection));
-        let response = timeout_at(deadline, sender.send_request(request))
-            .await
-            .map_err(|_| timed_out())?
-            .map_err(describe_error)?;
-        let (head, body) = response.into_parts();
-        let body = read_body(body, self.body_bytes_max, self.body_timeout).await;
-        Ok(Response::from_parts(head, body))
+
+        Ok(self.read_response(response).await)
     }
 
-    async fn connect(
-        &self,
-        uri: Uri,
-        proxy: Option<Intercept>,
-    ) -> Result<MaybeHttpsStream<TokioIo<TcpStream>>, String> {
-        if proxy
-            .as_ref()
-            .is_some_and(|proxy| proxy.uri().scheme_str() != Some("http"))
-        {
-            return Err(
-                "only a proxy with an http:// address is supported; correct the node's environment"
-                    .to_owned(),
-            );
+    /// Builds the client for one request.
+    fn client_for(&self, uri: &Uri, proxy: Option<&Intercept>) -> Result<Client, String> {
+        let mut builder = Client::builder()
+            .no_proxy()
+            .redirect(redirect::Policy::none())
+            .retry(retry::never())
+            .pool_max_idle_per_host(0)
+            // Linux applies this to the TCP handshake too. `connect_timeout` would include the name
+            // lookup, which takes 5 s if the first name server is down.
+            .tcp_user_timeout(CONNECT_TIMEOUT);
+        if let Some(proxy) = proxy {
+            builder = builder.proxy(to_proxy(proxy)?);
         }
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        if !is_https(&uri) {
-            let connecting = tcp.call(proxy.map_or(uri, |proxy| proxy.uri().clone()));
-            return connecting
-                .await
-                .map(MaybeHttpsStream::Http)
-                .map_err(describe_error);
-        }
-        let tls = self
-            .tls
-            .get_or_init(|| host_config().map(Arc::new))
-            .clone()?;
-        let connecting = match proxy {
-            Some(proxy) => {
-                let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp);
-                if let Some(login) = proxy.basic_auth() {
-                    tunnel = tunnel.with_auth(login.clone());
-                }
-                HttpsConnector::from((tunnel, tls)).call(uri)
-            }
-            None => HttpsConnector::from((tcp, tls)).call(uri),
+
+        let tls = if is_https(uri) {
+            self.tls.get_or_init(host_config).clone()?
+        } else {
+            config_without_certificates()
         };
-        connecting.await.map_err(describe_boxed)
+
+        builder
+            .tls_backend_preconfigured(tls)
+            .build()
+            .map_err(describe_cause)
+    }
+
+    /// Reads the body until it ends, fails, reaches the size limit or times out.
+    async fn read_response(&self, mut incoming: reqwest::Response) -> Response<Vec<u8>> {
+        let deadline = Instant::now() + self.body_timeout;
+        let mut body = Vec::new();
+        while body.len() < self.body_bytes_max {
+            let Ok(Ok(Some(chunk))) = timeout_at(deadline, incoming.chunk()).await else {
+                break;
+            };
+            body.extend_from_slice(&chunk);
+        }
+
+        Response::<reqwest::Body>::from(incoming).map(|_| body)
     }
 }
 
-fn describe_boxed(error: Box<dyn Error + Send + Sync>) -> String {
-    describe_error(&*error)
+fn to_proxy(intercept: &Intercept) -> Result<Proxy, String> {
+    if intercept.uri().scheme_str() != Some("http") {
+        return Err(
+            "only a proxy with an http:// address is supported; correct the node's environment"
+                .to_owned(),
+        );
+    }
+
+    let mut proxy = Proxy::all(intercept.uri().to_string()).map_err(describe_cause)?;
+    if let Some(login) = intercept.basic_auth() {
+        proxy = proxy.custom_http_auth(login.clone());
+    }
+    Ok(proxy)
+}
+
+/// Returns a TLS configuration that trusts no server. reqwest needs one even for plain HTTP.
+fn config_without_certificates() -> ClientConfig {
+    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions")
+        .with_root_certificates(RootCertStore::empty())
+        .with_no_client_auth()
+}
+
+/// Describes an error without its outer layers, which add only the URL and a general phrase.
+fn describe_cause(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let mut source = error.source();
+    while let Some(cause) = source {
+        if !cause.is::<reqwest::Error>() && !cause.is::<PoolError>() {
+            return describe_error(cause);
+        }
+        source = cause.source();
+    }
+    describe_error(error)
 }
 
 /// Returns the URL without its `user:password@`, and the `Authorization` header for that login.
@@ -221,18 +232,6 @@ fn is_loopback(uri: &Uri) -> bool {
         || host
             .parse::<IpAddr>()
             .is_ok_and(|address| address.is_loopback())
-}
-
-async fn read_body(mut body: Incoming, bytes_max: usize, timeout: Duration) -> Vec<u8> {
-    let deadline = Instant::now() + timeout;
-    let mut bytes = vec![];
-    while bytes.len() < bytes_max {
-        let Ok(Some(Ok(frame))) = timeout_at(deadline, body.frame()).await else {
-            break;
-        };
-        bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
-    }
-    bytes
 }
 
 #[cfg(test)]
@@ -357,14 +356,6 @@ mod tests {
     #[tokio::test]
     async fn proxy_sees_only_the_host_of_an_https_url() {
         let (address, request) = server("HTTP/1.1 403 Forbidden\r\n\r\n").await;
-        let builder =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-        let builder = builder
-            .with_safe_default_protocol_versions()
-            .expect("protocol versions");
-        let tls = builder
-            .with_root_certificates(rustls::RootCertStore::empty())
-            .with_no_client_auth();
         let proxies = Matcher::builder()
             .https(format!("http://{address}"))
             .build();
@@ -372,7 +363,7 @@ mod tests {
             proxies,
             body_bytes_max: 100,
             body_timeout: BODY_TIMEOUT,
-            tls: OnceLock::from(Ok(Arc::new(tls))),
+            tls: OnceLock::from(Ok(config_without_certificates())),
         };
         let reason = client
             .send(
@@ -387,6 +378,39 @@ mod tests {
         assert_eq!(
             request.await.expect("a request"),
             "CONNECT pager.invalid:443 HTTP/1.1\r\nHost: pager.invalid:443\r\n\r\n"
+        );
+    }
+
+    #[tokio::test]
+    async fn plain_http_needs_no_certificates_and_follows_no_redirect() {
+        let (address, _request) =
+            server("HTTP/1.1 302 Found\r\nlocation: /other\r\ncontent-length: 0\r\n\r\n").await;
+        let client = HttpClient {
+            tls: OnceLock::from(Err("no certificates".to_owned())),
+            ..HttpClient::new(100)
+        };
+
+        let url = format!("http://{address}/");
+        let response = client
+            .send(Method::GET, &url, HeaderMap::new(), vec![])
+            .await
+            .expect("a response");
+        assert_eq!(response.status().as_u16(), 302);
+    }
+
+    #[tokio::test]
+    async fn error_names_the_cause_and_omits_the_url() {
+        let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+        socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+        let url = format!("http://{}/k3y", socket.local_addr().expect("an address"));
+
+        let reason = HttpClient::new(100)
+            .send(Method::GET, &url, HeaderMap::new(), vec![])
+            .await
+            .expect_err("nothing listens");
+        assert_eq!(
+            reason,
+            "tcp connect error: Connection refused (os error 111)"
         );
     }
 

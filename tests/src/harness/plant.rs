@@ -6,6 +6,7 @@ use crate::harness::network::NetworkLocation;
 use crate::harness::ports::Port;
 use crate::harness::process::{Process, program};
 use crate::harness::wait;
+use crate::harness::web::plain_client_builder;
 use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -176,9 +177,7 @@ impl Plant {
             command_prefix,
             log,
             parsed: Mutex::default(),
-            http: reqwest::Client::builder()
-                .timeout(RESPONSE_TIMEOUT)
-                .build()?,
+            http: plain_client_builder().timeout(RESPONSE_TIMEOUT).build()?,
         };
         let ready = wait::until("the simulated devices", wait::SOON, || {
             plant.get("/devices")

@@ -28,6 +28,24 @@ const IDLE_MAX: Duration = Duration::from_secs(3);
 /// A WebSocket, with or without TLS.
 pub type Socket = WebSocketStream<Either<TcpStream, TlsStream<TcpStream>>>;
 
+/// Returns a builder of a reqwest client for plain HTTP. reqwest's own constructors panic without a
+/// default cryptography provider, and load the host's CA certificates.
+pub fn plain_client_builder() -> reqwest::ClientBuilder {
+    let tls = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions")
+        .with_root_certificates(RootCertStore::empty())
+        .with_no_client_auth();
+    reqwest::Client::builder().tls_backend_preconfigured(tls)
+}
+
+/// Returns a reqwest client for plain HTTP.
+pub fn plain_client() -> reqwest::Client {
+    plain_client_builder()
+        .build()
+        .expect("the settings are valid")
+}
+
 /// A node's HTTP response.
 #[derive(Clone, Debug)]
 pub struct HttpResponse {

@@ -415,9 +415,14 @@ const RESTRICTED_EXTERNAL_CRATES: &[(&str, &[&str], &str)] = &[
         "only the leader sends notifications",
     ),
     (
+        "reqwest",
+        &["labkeeper-api", "labkeeper-tests", "labkeeper-benches"],
+        "the node has one HTTP client, which supplies the TLS configuration that reqwest needs",
+    ),
+    (
         "hyper-rustls",
-        &["labkeeper-api", "labkeeper-tests"],
-        "the node has one HTTP client; tests use it for sites with authentication",
+        &["labkeeper-tests"],
+        "the node uses reqwest; tests use it for sites with authentication",
     ),
     (
         "jsonwebtoken",
@@ -462,6 +467,33 @@ fn workspace_crates_have_only_allowed_dependencies() -> anyhow::Result<()> {
         );
     }
     assert!(violations.is_empty(), "{}", violations.join("\n"));
+    Ok(())
+}
+
+#[test]
+fn lower_layers_do_not_depend_on_the_node() -> anyhow::Result<()> {
+    let crates = manifest::crates()?;
+    let is_in = |dir: &str, folder: &str| dir.split('/').next() == Some(folder);
+
+    let mut violations = Vec::new();
+    for package in &crates {
+        if !["drivers", "proto", "raft"]
+            .iter()
+            .any(|folder| is_in(&package.dir, folder))
+        {
+            continue;
+        }
+        for used in &crates {
+            if is_in(&used.dir, "node") && package.dependencies.contains(&used.name) {
+                violations.push(format!("{} uses {}", package.dir, used.dir));
+            }
+        }
+    }
+
+    assert!(
+        violations.is_empty(),
+        "code that a lower layer needs belongs outside node/: {violations:?}"
+    );
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use labkeeper_tests::harness::client::{lab_code, quality, setpoint};
 use labkeeper_tests::harness::lab::Lab;
 use labkeeper_tests::harness::ports::Port;
 use labkeeper_tests::harness::wait;
+use labkeeper_tests::harness::web::plain_client;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use std::net::SocketAddr;
@@ -205,7 +206,7 @@ async fn each_device_fault_maps_to_a_quality_and_recovers() -> anyhow::Result<()
 async fn malformed_and_oversized_requests_are_refused_with_a_code() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let client = &cluster.nodes[0].client;
-    let http = reqwest::Client::new();
+    let http = plain_client();
     for (body, code) in [
         ("", "LAB5001"),
         ("{", "LAB5001"),

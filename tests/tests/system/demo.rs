@@ -8,6 +8,7 @@ use labkeeper_tests::Client;
 use labkeeper_tests::harness::client::{quality, setpoint, value};
 use labkeeper_tests::harness::ports::Port;
 use labkeeper_tests::harness::process::Process;
+use labkeeper_tests::harness::web::plain_client;
 use labkeeper_tests::harness::{cli, wait};
 use rustix::process::Signal;
 use std::net::TcpListener;
@@ -121,13 +122,15 @@ async fn has_contents(demo: &Demo) -> anyhow::Result<()> {
         ("screen", &["furnace", "lab", "pumpdown"][..]),
         ("preset", &["standby"][..]),
     ] {
-        let listed = reqwest::get(format!(
-            "http://{}/api/v1/documents?kind={kind}",
-            demo.ports[80].address()
-        ))
-        .await?
-        .text()
-        .await?;
+        let listed = plain_client()
+            .get(format!(
+                "http://{}/api/v1/documents?kind={kind}",
+                demo.ports[80].address()
+            ))
+            .send()
+            .await?
+            .text()
+            .await?;
         ensure!(
             names
                 .iter()
@@ -275,12 +278,7 @@ async fn demo_kills_the_leader_on_request_and_restarts_it() -> anyhow::Result<()
     };
     let killed = leader(&before).context("a leader")?;
     let url = format!("{}/kill-leader", before.demonstration);
-    let request_kill = |origin: String| {
-        reqwest::Client::new()
-            .post(&url)
-            .header("origin", origin)
-            .send()
-    };
+    let request_kill = |origin: String| plain_client().post(&url).header("origin", origin).send();
 
     let refused = request_kill("http://example.org".to_owned()).await?;
     assert_eq!(refused.status(), 403, "a foreign origin must be rejected");

@@ -7,6 +7,7 @@ use labkeeper_proto::v1::{self, CommandState, Quality};
 use labkeeper_tests::Cluster;
 use labkeeper_tests::harness::client::{Client, setpoint};
 use labkeeper_tests::harness::wait;
+use labkeeper_tests::harness::web::plain_client;
 use prost::Message as _;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -415,7 +416,7 @@ async fn http_api_returns_canonical_json_on_every_node() -> anyhow::Result<()> {
 #[tokio::test]
 async fn every_node_serves_the_web_ui_and_rejects_foreign_origins() -> anyhow::Result<()> {
     let cluster = Cluster::without_faults(3).await?;
-    let http = reqwest::Client::new();
+    let http = plain_client();
     for node in &cluster.nodes {
         let (status, page) = node.client.get("/").await?;
         assert!(status == 200 && page.contains("<script"), "{status} {page}");
@@ -528,8 +529,11 @@ async fn lite_page_works_on_every_node_and_warns_without_a_leader() -> anyhow::R
     let leader = cluster.leader().await?;
     let leader_text = format!("Leader: {}; ", cluster.nodes[leader].name);
     for node in &cluster.nodes {
-        let lite = reqwest::get(node.client.url("/lite?selector=cryo/*/gain")).await?;
-        let full = reqwest::get(node.client.url("/")).await?;
+        let lite = plain_client()
+            .get(node.client.url("/lite?selector=cryo/*/gain"))
+            .send()
+            .await?;
+        let full = plain_client().get(node.client.url("/")).send().await?;
         for name in ["content-security-policy", "x-content-type-options"] {
             assert_eq!(
                 lite.headers().get(name).context("a header")?,

@@ -12,6 +12,7 @@ use labkeeper_tests::harness::cli::Program;
 use labkeeper_tests::harness::client::quality;
 use labkeeper_tests::harness::compatibility::{self, InterfaceLines};
 use labkeeper_tests::harness::released::{SITE_0_2, SITE_0_3, SNAPSHOT_0_4};
+use labkeeper_tests::harness::web::plain_client;
 use labkeeper_tests::harness::{cli, released, wait};
 use labkeeper_tests::{Client, Cluster, repo};
 use serde_json::{Value, json};
@@ -301,10 +302,7 @@ async fn cli_interface(
 async fn route_interface(client: &Client) -> anyhow::Result<InterfaceLines> {
     let mut lines = InterfaceLines::new();
     for path in ROUTES {
-        let response = reqwest::Client::new()
-            .delete(client.url(path))
-            .send()
-            .await?;
+        let response = plain_client().delete(client.url(path)).send().await?;
         let allowed = response
             .headers()
             .get("allow")
