@@ -283,9 +283,9 @@ impl Circuit {
                 let missing = (0..)
                     .zip(&self.channels)
                     .filter(|(_, channel)| channel.connected.is_none());
-                self.searcher.as_ref().inspect(|searcher| {
-                    searcher.send(missing.map(|(id, channel)| (id, channel.name.as_str())))
-                });
+                if let Some(searcher) = &self.searcher {
+                    searcher.send(missing.map(|(id, channel)| (id, channel.name.as_str())));
+                }
                 self.request_missing_channels();
             }
             timeout_at(self.retry_at, self.step())

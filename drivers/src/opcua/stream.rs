@@ -41,7 +41,9 @@ impl AsyncWrite for GuardedWriter {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let (socket, permit): (&TcpStream, _) = (self.half.as_ref(), self.permit.lock().clone());
+        let socket: &TcpStream = self.half.as_ref();
+        let permit = self.permit.lock().clone();
+
         loop {
             ready!(socket.poll_write_ready(cx))?;
             if permit.as_ref().is_some_and(|permit| !permit.check()) {
@@ -50,9 +52,12 @@ impl AsyncWrite for GuardedWriter {
             match socket.try_write(bytes) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 written => {
-                    return Poll::Ready(
-                        written.inspect(|_| permit.iter().for_each(|permit| permit.mark_sent())),
-                    );
+                    if written.is_ok()
+                        && let Some(permit) = &permit
+                    {
+                        permit.mark_sent();
+                    }
+                    return Poll::Ready(written);
                 }
             }
         }
@@ -176,7 +181,7 @@ mod tests {
             .await
             .unwrap()
             .into_split();
-        let answers = Mutex::new(vec![Err("the lease has ended".to_owned()), Ok(())]);
+        let answers = Mutex::new(vec![Err("the lease has ended".into()), Ok(())]);
         let permit = Arc::new(SendPermit::new(
             Box::new(move || answers.lock().pop().unwrap()),
             Arc::new(SystemClock),

@@ -110,8 +110,10 @@ struct KillGroupOnDrop(Option<Pid>);
 
 impl Drop for KillGroupOnDrop {
     fn drop(&mut self) {
-        // Ignore the error: the group may have exited already.
-        let _ = self.0.map(|group| kill_process_group(group, Signal::KILL));
+        if let Some(group) = self.0 {
+            // Ignore the error: the group may have exited already.
+            let _ = kill_process_group(group, Signal::KILL);
+        }
     }
 }
 

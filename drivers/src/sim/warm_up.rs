@@ -54,12 +54,11 @@ impl WarmUp {
         let mut recorded: Vec<WarmUpSeries> = spec.tags.keys().map(series).collect();
         for index in 0..self.samples {
             for (at_s, device_name, tag, value) in self.script {
-                if at_s.checked_div(self.interval_s) == Some(index) && *device_name == name.as_str()
+                if at_s.checked_div(self.interval_s) == Some(index)
+                    && *device_name == name.as_str()
+                    && let Some(tag) = spec.tags.get(*tag)
                 {
-                    let _ = spec
-                        .tags
-                        .get(*tag)
-                        .and_then(|tag| write(device, tag, *value));
+                    let _ = write(device, tag, *value);
                 }
             }
             device.step(f64::from(self.interval_s));

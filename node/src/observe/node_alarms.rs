@@ -216,10 +216,8 @@ fn check_history_quota(
 }
 
 fn check_publishers(context: &NodeAlarmsContext) -> Vec<(AlarmId, bool, String)> {
-    let (mqtt_errors, epics_error) = (
-        context.mqtt_errors.borrow().clone(),
-        context.epics_error.borrow().clone(),
-    );
+    let mqtt_errors = context.mqtt_errors.borrow().clone();
+    let epics_error = context.epics_error.borrow().clone();
     context.cluster.read(|machine| {
         let mut reports = Vec::new();
         for (publisher, alarm) in machine.publisher_alarms(context.config.name.as_str()) {

@@ -653,14 +653,12 @@ async fn client_that_does_not_read_its_response_blocks_no_other_query() -> anyho
     let cluster = Cluster::start(1).await?;
     let client = &cluster.nodes[0].client;
     let day_ms = (now_ms()? / DAY_MS - 2) * DAY_MS;
-    let (times, values): (Vec<u8>, Vec<u8>) = (
-        (0..20_000)
-            .flat_map(|second| (day_ms + second * 1_000).to_le_bytes())
-            .collect(),
-        (0..20_000_u16)
-            .flat_map(|value| f64::from(value).to_le_bytes())
-            .collect(),
-    );
+    let times: Vec<u8> = (0..20_000)
+        .flat_map(|second| (day_ms + second * 1_000).to_le_bytes())
+        .collect();
+    let values: Vec<u8> = (0..20_000_u16)
+        .flat_map(|value| f64::from(value).to_le_bytes())
+        .collect();
     // Send each tag in two parts, the later part first.
     let part = |number, bytes: Range<usize>| v1::TagHistory {
         tag: format!("cryo/bank-cryo/s{number:02}"),

@@ -135,7 +135,9 @@ impl PvaSession {
                 put_message(command, out, |out| {
                     put_u32(id, out);
                     put_status(channel.map(drop).ok_or("the channel is not connected"), out);
-                    channel.inspect(|channel| put_type(&channel.pv.snapshot().meta, out));
+                    if let Some(channel) = channel {
+                        put_type(&channel.pv.snapshot().meta, out);
+                    }
                 });
             }
             command::GET

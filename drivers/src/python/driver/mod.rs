@@ -706,13 +706,11 @@ impl Driver for PythonDriver {
     ) -> Result<Delivery, WriteError> {
         let timeout = self.write_timeout(request);
         let (name, tag) = &self.tags[request.tag];
-        let (name, write) = (
-            name.clone(),
-            pb::to_driver::Write {
-                tag: name.to_string(),
-                value: Some(wire::value(&request.value)),
-            },
-        );
+        let name = name.clone();
+        let write = pb::to_driver::Write {
+            tag: name.to_string(),
+            value: Some(wire::value(&request.value)),
+        };
         let (message, missing) = match (&tag.action, &request.step) {
             (Some(_), Some(step)) if self.class.runs_steps => (
                 wire::action_request(write, step),

@@ -150,10 +150,10 @@ impl RackClient<'_> {
 impl Drop for RackClient<'_> {
     fn drop(&mut self) {
         for instrument in &self.rack.instruments {
-            instrument
-                .lock()
-                .locked_by
-                .take_if(|holder| *holder == self.peer);
+            let mut instrument = instrument.lock();
+            if instrument.locked_by.as_ref() == Some(&self.peer) {
+                instrument.locked_by = None;
+            }
         }
     }
 }

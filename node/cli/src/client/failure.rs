@@ -37,13 +37,12 @@ pub(crate) struct Failure {
 impl Failure {
     /// Creates a failure that the client detected, with the code's default remedy.
     pub(crate) fn new(kind: FailureKind, code: ErrorCode, message: impl Into<String>) -> Self {
-        let (code, remedy) = (code.to_string(), code.remedy().to_owned());
         Self {
             kind,
             error: v1::Error {
-                code,
+                code: code.to_string(),
                 message: message.into(),
-                remedy,
+                remedy: code.remedy().to_owned(),
             },
         }
     }

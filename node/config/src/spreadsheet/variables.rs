@@ -65,11 +65,12 @@ pub fn import_variables(
                 }
             }
             // An earlier import may have added the variable as a read-only tag.
-            tag.stop.take_if(|stop| {
-                spec.tags
-                    .get(&*stop)
-                    .is_some_and(|known| known.stop_value().is_none())
-            });
+            if let Some(stop) = &tag.stop
+                && let Some(known) = spec.tags.get(stop)
+                && known.stop_value().is_none()
+            {
+                tag.stop = None;
+            }
             document::add_tag(
                 &mut document,
                 &TagPath::new(&spec.segment, device, &name),

@@ -182,7 +182,8 @@ fn assemble(
             .map_or(i64::MAX, |(_, from_ms)| *from_ms)
     };
     let end_ms = |span: &ChunkSpan| span.to_ms.min(successor_start_ms(span.epoch));
-    let (mut runs, mut gaps): (Vec<SampleRun>, Vec<Gap>) = (vec![], vec![]);
+    let mut runs: Vec<SampleRun> = vec![];
+    let mut gaps: Vec<Gap> = vec![];
     for (index, chunk) in chunks.iter().enumerate() {
         let previous = index.checked_sub(1).map(|previous| chunks[previous].span);
         // A new owner also records the setpoints that were committed since the previous owner

@@ -54,8 +54,9 @@ pub fn effective_spans<'s>(spans: impl IntoIterator<Item = &'s ChunkSpan>) -> Ve
         .cloned()
         .collect();
     spans.sort_by_key(ChunkSpan::key);
-    let (mut epoch, mut from_ms, mut until_ms): (Epoch, i64, i64) =
-        (Epoch::MAX, i64::MAX, i64::MAX);
+    let mut epoch = Epoch::MAX;
+    let mut from_ms = i64::MAX;
+    let mut until_ms = i64::MAX;
     for span in spans.iter_mut().rev() {
         if span.epoch != epoch {
             epoch = span.epoch;

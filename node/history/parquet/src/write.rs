@@ -230,8 +230,9 @@ type Page<'t> = Vec<(&'t Rows, std::ops::Range<usize>)>;
 
 /// Splits the rows into pages. Large tags get their own pages, and small tags share one.
 fn split_into_pages(tags: &[(String, Rows)]) -> Vec<Page<'_>> {
-    let (mut pages, mut page, mut page_rows): (Vec<Page<'_>>, Page<'_>, usize) =
-        (vec![], vec![], 0);
+    let mut pages: Vec<Page<'_>> = vec![];
+    let mut page: Page<'_> = vec![];
+    let mut page_rows: usize = 0;
     for (_, rows) in tags {
         for from in (0..rows.len()).step_by(PAGE_ROWS_MAX) {
             let range = from..rows.len().min(from + PAGE_ROWS_MAX);

@@ -26,7 +26,8 @@ const FORMAT: &str = "1";
 /// left unchanged.
 pub fn open(path: &Path, site: &str) -> io::Result<[Directory; 3]> {
     files::create_dir(path)?;
-    let (format, expected) = (path.join("FORMAT"), format!("{FORMAT} {site}\n"));
+    let format = path.join("FORMAT");
+    let expected = format!("{FORMAT} {site}\n");
     match std::fs::read_to_string(&format) {
         Ok(found) if found == expected => {}
         // A damaged file system can leave the file empty or zeroed. It is then written again, like

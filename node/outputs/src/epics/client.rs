@@ -187,8 +187,9 @@ impl Backend for Client {
     }
 
     fn refresh(&mut self, pv: &Pv) {
-        self.resolve(&pv.name)
-            .inspect(|(name, _)| self.hub.change_tag(&name.tag, |_| {}));
+        if let Some((name, _)) = self.resolve(&pv.name) {
+            self.hub.change_tag(&name.tag, |_| {});
+        }
     }
 
     fn put(&mut self, put: Put) {

@@ -103,7 +103,9 @@ impl Hub {
     /// Changes the entry of a tag, if clients use it, and brings its PVs up to date.
     pub(super) fn change_tag(&self, path: &TagPath, change: impl FnOnce(&mut TagEntry)) {
         self.with_table(|table, readings| {
-            table.tags.get_mut(path).map(change);
+            if let Some(entry) = table.tags.get_mut(path) {
+                change(entry);
+            }
             table.refresh(path, readings);
         });
     }

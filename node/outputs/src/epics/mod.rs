@@ -146,8 +146,10 @@ pub async fn run(
             .status
             .serves_epics
             .store(server.is_some(), Ordering::Relaxed);
-        if last_error.send_replace(error.clone()) != error {
-            error.inspect(|error| tracing::warn!("{error}"));
+        if last_error.send_replace(error.clone()) != error
+            && let Some(error) = error
+        {
+            tracing::warn!("{error}");
         }
         if let Some(ended) = server
             .as_mut()

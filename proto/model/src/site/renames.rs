@@ -32,7 +32,9 @@ impl SiteSpec {
                         factor: former.factor,
                     })
                 });
-                rename.take_if(|first| first.tag != path);
+                if rename.as_ref().is_some_and(|first| first.tag != path) {
+                    *rename = None;
+                }
             }
         }
         found

@@ -153,7 +153,8 @@ impl Lab {
     /// Submits the same report for each of `alarms`, as the current owner.
     fn report_alarms(&mut self, alarms: impl Iterator<Item = AlarmId>, report: &AlarmReport) {
         let ownership = self.machine.ownership("cryo");
-        let (node, epoch): (NodeId, Epoch) = (ownership.owner.expect("an owner"), ownership.epoch);
+        let node: NodeId = ownership.owner.expect("an owner");
+        let epoch: Epoch = ownership.epoch;
         let at = Timestamp::from_millis(self.millis);
         let reports = alarms
             .map(|alarm| ConditionReport {

@@ -55,8 +55,12 @@ impl Invariant for FieldPaths {
                 self.last_write = now
             }
             Observation::Committed if self.until.is_some_and(|until| now.after(QUIET) >= until) => {
-                self.until
-                    .take_if(|until| now.after(Duration::from_secs(1)) >= *until);
+                if self
+                    .until
+                    .is_some_and(|until| now.after(Duration::from_secs(1)) >= until)
+                {
+                    self.until = None;
+                }
                 self.check_late_in_outage(scenario, world)?;
             }
             Observation::End => self.check_after_repair(scenario, world)?,

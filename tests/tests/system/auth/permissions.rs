@@ -53,10 +53,8 @@ async fn try_route(
 async fn every_call_and_route_enforces_the_permission_table() -> anyhow::Result<()> {
     let cluster = Cluster::start_with_auth(1).await?;
     let table = permission_table()?;
-    let (admin, revoked) = (
-        &cluster.nodes[0].client,
-        cluster.create_token("ended", &["admin"]).await?,
-    );
+    let admin = &cluster.nodes[0].client;
+    let revoked = cluster.create_token("ended", &["admin"]).await?;
     expect_ok(post(admin, "tokens/revoke", json!({ "tokenId": revoked.id })).await?)?;
     let mut callers = vec![
         (None, Err(ErrorCode::ProofNeeded)),

@@ -9,7 +9,9 @@ const CONTEXT: usize = 3;
 /// Returns the changed lines with `-` or `+` in front, and the lines around them. `...` stands for
 /// omitted lines.
 pub(super) fn changed_lines(old: &str, new: &str) -> Vec<String> {
-    let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
+    let old: Vec<&str> = old.lines().collect();
+    let new: Vec<&str> = new.lines().collect();
+
     // This variant of Myers' algorithm bounds its own search. It needs no deadline, which would
     // make the result depend on the host's speed.
     let operations = capture_diff_slices(Algorithm::Myers, &old, &new);

@@ -107,10 +107,8 @@ pub(crate) async fn run(args: SelectArgs) -> Result<(), CliError> {
     };
     let selection = select(&client, &request).await?;
     if output.json {
-        let (value, until) = (
-            value::to_json(selection.value.as_ref()),
-            value::time(selection.until),
-        );
+        let value = value::to_json(selection.value.as_ref());
+        let until = value::time(selection.until);
         return output.json(
             &SelectJson {
                 id: request.id,
@@ -121,10 +119,8 @@ pub(crate) async fn run(args: SelectArgs) -> Result<(), CliError> {
             JsonLayout::Document,
         );
     }
-    let (value, until) = (
-        value::to_text(selection.value.as_ref()),
-        value::time(selection.until),
-    );
+    let value = value::to_text(selection.value.as_ref());
+    let until = value::time(selection.until);
     if selection.needs_countersignature {
         note(format!(
             "a second user must approve first: labkeeper countersign {} {value}",

@@ -87,9 +87,11 @@ impl RunFile {
         };
         let content = match (extension, content) {
             ("parquet", ["rows", attempt, first, end]) => {
-                let (first, end): (u64, u64) = (first.parse().ok()?, end.parse().ok()?);
-                end.checked_sub(first)
-                    .filter(|rows| *rows <= ROWS_MAX as u64)?;
+                let first: u64 = first.parse().ok()?;
+                let end: u64 = end.parse().ok()?;
+                if end.checked_sub(first)? > ROWS_MAX as u64 {
+                    return None;
+                }
                 Content::Rows {
                     attempt: attempt.parse().ok()?,
                     first,

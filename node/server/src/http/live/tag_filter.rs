@@ -96,7 +96,12 @@ impl TagFilter {
         api: &ReadOnlyApi,
         in_parts: bool,
     ) -> Vec<Kind> {
-        self.feed.take_if(|feed| feed.watcher.is_closed());
+        if let Some(feed) = &self.feed
+            && feed.watcher.is_closed()
+        {
+            self.feed = None;
+        }
+
         if let Some(feed) = &mut self.feed {
             if feed.metadata_sent.elapsed() < SNAPSHOT_INTERVAL_MIN {
                 return vec![];

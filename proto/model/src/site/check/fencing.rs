@@ -82,10 +82,8 @@ fn check_register(findings: &mut Findings, device: &DeviceSpec, register: Regist
         );
         return;
     }
-    let (from, to) = (
-        u32::from(register.address),
-        u32::from(register.address) + u32::from(FENCE_REGISTERS),
-    );
+    let from = u32::from(register.address);
+    let to = from + u32::from(FENCE_REGISTERS);
     if to > u32::from(u16::MAX) + 1 {
         findings.error(
             &["fence", "register"],
