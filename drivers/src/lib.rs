@@ -64,4 +64,4 @@ pub use health::HealthState;
 pub use modbus::RawData;
 pub use open::{BusParts, browse, generate_opcua_certificate};
 pub use protocol_settings::ProtocolSettings;
-pub use send_permit::SendPermit;
+pub use send_permit::{SendPermit, WriteDenied};

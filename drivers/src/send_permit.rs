@@ -25,9 +25,40 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+/// The reason why a check does not allow a write. It has no variants, because every caller reacts
+/// in the same way: it sends nothing, and passes the reason on.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct WriteDenied(String);
+
+impl WriteDenied {
+    /// Returns the reason, as a clause for a message.
+    pub fn reason(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<&str> for WriteDenied {
+    fn from(reason: &str) -> Self {
+        Self(reason.to_owned())
+    }
+}
+
+impl From<String> for WriteDenied {
+    fn from(reason: String) -> Self {
+        Self(reason)
+    }
+}
+
+impl From<WriteDenied> for String {
+    fn from(denied: WriteDenied) -> Self {
+        denied.0
+    }
+}
+
 /// Decides whether a write may be sent. It is called immediately before each attempt to send the
-/// frame, and must not block. The error is the caller's reason for refusing.
-pub type WriteGuard = Box<dyn Fn() -> Result<(), String> + Send>;
+/// frame, and must not block.
+pub type WriteGuard = Box<dyn Fn() -> Result<(), WriteDenied> + Send>;
 
 /// Returns whether this node's lease still lasts. Unlike the check before a write, it has no safety
 /// margin, and does not read the replicated state.
@@ -52,7 +83,7 @@ pub struct SendPermit {
     clock: Arc<dyn Clock>,
     has_lease: Option<HasLease>,
     abandoned: AtomicBool,
-    refusal: OnceLock<String>,
+    refusal: OnceLock<WriteDenied>,
     checked_ns: AtomicU64,
     sent_ns: AtomicU64,
 }
@@ -118,18 +149,15 @@ impl SendPermit {
             .into_iter()
             .filter_map(|conditions| conditions.lock().deadline)
             .min();
-        deadline.map_or(Duration::MAX, |deadline| {
-            Duration::from_nanos(
-                deadline
-                    .0
-                    .saturating_sub(self.clock.now().0)
-                    .try_into()
-                    .unwrap_or(0),
-            )
-        })
+        let Some(deadline) = deadline else {
+            return Duration::MAX;
+        };
+
+        let left_ns = deadline.0.saturating_sub(self.clock.now().0);
+        Duration::from_nanos(left_ns.try_into().unwrap_or(0))
     }
 
-    fn decide(&self) -> Result<(), String> {
+    fn decide(&self) -> Result<(), WriteDenied> {
         // The conditions can wait for the lock of the replicated state, so the lease is checked
         // after them.
         let check = |conditions: &Mutex<Conditions>| {
@@ -140,15 +168,20 @@ impl SendPermit {
                 .map_or(Ok(()), |guard| guard())
         };
         let conditions = check(&self.each_send).and_then(|()| check(&self.start));
+
         // The site time has a lock too, so the rest of the time until the deadline is measured on
         // the boot clock.
         let since_ns = self.clock.boot_ns();
         let time_left = self.time_left();
+
+        // `self.guard` is the lease check. If a condition has failed too, the reason of the lease
+        // is reported.
         (self.guard.lock())()?;
         conditions?;
+
         let elapsed = Duration::from_nanos(self.clock.boot_ns().saturating_sub(since_ns));
         if elapsed >= time_left {
-            Err("the deadline has passed".to_owned())
+            Err("the deadline has passed".into())
         } else {
             Ok(())
         }
@@ -159,19 +192,26 @@ impl SendPermit {
         if self.refusal.get().is_some() {
             return false;
         }
+
         // Store the time before the guard reads its own clock, so that the recorded time is never
         // later than the checked time.
         self.checked_ns
             .store(self.clock.boot_ns(), Ordering::Release);
+
         let abandoned = self.abandoned.load(Ordering::Acquire);
         let result = if abandoned {
-            Err("the caller stopped waiting".to_owned())
+            Err("the caller stopped waiting".into())
         } else {
             self.decide()
         };
-        result
-            .map_err(|reason| self.refusal.get_or_init(|| reason))
-            .is_ok()
+
+        match result {
+            Ok(()) => true,
+            Err(reason) => {
+                self.refusal.get_or_init(|| reason);
+                false
+            }
+        }
     }
 
     /// Records that the socket accepted all or part of the frame. Logs a warning if the lease has
@@ -209,7 +249,7 @@ impl SendPermit {
 
     /// Returns the guard's reason, if it refused the write.
     pub fn refusal(&self) -> Option<&str> {
-        self.refusal.get().map(String::as_str)
+        self.refusal.get().map(WriteDenied::reason)
     }
 
     /// Returns the time of the last check, in ns of the boot clock.
@@ -241,7 +281,7 @@ mod tests {
     use super::*;
     use crate::clock::SystemClock;
 
-    fn permit_with(guard: impl Fn() -> Result<(), String> + Send + 'static) -> SendPermit {
+    fn permit_with(guard: impl Fn() -> Result<(), WriteDenied> + Send + 'static) -> SendPermit {
         SendPermit::new(Box::new(guard), Arc::new(SystemClock))
     }
 
@@ -261,7 +301,7 @@ mod tests {
 
     #[test]
     fn guard_is_called_on_each_check_and_refusal_is_final() {
-        let results = Mutex::new(vec![Ok(()), Err("the lease has ended".to_owned()), Ok(())]);
+        let results = Mutex::new(vec![Ok(()), Err("the lease has ended".into()), Ok(())]);
         let permit = permit_with(move || results.lock().remove(0));
         assert!(permit.check());
         assert!(!permit.check());
@@ -275,7 +315,8 @@ mod tests {
 
     #[test]
     fn conditions_of_the_start_end_with_it_and_the_others_stay() {
-        let blocked = || -> Option<WriteGuard> { Some(Box::new(|| Err("blocked".to_owned()))) };
+        let blocked =
+            || -> Option<WriteGuard> { Some(Box::new(|| Err(WriteDenied::from("blocked")))) };
         let permit = || permit_with(|| Ok(()));
         let past = Some(Timestamp(1));
         for is_started in [false, true] {
@@ -298,7 +339,7 @@ mod tests {
 
     #[test]
     fn lease_that_ends_while_the_conditions_are_checked_refuses_the_write() {
-        for result in [Ok(()), Err("blocked".to_owned())] {
+        for result in [Ok(()), Err(WriteDenied::from("blocked"))] {
             let has_lease = Arc::new(AtomicBool::new(true));
             let lease = Arc::clone(&has_lease);
             let slow_condition: WriteGuard = Box::new(move || {
@@ -309,7 +350,7 @@ mod tests {
                 if has_lease.load(Ordering::SeqCst) {
                     Ok(())
                 } else {
-                    Err("the lease has ended".to_owned())
+                    Err("the lease has ended".into())
                 }
             })
             .for_each_send(Some(slow_condition), None);
@@ -345,7 +386,7 @@ mod tests {
                 if lease_clock.boot_ns() < lease_ns {
                     Ok(())
                 } else {
-                    Err("no lease".to_owned())
+                    Err("no lease".into())
                 }
             };
             let permit = SendPermit::new(Box::new(lease_check), clock)

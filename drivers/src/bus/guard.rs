@@ -18,7 +18,7 @@ use super::handle::BusShared;
 use super::options::BusOptions;
 use crate::clock::Clock;
 use crate::driver::{ActionStep, WriteRequest};
-use crate::send_permit::{SendPermit, WriteGuard};
+use crate::send_permit::{SendPermit, WriteDenied, WriteGuard};
 use labkeeper_model::{LogIndex, Name, Timestamp, Value};
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub trait WriteRules: Send + Sync {
     ///
     /// # Errors
     /// Returns the reason why it does not.
-    fn check_owner(&self) -> Result<(), String> {
+    fn check_owner(&self) -> Result<(), WriteDenied> {
         Ok(())
     }
 
@@ -37,7 +37,7 @@ pub trait WriteRules: Send + Sync {
     ///
     /// # Errors
     /// Returns the reason why the value must not be written.
-    fn check_tag(&self, _device: &Name, _tag: &Name, _value: &Value) -> Result<(), String> {
+    fn check_tag(&self, _device: &Name, _tag: &Name, _value: &Value) -> Result<(), WriteDenied> {
         Ok(())
     }
 
@@ -56,7 +56,7 @@ pub trait WriteRules: Send + Sync {
         _tag: &Name,
         _value: &Value,
         _began: LogIndex,
-    ) -> Result<(), String> {
+    ) -> Result<(), WriteDenied> {
         Ok(())
     }
 
@@ -84,7 +84,7 @@ pub enum Restriction {
 impl BusOptions {
     /// Checks the epoch and the lease. The lease comes last, because the check of the epoch can
     /// wait for a lock.
-    pub(crate) fn check_control(&self) -> Result<(), String> {
+    pub(crate) fn check_control(&self) -> Result<(), WriteDenied> {
         let ownership = self.rules.check_owner();
         (self.lease_check)()?;
         ownership
@@ -119,6 +119,7 @@ impl BusShared {
             .devices
             .get(device)
             .and_then(|spec| spec.tags.get(tag)?.action.as_ref()?.timeout);
+
         let rules = Arc::clone(&self.options.rules);
         let device = device.clone();
         let tag = tag.clone();
@@ -128,7 +129,9 @@ impl BusShared {
             rules.check_tag(&device, &tag, &value)?;
             condition()
         });
+
         let permit = self.options.lease_permit(Arc::clone(&self.clock));
+        // The table at the top of this file lists these cases.
         Arc::new(match request.step {
             Some(ActionStep::Start(_)) if own_timeout.is_some() => permit
                 .for_each_send(Some(rules), None)

@@ -27,7 +27,7 @@ use crate::driver::{
     ActionStep, Driver, DriverError, NotSentReason, Shortfall, TransientCause, WriteError,
     WriteRequest,
 };
-use crate::send_permit::{SendPermit, WriteGuard};
+use crate::send_permit::{SendPermit, WriteDenied, WriteGuard};
 use futures::FutureExt as _;
 use labkeeper_host::task::spawn;
 use labkeeper_model::site::TagSpec;
@@ -95,11 +95,12 @@ impl BusShared {
     /// a write, because a process that was frozen notices the closed connection before it learns
     /// that its lease has ended. MQTT is exempt, because a node without a lease uses a separate
     /// client id.
-    pub(super) fn may_connect(&self) -> Result<(), String> {
+    pub(super) fn may_connect(&self) -> Result<(), WriteDenied> {
         let evicts_owner = |device: &DeviceSpec| {
             device.fencing == Fencing::SingleConnection
                 && !crate::capabilities(device).allows_other_connections
         };
+
         if self.spec.devices.values().any(evicts_owner) {
             (self.options.lease_check)()
         } else {
@@ -167,6 +168,7 @@ impl BusHandle {
             .iter()
             .map(|(name, device)| (name.clone(), stats(device.poll)))
             .collect();
+
         let shared = Arc::new(BusShared {
             queues: CommandQueues::new(spec.devices.len()),
             turns: spec
@@ -189,15 +191,14 @@ impl BusHandle {
             options,
             clock,
         });
+
         let factory = BusFactory::new(new_driver, Arc::clone(&shared));
-        (
-            Self {
-                shared,
-                deadline: None,
-                ramp_target: None,
-            },
-            factory,
-        )
+        let handle = Self {
+            shared,
+            deadline: None,
+            ramp_target: None,
+        };
+        (handle, factory)
     }
 
     /// Creates a bus and runs it on the current runtime, without supervision.
@@ -253,7 +254,7 @@ impl BusHandle {
         device: &Name,
         tag: &Name,
         value: Value,
-        guard: impl Fn() -> Result<(), String> + Send + 'static,
+        guard: impl Fn() -> Result<(), WriteDenied> + Send + 'static,
     ) -> Result<WriteReceipt, WriteError> {
         self.write_step(device, tag, value, None, guard).await
     }
@@ -268,11 +269,12 @@ impl BusHandle {
         tag: &Name,
         value: Value,
         step: Option<ActionStep>,
-        guard: impl Fn() -> Result<(), String> + Send + 'static,
+        guard: impl Fn() -> Result<(), WriteDenied> + Send + 'static,
     ) -> Result<WriteReceipt, WriteError> {
         let bus = self.serving(device.as_str());
         let (job, response, abandon_on_drop) =
             bus.write_job(device, tag, value, step, Box::new(guard))?;
+
         match bus.shared.queues.push_write(job) {
             Err(EnqueueError::Full) => {
                 bus.update_queue_stats(device, |queues| queues.writes_refused += 1);
@@ -281,6 +283,7 @@ impl BusHandle {
             Err(EnqueueError::Closed) => return Err(WriteError::NotSent(NotSentReason::Stopped)),
             Ok(()) => {}
         }
+
         response
             .await
             .unwrap_or_else(|_| Err(abandon_on_drop.stopped_error()))
@@ -298,7 +301,7 @@ impl BusHandle {
         tag: &Name,
         value: Value,
         step: Option<ActionStep>,
-        guard: impl Fn() -> Result<(), String> + Send + 'static,
+        guard: impl Fn() -> Result<(), WriteDenied> + Send + 'static,
     ) -> Result<WriteReceipt, WriteError> {
         let bus = self.serving(device.as_str());
         let (job, response, abandon_on_drop) =
@@ -337,19 +340,18 @@ impl BusHandle {
         let found = bus.find_readable(device.as_str(), tag.as_str());
         let (device, tag) = found
             .ok_or_else(|| DriverError::permanent(format!("{device} has no readable tag {tag}")))?;
+
         let (reply, response) = oneshot::channel();
-        bus.run_priority_job(
-            PriorityJob::Read(ReadJob {
-                device,
-                tag,
-                reply,
-                shortfall,
-                is_for_ramp: self.ramp_target.is_some(),
-            }),
-            response,
-        )
-        .await
-        .unwrap_or_else(|| Err(stopped_error()))
+        let job = PriorityJob::Read(ReadJob {
+            device,
+            tag,
+            reply,
+            shortfall,
+            is_for_ramp: self.ramp_target.is_some(),
+        });
+        bus.run_priority_job(job, response)
+            .await
+            .unwrap_or_else(|| Err(stopped_error()))
     }
 
     /// Returns `None` if the run that took the job has ended, or if nothing serves the lane.
@@ -359,18 +361,21 @@ impl BusHandle {
         response: oneshot::Receiver<T>,
     ) -> Option<T> {
         let mut caller = self.shared.priority.push(job, response);
+        // The bus may have been replaced since the caller chose it.
         self.shared.forward_priority_jobs();
+
         loop {
-            match tokio::time::timeout(UNSERVED_MAX, &mut caller.response).await {
-                Ok(response) => return response.ok(),
-                Err(_) if self.shared.ending.is_replaced() => {}
-                Err(_)
-                    if !self.shared.queues.is_open()
-                        && self.shared.priority.run_lock.try_lock().is_ok() =>
-                {
-                    return None;
-                }
-                Err(_) => {}
+            if let Ok(response) = tokio::time::timeout(UNSERVED_MAX, &mut caller.response).await {
+                return response.ok();
+            }
+
+            // The job of a replaced bus has moved to its successor. A run without polls holds
+            // `run_lock` while it serves the lane.
+            let is_unserved = !self.shared.ending.is_replaced()
+                && !self.shared.queues.is_open()
+                && self.shared.priority.run_lock.try_lock().is_ok();
+            if is_unserved {
+                return None;
             }
         }
     }
@@ -435,14 +440,16 @@ impl BusHandle {
                 "{device}/{tag} is write-only"
             )));
         }
+
         let (reply, response) = oneshot::channel();
-        match bus.shared.queues.push_read(ReadJob {
+        let job = ReadJob {
             device: device_index,
             tag: tag_index,
             reply,
             shortfall: None,
             is_for_ramp: self.ramp_target.is_some(),
-        }) {
+        };
+        match bus.shared.queues.push_read(job) {
             Err(EnqueueError::Full) => {
                 bus.update_queue_stats(device, |queues| queues.reads_refused += 1);
                 return Err(DriverError::Transient {
@@ -453,6 +460,7 @@ impl BusHandle {
             Err(EnqueueError::Closed) => return Err(stopped_error()),
             Ok(()) => {}
         }
+
         response.await.unwrap_or_else(|_| Err(stopped_error()))
     }
 
@@ -471,32 +479,32 @@ impl BusHandle {
         tag: &Name,
     ) -> (Result<Sample, DriverError>, Option<Shortfall>) {
         let _turn = self.turn(device).await;
+
+        // The bus is looked up for each attempt, because it may be replaced during the pause.
         while let bus = self.serving(device.as_str())
             && let Some((device, tag)) = bus.find_readable(device.as_str(), tag.as_str())
         {
             let (reply, response) = oneshot::channel();
             let (sender, mut shortfall) = oneshot::channel();
-            if bus.shared.queues.push_read(ReadJob {
+            let job = ReadJob {
                 device,
                 tag,
                 reply,
                 shortfall: Some(sender),
                 is_for_ramp: self.ramp_target.is_some(),
-            }) != Err(EnqueueError::Full)
-            {
-                return (
-                    response.await.unwrap_or_else(|_| Err(stopped_error())),
-                    shortfall.try_recv().ok(),
-                );
+            };
+
+            // A closed queue drops the job, which ends the wait for the response.
+            let queued = bus.shared.queues.push_read(job);
+            if queued != Err(EnqueueError::Full) {
+                let reading = response.await.unwrap_or_else(|_| Err(stopped_error()));
+                return (reading, shortfall.try_recv().ok());
             }
             tokio::time::sleep(QUEUE_RETRY_DELAY).await;
         }
-        (
-            Err(DriverError::permanent(format!(
-                "{device} has no readable tag {tag}"
-            ))),
-            None,
-        )
+
+        let error = DriverError::permanent(format!("{device} has no readable tag {tag}"));
+        (Err(error), None)
     }
 
     /// Reads tags of one device with requests that are sent after this call, and returns the
@@ -514,6 +522,7 @@ impl BusHandle {
             tags: vec![],
             reply,
         };
+
         for tag in tags {
             let Some((device_index, tag_index)) = bus.find_readable(device, tag) else {
                 return Err(DriverError::permanent(format!(
@@ -523,6 +532,7 @@ impl BusHandle {
             job.device = device_index;
             job.tags.push(tag_index);
         }
+
         match bus.shared.queues.push_measure_job(job) {
             Err(EnqueueError::Full) => Err(DriverError::Transient {
                 cause: TransientCause::Busy,
@@ -561,7 +571,7 @@ impl BusHandle {
     ///
     /// # Errors
     /// Returns the reason why this node may not control the bus.
-    pub fn check_lease(&self) -> Result<(), String> {
+    pub fn check_lease(&self) -> Result<(), WriteDenied> {
         (self.shared.options.lease_check)()
     }
 
@@ -583,11 +593,14 @@ impl BusHandle {
     /// Returns a [`DriverError`] if the query cannot be queued or fails.
     pub async fn probe(&self, unit_id: u8, query: &str) -> Result<String, DriverError> {
         let (reply, response) = oneshot::channel();
-        match self.shared.queues.push_probe(ProbeJob {
+
+        let job = ProbeJob {
             unit_id,
             query: query.to_owned(),
             reply,
-        }) {
+        };
+
+        match self.shared.queues.push_probe(job) {
             Err(EnqueueError::Full) => Err(DriverError::Transient {
                 cause: TransientCause::Busy,
                 message: "too many reads are waiting".into(),
@@ -619,10 +632,12 @@ impl BusHandle {
     pub fn interruptions(&self, device: &Name) -> u64 {
         let bus = self.serving(device.as_str());
         let stats = bus.shared.stats.lock();
-        stats.connects.saturating_sub(1)
-            + stats.devices.get(device).map_or(0, |device| {
-                device.errors.timeout + device.errors.unreachable
-            })
+
+        let reconnects = stats.connects.saturating_sub(1);
+        let unanswered = stats.devices.get(device).map_or(0, |device| {
+            device.errors.timeout + device.errors.unreachable
+        });
+        reconnects + unanswered
     }
 
     /// Reads the bus's statistics without copying them. They lack the depths of the queues. The bus

@@ -3,7 +3,7 @@
 
 use super::guard::{NoRules, WriteRules};
 use crate::ProtocolSettings;
-use crate::send_permit::HasLease;
+use crate::send_permit::{HasLease, WriteDenied};
 use labkeeper_model::{Epoch, SessionId};
 use std::fmt;
 use std::net::IpAddr;
@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Checks whether this node's lease currently allows it to control the devices of the bus. It is
 /// called immediately before every frame that changes a device, before the command's own guard,
 /// with no await in between. It must not block.
-pub type LeaseCheck = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+pub type LeaseCheck = Arc<dyn Fn() -> Result<(), WriteDenied> + Send + Sync>;
 
 /// Called at each step of a bus, so that its supervisor can detect a hang.
 pub type ProgressCallback = Arc<dyn Fn() + Send + Sync>;

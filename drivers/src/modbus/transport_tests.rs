@@ -113,7 +113,7 @@ fn logging_permit(fake: &FakeSocket, allowed: &Arc<Mutex<bool>>) -> Arc<SendPerm
         if *allowed.lock() {
             Ok(())
         } else {
-            Err("no".to_owned())
+            Err("no".into())
         }
     };
     Arc::new(SendPermit::new(Box::new(guard), Arc::new(SystemClock)))

@@ -228,7 +228,7 @@ async fn heartbeat_keeps_its_interval_and_stops_with_the_lease() {
         if lease.load(Ordering::Relaxed) {
             Ok(())
         } else {
-            Err("the lease has ended".to_owned())
+            Err("the lease has ended".into())
         }
     });
     let rig = start_rig(

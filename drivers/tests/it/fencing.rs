@@ -202,7 +202,7 @@ async fn claim_requires_a_valid_lease() {
         if lease_check.load(Ordering::SeqCst) {
             Ok(())
         } else {
-            Err("no lease yet".to_owned())
+            Err("no lease yet".into())
         }
     };
     let mut bus = Bus::start(
@@ -286,7 +286,7 @@ async fn owner_without_a_lease_does_not_reconnect_to_a_single_connection_device(
         if lease_check.load(Ordering::SeqCst) {
             Ok(())
         } else {
-            Err("the lease has ended".to_owned())
+            Err("the lease has ended".into())
         }
     };
     let old = Bus::start(

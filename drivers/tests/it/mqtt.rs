@@ -95,7 +95,7 @@ fn options_with_lease(is_valid: bool) -> (BusOptions, Arc<AtomicBool>) {
         if held.load(Ordering::SeqCst) {
             Ok(())
         } else {
-            Err("the lease has ended".to_owned())
+            Err("the lease has ended".into())
         }
     });
     (

@@ -3,6 +3,7 @@
 use crate::rig::{Rig, advance, rig_of};
 use crate::support::{device, name, tag};
 use labkeeper_drivers::BusOptions;
+use labkeeper_drivers::WriteDenied;
 use labkeeper_drivers::bus::WriteRules;
 use labkeeper_model::site::{Heartbeat, Limits, TagSpec, ValueType};
 use labkeeper_model::{Name, Value};
@@ -18,7 +19,7 @@ const REQUEST: Duration = Duration::from_millis(10);
 struct Tripped;
 
 impl WriteRules for Tripped {
-    fn check_tag(&self, _: &Name, _: &Name, value: &Value) -> Result<(), String> {
+    fn check_tag(&self, _: &Name, _: &Name, value: &Value) -> Result<(), WriteDenied> {
         if *value == SAFE {
             Ok(())
         } else {

@@ -205,7 +205,7 @@ async fn write_is_not_sent_if_the_lease_expires_during_the_pause() {
         if Instant::now() < lease_ends {
             Ok(())
         } else {
-            Err("the lease has ended".to_owned())
+            Err("the lease has ended".into())
         }
     };
     let late = lab

@@ -2,6 +2,7 @@
 //! a bus stops.
 
 use crate::support::{Bus, bank, device, loopback, name, plant, tag};
+use labkeeper_drivers::WriteDenied;
 use labkeeper_drivers::bus::{WriteRules, WriteStatus};
 use labkeeper_drivers::sim::Fault;
 use labkeeper_drivers::{
@@ -54,7 +55,7 @@ async fn lease_is_checked_after_the_write_guard() {
         if lease_check.load(Ordering::SeqCst) {
             Ok(())
         } else {
-            Err("the lease has ended".to_owned())
+            Err("the lease has ended".into())
         }
     };
     let (plant, spec) = plant(
@@ -109,7 +110,7 @@ async fn lease_is_checked_after_the_write_guard() {
 struct Held(tokio::sync::watch::Sender<u32>);
 
 impl WriteRules for Held {
-    fn check_tag(&self, _: &Name, tag: &Name, _: &Value) -> Result<(), String> {
+    fn check_tag(&self, _: &Name, tag: &Name, _: &Value) -> Result<(), WriteDenied> {
         if tag.as_str() != "a" {
             return Ok(());
         }
