@@ -8,7 +8,7 @@ use labkeeper_machine::log_command::NodeInfo;
 use labkeeper_model::{CommandId, ErrorCode, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::peer_service_client::PeerServiceClient;
-use labkeeper_raft::{Cluster, ClusterError, Identity, Options, ReadKind};
+use labkeeper_raft::{Cluster, ClusterError, Identity, Options};
 use labkeeper_supervision::GaveUp;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
@@ -295,7 +295,7 @@ async fn try_confirm(cluster: &Cluster, me: &NodeInfo) -> Result<(), String> {
         Err(error) => return Err(error.to_string()),
     }
     cluster
-        .read_barrier(ReadKind::ReadIndex, Instant::now() + CONFIRM_TIMEOUT)
+        .read_barrier(Instant::now() + CONFIRM_TIMEOUT)
         .await
         .map_err(|error| error.to_string())?;
     // The quorum may consist of nodes of a previous cluster that a recovery has replaced.

@@ -9,7 +9,6 @@ use crate::cluster::Cluster;
 use crate::codec::pieces::{decode_except, field_header, take_fields_below};
 use crate::codec::snapshot;
 use crate::run_blocking::run_low_priority;
-use crate::types::ReadKind;
 use labkeeper_disk::files;
 use labkeeper_machine::Machine;
 use labkeeper_proto::v1;
@@ -49,6 +48,8 @@ pub enum BackupError {
 /// Encodes a backup as the contents of a file, in the buffer of its state.
 pub fn encode(mut record: v1::BackupRecord) -> Vec<u8> {
     run_low_priority(|| {
+        // The other fields are encoded around the state, in the order of their numbers. The large
+        // state is then not copied into a second buffer.
         let mut file = std::mem::take(&mut record.state);
         let others = record.encode_to_vec();
         let mut after = others.as_slice();
@@ -59,6 +60,7 @@ pub fn encode(mut record: v1::BackupRecord) -> Vec<u8> {
         .concat();
         file.splice(..0, before);
         file.extend_from_slice(after);
+
         let checksum = Sha256::digest(&file);
         file.splice(..0, MAGIC.iter().copied().chain(checksum));
         file
@@ -92,6 +94,7 @@ fn restore_and_check(file: &[u8]) -> Result<(v1::BackupRecord, &[u8], Machine), 
     if Sha256::digest(body)[..] != checksum[..] {
         return Err(BackupError::Checksum);
     }
+
     let (record, [states]) = decode_except::<v1::BackupRecord, 1>(body, [STATE_FIELD])
         .map_err(|error| BackupError::Unreadable(error.to_string()))?;
     let state = states.last().copied().unwrap_or_default();
@@ -101,6 +104,7 @@ fn restore_and_check(file: &[u8]) -> Result<(v1::BackupRecord, &[u8], Machine), 
             record.version
         ))
     })?;
+
     let machine = Machine::restore(dump);
     if let Some(violation) = &machine.violation_log().first {
         return Err(BackupError::InvalidState(violation.to_string()));
@@ -115,6 +119,7 @@ fn restore_and_check(file: &[u8]) -> Result<(v1::BackupRecord, &[u8], Machine), 
             "decoding and re-encoding it produces different bytes".to_owned(),
         ));
     }
+
     Ok((record, state, machine))
 }
 
@@ -169,12 +174,14 @@ impl Cluster {
     /// Fails if the node is shutting down.
     pub async fn backup(&self) -> io::Result<v1::BackupRecord> {
         let confirmed = self
-            .read_barrier(ReadKind::ReadIndex, Instant::now() + QUORUM_TIMEOUT)
+            .read_barrier(Instant::now() + QUORUM_TIMEOUT)
             .await
             .is_ok();
+
         let cluster = Self::clone(self);
         let encode_dump = |dump| run_low_priority(move || snapshot::encode(&dump).into());
         let state = spawn_blocking(move || encode_dump(cluster.read(Machine::dump))).await?;
+
         let node = self.shared.options.name.to_string();
         let made_unix_ns = (self.shared.options.clock)().0;
         Ok(v1::BackupRecord {
@@ -198,10 +205,12 @@ impl Cluster {
                 "a quorum has not confirmed this node's state",
             ));
         }
+
         spawn_blocking(move || {
-            path.parent()
-                .map_or(Ok(()), files::create_dir)
-                .and_then(|()| save(&path, record))
+            if let Some(parent) = path.parent() {
+                files::create_dir(parent)?;
+            }
+            save(&path, record)
         })
         .await?
     }

@@ -23,7 +23,7 @@ use crate::network::pool::Lane;
 use crate::options::READ_POLICY;
 use crate::propose::{BATCH_BYTES_MAX, COMMAND_BYTES_MAX, check_level};
 use crate::run_blocking::{LARGE_COMMAND_BYTES, run_blocking};
-use crate::types::{ProposalOutcome, ReadKind};
+use crate::types::ProposalOutcome;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join, join_all};
 use labkeeper_machine::{FeatureLevel, LogCommand};
@@ -89,6 +89,7 @@ impl Cluster {
                 bytes_max: COMMAND_BYTES_MAX,
             });
         }
+
         // The leader checks this too, but a leader of version 0.1 silently ignores fields that it
         // does not know.
         let check = || check_level(&self.shared.replica, &command);
@@ -97,6 +98,7 @@ impl Cluster {
         } else {
             check()?
         }
+
         if command.len() > BATCH_BYTES_MAX
             && self.read(|machine| machine.feature_level() >= FeatureLevel::Four)
         {
@@ -106,6 +108,7 @@ impl Cluster {
             )
             .await;
         }
+
         self.propose_encoded(command, is_from_client, deadline)
             .await
     }
@@ -127,7 +130,10 @@ impl Cluster {
                 },
                 LeaderLocation::Unknown => Err(ProposeError::NoLeader { leader: None }),
             };
+
             match outcome {
+                // `NoLeader` guarantees that the command was not proposed, so it is safe to send
+                // it again.
                 Err(ProposeError::NoLeader { .. }) => self.wait_for_leader(deadline).await?,
                 other => return other,
             }
@@ -164,6 +170,7 @@ impl Cluster {
                 .take(batched::COMMANDS_MAX)
                 .map(|other| self.serve_command(other)),
         );
+
         let (first, others) = join(self.serve_command(request), others).await;
         v1::ProposeResponse {
             batched: others,
@@ -208,12 +215,14 @@ impl Cluster {
         command: Bytes,
         deadline: Instant,
     ) -> Result<ProposalOutcome, ProposeError> {
+        // A large command uses its own connection, so that it does not delay lease renewals.
         let is_large = command.len() >= LARGE_COMMAND_BYTES;
         let lane = if is_large { Lane::Bulk } else { Lane::Peer };
         let mut peer = self
             .peer_on(address, lane)
             .map_err(|_| ProposeError::NoLeader { leader: None })?;
         let request = propose_request(command, deadline);
+
         let call = async {
             if is_large {
                 let mut compressing = peer.clone().send_compressed(CompressionEncoding::Gzip);
@@ -226,6 +235,7 @@ impl Cluster {
             }
             peer.propose(request).await
         };
+
         match timeout_at(deadline, call).await {
             Err(_) => Err(ProposeError::TimedOut { in_doubt: true }),
             Ok(Err(status)) => Err(classify_rpc_error(&status)),
@@ -238,52 +248,43 @@ impl Cluster {
     ///
     /// # Errors
     /// Returns [`ProposeError`]. A barrier proposes nothing, so it is always safe to retry.
-    pub fn read_barrier(
-        &self,
-        kind: ReadKind,
-        deadline: Instant,
-    ) -> BoxFuture<'_, Result<LogIndex, ProposeError>> {
-        Box::pin(self.read_barrier_unboxed(kind, deadline))
+    pub fn read_barrier(&self, deadline: Instant) -> BoxFuture<'_, Result<LogIndex, ProposeError>> {
+        Box::pin(self.read_barrier_unboxed(deadline))
     }
 
-    async fn read_barrier_unboxed(
-        &self,
-        kind: ReadKind,
-        deadline: Instant,
-    ) -> Result<LogIndex, ProposeError> {
+    async fn read_barrier_unboxed(&self, deadline: Instant) -> Result<LogIndex, ProposeError> {
         let index = loop {
             let outcome = match self.locate_leader()? {
-                LeaderLocation::Local => self.read_index_at(None, kind, deadline).await,
+                LeaderLocation::Local => self.read_index_at(None, deadline).await,
                 LeaderLocation::Remote(leader, address) => tokio::select! {
-                    outcome = self.read_index_at(Some(address.as_str()), kind, deadline) => outcome,
+                    outcome = self.read_index_at(Some(address.as_str()), deadline) => outcome,
                     () = self.wait_until_replaced(leader) => Err(ProposeError::NoLeader { leader: None }),
                 },
                 LeaderLocation::Unknown => Err(ProposeError::NoLeader { leader: None }),
             };
+
             match outcome {
                 Err(ProposeError::NoLeader { .. }) => self.wait_for_leader(deadline).await?,
                 other => break other?,
             }
         };
+
         wait_until_applied(self.applied(), index, deadline).await?;
         Ok(index)
     }
 
     /// Returns the index that a node must have applied to read everything committed before this
-    /// call. This node must be the leader. `PeerService.ReadIndex` calls this. A quorum confirms
-    /// the leadership for every [`ReadKind`].
+    /// call. This node must be the leader, and a quorum must confirm that it is.
+    /// `PeerService.ReadIndex` calls this.
     ///
     /// # Errors
     /// Returns [`ProposeError::NoLeader`] if this node is not the leader, or if no quorum confirms
     /// its leadership.
-    pub fn read_index_local(
-        &self,
-        kind: ReadKind,
-    ) -> BoxFuture<'_, Result<LogIndex, ProposeError>> {
-        Box::pin(self.read_index_local_unboxed(kind))
+    pub fn read_index_local(&self) -> BoxFuture<'_, Result<LogIndex, ProposeError>> {
+        Box::pin(self.read_index_local_unboxed())
     }
 
-    async fn read_index_local_unboxed(&self, _kind: ReadKind) -> Result<LogIndex, ProposeError> {
+    async fn read_index_local_unboxed(&self) -> Result<LogIndex, ProposeError> {
         match self.member()?.raft.get_read_log_id(READ_POLICY).await {
             Ok((read, _)) => Ok(read.index()),
             Err(error) => Err(match error.into_api_error() {
@@ -301,12 +302,12 @@ impl Cluster {
     async fn read_index_remote(
         &self,
         address: &str,
-        _kind: ReadKind,
         deadline: Instant,
     ) -> Result<LogIndex, ProposeError> {
         let mut peer = self
             .peer(address)
             .map_err(|_| ProposeError::NoLeader { leader: None })?;
+
         // A leader of version 0.2 would serve a lease read, although its followers may already have
         // elected another leader.
         let request = v1::ReadIndexRequest { lease: false };
@@ -320,19 +321,18 @@ impl Cluster {
 
     fn locate_leader(&self) -> Result<LeaderLocation, ProposeError> {
         let RunningMember { identity, raft, .. } = self.member()?;
-        let own_view = || raft.server_metrics().borrow_watched().current_leader;
         let leader = if self.blocked().is_some() {
             self.status().leader
         } else {
-            own_view()
+            raft.server_metrics().borrow_watched().current_leader
         };
+
         Ok(match leader {
             Some(leader) if leader == identity.node_id => LeaderLocation::Local,
-            Some(leader) => self
-                .address_of(leader)
-                .map_or(LeaderLocation::Unknown, |address| {
-                    LeaderLocation::Remote(leader, address)
-                }),
+            Some(leader) => match self.address_of(leader) {
+                Some(address) => LeaderLocation::Remote(leader, address),
+                None => LeaderLocation::Unknown,
+            },
             None => LeaderLocation::Unknown,
         })
     }
@@ -355,10 +355,12 @@ impl Cluster {
         if let Some(fault) = self.fault() {
             return Err(ProposeError::Stopped(fault.to_string()));
         }
+
         let mut changes = self.status_changes();
         changes.mark_unchanged();
         let retry_at = (Instant::now() + LEADER_RETRY_DELAY).min(deadline);
         let _ = timeout_at(retry_at, changes.changed()).await;
+
         if Instant::now() >= deadline {
             Err(ProposeError::NoLeader {
                 leader: self.status().leader,
@@ -440,6 +442,7 @@ fn refusal_to_error(refused: v1::ProposeRefused) -> ProposeError {
         .error
         .and_then(|e| e.try_into().ok())
         .unwrap_or((ErrorCode::Internal, String::new()));
+
     match code {
         ErrorCode::NotInitialised | ErrorCode::NoLeader => ProposeError::NoLeader {
             leader: leader.map(NodeId),

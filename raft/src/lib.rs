@@ -82,4 +82,4 @@ pub use site_clock::{ClockJump, SiteClock};
 pub use state_watch::StateWatch;
 pub use status::{RaftStatus, Role};
 pub use store::data_dir::Identity;
-pub use types::{ProposalOutcome, ReadKind};
+pub use types::ProposalOutcome;

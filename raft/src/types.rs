@@ -122,18 +122,6 @@ pub struct ProposalOutcome {
     pub log_index: LogIndex,
 }
 
-/// How a linearizable read confirms that the leader is still current.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ReadKind {
-    /// The leader confirms its leadership with a quorum. This costs one round trip, and makes no
-    /// assumption about clocks.
-    #[default]
-    ReadIndex,
-    /// The caller would accept the leader's lease as confirmation. The read is still served like
-    /// [`ReadKind::ReadIndex`]; see [`crate::options::READ_POLICY`].
-    Lease,
-}
-
 /// Returns the time since a quorum last acknowledged the leader.
 pub(crate) fn time_since_quorum_ack<Rt: AsyncRuntime>(metrics: &Metrics<Rt>) -> Option<Duration> {
     metrics

@@ -161,10 +161,7 @@ impl Commands {
         let tag = request::tag(&request.tag)?;
         // This node may not have applied the latest site configuration yet.
         self.cluster
-            .read_barrier(
-                labkeeper_raft::ReadKind::ReadIndex,
-                Instant::now() + COMMIT_TIMEOUT,
-            )
+            .read_barrier(Instant::now() + COMMIT_TIMEOUT)
             .await
             .map_err(wire::propose_error)?;
         self.cluster.read(|machine| match machine.site().tag(&tag) {
@@ -260,10 +257,7 @@ impl Commands {
         if record.is_none() {
             // This node may lag behind the node that accepted the command.
             self.cluster
-                .read_barrier(
-                    labkeeper_raft::ReadKind::ReadIndex,
-                    Instant::now() + COMMIT_TIMEOUT,
-                )
+                .read_barrier(Instant::now() + COMMIT_TIMEOUT)
                 .await
                 .map_err(wire::propose_error)?;
             record = find();

@@ -21,7 +21,7 @@ use labkeeper_model::{ErrorCode, LogIndex, NodeId, TagPath, Value};
 use labkeeper_proto::convert::value_opt;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::cluster_service_client::ClusterServiceClient;
-use labkeeper_raft::{Cluster, ReadKind};
+use labkeeper_raft::Cluster;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -76,10 +76,7 @@ impl Drain {
         // drain's progress then reports the segments that cannot move.
         let skips_check = request.partly
             || cluster.blocked().is_some()
-            || match cluster
-                .read_barrier(ReadKind::ReadIndex, Instant::now() + COMMIT_TIMEOUT)
-                .await
-            {
+            || match cluster.read_barrier(Instant::now() + COMMIT_TIMEOUT).await {
                 Err(error) if cluster.blocked().is_none() => {
                     return Err(super::wire::propose_error(error));
                 }

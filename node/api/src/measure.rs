@@ -20,7 +20,6 @@ use labkeeper_model::{
     CommandState, Epoch, ErrorCode, NodeId, Quality, Sample, TagPath, Timestamp,
 };
 use labkeeper_proto::v1;
-use labkeeper_raft::ReadKind;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -243,7 +242,7 @@ impl Tags {
         if outcome.is_err() {
             may_lag = self
                 .cluster
-                .read_barrier(ReadKind::ReadIndex, Instant::now() + CATCH_UP_TIMEOUT)
+                .read_barrier(Instant::now() + CATCH_UP_TIMEOUT)
                 .await
                 .is_err();
             if !may_lag && Instant::now() + CATCH_UP_TIMEOUT < until {

@@ -12,7 +12,7 @@ use labkeeper_host::clock;
 use labkeeper_machine::Machine;
 use labkeeper_model::{ErrorCode, NodeId, Selector, TagPath};
 use labkeeper_proto::v1;
-use labkeeper_raft::{Cluster, ReadKind};
+use labkeeper_raft::Cluster;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -129,7 +129,7 @@ impl Tags {
         let globs = selectors(&request.selectors)?;
         if request.linearizable {
             self.cluster
-                .read_barrier(ReadKind::ReadIndex, Instant::now() + BARRIER_TIMEOUT)
+                .read_barrier(Instant::now() + BARRIER_TIMEOUT)
                 .await
                 .map_err(wire::propose_error)?;
         }

@@ -12,7 +12,7 @@ use super::{TIMEOUT_MAX, classify_rpc_error, deadline_exceeded, decode_response,
 use crate::cluster::Cluster;
 use crate::error::ProposeError;
 use crate::propose::BATCH_BYTES_MAX;
-use crate::types::{ProposalOutcome, ReadKind};
+use crate::types::ProposalOutcome;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use labkeeper_model::LogIndex;
@@ -71,11 +71,10 @@ impl Batchers {
         let permit = self
             .forwarded_bytes
             .acquire_many(u32::try_from(bytes.min(BATCH_BYTES_MAX)).unwrap_or(u32::MAX));
-        timeout_at(deadline, permit)
-            .await
-            .ok()
-            .and_then(Result::ok)
-            .ok_or(deadline_exceeded())
+        match timeout_at(deadline, permit).await {
+            Ok(Ok(permit)) => Ok(permit),
+            _ => Err(deadline_exceeded()),
+        }
     }
 }
 
@@ -101,30 +100,30 @@ impl Cluster {
         is_from_client: bool,
         deadline: Instant,
     ) -> Result<ProposalOutcome, ProposeError> {
+        let batchers = &self.shared.batchers;
         let _permit = if is_from_client {
-            Some(
-                self.shared
-                    .batchers
-                    .reserve(command.len(), deadline)
-                    .await?,
-            )
+            Some(batchers.reserve(command.len(), deadline).await?)
         } else {
             None
         };
+
         if is_from_client && command.len() <= COMMAND_BYTES_MAX {
             let outcome = self.submit_batched(
-                &self.shared.batchers.commands,
+                &batchers.commands,
                 address,
                 (command.clone(), deadline),
                 Self::send_commands,
             );
-            if let Some(outcome) = timeout_at(deadline, outcome)
+            let outcome = timeout_at(deadline, outcome)
                 .await
-                .unwrap_or(Err(ProposeError::TimedOut { in_doubt: true }))?
-            {
+                .unwrap_or(Err(ProposeError::TimedOut { in_doubt: true }))?;
+            // Without an outcome, the leader has ignored the command. It is then safe to send it
+            // again in its own call.
+            if let Some(outcome) = outcome {
                 return outcome;
             }
         }
+
         // The future of a gRPC call is large. Without the box, every proposal would carry and copy
         // it.
         Box::pin(self.propose_remote(address, command, deadline)).await
@@ -139,6 +138,7 @@ impl Cluster {
         let Ok(mut peer) = self.peer(&address) else {
             return vec![Some(Err(ProposeError::NoLeader { leader: None })); count];
         };
+
         match peer.propose(join_requests(commands)).await {
             Ok(response) => split_response(response.into_inner(), count),
             Err(status) => vec![Some(Err(classify_rpc_error(&status))); count],
@@ -149,40 +149,36 @@ impl Cluster {
     pub(super) async fn read_index_at(
         &self,
         address: Option<&str>,
-        kind: ReadKind,
         deadline: Instant,
     ) -> ReadOutcome {
         let batchers = &self.shared.batchers;
         let index = async {
-            match (kind, address) {
-                (ReadKind::Lease, None) => Box::pin(self.read_index_local(kind)).await,
-                (ReadKind::Lease, Some(address)) => {
-                    Box::pin(self.read_index_remote(address, kind, deadline)).await
-                }
-                (ReadKind::ReadIndex, None) => self
+            match address {
+                None => self
                     .submit_batched(&batchers.local_reads, "", (), Self::confirm_local)
                     .await
                     .flatten(),
-                (ReadKind::ReadIndex, Some(address)) => self
+                Some(address) => self
                     .submit_batched(&batchers.remote_reads, address, (), Self::confirm_remote)
                     .await
                     .flatten(),
             }
         };
+
         timeout_at(deadline, index)
             .await
             .unwrap_or(Err(deadline_exceeded()))
     }
 
     async fn confirm_local(self, _address: String, reads: Vec<()>) -> Vec<ReadOutcome> {
-        let outcome = self.read_index_local(ReadKind::ReadIndex).await;
+        let outcome = self.read_index_local().await;
         vec![outcome; reads.len()]
     }
 
     async fn confirm_remote(self, address: String, reads: Vec<()>) -> Vec<ReadOutcome> {
         // The call is cancelled earlier, when the last of its readers reaches its own deadline.
         let outcome = self
-            .read_index_remote(&address, ReadKind::ReadIndex, Instant::now() + TIMEOUT_MAX)
+            .read_index_remote(&address, Instant::now() + TIMEOUT_MAX)
             .await;
         vec![outcome; reads.len()]
     }
@@ -208,6 +204,7 @@ impl Cluster {
             Some(shared) => send(Self { shared }, address, requests).boxed(),
             None => std::future::ready(Vec::<A>::new()).boxed(),
         };
+
         let runtime = self.runtime();
         let response = batcher.submit(&runtime, address, request, call).await;
         response.ok_or_else(|| ProposeError::Stopped(self.stop_reason()))

@@ -8,7 +8,6 @@ mod sync;
 use crate::cluster::Cluster;
 use crate::error::{ClusterError, ProposeError};
 use crate::membership::STEP_TIMEOUT;
-use crate::types::ReadKind;
 use crate::{Identity, run_blocking};
 use labkeeper_keys::{Fingerprint, JoinCode, Keyring, Policy};
 use labkeeper_machine::cluster::keys::KeyCommand;
@@ -35,6 +34,7 @@ impl Cluster {
             )
             .into());
         }
+
         let authority = self.get_or_create_ca()?.0;
         self.propose_key_command(KeyCommand::Secure {
             authority,
@@ -62,6 +62,7 @@ impl Cluster {
         self.catch_up().await?;
         self.read(Machine::check_secured)
             .map_err(ClusterError::Rejected)?;
+
         let authority = run_blocking(|| self.keyring().generate_ca())?.0;
         self.propose_key_command(KeyCommand::Rekey {
             authority,
@@ -85,12 +86,10 @@ impl Cluster {
                 .check_secured()
                 .map(|()| machine.keys().authorities.first().copied())
         });
-        let code = JoinCode::new(Fingerprint(
-            authority
-                .map_err(ClusterError::Rejected)?
-                .unwrap_or_default(),
-        ))?;
+        let authority = authority.map_err(ClusterError::Rejected)?;
+        let code = JoinCode::new(Fingerprint(authority.unwrap_or_default()))?;
         let expires = self.site_now().saturating_add(lifetime);
+
         self.propose_key_command(KeyCommand::Invite {
             code: code.hash().0,
             lifetime,
@@ -117,10 +116,10 @@ impl Cluster {
     }
 
     fn get_or_create_ca(&self) -> Result<Fingerprint, ClusterError> {
-        Ok(self.keyring().ca().map_or_else(
-            || run_blocking(|| self.keyring().generate_ca()),
-            |ca| Ok(ca.fingerprint()),
-        )?)
+        match self.keyring().ca() {
+            Some(ca) => Ok(ca.fingerprint()),
+            None => Ok(run_blocking(|| self.keyring().generate_ca())?),
+        }
     }
 
     /// Proposes a key command, and waits until this node has applied it.
@@ -138,10 +137,8 @@ impl Cluster {
 
     /// Waits until this node has applied everything that is committed so far.
     pub(crate) async fn catch_up(&self) -> Result<(), ClusterError> {
-        Ok(self
-            .read_barrier(ReadKind::ReadIndex, Instant::now() + STEP_TIMEOUT)
-            .await
-            .map(drop)?)
+        self.read_barrier(Instant::now() + STEP_TIMEOUT).await?;
+        Ok(())
     }
 
     pub fn site_now(&self) -> Timestamp {

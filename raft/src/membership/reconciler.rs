@@ -11,7 +11,7 @@ use super::{STEP_TIMEOUT, membership_error};
 use crate::cluster::{Cluster, RunningMember, Shared};
 use crate::error::ClusterError;
 use crate::status::Role;
-use crate::types::{self, ReadKind};
+use crate::types;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use labkeeper_machine::{FeatureLevel, Machine};
@@ -46,6 +46,7 @@ pub(crate) async fn run(shared: Weak<Shared>) {
         let Some(shared) = shared.upgrade() else {
             return;
         };
+
         let cluster = Cluster { shared };
         cluster.detect_leader_loss().await;
         if let Err(error) = cluster.reconcile_membership(&mut ready_checks).await {
@@ -59,14 +60,12 @@ impl Cluster {
     /// On a learner, detects that there is no leader. Voters detect this through an election, in
     /// which a learner takes no part.
     async fn detect_leader_loss(&self) {
-        let Some(member) = self
-            .shared
-            .member
-            .get()
-            .filter(|_| self.status().role == Role::Learner)
-        else {
+        let Some(member) = self.shared.member.get() else {
             return;
         };
+        if self.status().role != Role::Learner {
+            return;
+        }
         let Ok(last_contact) = member
             .raft
             .with_raft_state(openraft::RaftState::vote_last_modified)
@@ -74,14 +73,14 @@ impl Cluster {
         else {
             return;
         };
+
         let is_leaderless = last_contact
             .is_none_or(|at| TokioInstant::now().saturating_duration_since(at) >= SILENCE_MAX);
-        if self
+        let was_leaderless = self
             .shared
             .is_leaderless
-            .swap(is_leaderless, Ordering::Relaxed)
-            != is_leaderless
-        {
+            .swap(is_leaderless, Ordering::Relaxed);
+        if was_leaderless != is_leaderless {
             self.shared.publish_status();
         }
     }
@@ -95,25 +94,27 @@ impl Cluster {
             *ready_checks = ReadyChecks::default();
             return Ok(());
         };
+
         self.record_acknowledged_indexes(member);
         let Some(view) = self.membership_view(member) else {
             return Ok(());
         };
+
         ready_checks.record(&view);
         let voter_timeout = self.shared.options.voter_timeout;
         let view = ready_checks.classify(view, voter_timeout);
         if view.next_change().is_none() {
             return self.transfer_to_better_leader(&view, ready_checks).await;
         }
+
         // A new leader may not yet have applied all committed entries. Without the barrier, it
         // could drop a node that was just admitted.
-        if self
-            .read_barrier(ReadKind::ReadIndex, Instant::now() + STEP_TIMEOUT)
-            .await
-            .is_err()
-        {
+        let barrier = self.read_barrier(Instant::now() + STEP_TIMEOUT).await;
+        if barrier.is_err() {
             return Ok(());
         }
+
+        // The view may have changed during the barrier, or while another change held the lock.
         let _guard = self.shared.membership_lock.lock().await;
         let Some(view) = self
             .membership_view(member)
@@ -124,6 +125,7 @@ impl Cluster {
         let Some(change) = view.next_change() else {
             return Ok(());
         };
+
         if let Some((old, new)) = view.replacement_in(&change) {
             // The report comes first, because the next leader would finish the change without
             // knowing its cause.
@@ -138,6 +140,7 @@ impl Cluster {
             let (old, new) = self.read(|machine| (machine.node_name(old), machine.node_name(new)));
             tracing::warn!(%old, %new, "replacing a dead voter");
         }
+
         tracing::info!(?change, "changing the Raft membership");
         self.change_members(member, change.into_request()).await
     }
@@ -168,6 +171,8 @@ impl Cluster {
                     .is_none_or(|node| node.reach.is_empty())
             };
             let is_stalled = |id: NodeId| id != view.leader && view.stalled.contains(&id);
+
+            // The penalties are compared in this order, and `false` is better than `true`.
             view.better_leader(|id| {
                 (
                     less_healthy.contains(&id) || is_stalled(id),
@@ -176,6 +181,7 @@ impl Cluster {
                 )
             })
         });
+
         let Some(to) = preferred else { return Ok(()) };
         // A leader accepts no command during a transfer, so a transfer that fails must not be
         // repeated at once.
@@ -232,6 +238,7 @@ impl Cluster {
         let view = self
             .membership_view(member)
             .ok_or(ClusterError::NotLeader { leader: None })?;
+
         if !view.learners.contains(&id) {
             return Err(ClusterError::UnknownNode(id));
         }
@@ -248,6 +255,7 @@ impl Cluster {
         if !view.ready.contains(&id) {
             return Err(ClusterError::TimedOut("catching up"));
         }
+
         let others = view
             .voter_sets
             .into_iter()
@@ -270,6 +278,7 @@ impl Cluster {
     ) -> Result<OwnedMutexGuard<()>, ClusterError> {
         let member = self.require_leader()?;
         let guard = self.shared.membership_lock.clone().lock_owned().await;
+
         let current = member
             .raft
             .metrics()
@@ -287,6 +296,7 @@ impl Cluster {
             .map(|(id, node)| (*id, node.clone()))
             .collect();
         let joint = types::Membership::new(joint, nodes).map_err(|_| ClusterError::LastVoter)?;
+
         self.retry_membership_change(|| {
             member
                 .raft
@@ -323,12 +333,14 @@ impl Cluster {
                 .await
                 .map_err(|_| ClusterError::TimedOut("the membership change"))?;
             let Err(error) = result else { return Ok(()) };
+
             let error = membership_error(self, &error);
             let is_transient = match &error {
                 ClusterError::MembershipChanging => true,
                 ClusterError::NotLeader { leader: None } => self.require_leader().is_ok(),
                 _ => false,
             };
+
             if !is_transient || Instant::now() + CHANGE_RETRY_DELAY > deadline {
                 return Err(error);
             }

@@ -11,7 +11,7 @@ use labkeeper_model::{CommandId, ErrorCode, Name, NodeId, TagPath, Timestamp, Va
 use labkeeper_proto::convert::uuid_text;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::peer_service_server::{PeerService, PeerServiceServer};
-use labkeeper_raft::{Cluster, ClusterError, Options, ProposalOutcome, ProposeError, ReadKind};
+use labkeeper_raft::{Cluster, ClusterError, Options, ProposalOutcome, ProposeError};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -472,16 +472,11 @@ impl PeerService for TestPeerService {
 
     async fn read_index(
         &self,
-        request: Request<v1::ReadIndexRequest>,
+        _request: Request<v1::ReadIndexRequest>,
     ) -> Result<Response<v1::ReadIndexResponse>, Status> {
-        let kind = if request.into_inner().lease {
-            ReadKind::Lease
-        } else {
-            ReadKind::ReadIndex
-        };
         let index = self
             .0
-            .read_index_local(kind)
+            .read_index_local()
             .await
             .map_err(|e: ProposeError| status(&e.into()))?;
         Ok(Response::new(v1::ReadIndexResponse { index }))

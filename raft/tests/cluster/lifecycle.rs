@@ -7,7 +7,7 @@ use crate::harness::{
 };
 use labkeeper_machine::Reply;
 use labkeeper_model::{ErrorCode, NodeId, Revision, Value};
-use labkeeper_raft::{ClusterError, JoinStage, ReadKind, Role};
+use labkeeper_raft::{ClusterError, JoinStage, Role};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn single_node_recovers_its_state_after_a_crash() {
@@ -151,13 +151,8 @@ async fn read_after_a_barrier_sees_earlier_commits_on_any_node() {
     for number in 1..=30 {
         propose(&nodes[number as usize % 3].cluster, number).await;
         let reader = &nodes[(number as usize + 1) % 3].cluster;
-        let kind = if number % 2 == 0 {
-            ReadKind::Lease
-        } else {
-            ReadKind::ReadIndex
-        };
         reader
-            .read_barrier(kind, test_deadline())
+            .read_barrier(test_deadline())
             .await
             .expect("a barrier");
         assert_eq!(setpoint_value(reader), Some(Value::F64(number as f64)));

@@ -118,7 +118,7 @@ async fn rolled_back_node_does_not_vote_and_no_commit_is_lost() {
     wait_for_leader(&nodes).await;
     for node in &nodes {
         node.cluster
-            .read_barrier(labkeeper_raft::ReadKind::ReadIndex, test_deadline())
+            .read_barrier(test_deadline())
             .await
             .expect("a majority");
         assert_eq!(
@@ -184,7 +184,7 @@ async fn rolled_back_sole_voter_recovers_entries_from_the_learner() {
     wait_for_leader(&nodes).await;
     for node in &nodes {
         node.cluster
-            .read_barrier(labkeeper_raft::ReadKind::ReadIndex, test_deadline())
+            .read_barrier(test_deadline())
             .await
             .expect("a majority");
         assert_eq!(

@@ -7,7 +7,7 @@ use crate::harness::{
 };
 use labkeeper_machine::Reply;
 use labkeeper_model::{ErrorCode, Revision, Value};
-use labkeeper_raft::{COMMAND_BYTES_MAX, ProposeError, ReadKind};
+use labkeeper_raft::{COMMAND_BYTES_MAX, ProposeError};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -68,10 +68,7 @@ async fn minority_commits_nothing_until_the_quorum_is_back() {
         ),
         "{error:?}"
     );
-    let read = survivor
-        .cluster
-        .read_barrier(ReadKind::ReadIndex, short_deadline())
-        .await;
+    let read = survivor.cluster.read_barrier(short_deadline()).await;
     assert!(
         matches!(
             read,
@@ -79,13 +76,10 @@ async fn minority_commits_nothing_until_the_quorum_is_back() {
         ),
         "{read:?}"
     );
-    let lease = survivor
-        .cluster
-        .read_barrier(ReadKind::Lease, short_deadline())
-        .await;
+    let later_read = survivor.cluster.read_barrier(short_deadline()).await;
     assert!(
-        lease.is_err(),
-        "the leader's lease must expire without a quorum"
+        later_read.is_err(),
+        "reads must keep failing without a quorum"
     );
     assert!(
         !survivor.cluster.is_leader(),
@@ -144,7 +138,7 @@ async fn concurrent_reads_see_every_earlier_commit() {
                 .log_index;
             let reader = &nodes[(node + 1) % 3].cluster;
             let index = reader
-                .read_barrier(ReadKind::ReadIndex, test_deadline())
+                .read_barrier(test_deadline())
                 .await
                 .expect("a quorum");
             assert!(

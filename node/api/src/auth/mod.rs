@@ -51,7 +51,7 @@ use labkeeper_machine::{FeatureLevel, LogCommand, Machine};
 use labkeeper_model::ErrorCode;
 use labkeeper_model::access::{AccessTarget, CredentialId, Permission};
 use labkeeper_proto::{Call, v1};
-use labkeeper_raft::{Cluster, ReadKind};
+use labkeeper_raft::Cluster;
 use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -164,6 +164,7 @@ impl Authenticator {
         let Some(identity) = self.cluster.identity() else {
             return false;
         };
+
         let is_current = self.cluster.is_recovered()
             && self
                 .cluster
@@ -182,20 +183,25 @@ impl Authenticator {
         policy: CallPolicy,
     ) -> Result<AuthorizedCall, ApiError> {
         self.record_insecure_access(&credentials, &policy);
-        let caller = self
+
+        let checked = self
             .recheck_after_catch_up(|| self.authenticate_and_authorize(&credentials, &policy))
-            .await
-            .inspect_err(|error| {
-                let anonymous = |_| Caller::unauthenticated(&credentials);
-                self.record_denial(
-                    self.authenticate(&credentials, &policy)
-                        .unwrap_or_else(anonymous)
-                        .denial(policy.name, error.code),
-                );
-            })?;
+            .await;
+        let caller = match checked {
+            Ok(caller) => caller,
+            Err(error) => {
+                // The audit entry names the caller, if only the permission is missing.
+                let denied = self
+                    .authenticate(&credentials, &policy)
+                    .unwrap_or_else(|_| Caller::unauthenticated(&credentials));
+                self.record_denial(denied.denial(policy.name, error.code));
+                return Err(error);
+            }
+        };
         if caller.is_authenticated() {
             credentials.connection.mark_authenticated();
         }
+
         let mut slot = None;
         if let Some(id) = caller.credential_id() {
             let limit_error = || {
@@ -211,10 +217,14 @@ impl Authenticator {
                     .try_acquire(id, CALLS_PER_TOKEN_MAX)
                     .ok_or_else(limit_error)?,
             );
-            if caller.should_record_use && (policy.is_activity || !caller.has_session) {
+
+            // A call that is no activity must not keep a session from expiring as idle.
+            let counts_as_use = policy.is_activity || !caller.has_session;
+            if caller.should_record_use && counts_as_use {
                 self.events.lock().record_token_use(id);
             }
         }
+
         Ok(AuthorizedCall {
             caller: Arc::new(caller),
             auth: self.clone(),
@@ -232,6 +242,7 @@ impl Authenticator {
                 credentials.connection.arrival.transport,
                 Transport::Plaintext | Transport::Tls
             );
+
         if policy.requirement != AccessRequirement::Public
             && (is_anonymous || !credentials.is_private)
         {
@@ -241,7 +252,10 @@ impl Authenticator {
                 clock::now(),
             );
         }
-        if let Some(token) = credentials.token.filter(|_| !credentials.is_private) {
+
+        if !credentials.is_private
+            && let Some(token) = credentials.token
+        {
             self.record_exposed_token(&token, credentials);
         }
     }
@@ -288,6 +302,7 @@ impl Authenticator {
                 ));
             }
         }
+
         Ok(caller)
     }
 
@@ -303,6 +318,7 @@ impl Authenticator {
             call: policy.name,
             ..Caller::unauthenticated(credentials)
         };
+
         let credential = match (
             &credentials.connection.arrival.transport,
             &credentials.token,
@@ -351,6 +367,7 @@ impl Authenticator {
                 .cluster
                 .read(|machine| machine.authenticate(token, now))?,
         };
+
         self.cluster
             .read(|machine| anonymous.authenticated(machine, credential, now))
     }
@@ -362,6 +379,7 @@ impl Authenticator {
                 "the site has removed this node, so it cannot check permissions",
             );
         }
+
         let message = "this node has not caught up with a quorum since it started, so it cannot check permissions; use admin.sock";
         ApiError::new(ErrorCode::NoLeader, message)
     }
@@ -397,19 +415,18 @@ impl Authenticator {
     pub(crate) async fn catch_up(&self) -> Result<(), ApiError> {
         let called_at = Instant::now();
         let until = called_at + COMMIT_TIMEOUT;
+
         let barrier = async {
             let mut caught_up = self.caught_up.lock().await;
             if caught_up.is_none_or(|sent| sent < called_at) {
                 let sent = Instant::now();
-                self.cluster
-                    .read_barrier(ReadKind::ReadIndex, until)
-                    .await
-                    .ok()?;
+                self.cluster.read_barrier(until).await.ok()?;
                 self.cluster.wait_until_recovered().await;
                 *caught_up = Some(sent);
             }
             Some(())
         };
+
         let no_leader = || {
             ApiError::new(
                 ErrorCode::NoLeader,
@@ -433,13 +450,14 @@ impl Authenticator {
         command: LogCommand,
     ) -> Result<LogCommand, ApiError> {
         let caller = caller();
-        // At feature level 1, log entries carry no credentials and authentication is not available.
-        let Some(log_identity) = caller
-            .log_identity()
-            .filter(|_| self.cluster.read(Machine::feature_level) > FeatureLevel::One)
-        else {
+        let Some(log_identity) = caller.log_identity() else {
             return Ok(command);
         };
+        // At feature level 1, log entries carry no credentials and authentication is not available.
+        if self.cluster.read(Machine::feature_level) == FeatureLevel::One {
+            return Ok(command);
+        }
+
         let command = command.with_caller(log_identity);
         let check_permission = || {
             let now = clock::now();
@@ -447,9 +465,11 @@ impl Authenticator {
                 .cluster
                 .read(|machine| machine.authorize_command(&command, now))?)
         };
-        self.recheck_after_catch_up(check_permission)
-            .await
-            .inspect_err(|error| self.record_denial(caller.denial(caller.call, error.code)))?;
+
+        if let Err(error) = self.recheck_after_catch_up(check_permission).await {
+            self.record_denial(caller.denial(caller.call, error.code));
+            return Err(error);
+        }
         Ok(command)
     }
 
@@ -464,9 +484,11 @@ impl Authenticator {
         target: &AccessTarget,
     ) -> Result<(), ApiError> {
         let caller = caller();
-        caller
-            .require_permission(permission, target)
-            .inspect_err(|error| self.record_denial(caller.denial(caller.call, error.code)))
+        let result = caller.require_permission(permission, target);
+        if let Err(error) = &result {
+            self.record_denial(caller.denial(caller.call, error.code));
+        }
+        result
     }
 
     /// Records a denied request for the audit log.
@@ -480,13 +502,15 @@ impl Authenticator {
     /// Records that a token may have been read by others.
     pub fn record_exposed_token(&self, token: &Digest, credentials: &RequestCredentials) {
         let id = CredentialId::from_digest(token);
-        if self.cluster.read(|machine| {
+        let is_newly_exposed = self.cluster.read(|machine| {
             machine
                 .access()
                 .credentials
                 .get(&id)
                 .is_some_and(|credential| credential.digest == *token && !credential.exposed)
-        }) {
+        });
+
+        if is_newly_exposed {
             self.events
                 .lock()
                 .record_exposed_token(id, credentials.audit_address());
@@ -506,6 +530,7 @@ impl Authenticator {
             if self.events.lock().is_flushed() || self.catch_up().await.is_err() {
                 continue;
             }
+
             let due: Vec<AccessCommand> = self.events.lock().take_due(Instant::now());
             for command in due {
                 if let Err(error) = self
@@ -544,8 +569,9 @@ impl AuthorizedCall {
     /// Returns the size limit of the request, if it is stricter than on a site without
     /// authentication.
     pub fn request_bytes_max(&self) -> Option<usize> {
-        self.policy
-            .bytes_max(self.caller.is_authenticated())
-            .filter(|_| self.caller.is_restricted)
+        if !self.caller.is_restricted {
+            return None;
+        }
+        self.policy.bytes_max(self.caller.is_authenticated())
     }
 }

@@ -19,7 +19,7 @@ use labkeeper_machine::documents::DocumentKind;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, TagPath, Value};
 use labkeeper_proto::v1;
-use labkeeper_raft::{Cluster, ReadKind};
+use labkeeper_raft::Cluster;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -31,7 +31,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(800);
 /// that they work without a quorum.
 pub(crate) async fn try_catch_up(cluster: &Cluster) -> Result<(), ApiError> {
     cluster
-        .read_barrier(ReadKind::ReadIndex, Instant::now() + CATCH_UP_TIMEOUT)
+        .read_barrier(Instant::now() + CATCH_UP_TIMEOUT)
         .await
         .map(drop)
         .map_err(wire::propose_error)

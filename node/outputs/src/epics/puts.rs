@@ -26,7 +26,6 @@ use labkeeper_model::{
     CommandId, CommandState, ErrorCode, Name, Quality, Sample, TagPath, Value, WaitLevel,
 };
 use labkeeper_proto::v1;
-use labkeeper_raft::ReadKind;
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -195,7 +194,7 @@ impl QueuedPut {
         let are_servers_alive = wait_for_servers(hub, since).await;
         // After a failover, this node may not have applied the press yet.
         let barrier = cluster
-            .read_barrier(ReadKind::ReadIndex, Instant::now() + CATCH_UP_TIMEOUT)
+            .read_barrier(Instant::now() + CATCH_UP_TIMEOUT)
             .await;
         barrier
             .map_err(|_| ApiError::new(ErrorCode::NoLeader, "this node cannot reach a leader"))?;

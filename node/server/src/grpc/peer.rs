@@ -9,7 +9,7 @@ use labkeeper_host::task::spawn;
 use labkeeper_model::{ErrorCode, NodeId};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::peer_service_server::PeerService;
-use labkeeper_raft::{Cluster, ClusterError, ReadKind};
+use labkeeper_raft::{Cluster, ClusterError};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -41,16 +41,12 @@ impl PeerService for Peer {
 
     async fn read_index(
         &self,
-        request: Request<v1::ReadIndexRequest>,
+        _request: Request<v1::ReadIndexRequest>,
     ) -> Result<Response<v1::ReadIndexResponse>, Status> {
-        let kind = if request.get_ref().lease {
-            ReadKind::Lease
-        } else {
-            ReadKind::ReadIndex
-        };
+        // The request's `lease` is accepted and ignored. A quorum confirms every read (ADR 0048).
         let index = self
             .cluster
-            .read_index_local(kind)
+            .read_index_local()
             .await
             .map_err(|error| Cluster::to_status(&error.into()))?;
         Ok(Response::new(v1::ReadIndexResponse { index }))
