@@ -39,6 +39,7 @@ impl Cluster {
                 "this node belongs to another site",
             ));
         }
+
         let archive = self.audit_archive();
         let chunk = spawn_blocking(move || read_chunk(&archive, &request))
             .await
@@ -60,12 +61,14 @@ impl Cluster {
         let Some(identity) = self.identity() else {
             return Ok(());
         };
+
         let archive = self.audit_archive();
         let store = spawn_blocking(move || archive.store()).await??;
         let channel = timeout(REQUEST_TIMEOUT, self.channel(address))
             .await?
             .map_err(io::Error::other)?;
         let mut client = PeerServiceClient::new(channel);
+
         let (first, mut last) = missing.into_inner();
         let is_wanted = |last: u64| {
             let index = store.index();
@@ -73,6 +76,7 @@ impl Cluster {
                 && (index.bytes() <= bytes_max
                     || index.expected_from().is_some_and(|from| last >= from))
         };
+
         while is_wanted(last) {
             let bytes = download(
                 &mut client,
@@ -87,6 +91,7 @@ impl Cluster {
             if bytes.is_empty() {
                 break;
             }
+
             let target = Arc::clone(&store);
             let add = move || -> io::Result<u64> {
                 let block = file::decode(&bytes)?.slice(first, last);
@@ -113,6 +118,7 @@ fn read_chunk(
             file::name(&header)
         )));
     }
+
     let bytes = store.read_bytes(&header)?;
     let rest = usize::try_from(request.at)
         .ok()
@@ -145,6 +151,7 @@ async fn download(
         if chunk.data.is_empty() {
             return Ok(bytes);
         }
+
         bytes.extend(chunk.data);
         request.at = bytes.len() as u64;
         // Leave at least half of the link to consensus.

@@ -134,11 +134,11 @@ impl Shared {
         // Each borrow ends with its statement, because a held borrow blocks the Raft core.
         let server = raft.server_metrics().borrow_watched().clone();
         let status = RaftStatus::from_metrics(&server, &raft.metrics().borrow_watched());
-        if let Some((term, leader)) = self
-            .findings
-            .lock()
-            .leader
-            .filter(|(term, _)| *term > status.term)
+
+        // Another node may have reported a leader of a later term than the Raft core knows.
+        let reported_leader = self.findings.lock().leader;
+        if let Some((term, leader)) = reported_leader
+            && term > status.term
         {
             let role = if status.role == Role::Learner {
                 Role::Learner
@@ -152,12 +152,14 @@ impl Shared {
                 ..status
             };
         }
-        let has_leader =
-            status.role != Role::Learner || !self.is_leaderless.load(Ordering::Relaxed);
-        RaftStatus {
-            leader: status.leader.filter(|_| has_leader),
-            ..status
+
+        if status.role == Role::Learner && self.is_leaderless.load(Ordering::Relaxed) {
+            return RaftStatus {
+                leader: None,
+                ..status
+            };
         }
+        status
     }
 }
 
@@ -168,11 +170,13 @@ impl Cluster {
     /// # Errors
     /// Returns [`OpenError`]. Nothing is left running.
     pub async fn open(options: Options) -> Result<Self, OpenError> {
+        // Reject invalid options before the data directory is created or locked.
         config(
             options.timing,
             options.snapshot_every,
             options.snapshot_keep,
         )?;
+
         let path = options.data_dir.clone();
         let name = options.name.clone();
         let dir = tokio::task::spawn_blocking(move || DataDir::open(&path, &name)).await;
@@ -181,12 +185,14 @@ impl Cluster {
         if dir.identity().is_none() {
             keyring.forget_site()?;
         }
+
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(THREADS)
             .thread_name("raft")
             .enable_all()
             .build();
         let runtime = runtime.map_err(|e| OpenError::NotStarted(e.to_string()))?;
+
         let replica = Replica::default();
         replica.audit_archive().enable(dir.path().to_owned());
         let shared = Arc::new(Shared {
@@ -219,6 +225,7 @@ impl Cluster {
             handle: runtime.handle().clone(),
             runtime: parking_lot::Mutex::new(Some(runtime)),
         });
+
         let cluster = Self { shared };
         if let Some(identity) = cluster.identity() {
             start::start(&cluster.shared, identity).await?;
@@ -301,12 +308,10 @@ impl Cluster {
 
     /// Returns the current Raft status.
     pub fn status(&self) -> RaftStatus {
-        self.shared
-            .member
-            .get()
-            .map_or_else(RaftStatus::default, |member| {
-                self.shared.status_of(&member.raft)
-            })
+        match self.shared.member.get() {
+            Some(member) => self.shared.status_of(&member.raft),
+            None => RaftStatus::default(),
+        }
     }
 
     /// Subscribes to the Raft status. It is updated when the role, term, leader or membership
@@ -345,20 +350,15 @@ impl Cluster {
     pub fn address_of(&self, id: NodeId) -> Option<String> {
         let replicated = || self.shared.replica.address_of(id);
         let joined = || {
-            let server = self
-                .shared
-                .member
-                .get()?
-                .raft
-                .server_metrics()
-                .borrow_watched()
-                .clone();
+            let raft = &self.shared.member.get()?.raft;
+            let server = raft.server_metrics().borrow_watched().clone();
             server
                 .membership_config
                 .membership()
                 .get_node(&id)
                 .map(|member| member.grpc.to_string())
         };
+
         self.shared
             .addresses
             .get(id)
@@ -456,6 +456,7 @@ impl Cluster {
         let Some(member) = self.shared.member.get() else {
             return;
         };
+
         let repair_deadline = tokio::time::Instant::now() + SHUTDOWN_REPAIR_TIMEOUT;
         let handed_over =
             tokio::time::timeout(SHUTDOWN_TRANSFER_TIMEOUT, Box::pin(self.hand_over())).await;
@@ -464,17 +465,18 @@ impl Cluster {
         {
             tracing::warn!(%error, "no node has taken over leadership; the other voters, if there are any, hold an election");
         }
+
         let repair = async {
             member.snapshots.verify().await;
             crate::snapshot_repair::repair(&member.snapshots, &member.raft).await;
         };
-        if self.fault().is_none()
-            && tokio::time::timeout_at(repair_deadline, repair)
-                .await
-                .is_err()
-        {
-            tracing::warn!("stopping before the snapshot file has been verified");
+        if self.fault().is_none() {
+            let repaired = tokio::time::timeout_at(repair_deadline, repair).await;
+            if repaired.is_err() {
+                tracing::warn!("stopping before the snapshot file has been verified");
+            }
         }
+
         if let Err(error) = member.raft.shutdown().await {
             tracing::warn!(%error, "consensus did not shut down cleanly");
         }
@@ -514,15 +516,13 @@ impl Cluster {
 
     /// Returns the other voter with the most complete log, if this node is the leader.
     pub(crate) fn most_up_to_date_voter(&self) -> Option<NodeId> {
-        let metrics = self
-            .shared
-            .member
-            .get()?
-            .raft
-            .metrics()
-            .borrow_watched()
-            .clone();
-        let replication = metrics.replication.filter(|_| metrics.state.is_leader())?;
+        let raft = &self.shared.member.get()?.raft;
+        let metrics = raft.metrics().borrow_watched().clone();
+        if !metrics.state.is_leader() {
+            return None;
+        }
+        let replication = metrics.replication?;
+
         let voters = metrics
             .membership_config
             .membership()

@@ -59,6 +59,7 @@ fn evaluate_hashes(
     let Some(own_hash) = hashes.get(&me) else {
         return StateAgreement::Same;
     };
+
     let others: BTreeSet<NodeId> = hashes
         .iter()
         .filter(|(_, hash)| *hash != own_hash)
@@ -67,6 +68,7 @@ fn evaluate_hashes(
     if others.is_empty() {
         return StateAgreement::Same;
     }
+
     let majority = voters.len() / 2 + 1;
     let voters_with = |hash: &u64| {
         voters
@@ -89,10 +91,12 @@ pub(crate) async fn run(shared: Weak<Shared>) {
             return;
         };
         let cluster = Cluster { shared };
+
         let next = cluster.read(Machine::applied);
         cluster.compare_with_voters(index).await;
         cluster.accept_clock_jump().await;
         index = next;
+
         let pause = if cluster.shared.clock.is_unknown() {
             STARTUP_COMPARE_INTERVAL
         } else {
@@ -129,6 +133,7 @@ impl Cluster {
         {
             return Err(ClusterError::UnknownNode(NodeId(request.node_id)));
         }
+
         let hash = self.shared.replica.hash_at(request.index);
         let state_hash = self.shared.replica.hourly_hash().latest();
         let applied = request
@@ -138,6 +143,7 @@ impl Cluster {
             .lone_voter
             .and_then(|voter| self.address_of(NodeId(voter.node_id)))
             .unwrap_or_default();
+
         let site_time = self.shared.clock.confirmed_time();
         let start_window_s = self.shared.clock.start_window().as_secs();
         let site_time = site_time.map(|site| v1::PeerSiteTime {
@@ -145,6 +151,7 @@ impl Cluster {
             corrections: site.corrections,
             start_window_s,
         });
+
         Ok(v1::CompareResponse {
             hash,
             time_unix_ns: (self.shared.options.clock)().0,
@@ -171,6 +178,7 @@ impl Cluster {
         let status = self.status();
         let Some(me) = status.node_id else { return };
         let voters: BTreeSet<NodeId> = status.voters.into_iter().collect();
+
         let others = voters.iter().filter(|id| **id != me);
         let responses: Vec<PeerComparison> =
             join_all(others.map(|id| self.request_comparison(*id, index)))
@@ -179,17 +187,15 @@ impl Cluster {
                 .flatten()
                 .collect();
         self.compare_clocks(me, &responses, &voters);
+
         let hashes = responses
             .iter()
             .filter_map(|response| Some((response.id, response.hash?)));
-        let hashes: BTreeMap<NodeId, u64> = hashes
-            .chain(
-                self.shared
-                    .replica
-                    .hash_at(index)
-                    .map(|own_hash| (me, own_hash)),
-            )
-            .collect();
+        let mut hashes: BTreeMap<NodeId, u64> = hashes.collect();
+        if let Some(own_hash) = self.shared.replica.hash_at(index) {
+            hashes.insert(me, own_hash);
+        }
+
         let (index, agreement) = match evaluate_hashes(me, &hashes, &voters) {
             StateAgreement::Same => self
                 .compare_state_hashes(me, &responses, &voters)
@@ -205,6 +211,8 @@ impl Cluster {
         let leader = self.status().leader;
         let now = Instant::now();
         let own_clock = (self.shared.options.clock)();
+
+        // Each reading is advanced by its age, so that all of them refer to the same moment.
         let clock_of = |response: &PeerComparison| match response.clock {
             ClockSample::Time(time) => (
                 response.id,
@@ -219,6 +227,7 @@ impl Cluster {
                 ..site
             })
         };
+
         self.shared.clock.on_comparison(ClockComparison {
             majority: majority_time((me, own_clock), &clocks, voters, log_time),
             median: majority_time((me, own_clock), &clocks, voters, Timestamp(i64::MIN)),
@@ -238,20 +247,19 @@ impl Cluster {
     /// On the leader, corrects the site time after a jump that needs no administrator. A failure is
     /// retried after the next comparison.
     async fn accept_clock_jump(&self) {
-        let Some(jump) = self
-            .shared
-            .clock
-            .jump_to_accept()
-            .filter(|_| self.is_leader())
-        else {
+        let Some(jump) = self.shared.clock.jump_to_accept() else {
             return;
         };
+        if !self.is_leader() {
+            return;
+        }
         if self.read(Machine::feature_level) < FeatureLevel::Three {
             return self.shared.clock.accept_forward();
         }
         if self.read(|machine| machine.action_delaying_correction(jump.clocks).is_some()) {
             return;
         }
+
         let reason = if jump.ahead_ms() > 0 && !self.shared.clock.start_window().is_zero() {
             "the clocks were set after the start"
         } else if jump.ahead_ms() > 0 {
@@ -264,6 +272,7 @@ impl Cluster {
             corrections: jump.corrections,
         }
         .into_command(RequestOrigin::new("labkeeper", reason));
+
         if let Err(error) = self
             .propose(correction, tokio::time::Instant::now() + COMPARE_INTERVAL)
             .await
@@ -283,9 +292,11 @@ impl Cluster {
         let hourly_hash = self.shared.replica.hourly_hash();
         hourly_hash.hash_pending();
         let own_hash = hourly_hash.latest()?;
+
         let others = responses
             .iter()
             .filter_map(|response| Some((response.id, response.state_hash.as_ref()?)));
+        // Hashes are comparable only if the same version took them at the same entry.
         let comparable = others.filter(|(_, state_hash)| {
             (state_hash.index, &state_hash.version) == (own_hash.index, &own_hash.version)
         });
@@ -301,10 +312,11 @@ impl Cluster {
         if agreement == before {
             return;
         }
-        self.shared
-            .metrics
-            .mismatches
-            .inc_by(u64::from(before == StateAgreement::Same));
+
+        if before == StateAgreement::Same {
+            self.shared.metrics.mismatches.inc_by(1);
+        }
+
         let names = |ids: &BTreeSet<NodeId>| {
             self.read(|machine| {
                 ids.iter()
@@ -347,6 +359,7 @@ impl Cluster {
             node_id: id.0,
             lone_voter: None,
         };
+
         let response = timeout(RESPONSE_TIMEOUT, peer.compare(request))
             .await
             .ok()?;
@@ -356,6 +369,7 @@ impl Cluster {
         if received_at - sent_at > 2 * RESPONSE_TIMEOUT {
             return None;
         }
+
         match response {
             Ok(response) => {
                 let v1::CompareResponse {
@@ -384,6 +398,8 @@ impl Cluster {
                     received_at,
                 })
             }
+            // An older version has no such call. The node responds, but reports no hash and no
+            // clock.
             Err(status) if status.code() == Code::Unimplemented => Some(PeerComparison {
                 id,
                 hash: None,

@@ -36,12 +36,13 @@ impl Faults {
     pub(crate) fn report(&self, code: ErrorCode, message: impl Into<String>) {
         let message = message.into();
         self.0.send_if_modified(|fault| {
-            let first = fault.is_none();
-            if first {
-                tracing::error!(%code, %message, "fatal consensus error on this node");
-                *fault = Some(Fault { code, message });
+            if fault.is_some() {
+                return false;
             }
-            first
+
+            tracing::error!(%code, %message, "fatal consensus error on this node");
+            *fault = Some(Fault { code, message });
+            true
         });
     }
 

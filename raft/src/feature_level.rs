@@ -45,6 +45,7 @@ impl Cluster {
                 self.shared.options.name
             ),
         })?;
+
         if write {
             Ok(self.shared.dir.raise_format(level)?)
         } else {
@@ -73,6 +74,7 @@ impl Cluster {
         if self.read(|machine| machine.feature_level() >= level) {
             return Ok(level);
         }
+
         let nodes: BTreeMap<NodeId, (String, String)> = self.read(|machine| {
             machine
                 .nodes()
@@ -80,6 +82,8 @@ impl Cluster {
                 .map(|(id, node)| (*id, (node.name.to_string(), node.grpc.clone())))
                 .collect()
         });
+
+        // The first pass only asks, so that nothing changes if a node is too old or unreachable.
         for write in [false, true] {
             if write {
                 // A new leader may not have applied an earlier raise yet. Its backup would already
@@ -90,6 +94,7 @@ impl Cluster {
                 }
                 self.back_up_before(level).await?;
             }
+
             let responses = nodes.iter().map(|(id, (name, grpc))| {
                 self.request_prepare_level(*id == member.identity.node_id, name, grpc, level, write)
             });
@@ -112,6 +117,7 @@ impl Cluster {
                 });
             }
         }
+
         let members: BTreeSet<NodeId> = nodes.into_keys().collect();
         let raise = command::encode(
             &Operation::RaiseFeatureLevel { level, members }
@@ -121,6 +127,7 @@ impl Cluster {
             .proposer
             .propose_unchecked(raise, false, Instant::now() + COMMIT_TIMEOUT)
             .await?;
+
         if proposed.reply.is_err() {
             self.discard_backup_before(level).await;
         }
@@ -143,6 +150,7 @@ impl Cluster {
                 .prepare_level(level.number(), write)
                 .map_err(|error| (error.code(), error.to_string()));
         }
+
         let unreachable_error = |cause: &str| {
             let remedy = format!("start it, or remove it with `labkeeper cluster leave {name}`");
             (
@@ -153,6 +161,7 @@ impl Cluster {
         let mut peer = self
             .peer(grpc)
             .map_err(|error| unreachable_error(&error.to_string()))?;
+
         let request = v1::PrepareLevelRequest {
             level: level.number(),
             write,
@@ -172,24 +181,20 @@ impl Cluster {
     }
 
     fn backup_path(&self, level: FeatureLevel) -> Option<PathBuf> {
-        Some(
-            self.shared
-                .options
-                .backup_dir
-                .as_ref()?
-                .join(format!("before-level-{level}.lkb")),
-        )
+        let backup_dir = self.shared.options.backup_dir.as_ref()?;
+        Some(backup_dir.join(format!("before-level-{level}.lkb")))
     }
 
     /// Deletes the backup of a refused raise. It could be mistaken for the newer backup that the
     /// next leader writes.
     async fn discard_backup_before(&self, level: FeatureLevel) {
-        let Some(path) = self
-            .backup_path(level)
-            .filter(|_| self.read(|machine| machine.feature_level() < level))
-        else {
+        let Some(path) = self.backup_path(level) else {
             return;
         };
+        if self.read(|machine| machine.feature_level() >= level) {
+            return;
+        }
+
         let removal = tokio::task::spawn_blocking(move || std::fs::remove_file(path));
         if !matches!(timeout(RESPONSE_TIMEOUT, removal).await, Ok(Ok(Ok(())))) {
             tracing::warn!(

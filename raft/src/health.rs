@@ -42,9 +42,13 @@ impl Cluster {
     /// Returns the other voters that respond and are up to date. The list is empty unless this node
     /// is the leader and has a quorum.
     pub fn transfer_candidates(&self) -> Vec<NodeId> {
-        let Some(member) = self.shared.member.get().filter(|_| self.is_leader()) else {
+        let Some(member) = self.shared.member.get() else {
             return vec![];
         };
+        if !self.is_leader() {
+            return vec![];
+        }
+
         let ready =
             crate::membership::readiness::ready_nodes(&member.raft.metrics().borrow_watched());
         self.status()
@@ -55,11 +59,12 @@ impl Cluster {
     }
 
     /// Stores the results of a health check.
-    pub fn set_findings(&self, findings: HealthFindings) {
-        let findings = HealthFindings {
-            leader: findings.leader.filter(|_| findings.blocked.is_some()),
-            ..findings
-        };
+    pub fn set_findings(&self, mut findings: HealthFindings) {
+        // Only a blocked node depends on its peers to know the leader.
+        if findings.blocked.is_none() {
+            findings.leader = None;
+        }
+
         let leader = findings.leader;
         let before = std::mem::replace(&mut *self.shared.findings.lock(), findings);
         if before.leader != leader {

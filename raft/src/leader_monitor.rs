@@ -116,6 +116,9 @@ impl<Rt: AsyncRuntime> LeaderMonitor<Rt> {
         let is_from_monitor = request.leadership_transfer_from.is_some();
         let candidate_log = request.last_log_id;
         let mut response = raft.pre_vote(request).await?;
+
+        // A node that suspects the leader grants what the lease made openraft reject, but only to a
+        // candidate whose log is at least as complete as its own.
         if is_from_monitor && !response.vote_granted && candidate_log >= response.last_log_id {
             let contact = read_follower(raft).await?.map(|follower| follower.contact);
             response.vote_granted = contact.is_some() && contact == *self.suspicion.lock();
@@ -171,6 +174,7 @@ impl<Rt: AsyncRuntime> LeaderMonitor<Rt> {
         let leader = contact.vote.leader_id.node_id;
         let is_suspected = self.review_suspicion(contact);
         let silence = Rt::Instant::now().saturating_duration_since(contact.at);
+
         match next_step(timing, silence, is_hinted, is_suspected) {
             Step::Wait(pause) => return pause,
             Step::Probe(timeout) => match probe::<Rt, N>(network, follower, timeout).await {
@@ -180,14 +184,14 @@ impl<Rt: AsyncRuntime> LeaderMonitor<Rt> {
             },
             Step::Campaign => {
                 *self.suspicion.lock() = Some(contact);
-                Rt::sleep(campaign_delay(
+                let delay = campaign_delay(
                     timing,
                     &follower.membership,
                     follower.id,
                     leader,
                     is_unsuitable(),
-                ))
-                .await;
+                );
+                Rt::sleep(delay).await;
                 if win_pre_vote::<Rt, N>(network, follower, timing.election_min).await {
                     start_election(raft, contact).await;
                 }
@@ -200,9 +204,10 @@ impl<Rt: AsyncRuntime> LeaderMonitor<Rt> {
     /// current leader is suspected.
     fn review_suspicion(&self, contact: Contact<Rt::Instant>) -> bool {
         let mut suspicion = self.suspicion.lock();
-        if suspicion.is_some_and(|earlier| {
+        let has_resumed = suspicion.is_some_and(|earlier| {
             earlier != contact && earlier.vote.leader_id.node_id == contact.vote.leader_id.node_id
-        }) {
+        });
+        if has_resumed {
             *suspicion = None;
         }
         *suspicion == Some(contact)
@@ -232,6 +237,7 @@ fn next_step(timing: Timing, silence: Duration, is_hinted: bool, is_suspected: b
     // One heartbeat may be late on a busy host. The silence also reveals a dead leader that had no
     // open stream to this node.
     let probe_after = (timing.heartbeat * 2).min(lease);
+
     if silence >= lease + timing.election_min {
         // From this time on, openraft's timer starts the elections. This bounds the number of
         // pre-vote rounds.
@@ -258,16 +264,13 @@ fn campaign_delay(
     is_unsuitable: bool,
 ) -> Duration {
     // The highest id goes first, because openraft prefers it among the candidates of one term.
-    let position = membership
+    let mut position = membership
         .voter_ids()
         .filter(|id| *id != leader && *id >= me)
         .count();
-    let position = position
-        + if is_unsuitable {
-            membership.voter_ids().count() - 1
-        } else {
-            0
-        };
+    if is_unsuitable {
+        position += membership.voter_ids().count() - 1;
+    }
     timing.heartbeat / 4 * u32::try_from(position).unwrap_or(1)
 }
 
@@ -319,6 +322,7 @@ async fn probe<Rt: AsyncRuntime, N: RaftNetworkFactory<Types<Rt>>>(
         .get_node(&leader)
         .cloned()
         .unwrap_or_default();
+
     for _ in 0..PROBE_ATTEMPTS {
         let link = network.new_client(leader, &member).await;
         let (_, result) = send_pre_vote::<Rt, N::Network>(
@@ -348,6 +352,7 @@ async fn win_pre_vote<Rt: AsyncRuntime, N: RaftNetworkFactory<Types<Rt>>>(
         .voter_ids()
         .filter(|id| *id != follower.id && *id != vote.leader_id.node_id)
         .collect();
+
     let mut calls = FuturesUnordered::new();
     for id in others {
         let member = follower
@@ -364,12 +369,14 @@ async fn win_pre_vote<Rt: AsyncRuntime, N: RaftNetworkFactory<Types<Rt>>>(
             timeout,
         ));
     }
+
     let mut granted = BTreeSet::from([follower.id]);
     while let Some((id, result)) = calls.next().await {
-        if result == PreVoteResult::Granted
-            && granted.insert(id)
-            && is_quorum(&follower.membership, &granted)
-        {
+        if result != PreVoteResult::Granted {
+            continue;
+        }
+        granted.insert(id);
+        if is_quorum(&follower.membership, &granted) {
             return true;
         }
     }
@@ -422,6 +429,7 @@ async fn start_election<Rt: AsyncRuntime>(raft: &RaftOf<Rt>, contact: Contact<Rt
         .ok()
         .flatten()
         .map(|follower| follower.contact);
+
     if current == Some(contact) {
         tracing::info!(
             leader = contact.vote.leader_id.node_id.0,

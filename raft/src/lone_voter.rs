@@ -64,6 +64,7 @@ pub(crate) async fn enable_elections(shared: Weak<Shared>, raft: Raft, me: NodeI
         else {
             return false;
         };
+
         // A node that knows other members has a log, so a missing index means that the Raft core
         // has not published it yet.
         let log_end = raft.metrics().borrow_watched().last_log_index;
@@ -71,6 +72,7 @@ pub(crate) async fn enable_elections(shared: Weak<Shared>, raft: Raft, me: NodeI
             sleep(QUERY_INTERVAL).await;
             continue;
         }
+
         let log_end = log_end.unwrap_or(0);
         let voter = v1::LoneVoter {
             node_id: me.0,
@@ -78,12 +80,14 @@ pub(crate) async fn enable_elections(shared: Weak<Shared>, raft: Raft, me: NodeI
             log_end,
         };
         let cluster = Cluster { shared };
+
         // This comes before the queries, because a learner of version 0.3 reacts to a clone's query
         // by deposing the real voter.
         let recorded_address = cluster.address_of(me).unwrap_or_default();
         if is_only_voter && cluster.stop_if_running_at(&recorded_address).await {
             return false;
         }
+
         let responses = join_all(others.iter().map(|id| cluster.query_learner(*id, voter))).await;
         let have_all_responded = responses.iter().all(Option::is_some);
         for response in responses.into_iter().flatten() {
@@ -94,6 +98,7 @@ pub(crate) async fn enable_elections(shared: Weak<Shared>, raft: Raft, me: NodeI
             }
             highest_applied = highest_applied.max(response.applied);
         }
+
         let waited = started.elapsed();
         if log_end >= highest_applied && (have_all_responded || waited >= PEER_WAIT_TIMEOUT) {
             raft.runtime_config().elect(true);
@@ -106,6 +111,7 @@ pub(crate) async fn enable_elections(shared: Weak<Shared>, raft: Raft, me: NodeI
             cluster.shared.faults.report(ErrorCode::DataDirOld, message);
             return false;
         }
+
         cluster.yield_then_drop().await;
         sleep(QUERY_INTERVAL).await;
     }
@@ -126,15 +132,16 @@ impl Cluster {
     /// Stops this node if another process responds under its identity at an address. Returns
     /// whether it does.
     async fn stop_if_running_at(&self, address: &str) -> bool {
-        let Some(me) = self
-            .identity()
-            .filter(|_| !address.is_empty() && !self.is_rehearsal())
-        else {
+        let Some(me) = self.identity() else {
             return false;
         };
+        if address.is_empty() || self.is_rehearsal() {
+            return false;
+        }
         let Ok(mut peer) = self.peer_unpooled(address, &Route::Node(self.keyring().clone())) else {
             return false;
         };
+
         // Any other node rejects this request.
         let request = v1::CompareRequest {
             index: 0,
@@ -145,6 +152,7 @@ impl Cluster {
         let Ok(Ok(response)) = timeout(RESPONSE_TIMEOUT, peer.compare(request)).await else {
             return false;
         };
+
         let is_other_process = response.get_ref().process_id != self.shared.process_id;
         if is_other_process {
             let message = format!(
@@ -171,6 +179,7 @@ impl Cluster {
             node_id: id.0,
             lone_voter: Some(lone_voter),
         };
+
         let response = timeout(RESPONSE_TIMEOUT, peer.compare(request))
             .await
             .ok()?
@@ -182,6 +191,7 @@ impl Cluster {
     /// log is shorter. Every committed entry was once on the voter's disk.
     pub(crate) fn handle_lone_voter(&self, voter: v1::LoneVoter) -> LogIndex {
         let applied = self.read(labkeeper_machine::Machine::applied);
+
         // If the caller is not the only voter, the membership has changed since, and the current
         // voters will update it.
         let status = self.status();
@@ -189,12 +199,16 @@ impl Cluster {
         // While the voter sends heartbeats, the caller is a clone. The snapshot would go to the
         // real voter, and depose it.
         let needs_snapshot = voter.log_end < applied && is_only_voter && status.leader.is_none();
-        if needs_snapshot
-            && !self
-                .shared
-                .is_restoring_lone_voter
-                .swap(true, Ordering::Relaxed)
-        {
+
+        if !needs_snapshot {
+            return applied;
+        }
+
+        let was_restoring = self
+            .shared
+            .is_restoring_lone_voter
+            .swap(true, Ordering::Relaxed);
+        if !was_restoring {
             let cluster = Self::clone(self);
             self.runtime().spawn(async move {
                 tracing::warn!(log_end = voter.log_end, applied, "the only voter has lost log entries; sending it a snapshot");
@@ -221,6 +235,7 @@ impl Cluster {
             .get()
             .ok_or("this node does not belong to a site")?;
         let raft = &member.raft;
+
         raft.trigger()
             .snapshot()
             .await
@@ -236,6 +251,7 @@ impl Cluster {
             .await
             .map_err(|error| error.to_string())?
             .ok_or("there is no snapshot")?;
+
         let own_term = raft
             .with_raft_state(|state| state.vote_ref().leader_id.term)
             .await
@@ -244,6 +260,7 @@ impl Cluster {
             own_term.max(voter.term).saturating_add(1),
             member.identity.node_id,
         );
+
         let address = self
             .address_of(NodeId(voter.node_id))
             .ok_or("the voter's address is unknown")?;
@@ -252,6 +269,7 @@ impl Cluster {
             .pool
             .channel(&address, Lane::Snapshot)
             .map_err(|error| error.to_string())?;
+
         // Do not send the voter's known durable index. The voter would detect the rollback and
         // stop.
         let metadata = RpcMetadata::new(
@@ -264,6 +282,7 @@ impl Cluster {
         let client = client
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
+
         let sent = snapshot::send(
             client,
             vote,

@@ -63,6 +63,7 @@ pub(crate) fn majority_time(
     if responses.len() < majority {
         return MajorityTime::Unknown;
     }
+
     let times = responses.iter().filter_map(|sample| {
         if let ClockSample::Time(at) = sample {
             Some(*at)
@@ -74,6 +75,7 @@ pub(crate) fn majority_time(
     if times.len() < majority {
         return MajorityTime::Unreported;
     }
+
     times.sort_unstable();
     let first_plausible = times.partition_point(|time| time.saturating_add(SKEW_MAX) < log_time);
     // If all clocks are behind the log, the site time must have run ahead earlier. The site time
@@ -83,6 +85,7 @@ pub(crate) fn majority_time(
     } else {
         &times[..]
     };
+
     // The remaining clocks may be a minority, and may be wrong too. Only the voters that did not
     // respond could settle that.
     let may_be_minority = times.len() < majority && responses.len() < voters.len();

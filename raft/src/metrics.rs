@@ -50,6 +50,7 @@ impl ConsensusMetrics {
 
     fn record_sync(&self, elapsed: Duration) {
         self.log_sync.observe(elapsed.as_secs_f64());
+
         let mut recent = self.recent.lock();
         let [_, second, third] = recent.durations;
         *recent = RecentSyncs {
@@ -58,6 +59,7 @@ impl ConsensusMetrics {
             durations: [second, third, elapsed],
         };
         drop(recent);
+
         let mut syncs = self.syncs.lock();
         if syncs.len() < Self::SYNCS_MAX {
             syncs.push(elapsed);
@@ -104,9 +106,9 @@ impl Disk for TimedDisk {
     fn commit(&self, ops: Vec<DiskOp>) -> io::Result<()> {
         let started = Instant::now();
         self.1.recent.lock().is_syncing = true;
-        self.0
-            .commit(ops)
-            .inspect(|()| self.1.record_sync(started.elapsed()))
+        self.0.commit(ops)?;
+        self.1.record_sync(started.elapsed());
+        Ok(())
     }
 
     fn entries(&self, from: u64, to: u64) -> io::Result<Vec<(u64, Bytes)>> {

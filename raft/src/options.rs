@@ -151,6 +151,7 @@ pub fn config(
         backoff: Some("20ms 50ms 100ms 200ms ...1s".to_owned()),
         ..Config::default()
     };
+
     config
         .validate()
         .map(Arc::new)

@@ -144,6 +144,7 @@ impl Proposer {
             shared.clock.clone(),
             shared.options.clock,
         ));
+
         Self {
             raft,
             replica,
@@ -165,6 +166,7 @@ impl Proposer {
                 bytes_max: COMMAND_BYTES_MAX,
             });
         }
+
         let check = || {
             self.check(&command).map(|decoded| match decoded {
                 LogCommand::Part(part) => (false, Some(part)),
@@ -176,6 +178,7 @@ impl Proposer {
         } else {
             check()?
         };
+
         match part {
             Some(part) => Box::pin(self.propose_part(part, command, deadline)).await,
             None => self.propose_unchecked(command, is_renewal, deadline).await,
@@ -210,6 +213,7 @@ impl Proposer {
             .clone()
             .try_acquire_many_owned(bytes)
             .map_err(|_| ProposeError::Overloaded)?;
+
         let (reply, outcome) = oneshot::channel();
         let proposal = Proposal {
             command,
@@ -218,12 +222,14 @@ impl Proposer {
             reply,
             _bytes: bytes,
         };
+
         queue.sender.try_send(proposal).map_err(|e| match e {
             mpsc::error::TrySendError::Full(_) => ProposeError::Overloaded,
             mpsc::error::TrySendError::Closed(_) => {
                 ProposeError::Stopped("the proposer has stopped".into())
             }
         })?;
+
         match timeout_at(deadline, outcome).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(ProposeError::Stopped("the proposer has stopped".into())),
@@ -247,9 +253,11 @@ pub(crate) fn check_level(replica: &Replica, command: &[u8]) -> Result<(), Propo
             .site_id()
             .map_or(FeatureLevel::NEWEST, |_| machine.feature_level())
     });
+
     if required.level <= level {
         return Ok(());
     }
+
     let (record, field) = required.field;
     Err(ProposeError::LevelNeeded(format!(
         "{record}.{field} requires feature level {}, but the site is at level {level}",
@@ -264,14 +272,18 @@ async fn wait_for_clocks(raft: &Raft, site_clock: &SiteClock, waited_in_term: &m
     if !site_clock.is_unknown() {
         return;
     }
+
     let term = raft.metrics().borrow_watched().current_term;
-    if waited_in_term.replace(term) == Some(term) {
+    if *waited_in_term == Some(term) {
         return;
     }
+    *waited_in_term = Some(term);
+
     let deadline = Instant::now() + CLOCKS_WAIT_MAX;
     while site_clock.is_unknown() && Instant::now() < deadline {
         tokio::time::sleep(CLOCKS_CHECK_INTERVAL).await;
     }
+
     if site_clock.is_unknown() {
         tracing::warn!(
             "the clocks of a majority are still unknown, so new entries may get the time at which the site was stopped"
@@ -290,6 +302,7 @@ async fn run(
     let partial_in_flight = Arc::new(Semaphore::new(PARTIAL_IN_FLIGHT_MAX));
     // Proposals that have been taken from the queue but are not yet in an entry.
     let mut taken = VecDeque::new();
+
     loop {
         if taken.is_empty() {
             match receivers.recv().await {
@@ -297,8 +310,10 @@ async fn run(
                 None => return,
             }
         }
+
         wait_for_clocks(&raft, &site_clock, &mut waited_in_term).await;
         wait_for_more_renewals(&mut taken, &mut receivers).await;
+
         // The queue fills while this waits for an in-flight entry to finish. This is how batches
         // form.
         let partial_permit =
@@ -306,10 +321,12 @@ async fn run(
         let Ok(permit) = in_flight.clone().acquire_owned().await else {
             return;
         };
+
         let batch = take_batch(&mut taken, &mut receivers);
         if batch.is_empty() {
             continue;
         }
+
         let commands = batch
             .iter()
             .map(|proposal| proposal.command.clone())
@@ -318,6 +335,7 @@ async fn run(
             site_clock.stamp(wall_clock()),
             commands,
         ));
+
         let (responder, outcome) = OneshotResponder::new_pair();
         match raft.client_write_ff(entry, Some(responder)).await {
             Ok(()) => {
@@ -351,12 +369,13 @@ async fn wait_for_partial_slot(
     // The queue does not show the sizes of its commands. A wrong estimate changes only when the
     // entry is written.
     let bytes = count.saturating_mul(taken.back().map_or(0, |proposal| proposal.command.len()));
-    if taken.iter().any(|proposal| proposal.is_renewal)
-        || count >= BATCH_COMMANDS_MAX
-        || bytes >= BATCH_BYTES_MAX
-    {
+    let is_full = count >= BATCH_COMMANDS_MAX || bytes >= BATCH_BYTES_MAX;
+    let has_renewal = taken.iter().any(|proposal| proposal.is_renewal);
+    if has_renewal || is_full {
         return None;
     }
+
+    // A renewal that arrives in the meantime ends the wait, and goes first in the entry.
     tokio::select! {
         biased;
         permit = slots.clone().acquire_owned() => permit.ok(),
@@ -373,6 +392,7 @@ fn take_batch(taken: &mut VecDeque<Proposal>, receivers: &mut QueueReceivers) ->
     let mut batch = vec![];
     let mut bytes = 0;
     let now = Instant::now();
+
     while batch.len() < BATCH_COMMANDS_MAX
         && let Some(proposal) = taken.pop_front().or_else(|| receivers.try_recv())
     {
@@ -382,8 +402,11 @@ fn take_batch(taken: &mut VecDeque<Proposal>, receivers: &mut QueueReceivers) ->
                 .reply
                 .send(Err(ProposeError::TimedOut { in_doubt: false }));
         } else if proposal.is_renewal {
+            // Renewals do not count towards the size limit, so they never wait for the next entry
+            // because of it.
             batch.push(proposal);
         } else if !batch.is_empty() && bytes + proposal.command.len() > BATCH_BYTES_MAX {
+            // The command goes first in the next entry. An empty batch takes a command of any size.
             taken.push_front(proposal);
             break;
         } else {
@@ -401,19 +424,23 @@ async fn finish(
 ) {
     let outcome = outcome.await;
     drop(permits);
+
     let written = match outcome {
         Ok(Ok(written)) => written,
         Ok(Err(error)) => return fail_all(batch, &classify_write_error(&error)),
         Err(_) => return fail_all(batch, &ProposeError::TimedOut { in_doubt: true }),
     };
+
     let log_index = written.log_id.index;
+    // The state machine returns one reply for each command, in the order of the batch.
     let mut replies = written.data.0.into_iter();
     for proposal in batch {
-        let result = replies
-            .next()
-            .map(|reply| ProposalOutcome { reply, log_index });
-        let result =
-            result.ok_or_else(|| ProposeError::Malformed("the entry could not be decoded".into()));
+        let result = match replies.next() {
+            Some(reply) => Ok(ProposalOutcome { reply, log_index }),
+            None => Err(ProposeError::Malformed(
+                "the entry could not be decoded".into(),
+            )),
+        };
         // A caller that has stopped waiting already treats the outcome as in doubt.
         let _ = proposal.reply.send(result);
     }

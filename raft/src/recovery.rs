@@ -54,6 +54,7 @@ pub async fn replay(dir: &DataDir) -> Result<ReplayResult, OpenError> {
             path: dir.path().into(),
         });
     }
+
     let newer_version_error = |error: CodecError| OpenError::Newer {
         path: dir.path().into(),
         detail: error.to_string(),
@@ -70,15 +71,19 @@ pub async fn replay(dir: &DataDir) -> Result<ReplayResult, OpenError> {
         writers,
         ..
     } = opened;
+
     let mut last = loaded.as_ref().and_then(|(meta, _)| meta.last_log_id);
     let mut voter_sets = loaded
         .as_ref()
         .map(|(meta, _)| meta.last_membership.membership().get_joint_config().clone())
         .unwrap_or_default();
+
     let replica = Replica::default();
     replica.audit_archive().enable(dir.path().to_owned());
+    // Constructing the state machine loads the snapshot into the replica.
     StateMachine::<TokioRuntime>::new(replica.clone(), snapshots, loaded)
         .map_err(newer_version_error)?;
+
     let mut entries = std::pin::pin!(
         log.entries_stream(last.map_or(0, |id| id.index + 1)..)
             .await
@@ -97,6 +102,7 @@ pub async fn replay(dir: &DataDir) -> Result<ReplayResult, OpenError> {
         last = Some(entry.log_id);
     }
     writers.stop();
+
     let machine = replica.read(Machine::clone);
     Ok(ReplayResult {
         end: log_end(last, &machine),
@@ -127,6 +133,8 @@ pub async fn initialize_recovered_site(
 ) -> Result<Option<PathBuf>, OpenError> {
     let draft = dir.create_draft(&recovery.node.name)?;
     recovery.node.instance = draft.instance();
+
+    // As for any admitted node, the id is the index of the entry that adds it.
     let node_id = NodeId(machine.applied() + 1);
     let term = machine.dump().term + 1;
     let identity = Identity {
@@ -141,19 +149,23 @@ pub async fn initialize_recovered_site(
     )]);
     let membership = Membership::new(vec![BTreeSet::from([node_id])], members)
         .map_err(|e| OpenError::NotStarted(e.to_string()))?;
+
     let keyring = Keyring::open(draft.path(), Vec::new())?;
     if let Some(keys) = keys {
         keyring.adopt(keys, identity.site_id, node_id, now)?;
         keyring.set_entering(false)?;
     }
+
     let is_secure = machine.keys().stage != KeyStage::Clear && !machine.keys().undoing;
-    let authority = is_secure
-        .then(|| {
-            keyring
-                .ca()
-                .map_or_else(|| keyring.generate_ca(), |ca| Ok(ca.fingerprint()))
+    let authority = if is_secure {
+        Some(match keyring.ca() {
+            Some(ca) => ca.fingerprint(),
+            None => keyring.generate_ca()?,
         })
-        .transpose()?;
+    } else {
+        None
+    };
+
     machine.recover(
         EntryStamp {
             index: node_id.0,
@@ -163,6 +175,7 @@ pub async fn initialize_recovered_site(
         recovery,
         authority.map(|authority| authority.0),
     );
+
     if is_secure || keyring.ca().is_some() {
         let policy = Policy {
             step: machine.keys().step,
@@ -177,6 +190,7 @@ pub async fn initialize_recovered_site(
     if is_rehearsal {
         draft.make_rehearsal()?;
     }
+
     let OpenedStore {
         mut log,
         snapshots,
@@ -192,6 +206,7 @@ pub async fn initialize_recovered_site(
         last_membership: StoredMembership::new(Some(entry), membership),
     };
     let state = snapshot::encode(&machine.dump());
+
     let written = async move {
         snapshots.save(meta, || state).await?;
         log.purge(entry).await?;
@@ -201,6 +216,7 @@ pub async fn initialize_recovered_site(
         .await
         .map_err(|error| OpenError::io(dir.path(), &error))?;
     writers.stop();
+
     draft.set_identity(identity)?;
     dir.replace_with(draft)
 }

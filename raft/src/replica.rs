@@ -89,6 +89,7 @@ impl HashHistory {
             self.first = index;
             self.hashes = VecDeque::new();
         }
+
         self.hashes.push_back(hash);
         if self.hashes.len() > HASH_HISTORY_MAX {
             self.hashes.pop_front();
@@ -97,9 +98,8 @@ impl HashHistory {
     }
 
     fn at(&self, index: LogIndex) -> Option<u64> {
-        self.hashes
-            .get(usize::try_from(index.checked_sub(self.first)?).ok()?)
-            .copied()
+        let offset = usize::try_from(index.checked_sub(self.first)?).ok()?;
+        self.hashes.get(offset).copied()
     }
 }
 
@@ -233,11 +233,13 @@ impl Replica {
         self.record_hash(&machine);
         self.audit_archive.record(&machine);
         self.clock.on_snapshot(site_time(&machine));
+
         let index = machine.applied();
         self.cache_node_addresses(&machine);
         self.machine.change(|current| *current = machine);
         self.applied.send_replace(index);
         self.command_signals.notify_all();
+
         // Any part of the state may have changed. These effects make listeners read all of it
         // again.
         let _ = self.effects.send((index, Effect::SiteChanged));
@@ -251,6 +253,8 @@ impl Replica {
     pub(crate) fn apply(&self, log_id: &LogId, payload: &Payload) -> Result<Replies, CodecError> {
         let index = log_id.index;
         let term = log_id.leader_id.term;
+        // A blank entry or a membership change has no commands and no timestamp. It still advances
+        // the applied index and the running hash.
         let Payload::Normal(batch) = payload else {
             self.machine.change(|machine| {
                 let time = machine.time();
@@ -259,19 +263,23 @@ impl Replica {
             });
             return Ok(Replies::default());
         };
+
         // Decode the whole batch before its first command changes the state.
         let (batch_time, commands) = command::decode_stamped_batch(batch.0.clone())?;
         let commands = commands
             .iter()
             .map(|bytes| command::decode(bytes))
             .collect::<Result<Vec<_>, _>>()?;
-        if commands
+
+        let has_last_part = commands
             .iter()
-            .any(|command| matches!(command, LogCommand::Part(part) if part.is_last))
-        {
+            .any(|command| matches!(command, LogCommand::Part(part) if part.is_last));
+        if has_last_part {
+            // The entry is small, but the command that it completes is large.
             self.applying_large.store(true, Ordering::Relaxed);
             return run_blocking(|| self.apply_joined(log_id, batch_time, commands, &batch.0));
         }
+
         Ok(self
             .machine
             .change(|machine| self.apply_commands(machine, log_id, batch_time, commands, &batch.0)))
@@ -302,8 +310,11 @@ impl Replica {
                 *slot = command::decode(&joined)?;
             }
         }
+
         Ok(self.machine.change(|machine| {
-            completed.iter().for_each(|id| machine.end_upload(id));
+            for id in &completed {
+                machine.end_upload(id);
+            }
             self.apply_commands(machine, log_id, batch_time, commands, entry)
         }))
     }
@@ -318,6 +329,7 @@ impl Replica {
     ) -> Replies {
         let index = log_id.index;
         let term = log_id.leader_id.term;
+
         // An entry may be timestamped before a time correction and applied after it. Using its
         // timestamp would undo the correction.
         let stamp = |machine: &Machine| {
@@ -328,33 +340,22 @@ impl Replica {
             };
             EntryStamp { index, time, term }
         };
+
         let previous_time = machine.time();
         let entry_stamp = stamp(machine);
         machine.advance(entry_stamp);
-        let replies = commands.into_iter().map(|command| {
+
+        let mut replies = Vec::with_capacity(commands.len());
+        for command in commands {
+            // An earlier command of this entry may have corrected the time.
             let entry_stamp = stamp(machine);
             let ApplyResult { reply, effects } = machine.apply(entry_stamp, command);
             command_log::log_changes(machine, index, &effects);
-            if effects.contains(&Effect::NodesChanged) {
-                self.cache_node_addresses(machine);
-            }
-            for effect in effects {
-                if let Effect::SessionRenewed { node } | Effect::SessionChanged { node } = effect
-                    && let Some(session) = machine.session(node).filter(|session| session.alive)
-                {
-                    self.durable_indexes
-                        .lock()
-                        .record_renewal(node, session, index);
-                }
-                if let Effect::CommandChanged { id } = effect {
-                    self.command_signals.notify(id);
-                }
-                // Sending fails only if there are no listeners, which is not an error.
-                let _ = self.effects.send((index, effect));
-            }
-            reply
-        });
-        let replies = Replies(replies.collect());
+            self.publish_effects(machine, index, effects);
+            replies.push(reply);
+        }
+        let replies = Replies(replies);
+
         self.clock.on_applied(site_time(machine));
         self.hash_entry(machine, entry, &replies);
         self.audit_archive.record(machine);
@@ -363,7 +364,30 @@ impl Replica {
         {
             self.hourly_hash.capture(machine);
         }
+
         replies
+    }
+
+    /// Updates this node's caches from the effects of one command, and notifies the listeners.
+    fn publish_effects(&self, machine: &Machine, index: LogIndex, effects: Vec<Effect>) {
+        if effects.contains(&Effect::NodesChanged) {
+            self.cache_node_addresses(machine);
+        }
+
+        for effect in effects {
+            if let Effect::SessionRenewed { node } | Effect::SessionChanged { node } = effect
+                && let Some(session) = machine.session(node).filter(|session| session.alive)
+            {
+                self.durable_indexes
+                    .lock()
+                    .record_renewal(node, session, index);
+            }
+            if let Effect::CommandChanged { id } = effect {
+                self.command_signals.notify(id);
+            }
+            // Sending fails only if there are no listeners, which is not an error.
+            let _ = self.effects.send((index, effect));
+        }
     }
 }
 
@@ -417,6 +441,7 @@ impl<Rt> StateMachine<Rt> {
                 membership: meta.last_membership,
             };
         }
+
         Ok(Self {
             replica,
             position: Arc::new(Mutex::new(position)),
@@ -441,6 +466,7 @@ impl<Rt: AsyncRuntime> RaftStateMachine<Types<Rt>> for StateMachine<Rt> {
     {
         while let Some((Entry { log_id, payload }, responder)) = entries.try_next().await? {
             wait_while_paused::<Rt>().await;
+
             let is_large =
                 matches!(&payload, Payload::Normal(batch) if batch.0.len() >= LARGE_COMMAND_BYTES);
             let apply = || self.replica.apply(&log_id, &payload);
@@ -453,10 +479,12 @@ impl<Rt: AsyncRuntime> RaftStateMachine<Types<Rt>> for StateMachine<Rt> {
                 apply()
             };
             self.replica.applying_large.store(false, Ordering::Relaxed);
+
             let replies = replies.map_err(|error| {
                 self.replica
                     .report_newer_version(&format!("entry {}", log_id.index), &error)
             })?;
+
             {
                 let mut position = self.position.lock();
                 position.applied = Some(log_id);
@@ -464,6 +492,7 @@ impl<Rt: AsyncRuntime> RaftStateMachine<Types<Rt>> for StateMachine<Rt> {
                     position.membership = StoredMembership::new(Some(log_id), membership);
                 }
             }
+
             // Publish the index before the reply, so that a caller that has the reply can read the
             // resulting state.
             self.replica.applied.send_replace(log_id.index);
@@ -485,6 +514,7 @@ impl<Rt: AsyncRuntime> RaftStateMachine<Types<Rt>> for StateMachine<Rt> {
             last_log_id: applied,
             last_membership: membership,
         };
+
         SnapshotEncoder {
             dump: Some(Arc::new(self.replica.read(Machine::dump))),
             meta,
@@ -499,15 +529,18 @@ impl<Rt: AsyncRuntime> RaftStateMachine<Types<Rt>> for StateMachine<Rt> {
         data: Bytes,
     ) -> Result<(), io::Error> {
         self.replica.applying_large.store(true, Ordering::Relaxed);
+
         // Decode before saving: an unusable snapshot must not replace a usable one.
         let dump = run_blocking(|| snapshot::decode(&data)).map_err(|error| {
             self.replica
                 .report_newer_version("the leader's snapshot", &error)
         })?;
         self.snapshots.save(meta.clone(), move || data).await?;
+
         self.replica
             .replace(run_blocking(|| Machine::restore(dump)));
         self.replica.applying_large.store(false, Ordering::Relaxed);
+
         *self.position.lock() = AppliedPosition {
             applied: meta.last_log_id,
             membership: meta.last_membership.clone(),
@@ -534,6 +567,7 @@ async fn wait_while_paused<Rt: AsyncRuntime>() {
         );
         Some(path)
     });
+
     while FILE.as_ref().is_some_and(|file| file.exists()) {
         Rt::sleep(PAUSE_POLL_INTERVAL).await;
     }
@@ -555,6 +589,7 @@ impl<Rt: AsyncRuntime> RaftSnapshotBuilder<Types<Rt>> for SnapshotEncoder {
             .dump
             .take()
             .ok_or_else(|| io::Error::other("this snapshot builder has already been used"))?;
+
         let audit_archive = Arc::clone(&self.audit_archive);
         let encode = move || {
             // A restart does not replay the log before a snapshot, so its audit entries must reach
@@ -563,6 +598,7 @@ impl<Rt: AsyncRuntime> RaftSnapshotBuilder<Types<Rt>> for SnapshotEncoder {
             let _ = audit_archive.flush();
             run_low_priority(move || snapshot::encode(&dump))
         };
+
         let bytes = self.snapshots.save(self.meta.clone(), encode).await?;
         Ok(Snapshot {
             meta: self.meta.clone(),

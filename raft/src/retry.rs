@@ -33,18 +33,21 @@ impl Cluster {
         mut should_retry: impl FnMut(&ProposeError) -> bool,
     ) -> Result<ProposalOutcome, ProposeError> {
         loop {
+            // Subscribe before the attempt, so that a change of leader during it ends the delay.
             let mut changes = self.status_changes();
             let attempt_deadline = deadline.unwrap_or_else(|| Instant::now() + ATTEMPT_TIMEOUT);
-            match self.propose_borrowed(&command, attempt_deadline).await {
-                Err(error)
-                    if deadline.is_none_or(|deadline| Instant::now() + RETRY_DELAY < deadline)
-                        && should_retry(&error) =>
-                {
-                    tracing::debug!(target: LOG_TARGET, %error, "retrying a proposal");
-                    let _ = timeout(RETRY_DELAY, changes.changed()).await;
-                }
-                outcome => return outcome,
+            let error = match self.propose_borrowed(&command, attempt_deadline).await {
+                Ok(outcome) => return Ok(outcome),
+                Err(error) => error,
+            };
+
+            let has_time = deadline.is_none_or(|deadline| Instant::now() + RETRY_DELAY < deadline);
+            if !has_time || !should_retry(&error) {
+                return Err(error);
             }
+
+            tracing::debug!(target: LOG_TARGET, %error, "retrying a proposal");
+            let _ = timeout(RETRY_DELAY, changes.changed()).await;
         }
     }
 }

@@ -47,6 +47,7 @@ pub async fn detect_rollback<Rt: AsyncRuntime>(
     if reached.is_ok() {
         return None;
     }
+
     let metrics = raft.metrics().borrow_watched().clone();
     // A Raft core that has not published an index yet is still starting on a busy host. An emptied
     // log is detected when it is opened.
@@ -84,6 +85,7 @@ impl DurableIndexes {
             };
         }
         renewals.entries.push_back(entry);
+
         // Keep as many renewals as fit into one lease, given that nodes renew slightly early in
         // order to share a log entry. Keep three more: one that was brought forward for the same
         // reason, and one in flight at each end of the lease.
@@ -94,12 +96,12 @@ impl DurableIndexes {
             .as_millis()
             .max(1);
         let renewals_per_lease = session.terms.lease.as_millis().div_ceil(interval_ms);
+
         let first = renewals.entries.front().copied().unwrap_or_default();
-        if renewals.entries.len()
-            > usize::try_from(renewals_per_lease)
-                .unwrap_or(usize::MAX)
-                .saturating_add(3)
-        {
+        let entries_max = usize::try_from(renewals_per_lease)
+            .unwrap_or(usize::MAX)
+            .saturating_add(3);
+        if renewals.entries.len() > entries_max {
             renewals.entries.pop_front();
             renewals.starts_at_opening = false;
             renewals.durable_index = renewals.durable_index.max(first);

@@ -49,6 +49,8 @@ impl SharedState {
         {
             return change(&mut machine);
         }
+
+        // A reader is slow. It keeps the current state, and the change goes to a copy.
         let copy = Arc::new(RwLock::new(run_blocking(|| {
             current.read_recursive().clone()
         })));

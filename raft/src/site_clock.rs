@@ -137,9 +137,11 @@ impl SiteTimeTracker {
         if log.corrections < self.log.corrections {
             return;
         }
+
         let skip = log.time.saturating_since(self.log.time);
         let is_skip = self.log.time != Timestamp(0) && skip > STEP_MAX;
         let skipped = is_skip.then(|| (log.time, self.undoable_skip().saturating_add(skip)));
+
         if log.corrections > self.log.corrections {
             // A jump that was accepted without a wait can be undone, like the skip at the start.
             self.recent_skip = skipped.filter(|_| self.is_starting(now));
@@ -155,6 +157,7 @@ impl SiteTimeTracker {
         } else if is_skip {
             self.recent_skip = skipped;
         }
+
         self.log = log;
         self.keep_up_with_log(now);
     }
@@ -188,15 +191,19 @@ impl SiteTimeTracker {
     }
 
     fn on_comparison(&mut self, now: Moment, comparison: ClockComparison) {
-        let peer = comparison
-            .leader
-            .or(comparison.peer.filter(|_| self.site.is_none()));
+        // The leader's site time counts at any time. That of another peer counts only until this
+        // node has a site time.
+        let peer = match comparison.leader {
+            None if self.site.is_none() => comparison.peer,
+            leader => leader,
+        };
+
         // A running node learns of a correction only from the log, so that its clock and its stored
         // timers move together.
         let known = self.log.corrections;
-        if let Some(peer) = peer.filter(|peer| {
-            peer.corrections == known || (peer.corrections > known && self.site.is_none())
-        }) {
+        if let Some(peer) = peer
+            && (peer.corrections == known || (peer.corrections > known && self.site.is_none()))
+        {
             self.start_window_end
                 .get_or_insert(now.saturating_add(comparison.start_window.min(START_WINDOW)));
             if peer.corrections > self.log.corrections {
@@ -210,6 +217,7 @@ impl SiteTimeTracker {
             self.is_confirmed = true;
             self.keep_up_with_log(now);
         }
+
         match (comparison.majority, comparison.median) {
             (MajorityTime::Time(majority), MajorityTime::Time(median)) => {
                 self.follow(now, majority, median)
@@ -230,38 +238,52 @@ impl SiteTimeTracker {
     /// Otherwise records a jump, and slews the site time if the clocks are only slightly behind.
     fn follow(&mut self, now: Moment, majority: Timestamp, median: Timestamp) {
         self.uses_own_clock = false;
-        self.start_window_end.get_or_insert(if self.is_restart {
-            now.saturating_add(START_WINDOW)
+        let start_window = if self.is_restart {
+            START_WINDOW
         } else {
-            now
-        });
+            Duration::ZERO
+        };
+        self.start_window_end
+            .get_or_insert(now.saturating_add(start_window));
+
         let site = self.site.map_or(self.log.time, |site| site.at(now));
         let is_near = |time: &Timestamp| distance(*time, site) <= STEP_MAX;
         let after_start = (!self.is_confirmed && majority > site).then_some(majority);
         let clocks = after_start.unwrap_or(median);
         let previous_clocks = self.clocks.replace(ClockReading(now, clocks));
+
         // Once the site has run in holdover, only a correction may skip ahead. It keeps the
         // remaining time of the timers.
-        if let Some(time) = [majority, median]
-            .into_iter()
-            .find(is_near)
-            .or(after_start.filter(|_| self.jump_since.is_none()))
-        {
+        let skip_to = if self.jump_since.is_none() {
+            after_start
+        } else {
+            None
+        };
+        let near = [majority, median].into_iter().find(is_near);
+        if let Some(time) = near.or(skip_to) {
             self.site = Some(ClockReading(now, time));
             self.is_confirmed = true;
             self.jump_since = None;
             return;
         }
+
+        // The clocks have jumped. It is the same jump as before if they have advanced normally
+        // since the previous comparison.
         let same_jump = previous_clocks.filter(|previous| {
             self.jump_since.is_some() && distance(previous.at(now), clocks) <= STEP_MAX
         });
         let lead = site.saturating_since(clocks);
-        let slewing = same_jump.filter(|_| lead <= SLEW_MAX);
-        let slew = slewing.map_or(Duration::ZERO, |previous| {
-            lead.min(now.saturating_since(previous.0) / SLEW_DIVISOR)
-        });
+        let slew = match same_jump {
+            Some(previous) if lead <= SLEW_MAX => {
+                lead.min(now.saturating_since(previous.0) / SLEW_DIVISOR)
+            }
+            _ => Duration::ZERO,
+        };
+        // A reading that is dated later holds the site time back by `slew`.
         self.site = Some(ClockReading(now.saturating_add(slew), site));
-        self.jump_since = same_jump.and(self.jump_since).or(Some(now));
+        if same_jump.is_none() {
+            self.jump_since = Some(now);
+        }
     }
 
     fn jump(&self, now: Moment) -> Option<ClockJump> {
@@ -278,6 +300,7 @@ impl SiteTimeTracker {
         let jump = self.jump(now)?;
         let jump_age = now.saturating_since(self.jump_since?);
         let size = distance(jump.clocks, jump.site);
+
         let is_due = if jump.clocks > jump.site && self.is_starting(now) {
             jump_age >= START_ACCEPT_AFTER
         } else if jump.clocks > jump.site {
@@ -385,7 +408,11 @@ impl SiteClock {
     /// Returns the site time to report to a peer, if the clocks have confirmed it since startup.
     pub(crate) fn confirmed_time(&self) -> Option<SiteTime> {
         let tracker = self.0.lock();
-        let site = tracker.site.filter(|_| tracker.is_confirmed)?;
+        if !tracker.is_confirmed {
+            return None;
+        }
+
+        let site = tracker.site?;
         Some(SiteTime {
             corrections: tracker.log.corrections,
             time: site.at(boot_clock()),

@@ -33,8 +33,8 @@ use openraft_rt_tokio::TokioRuntime;
 use std::io;
 use std::sync::Arc;
 
-/// From this data directory format on, log entries are stored in the journal. Below it they stay in
-/// sled, because the node may be downgraded to version 0.1, which reads only sled.
+/// From this data directory format on, log entries are stored in the log journal. Below it they
+/// stay in sled, because the node may be downgraded to version 0.1, which reads only sled.
 const JOURNAL_LEVEL: FeatureLevel = FeatureLevel::Two;
 
 /// Starts consensus with the given identity. Must be called only once. The identity is persisted
@@ -60,6 +60,7 @@ async fn start_unboxed(shared: &Arc<Shared>, identity: Identity) -> Result<(), O
         .spawn(async move { open(&shared_for_task, identity).await })
         .await;
     let member = member.map_err(|e| OpenError::NotStarted(e.to_string()))??;
+
     let raft = member.raft.clone();
     let snapshots = member.snapshots.clone();
     if shared.member.set(member).is_err() {
@@ -71,6 +72,7 @@ async fn start_unboxed(shared: &Arc<Shared>, identity: Identity) -> Result<(), O
 
     // Boxed futures have one type, so Tokio's task code is compiled once for all of them.
     handle.spawn(watch_status(Arc::downgrade(shared), raft.clone()).boxed());
+
     let enable_elections =
         lone_voter::enable_elections(Arc::downgrade(shared), raft.clone(), identity.node_id);
     let replica = shared.replica.clone();
@@ -95,6 +97,7 @@ async fn start_unboxed(shared: &Arc<Shared>, identity: Identity) -> Result<(), O
             monitor_leader.await;
         }
     });
+
     handle.spawn(compare::run(Arc::downgrade(shared)).boxed());
     handle.spawn(crate::snapshot_repair::run(snapshots, raft.clone()).boxed());
     handle.spawn(watch_recovery(Arc::downgrade(shared), raft).boxed());
@@ -115,9 +118,10 @@ impl OpenedStore {
     /// Returns how many durable entries are missing at the end of the log.
     pub(crate) async fn lost_entries(&mut self) -> io::Result<u64> {
         let in_snapshot = self.loaded.as_ref().and_then(|(meta, _)| meta.last_log_id);
-        let ends = [self.log.get_log_state().await?.last_log_id, in_snapshot]
-            .map(|last| last.map_or(0, |id| id.index + 1));
-        Ok(self.marked_end.saturating_sub(ends[0].max(ends[1])))
+        let in_log = self.log.get_log_state().await?.last_log_id;
+        let [log_end, snapshot_end] =
+            [in_log, in_snapshot].map(|last| last.map_or(0, |id| id.index + 1));
+        Ok(self.marked_end.saturating_sub(log_end.max(snapshot_end)))
     }
 
     /// Returns the number of nodes in the newest membership in the snapshot or the log.
@@ -127,6 +131,7 @@ impl OpenedStore {
         let from = meta
             .and_then(|meta| meta.last_log_id)
             .map_or(0, |id| id.index + 1);
+
         let mut entries = std::pin::pin!(self.log.entries_stream(from..).await);
         while let Some(entry) = entries.try_next().await? {
             if let Payload::Membership(membership) = &entry.payload {
@@ -144,6 +149,7 @@ impl OpenedStore {
         if lost == 0 {
             return Ok(());
         }
+
         if self.node_count().await.map_err(io_error)? <= 1 {
             return Err(OpenError::LogTruncated {
                 path: dir.path().into(),
@@ -189,11 +195,13 @@ async fn open(shared: &Arc<Shared>, identity: Identity) -> Result<RunningMember,
         writers,
         ..
     } = opened;
+
     if shared.dir.identity() == Some(identity) {
         shared.clock.on_restart();
     } else {
         shared.dir.set_identity(identity)?;
     }
+
     let options = &shared.options;
     let machine = StateMachine::new(shared.replica.clone(), snapshots.clone(), loaded);
     // The checksum was valid, so a snapshot that cannot be decoded was written by a newer version.
@@ -202,6 +210,7 @@ async fn open(shared: &Arc<Shared>, identity: Identity) -> Result<RunningMember,
         detail: format!("the snapshot: {e}"),
     };
     let machine = machine.map_err(newer_version_error)?;
+
     let config = config(
         options.timing,
         options.snapshot_every,
@@ -212,6 +221,7 @@ async fn open(shared: &Arc<Shared>, identity: Identity) -> Result<RunningMember,
         enable_elect: false,
         ..(*config).clone()
     });
+
     let raft = Raft::new(
         identity.node_id,
         config,
@@ -250,11 +260,13 @@ pub(crate) fn open_store(
     let io_error = |error: io::Error| store_error(dir, &error);
     let sled = SledDisk::open(&dir.path().join("log")).map_err(io_error)?;
     check_log_instance(dir, &sled)?;
+    // A directory that has reached the level moves its entries from sled to the log journal here.
     let disk: Arc<dyn Disk> = if dir.level() < JOURNAL_LEVEL {
         Arc::new(sled)
     } else {
         Arc::new(JournaledDisk::open(sled, &dir.path().join("entries")).map_err(io_error)?)
     };
+
     let faults_for_callback = faults.clone();
     let on_error =
         move |error: &io::Error| faults_for_callback.report_io("the log cannot be written", error);
@@ -265,6 +277,7 @@ pub(crate) fn open_store(
     let writer = Arc::new(WriterThread::start(timed, on_error).map_err(io_error)?);
     let shared_writer: Arc<dyn Writer> = writer.clone();
     let (log, snapshot) = LogStore::open(disk, shared_writer.clone()).map_err(io_error)?;
+
     let faults_for_callback = faults.clone();
     let on_error = move |error: &io::Error| {
         faults_for_callback.report_io("a snapshot cannot be written", error)
@@ -273,6 +286,7 @@ pub(crate) fn open_store(
         Arc::new(SnapshotDir::open(&dir.path().join("snapshot"), on_error).map_err(io_error)?);
     let (snapshots, loaded) =
         Snapshots::open(files.clone(), shared_writer, snapshot).map_err(io_error)?;
+
     Ok(OpenedStore {
         log,
         snapshots,
@@ -329,6 +343,7 @@ async fn watch_status(shared: std::sync::Weak<Shared>, raft: Raft) {
         let Some(shared) = shared.upgrade() else {
             return;
         };
+
         match &state {
             // A Raft core that panics exits without publishing an error.
             Ok(()) if ended => shared
@@ -342,6 +357,7 @@ async fn watch_status(shared: std::sync::Weak<Shared>, raft: Raft) {
         }
         shared.publish_status();
         drop(shared);
+
         if ended {
             return;
         }

@@ -50,12 +50,14 @@ impl HourlyStateHash {
         let Some((index, dump)) = self.pending.lock().take() else {
             return;
         };
+
         let digest = move || {
             let mut hasher = Sha256::new();
             snapshot::write(&dump, &mut |piece: &[u8]| hasher.update(piece));
             hasher.finalize()
         };
         let hash = truncate_hash(&run_blocking(|| run_low_priority(digest)).into());
+
         *self.latest.lock() = Some(v1::WholeState {
             index,
             hash,

@@ -66,6 +66,7 @@ impl RaftStatus {
     /// Replaces this status, and returns whether more than the progress of the log has changed. On
     /// a follower, openraft signals every message from the leader as a change.
     pub(crate) fn update(&mut self, next: Self) -> bool {
+        // The previous status takes the new progress, so that only the other fields can differ.
         let Self {
             last_log,
             applied,
@@ -96,6 +97,7 @@ impl RaftStatus {
             [only] => only.iter().copied().collect(),
             _ => membership.voter_ids().collect(),
         };
+
         Self {
             node_id: Some(server.id),
             role: role(server.state),

@@ -77,6 +77,7 @@ impl<Q: Send + 'static, A: Send + 'static> Batcher<Q, A> {
         {
             return queue.clone();
         }
+
         let (queue, receiver) = mpsc::channel(QUEUE_LEN_MAX);
         runtime.spawn(run(address.to_owned(), receiver, self.limits, call));
         *current = Some((address.to_owned(), queue.clone()));
@@ -96,13 +97,17 @@ async fn run<Q, A, F>(
 {
     let in_flight = Arc::new(Semaphore::new(limits.calls_max));
     loop {
+        // Take the slot first. The requests that arrive during this wait form the batch.
         let Ok(permit) = in_flight.clone().acquire_owned().await else {
             return;
         };
+
         let mut batch: Vec<Waiting<Q, A>> = vec![];
         if queue.recv_many(&mut batch, limits.requests_max).await == 0 {
             return;
         }
+
+        // Requests whose callers have stopped waiting are not sent.
         batch.retain(|(_, reply)| !reply.is_closed());
         if !batch.is_empty() {
             let (requests, replies): (Vec<Q>, Vec<oneshot::Sender<A>>) = batch.into_iter().unzip();
@@ -124,6 +129,7 @@ async fn finish<A>(
         () = all_closed(&mut replies) => return,
     };
     drop(permit);
+
     for (reply, response) in replies.into_iter().zip(responses) {
         // Sending fails only if the caller has stopped waiting.
         let _ = reply.send(response);

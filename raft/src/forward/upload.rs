@@ -27,17 +27,20 @@ impl Cluster {
     ) -> Result<ProposalOutcome, ProposeError> {
         let parts = run_blocking(|| uploads::split(command))
             .map_err(|error| ProposeError::Malformed(error.to_string()))?;
+
         for attempt in 0..ATTEMPTS_MAX {
             for part in &parts {
                 // After a rejection, this node's state may still show parts that have been removed.
-                if attempt == 0
+                let is_stored = attempt == 0
                     && !part.is_last
-                    && part.offset < self.read(|machine| machine.uploaded_bytes(&part.id))
-                {
+                    && part.offset < self.read(|machine| machine.uploaded_bytes(&part.id));
+                if is_stored {
                     continue;
                 }
+
                 let outcome = self.propose_part(part, Instant::now() + timeout).await?;
                 match &outcome.reply {
+                    // The earlier parts have been removed, so the upload starts again.
                     Err(rejection) if *rejection == parts_missing() => break,
                     _ if part.is_last => return Ok(outcome),
                     Err(_) => return Err(ProposeError::Overloaded),
@@ -45,6 +48,7 @@ impl Cluster {
                 }
             }
         }
+
         Err(ProposeError::Overloaded)
     }
 
@@ -57,6 +61,7 @@ impl Cluster {
         if part.is_last {
             return self.propose_encoded(encoded, false, deadline).await;
         }
+
         let _turn = timeout_at(deadline, self.shared.batchers.part_turn.lock())
             .await
             .map_err(|_| ProposeError::Overloaded)?;

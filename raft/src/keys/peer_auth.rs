@@ -63,6 +63,7 @@ impl Cluster {
         if UNAUTHENTICATED_CALLS.contains(&path) {
             return Ok(());
         }
+
         self.authorize_connection(connection)
             .map_err(|(code, reason)| to_status(code, reason))?;
         // Raft calls are exempt from key pinning: this node's member list may be stale, and only
@@ -73,6 +74,7 @@ impl Cluster {
                 "the site is rotating its CA, and the caller's key is not registered",
             ));
         }
+
         if connection.mark_as_peer() {
             self.shared
                 .peer_auth
@@ -132,20 +134,19 @@ impl Cluster {
     /// # Errors
     /// Fails if the caller's key is not registered, or if this node has no keys.
     pub fn keys_for(&self, connection: &ConnectionInfo) -> Result<v1::SiteKeys, ClusterError> {
-        if !connection.key.is_some_and(|key| {
+        let is_registered = connection.key.is_some_and(|key| {
             self.read(|machine| {
-                machine
-                    .keys()
-                    .node_keys
-                    .values()
-                    .any(|pinned_key| *pinned_key == key.0)
+                let node_keys = &machine.keys().node_keys;
+                node_keys.values().any(|pinned_key| *pinned_key == key.0)
             })
-        }) {
+        });
+        if !is_registered {
             return Err(ClusterError::Remote {
                 code: ErrorCode::MembersOnly,
                 message: "the caller's key is not registered for any node".into(),
             });
         }
+
         Ok(self.keyring().export_site_keys()?)
     }
 
@@ -177,6 +178,7 @@ impl Cluster {
             }
         });
         *self.shared.peer_auth.member_list.write() = member_list;
+
         self.shared
             .peer_auth
             .connections
@@ -208,10 +210,11 @@ impl Cluster {
         else {
             return true;
         };
-        pinned.get(id).map_or_else(
-            || member_list.members.contains(id),
-            |pinned_key| connection.key.is_some_and(|key| key.0 == *pinned_key),
-        )
+
+        match pinned.get(id) {
+            Some(pinned_key) => connection.key.is_some_and(|key| key.0 == *pinned_key),
+            None => member_list.members.contains(id),
+        }
     }
 
     fn check_member(&self, connection: &ConnectionInfo) -> Result<(), (ErrorCode, &'static str)> {

@@ -12,7 +12,6 @@ use crate::network::pool::Lane;
 use crate::run_blocking;
 use futures::future::{BoxFuture, join_all};
 use labkeeper_keys::{FOLDER, Fingerprint, KeyError, Policy, Route};
-use labkeeper_machine::Machine;
 use labkeeper_machine::cluster::keys::{KeyCommand, KeyStage};
 use labkeeper_model::{ErrorCode, NodeId};
 use labkeeper_proto::v1;
@@ -59,6 +58,7 @@ impl Cluster {
                 "cannot record whether the site requires authentication",
                 || async { self.record_auth_required() },
             );
+
             tokio::join!(
                 refresh_members,
                 keep_connections_open,
@@ -79,22 +79,23 @@ impl Cluster {
     /// Fails if the keys are missing. The node must not run then, because it could authenticate
     /// neither nodes nor users.
     pub fn check_has_own_keys(&self) -> Result<(), KeyError> {
-        let Some(me) = self.identity().filter(|_| self.keyring().ca().is_none()) else {
+        let Some(me) = self.identity() else {
             return Ok(());
         };
+        if self.keyring().ca().is_some() {
+            return Ok(());
+        }
+
         // A node that joined after `cluster secure --undo` has no keys, but it replays entries from
         // before it was a member.
-        let is_needed = |machine: &Machine| {
-            machine.keys().is_secured() && machine.nodes().contains_key(&me.node_id)
-        };
         let needed = self.read(|machine| {
-            machine
-                .keys()
-                .authorities
-                .first()
-                .copied()
-                .filter(|_| is_needed(machine))
+            if machine.keys().is_secured() && machine.nodes().contains_key(&me.node_id) {
+                machine.keys().authorities.first().copied()
+            } else {
+                None
+            }
         });
+
         // A single-node site is secured in one step. At that moment the node holds the CA, but does
         // not use it yet.
         if needed.is_some_and(|authority| !self.keyring().has_ca_key(Fingerprint(authority))) {
@@ -122,28 +123,31 @@ impl Cluster {
         if let Err(error) = self.check_has_own_keys() {
             self.report_fatal(error.code, &error.message);
         }
-        let Some(me) = self.identity().filter(|_| self.is_recovered()) else {
+
+        let Some(me) = self.identity() else {
             return Ok(());
         };
-        match self.read(|machine| {
-            machine
-                .nodes()
-                .contains_key(&me.node_id)
-                .then(|| machine.requires_auth())
-        }) {
-            Some(is_auth_required) if is_auth_required != self.was_auth_required() => {
-                Ok(run_blocking(|| {
-                    self.shared.dir.set_auth_required(is_auth_required)
-                })?)
-            }
-            _ => Ok(()),
+        if !self.is_recovered() {
+            return Ok(());
         }
+
+        let in_state = self.read(|machine| {
+            let is_member = machine.nodes().contains_key(&me.node_id);
+            is_member.then(|| machine.requires_auth())
+        });
+        if let Some(is_auth_required) = in_state
+            && is_auth_required != self.was_auth_required()
+        {
+            run_blocking(|| self.shared.dir.set_auth_required(is_auth_required))?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn sync_keys(&self) -> Result<(), ClusterError> {
-        let (Some(me), keyring) = (self.identity(), self.keyring()) else {
+        let Some(me) = self.identity() else {
             return Ok(());
         };
+        let keyring = self.keyring();
         let node = me.node_id;
         let current = self.read(|machine| {
             machine
@@ -154,18 +158,21 @@ impl Cluster {
         let Some((keys, is_auth_required)) = current else {
             return Ok(());
         };
+
         if keyring.is_entering() && (node != FIRST_NODE_ID || is_auth_required) {
             run_blocking(|| keyring.set_entering(false))?;
         }
         if !keyring.is_entering() {
             keyring.end_setup();
         }
+
         // Either the log is being replayed, or there is nothing to do.
         if keys.step < keyring.step()
             || keys.step == keyring.step() && !keys.awaited.contains(&node)
         {
             return Ok(());
         }
+
         if keys.stage != KeyStage::Clear {
             let key = run_blocking(|| keyring.persist_key())?.0;
             match keys.node_keys.get(&node) {
@@ -183,6 +190,7 @@ impl Cluster {
                 }
             }
         }
+
         if keys.step > keyring.step() {
             let authorities: Vec<_> = keys.authorities.into_iter().map(Fingerprint).collect();
             self.fetch_cas(&authorities).await?;
@@ -199,6 +207,7 @@ impl Cluster {
             let authority = keyring.ca().map(|ca| ca.fingerprint().to_string());
             tracing::info!(stage = keys.stage.as_str(), key = %keyring.key(), authority, "updated this node's keys to match the site's");
         }
+
         self.propose_key_command(KeyCommand::StepReached {
             node,
             step: keys.step,
@@ -217,6 +226,7 @@ impl Cluster {
             else {
                 break;
             };
+
             let mut peer = self.peer_unpooled(
                 &address,
                 &Route::Tls(keyring.client_tls_for_ca(authorities[0])),
@@ -251,9 +261,11 @@ impl Cluster {
             run_blocking(|| keyring.renew(now))?;
             tracing::info!("this node has renewed its certificate");
         }
-        Ok(keyring
-            .external_certificate()
-            .map_or(Ok(()), |certificate| run_blocking(|| certificate.reload()))?)
+
+        if let Some(certificate) = keyring.external_certificate() {
+            run_blocking(|| certificate.reload())?;
+        }
+        Ok(())
     }
 
     /// Keeps the heartbeat connections to all other nodes open. Followers do not otherwise use them
@@ -262,6 +274,7 @@ impl Cluster {
         if self.keyring().ca().is_none() {
             return;
         }
+
         let others = self.other_nodes();
         let ip = |address: &str| address.parse().ok().map(|address: SocketAddr| address.ip());
         self.keyring().set_members(
@@ -270,6 +283,7 @@ impl Cluster {
                 .map(|(id, address)| (*id, ip(address)))
                 .collect(),
         );
+
         let pings = others.iter().map(|(_, address)| async move {
             let mut peer = self.peer_on(address, Lane::Heartbeat)?;
             // This RPC has the smallest response, and its handler does not read the state.
@@ -313,10 +327,14 @@ async fn run_periodically<F: Future<Output = Result<(), ClusterError>>>(
     let mut logged_code = None;
     loop {
         match work().await {
-            Ok(()) => (last_success, logged_code) = (Instant::now(), None),
+            Ok(()) => {
+                last_success = Instant::now();
+                logged_code = None;
+            }
             Err(error) if last_success.elapsed() > WARN_AFTER => {
                 let code = error.code();
-                if logged_code.replace(code) != Some(code) {
+                if logged_code != Some(code) {
+                    logged_code = Some(code);
                     tracing::warn!(%code, %error, "{warning}; {}", code.remedy());
                 }
                 sleep(MAINTENANCE_INTERVAL).await;

@@ -24,6 +24,7 @@ impl Cluster {
     /// a site.
     pub async fn seed_with_a_site(&self) -> Option<String> {
         self.refuse_in_rehearsal().ok()?;
+
         for seed in &self.shared.options.seeds {
             let Ok(mut peer) = self.peer(seed) else {
                 continue;
@@ -34,9 +35,10 @@ impl Cluster {
                 peer.get_node_state(v1::GetNodeStateRequest {}),
             )
             .await;
-            if state.is_ok_and(|state| {
+            let is_other_member = state.is_ok_and(|state| {
                 !state.site_id.is_empty() && state.instance != uuid_text(self.instance())
-            }) {
+            });
+            if is_other_member {
                 return Some(seed.clone());
             }
         }
@@ -62,12 +64,10 @@ impl Cluster {
         else {
             return;
         };
+
         // A node that treats this one as unauthenticated does not report its id.
-        if ![0, me.node_id.0].contains(&state.node_id)
-            && self
-                .address_of(NodeId(state.node_id))
-                .is_none_or(|address| address != seed)
-        {
+        let is_other_member = state.node_id != 0 && state.node_id != me.node_id.0;
+        if is_other_member && self.address_of(NodeId(state.node_id)).as_deref() != Some(seed) {
             tracing::info!(
                 node = state.node_id,
                 seed,
@@ -75,6 +75,7 @@ impl Cluster {
             );
             self.shared.addresses.insert(NodeId(state.node_id), seed);
         }
+
         self.check_for_removal(&state);
     }
 
@@ -86,6 +87,7 @@ impl Cluster {
         else {
             return;
         };
+
         // A node's id is the index of the entry that admitted it. A peer that has applied that
         // entry and does not list the node has applied its removal.
         let has_applied_admission =

@@ -88,6 +88,7 @@ impl Cluster {
     ) -> Result<Identity, ClusterError> {
         self.refuse_in_rehearsal()?;
         let _guard = self.shared.setup_lock.lock().await;
+
         let identity = self.request_admission(to, code, &node).await?;
         if self.shared.member.get().is_none() {
             start::start(&self.shared, identity).await?;
@@ -96,6 +97,7 @@ impl Cluster {
         progress(JoinStage::Admitted {
             node_id: identity.node_id,
         });
+
         let mut peer = self.peer(to)?;
         let request = v1::PromoteRequest {
             node_id: identity.node_id.0,
@@ -108,6 +110,7 @@ impl Cluster {
                 async move { peer.promote(request).await },
             );
         let mut promoted = std::pin::pin!(promoted);
+        // Report the learner stage if it begins before the promotion returns.
         let promoted = tokio::select! {
             promoted = &mut promoted => promoted?,
             () = self.wait_for_status(|status, me| status.learners.contains(&me)) => {
@@ -115,6 +118,7 @@ impl Cluster {
                 promoted.await?
             }
         };
+
         let member = self.wait_for_status(|status, me| {
             status.voters.contains(&me) || promoted.learner && status.learners.contains(&me)
         });
@@ -126,11 +130,14 @@ impl Cluster {
         timeout(CATCH_UP_TIMEOUT, self.wait_until_recovered())
             .await
             .map_err(|_| ClusterError::TimedOut("catching up"))?;
+
         if self.keyring().is_entering() {
             run_blocking(|| self.keyring().set_entering(false))?;
         }
         self.keyring().end_setup();
-        progress(if self.status().voters.contains(&identity.node_id) {
+
+        let is_voter = self.status().voters.contains(&identity.node_id);
+        progress(if is_voter {
             JoinStage::Voter
         } else {
             JoinStage::Standby
@@ -175,6 +182,7 @@ impl Cluster {
             Some(code) => self.connect_to_issuer(code, to).await?,
             None => self.peer(to)?,
         };
+
         let state = call_with_timeout(
             to,
             STEP_TIMEOUT,
@@ -187,6 +195,7 @@ impl Cluster {
                 message: format!("{to} does not belong to a cluster"),
             });
         }
+
         if let Some(identity) = self.identity() {
             let is_same_site = state.site_id == uuid_text(identity.site_id);
             return if is_same_site {
@@ -197,6 +206,7 @@ impl Cluster {
                 })
             };
         }
+
         let request = v1::AdmitRequest {
             name: node.name.to_string(),
             instance: uuid_text(node.instance),
@@ -207,10 +217,12 @@ impl Cluster {
             code: code.map(|code| code.secret().to_vec()).unwrap_or_default(),
         };
         let admission = call_with_timeout(to, STEP_TIMEOUT, peer.admit(request)).await?;
+
         // The site has admitted this node, so this version supports the site's feature level.
         self.shared
             .dir
             .raise_format(FeatureLevel::from_number(admission.level).unwrap_or_default())?;
+
         let invalid_response =
             |e: labkeeper_proto::convert::ConvertError| ClusterError::Unreachable {
                 address: to.to_owned(),
@@ -220,6 +232,7 @@ impl Cluster {
             node_id: NodeId(admission.node_id),
             site_id: uuid_parse("site_id", &admission.site_id).map_err(invalid_response)?,
         };
+
         if code.is_some() {
             run_blocking(|| {
                 self.keyring().adopt(
@@ -230,6 +243,7 @@ impl Cluster {
                 )
             })?;
         }
+
         Ok(me)
     }
 
@@ -243,12 +257,9 @@ impl Cluster {
         run_blocking(|| self.keyring().persist_key())?;
         let mut peer =
             self.peer_unpooled(to, &Route::Tls(self.keyring().client_tls_for_join(code)))?;
-        let problem = match timeout(
-            STEP_TIMEOUT,
-            peer.get_node_state(v1::GetNodeStateRequest {}),
-        )
-        .await
-        {
+
+        let call = peer.get_node_state(v1::GetNodeStateRequest {});
+        let problem = match timeout(STEP_TIMEOUT, call).await {
             Ok(Err(status)) if is_untrusted(&status) => {
                 "does not have the keys of the site that issued the join code"
             }
@@ -269,6 +280,7 @@ impl Cluster {
             }
             _ => return Ok(peer),
         };
+
         Err(ClusterError::Remote {
             code: ErrorCode::JoinCodeOfOther,
             message: format!("{to} {problem}"),
@@ -298,6 +310,7 @@ impl Cluster {
     ) -> Result<(Identity, FeatureLevel), ClusterError> {
         self.refuse_in_rehearsal()?;
         let site_id = self.member()?.identity.site_id;
+
         if ticket.is_some() || self.keyring().step() > 0 {
             // Catch up first, because the join code may be very recent. A request without a valid
             // code causes no outgoing call and no log entry.
@@ -305,9 +318,11 @@ impl Cluster {
             self.read(|machine| machine.check_ticket(&node, ticket))
                 .map_err(ClusterError::Rejected)?;
         }
+
         // The node has no certificate yet, so it is contacted without TLS. The request contains no
         // information.
         self.verify_address(&node, &Route::Plaintext).await?;
+
         // Cap the level at the site's, because every node must be able to decode the entry. If the
         // site's level has been raised in the meantime, the state machine rejects the entry, and
         // the node retries.
@@ -320,6 +335,7 @@ impl Cluster {
             }),
             None => LogCommand::AdmitNode { node, level },
         };
+
         match self.commit_command(admission).await? {
             Reply::Node(node_id) => Ok((Identity { node_id, site_id }, level)),
             other => Err(ProposeError::Malformed(format!(
@@ -346,6 +362,7 @@ impl Cluster {
     async fn promote_unboxed(&self, id: NodeId, grpc: &str) -> Result<bool, ClusterError> {
         self.refuse_in_rehearsal()?;
         self.require_leader()?;
+
         let registered = self
             .read(|machine| machine.nodes().get(&id).cloned())
             .ok_or(ClusterError::Removed(id))?;
@@ -353,6 +370,7 @@ impl Cluster {
             grpc: grpc.to_owned(),
             ..registered.clone()
         };
+
         // Verify the address again, because the leader may be on a different network than the node
         // that handled the admission.
         self.verify_address(&node, &Route::Node(self.keyring().clone()))
@@ -361,12 +379,15 @@ impl Cluster {
             self.commit_command(LogCommand::UpdateNode { id, node })
                 .await?;
         }
+
         let status = self.status();
         if !status.voters.contains(&id) && !status.learners.contains(&id) {
             self.add_learner(id, grpc).await?;
         }
+
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         let mut ready_since = None;
+        // The reconciler makes the change. This loop only waits for it.
         loop {
             let view = self
                 .membership_view(self.require_leader()?)
@@ -382,6 +403,7 @@ impl Cluster {
                     return Ok(false);
                 }
             }
+
             if Instant::now() > deadline {
                 return Err(ClusterError::TimedOut("catching up"));
             }
@@ -401,6 +423,7 @@ impl Cluster {
             address: node.grpc.clone(),
             cause,
         };
+
         let mut peer = self
             .peer_unpooled(&node.grpc, route)
             .map_err(|error| not_at_address(error.to_string()))?;
@@ -416,6 +439,7 @@ impl Cluster {
             }
             other => not_at_address(other.to_string()),
         })?;
+
         let is_same_node = if state.instance.is_empty() {
             state.name == node.name.as_str()
         } else {

@@ -44,6 +44,7 @@ impl Cluster {
         let view = self
             .membership_view(member)
             .ok_or(ClusterError::NotLeader { leader: None })?;
+
         if view.site.contains(&id) {
             let others: NodeSet = view
                 .site
@@ -61,19 +62,17 @@ impl Cluster {
             if view.voters_of(&others).is_empty() {
                 return Err(ClusterError::LastVoter);
             }
+
             self.commit_command(
                 Operation::RemoveNode { id }.into_command(RequestOrigin::new(actor.to_owned(), "")),
             )
             .await?;
-        } else if !view
-            .voter_sets
-            .iter()
-            .flatten()
-            .chain(&view.learners)
-            .any(|member| *member == id)
+        } else if !view.learners.contains(&id)
+            && !view.voter_sets.iter().any(|voters| voters.contains(&id))
         {
             return Err(ClusterError::UnknownNode(id));
         }
+
         let removal = async {
             // Watch the metrics that the membership view is built from. The Raft core publishes
             // them last, so the next caller also sees the node as removed.
@@ -94,6 +93,7 @@ impl Cluster {
                 }
             }
         };
+
         tokio::select! {
             () = removal => Ok(()),
             () = self.wait_for_confirmed_removal(member.identity, actor), if id == member.identity.node_id => Ok(()),
@@ -109,6 +109,7 @@ impl Cluster {
             let Ok(mut peer) = self.peer(&address) else {
                 return false;
             };
+
             // A node of another site may have taken over the address, and that site may use the
             // same node id.
             let state = call_with_timeout(
@@ -120,6 +121,7 @@ impl Cluster {
             if !state.is_ok_and(|state| state.site_id == uuid_text(me.site_id)) {
                 return false;
             }
+
             let request = v1::RemoveRequest {
                 node_id: me.node_id.0,
                 actor: actor.to_owned(),
@@ -134,12 +136,11 @@ impl Cluster {
                 ),
             }
         };
+
         loop {
             sleep(CONFIRM_INTERVAL).await;
-            if join_all(self.other_nodes().into_iter().map(confirms))
-                .await
-                .contains(&true)
-            {
+            let confirmations = join_all(self.other_nodes().into_iter().map(confirms)).await;
+            if confirmations.contains(&true) {
                 return;
             }
         }
@@ -151,9 +152,11 @@ impl Cluster {
         if let Some(to) = self.most_up_to_date_voter() {
             return self.transfer(to).await.map(drop);
         }
+
         let Some((to, node)) = self.learner_to_take_vote() else {
             return Ok(());
         };
+
         // The learner may have died within the last second. Once the change has begun, this node
         // cannot lead without it.
         self.verify_address(&node, &Route::Node(self.keyring().clone()))
@@ -165,11 +168,12 @@ impl Cluster {
     /// Returns a learner that can keep control after this leader has stopped. A node that is
     /// stopping too has ended its session.
     fn learner_to_take_vote(&self) -> Option<(NodeId, NodeInfo)> {
+        let member = self.require_leader().ok()?;
         // After a fatal fault, this node's log and state cannot be trusted.
-        let member = self
-            .require_leader()
-            .ok()
-            .filter(|_| self.fault().is_none())?;
+        if self.fault().is_some() {
+            return None;
+        }
+
         let view = self.membership_view(member)?;
         self.read(|machine| {
             view.learners
@@ -200,15 +204,18 @@ impl Cluster {
         if to == member.identity.node_id {
             return Ok(status.term);
         }
+
         if !status.voters.contains(&to) {
             self.swap_vote_with_learner(to).await?;
         }
+
         member
             .raft
             .trigger()
             .transfer_leader(to)
             .await
             .map_err(|_| ProposeError::Stopped(self.stop_reason()))?;
+
         // The target may need to catch up and then win an election. Three times the longest
         // election timeout covers both.
         let moved = timeout(

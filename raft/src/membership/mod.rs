@@ -57,6 +57,7 @@ impl Cluster {
                 message,
             });
         }
+
         self.initialize_site(node, false).await
     }
 
@@ -78,6 +79,9 @@ impl Cluster {
         {
             return Err(ClusterError::AlreadyInitialised);
         }
+
+        // An earlier call may have initialized the site and then failed. It can be continued until
+        // authentication has been enabled.
         let identity = match (self.initialize_site(node, true).await, self.identity()) {
             (Err(ClusterError::AlreadyInitialised), Some(identity))
                 if !self.read(Machine::requires_auth) =>
@@ -86,6 +90,7 @@ impl Cluster {
             }
             (result, _) => result?,
         };
+
         self.secure(actor).await?;
         // Activate the keys before the caller can invite another node, which copies them.
         self.sync_keys().await?;
@@ -100,6 +105,7 @@ impl Cluster {
         if self.read(|machine| machine.site_id().is_some()) {
             return Err(ClusterError::AlreadyInitialised);
         }
+
         let identity = match self.identity() {
             None => Identity {
                 node_id: FIRST_NODE_ID,
@@ -108,6 +114,7 @@ impl Cluster {
             Some(identity) if identity.node_id == FIRST_NODE_ID => identity,
             Some(_) => return Err(ClusterError::AlreadyInitialised),
         };
+
         self.shared.dir.raise_format(self.shared.options.level)?;
         if self.shared.member.get().is_none() {
             if with_keys {
@@ -116,6 +123,7 @@ impl Cluster {
             start::start(&self.shared, identity).await?;
         }
         self.shared.addresses.announce(&node.grpc);
+
         let raft = &self.member()?.raft;
         let stopped = |_| ProposeError::Stopped(self.stop_reason());
         if !raft.is_initialized().await.map_err(stopped)? {
@@ -129,12 +137,16 @@ impl Cluster {
                 .await
                 .map_err(|e| ProposeError::Stopped(e.to_string()))?;
         }
+
         timeout(STEP_TIMEOUT, self.wait_until_recovered())
             .await
             .map_err(|_| ClusterError::TimedOut("initializing the site"))?;
+        // The log may contain the initialization from before a crash, which has only been applied
+        // by this point.
         if self.read(|machine| machine.site_id().is_some()) {
             return Err(ClusterError::AlreadyInitialised);
         }
+
         self.commit_command(LogCommand::InitializeSite {
             site_id: identity.site_id,
             node,
@@ -156,6 +168,7 @@ impl Cluster {
         timeout(STEP_TIMEOUT, self.wait_until_recovered())
             .await
             .map_err(|_| ClusterError::TimedOut("catching up"))?;
+
         let registered = self.read(|machine| machine.nodes().get(&id).cloned());
         // Keep the recorded `driver_digests`. They are reported separately whenever they change.
         let node = NodeInfo {
@@ -165,6 +178,7 @@ impl Cluster {
                 .unwrap_or_default(),
             ..node
         };
+
         if registered.as_ref() != Some(&node) {
             self.commit_command(LogCommand::UpdateNode { id, node })
                 .await?;

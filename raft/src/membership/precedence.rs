@@ -56,6 +56,7 @@ impl OriginalSite<'_> {
         let Some(restored) = self.time_of_restore(successor) else {
             return false;
         };
+
         let service = self.service.since(restored);
         let has_commands = self.last_command.is_some_and(|time| time > restored);
         let is_in_use = has_commands || service >= IN_USE_AFTER;
@@ -64,8 +65,11 @@ impl OriginalSite<'_> {
         let has_kept_up = service.saturating_mul(2) >= Duration::from_millis(successor.service_ms);
         let is_rehearsal_starting =
             may_be_rehearsal(successor) && self.summary.active && has_commands;
-        !service.is_zero()
-            && (successor.service_ms == 0 || is_in_use && has_kept_up || is_rehearsal_starting)
+
+        let is_successor_unused = successor.service_ms == 0;
+        let has_precedence =
+            is_successor_unused || (is_in_use && has_kept_up) || is_rehearsal_starting;
+        !service.is_zero() && has_precedence
     }
 
     /// Returns the time of the restore, converted to this site's clock. Either site's clock may be
@@ -78,6 +82,7 @@ impl OriginalSite<'_> {
             // to compute the age of the restore.
             return Some(Timestamp(reported));
         }
+
         let by_age = self.summary.now_unix_ns.saturating_sub(age);
         // A host without a battery-backed clock restarts with the time at which it went down, so
         // its clock alone is not trusted.

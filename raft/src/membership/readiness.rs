@@ -43,6 +43,7 @@ pub(crate) fn ready_nodes<Rt: AsyncRuntime>(metrics: &Metrics<Rt>) -> NodeSet {
         *id == metrics.id
             || is_responsive && matched.is_some_and(|matched| matched.index + LAG_MAX >= last)
     };
+
     metrics
         .membership_config
         .membership()
@@ -54,10 +55,10 @@ pub(crate) fn ready_nodes<Rt: AsyncRuntime>(metrics: &Metrics<Rt>) -> NodeSet {
 
 /// Returns the part of the view that the Raft core knows, if this node is the leader.
 pub fn observe<Rt: AsyncRuntime>(metrics: &Metrics<Rt>) -> Option<MembershipView> {
-    metrics
-        .replication
-        .as_ref()
-        .and(metrics.heartbeat.as_ref())?;
+    if metrics.replication.is_none() || metrics.heartbeat.is_none() {
+        return None;
+    }
+
     let membership = metrics.membership_config.membership();
     Some(MembershipView {
         leader: metrics.id,
@@ -90,6 +91,7 @@ impl ReadyChecks {
             .iter()
             .map(|id| increment(&self.ready, *id))
             .collect();
+
         let missing = view
             .voter_sets
             .iter()
@@ -108,11 +110,10 @@ impl ReadyChecks {
                 .map(|(id, _)| *id)
                 .collect()
         };
+
         let dead = &lasting(&self.missing, voter_timeout) - &view.ready;
-        let steady = &lasting(
-            &self.ready,
-            voter_timeout.min(CHECK_INTERVAL * STEADY_CHECKS),
-        ) & &view.ready;
+        let steady_after = voter_timeout.min(CHECK_INTERVAL * STEADY_CHECKS);
+        let steady = &lasting(&self.ready, steady_after) & &view.ready;
         MembershipView {
             dead,
             steady,

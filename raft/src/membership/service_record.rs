@@ -51,12 +51,14 @@ impl ServiceRecord {
     /// session survives a pause of its host, the pause therefore does not count as service.
     pub(super) fn observe(&mut self, sessions: &BTreeMap<NodeId, Session>) {
         self.counted.retain(|node, _| sessions.contains_key(node));
+
         for (node, session) in sessions {
             let before = self
                 .counted
                 .insert(*node, (session.id, session.seq))
                 .filter(|(id, _)| *id == session.id);
             let renewals = session.seq.saturating_sub(before.map_or(0, |(_, seq)| seq));
+
             let covered = session
                 .terms
                 .renew
@@ -67,6 +69,7 @@ impl ServiceRecord {
                     .0
                     .saturating_sub(i64::try_from(covered.as_nanos()).unwrap_or(i64::MAX)),
             );
+
             // A session that was opened and never renewed counts too.
             self.add(
                 from.max(session.opened),
@@ -84,6 +87,7 @@ impl ServiceRecord {
     }
 
     fn add(&mut self, mut from: Timestamp, mut to: Timestamp) {
+        // Merge the periods that overlap the new one, or are close to it, into the new one.
         self.periods.retain(|(start, end)| {
             let is_disjoint =
                 start.saturating_since(to) > GAP_MIN || from.saturating_since(*end) > GAP_MIN;
@@ -93,10 +97,12 @@ impl ServiceRecord {
             }
             is_disjoint
         });
+
         self.periods.insert(
             self.periods.partition_point(|(start, _)| *start < from),
             (from, to),
         );
+
         if self.periods.len() > PERIODS_MAX {
             self.periods.remove(0);
         }

@@ -99,6 +99,7 @@ impl Cluster {
         let Some(own_summary) = self.summary() else {
             return true;
         };
+
         let mut addresses: BTreeSet<String> = self.shared.options.seeds.iter().cloned().collect();
         self.read(|machine| {
             addresses.extend(machine.nodes().values().map(|node| node.grpc.clone()));
@@ -110,6 +111,7 @@ impl Cluster {
             );
         });
         addresses.remove(own_address);
+
         join_all(addresses.iter().map(|address| {
             timeout(
                 RESPONSE_TIMEOUT,
@@ -134,15 +136,16 @@ impl Cluster {
                 if self.summary().is_some() {
                     let path = self.shared.dir.path().join(SERVICE_FILE);
                     let text = self.shared.site_conflict.service.lock().to_text();
-                    if let Ok(Err(error)) =
-                        spawn_blocking(move || files::write(&path, &[text.as_bytes()])).await
-                    {
+                    let written =
+                        spawn_blocking(move || files::write(&path, &[text.as_bytes()])).await;
+                    if let Ok(Err(error)) = written {
                         tracing::warn!(%error, "cannot write {SERVICE_FILE} in the data directory");
                     }
                 }
                 sleep(SAVE_INTERVAL).await;
             }
         };
+
         tokio::join!(compare, save);
     }
 
@@ -156,6 +159,7 @@ impl Cluster {
         let Some(own_summary) = self.summary() else {
             return v1::CompareSitesResponse::default();
         };
+
         let continues = self.handle_peer_summary(
             &own_summary,
             request.site.as_ref(),
@@ -179,6 +183,7 @@ impl Cluster {
         let mut response =
             request_site_comparison(self.peer(address).ok()?, own_summary, own_address).await;
         let is_trusted = response.is_some() && self.trusts_address(address);
+
         if response.is_none()
             && !own_summary.predecessors.is_empty()
             && self.keyring().peer_tls().is_some()
@@ -191,6 +196,7 @@ impl Cluster {
             )
             .await;
         }
+
         let response = response?;
         self.handle_peer_summary(
             own_summary,
@@ -199,6 +205,7 @@ impl Cluster {
             address,
             is_trusted,
         );
+
         // A site with keys cannot authenticate the original. Once the site is established, a
         // response can stop it only during startup.
         let ignores_response = self.keyring().is_members_only()
@@ -208,11 +215,9 @@ impl Cluster {
             .site
             .as_ref()
             .is_none_or(|other| precedence::replaces(own_summary, other));
-        if response.continues
-            && is_original
-            && !own_summary.predecessors.is_empty()
-            && !ignores_response
-        {
+        let is_restored = !own_summary.predecessors.is_empty();
+        let must_stop = response.continues && is_original && is_restored;
+        if must_stop && !ignores_response {
             self.stop_as_superseded(
                 address,
                 &format!(
@@ -234,11 +239,13 @@ impl Cluster {
         address: &str,
         is_trusted: bool,
     ) -> bool {
+        // The address may come from an unauthenticated caller, and appears in reports.
         let quoted: String = address
             .chars()
             .filter(char::is_ascii_graphic)
             .take(ADDRESS_CHARS_MAX)
             .collect();
+
         let continues = match other {
             Some(other) if precedence::replaces(other, own_summary) => {
                 let last_command = self.read(|machine| {
@@ -266,6 +273,7 @@ impl Cluster {
             None if predecessors.contains(&own_summary.site_id) => own_summary.active,
             _ => return false,
         };
+
         if !continues && is_trusted {
             self.stop_as_superseded(address, &format!("the site was restored or recovered without this node, and now runs at {address}"));
         } else {
@@ -279,8 +287,13 @@ impl Cluster {
     /// Returns the summary of this node's site, or `None` if the node has no site or is a
     /// rehearsal. Also updates the service record.
     fn summary(&self) -> Option<v1::SiteSummary> {
-        let me = self.identity().filter(|_| !self.is_rehearsal())?;
+        let me = self.identity()?;
+        if self.is_rehearsal() {
+            return None;
+        }
+
         let now = self.site_now();
+
         let (sessions, predecessors, restored) = self.read(|machine| {
             let predecessors: Vec<_> = machine
                 .previous_clusters()
@@ -299,6 +312,7 @@ impl Cluster {
             };
             (machine.sessions().clone(), predecessors, restored)
         });
+
         let mut service = self.shared.site_conflict.service.lock();
         service.observe(&sessions);
         // The sessions of the original end at the time of the restore at the latest, and the record
@@ -306,6 +320,7 @@ impl Cluster {
         let served = service.since(restored.map_or(Timestamp(0), |time| {
             time.saturating_add(Duration::from_millis(1))
         }));
+
         Some(v1::SiteSummary {
             site_id: me.site_id.to_vec(),
             predecessors,
@@ -359,18 +374,20 @@ async fn request_site_comparison(
         .await
         .ok()
         .map(tonic::Response::into_inner);
-    if !precedence::may_be_rehearsal(own_summary)
-        || response
-            .as_ref()
-            .is_some_and(|response| response.site.is_some())
-    {
+
+    let has_decided = response
+        .as_ref()
+        .is_some_and(|response| response.site.is_some());
+    if has_decided || !precedence::may_be_rehearsal(own_summary) {
         return response;
     }
+
     let state = peer
         .get_node_state(v1::GetNodeStateRequest {})
         .await
         .ok()?
         .into_inner();
+
     let is_original = uuid_parse("site_id", &state.site_id)
         .is_ok_and(|id| own_summary.predecessors.contains(&id.to_vec()));
     let continues = is_original && (state.role.is_empty() || state.role == Role::Leader.as_str());

@@ -74,6 +74,8 @@ impl MembershipView {
         let [voters] = &self.voter_sets[..] else {
             return (self.voter_sets.len() > 1).then_some(MembershipChange::Finish);
         };
+
+        // A removed node first loses its vote. It is dropped as a learner in a later change.
         let removed_learners: NodeSet = self.learners.difference(&self.site).copied().collect();
         if !voters.is_subset(&self.site) {
             let voters = self.voters_of(&self.site);
@@ -82,10 +84,12 @@ impl MembershipView {
         if !removed_learners.is_empty() {
             return Some(MembershipChange::RemoveLearners(removed_learners));
         }
+
         let candidates = self.voters_of(&self.site);
         if candidates.len() > voters.len() && voters.is_disjoint(&self.excluded) {
             return Some(MembershipChange::SetVoters(candidates));
         }
+
         if !self.has_quorum() {
             return None;
         }
@@ -100,6 +104,7 @@ impl MembershipView {
         let MembershipChange::SetVoters(voters) = change else {
             return None;
         };
+
         let old = self
             .voter_sets
             .last()?
@@ -126,11 +131,13 @@ impl MembershipView {
         if count == 0 || voters.is_disjoint(&self.excluded) {
             return None;
         }
+
         let mut remaining: Vec<NodeId> = voters
             .iter()
             .copied()
             .filter(|id| self.can_take_vote(*id))
             .collect();
+        // `false` sorts first, so the leader keeps its vote if it is among these nodes.
         remaining.sort_by_key(|id| *id != self.leader);
         Some(remaining.get(..count)?.iter().copied().collect())
     }
@@ -147,6 +154,7 @@ impl MembershipView {
             .iter()
             .copied()
             .find(|id| self.can_take_vote(*id))?;
+
         Some(
             voters
                 .iter()
@@ -198,6 +206,7 @@ impl MembershipView {
         let learners = self.learners.iter().filter(|id| {
             site.contains(id) && self.ready.contains(id) && !self.excluded.contains(id)
         });
+
         let rank = |id: &NodeId| {
             (
                 *id != self.leader,
@@ -206,6 +215,7 @@ impl MembershipView {
                 *id,
             )
         };
+
         let mut eligible: Vec<NodeId> = voters.chain(learners).copied().collect();
         eligible.sort_by_key(rank);
         eligible.truncate(voter_count(eligible.len()));
@@ -218,7 +228,11 @@ impl MembershipView {
 /// either stops the site.
 fn voter_count(nodes: usize) -> usize {
     let capped = nodes.min(VOTERS_MAX);
-    capped - usize::from(capped > 0 && capped.is_multiple_of(2))
+    if capped > 0 && capped.is_multiple_of(2) {
+        capped - 1
+    } else {
+        capped
+    }
 }
 
 #[cfg(test)]

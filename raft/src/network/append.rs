@@ -61,12 +61,9 @@ where
         splitter: None,
         flow: flow.clone(),
     };
-    match timeout(
-        stall_timeout,
-        client.append(futures::stream::unfold(outgoing, next_message)),
-    )
-    .await
-    {
+
+    let call = client.append(futures::stream::unfold(outgoing, next_message));
+    match timeout(stall_timeout, call).await {
         Ok(Ok(response)) => {
             let supports_parts = rpc_metadata::supports_parts(response.metadata());
             flow.set_supports_parts(supports_parts);
@@ -112,11 +109,13 @@ where
                 flow.on_request_sent(bytes);
                 return Some((request, outgoing));
             }
+
             let splitter = Splitter::compress(request.encode_to_vec().into()).await;
             flow.on_request_sent(0);
             splitter
         }
     };
+
     let part = splitter.next_part(flow.next_part_size().await);
     flow.on_part_sent(part.data.len());
     outgoing.splitter = (part.left_bytes > 0).then_some(splitter);
@@ -144,6 +143,7 @@ async fn read_response(
         let Some(remaining) = state.flow.remaining_timeout(state.stall_timeout) else {
             return Some((Err(stalled_error()), None));
         };
+
         match timeout(remaining, state.responses.next()).await {
             // A request may have been sent during the wait, which restarts the stall timer. Compute
             // the remaining time again.
@@ -183,19 +183,24 @@ pub(crate) fn serve(
         ack_sender,
         in_progress: in_progress.clone(),
     };
+
     let error_slot = first_error.clone();
     let requests = futures::stream::unfold(incoming, move |mut incoming| {
         let error_slot = error_slot.clone();
         let leader_monitor = leader_monitor.clone();
         async move {
-            let request = incoming.read().await.unwrap_or_else(|status| {
-                *error_slot.lock() = Some(status);
-                leader_monitor.hint();
-                None
-            });
+            let request = match incoming.read().await {
+                Ok(request) => request,
+                Err(status) => {
+                    *error_slot.lock() = Some(status);
+                    leader_monitor.hint();
+                    None
+                }
+            };
             request.map(|request| (request, incoming))
         }
     });
+
     let responses = raft.stream_append(requests).boxed();
     let outgoing = futures::stream::unfold(
         ResponseWriter {
@@ -206,6 +211,7 @@ pub(crate) fn serve(
         },
         next_response,
     );
+
     let final_error = futures::stream::once(async move { first_error.lock().take() })
         .filter_map(|status| async { status.map(Err) });
     outgoing.map(Ok).chain(final_error).boxed()
@@ -227,6 +233,8 @@ impl Incoming {
                 // Sending fails only if the response stream has already ended.
                 let _ = self.ack_sender.send(()).await;
                 let Some(joined) = joined else { continue };
+                // Count the request before it is decompressed, so that keep-alives cover that time
+                // too.
                 self.in_progress.fetch_add(1, Ordering::Relaxed);
                 let message = joined.decompress().await?;
                 request = v1::AppendRequest::decode(message)
@@ -239,6 +247,7 @@ impl Incoming {
                     "received a request between the parts of another request",
                 ));
             }
+
             let request = rpc::append_from_wire(request)
                 .map_err(|e| to_status(ErrorCode::BadRequest, &e.to_string()))?;
             return Ok(Some(request));
@@ -269,12 +278,20 @@ async fn next_response(mut writer: ResponseWriter) -> Option<(v1::AppendResponse
             response = writer.responses.next() => {
                 let response = response?;
                 writer.in_progress.fetch_sub(1, Ordering::Relaxed);
-                let response = response.map_or_else(|fatal| rpc::fatal_to_wire(fatal.to_string()), |a| rpc::append_response_to_wire::<TokioRuntime>(&a));
+                let response = match response {
+                    Ok(result) => rpc::append_response_to_wire::<TokioRuntime>(&result),
+                    Err(fatal) => rpc::fatal_to_wire(fatal.to_string()),
+                };
                 return Some((response, writer));
             }
-            Some(()) = writer.ack_receiver.recv() => 1 + std::iter::from_fn(|| writer.ack_receiver.try_recv().ok()).count(),
+            Some(()) = writer.ack_receiver.recv() => {
+                // One message acknowledges all the parts that have arrived.
+                1 + std::iter::from_fn(|| writer.ack_receiver.try_recv().ok()).count()
+            }
             () = sleep(BUSY_KEEP_ALIVE_INTERVAL), if writer.sends_acks => 0,
         };
+
+        // An acknowledgement of zero parts is a keep-alive. An idle stream needs none.
         if parts > 0 || writer.in_progress.load(Ordering::Relaxed) > 0 {
             let parts = u32::try_from(parts).unwrap_or(u32::MAX);
             return Some((

@@ -100,11 +100,13 @@ impl Link {
             .addresses
             .get(self.target)
             .unwrap_or_else(|| replicated.clone());
+
         let channel = self
             .dialer
             .pool
             .channel(&address, lane)
             .map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))?;
+
         let expected_log = ExpectedLog {
             entry: self.dialer.replica.durable_index_of(self.target),
             address: replicated,
@@ -171,6 +173,7 @@ impl NetStreamAppend<TypeConfig> for Link {
         let client = self.client(lane);
         let is_unsplit_only = self.is_unsplit_only.clone();
         let stall_timeout = self.dialer.stall_timeout;
+
         Box::pin(async move {
             let (responses, supports_parts) = append::open(client?, input, stall_timeout).await?;
             is_unsplit_only.store(!supports_parts, Ordering::Relaxed);

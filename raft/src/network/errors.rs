@@ -18,7 +18,9 @@ pub(crate) fn to_status(code: ErrorCode, message: &str) -> Status {
 
 /// Returns the Labkeeper error code and message of a status, if it carries them.
 pub(crate) fn from_status(status: &Status) -> Option<(ErrorCode, String)> {
-    (!status.details().is_empty()).then_some(())?;
+    if status.details().is_empty() {
+        return None;
+    }
     v1::Error::decode(status.details()).ok()?.try_into().ok()
 }
 

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 /// and takes 50 ms on a 10 Mbit/s link. Without this limit, catching up a node that has missed a
 /// million small entries would saturate the link just as one large entry would.
 const OUTSTANDING_BYTES_MAX: usize = 64 * 1024;
+
 /// Shared by the sender and the response reader of one stream.
 #[derive(Clone, Default)]
 pub(crate) struct FlowControl(Arc<Shared>);
@@ -85,9 +86,10 @@ impl FlowControl {
     /// Waits until an unsplit message of this size may be sent.
     pub(crate) async fn wait_for_capacity(&self, bytes: usize) {
         self.wait_until(|state| {
-            (state.outstanding_bytes() == 0
-                || state.outstanding_bytes() + bytes <= OUTSTANDING_BYTES_MAX)
-                .then_some(())
+            // A message that exceeds the limit is sent alone.
+            let outstanding = state.outstanding_bytes();
+            let has_capacity = outstanding == 0 || outstanding + bytes <= OUTSTANDING_BYTES_MAX;
+            has_capacity.then_some(())
         })
         .await;
     }
@@ -118,10 +120,11 @@ impl FlowControl {
         } else {
             base_timeout + max_transfer_time(state.outstanding_bytes())
         };
-        let time_without_progress = state
-            .last_progress
-            .filter(|_| !state.outstanding.is_empty())
-            .map_or(Duration::ZERO, |last_progress| last_progress.elapsed());
+
+        let time_without_progress = match state.last_progress {
+            Some(last_progress) if !state.outstanding.is_empty() => last_progress.elapsed(),
+            _ => Duration::ZERO,
+        };
         timeout
             .checked_sub(time_without_progress)
             .filter(|remaining| !remaining.is_zero())
@@ -131,6 +134,7 @@ impl FlowControl {
     /// waiter.
     async fn wait_until<T>(&self, condition: impl Fn(&State) -> Option<T>) -> T {
         loop {
+            // The lock is released at the end of this statement, before the wait.
             let result = condition(&self.0.state.lock());
             match result {
                 Some(value) => return value,

@@ -46,6 +46,7 @@ impl Splitter {
                 };
             }
         }
+
         Self {
             remaining: message,
             inflated_bytes: 0,
@@ -96,6 +97,7 @@ impl Joiner {
                 ),
             ));
         }
+
         let largest = (self.joined.len() as u64)
             .saturating_add(announced)
             .max(part.inflated_bytes);
@@ -108,6 +110,7 @@ impl Joiner {
                 ),
             ));
         }
+
         // The buffer grows as parts arrive, so an announced size alone allocates nothing.
         self.joined.extend_from_slice(&part.data);
         self.left_bytes = part.left_bytes;
@@ -141,6 +144,7 @@ impl JoinedMessage {
         if inflated_bytes == 0 {
             return Ok(bytes);
         }
+
         let inflated =
             tokio::task::spawn_blocking(move || inflate(&bytes, inflated_bytes, Vec::new())).await;
         let inflated = inflated.map_err(|e| {
@@ -149,6 +153,7 @@ impl JoinedMessage {
                 &format!("the decompression task failed: {e}"),
             )
         })?;
+
         match inflated {
             Ok(message) if message.len() as u64 == inflated_bytes => Ok(message.into()),
             _ => Err(to_status(

@@ -70,16 +70,16 @@ impl Pool {
     ) -> Result<Channel, tonic::transport::Error> {
         let key = (address.to_owned(), lane);
         let PoolState { keys, channels } = &mut *self.state.lock();
-        if std::mem::replace(
-            keys,
-            (self.keyring.step(), self.keyring.peer_tls().is_some()),
-        ) != *keys
-        {
+        let current_keys = (self.keyring.step(), self.keyring.peer_tls().is_some());
+        if *keys != current_keys {
+            *keys = current_keys;
             channels.clear();
         }
+
         if let Some(channel) = channels.get(&key) {
             return Ok(channel.clone());
         }
+
         let channel = Route::Node(self.keyring.clone()).connect_lazy(endpoint(address, lane)?);
         if channels.len() >= CHANNELS_MAX {
             channels.clear();

@@ -62,6 +62,7 @@ impl AddressBook {
         let from = header(FROM)
             .and_then(|id| id.parse().ok())
             .filter(|id| is_member(*id));
+
         if let (Some(id), Some(address)) = (from, header(FROM_ADDRESS)) {
             let mut peers = self.peers.lock();
             if peers
@@ -120,21 +121,19 @@ impl RpcMetadata {
 
 impl Interceptor for RpcMetadata {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        request.metadata_mut().insert(SITE, self.site.clone());
-        request.metadata_mut().insert(TO, self.to.clone());
-        request.metadata_mut().insert(FROM, self.from.clone());
-        request
-            .metadata_mut()
-            .insert(DURABLE_INDEX, self.durable_index.clone());
+        let metadata = request.metadata_mut();
+        metadata.insert(SITE, self.site.clone());
+        metadata.insert(TO, self.to.clone());
+        metadata.insert(FROM, self.from.clone());
+        metadata.insert(DURABLE_INDEX, self.durable_index.clone());
         if let Some(address) = &self.registered_address {
-            request
-                .metadata_mut()
-                .insert(REGISTERED_ADDRESS, address.clone());
+            metadata.insert(REGISTERED_ADDRESS, address.clone());
         }
         if let Some(address) = &self.from_address {
-            request.metadata_mut().insert(FROM_ADDRESS, address.clone());
+            metadata.insert(FROM_ADDRESS, address.clone());
         }
-        announce_parts_support(request.metadata_mut());
+        announce_parts_support(metadata);
+
         Ok(request)
     }
 }

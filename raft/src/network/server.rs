@@ -64,6 +64,7 @@ impl RaftRpc {
                 "the node does not belong to a cluster",
             ));
         };
+
         rpc_metadata::check_target(request.metadata(), *me)?;
         self.addresses
             .learn(request.metadata(), |id| self.replica.is_member(NodeId(id)));
@@ -78,8 +79,10 @@ impl RaftRpc {
         if log_reaches(raft, expected_log.entry) {
             return Ok(());
         }
+
         // Run the check in the background, because it can take longer than any caller waits.
-        if !self.is_checking_rollback.swap(true, Ordering::Relaxed) {
+        let was_checking = self.is_checking_rollback.swap(true, Ordering::Relaxed);
+        if !was_checking {
             let rpc = self.clone();
             let raft = raft.clone();
             tokio::spawn(async move {
@@ -89,6 +92,7 @@ impl RaftRpc {
                 rpc.is_checking_rollback.store(false, Ordering::Relaxed);
             });
         }
+
         Err(to_status(
             ErrorCode::NoLeader,
             "this node is checking whether its disk still holds the entries that it acknowledged",
@@ -133,6 +137,7 @@ impl RaftService for RaftRpc {
     ) -> Result<Response<Self::AppendStream>, Status> {
         let raft = self.check_request(&request)?;
         let sends_acks = rpc_metadata::supports_parts(request.metadata());
+
         let mut response = Response::new(append::serve(
             &raft,
             request.into_inner(),
@@ -152,6 +157,7 @@ impl RaftService for RaftRpc {
         let raft = self.check_request(&request)?;
         let request =
             rpc::vote_request_from_wire(request.into_inner()).map_err(|e| bad_request(&e))?;
+
         let response = handle_vote(&raft, request)
             .await
             .map_err(consensus_stopped)?;
@@ -167,6 +173,7 @@ impl RaftService for RaftRpc {
         let raft = self.check_request(&request)?;
         let request =
             rpc::vote_request_from_wire(request.into_inner()).map_err(|e| bad_request(&e))?;
+
         let response = self
             .leader_monitor
             .handle_pre_vote(&raft, request)
@@ -183,6 +190,7 @@ impl RaftService for RaftRpc {
     ) -> Result<Response<v1::TransferResponse>, Status> {
         let raft = self.check_request(&request)?;
         let request = rpc::transfer_from_wire(request.into_inner()).map_err(|e| bad_request(&e))?;
+
         let response = raft
             .handle_transfer_leader(request)
             .await

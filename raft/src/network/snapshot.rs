@@ -42,6 +42,7 @@ pub(crate) async fn send(
             "this node is replacing its damaged snapshot",
         )));
     }
+
     let flow = FlowControl::default();
     let bytes = snapshot.snapshot.clone();
     let header = Kind::Header(rpc::header_to_wire(
@@ -54,12 +55,9 @@ pub(crate) async fn send(
         splitter: Some(Splitter::compress(bytes).await),
         flow: flow.clone(),
     };
-    let mut replies = match timeout(
-        stall_timeout,
-        client.send_snapshot(futures::stream::unfold(outgoing, next_chunk)),
-    )
-    .await
-    {
+
+    let call = client.send_snapshot(futures::stream::unfold(outgoing, next_chunk));
+    let mut replies = match timeout(stall_timeout, call).await {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) if status.code() == Code::Unimplemented => {
             return send_legacy(client, vote, snapshot, install_timeout).await;
@@ -67,14 +65,13 @@ pub(crate) async fn send(
         Ok(Err(status)) => return Err(status_to_rpc_error(&status)),
         Err(_) => return Err(stalled_error()),
     };
+
     loop {
         let reply = timeout(stall_timeout, replies.message())
             .await
-            .map_err(|_| stalled_error())?;
-        match reply
-            .map_err(|status| status_to_rpc_error(&status))?
-            .and_then(|reply| reply.kind)
-        {
+            .map_err(|_| stalled_error())?
+            .map_err(|status| status_to_rpc_error(&status))?;
+        match reply.and_then(|reply| reply.kind) {
             Some(ResponseKind::Arrived(ack)) => flow.on_parts_acked(ack.parts),
             Some(ResponseKind::Installed(installed)) => {
                 return rpc::snapshot_response_from_wire(installed)
@@ -99,6 +96,7 @@ async fn next_chunk(mut outgoing: Outgoing) -> Option<(v1::SnapshotChunk, Outgoi
     if let Some(header) = outgoing.header.take() {
         return Some((v1::SnapshotChunk { kind: Some(header) }, outgoing));
     }
+
     let mut splitter = outgoing.splitter.take()?;
     let part = splitter.next_part(outgoing.flow.next_part_size().await);
     outgoing.flow.on_part_sent(part.data.len());
@@ -167,6 +165,7 @@ pub(crate) fn receive(
         // Sending fails only if the leader has ended the call.
         let _ = replies.send(outcome.map(ResponseKind::Installed)).await;
     });
+
     let receiver = futures::stream::unfold(receiver, |mut receiver| async move {
         receiver.recv().await.map(|reply| (reply, receiver))
     });
@@ -181,6 +180,7 @@ async fn receive_parts(
     replies: mpsc::Sender<Result<ResponseKind, Status>>,
 ) -> Result<v1::SnapshotResponse, Status> {
     let header = read_header(&mut chunks).await?;
+
     let mut joiner = Joiner::new(SNAPSHOT_BYTES_MAX);
     let joined = loop {
         let Some(Kind::Part(part)) = chunks.message().await?.and_then(|chunk| chunk.kind) else {
@@ -198,6 +198,7 @@ async fn receive_parts(
             break joined;
         }
     };
+
     let installing = async {
         let snapshot = joined.decompress().await?;
         if snapshot.len() as u64 != header.bytes {
@@ -208,16 +209,17 @@ async fn receive_parts(
         }
         install(&raft, header, snapshot).await
     };
+
+    // The installation can take longer than the leader's stall timeout.
     let mut installing = std::pin::pin!(installing);
     loop {
         match timeout(BUSY_KEEP_ALIVE_INTERVAL, &mut installing).await {
             Ok(installed) => return installed,
-            // Send a keep-alive. This fails only if the leader has ended the call.
-            Err(_) => drop(
-                replies
-                    .send(Ok(ResponseKind::Arrived(v1::Arrived { parts: 0 })))
-                    .await,
-            ),
+            Err(_) => {
+                let keep_alive = ResponseKind::Arrived(v1::Arrived { parts: 0 });
+                // Sending fails only if the leader has ended the call.
+                let _ = replies.send(Ok(keep_alive)).await;
+            }
         }
     }
 }
@@ -241,6 +243,7 @@ async fn install(
 ) -> Result<v1::SnapshotResponse, Status> {
     let (vote, meta, _) = rpc::header_from_wire(header)
         .map_err(|e| to_status(ErrorCode::BadRequest, &e.to_string()))?;
+
     let response = raft
         .install_full_snapshot(vote, Snapshot { meta, snapshot })
         .await;
@@ -257,6 +260,7 @@ async fn read_data(chunks: &mut Streaming<v1::SnapshotChunk>, bytes: u64) -> Res
             &format!("a snapshot of {bytes} bytes is larger than {SNAPSHOT_BYTES_MAX}"),
         ));
     }
+
     // The buffer grows as chunks arrive, so a header alone allocates nothing.
     let mut snapshot = BytesMut::new();
     while let Some(chunk) = chunks.message().await? {
@@ -274,6 +278,7 @@ async fn read_data(chunks: &mut Streaming<v1::SnapshotChunk>, bytes: u64) -> Res
         }
         snapshot.extend_from_slice(&data);
     }
+
     if snapshot.len() as u64 != bytes {
         return Err(to_status(
             ErrorCode::BadRequest,

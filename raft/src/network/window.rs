@@ -67,17 +67,17 @@ impl SendWindow {
     /// Records that the oldest parts were acknowledged, and adjusts the window towards a queueing
     /// delay of [`TARGET_QUEUE_DELAY`]. The window at most doubles or halves within one round trip.
     pub(crate) fn on_acked(&mut self, parts: u32, now: Instant) {
-        for (bytes, at) in self
-            .in_flight
-            .drain(..self.in_flight.len().min(parts as usize))
-        {
+        let acked = self.in_flight.len().min(parts as usize);
+        for (bytes, at) in self.in_flight.drain(..acked) {
             let rtt = now.saturating_duration_since(at);
             self.min_rtt = self.min_rtt.min(rtt);
             let queue_delay = (rtt - self.min_rtt).min(TARGET_QUEUE_DELAY * 2);
+
             let percent_of_target = |part: Duration| {
                 usize::try_from(part.as_micros() * 100 / TARGET_QUEUE_DELAY.as_micros())
                     .unwrap_or(0)
             };
+            // A delay below the target grows the window, and one above it shrinks the window.
             let grown = self.bytes
                 + bytes * percent_of_target(TARGET_QUEUE_DELAY.saturating_sub(queue_delay)) / 100;
             let shrunk =

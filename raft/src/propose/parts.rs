@@ -28,6 +28,9 @@ impl Proposer {
             reply,
             log_index: self.replica.read(Machine::applied),
         };
+
+        // Every replica decodes the whole command when it applies the last part. The command must
+        // therefore be valid before that part enters the log.
         if part.is_last {
             let checked = run_blocking(|| {
                 self.replica
@@ -39,17 +42,19 @@ impl Proposer {
                 None => Ok(without_entry(Err(parts_missing()))),
             };
         }
+
         let _turn = timeout_at(deadline, self.part_turn.lock())
             .await
             .map_err(|_| ProposeError::Overloaded)?;
+
         // A client that gets no quick response sends its request to other nodes too.
-        if part.offset
-            < self
-                .replica
-                .read(|machine| machine.uploaded_bytes(&part.id))
-        {
+        let uploaded = self
+            .replica
+            .read(|machine| machine.uploaded_bytes(&part.id));
+        if part.offset < uploaded {
             return Ok(without_entry(Ok(Reply::Done)));
         }
+
         let outcome = self.propose_unchecked(encoded, false, deadline).await?;
         self.wait_for_replication(outcome.log_index).await;
         Ok(outcome)
@@ -72,6 +77,7 @@ impl Proposer {
                 !nodes.contains(node) || matched.as_ref().is_some_and(|id| id.index >= index)
             })
         };
+
         let _ = self
             .raft
             .wait(Some(REPLICATION_WAIT_MAX))

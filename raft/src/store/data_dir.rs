@@ -79,6 +79,7 @@ impl DataDir {
         files::create_dir(path).map_err(|e| OpenError::io(path, &e))?;
         let lock = lock(path)?;
         finish_replacement(path).map_err(|e| OpenError::io(path, &e))?;
+
         let record = match read_identity(path) {
             Ok(Some(record)) => record,
             Ok(None) if path.join("log").exists() => {
@@ -100,6 +101,7 @@ impl DataDir {
                 return Err(set_aside(path, "the identity file is corrupt"));
             }
         };
+
         if record.format > FORMAT {
             let detail = format!(
                 "it has format {}, but this version reads only formats up to {FORMAT}",
@@ -117,6 +119,7 @@ impl DataDir {
                 expected: name.to_string(),
             });
         }
+
         let auth_required = path
             .join(AUTH_REQUIRED_FILE)
             .try_exists()
@@ -226,6 +229,7 @@ impl DataDir {
         let mut record = self.record.lock();
         let mut changed = record.clone();
         change(&mut changed);
+        // The record in memory changes only after the file has been written.
         write_identity(&self.path, &changed).map_err(|e| OpenError::io(&self.path, &e))?;
         *record = changed;
         Ok(())
@@ -245,11 +249,10 @@ impl DataDir {
     /// A single rename is the commit point. A crash before it changes nothing. After a crash that
     /// follows it, the next open completes the replacement.
     pub(crate) fn replace_with(self, draft: Self) -> Result<Option<PathBuf>, OpenError> {
-        let committed = std::fs::rename(draft.path, self.path.join(COMMITTED_DRAFT))
-            .and_then(|()| files::sync_dir(&self.path));
-        committed
-            .and_then(|()| finish_replacement(&self.path))
-            .map_err(|e| OpenError::io(&self.path, &e))
+        let io_error = |error: io::Error| OpenError::io(&self.path, &error);
+        std::fs::rename(draft.path, self.path.join(COMMITTED_DRAFT)).map_err(io_error)?;
+        files::sync_dir(&self.path).map_err(io_error)?;
+        finish_replacement(&self.path).map_err(io_error)
     }
 
     /// Durably stores the node's identity. Must be called only once.
@@ -275,6 +278,7 @@ impl DataDir {
     ) -> Result<PathBuf, OpenError> {
         let archive =
             archive_data(&self.path, "left").map_err(|e| OpenError::io(&self.path, &e))?;
+
         let code = code.map(|code| format!("\n{code}")).unwrap_or_default();
         files::write_private(
             &self.path.join(REJOIN_FILE),
@@ -350,17 +354,20 @@ fn finish_replacement(path: &Path) -> io::Result<Option<PathBuf>> {
     let committed = path.join(COMMITTED_DRAFT);
     let moving = path.join(MOVING);
     let mut archive = None;
+
     if committed.exists() {
-        if PARTS
+        // Every opened directory has an identity file, so that file alone is not worth keeping.
+        let has_data = PARTS
             .iter()
-            .any(|part| *part != "identity" && path.join(part).exists())
-        {
+            .any(|part| *part != "identity" && path.join(part).exists());
+        if has_data {
             archive = Some(archive_data(path, "before")?);
         }
         ignore_not_found(std::fs::remove_file(path.join(REJOIN_FILE)))?;
         std::fs::rename(committed, &moving)?;
         files::sync_dir(path)?;
     }
+
     if moving.exists() {
         move_parts(&moving, path)?;
         std::fs::remove_dir_all(moving)?;
@@ -369,20 +376,18 @@ fn finish_replacement(path: &Path) -> io::Result<Option<PathBuf>> {
 }
 
 fn move_parts(from: &Path, to: &Path) -> io::Result<()> {
-    PARTS
-        .iter()
-        .try_for_each(|part| ignore_not_found(std::fs::rename(from.join(part), to.join(part))))?;
-    files::sync_dir(to).and_then(|()| files::sync_dir(from))
+    for part in PARTS {
+        ignore_not_found(std::fs::rename(from.join(part), to.join(part)))?;
+    }
+    files::sync_dir(to)?;
+    files::sync_dir(from)
 }
 
 fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| {
-        if error.kind() == io::ErrorKind::NotFound {
-            Ok(())
-        } else {
-            Err(error)
-        }
-    })
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
 }
 
 fn lock(path: &Path) -> Result<File, OpenError> {
@@ -412,13 +417,17 @@ fn read_identity(path: &Path) -> Result<Option<v1::DataDirRecord>, IdentityReadE
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(IdentityReadError::Io(error)),
     };
+
     let (crc, rest) = bytes
         .split_first_chunk::<4>()
         .ok_or(IdentityReadError::Corrupt)?;
     if u32::from_le_bytes(*crc) != crc32fast::hash(rest) {
         return Err(IdentityReadError::Corrupt);
     }
+
     let record = v1::DataDirRecord::decode(rest).map_err(|_| IdentityReadError::Corrupt)?;
+    // A record of a newer format is not validated. The caller refuses it and leaves the directory
+    // unchanged.
     let readable = record.format > FORMAT || (record.format > 0 && record.instance.len() == 16);
     if readable {
         Ok(Some(record))
@@ -439,8 +448,8 @@ fn write_auth_required(path: &Path, auth_required: bool) -> io::Result<()> {
     if auth_required {
         return files::write(&path.join(AUTH_REQUIRED_FILE), &[]);
     }
-    ignore_not_found(std::fs::remove_file(path.join(AUTH_REQUIRED_FILE)))
-        .and_then(|()| files::sync_dir(path))
+    ignore_not_found(std::fs::remove_file(path.join(AUTH_REQUIRED_FILE)))?;
+    files::sync_dir(path)
 }
 
 fn set_aside(path: &Path, detail: &str) -> OpenError {
@@ -452,6 +461,7 @@ fn set_aside(path: &Path, detail: &str) -> OpenError {
     } else {
         Ok(())
     };
+
     match marked.and_then(|()| archive_data(path, "damaged")) {
         Ok(archive_dir) => OpenError::Corrupt {
             path: path.into(),
@@ -486,6 +496,7 @@ fn archive_data(path: &Path, prefix: &str) -> io::Result<PathBuf> {
         .into_iter()
         .find(|archive| !archive.exists())
         .ok_or(io::ErrorKind::AlreadyExists)?;
+
     std::fs::create_dir(&archive)?;
     move_parts(path, &archive)?;
     Ok(archive)

@@ -48,11 +48,13 @@ impl EndMarkedDisk {
             instance,
             end: AtomicU64::new(0),
         };
+
         let mut record = [0; RECORD_BYTES];
         if marked.file.size()? >= RECORD_BYTES as u64 {
             marked.file.read(&mut record, 0)?;
         }
         let end = u64::from_le_bytes(std::array::from_fn(|at| record[at]));
+
         if record == marked.encode(end) {
             marked.end.store(end, Ordering::Relaxed);
         } else {
@@ -60,6 +62,7 @@ impl EndMarkedDisk {
             marked.file.sync()?;
             folder.sync_names()?;
         }
+
         Ok(marked)
     }
 
@@ -72,6 +75,7 @@ impl EndMarkedDisk {
         let mut checksum = crc32fast::Hasher::new();
         checksum.update(&self.instance);
         checksum.update(&end.to_le_bytes());
+
         let mut record = [0; RECORD_BYTES];
         record[..8].copy_from_slice(&end.to_le_bytes());
         record[8..].copy_from_slice(&checksum.finalize().to_le_bytes());
@@ -102,10 +106,14 @@ impl Disk for EndMarkedDisk {
                 DiskOp::Purge(_) | DiskOp::Mark(..) => {}
             }
         }
+
+        // The mark must never be ahead of the log, so it is lowered durably before entries are
+        // removed.
         if lowest < self.end() {
             self.write(lowest)?;
             self.file.sync()?;
         }
+
         self.disk.commit(ops)?;
         if end == self.end() {
             Ok(())

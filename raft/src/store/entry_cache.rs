@@ -53,14 +53,10 @@ impl EntryCache {
     pub(super) fn mark_durable(&mut self, write: u64) {
         self.durable = self.durable.max(write);
         while self.bytes > CACHE_BYTES_MAX
-            && self
-                .entries
-                .first_key_value()
-                .is_some_and(|(_, cached)| cached.write <= self.durable)
+            && let Some(oldest) = self.entries.first_entry()
+            && oldest.get().write <= self.durable
         {
-            if let Some((_, cached)) = self.entries.pop_first() {
-                self.bytes -= memory_size(&cached.entry);
-            }
+            self.bytes -= memory_size(&oldest.remove().entry);
         }
     }
 
@@ -96,11 +92,11 @@ impl EntryCache {
 
 /// Estimates the memory that an entry uses, in bytes.
 pub(super) fn memory_size(entry: &Entry) -> usize {
-    ENTRY_OVERHEAD
-        + match &entry.payload {
-            openraft::EntryPayload::Normal(batch) => batch.0.len(),
-            _ => 0,
-        }
+    let payload_bytes = match &entry.payload {
+        openraft::EntryPayload::Normal(batch) => batch.0.len(),
+        _ => 0,
+    };
+    ENTRY_OVERHEAD + payload_bytes
 }
 
 #[cfg(test)]

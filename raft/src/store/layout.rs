@@ -92,14 +92,13 @@ pub fn entries(
         if part != 0 || parts == 0 {
             return Err(Corruption::BadParts(index));
         }
-        entries.push((
-            index,
-            if parts == 1 {
-                first
-            } else {
-                join(index, parts, &first, &mut pairs)?
-            },
-        ));
+
+        let entry = if parts == 1 {
+            first
+        } else {
+            join(index, parts, &first, &mut pairs)?
+        };
+        entries.push((index, entry));
     }
     Ok(entries)
 }
@@ -139,6 +138,7 @@ pub fn verify_value(key: &[u8], value: &Bytes) -> Result<Bytes, Corruption> {
     let crc = value
         .first_chunk::<4>()
         .ok_or_else(|| Corruption::Truncated(describe_key(key)))?;
+
     let rest = value.slice(4..);
     if u32::from_le_bytes(*crc) == checksum(key, &[&rest]) {
         Ok(rest)

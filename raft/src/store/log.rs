@@ -82,6 +82,7 @@ impl<Rt> LogStore<Rt> {
             last,
             first,
         } = recover::recover(&*disk)?;
+
         if first > 0 {
             // Repeat the purge, because a crash may have occurred between writing its mark and
             // removing the entries. The writer reports any error.
@@ -90,6 +91,7 @@ impl<Rt> LogStore<Rt> {
                 done: Box::new(drop),
             });
         }
+
         let state = State {
             vote,
             committed,
@@ -125,18 +127,22 @@ impl<Rt> LogStore<Rt> {
                 let from = from.max(state.first);
                 let to = to.min(end);
                 let in_memory_from = state.cache.first().unwrap_or(end);
+
                 if from >= to {
                     return Ok(vec![]);
                 }
                 if from >= in_memory_from {
                     return Ok(take_up_to_read_limit(state.cache.range(from..to).cloned()));
                 }
+
+                // Read the older entries from the disk, without holding the lock.
                 (
                     from,
                     to.min(in_memory_from)
                         .min(from.saturating_add(READ_ENTRIES_MAX)),
                 )
             };
+
             let found = (from..)
                 .zip(self.disk.entries(from, to)?)
                 .take_while(|(expected, (index, _))| expected == index);
@@ -147,11 +153,13 @@ impl<Rt> LogStore<Rt> {
             if !batch.is_empty() {
                 return Ok(batch);
             }
+
             // A purge or a truncation may have occurred between reading the state and reading the
             // disk. Retry once.
-            if missing.replace(from) == Some(from) {
+            if missing == Some(from) {
                 return Err(Corruption::MissingEntry(from).into());
             }
+            missing = Some(from);
         }
     }
 }
@@ -295,13 +303,13 @@ impl<Rt: AsyncRuntime> RaftLogStorage<Types<Rt>> for LogStore<Rt> {
         let write = {
             let mut state = self.state.lock();
             let write = state.cache.next_write();
-            if std::mem::take(&mut state.is_committed_dirty) {
-                ops.extend(
-                    state
-                        .committed
-                        .map(|id| DiskOp::Mark(COMMITTED, encode_log_id(&id))),
-                );
+            if state.is_committed_dirty {
+                state.is_committed_dirty = false;
+                if let Some(id) = state.committed {
+                    ops.push(DiskOp::Mark(COMMITTED, encode_log_id(&id)));
+                }
             }
+
             for entry in entries {
                 let index = entry.log_id.index;
                 let bytes = encode_entry(&entry);
@@ -311,6 +319,7 @@ impl<Rt: AsyncRuntime> RaftLogStorage<Types<Rt>> for LogStore<Rt> {
                         bytes.len()
                     )));
                 }
+
                 ops.push(DiskOp::Append(index, bytes.into()));
                 if state.last.is_none() {
                     // An empty log starts at the index of its first entry.
@@ -321,6 +330,7 @@ impl<Rt: AsyncRuntime> RaftLogStorage<Types<Rt>> for LogStore<Rt> {
             }
             write
         };
+
         let state = self.state.clone();
         let done = Box::new(move |result: io::Result<()>| {
             if result.is_ok() {
@@ -341,6 +351,7 @@ impl<Rt: AsyncRuntime> RaftLogStorage<Types<Rt>> for LogStore<Rt> {
                 state.last = last.filter(|id| id.index >= state.first);
             }
         }
+
         self.write(vec![DiskOp::Truncate(from)]).await
     }
 
@@ -353,6 +364,9 @@ impl<Rt: AsyncRuntime> RaftLogStorage<Types<Rt>> for LogStore<Rt> {
             state.purged = state.purged.max(Some(log_id));
             state.last = state.last.filter(|last| last.index >= end);
         }
+
+        // The mark goes first. Entries that are missing without it would look like corruption at
+        // the next start.
         self.write(vec![
             DiskOp::Mark(PURGED, encode_log_id(&log_id)),
             DiskOp::Purge(end),

@@ -33,6 +33,7 @@ pub(super) fn recover(disk: &dyn Disk) -> io::Result<RecoveredLog> {
             .transpose()
             .map_err(io::Error::from)
     };
+
     let committed = log_id(COMMITTED)?;
     let purged = log_id(PURGED)?;
     let mut recovered = RecoveredLog {
@@ -49,6 +50,7 @@ pub(super) fn recover(disk: &dyn Disk) -> io::Result<RecoveredLog> {
         last: None,
         first: purged.map_or(0, |id| id.index.saturating_add(1)),
     };
+
     let mut next = recovered.first;
     loop {
         let entries = disk.entries(next, next.saturating_add(READ_BATCH_ENTRIES))?;
@@ -63,6 +65,7 @@ pub(super) fn recover(disk: &dyn Disk) -> io::Result<RecoveredLog> {
             next = next.saturating_add(1);
         }
     }
+
     // Any entry after the first empty range means that entries are missing.
     match disk.entries(next, u64::MAX)?.first() {
         Some(_) => Err(Corruption::MissingEntry(next).into()),

@@ -36,7 +36,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// The size of sled's cache. The newest 8 MiB of the log are cached separately, so this serves
+/// The size of sled's cache. The newest 4 MiB of the log are cached separately, so this serves
 /// lagging followers and the pages that sled writes to. 32 MiB holds half a snapshot interval of
 /// small entries.
 const CACHE_BYTES: u64 = 32 * 1024 * 1024;
@@ -95,6 +95,7 @@ impl SledDisk {
     pub fn open_with(path: &Path, sync_mode: SyncMode, part_bytes: usize) -> io::Result<Self> {
         files::create_dir(path)?;
         wait_for_file_release(&path.join("db"))?;
+
         let config = sled::Config::new()
             .path(path)
             .flush_every_ms(None)
@@ -111,6 +112,7 @@ impl SledDisk {
             Ok(Err(error)) => return Err(corruption_error(&error.to_string())),
             Err(panic) => return Err(corruption_error(&panic_message(&*panic))),
         };
+
         let file = File::options()
             .read(true)
             .write(true)
@@ -122,6 +124,7 @@ impl SledDisk {
             }
             files::sync_dir(path)?;
         }
+
         let blobs = path.join("blobs");
         let synced = Mutex::default();
         let purge = AtomicU64::new(0);
@@ -154,6 +157,7 @@ impl SledDisk {
             if number <= *synced {
                 continue;
             }
+
             match retry(|| File::open(blob.path())) {
                 Ok(file) => file.sync_all()?,
                 // sled's own threads may remove a blob file at any time.
@@ -162,6 +166,7 @@ impl SledDisk {
             }
             newest = newest.max(number);
         }
+
         if newest > *synced {
             files::sync_dir(&self.blobs)?;
             *synced = newest;
@@ -181,7 +186,9 @@ impl SledDisk {
                         .map(put),
                 ),
                 DiskOp::Mark(name, bytes) => changes.extend([put(layout::mark_pair(name, &bytes))]),
-                DiskOp::Purge(below) => drop(self.purge_below.fetch_max(below, Ordering::Relaxed)),
+                DiskOp::Purge(below) => {
+                    self.purge_below.fetch_max(below, Ordering::Relaxed);
+                }
                 DiskOp::Truncate(from) => {
                     // Also drop entries that earlier operations of this commit would write.
                     let from = entry_key(from, 0);
@@ -195,6 +202,8 @@ impl SledDisk {
                 }
             }
         }
+
+        // Each commit removes one batch of purged keys, until none is left.
         let purge = self.purge_below.load(Ordering::Relaxed);
         if purge > 0 {
             let purged_keys =
@@ -228,6 +237,7 @@ impl Disk for SledDisk {
                 None => batch.remove(key),
             }
         }
+
         catch_sled_panic(|| self.tree.apply_batch(batch))?;
         if self.sync_mode == SyncMode::AllSynced {
             self.sync_blobs()?;
@@ -270,12 +280,14 @@ fn wait_for_file_release(db: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         opened => opened?,
     };
+
     let deadline = Instant::now() + CLOSE_TIMEOUT;
     while flock(&file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK)
         && Instant::now() < deadline
     {
         std::thread::sleep(Duration::from_millis(1));
     }
+
     // Unlock explicitly, because closing is not enough. A child process that another thread forks
     // at this moment inherits the file and its lock until it calls exec.
     flock(&file, FlockOperation::Unlock)?;

@@ -96,6 +96,7 @@ impl Snapshots {
                 None,
             ));
         };
+
         let file = match disk.load(&name) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(Corruption::Inconsistent(format!("snapshot {name} is missing")).into());
@@ -103,7 +104,9 @@ impl Snapshots {
             other => other?,
         };
         let (meta, bytes) = parse(&name, &file)?;
+        // A crash may have left an older snapshot, or a newer one whose mark was never set.
         disk.keep_only(&name)?;
+
         let current = Arc::new(Mutex::new(Some((name, meta.clone()))));
         Ok((
             Self {
@@ -132,6 +135,7 @@ impl Snapshots {
             current_meta.last_log_id > meta.last_log_id
                 || (current_meta.last_log_id == meta.last_log_id && !self.needs_repair())
         });
+
         let name = name_of(&meta);
         let disk = self.disk.clone();
         let file_name = name.clone();
@@ -145,6 +149,7 @@ impl Snapshots {
                 Ok(bytes)
             })
             .await?;
+
         if !is_stale {
             write(
                 &*self.writer,
@@ -153,6 +158,7 @@ impl Snapshots {
             .await?;
             *current = Some((name.clone(), meta));
             self.mark_repaired();
+
             let disk = self.disk.clone();
             // Files that cannot be removed now are removed at the next start.
             let _ = self.run_offloaded(move || disk.keep_only(&name)).await;
@@ -167,12 +173,15 @@ impl Snapshots {
         if let Some(meta) = self.damage().and_then(|damage| damage.unrepaired) {
             return Ok(Some((meta, Bytes::new())));
         }
+
         let current = self.current.lock().await;
         let Some((name, meta)) = current.clone() else {
             return Ok(None);
         };
+
         let disk = self.disk.clone();
         match self.run_offloaded(move || Ok(read(&*disk, &name))).await? {
+            // A shortage of file descriptors says nothing about the file.
             Err(error) if !is_shortage(&error) => {
                 tracing::error!(%error, "the snapshot file is damaged; writing a new one from memory. Check this node's disk");
                 *self.damage.lock() = Some(Damage {
@@ -191,6 +200,7 @@ impl Snapshots {
         let Some((name, _)) = self.current.lock().await.clone() else {
             return;
         };
+
         let disk = self.disk.clone();
         let verified = self.run_offloaded(move || {
             disk.evict(&name);
@@ -239,10 +249,12 @@ fn save(disk: &dyn SnapshotDisk, name: &str, meta: &SnapshotMeta, bytes: &Bytes)
     let length = u32::try_from(meta.len())
         .map_err(|_| io::Error::other("the snapshot metadata is larger than 4 GiB"))?
         .to_le_bytes();
+
     let mut hasher = crc32fast::Hasher::new();
     for piece in [&length[..], &meta, bytes] {
         hasher.update(piece);
     }
+
     disk.save(
         name,
         &[
@@ -269,6 +281,7 @@ fn parse(name: &str, file: &Bytes) -> Result<(SnapshotMeta, Bytes), Corruption> 
     if header[..8] != MAGIC[..] || u32_at(8) != crc32fast::hash(&file[12..]) {
         return Err(Corruption::Checksum(name.to_owned()));
     }
+
     let length = usize::try_from(u32_at(12)).unwrap_or(usize::MAX);
     let end = HEADER_BYTES.saturating_add(length);
     let meta = file

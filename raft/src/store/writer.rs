@@ -104,11 +104,13 @@ impl WriterThread {
 
 impl Writer for WriterThread {
     fn submit(&self, submission: Submission) {
+        // Sending blocks while the queue is full, so it uses a clone and does not hold the lock.
         let queue = self.queue.lock().clone();
         let refused = match queue {
             Some(queue) => queue.send(submission).err().map(|e| e.0),
             None => Some(submission),
         };
+
         if let Some(submission) = refused {
             (submission.done)(Err(io::Error::other("the log is closed")));
         }
@@ -124,18 +126,22 @@ impl Drop for WriterThread {
 fn run(disk: &dyn Disk, receiver: &Receiver<Submission>, on_error: impl FnOnce(&io::Error)) {
     let mut on_error = Some(on_error);
     let mut first_error: Option<io::Error> = None;
+
     while let Ok(first) = receiver.recv() {
         let mut first = Some(first);
         let round = build_round(|| first.take().or_else(|| receiver.try_recv().ok()));
-        let result = first_error
-            .as_ref()
-            .map_or_else(|| disk.commit(round.ops), |e| Err(clone_error(e)));
-        if let Err(error) = &result {
-            if let Some(on_error) = on_error.take() {
-                on_error(error);
-            }
-            first_error.get_or_insert_with(|| clone_error(error));
+
+        let result = match &first_error {
+            Some(error) => Err(clone_error(error)),
+            None => disk.commit(round.ops),
+        };
+        if let Err(error) = &result
+            && let Some(on_error) = on_error.take()
+        {
+            on_error(error);
+            first_error = Some(clone_error(error));
         }
+
         for done in round.callbacks {
             done(result.as_ref().copied().map_err(clone_error));
         }

@@ -71,10 +71,15 @@ impl JournaledDisk {
             }
             migrate_entries(&marks, Box::new(Directory::open(new.clone())?), journal_id)?;
         }
+
+        // This also completes a migration that was interrupted after its sled commit.
         if new.exists() && !entries.exists() {
             std::fs::rename(&new, entries)?;
-            entries.parent().map_or(Ok(()), files::sync_dir)?;
+            if let Some(parent) = entries.parent() {
+                files::sync_dir(parent)?;
+            }
         }
+
         Self::open_migrated(marks, Box::new(Directory::open(entries.to_owned())?))
     }
 
@@ -83,6 +88,7 @@ impl JournaledDisk {
             .mark(JOURNAL)?
             .and_then(|journal_id| journal_id.first_chunk().copied());
         let journal_id = journal_id.ok_or_else(|| Corruption::Truncated(JOURNAL.into()))?;
+
         let journal = LogJournal::open(folder, u32::from_le_bytes(journal_id))?;
         if journal.is_blank() {
             return Err(Corruption::Checksum("the first round of the log's entries".into()).into());
@@ -100,20 +106,24 @@ pub(super) fn migrate_entries(
     let journal = LogJournal::create(folder, journal_id)?;
     // Always write a first round. A journal without a readable round is then known to be corrupt,
     // not torn by a power cut.
-    journal.write(&[marks
-        .mark(COMMITTED)?
-        .map_or(JournalRecord::Truncate(0), JournalRecord::Committed)])?;
+    let first_record = match marks.mark(COMMITTED)? {
+        Some(id) => JournalRecord::Committed(id),
+        None => JournalRecord::Truncate(0),
+    };
+    journal.write(&[first_record])?;
+
     let RecoveredLog { first, last, .. } = recover(marks)?;
     let end = last.map_or(0, |id| id.index + 1);
     for from in (first..end).step_by(MIGRATION_BATCH_ENTRIES) {
         let entries = marks.entries(from, end.min(from + MIGRATION_BATCH_ENTRIES as u64))?;
-        journal.write(
-            &entries
-                .into_iter()
-                .map(|(index, entry)| JournalRecord::Entry(index, entry))
-                .collect::<Vec<_>>(),
-        )?;
+        let records: Vec<_> = entries
+            .into_iter()
+            .map(|(index, entry)| JournalRecord::Entry(index, entry))
+            .collect();
+        journal.write(&records)?;
     }
+
+    // This commit makes the journal authoritative.
     marks.commit(vec![
         DiskOp::Mark(JOURNAL, journal_id.to_le_bytes().to_vec()),
         DiskOp::Truncate(0),
@@ -136,11 +146,15 @@ impl Disk for JournaledDisk {
                 mark @ DiskOp::Mark(..) => marks.push(mark),
             }
         }
+
         if !marks.is_empty() {
             self.marks.commit(marks)?;
         }
         self.journal.write(&records)?;
-        purged.map_or(Ok(()), |below| self.journal.purge(below))
+        if let Some(below) = purged {
+            self.journal.purge(below)?;
+        }
+        Ok(())
     }
 
     fn entries(&self, from: u64, to: u64) -> io::Result<Vec<(u64, Bytes)>> {

@@ -96,8 +96,10 @@ impl LogJournal {
         }
         // Make the removals durable before the first file is created again under the same name.
         folder.sync_names()?;
+
         let file = folder.open(&name_of(1))?;
         folder.sync_names()?;
+
         let mut index = EntryIndex::default();
         index.files.push_back(JournalFile {
             number: 1,
@@ -129,6 +131,7 @@ impl LogJournal {
             .filter_map(|name| number_of(name))
             .collect();
         numbers.sort_unstable();
+
         let mut index = EntryIndex::default();
         let mut newest = None;
         let mut round = 0;
@@ -137,11 +140,15 @@ impl LogJournal {
             let mut bytes = vec![0; usize::try_from(file.size()?).unwrap_or(usize::MAX)];
             file.read(&mut bytes, 0)?;
             let bytes = Bytes::from(bytes);
+
+            // Each file must begin with the round that follows the last intact round of the
+            // previous file.
             if newest.is_some() && round != number {
                 return Err(
                     Corruption::Checksum(format!("round {round} of the log's entries")).into(),
                 );
             }
+
             index.files.push_back(JournalFile {
                 number,
                 file: file.clone(),
@@ -151,12 +158,14 @@ impl LogJournal {
             round = end.round;
             newest = Some((number, file, bytes, end));
         }
+
         let Some((number, file, bytes, ReplayEnd { at, round })) = newest else {
             return Err(
                 Corruption::Inconsistent("the log's entry files are missing".into()).into(),
             );
         };
         erase_torn_tail(&*file, seed, &bytes, at, round)?;
+
         let tail = Tail {
             file: AppendFile::new(file, at as u64, bytes.len() as u64, PREALLOCATE_BYTES),
             number,
@@ -182,6 +191,7 @@ impl LogJournal {
         let Some(last) = records.len().checked_sub(1) else {
             return Ok(());
         };
+
         let mut tail = self.tail.lock();
         let tail = &mut *tail;
         let new_file = tail.file.end() >= FILE_BYTES;
@@ -195,19 +205,26 @@ impl LogJournal {
             tail.file = AppendFile::new(file, 0, 0, PREALLOCATE_BYTES);
             tail.number = tail.round;
         }
+
         tail.buffer.clear();
         let mut starts = Vec::with_capacity(records.len());
         for (n, record) in records.iter().enumerate() {
             starts.push(tail.file.end() + tail.buffer.len() as u64);
             record::write(self.seed, tail.round, n == last, record, &mut tail.buffer);
         }
+
         tail.file.append(&tail.buffer)?;
+        // A round in a new file is durable only when the file's name is durable too.
         if new_file {
             self.folder.sync_names()?;
         }
+
+        // Release the memory of an unusually large round.
         tail.buffer.truncate(BUFFER_BYTES);
         tail.buffer.shrink_to(BUFFER_BYTES);
         tail.round += 1;
+
+        // Readers find the entries only once they are durable.
         let mut index = self.index.lock();
         for (record, start) in records.iter().zip(starts) {
             index.apply(record, tail.number, start);
@@ -218,12 +235,13 @@ impl LogJournal {
     /// Deletes the files that contain only entries below this index.
     fn purge(&self, below: u64) -> io::Result<()> {
         let removed = self.index.lock().purge(below);
-        removed.iter().try_for_each(|journal_file| {
+        for journal_file in &removed {
             self.folder.remove(&name_of(journal_file.number))?;
             // Sync after each removal. Otherwise a power cut could bring back an older file without
             // the one that follows it.
-            self.folder.sync_names()
-        })
+            self.folder.sync_names()?;
+        }
+        Ok(())
     }
 
     /// Returns the existing entries with `from <= index < to`.
@@ -238,6 +256,7 @@ impl LogJournal {
                 _ => Err(Corruption::Checksum(format!("entry {index}")).into()),
             }
         };
+
         locations.into_iter().map(read).collect()
     }
 
@@ -263,15 +282,17 @@ impl EntryIndex {
         };
         let mut records = vec![];
         let mut at = 0;
-        while let Some(header) =
-            record::read_header(seed, bytes, at).filter(|header| header.round == end.round)
+
+        while let Some(header) = record::read_header(seed, bytes, at)
+            && header.round == end.round
         {
             records.push((header.decode(bytes), at as u64));
             at = header.body.end;
+            // A round is atomic, so its records take effect only when its last one has been read.
             if header.last {
-                records
-                    .drain(..)
-                    .for_each(|(record, start)| self.apply(&record, number, start));
+                for (record, start) in records.drain(..) {
+                    self.apply(&record, number, start);
+                }
                 end = ReplayEnd {
                     at,
                     round: end.round + 1,
@@ -284,15 +305,19 @@ impl EntryIndex {
     fn apply(&mut self, record: &JournalRecord, file: u64, at: u64) {
         match record {
             JournalRecord::Entry(index, bytes) => {
+                // An entry replaces the one with its index and all later ones. After a gap, the
+                // index starts again at this entry.
                 self.truncate(*index);
                 if self.first + self.locations.len() as u64 != *index {
                     self.locations.clear();
                     self.first = *index;
                 }
+
                 // Both values fit: a file ends soon after `FILE_BYTES`, and an entry is smaller
                 // than 4 GiB.
                 let at = u32::try_from(at).unwrap_or(u32::MAX);
                 let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+
                 self.locations.push_back(EntryLocation {
                     file,
                     offset: at,
@@ -319,6 +344,8 @@ impl EntryIndex {
             .min(self.locations.len());
         self.locations.drain(..purged_count);
         self.first += purged_count as u64;
+
+        // The newest file always stays, because the next round is written to it.
         let mut files = vec![];
         while self.files.len() > 1
             && self
@@ -341,6 +368,7 @@ impl EntryIndex {
         let end = nth(to);
         let locations =
             (self.first + start as u64..).zip(self.locations.range(start..end.max(start)));
+
         let file = |number: u64| {
             self.files
                 .binary_search_by_key(&number, |journal_file| journal_file.number)
@@ -372,9 +400,11 @@ fn erase_torn_tail(
     else {
         return Ok(());
     };
+
     if (at..at + length).any(|at| record::begins_later_round(seed, bytes, at, round)) {
         return Err(Corruption::Checksum(format!("round {round} of the log's entries")).into());
     }
+
     file.write(&vec![0; length], at as u64)?;
     file.sync()
 }

@@ -48,6 +48,7 @@ pub(super) fn write(seed: u32, round: u64, last: bool, record: &JournalRecord, t
         JournalRecord::Truncate(index) => (2, *index, &[][..]),
         JournalRecord::Committed(bytes) => (3, 0, &bytes[..]),
     };
+
     let start = to.len();
     // The length always fits, because `log::ENTRY_BYTES_MAX` is far below 4 GiB.
     to.extend_from_slice(&u32::try_from(body.len()).unwrap_or(u32::MAX).to_le_bytes());
@@ -56,6 +57,8 @@ pub(super) fn write(seed: u32, round: u64, last: bool, record: &JournalRecord, t
     to.push(kind);
     to.extend_from_slice(&index.to_le_bytes());
     to.extend_from_slice(body);
+
+    // The checksum covers the fields after it, so it is filled in last.
     let crc = checksum(seed, &to[start..]);
     to[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());
 }
@@ -72,12 +75,18 @@ pub(super) fn read_header(seed: u32, bytes: &[u8], at: usize) -> Option<RecordHe
     ]))
     .ok()?;
     let body = at + HEADER_BYTES..(at + HEADER_BYTES).checked_add(length)?;
+
     // Rounds are numbered from 1, so preallocated zeros are never a valid record.
-    let intact = round & !LAST > 0 && (1..=3).contains(&kind) && body.end <= bytes.len();
-    (intact
-        && u32::from_le_bytes([header[4], header[5], header[6], header[7]])
-            == checksum(seed, &bytes[at..body.end]))
-    .then_some(RecordHeader {
+    let is_plausible = round & !LAST > 0 && (1..=3).contains(&kind) && body.end <= bytes.len();
+    if !is_plausible {
+        return None;
+    }
+    let crc = u32::from_le_bytes([header[4], header[5], header[6], header[7]]);
+    if crc != checksum(seed, &bytes[at..body.end]) {
+        return None;
+    }
+
+    Some(RecordHeader {
         round: round & !LAST,
         last: round & LAST != 0,
         kind,
