@@ -89,6 +89,12 @@ pub trait Descriptor: Sync {
         Capabilities::of_instrument(device)
     }
 
+    /// Returns whether the device sends the tag's changes by itself, so that a change is lost while
+    /// no node listens.
+    fn pushes_changes(&self, _tag: &TagSpec) -> bool {
+        false
+    }
+
     /// Returns whether a new connection has no value for the tag until the device chooses to send
     /// one.
     fn waits_for_push(&self, _device: &DeviceSpec, _tag: &TagSpec) -> bool {

@@ -7,7 +7,7 @@ use crate::driver::DriverError;
 use crate::open::BusParts;
 use crate::variable::{BrowseRequest, Catalog};
 use futures::future::BoxFuture;
-use labkeeper_model::site::DeviceSpec;
+use labkeeper_model::site::{DeviceSpec, TagSpec};
 use std::net::{IpAddr, SocketAddr};
 
 /// The PVs that are searched for to find an IOC. They fit into one datagram, and one existing PV
@@ -47,6 +47,10 @@ impl Descriptor for Epics {
             has_login: true,
             ..Capabilities::of_instrument(device)
         }
+    }
+
+    fn pushes_changes(&self, tag: &TagSpec) -> bool {
+        tag.source.variable().is_some_and(|source| source.monitor)
     }
 
     fn browse<'a>(

@@ -32,6 +32,10 @@ impl Descriptor for Mqtt {
         }
     }
 
+    fn pushes_changes(&self, _: &TagSpec) -> bool {
+        true
+    }
+
     fn waits_for_push(&self, device: &DeviceSpec, _: &TagSpec) -> bool {
         device.mqtt.request.is_none()
     }

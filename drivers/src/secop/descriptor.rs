@@ -7,7 +7,7 @@ use crate::driver::DriverError;
 use crate::open::BusParts;
 use crate::variable::{BrowseRequest, Catalog};
 use futures::future::BoxFuture;
-use labkeeper_model::site::DeviceSpec;
+use labkeeper_model::site::{DeviceSpec, TagSpec};
 
 pub(crate) struct Secop;
 
@@ -23,6 +23,10 @@ impl Descriptor for Secop {
             has_login: true,
             ..Capabilities::of_instrument(device)
         }
+    }
+
+    fn pushes_changes(&self, _: &TagSpec) -> bool {
+        true
     }
 
     fn browse<'a>(

@@ -3,7 +3,8 @@
 use crate::tidy::assert_no_violations;
 use labkeeper_tests::repo::{self, text};
 
-const SHARED_FOLDERS: [&str; 5] = [
+const SHARED_FOLDERS: [&str; 6] = [
+    "node/cli/src/commands/stop/",
     "node/field/src/",
     "node/ownership/src/",
     "node/api/src/",

@@ -86,7 +86,12 @@ impl OwnerContext {
             epoch,
         };
         if reason == TakeoverCause::Restarted.describe().as_str() {
-            self.recorder.report_restart(segment, site, clock::boot());
+            self.recorder.report_restart(
+                segment,
+                site,
+                |device, tag| labkeeper_drivers::descriptor(device).pushes_changes(tag),
+                clock::boot(),
+            );
         }
 
         let lead = self.lead_of(segment, site);

@@ -7,7 +7,7 @@ use labkeeper_history::head::Chunk;
 use labkeeper_history::record::{ChunkHeader, Loss, TagHeader};
 use labkeeper_history::spacing::TagLoss;
 use labkeeper_model::Moment;
-use labkeeper_model::site::{DriverKind, SiteSpec, Source, TagSpec};
+use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -97,7 +97,13 @@ impl Recorder {
     /// Announces the loss of the pushed tags that kept changing until a crash of this node. A
     /// restart within the lease raises no other alarm. Does nothing if this process has recorded
     /// the segment before, because only its session is new then.
-    pub fn report_restart(&self, segment: &str, site: &SiteSpec, now: Moment) {
+    pub fn report_restart(
+        &self,
+        segment: &str,
+        site: &SiteSpec,
+        is_pushed: impl Fn(&DeviceSpec, &TagSpec) -> bool,
+        now: Moment,
+    ) {
         if self.recorded.lock().contains(segment) {
             return;
         }
@@ -108,17 +114,11 @@ impl Recorder {
             .iter()
             .filter(|(_, device)| device.segment.as_str() == segment)
         {
-            let is_pushed = |tag: &TagSpec| match &tag.source {
-                Source::Variable(source) => {
-                    source.monitor || matches!(device.driver, DriverKind::Secop)
-                }
-                source => matches!(source, Source::Mqtt(_) | Source::Method { is_pushed: true }),
-            };
             let changing = device
                 .tags
                 .iter()
                 .filter(|(_, tag)| {
-                    tag.record.is_some() && tag.access.is_readable() && is_pushed(tag)
+                    tag.record.is_some() && tag.access.is_readable() && is_pushed(device, tag)
                 })
                 .map(|(tag, _)| format!("{name}/{tag}"))
                 .find(|tag| count_changes(&chunks, tag, since_ms) >= CHANGES_MIN);
@@ -381,15 +381,9 @@ mod tests {
 
             let node = TestNode::start(&disk, 22).unwrap();
             let _recording = (!is_new).then(|| node.record(8, 22));
-            let mut site = std::sync::Arc::unwrap_or_clone(crate::fixture::site());
-            for tag in site
-                .devices
-                .values_mut()
-                .flat_map(|device| device.tags.values_mut())
-            {
-                tag.source = super::Source::Method { is_pushed };
-            }
-            node.recorder.report_restart("cryo", &site, at(22).0);
+            let site = crate::fixture::site();
+            node.recorder
+                .report_restart("cryo", &site, |_, _| is_pushed, at(22).0);
             assert_eq!(node.recorder.losses.of_device("bank").is_some(), expected);
             assert_eq!(
                 node.recorder.losses.causes("bank").contains_key("restart"),

@@ -302,11 +302,12 @@ impl TagSpec {
     }
 
     fn set_poll(&mut self, setting: Setting) {
-        (self.poll, self.on_request) = if let Setting::Duration(poll) = setting {
-            (Some(poll), false)
+        self.poll = if let Setting::Duration(poll) = setting {
+            Some(poll)
         } else {
-            (None, true)
+            None
         };
+        self.on_request = self.poll.is_none();
     }
 }
 

@@ -8,6 +8,7 @@ use crate::commands::{presets, runs};
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note};
 use futures::future::join_all;
+use labkeeper_drivers::capabilities;
 use labkeeper_model::site::{SiteSpec, Takeover};
 use labkeeper_proto::v1;
 use serde_json::json;
@@ -40,7 +41,7 @@ impl DeviceTag {
                 .action
                 .as_ref()
                 .is_some_and(|action| action.timeout.is_some());
-            let is_long_action = has_timeout && device.python.is_some();
+            let is_long_action = has_timeout && capabilities(device).has_action_steps;
             let has_rate = spec.ramp_per_s.is_some() || spec.safe_ramp.is_some();
             let writes_at_takeover = matches!(spec.takeover, Takeover::Reassert | Takeover::Safe);
             tags.push(Self {

@@ -6,6 +6,7 @@ use crate::commands::presets;
 use crate::commands::site::fetch_config;
 use crate::commands::tags::outage;
 use crate::error::CliError;
+use labkeeper_drivers::capabilities;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{CommandId, ErrorCode, TagPath};
 
@@ -120,7 +121,7 @@ fn in_site(site: &SiteSpec, word: &str) -> Vec<Target> {
             continue;
         }
 
-        let target = if device.has_program_tags() && device.python.is_some() {
+        let target = if capabilities(device).is_program {
             Target::Program(path)
         } else {
             let tags = DeviceTag::all_of(site, name.as_str());
