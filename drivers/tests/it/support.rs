@@ -27,7 +27,6 @@ pub(crate) fn name(text: &str) -> Name {
 pub(crate) fn tag(register: &str, value_type: ValueType) -> TagSpec {
     let register = Register::parse(register).unwrap();
     TagSpec {
-        description: String::new(),
         source: register.into(),
         value_type,
         access: if register.table.is_writable() {
@@ -35,16 +34,7 @@ pub(crate) fn tag(register: &str, value_type: ValueType) -> TagSpec {
         } else {
             Access::Read
         },
-        unit: String::new(),
-        scale: 1.0,
-        offset: 0.0,
-        deadband: 0.0,
-        limits: None,
-        verify: None,
         takeover: Takeover::Adopt,
-        safe: None,
-        dangerous: false,
-        alarms: vec![],
         ..TagSpec::default()
     }
 }

@@ -142,7 +142,6 @@ fn open_session(machine: &mut Machine, node: NodeId) {
 /// tags: a normal setpoint, and one that gets a write hold after a takeover.
 fn site() -> SiteSpec {
     let tag = |takeover| TagSpec {
-        description: String::new(),
         source: Register {
             table: Table::Holding,
             address: 0,
@@ -150,16 +149,7 @@ fn site() -> SiteSpec {
         .into(),
         value_type: ValueType::F64,
         access: Access::ReadWrite,
-        unit: String::new(),
-        scale: 1.0,
-        offset: 0.0,
-        deadband: 0.0,
-        limits: None,
-        verify: None,
         takeover,
-        safe: None,
-        dangerous: false,
-        alarms: vec![],
         ..TagSpec::default()
     };
     use labkeeper_model::site::Takeover::{Adopt, Hold};

@@ -11,7 +11,6 @@ fn name() -> Name {
 
 fn tag(takeover: Takeover) -> TagSpec {
     TagSpec {
-        description: String::new(),
         source: Register {
             table: Table::Holding,
             address: 0,
@@ -20,15 +19,8 @@ fn tag(takeover: Takeover) -> TagSpec {
         value_type: ValueType::F64,
         access: Access::ReadWrite,
         unit: "degC".into(),
-        scale: 1.0,
-        offset: 0.0,
-        deadband: 0.0,
-        limits: None,
-        verify: None,
         takeover,
         safe: Some(Value::F64(SAFE)),
-        dangerous: false,
-        alarms: vec![],
         ..TagSpec::default()
     }
 }

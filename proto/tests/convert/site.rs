@@ -43,8 +43,6 @@ fn tag(register: &str, value_type: &str) -> TagSpec {
             timeout: Duration::from_secs(30),
         }),
         takeover: Takeover::Reassert,
-        safe: None,
-        dangerous: false,
         alarms: kinds()
             .into_iter()
             .zip(Priority::ALL)

@@ -46,20 +46,11 @@ pub(crate) fn admit_command(n: u8) -> LogCommand {
 /// description.
 pub(crate) fn apply_site_command(conditions: usize) -> LogCommand {
     let tag = TagSpec {
-        description: String::new(),
         source: Register::parse("holding:0").expect("a register").into(),
         value_type: ValueType::F64,
         access: Access::ReadWrite,
         unit: "degC".into(),
-        scale: 1.0,
-        offset: 0.0,
-        deadband: 0.0,
-        limits: None,
-        verify: None,
         takeover: Takeover::Adopt,
-        safe: None,
-        dangerous: false,
-        alarms: vec![],
         ..TagSpec::default()
     };
     let device = DeviceSpec {

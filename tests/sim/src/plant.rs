@@ -271,7 +271,6 @@ fn device(
 
 fn tag(address: u16, takeover: Takeover) -> TagSpec {
     TagSpec {
-        description: String::new(),
         source: Register {
             table: Table::Holding,
             address,
@@ -279,16 +278,8 @@ fn tag(address: u16, takeover: Takeover) -> TagSpec {
         .into(),
         value_type: ValueType::F64,
         access: Access::ReadWrite,
-        unit: String::new(),
-        scale: 1.0,
-        offset: 0.0,
-        deadband: 0.0,
-        limits: None,
-        verify: None,
         takeover,
         safe: Some(Value::F64(SAFE)),
-        dangerous: false,
-        alarms: vec![],
         ..TagSpec::default()
     }
 }

@@ -10,20 +10,10 @@ pub(super) fn name(text: &str) -> Name {
 
 pub(super) fn tag(register: &str, value_type: &str) -> TagSpec {
     TagSpec {
-        description: String::new(),
         source: Register::parse(register).expect("a register").into(),
         value_type: ValueType::parse(value_type).expect("a type"),
         access: Access::Read,
-        unit: String::new(),
-        scale: 1.0,
-        offset: 0.0,
-        deadband: 0.0,
-        limits: None,
-        verify: None,
         takeover: Takeover::Adopt,
-        safe: None,
-        dangerous: false,
-        alarms: vec![],
         ..TagSpec::default()
     }
 }

@@ -12,7 +12,6 @@ fn name(text: &str) -> Name {
 
 fn tag() -> TagSpec {
     TagSpec {
-        description: String::new(),
         source: Register {
             table: Table::Holding,
             address: 10,
@@ -21,15 +20,7 @@ fn tag() -> TagSpec {
         value_type: ValueType::F32,
         access: Access::ReadWrite,
         unit: "degC".into(),
-        scale: 1.0,
-        offset: 0.0,
-        deadband: 0.0,
-        limits: None,
-        verify: None,
         takeover: Takeover::Adopt,
-        safe: None,
-        dangerous: false,
-        alarms: vec![],
         ..TagSpec::default()
     }
 }

@@ -118,7 +118,6 @@ fn instance(text: &str) -> [u8; 16] {
 
 fn tag(value_type: ValueType, address: u16) -> TagSpec {
     TagSpec {
-        description: String::new(),
         source: Register {
             table: Table::Holding,
             address,
@@ -126,16 +125,7 @@ fn tag(value_type: ValueType, address: u16) -> TagSpec {
         .into(),
         value_type,
         access: Access::ReadWrite,
-        unit: String::new(),
-        scale: 1.0,
-        offset: 0.0,
-        deadband: 0.0,
-        limits: None,
-        verify: None,
         takeover: Takeover::Adopt,
-        safe: None,
-        dangerous: false,
-        alarms: vec![],
         ..TagSpec::default()
     }
 }
