@@ -60,10 +60,12 @@ impl Schedule {
     /// Begins a poll, if one is due. The next poll is then due at the first tick after `now`.
     pub fn begin(&mut self, now: Instant) -> Option<Tick> {
         let overdue = now.checked_duration_since(self.due)?;
+
         let period_ns = self.period.as_nanos();
         let late =
             Duration::from_nanos(u64::try_from(overdue.as_nanos() % period_ns).unwrap_or(u64::MAX));
         let skipped = u64::try_from(overdue.as_nanos() / period_ns).unwrap_or(u64::MAX);
+
         self.due = now - late + self.period;
         Some(Tick { late, skipped })
     }
@@ -100,6 +102,7 @@ impl Schedule {
         let slot_ns = (self.period / SLOTS_PER_PERIOD)
             .clamp(SLOT_LENGTH.0, SLOT_LENGTH.1)
             .as_nanos();
+
         let offset_ns = self.due.saturating_duration_since(origin).as_nanos() % period_ns;
         // The last slot is shorter if the period is not a multiple of the slot length.
         let delay_ns = offset_ns.next_multiple_of(slot_ns).min(period_ns) - offset_ns;

@@ -166,6 +166,7 @@ impl Scheduler {
                 groups: first..groups.len(),
             });
         }
+
         devices.shrink_to_fit();
         groups.shrink_to_fit();
         let link = LinkState::Down { retry_at: now };
@@ -216,6 +217,7 @@ impl Scheduler {
     ) -> Vec<(usize, usize)> {
         self.devices[to].health = old.devices[from].health.clone();
         self.retry_not_before = old.retry_not_before;
+
         let groups: Vec<_> = old.devices[from]
             .groups
             .clone()
@@ -237,6 +239,7 @@ impl Scheduler {
     /// Returns what the bus should do at `now`.
     pub(crate) fn next(&self, now: Instant) -> BusAction {
         let is_ready = |group: &usize| self.ready_at(*group).is_some_and(|at| at <= now);
+
         // Among the ready groups, choose the one that has been due longest, even if it was
         // throttled for part of that time.
         let longest_due = |candidates: Range<usize>| {
@@ -251,10 +254,13 @@ impl Scheduler {
                     .min(),
             };
         };
+
+        // A group that has just had a request lets the faster groups of its device go first.
         if group == self.last_group {
             group = longest_due(self.devices[self.groups[group].device].groups.start..group)
                 .unwrap_or(group);
         }
+
         match self.link {
             LinkState::Down { retry_at } if retry_at > now => BusAction::Wait {
                 until: Some(retry_at),
@@ -269,13 +275,23 @@ impl Scheduler {
 
     /// Returns whether there is a connection that can be used at `now`.
     pub(crate) fn is_up(&self, now: Instant) -> bool {
-        matches!(self.link, LinkState::Up { used_at } if !self.can_idle || now.saturating_duration_since(used_at) < IDLE_MAX)
+        match self.link {
+            LinkState::Up { used_at } => {
+                !self.can_idle || now.saturating_duration_since(used_at) < IDLE_MAX
+            }
+            LinkState::Down { .. } => false,
+        }
     }
 
     /// Returns whether the connection has been idle long enough that the peer may have closed it on
     /// purpose.
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
-        matches!(self.link, LinkState::Up { used_at } if self.can_idle && now.saturating_duration_since(used_at) >= IDLE_CHECK_AFTER)
+        match self.link {
+            LinkState::Up { used_at } => {
+                self.can_idle && now.saturating_duration_since(used_at) >= IDLE_CHECK_AFTER
+            }
+            LinkState::Down { .. } => false,
+        }
     }
 
     /// Returns the time until which commands for the device should fail immediately, because the
@@ -284,15 +300,18 @@ impl Scheduler {
     /// cannot block the other devices.
     pub(crate) fn unavailable_until(&self, device: usize, now: Instant) -> Option<Instant> {
         let health = &self.devices[device].health;
-        let throttled_until = self.is_throttled(device).then_some(self.retry_not_before);
-        let device_retry = health
-            .retry_at()
-            .max(throttled_until)
-            .filter(|_| health.state() == HealthState::Offline);
+        let device_retry = if health.state() == HealthState::Offline {
+            let throttled_until = self.is_throttled(device).then_some(self.retry_not_before);
+            health.retry_at().max(throttled_until)
+        } else {
+            None
+        };
+
         let link_retry = match self.link {
             LinkState::Down { retry_at } => Some(retry_at),
             LinkState::Up { .. } => None,
         };
+
         link_retry.max(device_retry).filter(|at| *at > now)
     }
 
@@ -314,15 +333,17 @@ impl Scheduler {
         started: Instant,
         ended: Instant,
     ) {
-        if self.is_failing(device) {
-            let factor = if self.is_throttled(device) {
-                RETRY_PAUSE_FACTOR
-            } else {
-                0
-            };
-            self.priority_not_before =
-                ended + (ended.saturating_duration_since(started) * factor).max(PRIORITY_PAUSE_MIN);
+        if !self.is_failing(device) {
+            return;
         }
+
+        let factor = if self.is_throttled(device) {
+            RETRY_PAUSE_FACTOR
+        } else {
+            0
+        };
+        let pause = ended.saturating_duration_since(started) * factor;
+        self.priority_not_before = ended + pause.max(PRIORITY_PAUSE_MIN);
     }
 
     /// Starts the next request of a group. For the first request of a poll, returns the poll's tick
@@ -333,8 +354,10 @@ impl Scheduler {
         if group.current_due.is_some() {
             return None;
         }
+
         let due = group.schedule.due();
         let tick = group.schedule.begin(now)?;
+
         group.current_due = Some(due);
         group.cursor = 0;
         group.refused = false;
@@ -358,7 +381,11 @@ impl Scheduler {
 
     /// Completes the poll if it has no requests left, and returns its effect on the interval.
     pub(crate) fn complete_poll(&mut self, index: usize, now: Instant) -> Option<PollTiming> {
-        let group = Some(&mut self.groups[index]).filter(|group| group.cursor >= group.requests)?;
+        let group = &mut self.groups[index];
+        if group.cursor < group.requests {
+            return None;
+        }
+
         // Time spent waiting for other groups' requests counts towards an overrun. Time spent
         // waiting for this group's previous poll does not.
         let earliest_start = group
@@ -367,6 +394,7 @@ impl Scheduler {
         let timing = group.adaptive.record_poll(
             earliest_start.map_or(Duration::ZERO, |at| now.saturating_duration_since(at)),
         );
+
         if let Some(interval) = timing.changed {
             group.schedule.set_period(interval);
         }
@@ -377,6 +405,7 @@ impl Scheduler {
         if let Some(origin) = self.slot_origin {
             group.schedule.align(origin);
         }
+
         self.end_poll(index, now);
         Some(timing)
     }
@@ -385,12 +414,12 @@ impl Scheduler {
     /// on an open connection counts as a successful poll, although no data was exchanged.
     pub(crate) fn end_poll(&mut self, group: usize, now: Instant) {
         self.end_poll_without_health(group, now);
+
         let device = &mut self.devices[self.groups[group].device];
-        device.health.record_complete_poll(
-            self.groups[device.groups.clone()]
-                .iter()
-                .any(|group| matches!(group.last_completed, Some((_, true)))),
-        );
+        let has_refusal = self.groups[device.groups.clone()]
+            .iter()
+            .any(|group| matches!(group.last_completed, Some((_, true))));
+        device.health.record_complete_poll(has_refusal);
     }
 
     /// Ends a poll without updating the device's health. Used for a group without requests when
@@ -417,9 +446,9 @@ impl Scheduler {
         let device = &mut self.devices[device];
         if device.health.is_failing() {
             device.health.record_response();
-            self.groups[device.groups.clone()]
-                .iter_mut()
-                .for_each(|group| group.postpone(now));
+            for group in &mut self.groups[device.groups.clone()] {
+                group.postpone(now);
+            }
         }
     }
 
@@ -446,10 +475,12 @@ impl Scheduler {
                 group.aborted = group.aborted.saturating_add(1);
             }
         }
+
         let retry_at = device.health.record_failure(ended, jitter);
-        self.groups[device.groups.clone()]
-            .iter_mut()
-            .for_each(|group| group.postpone(retry_at));
+        for group in &mut self.groups[device.groups.clone()] {
+            group.postpone(retry_at);
+        }
+
         self.mark_used(ended);
         self.retry_not_before =
             ended + ended.saturating_duration_since(started) * RETRY_PAUSE_FACTOR;
@@ -466,12 +497,13 @@ impl Scheduler {
     pub(crate) fn record_connect_failure(&mut self, now: Instant, jitter: f64) {
         let retry_at = self.link_health.record_failure(now, jitter);
         self.link = LinkState::Down { retry_at };
+
         for device in &mut self.devices {
             device.health.record_failure(now, jitter);
         }
-        self.groups
-            .iter_mut()
-            .for_each(|group| group.postpone(retry_at));
+        for group in &mut self.groups {
+            group.postpone(retry_at);
+        }
     }
 
     /// Records that the connection was lost. It may be reopened immediately.

@@ -31,6 +31,7 @@ impl BusLoop {
         if job.request.step == Some(ActionStep::Resume) {
             self.poll_all_due().await;
         }
+
         let ready = self.prepare_write(job.request.device).await;
         // The caller gave up while the write was queued, or while the bus was connecting.
         if job.reply.is_closed() {
@@ -80,6 +81,7 @@ impl BusLoop {
         if !self.driver.take_event_request() {
             return;
         }
+
         let device = self.driver.event_device();
         if (self.shared.options.lease_check)().is_ok() && self.prepare_write(device).await.is_ok() {
             let started = self.line_free_at();
@@ -103,6 +105,7 @@ impl BusLoop {
                 .value
                 .as_ref(),
         );
+
         if let Some(value) = next {
             let request = self.shared.write_request(device, tag, value);
             let permit = self.shared.write_permit(
@@ -111,6 +114,8 @@ impl BusLoop {
                 None,
                 Box::new(|| Ok(())),
             );
+            // The first check keeps a node that may not write from connecting and claiming. The
+            // driver checks again before it sends.
             if permit.check()
                 && self.prepare_write(device).await.is_ok()
                 && self.send(&request, name, &permit, false).await.is_ok()
@@ -118,6 +123,7 @@ impl BusLoop {
                 self.heartbeats[index].last = Some(request.value);
             }
         }
+
         self.heartbeats[index].schedule_next(now());
     }
 
@@ -130,6 +136,7 @@ impl BusLoop {
         {
             return Err(NotSentReason::NotReadYet);
         }
+
         Ok(self.prepare(device).await?)
     }
 
@@ -146,6 +153,7 @@ impl BusLoop {
         let device = request.device;
         let pending = self.begin_write_trace(device, Some(tag), permit);
         self.count_request(device);
+
         let shared = Arc::clone(&self.shared);
         let timeout = self.devices[device].timeout;
         let report = |Change {
@@ -159,6 +167,7 @@ impl BusLoop {
             last_values.report_pushed(device, &[tag], at);
         };
         let has_slow_writes = self.driver.has_slow_writes();
+
         let outcome = tokio::select! {
             biased;
             outcome = self.driver.write_and_report(request, permit, &report) => cross_check(outcome, permit),
@@ -171,6 +180,7 @@ impl BusLoop {
                 Err(WriteError::MayHaveReached(DriverError::unreachable(reason)))
             }
         };
+
         pending.end(WriteStatus::of(&outcome), self.shared.clock.boot_ns());
         if matches!(outcome, Ok(_) | Err(WriteError::MayHaveReached(_))) {
             self.shared
@@ -178,6 +188,7 @@ impl BusLoop {
                 .lock()
                 .record_write(device, request.tag, &request.value);
         }
+
         match &outcome {
             Ok(_) => self.command_done(device, None, started),
             Err(
@@ -195,32 +206,27 @@ impl BusLoop {
             // No request reached the device.
             Err(WriteError::NotSent(_)) => {}
         }
-        outcome.map(|delivery| {
-            // An action with its own timeout is expected to take longer than the device's `effect`.
-            let tag = || {
-                self.shared
-                    .spec
-                    .devices
-                    .values()
-                    .nth(device)
-                    .and_then(|spec| spec.tags.values().nth(request.tag))
-            };
-            if matches!(delivery, Delivery::Step(_))
-                && tag().is_some_and(|tag| {
-                    tag.action
-                        .as_ref()
-                        .is_some_and(|action| action.timeout.is_some())
-                })
-            {
-                self.shared.stats.lock().writes += 1;
-            } else {
-                self.count_write(device, permit);
-            }
-            WriteReceipt {
-                at: self.shared.clock.now(),
-                delivery,
-            }
+
+        let delivery = outcome?;
+        // An action with its own timeout is expected to take longer than the device's `effect`.
+        if matches!(delivery, Delivery::Step(_)) && self.has_own_timeout(device, request.tag) {
+            self.shared.stats.lock().writes += 1;
+        } else {
+            self.count_write(device, permit);
+        }
+
+        Ok(WriteReceipt {
+            at: self.shared.clock.now(),
+            delivery,
         })
+    }
+
+    /// Returns whether a tag is an action with its own timeout.
+    fn has_own_timeout(&self, device: usize, tag: usize) -> bool {
+        let device = self.shared.spec.devices.values().nth(device);
+        let tag = device.and_then(|device| device.tags.values().nth(tag));
+        let action = tag.and_then(|tag| tag.action.as_ref());
+        action.is_some_and(|action| action.timeout.is_some())
     }
 
     /// Counts a confirmed write. Logs a warning if it took longer than the device's `effect`, which
@@ -231,6 +237,7 @@ impl BusLoop {
         let elapsed = Duration::from_nanos(permit.sent_ns().map_or(0, |sent_ns| {
             self.shared.clock.boot_ns().saturating_sub(sent_ns)
         }));
+
         let name = &self.devices[device].name;
         let effect_window = self.devices[device].effect_window;
         if elapsed > effect_window {
@@ -293,38 +300,46 @@ impl BusLoop {
                     Err(DriverError::unreachable("its start was interrupted, because it blocked a safe value or a stop of another device"))
                 }
             };
-            outcome.inspect_err(|error| self.on_device_failed(device, error, started))?;
+
+            if let Err(error) = outcome {
+                self.on_device_failed(device, &error, started);
+                return Err(error);
+            }
+
             self.devices[device].is_handshake_done = true;
             if is_requested {
                 self.devices[device].offline = None;
                 self.shared.last_values.lock().mark_pushed_stale(device);
             }
         }
+
         if !self.devices[device].is_fence_claimed && self.driver.needs_claim(device) {
             let started = self.line_free_at();
-            self.claim(device)
-                .await
-                .inspect_err(|error| self.on_device_failed(device, error, started))?;
+            if let Err(error) = self.claim(device).await {
+                self.on_device_failed(device, &error, started);
+                return Err(error);
+            }
         }
+
+        // An update that has already arrived may report the device as offline or online.
         self.drain_pushed()?;
-        self.devices[device]
-            .offline
-            .clone()
-            .map_or(Ok(()), Err)
-            .inspect_err(|error| self.on_device_failed(device, error, now()))
+        if let Some(error) = self.devices[device].offline.clone() {
+            self.on_device_failed(device, &error, now());
+            return Err(error);
+        }
+        Ok(())
     }
 
     async fn claim(&mut self, device: usize) -> Result<(), DriverError> {
         let permit = self.shared.lease_only_permit();
         let pending = self.begin_write_trace(device, None, &permit);
         self.count_request(device);
-        let outcome = cross_check(
-            self.driver
-                .claim(device, self.shared.options.epoch, &permit)
-                .await,
-            &permit,
-        );
+
+        let epoch = self.shared.options.epoch;
+        let outcome = self.driver.claim(device, epoch, &permit).await;
+        let outcome = cross_check(outcome, &permit);
         pending.end(WriteStatus::of(&outcome), self.shared.clock.boot_ns());
+
         match outcome {
             Ok(()) => {
                 self.devices[device].is_fence_claimed = true;
@@ -350,6 +365,7 @@ impl BusLoop {
         if job.reply.is_closed() {
             return;
         }
+
         let ready = match self.check_available(job.device) {
             Ok(()) => self.prepare(job.device).await,
             Err(error) => Err(error),
@@ -403,14 +419,15 @@ impl BusLoop {
         let request = self.driver.plan(device, &[tag]).pop();
         // A read that has overtaken a backlog does not have the newest pushed value.
         let is_behind = request.is_none() && self.driver.has_backlog();
+
         if let Some(request) = request {
             let (response, time) = self.read_confirmed(device, &request).await;
             self.command_done(device, response.as_ref().err(), started);
+
             let mut last_values = self.shared.last_values.lock();
-            if let Some(refusal) = response
-                .as_ref()
-                .err()
-                .filter(|error| error.device_responded())
+            // `command_done` has already reported a missing response, for all tags of the device.
+            if let Err(refusal) = &response
+                && refusal.device_responded()
             {
                 last_values.report_failure(device, [tag], refusal);
             }
@@ -421,6 +438,7 @@ impl BusLoop {
                 .lock()
                 .report_pushed(device, &[tag], started);
         }
+
         Ok(self.shared.last_values.lock().read_back(
             device,
             tag,
@@ -438,6 +456,7 @@ impl BusLoop {
         self.count_request(device);
         let mut response = self.driver.read(device, request).await;
         let time = self.shared.clock.now();
+
         if response
             .as_ref()
             .is_ok_and(|readings| self.needs_confirmation(device, readings))
@@ -453,6 +472,7 @@ impl BusLoop {
         if job.reply.is_closed() {
             return;
         }
+
         let outcome = match self.ensure_connected().await {
             Ok(()) => self.driver.probe(job.unit_id, &job.query).await,
             Err(error) => Err(error),
@@ -467,6 +487,7 @@ impl BusLoop {
         let Some(retry_at) = self.scheduler.unavailable_until(device, at) else {
             return Ok(());
         };
+
         let name = &self.devices[device].name;
         let last_error = self
             .shared
@@ -476,6 +497,7 @@ impl BusLoop {
             .get(name)
             .and_then(|stats| stats.last_error.clone())
             .unwrap_or_default();
+
         let wait = retry_at - at;
         Err(DriverError::unreachable(format!(
             "{name} is not responding and will be retried in {wait:.1?}; last error: {last_error}"

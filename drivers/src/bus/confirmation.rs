@@ -47,6 +47,7 @@ impl BusLoop {
         let Some(request) = self.groups[group].request(step) else {
             return false;
         };
+
         let is_undecodable = readings
             .iter()
             .any(|reading| matches!(reading, Reading::Bad(BadReason::Protocol, _)));
@@ -64,6 +65,7 @@ impl BusLoop {
                 .lock()
                 .report_readings(device, &request.tags, readings, time);
         }
+
         self.held.first().is_some_and(|oldest| {
             is_undecodable || now().saturating_duration_since(oldest.received_at) >= HOLD_MAX
         })
@@ -80,9 +82,11 @@ impl BusLoop {
 
     /// Returns whether the held readings must be confirmed before this step of a poll.
     pub(super) fn must_confirm_before(&self, group: usize, step: usize) -> bool {
-        let (Some(oldest), poll_group) = (self.held.first(), &self.groups[group]) else {
+        let poll_group = &self.groups[group];
+        let Some(oldest) = self.held.first() else {
             return false;
         };
+
         let has_failed = |tag: &usize| {
             let quality = self
                 .shared
@@ -95,6 +99,7 @@ impl BusLoop {
                 Quality::Bad(BadReason::Protocol | BadReason::Timeout | BadReason::DeviceError)
             )
         };
+
         oldest.device != poll_group.device
             || poll_group
                 .request(step)
@@ -107,22 +112,16 @@ impl BusLoop {
         let Some(device) = self.held.first().map(|oldest| oldest.device) else {
             return Ok(());
         };
+
         let started = self.line_free_at();
-        self.driver
-            .confirm_reads(device)
-            .await
-            .inspect_err(|error| self.on_device_failed(device, error, started))?;
-        for HeldResponse {
-            tags,
-            readings,
-            time,
-            ..
-        } in std::mem::take(&mut self.held)
-        {
-            self.shared
-                .last_values
-                .lock()
-                .report_readings(device, &tags, readings, time);
+        if let Err(error) = self.driver.confirm_reads(device).await {
+            self.on_device_failed(device, &error, started);
+            return Err(error);
+        }
+
+        for response in std::mem::take(&mut self.held) {
+            let mut last_values = self.shared.last_values.lock();
+            last_values.report_readings(device, &response.tags, response.readings, response.time);
         }
         Ok(())
     }

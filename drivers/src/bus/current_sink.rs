@@ -28,12 +28,12 @@ impl SampleSink for CurrentSink {
         if self.recorded_tag == Some(index) {
             return self.recorded_sample(device, tag, index, sample);
         }
-        if let Some((_, taken_at)) = self
-            .block_reading
-            .filter(|(block_index, _)| *block_index == index)
+        if let Some((block_index, taken_at)) = self.block_reading
+            && block_index == index
         {
             return self.block_sample(device, tag, index, sample, taken_at);
         }
+
         if !self.retired.contains(device) {
             self.sink.sample(device, tag, index, sample);
         }

@@ -72,8 +72,10 @@ impl BusHandle {
         let (done, ended) = oneshot::channel();
         self.shared
             .end(EndRequest::ShutDown(Arc::clone(&permit), done));
+
         async move {
             let _ = timeout(within, ended).await;
+            // A driver that is still shutting down must send nothing after this answer.
             permit.abandon();
             permit.was_sent()
         }
@@ -94,10 +96,12 @@ impl BusHandle {
         let unchanged: UnchangedDevices = remaining
             .filter_map(|(index, name)| Some((index, new.position(name.as_str())?)))
             .collect();
+
         new.copy_status(old, &unchanged);
         old.queues.move_jobs(&new.queues, &unchanged);
         let _ = old.ending.successor.set((Arc::clone(new), unchanged));
         old.forward_priority_jobs();
+
         let (sender, kept) = oneshot::channel();
         old.end(EndRequest::Keep(sender));
         async { kept.await.ok() }
@@ -106,19 +110,11 @@ impl BusHandle {
     /// Returns the handle of the bus that serves a device now.
     pub(super) fn serving(&self, device: &str) -> Self {
         let mut handle = self.clone();
-        if let Some(index) = self
-            .shared
-            .ending
-            .successor
-            .get()
-            .and_then(|_| self.shared.position(device))
+        if self.shared.ending.is_replaced()
+            && let Some(index) = self.shared.position(device)
+            && let Some((newest, _)) = self.shared.later_places(index).last()
         {
-            handle.shared = Arc::clone(
-                self.shared
-                    .later_places(index)
-                    .last()
-                    .map_or(&self.shared, |(bus, _)| bus),
-            );
+            handle.shared = Arc::clone(newest);
         }
         handle
     }
@@ -171,16 +167,17 @@ impl BusShared {
     fn copy_status(&self, old: &Self, unchanged: &UnchangedDevices) {
         let mut stats = old.stats.lock().clone();
         let old_devices = std::mem::replace(&mut stats.devices, self.stats.lock().devices.clone());
-        for (_, (name, device)) in old_devices
-            .into_iter()
-            .enumerate()
-            .filter(|(index, _)| unchanged.contains_key(index))
-        {
-            self.milestones.copy(&old.milestones, &name);
-            stats.devices.insert(name, device);
+
+        for (index, (name, device)) in old_devices.into_iter().enumerate() {
+            if unchanged.contains_key(&index) {
+                self.milestones.copy(&old.milestones, &name);
+                stats.devices.insert(name, device);
+            }
         }
+
         stats.is_connecting = false;
         *self.stats.lock() = stats;
+
         let old_values = old.last_values.lock();
         self.last_values.lock().copy(&old_values, unchanged);
     }
@@ -192,6 +189,7 @@ impl BusLoop {
         let Some(request) = self.shared.ending.request.lock().take() else {
             return;
         };
+
         // Failures have already been reported for the devices.
         drop(self.confirm_held().await);
         match request {
@@ -223,15 +221,14 @@ impl BusLoop {
         }
 
         let new_index = |index| {
-            Some((
-                index,
-                old.shared
-                    .later_places(index)
-                    .find(|(bus, _)| Arc::ptr_eq(bus, &self.shared))?
-                    .1,
-            ))
+            let (_, new_index) = old
+                .shared
+                .later_places(index)
+                .find(|(bus, _)| Arc::ptr_eq(bus, &self.shared))?;
+            Some((index, new_index))
         };
         let unchanged: UnchangedDevices = (0..old.devices.len()).filter_map(new_index).collect();
+
         self.shared.copy_status(&old.shared, &unchanged);
         for (&from, &to) in &unchanged {
             std::mem::swap(&mut self.devices[to], &mut old.devices[from]);
@@ -239,19 +236,21 @@ impl BusLoop {
                 std::mem::swap(&mut self.groups[group], &mut old.groups[old_group]);
                 self.groups[group].device = to;
             }
+
             let heartbeat = self
                 .heartbeats
                 .iter_mut()
                 .find(|heartbeat| heartbeat.device == to);
-            if let Some((new, old)) = heartbeat.zip(
-                old.heartbeats
-                    .iter()
-                    .find(|heartbeat| heartbeat.device == from),
-            ) {
+            let old_heartbeat = old
+                .heartbeats
+                .iter()
+                .find(|heartbeat| heartbeat.device == from);
+            if let Some((new, old)) = heartbeat.zip(old_heartbeat) {
                 new.due = old.due;
                 new.last = old.last.clone();
             }
         }
+
         self.shared.queues.adopt_measure_jobs(
             old.measurement
                 .take()
@@ -259,6 +258,7 @@ impl BusLoop {
                 .unwrap_or_default(),
             &unchanged,
         );
+
         match self.driver.inherit(&mut *old.driver, &unchanged).await {
             Ok(()) if self.driver.is_connected() => {
                 self.scheduler.inherit_link(&mut old.scheduler);

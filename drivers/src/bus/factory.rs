@@ -85,6 +85,7 @@ impl BusFactory {
         let first = new_driver(&shared.spec);
         let extra_timeout = first.extra_timeout();
         let first = parking_lot::Mutex::new(Some(first));
+
         let run =
             move |shared: Arc<BusShared>, phase, kind| -> BoxFuture<'static, Option<String>> {
                 let driver = first
@@ -105,17 +106,15 @@ impl BusFactory {
                             fault = Box::pin(bus.run(generation, progress, kept)) => return fault,
                             () = shared.priority.interrupted(interrupter) => {}
                         }
-                        Some(
-                            Box::pin(
-                                BusLoop::new(new_driver(&shared.spec), shared, None)
-                                    .run_after_interruption(),
-                            )
-                            .await,
-                        )
+
+                        // The first run was dropped together with its blocked driver.
+                        let bus = BusLoop::new(new_driver(&shared.spec), shared, None);
+                        Some(Box::pin(bus.run_after_interruption()).await)
                     }),
                     RunKind::PriorityOnly { step_max } => Box::pin(bus.run_priority_jobs(step_max)),
                 }
             };
+
         Self {
             shared,
             run: Arc::new(run),
@@ -130,10 +129,9 @@ impl BusFactory {
     /// slots of an interval.
     pub(crate) fn staggered(self) -> Self {
         static OPENED: AtomicU32 = AtomicU32::new(0);
+        let opened = OPENED.fetch_add(1, Ordering::Relaxed);
         Self {
-            phase: Some(
-                (f64::from(OPENED.fetch_add(1, Ordering::Relaxed)) * 0.618_033_988_75).fract(),
-            ),
+            phase: Some((f64::from(opened) * 0.618_033_988_75).fract()),
             ..self
         }
     }
@@ -153,6 +151,7 @@ impl BusFactory {
             shared: Arc::clone(&self.shared),
             generation,
         };
+
         BusTask {
             future: (self.run)(
                 Arc::clone(&self.shared),
@@ -177,10 +176,12 @@ impl BusFactory {
         {
             return None;
         }
+
         let lock = Arc::clone(&self.shared.priority.run_lock)
             .try_lock_owned()
             .ok()?;
         let factory = self.clone();
+
         Some(Box::pin(async move {
             let kind = RunKind::PriorityOnly {
                 step_max: factory.longest_step(),

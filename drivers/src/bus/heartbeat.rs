@@ -28,6 +28,7 @@ impl Heartbeat {
             .iter()
             .enumerate()
             .find(|(_, (name, _))| **name == heartbeat.tag)?;
+
         Some(Self {
             device,
             tag,
@@ -46,11 +47,13 @@ impl Heartbeat {
         if self.spec.value_type == ValueType::Bool {
             return Some(Value::Bool(last != Some(&Value::Bool(true))));
         }
+
         let next = match last {
             Some(Value::I64(count)) => Value::I64(count.wrapping_add(1)),
             Some(Value::U64(count)) => Value::U64(count.wrapping_add(1)),
             _ => Value::U64(1),
         };
+
         self.spec
             .accept(&next)
             .or_else(|_| self.spec.accept(&Value::U64(0)))
@@ -60,8 +63,11 @@ impl Heartbeat {
     /// Schedules the next heartbeat, whether or not this one succeeded. Missed heartbeats are
     /// skipped.
     pub(super) fn schedule_next(&mut self, now: Instant) {
-        self.due = Some(self.due + self.interval)
-            .filter(|due| *due > now)
-            .unwrap_or(now + self.interval);
+        let next = self.due + self.interval;
+        self.due = if next > now {
+            next
+        } else {
+            now + self.interval
+        };
     }
 }

@@ -45,6 +45,7 @@ impl BusLoop {
         if self.devices[device].check.has_responded || !self.groups[group].is_suspected(step) {
             return false;
         }
+
         let Some(tag) = self.devices[device]
             .check
             .tag
@@ -53,25 +54,29 @@ impl BusLoop {
         else {
             return false;
         };
+
         let was_failing = self.scheduler.is_failing(device);
-        if self.confirm_held().await.is_err()
+        let has_failed = self.confirm_held().await.is_err()
             || self
                 .request_tag(device, tag)
                 .await
-                .is_err_and(|error| !error.device_responded())
-        {
+                .is_err_and(|error| !error.device_responded());
+        if has_failed {
             self.devices[device].check.failures += 1;
             return true;
         }
+
         self.devices[device].check = ResponseCheck {
             has_responded: true,
             tag: Some(tag),
             failures: 0,
         };
-        self.groups
-            .iter_mut()
-            .filter(|group| group.device == device)
-            .for_each(|group| group.record_response_for(tag));
+        for poll_group in &mut self.groups {
+            if poll_group.device == device {
+                poll_group.record_response_for(tag);
+            }
+        }
+
         if was_failing {
             self.scheduler
                 .restart_poll(group, now() + PAUSE_AFTER_CHECK);
@@ -91,6 +96,7 @@ impl BusLoop {
         if matches!(steps[..], [(only, _)] if self.driver.narrow(device, only).is_none()) {
             return None;
         }
+
         steps.sort_by_key(|(_, is_suspected)| *is_suspected);
         let tags = steps
             .iter()
@@ -101,17 +107,17 @@ impl BusLoop {
             .into_iter()
             .filter(|list| !list.is_empty())
             .collect();
+
         let failures = self.devices[device].check.failures;
         let list = &lists[failures.checked_rem(lists.len())?];
         let turn = failures / lists.len() % list.len();
         // Missing addresses are usually adjacent, so the checks alternate between the two ends.
-        Some(
-            list[if turn.is_multiple_of(2) {
-                turn / 2
-            } else {
-                list.len() - 1 - turn / 2
-            }],
-        )
+        let index = if turn.is_multiple_of(2) {
+            turn / 2
+        } else {
+            list.len() - 1 - turn / 2
+        };
+        Some(list[index])
     }
 
     /// Handles a poll request without a valid response. Returns `true` if only the tags of that
@@ -127,12 +133,14 @@ impl BusLoop {
         if error.reason() != BadReason::Timeout || !self.driver.may_have_ignored_read(device) {
             return false;
         }
-        if !(std::mem::take(&mut self.devices[device].check.has_responded)
-            && poll_group.is_suspected(step))
-        {
+
+        // A response is evidence for one timeout only.
+        let has_responded = std::mem::take(&mut self.devices[device].check.has_responded);
+        if !has_responded || !poll_group.is_suspected(step) {
             poll_group.record_timeout(step);
             return false;
         }
+
         let error = DriverError::timeout(format!(
             "the device responds, but not to this request: {error}"
         ));
@@ -145,6 +153,7 @@ impl BusLoop {
             .last_values
             .lock()
             .report_failure(device, tags, &error);
+
         let free_at = self.driver.quiet_until().into_iter().fold(now(), Ord::max);
         let steps = poll_group.record_ignored(
             &*self.driver,
@@ -153,9 +162,13 @@ impl BusLoop {
             self.devices[device].timeout,
             free_at,
         );
+
         self.scheduler
             .set_request_count(group, poll_group.step_count());
-        (0..steps).for_each(|_| self.scheduler.advance(group, true));
+        for _ in 0..steps {
+            self.scheduler.advance(group, true);
+        }
+
         if !self.driver.is_connected() {
             self.scheduler.record_disconnect(now());
         }

@@ -76,6 +76,7 @@ impl LastValues {
                 readback,
             }
         };
+
         let device = |(name, device): (&Name, &DeviceSpec)| DeviceValues {
             name: name.clone(),
             max_age: device.max_age.unwrap_or(Duration::MAX),
@@ -85,6 +86,7 @@ impl LastValues {
             dropped_at: None,
             written_at: BTreeMap::new(),
         };
+
         let devices = spec.devices.iter().map(device).collect();
         Self {
             sink: Box::new(CurrentSink {
@@ -167,6 +169,7 @@ impl LastValues {
                 quality_message,
             };
         }
+
         Measured {
             sample: last.clone(),
             quality_message: quality_message.clone(),
@@ -194,6 +197,7 @@ impl LastValues {
             |at: &Instant| timer::now().saturating_duration_since(*at) < DROPPED_REPORTED_FOR;
         let dropped =
             "changes were lost, because they came too fast or their subscription was interrupted";
+
         self.devices
             .iter()
             .map(|device| {
@@ -226,6 +230,7 @@ impl LastValues {
         let (Reading::Value(value) | Reading::Timestamped(value, _)) = reading else {
             return;
         };
+
         let DeviceValues { name, tags, .. } = &self.devices[device];
         if self.is_retired(device) && tags[tag].last.value.as_ref() != Some(value) {
             self.sink.dropped(name, &tags[tag].name, 1);
@@ -252,10 +257,9 @@ impl LastValues {
         for (tag, reading) in ordered {
             let state = &mut device.tags[*tag];
             state.is_outdated = false;
-            state
-                .recent_polls
-                .iter_mut()
-                .for_each(|polls| polls.record(&reading));
+            if let Some(polls) = &mut state.recent_polls {
+                polls.record(&reading);
+            }
             let age = state.unchanged_for(&reading);
             device.report_reading(&*self.sink, *tag, reading, age, time);
         }
@@ -268,6 +272,7 @@ impl LastValues {
             .iter()
             .map(|change| (change.device, change.tag))
             .collect();
+
         for Change {
             device,
             tag,
@@ -278,10 +283,12 @@ impl LastValues {
             if self.devices[device].tags[tag].recent_polls.is_some() {
                 self.count_if_retired(device, tag, &reading);
             }
-            let is_reported = self.devices[device].tags[tag]
-                .recent_polls
-                .as_mut()
-                .is_none_or(|polls| polls.admit(&reading));
+
+            let is_reported = match &mut self.devices[device].tags[tag].recent_polls {
+                Some(polls) => polls.admit(&reading),
+                None => true,
+            };
+
             let is_recorded = self.record_overtaken(device, tag, &reading, is_reported);
             if is_reported {
                 let age = self.devices[device].tags[tag].unchanged_for(&reading);
@@ -296,6 +303,7 @@ impl LastValues {
                 self.sink.recorded_tag = None;
             }
         }
+
         for (device, tag) in changed {
             if let Some(reading) = self.devices[device].tags[tag]
                 .recent_polls
@@ -322,13 +330,13 @@ impl LastValues {
     ) {
         let now = self.clock.now();
         let message = error.to_string();
+
         for tag in tags {
             self.devices[device].tags[tag].count_fault(true);
             // The server may restart with an earlier clock.
-            self.devices[device].tags[tag]
-                .recent_polls
-                .iter_mut()
-                .for_each(|polls| **polls = RecentPolls::default());
+            if let Some(polls) = &mut self.devices[device].tags[tag].recent_polls {
+                **polls = RecentPolls::default();
+            }
             self.devices[device].report(
                 &*self.sink,
                 tag,
@@ -342,11 +350,9 @@ impl LastValues {
     /// Reports a failure for all tags of a device.
     pub(super) fn report_device_failure(&mut self, device: usize, error: &DriverError) {
         self.report_failure(device, 0..self.devices[device].tags.len(), error);
-        self.devices[device]
-            .liveness
-            .as_deref_mut()
-            .into_iter()
-            .for_each(Liveness::handle_outage);
+        if let Some(liveness) = &mut self.devices[device].liveness {
+            liveness.handle_outage();
+        }
     }
 
     /// Passes a change to the history if its report would put it in the wrong place, or if it is
@@ -365,12 +371,14 @@ impl LastValues {
         else {
             return false;
         };
+
         let polled = match polls.place(value, *time) {
             Place::Recorded => return true,
             Place::Last if is_reported => return false,
             Place::Last => None,
             Place::Before(polled) => Some(polled),
         };
+
         let sample = Sample {
             value: Some(value.clone()),
             ..state.last.clone()
@@ -388,6 +396,7 @@ impl LastValues {
         at: Instant,
     ) {
         self.count_if_retired(device, tag, &reading);
+
         let tag = &mut self.devices[device].tags[tag];
         tag.pushed = Some(Box::new((reading, at)));
         tag.is_superseded = false;
@@ -404,16 +413,15 @@ impl LastValues {
         let at = timer::now();
         let boot = Moment(self.clock.boot_ns());
         let now = self.clock.now();
-        for (
-            Change {
+
+        for (change, taken_at) in readings {
+            let Change {
                 device,
                 tag,
                 reading,
-            },
-            taken_at,
-        ) in readings
-        {
+            } = change;
             self.store_pushed(device, tag, reading.clone(), taken_at);
+
             let device = &mut self.devices[device];
             let age = at.saturating_duration_since(taken_at);
             if device
@@ -424,6 +432,7 @@ impl LastValues {
                 device.tags[tag].is_superseded = true;
                 device.tags[tag].is_outdated = true;
             }
+
             self.sink.block_reading = is_block.then(|| (tag, boot.saturating_sub(age)));
             device.report_reading(&*self.sink, tag, reading, age, now);
         }
@@ -441,11 +450,13 @@ impl LastValues {
             .as_ref()
             .and_then(|name| tags.binary_search_by_key(&name, |tag| &tag.name).ok())
             .unwrap_or(tag);
+
         for index in [tag, readback] {
             let state = &mut tags[index];
             if state.pushed.is_some() {
                 written_at.insert(index, timer::now());
             }
+
             // A device need not push an unchanged value. Verification itself waits for a pushed
             // readback.
             let is_unchanged = state
@@ -455,13 +466,16 @@ impl LastValues {
                 .is_some_and(|last| last.within(value, 0.0));
             state.is_outdated = state.pushed.is_none() || !(index == readback || is_unchanged);
         }
+
         let readback = &mut tags[readback];
-        readback.is_superseded |= readback.pushed.is_some()
-            && !readback
-                .last
-                .value
-                .as_ref()
-                .is_some_and(|last| last.within(value, 0.0));
+        let shows_value = readback
+            .last
+            .value
+            .as_ref()
+            .is_some_and(|last| last.within(value, 0.0));
+        if readback.pushed.is_some() && !shows_value {
+            readback.is_superseded = true;
+        }
     }
 
     /// Returns the last sample of a tag, for verifying a write. It is stale if it is superseded, or
@@ -501,6 +515,7 @@ impl LastValues {
     pub(super) fn report_pushed(&mut self, device: usize, tags: &[usize], at: Instant) {
         let now = self.clock.now();
         let device = &mut self.devices[device];
+
         for &tag in tags {
             let not_received = || {
                 (
@@ -516,13 +531,8 @@ impl LastValues {
                 .as_deref()
                 .cloned()
                 .unwrap_or_else(not_received);
-            device.report_reading(
-                &*self.sink,
-                tag,
-                reading,
-                at.saturating_duration_since(received_at),
-                now,
-            );
+            let age = at.saturating_duration_since(received_at);
+            device.report_reading(&*self.sink, tag, reading, age, now);
         }
     }
 }

@@ -53,9 +53,13 @@ impl Unchanged {
 
     /// Records a reading, and returns the time since its value was first read.
     pub(super) fn observe(&mut self, value: &Value, now: Instant) -> Duration {
-        self.has_changed |= self.last.take_if(|(last, _)| last != value).is_some();
-        let age =
-            now.saturating_duration_since(self.last.get_or_insert_with(|| (value.clone(), now)).1);
+        if self.last.as_ref().is_some_and(|(last, _)| last != value) {
+            self.last = None;
+            self.has_changed = true;
+        }
+
+        let (_, since) = self.last.get_or_insert_with(|| (value.clone(), now));
+        let age = now.saturating_duration_since(*since);
         if self.was_stale && !self.has_changed {
             Duration::MAX
         } else {
@@ -150,6 +154,7 @@ impl Sign {
             .as_ref()
             .and_then(|value| spec.coerce(value).ok())
             .unwrap_or(Value::Bool(true));
+
         Some(Self {
             tag,
             verdict: unknown(name),
@@ -167,6 +172,7 @@ impl Sign {
     fn handle_value(&mut self, value: &Value, now: Instant) {
         let had_gap = std::mem::take(&mut self.has_gap);
         self.unreadable_since = None;
+
         match &self.condition {
             Condition::Equals(wanted) if value.within(wanted, 0.0) => self.verdict = Verdict::Alive,
             Condition::Equals(wanted) => self.stop(&format!("is not {wanted}")),
@@ -182,6 +188,7 @@ impl Sign {
                 {
                     self.unchanged = Unchanged::default();
                 }
+
                 if self.unchanged.observe(value, now) > within {
                     self.stop(&format!("has not changed within {within:?}"));
                 } else if self.unchanged.has_changed {
@@ -199,7 +206,9 @@ impl Sign {
         } else {
             UNREADABLE_MAX
         };
-        if now.saturating_duration_since(*self.unreadable_since.get_or_insert(now)) > limit {
+
+        let since = *self.unreadable_since.get_or_insert(now);
+        if now.saturating_duration_since(since) > limit {
             self.stop("has no good value");
         } else if self.verdict == Verdict::Alive {
             self.verdict = unknown(&self.name);

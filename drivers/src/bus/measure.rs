@@ -55,6 +55,7 @@ impl BusLoop {
         if measurement.jobs.is_empty() {
             return;
         }
+
         // A failure has already been reported for the device.
         drop(self.confirm_held().await);
         match self.measure_step(&mut measurement).await {
@@ -71,12 +72,14 @@ impl BusLoop {
             .flat_map(|job| job.tags.iter().copied())
             .collect();
         tags.retain(|tag| !self.is_ignored(device, *tag));
+
         let requests = self
             .driver
             .plan(device, &tags.iter().copied().collect::<Vec<_>>());
         for tag in requests.iter().flat_map(|request| &request.tags) {
             tags.remove(tag);
         }
+
         Some(Measurement {
             device,
             jobs,
@@ -94,9 +97,11 @@ impl BusLoop {
         let Some(request) = measurement.requests.pop_front() else {
             return Ok(());
         };
+
         let was_idle = self.scheduler.is_idle(now());
         let started = self.line_free_at();
         let (response, time) = self.read_confirmed(device, &request).await;
+
         // The peer closed the idle connection while the request was in flight. A new connection is
         // not idle, so this happens only once.
         if was_idle
@@ -112,6 +117,7 @@ impl BusLoop {
             measurement.requests.push_front(request);
             return Ok(());
         }
+
         self.command_done(device, response.as_ref().err(), started);
         match response {
             Ok(readings) => self.shared.last_values.lock().report_readings(
@@ -139,6 +145,7 @@ impl BusLoop {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -149,12 +156,14 @@ impl BusLoop {
             pushed_tags,
             ..
         } = measurement;
+
         if failure.is_none() {
             self.shared
                 .last_values
                 .lock()
                 .report_pushed(device, &pushed_tags, now());
         }
+
         // During a takeover, the first attempts can fail although the device works. The caller then
         // retries.
         let is_connecting = self.scheduler.health(device) == HealthState::Connecting;
@@ -169,6 +178,7 @@ impl BusLoop {
             }
             measured
         };
+
         for MeasureJob { tags, reply, .. } in jobs {
             let outcome = match takeover_error {
                 Some(error) => Err(error.clone()),

@@ -43,6 +43,7 @@ impl RecentPolls {
         let Reading::Timestamped(value, time) = reading else {
             return self.polls.clear();
         };
+
         if self
             .polls
             .back()
@@ -52,6 +53,7 @@ impl RecentPolls {
                 .drain(..self.polls.len().saturating_sub(POLLS_MAX - 1));
             self.polls.push_back((value.clone(), *time));
         }
+
         self.note_polled_row();
     }
 
@@ -62,6 +64,7 @@ impl RecentPolls {
         let previous = self.last_change.take();
         let mut is_redundant = false;
         self.is_last_change_overtaken = false;
+
         if let Reading::Timestamped(value, time) = change {
             self.last_change = value.as_f64();
             if let Some((polled, _)) = self.polls.back().filter(|(_, polled_at)| time < polled_at) {
@@ -79,6 +82,7 @@ impl RecentPolls {
                 self.is_last_change_overtaken = true;
             }
         }
+
         self.has_reported |= !is_redundant;
         !is_redundant
     }
@@ -86,11 +90,13 @@ impl RecentPolls {
     /// Returns where the history must put the change that was last passed to [`Self::admit`].
     pub(super) fn place(&mut self, value: &Value, time: Timestamp) -> Place {
         self.early_rows.retain(|(_, at)| *at >= time);
-        match self
-            .early_rows
-            .front()
-            .filter(|_| self.is_last_change_overtaken)
-        {
+
+        let early_row = if self.is_last_change_overtaken {
+            self.early_rows.front()
+        } else {
+            None
+        };
+        match early_row {
             Some((polled, _)) if polled != value => Place::Before(polled.clone()),
             Some(_) => {
                 self.early_rows.pop_front();
@@ -108,7 +114,9 @@ impl RecentPolls {
         let Some((value, time)) = self.polls.back() else {
             return;
         };
-        if self.last_row.replace(value.clone()).as_ref() != Some(value) {
+
+        let previous_row = self.last_row.replace(value.clone());
+        if previous_row.as_ref() != Some(value) {
             self.early_rows
                 .drain(..self.early_rows.len().saturating_sub(POLLS_MAX - 1));
             self.early_rows.push_back((value.clone(), *time));
@@ -119,13 +127,13 @@ impl RecentPolls {
     /// an older one.
     pub(super) fn take_newer_poll(&mut self) -> Option<Reading> {
         let is_replaced = std::mem::take(&mut self.has_reported) && self.is_last_change_overtaken;
-        if is_replaced {
-            self.note_polled_row();
+        if !is_replaced {
+            return None;
         }
-        self.polls
-            .back()
-            .filter(|_| is_replaced)
-            .map(|(value, time)| Reading::Timestamped(value.clone(), *time))
+
+        self.note_polled_row();
+        let (value, time) = self.polls.back()?;
+        Some(Reading::Timestamped(value.clone(), *time))
     }
 }
 

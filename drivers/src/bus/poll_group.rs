@@ -100,6 +100,7 @@ impl PollGroup {
         if by_interval.is_empty() {
             by_interval.insert(spec.poll, vec![]);
         }
+
         let group = |(interval, tags): (Duration, Vec<usize>)| {
             let steps: Vec<PollStep> = driver
                 .plan(device, &tags)
@@ -125,6 +126,7 @@ impl PollGroup {
                 ignored_pause_until: None,
             }
         };
+
         by_interval.into_iter().map(group).collect()
     }
 
@@ -147,9 +149,10 @@ impl PollGroup {
                     .flat_map(|step| &step.ignored)
                     .all(|(_, other)| other >= due)
             };
-            return (now < *due || Some(now) < self.ignored_pause_until || !is_next())
-                .then_some(error);
+            let must_wait = now < *due || Some(now) < self.ignored_pause_until || !is_next();
+            return must_wait.then_some(error);
         }
+
         self.steps[index]
             .refused
             .as_ref()
@@ -199,27 +202,26 @@ impl PollGroup {
             .tags
             .iter()
             .any(|tag| self.tags_read_ok.contains(tag));
+
         let Some(narrower) = driver.narrow(self.device, &step.request) else {
-            step.ignored = Some((
-                error.clone(),
-                now + if was_read {
-                    timeout * IGNORED_RETRY_TIMEOUTS
-                } else {
-                    MISSING_TAG_RETRY
-                },
-            ));
+            let delay = if was_read {
+                timeout * IGNORED_RETRY_TIMEOUTS
+            } else {
+                MISSING_TAG_RETRY
+            };
+            step.ignored = Some((error.clone(), now + delay));
             self.ignored_tags.extend(&step.request.tags);
             self.ignored_pause_until = Some(now + timeout * IGNORED_PAUSE_TIMEOUTS);
             return 1;
         };
+
         // A request that has never worked is not restored, because its timeout would fail the whole
         // device again.
-        self.replan_at = if step.has_succeeded {
-            Some(now + REPLAN_AFTER)
-        } else {
-            self.replan_at
-        };
+        if step.has_succeeded {
+            self.replan_at = Some(now + REPLAN_AFTER);
+        }
         self.ignored_pause_until = Some(now + timeout);
+
         let count = narrower.len();
         let part = |request: ErasedRequest| PollStep {
             ignored: Some((error.clone(), now)),
@@ -255,11 +257,15 @@ impl PollGroup {
     /// Records that a request succeeded.
     pub(super) fn record_success(&mut self, index: usize, now: Instant) {
         let step = &mut self.steps[index];
-        if !std::mem::replace(&mut step.has_succeeded, true) {
+        if !step.has_succeeded {
+            step.has_succeeded = true;
             self.tags_read_ok.extend(&step.request.tags);
         }
-        if step.refused.take().is_some() {
-            self.replan_at = self.replan_at.map(|_| now);
+
+        // A refused request works again, so a split plan is restored at the end of this poll.
+        let was_refused = step.refused.take().is_some();
+        if was_refused && self.replan_at.is_some() {
+            self.replan_at = Some(now);
         }
     }
 
@@ -279,6 +285,7 @@ impl PollGroup {
             self.replan_at.get_or_insert(now + REPLAN_AFTER);
             return true;
         }
+
         // If the device has returned these tags before, or has never returned any tag, the device
         // itself is faulty. In that case, do not suspend the request, so that a recovery is noticed
         // immediately.
@@ -288,29 +295,27 @@ impl PollGroup {
                 .tags
                 .iter()
                 .any(|tag| self.tags_read_ok.contains(tag));
-        step.refused = Some((
-            refusal.clone(),
-            if is_missing {
-                now + MISSING_TAG_RETRY
-            } else {
-                now
-            },
-        ));
+        let retry_at = if is_missing {
+            now + MISSING_TAG_RETRY
+        } else {
+            now
+        };
+        step.refused = Some((refusal.clone(), retry_at));
         false
     }
 
     /// Handles the end of a poll: restores the original plan if that is due.
     pub(super) fn replan_if_due(&mut self, driver: &dyn ErasedDriver, now: Instant) {
-        if self
-            .replan_at
-            .take_if(|at| *at <= now && self.steps.iter().all(|step| step.ignored.is_none()))
-            .is_some()
-        {
-            self.steps = driver
-                .plan(self.device, &self.tags)
-                .into_iter()
-                .map(PollStep::from)
-                .collect();
+        let is_due = self.replan_at.is_some_and(|at| at <= now);
+        if !is_due || self.steps.iter().any(|step| step.ignored.is_some()) {
+            return;
         }
+
+        self.replan_at = None;
+        self.steps = driver
+            .plan(self.device, &self.tags)
+            .into_iter()
+            .map(PollStep::from)
+            .collect();
     }
 }

@@ -30,22 +30,25 @@ impl BusLoop {
         if self.must_confirm_before(group, step) && self.confirm_held().await.is_err() {
             return;
         }
+
         let started = now();
         let device = self.groups[group].device;
-        if let Some((tick, late)) = self
-            .scheduler
-            .begin_request(group, started)
-            .filter(|(tick, late)| *late || tick.skipped > 0)
+        if let Some((tick, late)) = self.scheduler.begin_request(group, started)
+            && (late || tick.skipped > 0)
         {
             self.update_stats(device, |stats| {
                 stats.skipped += tick.skipped;
                 stats.late += u64::from(late);
             });
         }
-        if self.ensure_device_ready(device).await.is_err() || self.check_response(group, step).await
-        {
+
+        if self.ensure_device_ready(device).await.is_err() {
             return;
         }
+        if self.check_response(group, step).await {
+            return;
+        }
+
         let poll_group = &self.groups[group];
         if step == 0 && !poll_group.pushed_tags.is_empty() {
             self.shared
@@ -53,12 +56,14 @@ impl BusLoop {
                 .lock()
                 .report_pushed(device, &poll_group.pushed_tags, now());
         }
+
         let Some(request) = poll_group.request(step) else {
-            if self
+            // This group sends no request. If another one does, that one decides the health.
+            let has_polled_tags = self
                 .groups
                 .iter()
-                .any(|other| other.device == device && other.request(0).is_some())
-            {
+                .any(|other| other.device == device && other.request(0).is_some());
+            if has_polled_tags {
                 self.scheduler.end_poll_without_health(group, now());
             } else {
                 self.scheduler.end_poll(group, now());
@@ -66,6 +71,7 @@ impl BusLoop {
             self.update_stats(device, |_| {});
             return self.check_first_reading(device);
         };
+
         if let Some(refusal) = poll_group.cached_refusal(step, started) {
             self.shared.last_values.lock().report_failure(
                 device,
@@ -75,10 +81,12 @@ impl BusLoop {
             self.scheduler.advance(group, true);
             return self.finish_step(group, started);
         }
+
         let was_idle = self.scheduler.is_idle(started);
         self.count_request(device);
         let sent_at = self.line_free_at();
         let mut response = self.driver.read(device, request).await;
+
         // A response this late means that the whole process was stalled. The value may have changed
         // since, so read it again.
         if response.is_ok()
@@ -86,6 +94,7 @@ impl BusLoop {
         {
             response = self.driver.read(device, request).await;
         }
+
         let response = response.map(|readings| self.report_or_hold(group, step, readings));
         let is_last = step + 1 >= self.groups[group].step_count();
         let must_confirm = match &response {
@@ -95,14 +104,16 @@ impl BusLoop {
         if must_confirm && self.confirm_held().await.is_err() {
             return;
         }
-        if response
-            .as_ref()
-            .err()
-            .is_none_or(DriverError::device_responded)
-        {
+
+        let has_responded = match &response {
+            Ok(_) => true,
+            Err(error) => error.device_responded(),
+        };
+        if has_responded {
             self.devices[device].check.has_responded = true;
             self.groups[group].record_response(step);
         }
+
         let at = now();
         match response {
             Ok(_) => {
@@ -126,14 +137,16 @@ impl BusLoop {
     fn poll_refused(&mut self, group: usize, step: usize, error: &DriverError, at: Instant) {
         let poll_group = &mut self.groups[group];
         let device = poll_group.device;
-        if matches!(
+        let may_narrow = matches!(
             error,
             DriverError::Refused {
                 narrower_may_work: true,
                 ..
             }
-        ) && poll_group.narrow(&*self.driver, step, error, at)
-        {
+        );
+
+        let is_split = may_narrow && poll_group.narrow(&*self.driver, step, error, at);
+        if is_split {
             self.scheduler
                 .set_request_count(group, poll_group.step_count());
         } else {
@@ -149,6 +162,7 @@ impl BusLoop {
             self.scheduler.record_response(group, true, at);
             self.finish_step(group, at);
         }
+
         self.count_error(device, error);
     }
 
@@ -160,6 +174,7 @@ impl BusLoop {
         let Some(PollTiming { overrun, changed }) = self.scheduler.complete_poll(group, at) else {
             return self.update_stats(device, |_| {});
         };
+
         self.devices[device].check.has_responded &= !poll_group.are_all_ignored();
         if poll_group.has_untried_parts() {
             self.scheduler.restart_poll(
@@ -167,13 +182,16 @@ impl BusLoop {
                 at + configured_interval.min(self.devices[device].timeout),
             );
         }
+
         poll_group.replan_if_due(&*self.driver, at);
         self.scheduler
             .set_request_count(group, poll_group.step_count());
+
         self.update_stats(device, |stats| {
             stats.overruns += u64::from(overrun);
             stats.poll_interval_effective = self.scheduler.interval(device);
         });
+
         if let Some(interval) = changed {
             tracing::info!(
                 device = %self.devices[device].name,
@@ -182,6 +200,7 @@ impl BusLoop {
                 "the poll interval was adapted to the duration of the polls"
             );
         }
+
         self.check_first_reading(device);
     }
 
@@ -200,6 +219,7 @@ impl BusLoop {
         {
             return;
         }
+
         self.devices[device].has_polled_all_tags = true;
         self.update_stats(device, |_| {});
         self.shared.milestones.mark_reached(
@@ -207,12 +227,14 @@ impl BusLoop {
             |m| &mut m.first_reading_at,
             self.shared.clock.now(),
         );
+
         // Send a heartbeat now: the device's watchdog has been running since the previous owner's
         // last one.
-        self.heartbeats
-            .iter_mut()
-            .filter(|heartbeat| heartbeat.device == device)
-            .for_each(|heartbeat| heartbeat.due = now());
+        for heartbeat in &mut self.heartbeats {
+            if heartbeat.device == device {
+                heartbeat.due = now();
+            }
+        }
     }
 
     /// Processes the updates that arrive between two requests.
@@ -220,6 +242,7 @@ impl BusLoop {
         let is_large = pushed.as_ref().is_ok_and(|updates| {
             updates.len() > UPDATES_IN_A_ROW_MAX || matches!(updates.last(), Some(Pushed::Block(_)))
         });
+
         // A lost connection has already been reported for all devices, and the scheduler decides
         // when to retry.
         drop(self.handle_pushed(pushed));
@@ -265,6 +288,7 @@ impl BusLoop {
         let mut batches = 0;
         let mut samples = 0;
         let samples_max = self.driver.samples_before_request_max();
+
         while batches < PUSH_BATCHES_MAX && samples < samples_max {
             let has_backlog = self.driver.has_backlog();
             if has_backlog
@@ -273,9 +297,11 @@ impl BusLoop {
             {
                 break;
             }
+
             let Some(pushed) = self.driver.next_pushed().now_or_never() else {
                 break;
             };
+
             // A backlog does not grow meanwhile, so it needs no limit.
             if !has_backlog {
                 let count = |update: &Pushed| {
@@ -288,6 +314,7 @@ impl BusLoop {
                 samples += pushed.iter().flatten().map(count).sum::<usize>();
                 batches += 1;
             }
+
             self.handle_pushed(pushed)?;
         }
         Ok(())
@@ -299,10 +326,15 @@ impl BusLoop {
         &mut self,
         pushed: Result<Vec<Pushed>, DriverError>,
     ) -> Result<(), DriverError> {
-        let pushed = pushed.inspect_err(|error| {
-            self.driver.close();
-            self.on_connect_failed(error);
-        })?;
+        let pushed = match pushed {
+            Ok(pushed) => pushed,
+            Err(error) => {
+                self.driver.close();
+                self.on_connect_failed(&error);
+                return Err(error);
+            }
+        };
+
         let at = now();
         for pushed in pushed {
             match pushed {

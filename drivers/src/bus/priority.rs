@@ -91,6 +91,7 @@ impl PriorityLane {
             }
             next.jobs.lock().push(job);
         }
+
         next.added.notify_waiters();
     }
 
@@ -180,6 +181,7 @@ impl PriorityLane {
                 }
             }
         };
+
         tokio::select! {
             () = self.write_overdue_for(&counts) => {}
             () = interrupted => {}
@@ -192,6 +194,7 @@ impl PriorityLane {
 
     async fn write_overdue_for(&self, counts: &(dyn Fn(usize) -> bool + Sync)) {
         let is_waiting = || self.has_job_for(JobKind::MOVING, counts);
+
         loop {
             let added = self.added.notified();
             if is_waiting() {
@@ -212,6 +215,7 @@ impl PriorityLane {
             futures::future::join(sleep(device_timeout), self.write_overdue()).await;
             return;
         }
+
         sleep(device_timeout).await;
         loop {
             let added = self.added.notified();
@@ -243,23 +247,29 @@ impl BusLoop {
         let kind = job.kind();
 
         let shared = Arc::clone(&self.shared);
-        let _writing =
-            matches!(job, PriorityJob::Write(_)).then(|| shared.priority.writing.try_lock());
+        // Holding this lock marks the running request as a priority write; see `interrupted`.
+        let is_write = matches!(job, PriorityJob::Write(_));
+        let _writing = if is_write {
+            shared.priority.writing.try_lock().ok()
+        } else {
+            None
+        };
+
         // A failure has already been reported for the device.
         drop(self.confirm_held().await);
+
         let device = job.device();
         let started = now();
         self.is_serving_priority_job = true;
-        let ready = match self.prepare(device).await {
-            Err(_)
-                if matches!(job, PriorityJob::Write(_))
-                    && self.driver.can_write_unconfirmed(device)
-                    && shared.may_connect().is_ok() =>
-            {
-                Ok(())
-            }
-            ready => ready,
-        };
+        let mut ready = self.prepare(device).await;
+        if ready.is_err()
+            && is_write
+            && self.driver.can_write_unconfirmed(device)
+            && shared.may_connect().is_ok()
+        {
+            ready = Ok(());
+        }
+
         match (job, ready) {
             (PriorityJob::Write(job), ready) => {
                 self.answer_write(job, ready.map_err(Into::into), false)
@@ -267,6 +277,7 @@ impl BusLoop {
             }
             (PriorityJob::Read(job), ready) => self.answer_read(job, ready).await,
         }
+
         self.is_serving_priority_job = false;
         self.scheduler
             .record_priority_attempt(device, started, now());
@@ -281,50 +292,43 @@ impl BusLoop {
     /// Serves only priority jobs while the response to an interrupted request can still arrive,
     /// because a poll could take it for its own. Returns the reason for the restart that follows.
     pub(super) async fn run_after_interruption(mut self) -> String {
-        let until = now()
-            + self
-                .devices
-                .iter()
-                .map(|device| device.timeout)
-                .max()
-                .unwrap_or_default();
+        let timeout_max = self.devices.iter().map(|device| device.timeout).max();
+        let until = now() + timeout_max.unwrap_or_default();
+
         // A timeout never ends a wait for a job that is ready, and ramps may always have one.
-        while (now() < until || self.shared.priority.has_ready_urgent_job(&self.scheduler))
-            && timeout_at(
-                until.into(),
-                self.shared.priority.ready(JobKind::ALL, &self.scheduler),
-            )
-            .await
-            .is_ok()
-        {
+        while now() < until || self.shared.priority.has_ready_urgent_job(&self.scheduler) {
+            let ready = self.shared.priority.ready(JobKind::ALL, &self.scheduler);
+            if timeout_at(until.into(), ready).await.is_err() {
+                break;
+            }
+
             self.serve_priority_job(JobKind::ALL).await;
             self.serve_backlog().await;
         }
+
         "a request was interrupted, because it blocked a safe value".to_owned()
     }
 
     /// Serves only priority jobs, until there are no more or the bus has a task again. Returns the
     /// driver's fault, if one ended the run.
     pub(super) async fn run_priority_jobs(mut self, step_max: Duration) -> Option<String> {
-        while !self.shared.queues.is_open()
-            && timeout(
-                LINGER,
-                self.shared.priority.ready(JobKind::ALL, &self.scheduler),
-            )
-            .await
-            .is_ok()
-        {
-            if timeout(step_max, self.serve_priority_job(JobKind::ALL))
-                .await
-                .is_err()
-            {
+        while !self.shared.queues.is_open() {
+            let ready = self.shared.priority.ready(JobKind::ALL, &self.scheduler);
+            if timeout(LINGER, ready).await.is_err() {
+                break;
+            }
+
+            let served = timeout(step_max, self.serve_priority_job(JobKind::ALL)).await;
+            if served.is_err() {
                 return Some("the driver hung".to_owned());
             }
+
             self.serve_backlog().await;
             if let Some(fault) = self.driver.take_fault() {
                 return Some(fault);
             }
         }
+
         None
     }
 }

@@ -111,6 +111,7 @@ impl TagState {
                 now.saturating_since(time).saturating_sub(since_arrival),
             );
         }
+
         arrival_age.1.saturating_add(since_arrival)
     }
 
@@ -139,6 +140,7 @@ impl DeviceValues {
             Some(Verdict::Unknown(_)) => return ValueStatus::Unknown,
             Some(Verdict::Alive) | None => {}
         }
+
         let readable = || {
             self.tags
                 .iter()
@@ -147,12 +149,14 @@ impl DeviceValues {
         let Some(first) = readable().next() else {
             return ValueStatus::Usable;
         };
+
         // With `max_age`, a new owner cannot judge a silent device until a value has arrived or
         // `max_age` has passed.
-        if readable().any(|tag| {
+        let has_usable_tag = readable().any(|tag| {
             tag.faults == 0
                 && (tag.has_been_usable || tag.max_age.unwrap_or(self.max_age) == Duration::MAX)
-        }) {
+        });
+        if has_usable_tag {
             ValueStatus::Usable
         } else if readable().all(|tag| tag.faults >= OFFLINE_AFTER) {
             ValueStatus::Unusable(format!(
@@ -212,6 +216,7 @@ impl DeviceValues {
                 return;
             }
         };
+
         let is_fault = match &problem {
             _ if is_awaited => age > self.tags[tag].max_age.unwrap_or(self.max_age),
             Some((Quality::Bad(reason), _)) => !matches!(
@@ -223,6 +228,7 @@ impl DeviceValues {
         };
         self.tags[tag].count_fault(is_fault);
         self.tags[tag].has_been_usable |= !is_awaited && !is_fault;
+
         let Some((quality, message)) = problem else {
             return self.report(sink, tag, Quality::Good, None, now);
         };
@@ -245,6 +251,7 @@ impl DeviceValues {
                 .is_some_and(|number| number < valid.min || number > valid.max)
         });
         tag.last.value = Some(value);
+
         let (owner, max_age) = tag
             .max_age
             .map_or(("device", self.max_age), |max_age| ("tag", max_age));
@@ -278,6 +285,7 @@ impl DeviceValues {
             self.publish(sink, index, quality, message, now);
             return self.update_liveness(sink, index, now);
         }
+
         let verdict = liveness.verdict().clone();
         self.tags[index].awaits_liveness =
             quality == Quality::Good && matches!(verdict, Verdict::Unknown(_));
@@ -290,6 +298,7 @@ impl DeviceValues {
             }
             _ => self.publish(sink, index, quality, message, now),
         }
+
         if matches!(verdict, Verdict::Stopped(_)) {
             sink.mark_unreliable(&self.name, &self.tags[index].name);
         }
@@ -351,10 +360,12 @@ impl DeviceValues {
         if !tag.is_readable {
             return;
         }
+
         if tag.quality_message.as_deref() != message {
             tag.quality_message = message.map(str::to_owned);
             sink.set_quality_message(&self.name, &tag.name, message);
         }
+
         tag.last.time = tag.next_time(now);
         tag.last.quality = quality;
         sink.sample(&self.name, &tag.name, index, tag.last.clone());

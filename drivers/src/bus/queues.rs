@@ -122,6 +122,7 @@ impl CommandQueues {
             next: 0,
             measure_jobs: vec![],
         };
+
         Self {
             inner: Mutex::new(inner),
             filled: Notify::new(),
@@ -137,6 +138,7 @@ impl CommandQueues {
         inner.open = true;
         let generation = inner.generation;
         drop(inner);
+
         // Wake any older task that is waiting, so that it notices that it was superseded.
         self.filled.notify_waiters();
         generation
@@ -149,10 +151,12 @@ impl CommandQueues {
         if inner.generation != generation {
             return;
         }
+
         inner.open = false;
         let waiting: Vec<DeviceQueue> = inner.devices.iter_mut().map(std::mem::take).collect();
         let measure_jobs = std::mem::take(&mut inner.measure_jobs);
         drop(inner);
+
         // Drop them outside the lock, because this wakes the waiting callers.
         drop((waiting, measure_jobs));
     }
@@ -164,6 +168,7 @@ impl CommandQueues {
         inner.generation += 1;
         let generation = inner.generation;
         drop(inner);
+
         self.close(generation);
         self.filled.notify_one();
         has_task
@@ -175,10 +180,9 @@ impl CommandQueues {
         let mut inner = self.inner.lock();
         for (&from, &to) in unchanged {
             let mut queue = std::mem::take(&mut inner.devices[from]);
-            queue
-                .writes
-                .iter_mut()
-                .for_each(|job| job.request.device = to);
+            for job in &mut queue.writes {
+                job.request.device = to;
+            }
             for job in &mut queue.reads {
                 if let Job::Read(job) = job {
                     job.device = to;
@@ -186,6 +190,7 @@ impl CommandQueues {
             }
             next.inner.lock().devices[to] = queue;
         }
+
         next.adopt_measure_jobs(std::mem::take(&mut inner.measure_jobs), unchanged);
     }
 
@@ -229,12 +234,14 @@ impl CommandQueues {
         if !inner.open {
             return Err(EnqueueError::Closed);
         }
+
         inner
             .measure_jobs
             .retain(|waiting| !waiting.reply.is_closed());
         if inner.measure_jobs.len() >= MEASURE_JOBS_MAX {
             return Err(EnqueueError::Full);
         }
+
         inner.measure_jobs.push(job);
         drop(inner);
         self.measure_job_added.notify_waiters();
@@ -281,10 +288,12 @@ impl CommandQueues {
         if !inner.open {
             return Err(EnqueueError::Closed);
         }
+
         let queue = queue(&mut inner.devices[device]);
         if queue.len() >= QUEUE_LEN {
             return Err(EnqueueError::Full);
         }
+
         queue.push_back(job);
         drop(inner);
         self.filled.notify_one();
@@ -311,6 +320,7 @@ impl CommandQueues {
         if inner.generation != generation {
             return Err(Superseded);
         }
+
         let first = inner.next;
         let count = inner.devices.len();
         for device in (0..count).map(|i| (first + i) % count) {

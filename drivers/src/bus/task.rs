@@ -95,6 +95,7 @@ impl BusLoop {
     ) -> Self {
         let devices = &shared.spec.devices;
         let at = now();
+
         let bus_device = |(name, device): (&Name, &DeviceSpec)| BusDevice {
             name: name.clone(),
             timeout: device.timeout,
@@ -106,11 +107,13 @@ impl BusLoop {
             check: ResponseCheck::default(),
         };
         let bus_devices = devices.iter().map(bus_device).collect();
+
         let heartbeats = devices
             .values()
             .enumerate()
             .filter_map(|(index, device)| Heartbeat::of(index, device, at))
             .collect();
+
         let groups: Vec<_> = devices
             .values()
             .enumerate()
@@ -120,6 +123,7 @@ impl BusLoop {
             .iter()
             .flatten()
             .any(|group| group.interval <= FAST_POLL_MAX);
+
         // The first poll is due immediately, because a new owner must read the hardware first.
         let scheduler = Scheduler::new(
             groups.iter().map(|device_groups| {
@@ -130,11 +134,13 @@ impl BusLoop {
             at,
         );
         let mut scheduler = scheduler.with_keep_alive(driver.receives_pushes());
-        if let Some(phase) = phase.filter(|_| is_fast) {
+        if is_fast && let Some(phase) = phase {
             scheduler = scheduler.with_phase(phase).with_slots(*SLOT_ORIGIN);
         }
+
         let mut groups: Vec<_> = groups.into_iter().flatten().collect();
         groups.shrink_to_fit();
+
         Self {
             driver,
             devices: bus_devices,
@@ -164,12 +170,16 @@ impl BusLoop {
         kept: Option<KeptBus>,
     ) -> Option<String> {
         let timer = Timer::new(self.is_fast);
+        // Wait until a run without polls has ended, so that the device never has two connections.
         drop(self.shared.priority.run_lock.lock().await);
+
         if let Some(kept) = kept {
             self.inherit(kept).await;
         }
+
         while self.shared.queues.is_newest(generation) && !self.shared.ending.begun.is_cancelled() {
             self.close_if_address_is_outdated();
+
             for heartbeat in 0..self.heartbeats.len() {
                 if self.heartbeats[heartbeat].due <= now() {
                     progress();
@@ -178,18 +188,20 @@ impl BusLoop {
                     self.send_heartbeat(heartbeat).await;
                 }
             }
+
             if !self.shared.priority.has_job(JobKind::URGENT) {
                 self.serve_event().await;
                 self.serve_backlog().await;
             }
+
             progress();
             let at = now();
             let action = self.scheduler.next(at);
-            let takes_commands = matches!(action, BusAction::Wait { .. })
-                || self.commands_in_a_row < COMMANDS_IN_A_ROW_MAX;
+            let is_idle = matches!(action, BusAction::Wait { .. });
+            let takes_commands = is_idle || self.commands_in_a_row < COMMANDS_IN_A_ROW_MAX;
             let takes_priority_jobs =
                 takes_commands || self.priority_jobs_in_a_row < COMMANDS_IN_A_ROW_MAX;
-            let may_measure = matches!(action, BusAction::Wait { .. }) || !self.has_measured;
+            let may_measure = is_idle || !self.has_measured;
             let is_measuring = self.measurement.is_some();
             let due = self.due(action, at);
             let awaits_pushes = self.driver.receives_pushes() && self.driver.is_connected();
@@ -201,6 +213,9 @@ impl BusLoop {
             } else {
                 JobKind::ALL
             };
+
+            // The branches are in the order of their priority. The first three are switched off
+            // after their share, so that they cannot starve the polls.
             tokio::select! {
                 biased;
                 () = self.shared.priority.ready(first_kinds, &self.scheduler), if takes_priority_jobs => {
@@ -220,27 +235,33 @@ impl BusLoop {
                     self.serve_lane(generation).await;
                 }
             }
+
             self.serve_backlog().await;
             self.report_undelivered();
+
             // Pushed updates and polls without requests never wait, so yield explicitly to avoid
             // blocking the thread.
             tokio::task::consume_budget().await;
-            if let Some(fault) = self
-                .interruption
-                .take()
-                .or_else(|| self.driver.take_fault())
-            {
-                let mut faults = self.shared.faults.lock();
-                *faults = if self.devices.iter().all(|device| device.has_polled_all_tags) {
-                    0
-                } else {
-                    faults.saturating_add(1)
-                };
+
+            let interruption = self.interruption.take();
+            if let Some(fault) = interruption.or_else(|| self.driver.take_fault()) {
+                self.count_fault();
                 return Some(fault);
             }
         }
+
         self.finish().await;
         None
+    }
+
+    /// Counts a run that a fault has ended. A run that has read all devices resets the count.
+    fn count_fault(&self) {
+        let mut faults = self.shared.faults.lock();
+        *faults = if self.devices.iter().all(|device| device.has_polled_all_tags) {
+            0
+        } else {
+            faults.saturating_add(1)
+        };
     }
 
     /// Returns when to perform the action. While the bus waits, that is at the latest when a
@@ -276,6 +297,7 @@ impl BusLoop {
         self.commands_in_a_row = self.commands_in_a_row.saturating_add(1);
         // A failure has already been reported for the device.
         drop(self.confirm_held().await);
+
         match job {
             Job::Write(job) => self.write(job).await,
             Job::Read(job) => self.read(job).await,
@@ -287,6 +309,7 @@ impl BusLoop {
         self.commands_in_a_row = 0;
         self.priority_jobs_in_a_row = 0;
         self.has_measured = false;
+
         match action {
             BusAction::Wait { .. } => {}
             // A failure has already been reported for all devices, and the scheduler decides when
@@ -338,6 +361,7 @@ impl BusLoop {
         if self.close_if_address_is_outdated() {
             return true;
         }
+
         let at = now();
         let is_closed = if self.driver.is_connected() {
             self.scheduler.is_idle(at) && self.driver.is_closed_by_peer()
@@ -360,18 +384,21 @@ impl BusLoop {
         self.held.clear();
         self.shared.stats.lock().connects += 1;
         self.shared.stats.lock().is_connecting = true;
+
         let peer = self
             .shared
             .spec
             .gate()
             .map_or(self.shared.spec.address.as_str(), |(_, gate)| gate);
         self.address_check.begin(peer).await;
+
         let outcome = match self.shared.may_connect() {
             Ok(()) => self.driver.connect().await,
             Err(reason) => Err(DriverError::unreachable(format!(
                 "not allowed to connect: {reason}"
             ))),
         };
+
         match &outcome {
             Ok(()) => self.on_connected(),
             Err(error) => self.on_connect_failed(error),
@@ -383,12 +410,15 @@ impl BusLoop {
     fn on_connected(&mut self) {
         self.scheduler.record_connect(now());
         self.shared.stats.lock().link = self.scheduler.link_health();
+
+        // A handshake and a claim are valid for one connection only.
         for (i, device) in self.devices.iter_mut().enumerate() {
             device.is_handshake_done = false;
             device.is_fence_claimed = false;
             device.offline = None;
             self.shared.last_values.lock().mark_pushed_stale(i);
         }
+
         self.mark_connected();
     }
 
@@ -415,6 +445,7 @@ impl BusLoop {
         stats.connect_errors += 1;
         stats.last_connect_error = Some(error.to_string());
         drop(stats);
+
         for index in 0..self.devices.len() {
             self.shared
                 .last_values
@@ -440,23 +471,21 @@ impl BusLoop {
         self.report_undelivered();
         self.held.clear();
         self.devices[device].check.has_responded = false;
+
         self.shared
             .last_values
             .lock()
             .report_device_failure(device, error);
         self.record_if_fenced(device, error);
+
         self.scheduler
             .record_failure(device, started, self.line_free_at(), jitter());
         if !self.driver.is_connected() {
             self.scheduler.record_disconnect(now());
         }
-        if let Some(stats) = self
-            .shared
-            .stats
-            .lock()
-            .devices
-            .get_mut(&self.devices[device].name)
-        {
+
+        let name = &self.devices[device].name;
+        if let Some(stats) = self.shared.stats.lock().devices.get_mut(name) {
             stats.record_failure(error);
         }
         self.count_error(device, error);
@@ -498,10 +527,12 @@ impl BusLoop {
         let Some(device) = stats.devices.get_mut(name) else {
             return;
         };
+
         change(device);
         device.is_failing = self.scheduler.is_failing(index)
             || (device.is_failing && !self.devices[index].has_polled_all_tags);
         device.is_silent &= device.is_failing;
+
         // Each run resets the health, and the supervisor never quarantines a driver whose failures
         // are far apart. Repeated faults must therefore mark the device as offline here.
         let keeps_failing =
@@ -511,6 +542,7 @@ impl BusLoop {
         } else {
             self.scheduler.health(index)
         };
+
         if device.health != health {
             let previous = device.health.as_str();
             let last_error = device.last_error.as_deref().unwrap_or("none");

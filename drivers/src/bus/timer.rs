@@ -56,6 +56,7 @@ impl Timer {
         if wait.is_zero() {
             return;
         }
+
         tokio::select! {
             biased;
             Some(()) = self.wait_precisely(wait) => {}
@@ -69,6 +70,7 @@ impl Timer {
             it_interval: Timespec::default(),
             it_value: wait.try_into().ok()?,
         };
+
         // Setting the timer resets its expiration count, so it need not be read.
         timerfd_settime(timer, TimerfdTimerFlags::empty(), &one_shot).ok()?;
         timer.readable().await.ok()?.clear_ready();

@@ -86,6 +86,7 @@ impl WriteTrace {
         let tag = tag.as_ref().map(Name::as_str);
         let acknowledged = entry.acknowledged_boot_ns;
         tracing::debug!(%device, tag, epoch = epoch.0, session = session.0, checked, sent, acknowledged, fate = ?entry.status, "write");
+
         let mut entries = self.entries.lock();
         if entries.len() == ENTRIES_MAX {
             entries.pop_front();
@@ -131,6 +132,7 @@ impl Drop for PendingWrite {
         let Some(mut entry) = self.entry.take() else {
             return;
         };
+
         entry.checked_boot_ns = self.permit.checked_ns();
         entry.sent_boot_ns = self.permit.sent_ns();
         if entry.status == WriteStatus::Unknown && entry.sent_boot_ns.is_none() {
@@ -148,6 +150,7 @@ impl Drop for PendingWrite {
                 "the lease ended during a write"
             );
         }
+
         self.trace.append(entry);
     }
 }

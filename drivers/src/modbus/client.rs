@@ -95,6 +95,7 @@ impl ModbusClient {
     /// Fails like [`Link::open`].
     pub async fn connect(&mut self) -> Result<(), DriverError> {
         self.close();
+
         let exchange = SharedExchange::new(std::mem::take(&mut self.echo));
         let socket = SharedSocket::new(self.link.open().await?);
         let transport = Transport::new(socket.clone(), exchange.clone(), self.options.framing);
@@ -102,6 +103,7 @@ impl ModbusClient {
             Framing::Tcp => tcp::attach(transport),
             Framing::Rtu => rtu::attach(transport),
         };
+
         self.connection = Some(Connection {
             context,
             exchange,
@@ -152,6 +154,7 @@ impl ModbusClient {
         let Some(earlier) = self.unanswered.remove(&target.unit_id) else {
             return Ok(data);
         };
+
         // The response may belong to an earlier read, however long ago that was. The right one then
         // follows, and must be discarded.
         self.pause_for(target.timeout);
@@ -172,18 +175,17 @@ impl ModbusClient {
     ) -> Result<RawData, DriverError> {
         self.read(target, span).await?;
         sleep_until(self.quiet_until).await;
+
         let sent_at = Instant::now();
         let data = self.read_once(target, span).await?;
-        sleep(surplus_wait(
-            sent_at.elapsed() + self.options.pause,
-            target.timeout,
-        ))
-        .await;
-        if self
+
+        let wait = surplus_wait(sent_at.elapsed() + self.options.pause, target.timeout);
+        sleep(wait).await;
+        let surplus_len = self
             .connection
             .as_ref()
-            .is_some_and(|connection| connection.socket.discard() >= RESPONSE_BYTES_MIN)
-        {
+            .map_or(0, |connection| connection.socket.discard());
+        if surplus_len >= RESPONSE_BYTES_MIN {
             return Err(self.reject_response(&|| {
                 format!(
                     "read {} of unit {} after a late response",
@@ -196,17 +198,18 @@ impl ModbusClient {
 
     async fn read_once(&mut self, target: UnitTarget, span: Span) -> Result<RawData, DriverError> {
         let result = self.request_span(target, span).await;
+
         let lacks_numbers = self.options.framing == Framing::Rtu || self.options.loose_transaction;
-        if lacks_numbers
-            && result.as_ref().is_err_and(|error| {
-                matches!(error.reason(), BadReason::Timeout | BadReason::Protocol)
-            })
-        {
-            self.unanswered
-                .entry(target.unit_id)
-                .or_insert(Some(span))
-                .take_if(|earlier| *earlier != span);
+        let may_still_respond = result
+            .as_ref()
+            .is_err_and(|error| matches!(error.reason(), BadReason::Timeout | BadReason::Protocol));
+        if lacks_numbers && may_still_respond {
+            let unanswered = self.unanswered.entry(target.unit_id).or_insert(Some(span));
+            if *unanswered != Some(span) {
+                *unanswered = None;
+            }
         }
+
         result
     }
 
@@ -229,11 +232,13 @@ impl ModbusClient {
             Table::Input => Request::ReadInputRegisters(address, count),
             Table::Holding => Request::ReadHoldingRegisters(address, count),
         };
+
         let response = self
             .call(target, request, None, &describe_request)
             .await?
             .transpose()
             .map_err(|exception| exception.into_error(&describe_request()))?;
+
         let count = usize::from(count);
         match (span.first.table, response) {
             // Bits arrive in whole bytes. The padding after the requested bits has no meaning.
@@ -285,6 +290,8 @@ impl ModbusClient {
         permit: Option<&Arc<SendPermit>>,
         describe_request: DescribeRequest<'_>,
     ) -> Result<Option<Result<Response, Exception>>, DriverError> {
+        // The connection is put back only at the end. An error or a dropped future therefore closes
+        // it.
         let Some(mut connection) = self.connection.take() else {
             return Err(DriverError::unreachable(format!(
                 "{}: not connected to {}",
@@ -292,19 +299,20 @@ impl ModbusClient {
                 self.link.peer()
             )));
         };
+
         if self.quiet_until > Instant::now() {
             sleep_until(self.quiet_until).await;
         }
+        // Without transaction numbers, bytes that have already arrived would pass for the response.
         if self.options.framing == Framing::Rtu || self.options.loose_transaction {
             connection.socket.discard();
         }
+
         let sent_at = Instant::now();
-        let response = match timeout(
-            target.timeout,
-            connection.round_trip(target.unit_id, request, permit),
-        )
-        .await
-        {
+        let round_trip = connection.round_trip(target.unit_id, request, permit);
+        let outcome = timeout(target.timeout, round_trip).await;
+
+        let response = match outcome {
             Ok(None) => Ok(None),
             Ok(Some(Ok(response))) => {
                 connection.exchange.filter(EchoFilter::handle_response);
@@ -330,14 +338,17 @@ impl ModbusClient {
             }
         };
         self.pause_for(self.options.pause);
-        let response = response.inspect_err(|error| {
+
+        if let Err(error) = &response {
             if error.reason() != BadReason::CommFailure {
                 self.echo = connection.exchange.filter(|filter| filter.echo());
             }
             if self.options.framing == Framing::Rtu || error.reason() == BadReason::Timeout {
                 self.quiet_until = self.quiet_until.max(sent_at + self.options.after_timeout);
             }
-        })?;
+        }
+        let response = response?;
+
         connection.exchange.reset(None);
         self.connection = Some(connection);
         Ok(response.map(|response| response.map_err(|code| Exception::from_code(code.into()))))
@@ -372,6 +383,7 @@ impl ModbusClient {
                     sent.unit != received.unit,
                 )
             });
+
         let (mismatch, loose_values) = match (transaction, unit) {
             (true, false) if self.options.loose_transaction => return Ok(()),
             (false, true) if self.options.loose_unit => return Ok(()),
@@ -382,6 +394,7 @@ impl ModbusClient {
             (false, true) => ("unit", r#""unit""#),
             _ => ("transaction number and unit", r#""transaction", "unit""#),
         };
+
         let request_text = describe_request();
         let peer = self.link.peer();
         Err(DriverError::protocol(format!(
@@ -397,6 +410,7 @@ impl ModbusClient {
     ) -> DriverError {
         let request_text = describe_request();
         let peer = self.link.peer();
+
         if received_len > 0 && self.options.framing == Framing::Rtu {
             let remedy = "check baud rate, parity and wiring, and that the timeout is long enough";
             return DriverError::protocol(format!(
@@ -419,6 +433,7 @@ impl Connection {
     ) -> Option<tokio_modbus::Result<Response>> {
         self.context.set_slave(Slave(unit));
         self.exchange.reset(permit.cloned());
+
         let mut call = pin!(self.context.call(request));
         let response = poll_fn(|cx| {
             let polled = call.as_mut().poll(cx);

@@ -49,6 +49,7 @@ impl TagCodec {
             word_order: source.word_order,
             scale: Scale::of(tag),
         };
+
         Some(Self {
             source,
             value_type: tag.value_type,
@@ -79,6 +80,7 @@ impl TagCodec {
         {
             return Ok(value);
         }
+
         decoded
     }
 
@@ -87,6 +89,7 @@ impl TagCodec {
         if let RawData::Bits(_) = data {
             return self.layout.decode(data, offset(self.source.first));
         }
+
         let words = data
             .words(
                 offset(self.source.first),
@@ -102,6 +105,7 @@ impl TagCodec {
                     .collect::<Vec<_>>(),
             )?,
         };
+
         let Some(exponent) = self.source.exponent else {
             return self
                 .layout
@@ -109,24 +113,25 @@ impl TagCodec {
                 .apply(raw)
                 .ok_or(RegisterValueError::NotFinite);
         };
-        let exponent = self
-            .apply_byte_order(
-                data.words(offset(exponent), 1)
-                    .ok_or(RegisterValueError::WrongShape)?[0],
-            )
-            .cast_signed();
+
+        let exponent_words = data
+            .words(offset(exponent), 1)
+            .ok_or(RegisterValueError::WrongShape)?;
+        let exponent = self.apply_byte_order(exponent_words[0]).cast_signed();
         if exponent.unsigned_abs() > EXPONENT_MAX {
             return Err(RegisterValueError::Exponent(exponent));
         }
+
         let raw = raw.as_f64().ok_or(RegisterValueError::WrongShape)?;
         let power = 10_u64.pow(exponent.unsigned_abs().into()) as f64;
+        let number = if exponent < 0 {
+            raw / power
+        } else {
+            raw * power
+        };
         self.layout
             .scale
-            .apply(Value::F64(if exponent < 0 {
-                raw / power
-            } else {
-                raw * power
-            }))
+            .apply(Value::F64(number))
             .ok_or(RegisterValueError::NotFinite)
     }
 
@@ -141,6 +146,7 @@ impl TagCodec {
             (None, Value::Text(text)) if self.source.is_latin1 => self.encode_latin1(text)?,
             _ => self.layout.encode(value)?,
         };
+
         let Some(bits) = self.source.bits else {
             return Ok(EncodedWrite::Whole(RawData::Words(
                 words
@@ -149,6 +155,7 @@ impl TagCodec {
                     .collect(),
             )));
         };
+
         match (bits.of, u16::try_from(bits.mask()), &words[..]) {
             (ValueType::U16, Ok(mask @ 1..), &[number])
                 if u64::from(number) <= bits.max_value() =>
@@ -171,6 +178,7 @@ impl TagCodec {
         let ValueType::Text(len) = self.value_type else {
             return Err(wrong_type("text"));
         };
+
         let bytes: Result<Vec<u8>, _> = text.chars().map(u8::try_from).collect();
         encode_text(
             &bytes.map_err(|_| wrong_type("text with a character outside Latin-1"))?,
@@ -185,6 +193,7 @@ impl TagCodec {
         } else {
             String::from_utf8(bytes).map_err(|_| RegisterValueError::NotText)?
         };
+
         Ok(Value::Text(if self.source.trim {
             text.trim().to_owned()
         } else {
@@ -198,21 +207,21 @@ impl TagCodec {
         if let ValueType::Text(len) = kind {
             return self.decode_text(words, len);
         }
+
         let stored = match self.layout.raw(words) {
             // A "no value" code such as 0xFFFF is usually not valid BCD, so check for it first.
             Err(RegisterValueError::InvalidBcd(bits)) => {
-                self.check_invalid_code(
-                    if kind == ValueType::Bcd16 {
-                        ValueType::U16
-                    } else {
-                        ValueType::U32
-                    },
-                    Value::U64(bits),
-                )?;
+                let code_type = if kind == ValueType::Bcd16 {
+                    ValueType::U16
+                } else {
+                    ValueType::U32
+                };
+                self.check_invalid_code(code_type, Value::U64(bits))?;
                 return Err(RegisterValueError::InvalidBcd(bits));
             }
             stored => stored?,
         };
+
         let Some(bits) = self.source.bits else {
             return self.check_invalid_code(kind, stored);
         };
@@ -238,12 +247,17 @@ impl TagCodec {
         {
             return Err(RegisterValueError::BeyondRange(side));
         }
+
         if matches!(self.invalid, NoValueCodes::Never) {
             return Ok(raw);
         }
-        raw.as_f64()
-            .filter(|number| self.invalid.contains(kind, *number))
-            .map_or(Ok(raw), |code| Err(RegisterValueError::Invalid(code)))
+
+        match raw.as_f64() {
+            Some(code) if self.invalid.contains(kind, code) => {
+                Err(RegisterValueError::Invalid(code))
+            }
+            _ => Ok(raw),
+        }
     }
 
     const fn apply_byte_order(&self, word: u16) -> u16 {

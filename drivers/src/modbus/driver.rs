@@ -94,6 +94,7 @@ impl ModbusDriver {
             .max()
             .unwrap_or_default();
         let initial_wait = (options.framing == Framing::Rtu).then_some(timeout);
+
         // A claim takes at most two frames, and the bus already allows three timeouts. On a serial
         // line, a read that detects an echo may come first.
         let frames =
@@ -102,6 +103,7 @@ impl ModbusDriver {
             .after_connect
             .max(options.after_timeout)
             .max(initial_wait.unwrap_or_default());
+
         // Without transaction numbers, the first read after a timeout is followed by up to two
         // pauses and two repetitions.
         let lacks_numbers = options.framing == Framing::Rtu || options.loose_transaction;
@@ -110,6 +112,7 @@ impl ModbusDriver {
         } else {
             Duration::ZERO
         };
+
         let tag_count = |unit| {
             spec.devices
                 .values()
@@ -121,6 +124,7 @@ impl ModbusDriver {
             can_shift: lacks_numbers && tag_count(device.target.unit_id) > 1,
             ..device
         };
+
         let extra_timeout =
             silence + recovery + options.pause * (frames + 2) + timeout * (frames - 1);
         Self {
@@ -204,20 +208,18 @@ impl Driver for ModbusDriver {
         let register = self.devices[device]
             .fence
             .ok_or_else(|| not_sent(DriverError::permanent("the device has no fence register")))?;
-        match self
+        let data = fence::claim(epoch).map_err(not_sent)?;
+
+        let outcome = self
             .writer(device, permit)
-            .write_data(register, &fence::claim(epoch).map_err(not_sent)?)
-            .await
-        {
+            .write_data(register, &data)
+            .await;
+        match outcome {
+            // A device can refuse for other reasons. Only the stored epoch proves a newer owner.
             Err(WriteError::Refused(refusal)) => {
                 let Device { name, target, .. } = &self.devices[device];
-                let stored = self
-                    .client
-                    .read(*target, fence::span(register))
-                    .await
-                    .ok()
-                    .as_ref()
-                    .and_then(fence::decode_epoch);
+                let fence_data = self.client.read(*target, fence::span(register)).await.ok();
+                let stored = fence_data.as_ref().and_then(fence::decode_epoch);
                 Err(WriteError::Refused(fence::classify_refusal(
                     name.as_str(),
                     epoch,
@@ -240,11 +242,14 @@ impl Driver for ModbusDriver {
         } else {
             self.client.read(device.target, request.query).await
         };
-        device.is_in_step = data
-            .as_ref()
-            .err()
-            .is_none_or(|error| device.is_in_step && error.device_responded());
+
+        // An exception keeps the unit in step, but does not bring it into step.
+        device.is_in_step = match &data {
+            Ok(_) => true,
+            Err(error) => device.is_in_step && error.device_responded(),
+        };
         let data = data?;
+
         let reading = |tag: &usize| {
             let Some(codec) = &device.tags[*tag] else {
                 return Reading::Bad(BadReason::Configuration, NO_REGISTER.into());
@@ -274,6 +279,7 @@ impl Driver for ModbusDriver {
         let change = codec
             .encode(&request.value)
             .map_err(|reason| unencodable(format!("{source}: {reason}")))?;
+
         let mut writer = self.writer(request.device, permit);
         match change {
             EncodedWrite::Whole(data) => writer.write_data(source.first, &data).await?,
@@ -284,6 +290,7 @@ impl Driver for ModbusDriver {
                 writer.write_masked(source.first, mask, bits).await?
             }
         }
+
         Ok(Delivery::Confirmed)
     }
 
@@ -303,16 +310,12 @@ impl Driver for ModbusDriver {
                 "{query:?} is not a range for one request, such as holding:0+20"
             ))
         })?;
-        let data = self
-            .client
-            .read(
-                UnitTarget {
-                    unit_id,
-                    timeout: self.timeout,
-                },
-                span,
-            )
-            .await?;
+
+        let target = UnitTarget {
+            unit_id,
+            timeout: self.timeout,
+        };
+        let data = self.client.read(target, span).await?;
         Ok(serde_json::to_string(&data).expect("a list of numbers or booleans always serializes"))
     }
 
@@ -323,6 +326,7 @@ impl Driver for ModbusDriver {
     ) -> Result<(), DriverError> {
         self.client.inherit(&mut old.client);
         self.initial_wait = old.initial_wait;
+
         for (&from, &to) in unchanged {
             old.devices[from].can_shift = self.devices[to].can_shift;
             std::mem::swap(&mut self.devices[to], &mut old.devices[from]);

@@ -58,9 +58,11 @@ impl EchoFilter {
         if self.received.len() > RECEIVED_MAX {
             return Err("more bytes arrived than any response can have");
         }
+
         if self.is_removed || !(self.echo == Echo::Present || self.can_detect()) {
             return Ok(());
         }
+
         // A line driver that switches on can put a stray byte before the echo.
         let Some(start) = self
             .received
@@ -69,11 +71,13 @@ impl EchoFilter {
         else {
             return Ok(());
         };
+
         self.echo = Echo::Present;
         self.is_removed = true;
         if self.consumed > 0 {
             return Err("the line echoes requests; the echo is removed from the next request on");
         }
+
         self.consumed = start + self.request.len();
         Ok(())
     }
@@ -86,6 +90,7 @@ impl EchoFilter {
             Echo::Unknown => self.request.starts_with(&self.received),
             Echo::Absent => false,
         };
+
         let start = self.consumed;
         if !awaits_echo {
             self.consumed = self.received.len().min(start + max);

@@ -46,6 +46,7 @@ pub(super) async fn explore(request: &Exploration) -> Result<Catalog, DriverErro
     } else {
         &request.query
     })?;
+
     let mut connection = match request.owner_bus()? {
         Some(bus) => Connection::Owner(bus),
         None => {
@@ -57,6 +58,7 @@ pub(super) async fn explore(request: &Exploration) -> Result<Catalog, DriverErro
             Connection::Own(Box::new(client))
         }
     };
+
     let mut catalog = Catalog::default();
     let target = UnitTarget {
         unit_id: device.unit_id,
@@ -66,6 +68,7 @@ pub(super) async fn explore(request: &Exploration) -> Result<Catalog, DriverErro
     if let Connection::Own(client) = &mut connection {
         client.shut_down().await;
     }
+
     catalog.variables = suggestions(range.first, &cells?);
     Ok(catalog)
 }
@@ -91,6 +94,7 @@ fn parse_range(text: &str) -> Result<Span, DriverError> {
                 + 1,
         })
     };
+
     let remedy = "write it like holding:0..9, input:100..119 or coil:0..7; 40001 in a manual is holding:0, and 30001 is input:0";
     parse().ok_or_else(|| {
         DriverError::permanent(format!(
@@ -109,6 +113,7 @@ async fn read_range(
 ) -> Result<Cells, DriverError> {
     let mut cells = Cells::new();
     let mut pending = vec![range];
+
     while let Some(span) = pending.pop() {
         tokio::time::sleep(REQUEST_PAUSE).await;
         let addresses = span.first.address..=u16::MAX;
@@ -135,6 +140,7 @@ async fn read_range(
             }
         }
     }
+
     Ok(cells)
 }
 
@@ -162,6 +168,7 @@ fn suggestions(start: Register, cells: &Cells) -> Vec<Variable> {
     } else {
         &ENCODINGS
     };
+
     let mut variables = vec![];
     for (&address, &cell) in cells {
         let first = Register { address, ..start };
@@ -178,6 +185,7 @@ fn suggestions(start: Register, cells: &Cells) -> Vec<Variable> {
         } else {
             RawData::Words(words)
         };
+
         for &(value_type, word_order, byte_order) in encodings
             .iter()
             .filter(|(kind, ..)| usize::from(kind.cells()) <= word_count)
@@ -203,6 +211,7 @@ fn suggestions(start: Register, cells: &Cells) -> Vec<Variable> {
             });
         }
     }
+
     variables
 }
 

@@ -74,6 +74,7 @@ impl LinkOptions {
         let longest =
             |time: fn(&DeviceSpec) -> Option<Duration>| devices.clone().filter_map(time).max();
         let units = devices.clone().map(|device| device.unit_id);
+
         let after_timeout = match framing {
             // An RTU response does not identify its request, so a late one must have arrived before
             // the next request is sent.
@@ -83,6 +84,7 @@ impl LinkOptions {
             Framing::Tcp if units.clone().min() != units.max() => GATEWAY_TIMEOUT,
             Framing::Tcp => Duration::ZERO,
         };
+
         Self {
             framing,
             pause: longest(|device| device.modbus.pause).unwrap_or(Self::from(framing).pause),

@@ -68,10 +68,12 @@ impl HeaderValidator {
                 bytes = &bytes[skipped..];
                 continue;
             }
+
             let taken = (HEADER_LEN - self.header_len).min(bytes.len());
             self.header[self.header_len..self.header_len + taken].copy_from_slice(&bytes[..taken]);
             self.header_len += taken;
             bytes = &bytes[taken..];
+
             if self.header_len == HEADER_LEN {
                 let Some(header) = Header::parse(&self.header) else {
                     return false;
@@ -80,6 +82,7 @@ impl HeaderValidator {
                 self.header_len = 0;
             }
         }
+
         true
     }
 }

@@ -60,6 +60,7 @@ pub(super) fn plan(
     options: &ModbusOptions,
 ) -> Vec<ReadRequest<Span>> {
     tags.sort_unstable();
+
     let mut requests: Vec<ReadRequest<Span>> = vec![];
     for (span, tag) in tags {
         let count_max = if span.first.table.is_bits() {
@@ -72,6 +73,7 @@ pub(super) fn plan(
                 && u32::from(span.first.address) <= last.end() + u32::from(options.gap);
             is_within_gap && last.covering(span).count <= count_max
         };
+
         match requests.last_mut() {
             Some(last) if joins(last.query) => {
                 last.query = last.query.covering(span);
@@ -83,6 +85,7 @@ pub(super) fn plan(
             }),
         }
     }
+
     requests
 }
 

@@ -82,6 +82,7 @@ impl Layout {
                 .filter(|_| self.value_type == ValueType::Bool);
             return bit.map(Value::Bool).ok_or(RegisterValueError::WrongShape);
         }
+
         let words = data
             .words(offset, usize::from(self.value_type.cells()))
             .ok_or(RegisterValueError::WrongShape)?;
@@ -113,6 +114,7 @@ impl Layout {
             }
             _ => return Err(wrong_type),
         };
+
         let mut words: Vec<u16> = bytes
             .chunks_exact(2)
             .map(|pair| u16::from_be_bytes([pair[0], pair[1]]))
@@ -128,6 +130,7 @@ impl Layout {
         if !value.is_finite() {
             return Err(TagValueError::NotFinite);
         }
+
         let raw = self.scale.raw(value);
         match self.value_type {
             // The conversion rounds to the nearest `f32`. A value that is too large becomes
@@ -151,6 +154,7 @@ impl Layout {
                 .sum(),
             _ => raw,
         };
+
         match self.value_type {
             ValueType::I16 => i16::try_from(raw).map(|v| v.to_be_bytes().to_vec()),
             ValueType::U16 | ValueType::Bcd16 => {
@@ -188,12 +192,14 @@ impl Layout {
                 .map(Value::Text)
                 .map_err(|_| RegisterValueError::NotText);
         }
+
         let mut bits = 0u64;
         let mut shift_in = |word: &u16| bits = bits << 16 | u64::from(*word);
         match self.word_order {
             WordOrder::Big => words.iter().for_each(&mut shift_in),
             WordOrder::Little => words.iter().rev().for_each(&mut shift_in),
         }
+
         Ok(match self.value_type {
             ValueType::Bool => Value::Bool(bits != 0),
             ValueType::I16 => Value::I64(i64::from(bits as u16 as i16)),
@@ -240,6 +246,7 @@ pub(super) fn encode_text(text: &[u8], len: u16) -> Result<Vec<u16>, TagValueErr
             got: "text with a zero byte in it",
         });
     }
+
     let mut bytes = text.to_vec();
     bytes.resize(usize::from(ValueType::Text(len).cells()) * 2, 0);
     Ok(bytes

@@ -181,11 +181,13 @@ impl<S: AsyncRead + Unpin> Transport<S> {
             if capacity == 0 || buf.remaining() < capacity {
                 return Poll::Ready(Ok(()));
             }
+
             let mut received = ReadBuf::new(&mut bytes);
             ready!(Pin::new(&mut self.socket).poll_read(cx, &mut received))?;
             if received.filled().is_empty() {
                 return Poll::Ready(Ok(()));
             }
+
             let accepted = self
                 .exchange
                 .filter(|filter| filter.handle_received(received.filled()));
@@ -206,26 +208,27 @@ impl<S: AsyncRead + Unpin> AsyncRead for Transport<S> {
         } else {
             ready!(self.poll_read_without_echo(cx, buf))?;
         }
+
         let received = &buf.filled()[before..];
         let invalid = |reason| Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, reason)));
-        if self
-            .validator
-            .as_mut()
-            .is_some_and(|validator| !validator.feed(received))
-        {
+        let is_valid = match &mut self.validator {
+            Some(validator) => validator.feed(received),
+            None => true,
+        };
+        if !is_valid {
             return invalid("not a Modbus TCP header");
         }
+
         let Exchange {
             response_start,
             received_len,
             ..
         } = &mut *self.exchange.0.lock();
-        response_start
-            .iter_mut()
-            .skip(*received_len)
-            .zip(received)
-            .for_each(|(slot, byte)| *slot = *byte);
+        for (slot, byte) in response_start.iter_mut().skip(*received_len).zip(received) {
+            *slot = *byte;
+        }
         *received_len += received.len();
+
         if *received_len > RECEIVED_MAX {
             invalid("more bytes arrived than any response can have")
         } else {
@@ -241,17 +244,15 @@ impl<S: Socket + AsyncWrite + Unpin> AsyncWrite for Transport<S> {
         frame: &[u8],
     ) -> Poll<io::Result<usize>> {
         let mut exchange = self.exchange.0.lock();
-        exchange.request_header = exchange.request_header.or_else(|| {
-            self.validator
-                .as_ref()
-                .and(frame.first_chunk())
-                .and_then(Header::parse)
-        });
         if self.validator.is_none() {
             exchange.filter.handle_sent(frame);
+        } else if exchange.request_header.is_none() {
+            exchange.request_header = frame.first_chunk().and_then(Header::parse);
         }
+
         let permit = exchange.permit.clone();
         drop(exchange);
+
         let Some(permit) = permit else {
             return Pin::new(&mut self.socket).poll_write(cx, frame);
         };

@@ -54,6 +54,7 @@ fn round_to_shortest(single: f32) -> Option<f64> {
     if fraction == 0 || !(1..=BINARY_PLACES_MAX).contains(&places) {
         return None;
     }
+
     let half = 1_u64 << (places - 1);
     // Rounds the magnitude to a multiple of 1 / `power`. Also returns the error, in a unit in which
     // the gap to the next `f32` is `power`.
@@ -62,6 +63,7 @@ fn round_to_shortest(single: f32) -> Option<f64> {
         let digits = (scaled + half) >> places;
         (digits, (digits << places).abs_diff(scaled))
     };
+
     // This is the largest power of ten below 2^`places`, because 1233 / 4096 approximates log10(2).
     let coarse = POWERS_OF_TEN[(places * 1233 / 4096) as usize];
     let power = if 2 * round(coarse).1 < coarse {
@@ -69,6 +71,7 @@ fn round_to_shortest(single: f32) -> Option<f64> {
     } else {
         10 * coarse
     };
+
     let (digits, error) = round(power);
     // Both integers are exact as `f64`, so the division rounds only once, as parsing does.
     (error != half).then(|| (digits as f64 / power as f64).copysign(f64::from(single)))

@@ -79,9 +79,8 @@ impl Writer<'_> {
                 self.write_one_by_one(first, words).await
             }
             _ => {
-                let sent = self
-                    .send_frame(first, build_request(first, data, true)?)
-                    .await;
+                let request = build_request(first, data, true)?;
+                let sent = self.send_frame(first, request).await;
                 sent.map_err(|failure| {
                     failure.with_remedy(
                         r#"if it accepts only one register at a time, set modbus.write = "single""#,
@@ -98,12 +97,9 @@ impl Writer<'_> {
         mask: u16,
         bits: u16,
     ) -> Result<(), WriteError> {
-        let sent = self
-            .send_frame(
-                register,
-                Request::MaskWriteRegister(register.address, !mask, bits),
-            )
-            .await;
+        // The device keeps the bits that are set in the request's first mask.
+        let request = Request::MaskWriteRegister(register.address, !mask, bits);
+        let sent = self.send_frame(register, request).await;
         sent.map_err(|failure| {
             failure.with_remedy(
                 "if no other client writes this register, set read_modify_write = true for the tag",
@@ -125,11 +121,13 @@ impl Writer<'_> {
                 WriteError::NotSent(error.into())
             }
         };
+
         let current = self
             .client
             .read(self.target, Span { first, count: 1 })
             .await
             .map_err(read_failed)?;
+
         let changed = current
             .words(0, 1)
             .into_iter()
@@ -142,10 +140,9 @@ impl Writer<'_> {
     async fn write_one(&mut self, first: Register, data: &RawData) -> Result<(), WriteError> {
         let table = usize::from(first.table.is_bits());
         let use_multiple = self.functions.use_multiple[table];
-        let message = match self
-            .send_frame(first, build_request(first, data, use_multiple)?)
-            .await
-        {
+
+        let request = build_request(first, data, use_multiple)?;
+        let message = match self.send_frame(first, request).await {
             Err(FrameError::UnsupportedFunction(cause))
                 if self.functions.configured == WriteFunctions::Auto =>
             {
@@ -153,12 +150,14 @@ impl Writer<'_> {
             }
             sent => return sent.map_err(|failure| failure.with_remedy("check modbus.write")),
         };
-        let sent = self
-            .send_frame(first, build_request(first, data, !use_multiple)?)
-            .await;
+
+        // The device has done nothing, so try the other function.
+        let request = build_request(first, data, !use_multiple)?;
+        let sent = self.send_frame(first, request).await;
         if !matches!(sent, Err(FrameError::UnsupportedFunction(_))) {
             self.functions.use_multiple[table] = !use_multiple;
         }
+
         match sent {
             // The only frame that was sent was refused, so the caller may retry.
             Err(FrameError::Other(WriteError::NotSent(_))) => {
@@ -175,15 +174,18 @@ impl Writer<'_> {
 
     async fn write_one_by_one(&mut self, first: Register, words: &[u16]) -> Result<(), WriteError> {
         for (done, (address, word)) in (first.address..=u16::MAX).zip(words).enumerate() {
-            self.write_one(Register { address, ..first }, &RawData::Words(vec![*word]))
-                .await
-                .map_err(|error| match done {
-                    0 => error,
-                    _ => WriteError::MayHaveReached(DriverError::protocol(format!(
+            let data = RawData::Words(vec![*word]);
+            match self.write_one(Register { address, ..first }, &data).await {
+                Ok(()) => {}
+                Err(error) if done == 0 => return Err(error),
+                // The device holds a part of the new value, whatever became of this frame.
+                Err(error) => {
+                    return Err(WriteError::MayHaveReached(DriverError::protocol(format!(
                         "{done} of {} registers were written; then {error}",
                         words.len()
-                    ))),
-                })?;
+                    ))));
+                }
+            }
         }
         Ok(())
     }
@@ -198,18 +200,18 @@ impl Writer<'_> {
         let permit = self.permit;
         let describe_request = || format!("write {first} of unit {unit} with function {function}");
         let not_sent = |reason| FrameError::Other(WriteError::NotSent(reason));
+
         if self.client.may_mistake_echo(function) {
             // Any response, including an exception, shows whether the line echoes.
-            match self
-                .client
-                .read(self.target, Span { first, count: 1 })
-                .await
+            let span = Span { first, count: 1 };
+            if let Err(error) = self.client.read(self.target, span).await
+                && !error.device_responded()
             {
-                Err(error) if !error.device_responded() => return Err(not_sent(error.into())),
-                _ => {}
+                return Err(not_sent(error.into()));
             }
         }
-        let error = match self
+
+        let outcome = self
             .client
             .call(
                 self.target,
@@ -217,8 +219,8 @@ impl Writer<'_> {
                 Some(permit),
                 &describe_request,
             )
-            .await
-        {
+            .await;
+        let error = match outcome {
             Ok(Some(Ok(response))) if is_confirmed(&request, &response) => return Ok(()),
             // The device accepted the write and is still processing it. The readback shows when it
             // is done.
@@ -238,6 +240,7 @@ impl Writer<'_> {
             }
             Err(error) => error,
         };
+
         Err(if permit.was_sent() {
             FrameError::Other(WriteError::after_sending(error))
         } else {
