@@ -79,6 +79,7 @@ pub async fn list(
     } else {
         (request.limit as usize).min(LIST_MAX)
     };
+
     let commands = cluster.read(|machine| {
         machine
             .recent_commands()
@@ -99,6 +100,7 @@ fn apply_messaging(
     if machine.feature_level() < FeatureLevel::Four {
         return Ok(());
     }
+
     let is_to_actor = machine.is_actor_tag(&action.tag);
     let is_from_actor = !messaging.sender.is_empty();
     if is_to_actor {
@@ -106,6 +108,7 @@ fn apply_messaging(
             .deadline
             .saturating_add(Duration::from_millis(messaging.mailbox_ms.into()));
     }
+
     if messaging.is_cast && (is_to_actor || is_from_actor) {
         action.sender = ActionSender::Cast;
     } else if is_from_actor && messaging.blocked_ms > 0 {
@@ -141,9 +144,11 @@ impl Commands {
         let wait = wire::wait_level(request.wait)?;
         let wait_until = request::wait_until(request.wait_ms_max)?;
         self.check_unit(&request).await?;
+
         let (setpoint, origin) = request::setpoint(request, clock::now())?;
-        let record =
-            Self::commit(&slot, Operation::Setpoint(setpoint).into_command(origin)).await?;
+        let command = Operation::Setpoint(setpoint).into_command(origin);
+        let record = Self::commit(&slot, command).await?;
+
         let record = self.wait_for(record, wait, wait_until).await;
         Ok(self.respond_with(&record))
     }
@@ -157,29 +162,34 @@ impl Commands {
         if request.unit.is_empty() {
             return Ok(());
         }
+
         let id = request::id(&request.id)?;
         let tag = request::tag(&request.tag)?;
+
         // This node may not have applied the latest site configuration yet.
         self.cluster
             .read_barrier(Instant::now() + COMMIT_TIMEOUT)
             .await
             .map_err(wire::propose_error)?;
-        self.cluster.read(|machine| match machine.site().tag(&tag) {
-            Some((_, spec))
-                if machine.command(&id).is_none()
-                    && Unit::new(&spec.unit) != Unit::new(&request.unit) =>
-            {
-                let tag_unit = if spec.unit.is_empty() {
-                    "has no unit".to_owned()
-                } else {
-                    format!("is in {}", spec.unit)
-                };
-                Err(ApiError::new(
-                    ErrorCode::WrongUnit,
-                    format!("{tag} {tag_unit}, and the value is in {:.40}", request.unit),
-                ))
+
+        self.cluster.read(|machine| {
+            let Some((_, spec)) = machine.site().tag(&tag) else {
+                return Ok(());
+            };
+            let is_retry = machine.command(&id).is_some();
+            if is_retry || Unit::new(&spec.unit) == Unit::new(&request.unit) {
+                return Ok(());
             }
-            _ => Ok(()),
+
+            let tag_unit = if spec.unit.is_empty() {
+                "has no unit".to_owned()
+            } else {
+                format!("is in {}", spec.unit)
+            };
+            Err(ApiError::new(
+                ErrorCode::WrongUnit,
+                format!("{tag} {tag_unit}, and the value is in {:.40}", request.unit),
+            ))
         })
     }
 
@@ -193,15 +203,18 @@ impl Commands {
         let slot = self.cluster.admit()?;
         let wait = wire::wait_level(request.wait)?;
         let wait_until = request::wait_until(request.wait_ms_max)?;
+
         let messaging = request.messaging.take();
         let (mut action, origin) = request::action(request, clock::now())?;
         if let Some(messaging) = messaging {
             self.cluster
                 .read(|machine| apply_messaging(machine, &mut action, &messaging))?;
         }
+
         let site = self.cluster.read(|machine| Arc::clone(machine.site()));
         let spec = site.tag(&action.tag).map(|(_, spec)| spec);
         arguments::normalize(&mut action, spec)?;
+
         let record = Self::commit(&slot, Operation::Action(action).into_command(origin)).await?;
         let record = self.wait_for(record, wait, wait_until).await;
         Ok(self.respond_with(&record))
@@ -215,13 +228,9 @@ impl Commands {
     pub async fn cancel(&self, request: v1::CancelCommandRequest) -> Result<v1::Command, ApiError> {
         let slot = self.cluster.admit()?;
         let id = request::id(&request.id)?;
-        let actor = request.actor;
-        let reason = request.reason;
-        let record = Self::commit(
-            &slot,
-            Operation::Cancel { id }.into_command(RequestOrigin::new(actor, reason)),
-        )
-        .await?;
+
+        let origin = RequestOrigin::new(request.actor, request.reason);
+        let record = Self::commit(&slot, Operation::Cancel { id }.into_command(origin)).await?;
         Ok(self.to_wire(&record))
     }
 
@@ -252,6 +261,7 @@ impl Commands {
         } else {
             request::wait_until(request.wait_ms_max)?
         };
+
         let find = || self.cluster.read(|machine| machine.command(&id).cloned());
         let mut record = find();
         if record.is_none() {
@@ -262,6 +272,7 @@ impl Commands {
                 .map_err(wire::propose_error)?;
             record = find();
         }
+
         let record = record.ok_or_else(|| {
             ApiError::new(
                 ErrorCode::UnknownCommand,
@@ -289,6 +300,7 @@ impl Commands {
         if wait.is_reached_by(record.state()) {
             return record;
         }
+
         let id = record.id;
         let mut latest = record;
         let is_done = |machine: &Machine| {
@@ -298,11 +310,13 @@ impl Commands {
             {
                 latest = stored;
             }
+
             let state = latest.state();
             let has_finished =
                 state == CommandState::Written && wire::ends_when_written(machine, &latest);
             has_finished || wait.is_reached_by(state)
         };
+
         self.cluster.wait_for_command(id, until, is_done).await;
         latest
     }

@@ -73,9 +73,11 @@ impl Proposals {
                 format!("too many pending commands at this node (limit {PENDING_MAX})"),
             )
         };
+
+        let permit = self.permits.try_acquire().map_err(limit_error)?;
         Ok(ProposalSlot {
             auth: &self.auth,
-            _permit: self.permits.try_acquire().map_err(limit_error)?,
+            _permit: permit,
         })
     }
 }
@@ -90,12 +92,13 @@ pub(super) fn refuse_if_blocked(cluster: &Cluster) -> Result<(), ApiError> {
         return Err(ApiError::node_removed());
     }
 
-    cluster.blocked().map_or(Ok(()), |reason| {
-        Err(ApiError::new(
+    match cluster.blocked() {
+        Some(reason) => Err(ApiError::new(
             ErrorCode::NoLeader,
             format!("this node {reason}; use another node"),
-        ))
-    })
+        )),
+        None => Ok(()),
+    }
 }
 
 /// A command that this node has authorized, with the caller's identity.
@@ -190,7 +193,9 @@ pub(super) async fn commit(
     proposals: &Proposals,
     command: LogCommand,
 ) -> Result<LogIndex, ApiError> {
-    Ok(proposals.admit()?.commit(command).await?.1)
+    let slot = proposals.admit()?;
+    let (_, index) = slot.commit(command).await?;
+    Ok(index)
 }
 
 /// Like [`commit`], but also waits until this node has applied the entry, so that the next local
@@ -204,12 +209,14 @@ pub(super) async fn commit_and_wait(
     command: LogCommand,
 ) -> Result<LogIndex, ApiError> {
     let index = commit(proposals, command).await?;
+
     let until = Instant::now() + COMMIT_TIMEOUT;
     let _ = timeout_at(
         until,
         proposals.applied().wait_for(|applied| *applied >= index),
     )
     .await;
+
     Ok(index)
 }
 
@@ -257,21 +264,16 @@ pub(super) async fn authorize_via_log_at(
             .auth
             .require_permission(permission, &access_target);
     }
+
     let permit = Operation::Permit {
         permission,
         place: access_target,
         call: call.to_owned(),
         target: target.to_owned(),
     };
-    commit(
-        proposals,
-        with_request_id(
-            "",
-            permit.into_command(RequestOrigin::new(caller().name(""), reason)),
-        )?,
-    )
-    .await
-    .map(drop)
+    let command = permit.into_command(RequestOrigin::new(caller().name(""), reason));
+    commit(proposals, with_request_id("", command)?).await?;
+    Ok(())
 }
 
 /// Like [`authorize_via_log_at`], but also writes the audit entry on a site without authentication.
@@ -291,21 +293,16 @@ pub(super) async fn audit_call(
         tracing::warn!(actor, "{call}");
         return proposals.auth.require_permission(permission, &place);
     }
+
     let permit = Operation::Permit {
         permission,
         place,
         call,
         target,
     };
-    commit(
-        proposals,
-        with_request_id(
-            "",
-            permit.into_command(RequestOrigin::new(actor.to_owned(), "")),
-        )?,
-    )
-    .await
-    .map(drop)
+    let command = permit.into_command(RequestOrigin::new(actor.to_owned(), ""));
+    commit(proposals, with_request_id("", command)?).await?;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -46,11 +46,10 @@ pub async fn take(
     } else {
         Duration::from_millis(request.hold_ms.into())
     };
-    let actor = request.actor;
-    let client = request.client;
-    let reason = request.reason;
-    let command = Operation::Control(scope.clone(), ControlOp::Take { duration })
-        .into_command(RequestOrigin::new(actor, reason).with_client(client));
+
+    let origin = RequestOrigin::new(request.actor, request.reason).with_client(request.client);
+    let command =
+        Operation::Control(scope.clone(), ControlOp::Take { duration }).into_command(origin);
     commit_and_respond(cluster, &scope, with_request_id(&request.id, command)?).await
 }
 
@@ -75,15 +74,11 @@ pub async fn release(
     cluster: &Proposals,
     request: v1::ControlDeedRequest,
 ) -> Result<v1::ControlResponse, ApiError> {
-    run_simple_op(
-        cluster,
-        ControlOp::Give,
-        v1::ControlDeedRequest {
-            reason: String::new(),
-            ..request
-        },
-    )
-    .await
+    let request = v1::ControlDeedRequest {
+        reason: String::new(),
+        ..request
+    };
+    run_simple_op(cluster, ControlOp::Give, request).await
 }
 
 /// Asks the holder to hand a control lock over.
@@ -159,6 +154,7 @@ fn control_to_wire(scope: &Scope, control: &ControlLock) -> v1::Control {
             at_unix_ms: request.at.as_millis(),
             yields_at_unix_ms: handover_at.as_millis(),
         });
+
     v1::Control {
         scope: scope.to_string(),
         holder: control.holder.clone(),
@@ -177,6 +173,7 @@ fn loss_to_wire(scope: &Scope, loss: &LockLoss) -> v1::ControlLoss {
         LockLossCause::Expired => String::new(),
         LockLossCause::Taken { by } | LockLossCause::Broken { by, .. } => by.clone(),
     };
+
     v1::ControlLoss {
         scope: scope.to_string(),
         holder: loss.holder.clone(),

@@ -30,7 +30,9 @@ pub fn wait_until(wait_ms_max: u32) -> Result<Instant, ApiError> {
             ),
         ));
     }
-    Ok(Instant::now() + if wait.is_zero() { WAIT_DEFAULT } else { wait })
+
+    let wait = if wait.is_zero() { WAIT_DEFAULT } else { wait };
+    Ok(Instant::now() + wait)
 }
 
 /// Parses a request id that the client generated.
@@ -88,6 +90,7 @@ pub fn setpoint(
         deadline: deadline(request.deadline_unix_ms, now),
         ramp_per_s: request.ramp_per_s,
     };
+
     Ok((parsed, RequestOrigin::new(request.actor, request.reason)))
 }
 
@@ -111,5 +114,6 @@ pub fn action(
         arguments: request.arguments_json,
         sender: ActionSender::Client,
     };
+
     Ok((parsed, RequestOrigin::new(request.actor, request.reason)))
 }

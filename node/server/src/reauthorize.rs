@@ -40,9 +40,12 @@ impl<B: Body<Data = Bytes> + Unpin> Body for ReauthorizingBody<B> {
         let Some((body, denied)) = &mut self.open else {
             return Poll::Ready(None);
         };
+
+        // The denial is polled first, so that no frame follows it.
         let Poll::Ready(error) = denied.as_mut().poll(cx) else {
             return Pin::new(body).poll_frame(cx);
         };
+
         self.open = None;
         Poll::Ready(Some((self.abort)(error)))
     }

@@ -73,6 +73,7 @@ impl AccessEvents {
             .and_then(|user_agent| user_agent.to_str().ok())
             .unwrap_or_default();
         let user_agent = &user_agent[..user_agent.len().min(USER_AGENT_LEN_MAX)];
+
         let new_client = || v1::Stranger {
             address: credentials.audit_address(),
             program: user_agent.to_owned(),
@@ -87,6 +88,7 @@ impl AccessEvents {
         client.unproven = credentials.token.is_none();
         client.in_clear = !credentials.is_private;
         client.calls += 1;
+
         if self.unauthenticated_clients.len() > CLIENTS_MAX
             && let Some(oldest) = self
                 .unauthenticated_clients
@@ -123,6 +125,7 @@ impl AccessEvents {
             .authenticated_denials
             .take_due(now)
             .chain(self.unauthenticated_denials.take_due(now));
+
         used.chain(exposed)
             .chain(denials.map(AccessCommand::ReportRefused))
             .collect()
@@ -140,6 +143,8 @@ impl DenialSummaries {
                 summary.code,
             ) == (&new.actor, &new.auth_method, &new.from, &new.call, new.code)
         };
+        // Without an equal summary, this is the last place of a full queue, or a place that does
+        // not exist yet.
         let at = self
             .queued
             .iter()
@@ -148,6 +153,7 @@ impl DenialSummaries {
         let Some(summary) = self.queued.get_mut(at) else {
             return self.queued.push_back(new);
         };
+
         summary.count += new.count;
         for (field, new) in [
             (&mut summary.actor, new.actor),
@@ -167,6 +173,7 @@ impl DenialSummaries {
             .queued
             .len()
             .min(SUMMARIES_PER_MINUTE - self.taken_at.len());
+
         self.taken_at.extend(std::iter::repeat_n(now, count));
         self.queued.drain(..count)
     }

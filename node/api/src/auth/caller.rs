@@ -99,6 +99,7 @@ impl Caller {
         let audit_credential = identity.auth_method();
         let stored = identity.credential;
         let user = stored.and_then(|stored| stored.user.clone());
+
         Ok(Self {
             has_session: stored.is_some_and(|stored| stored.is_session()),
             should_record_use: stored.is_some_and(|stored| stored.is_use_report_due(now)),
@@ -189,6 +190,7 @@ impl Caller {
         if self.has_permission_at(permission, target) {
             return Ok(());
         }
+
         let target = match target {
             AccessTarget::Site => " on the whole site".to_owned(),
             AccessTarget::Anywhere => String::new(),
@@ -205,6 +207,7 @@ impl Caller {
         } else {
             grants.join(", ")
         };
+
         Err(ApiError::new(
             ErrorCode::Forbidden,
             format!(

@@ -94,6 +94,7 @@ impl Authenticator {
     ) -> Option<LimitedConnection> {
         let arrival = connection.info().clone();
         let mut limits = ConnectionLimits::default();
+
         if matches!(arrival.transport, Transport::Plaintext | Transport::Tls)
             && (is_viewer_port || self.requires_auth())
         {
@@ -102,20 +103,25 @@ impl Authenticator {
                 .and_then(|tcp| tcp.local_addr().ok())
                 .map(|local_address| local_address.ip().to_canonical());
             let address = arrival.address.map(|address| address.ip().to_canonical());
-            let slot = match address.filter(|address| {
+
+            // All clients on this host, or behind a trusted proxy, share one address.
+            let limited_address = address.filter(|address| {
                 Some(*address) != local_address && !self.settings.trusted_proxies.contains(address)
-            }) {
+            });
+            let slot = match limited_address {
                 Some(address) => Some(
                     self.unauthenticated_connections
                         .try_acquire(address, UNAUTHENTICATED_PER_ADDRESS_MAX)?,
                 ),
                 None => None,
             };
+
             limits = ConnectionLimits {
                 idle_deadline: Some(Instant::now() + AUTH_TIMEOUT),
                 _slot: slot,
             };
         }
+
         let timer = limits
             .idle_deadline
             .map(|until| Box::pin(sleep_until(until)));
@@ -169,11 +175,14 @@ impl AsyncRead for LimitedConnection {
         if read.is_pending() {
             return Poll::Ready(Ok(()));
         }
+
         // The server reads again before it runs the request's handler. That read must not end the
         // connection.
-        if !std::mem::replace(&mut self.has_used_grace, true) {
+        if !self.has_used_grace {
+            self.has_used_grace = true;
             self.state.extend_idle_timeout(LATE_READ_GRACE);
         }
+
         read
     }
 }

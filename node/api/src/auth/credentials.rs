@@ -27,6 +27,7 @@ impl Authenticator {
         headers: &HeaderMap,
     ) -> RequestCredentials {
         connection.restart_idle_timeout();
+
         let peer = connection
             .arrival
             .address
@@ -35,6 +36,7 @@ impl Authenticator {
         let proxied_without_tls = is_proxy
             && header_values(headers, "x-forwarded-proto")
                 .any(|scheme| matches!(scheme, "http" | "ws"));
+
         RequestCredentials {
             token: bearer_token(headers).map(digest),
             address: peer.map(|peer| client_address(peer, headers, &self.settings.trusted_proxies)),
@@ -67,6 +69,7 @@ pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let bearer = authorization
         .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
         .map(|(_, token)| token);
+
     from_token_header
         .into_iter()
         .chain(bearer)
@@ -91,6 +94,7 @@ fn client_address(peer: IpAddr, headers: &HeaderMap, proxies: &[IpAddr]) -> IpAd
     let mut forwarded = header_values(headers, "x-forwarded-for")
         .rev()
         .map_while(parse_address);
+
     let mut client = peer;
     while proxies.contains(&client)
         && let Some(previous_hop) = forwarded.next()

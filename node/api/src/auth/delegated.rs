@@ -32,6 +32,7 @@ impl Authenticator {
         if self.has_stale_state() {
             return Err(self.stale_state_error());
         }
+
         let anonymous = Caller::at(address, is_restricted, CALL);
         let caller = match token {
             None if is_restricted => {
@@ -44,14 +45,12 @@ impl Authenticator {
             Some(token) => {
                 let now = clock::now();
                 self.cluster.read(|machine| {
-                    anonymous.authenticated(
-                        machine,
-                        machine.authenticate(&digest(token), now)?,
-                        now,
-                    )
+                    let credential = machine.authenticate(&digest(token), now)?;
+                    anonymous.authenticated(machine, credential, now)
                 })?
             }
         };
+
         Ok(DelegatedCaller(Arc::new(caller)))
     }
 
@@ -59,10 +58,11 @@ impl Authenticator {
     pub fn record_delegated(&self, outcome: Result<&DelegatedCaller, ErrorCode>, address: IpAddr) {
         match outcome {
             Ok(DelegatedCaller(caller)) => {
-                caller
-                    .credential_id()
-                    .filter(|_| caller.should_record_use)
-                    .inspect(|id| self.events.lock().record_token_use(*id));
+                if caller.should_record_use
+                    && let Some(id) = caller.credential_id()
+                {
+                    self.events.lock().record_token_use(id);
+                }
             }
             Err(code) => self.record_denial(Caller::at(address, true, CALL).denial(CALL, code)),
         }

@@ -24,10 +24,11 @@ pub fn request_authority<B>(request: &Request<B>) -> Option<&str> {
 /// Extracts the host name or IP address from a URL or from `host:port`.
 pub fn host_of(url: &str) -> &str {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
-    let host = rest.strip_prefix('[').map_or_else(
-        || rest.split([':', '/']).next(),
-        |rest| rest.split(']').next(),
-    );
+    let host = match rest.strip_prefix('[') {
+        // An IPv6 address is in brackets, because it contains colons.
+        Some(address) => address.split(']').next(),
+        None => rest.split([':', '/']).next(),
+    };
     host.unwrap_or_default().trim_end_matches('.')
 }
 
@@ -69,11 +70,10 @@ pub fn to_https(url: &str) -> String {
     let Some(host) = origin.strip_prefix("http://") else {
         return url.to_owned();
     };
-    format!(
-        "https://{host}{}{}",
-        if port_of(host).is_empty() { ":80" } else { "" },
-        &url[origin.len()..]
-    )
+
+    let added_port = if port_of(host).is_empty() { ":80" } else { "" };
+    let path = &url[origin.len()..];
+    format!("https://{host}{added_port}{path}")
 }
 
 /// Returns the port including its colon, or an empty string if there is none.
@@ -98,6 +98,7 @@ pub fn csp_sources(url: &str) -> String {
     } else {
         "*"
     };
+
     format!(" http{tls_suffix}://{host}{port} ws{tls_suffix}://{host}{port}")
 }
 

@@ -28,6 +28,7 @@ impl<K: Ord + Copy> ConcurrencyLimiter<K> {
         if counts.get(&key).copied().unwrap_or(0) >= max {
             return None;
         }
+
         *counts.entry(key).or_default() += 1;
         Some(LimiterSlot {
             limiter: self.clone(),

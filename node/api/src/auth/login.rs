@@ -81,6 +81,7 @@ impl Logins {
                 format!("the password has more than {PASSWORD_BYTES_MAX} bytes"),
             ));
         }
+
         self.run_hash_job(move || hash(&password)).await?
     }
 
@@ -94,6 +95,7 @@ impl Logins {
             .acquire_owned()
             .await
             .map_err(internal_error)?;
+
         // Move the permit into the job, because the job keeps running if the client disconnects.
         let work = move || {
             let _permit = permit;
@@ -108,11 +110,13 @@ impl Logins {
     ) -> Result<(LimiterSlot<IpAddr>, LimiterSlot<()>), ApiError> {
         let throttle = self.throttle.lock();
         check_throttle(&throttle, key)?;
+
         let limit = if throttle.is_guessing(key.0, Instant::now()) {
             QUEUE_MAX_FOR_GUESSERS
         } else {
             QUEUE_MAX
         };
+
         let slots = self
             .queue_per_address
             .try_acquire(key.0, QUEUE_MAX_PER_ADDRESS)
@@ -128,14 +132,18 @@ impl Logins {
     pub(crate) fn issue_ticket(&self, token: &str, now: Instant) -> String {
         let mut tickets = self.tickets.lock();
         tickets.retain(|_, (_, until)| *until > now);
+
         let issued: Vec<_> = tickets
             .iter()
             .filter(|(_, (ticket_token, _))| ticket_token == token)
             .map(|(key, (_, until))| (*until, *key))
             .collect();
-        if let Some((_, oldest)) = issued.iter().min().filter(|_| issued.len() >= TICKETS_MAX) {
+        if issued.len() >= TICKETS_MAX
+            && let Some((_, oldest)) = issued.iter().min()
+        {
             tickets.remove(oldest);
         }
+
         let ticket = secret::ticket();
         tickets.insert(digest(&ticket), (token.to_owned(), now + TICKET_LIFETIME));
         ticket
@@ -174,20 +182,20 @@ pub(crate) async fn authenticate_password(
     password: String,
 ) -> Result<(Name, u64), ApiError> {
     let name = Name::new(name.trim()).ok();
-    try_login(auth, caller, name.as_ref(), password)
-        .await
-        .inspect_err(|error| {
-            // Do not record an unknown name: it may be a password that was typed into the wrong
-            // field.
-            let known = name.as_ref().filter(|name| {
-                auth.cluster()
-                    .read(|machine| machine.access().users.contains_key(*name))
-            });
-            auth.record_denial(RefusedRequest {
-                actor: known.map(Name::to_string).unwrap_or_default(),
-                ..caller.denial("Login", error.code)
-            });
-        })
+    let result = try_login(auth, caller, name.as_ref(), password).await;
+
+    if let Err(error) = &result {
+        // Do not record an unknown name: it may be a password that was typed into the wrong field.
+        let known = name.as_ref().filter(|name| {
+            auth.cluster()
+                .read(|machine| machine.access().users.contains_key(*name))
+        });
+        auth.record_denial(RefusedRequest {
+            actor: known.map(Name::to_string).unwrap_or_default(),
+            ..caller.denial("Login", error.code)
+        });
+    }
+    result
 }
 
 async fn try_login(
@@ -205,6 +213,7 @@ async fn try_login(
         )
     });
     let _slots = key.as_ref().map(|key| logins.join_queue(key)).transpose()?;
+
     auth.catch_up().await?;
     let user = auth.cluster().read(|machine| {
         machine
@@ -214,21 +223,25 @@ async fn try_login(
             .filter(|user| !user.disabled)
             .cloned()
     });
+
+    // Check again, because parallel attempts may have been counted while this one waited.
     if let Some(key) = &key {
         let mut throttle = logins.throttle.lock();
         check_throttle(&throttle, key)?;
         throttle.record_attempt(key.clone(), user.is_some(), Instant::now());
     }
+
     let stored_hash = user.as_ref().and_then(|user| user.password.clone());
     let is_valid = logins
         .run_hash_job(move || verify(&password, stored_hash.as_deref()))
         .await?;
-    let login_failed =
-        || ApiError::new(ErrorCode::LoginFailed, "the name or the password is wrong");
-    let (name, user) = name
-        .zip(user)
-        .filter(|_| is_valid)
-        .ok_or_else(login_failed)?;
+    let (true, Some(name), Some(user)) = (is_valid, name, user) else {
+        return Err(ApiError::new(
+            ErrorCode::LoginFailed,
+            "the name or the password is wrong",
+        ));
+    };
+
     if let Some(key) = &key {
         logins.throttle.lock().reset(key);
     }
@@ -239,6 +252,7 @@ fn check_throttle(throttle: &LoginThrottle, key: &ThrottleKey) -> Result<(), Api
     let Some(delay) = throttle.remaining_delay(key, Instant::now()) else {
         return Ok(());
     };
+
     let seconds = delay.as_millis().div_ceil(1_000);
     Err(ApiError::new(
         ErrorCode::LoginDelayed,

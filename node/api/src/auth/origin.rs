@@ -16,6 +16,7 @@ pub fn check_origin(cluster: &Cluster, origin: &str) -> Result<(), ApiError> {
     if cluster.read(|machine| machine.nodes().values().any(|node| has_origin(&node.http))) {
         return Ok(());
     }
+
     Err(ApiError::new(
         ErrorCode::ForeignOrigin,
         format!("the origin {origin:?} does not belong to this site"),

@@ -41,10 +41,11 @@ impl LoginThrottle {
     /// Returns how long a pair must still wait before its next attempt.
     pub(crate) fn remaining_delay(&self, key: &ThrottleKey, now: Instant) -> Option<Duration> {
         let failures = self.0.get(key)?;
-        let delay =
-            Duration::from_secs(2_u64.saturating_pow(failures.count.checked_sub(FREE_FAILURES)?))
-                .min(DELAY_MAX);
-        Some((failures.last + delay).saturating_duration_since(now)).filter(|left| !left.is_zero())
+        let doublings = failures.count.checked_sub(FREE_FAILURES)?;
+        let delay = Duration::from_secs(2_u64.saturating_pow(doublings)).min(DELAY_MAX);
+
+        let left = (failures.last + delay).saturating_duration_since(now);
+        if left.is_zero() { None } else { Some(left) }
     }
 
     /// Checks whether an address has used up the free failures, summed over all accounts.
@@ -56,10 +57,11 @@ impl LoginThrottle {
         let recent = pairs
             .filter(|(_, failures)| now - failures.last < FORGET_AFTER)
             .take(FREE_FAILURES as usize);
-        recent
+
+        let total: u32 = recent
             .map(|(_, failures)| failures.count.min(FREE_FAILURES))
-            .sum::<u32>()
-            >= FREE_FAILURES
+            .sum();
+        total >= FREE_FAILURES
     }
 
     /// Counts an attempt as failed before its password is checked, so that parallel attempts gain
@@ -73,6 +75,7 @@ impl LoginThrottle {
             .remove(&key)
             .filter(|failures| now - failures.last < FORGET_AFTER)
             .map_or(0, |failures| failures.count);
+
         if self.0.len() >= PAIRS_MAX
             && let Some(oldest) = self
                 .0
@@ -82,6 +85,7 @@ impl LoginThrottle {
         {
             self.0.remove(&oldest);
         }
+
         self.0.insert(
             key,
             Failures {

@@ -47,12 +47,14 @@ where
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let refuse =
             |status: Status| -> Self::Future { Box::pin(async { Ok(status.into_http()) }) };
+
         let Some(connection) = request.extensions_mut().remove::<ConnectionState>() else {
             return refuse(Status::internal(
                 "the request has no connection information",
             ));
         };
         request.extensions_mut().insert(connection.arrival.clone());
+
         let path = request.uri().path();
         let call = Call::at(path);
         let default_policy = || {
@@ -63,6 +65,7 @@ where
             }
         };
         let mut policy = call.map_or_else(default_policy, rpc::policy);
+
         let is_peer_call = policy.requirement == AccessRequirement::Node;
         if is_peer_call {
             if let Err(status) = self
@@ -72,14 +75,15 @@ where
             {
                 return refuse(status);
             }
+
             // Node-to-node calls skip the authenticator, so that heartbeats never wait for the
             // state lock. Calls that unauthenticated clients may also make get the usual limits.
-            if matches!(connection.arrival.transport, Transport::Member(_))
-                || !matches!(
-                    call,
-                    Some(Call::Admit | Call::FetchKeys | Call::GetNodeState | Call::CompareSites)
-                )
-            {
+            let is_from_member = matches!(connection.arrival.transport, Transport::Member(_));
+            let is_open_to_clients = matches!(
+                call,
+                Some(Call::Admit | Call::FetchKeys | Call::GetNodeState | Call::CompareSites)
+            );
+            if is_from_member || !is_open_to_clients {
                 connection.disable_idle_timeout();
                 connection.arrival.exempt_from_limit();
                 if call == Some(Call::ReadOwned) {
@@ -94,25 +98,30 @@ where
                 }
                 return Box::pin(self.services.call(request));
             }
+
             policy = CallPolicy {
                 requirement: AccessRequirement::Public,
                 is_always_enforced: false,
                 ..policy
             };
         }
+
         let is_streaming = call.is_none_or(Call::streams);
         if policy.requirement == AccessRequirement::Public
             && (is_streaming || call == Some(Call::InitClosed))
         {
             connection.disable_idle_timeout();
         }
-        let active = match (!is_peer_call)
-            .then(|| connection.begin_request())
-            .transpose()
-        {
-            Ok(active) => active,
-            Err(error) => return refuse(error.into()),
+
+        let active = if is_peer_call {
+            None
+        } else {
+            match connection.begin_request() {
+                Ok(active) => Some(active),
+                Err(error) => return refuse(error.into()),
+            }
         };
+
         // Move the service that `poll_ready` reported as ready into the call, and keep the clone.
         let clone = self.clone();
         let Self {
@@ -120,21 +129,25 @@ where
             clients,
             mut services,
         } = std::mem::replace(self, clone);
+
         let respond = async move {
             let credentials = auth.read_credentials(connection, request.headers());
             let authorized = match auth.authorize_call(credentials, policy).await {
                 Ok(authorized) => authorized,
                 Err(error) => return Ok(Status::from(error).into_http()),
             };
+
             if let Some(bytes_max) = authorized.request_bytes_max() {
                 request = request.map(|body| limit_body(body, bytes_max));
             }
             let mut response = authorized.caller.scope(services.call(request)).await?;
+
             // The Python client computes deadlines from this header, which would otherwise show
             // this host's clock.
-            response
-                .headers_mut()
-                .extend(site_date().map(|date| (DATE, date)));
+            if let Some(date) = site_date() {
+                response.headers_mut().append(DATE, date);
+            }
+
             Ok(if is_streaming {
                 response
                     .map(|body| Body::new(ReauthorizingBody::new(body, authorized, error_trailers)))
@@ -142,6 +155,7 @@ where
                 response
             })
         };
+
         match active {
             Some(active) => Box::pin(offload(clients, active, is_streaming, respond)),
             // Nodes without certificates use these calls to check each other's state. The calls are
@@ -157,19 +171,15 @@ fn site_date() -> Option<HeaderValue> {
         static LATEST: RefCell<Option<(i64, HeaderValue)>> = const { RefCell::new(None) };
     }
     let second = labkeeper_host::clock::now().as_millis().div_euclid(1_000);
+
     LATEST.with_borrow_mut(|latest| {
         if latest
             .as_ref()
             .is_none_or(|(formatted, _)| *formatted != second)
         {
             let now = jiff::Timestamp::from_second(second).ok()?;
-            *latest = Some((
-                second,
-                now.strftime("%a, %d %b %Y %H:%M:%S GMT")
-                    .to_string()
-                    .parse()
-                    .ok()?,
-            ));
+            let text = now.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string();
+            *latest = Some((second, text.parse().ok()?));
         }
         latest.as_ref().map(|(_, date)| date.clone())
     })

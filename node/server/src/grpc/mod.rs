@@ -82,17 +82,16 @@ async fn serve_all(
 ) -> Result<(), String> {
     let (health, health_service) = tonic_health::server::health_reporter();
     let health_task = spawn(report_health(health, services.status.clone(), stop.clone()));
+
     let auth = services.cluster.auth().clone();
     let incoming = port.try_filter_map(|connection| {
-        std::future::ready(Ok(services
-            .cluster
-            .auth()
-            .accept_connection(connection, false)
-            .map(YieldingStream::new)))
+        let accepted = services.cluster.auth().accept_connection(connection, false);
+        std::future::ready(Ok(accepted.map(YieldingStream::new)))
     });
     let peer = PeerServiceServer::new(peer::Peer(services.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .accept_compressed(Gzip);
+
     let served = Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
@@ -114,6 +113,7 @@ async fn serve_all(
         .add_service(peer)
         .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())
         .await;
+
     health_task.abort();
     served.map_err(|error| error.to_string())
 }
@@ -125,6 +125,7 @@ fn client_routes(services: &Arc<Services>) -> Routes {
         let Some(method) = &Rpc::of(call).method else {
             continue;
         };
+
         let services = services.clone();
         let bytes_max = message_bytes_max(call);
         let serve = move |request: axum::extract::Request| {
@@ -132,11 +133,14 @@ fn client_routes(services: &Arc<Services>) -> Routes {
         };
         router = router.route_service(call.path(), service_fn(serve));
     }
+
     reflection::add_routes(router).into()
 }
 
 fn message_bytes_max(call: Call) -> usize {
-    match call.path().split(['.', '/']).nth(3) {
+    // A path has the form `/labkeeper.v1.Service/Method`.
+    let service = call.path().split(['.', '/']).nth(3);
+    match service {
         Some("DocumentService" | "ScreenService") => labkeeper_api::documents::REQUEST_BYTES_MAX,
         Some("HistoryService") => labkeeper_api::history::ingest::MESSAGE_BYTES_MAX,
         _ if call == Call::AppendRunRows => ROWS_BYTES_MAX,
@@ -155,28 +159,30 @@ async fn report_health(
     let mut changes = status.cluster.status_changes();
     // Health watchers get every update, so set the status only when it changes.
     let mut reported = None;
+
     while !stop.is_cancelled() {
         let is_ready = status.readiness().is_ok();
-        if reported.replace(is_ready) != Some(is_ready) {
-            set_health(
-                &health,
-                if is_ready {
-                    ServingStatus::Serving
-                } else {
-                    ServingStatus::NotServing
-                },
-            )
-            .await;
+        if reported != Some(is_ready) {
+            reported = Some(is_ready);
+            let serving = if is_ready {
+                ServingStatus::Serving
+            } else {
+                ServingStatus::NotServing
+            };
+            set_health(&health, serving).await;
         }
+
         // Also poll, because the Raft status does not change when the log replay ends or another
         // node stops responding.
         let _ = stop
             .run_until_cancelled(timeout(HEALTH_POLL_INTERVAL, changes.changed()))
             .await;
     }
+
     if reported != Some(false) {
         set_health(&health, ServingStatus::NotServing).await;
     }
+
     // End the health watches. The server stops only after its last stream, and a client could keep
     // a watch open indefinitely.
     for service in HEALTH_SERVICES {
