@@ -1,5 +1,5 @@
 //! Fetches the history files that this node lacks. A node that is new or was offline for long gets
-//! the data that the other nodes have already moved from their journals to files.
+//! the data that the other nodes have already moved from their history journals to files.
 //!
 //! ```text
 //!   this node                          another node
@@ -85,7 +85,7 @@ pub async fn run(cluster: Cluster, me: NodeId, recorder: Arc<Recorder>) {
             recorder.mark_fetched(kept.segments.iter().cloned());
         }
 
-        // This waits while the journal is replayed from the disk.
+        // This waits while the history journal is replayed from the disk.
         let target = recorder.clone();
         let _ = spawn_blocking(move || target.set_complete(is_complete)).await;
 
