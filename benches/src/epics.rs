@@ -17,9 +17,6 @@ pub(crate) struct Python {
 
 impl Python {
     /// Sets up the environment, with unused ports.
-    ///
-    /// # Errors
-    /// Fails if the virtual environment is missing or there are no free ports.
     pub(crate) fn new() -> anyhow::Result<Self> {
         let program = root().join("benches/.venv/bin/python");
         ensure!(
@@ -56,9 +53,6 @@ impl Python {
     }
 
     /// Starts a script that runs until the child is dropped.
-    ///
-    /// # Errors
-    /// Fails if the script cannot be started.
     pub(crate) fn spawn(&self, script: &str, arguments: &[&str]) -> anyhow::Result<Child> {
         let mut command = Command::new("setpriv");
         command
@@ -76,9 +70,6 @@ impl Python {
     }
 
     /// Runs a script to completion, and returns the last line of its output.
-    ///
-    /// # Errors
-    /// Fails if the script fails.
     pub(crate) async fn run(&self, script: &str, arguments: &[&str]) -> anyhow::Result<String> {
         let mut command = Command::new(&self.program);
         command

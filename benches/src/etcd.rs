@@ -75,9 +75,6 @@ impl Member {
 
 impl Etcd {
     /// Starts three nodes with their data below `dir`. `flags` override etcd's default settings.
-    ///
-    /// # Errors
-    /// Fails if etcd is not installed or no leader is elected.
     pub(crate) async fn start(dir: &Path, flags: &[&str]) -> anyhow::Result<Self> {
         std::fs::create_dir_all(dir)?;
         let port = Port::reserve;
@@ -134,18 +131,12 @@ impl Etcd {
     }
 
     /// Waits until every member responds and reports the same leader.
-    ///
-    /// # Errors
-    /// Fails on timeout.
     pub(crate) async fn wait_settled(&mut self) -> anyhow::Result<()> {
         self.leader = wait::until("etcd's leader", wait::SOON, || self.find_leader()).await?;
         Ok(())
     }
 
     /// Kills or freezes the leader.
-    ///
-    /// # Errors
-    /// Fails if the leader is not running.
     pub(crate) fn fail_leader(&mut self, fault: Fault) -> anyhow::Result<()> {
         let process = &mut self.members[self.leader].process;
         match fault {
@@ -159,9 +150,6 @@ impl Etcd {
 
     /// Restarts or resumes the member that [`Etcd::fail_leader`] has hit, and waits until the
     /// cluster has settled.
-    ///
-    /// # Errors
-    /// Fails on timeout.
     pub(crate) async fn repair(&mut self) -> anyhow::Result<()> {
         let member = &mut self.members[self.leader];
         match &member.process {
@@ -172,9 +160,6 @@ impl Etcd {
     }
 
     /// Opens `count` connections to the leader.
-    ///
-    /// # Errors
-    /// Fails if the leader does not respond.
     pub(crate) async fn connect_to_leader(
         &self,
         count: usize,
@@ -183,9 +168,6 @@ impl Etcd {
     }
 
     /// Opens connections to the followers, round-robin.
-    ///
-    /// # Errors
-    /// Fails if a follower does not respond.
     pub(crate) async fn connect_to_followers(
         &self,
         count: usize,
@@ -215,9 +197,6 @@ impl Etcd {
     }
 
     /// Returns the sum of a metric over the members.
-    ///
-    /// # Errors
-    /// Fails if a member does not respond, or lacks the metric.
     pub(crate) async fn metric_sum(&self, name: &str) -> anyhow::Result<f64> {
         let http = plain_client_builder()
             .no_proxy()

@@ -82,9 +82,6 @@ enum Role {
 type Results = BTreeMap<(Role, Fault, System), Distribution>;
 
 /// Runs the benchmark, prints the report, and writes it to a file if requested.
-///
-/// # Errors
-/// Fails if a system does not start or does not recover.
 #[expect(clippy::print_stdout, reason = "a program that prints a report")]
 pub(crate) async fn run(arguments: &FailoverArgs) -> anyhow::Result<()> {
     let dir = tempfile::Builder::new()

@@ -44,9 +44,6 @@ const SUBSCRIBERS: [usize; 4] = [0, 1, 10, 50];
 const WARM_UP: Duration = Duration::from_secs(2);
 
 /// Runs the benchmark, prints the report, and writes it to a file if requested.
-///
-/// # Errors
-/// Fails if a system does not start.
 #[expect(clippy::print_stdout, reason = "a program that prints a report")]
 pub(crate) async fn run(arguments: &FanoutArgs) -> anyhow::Result<()> {
     let dir = tempfile::Builder::new()

@@ -42,9 +42,6 @@ pub(crate) struct GrowthArgs {
 }
 
 /// Runs the benchmark, prints the report, and writes it to a file if requested.
-///
-/// # Errors
-/// Fails if a cluster does not start or a takeover fails.
 #[expect(
     clippy::print_stdout,
     reason = "a program that prints a report, row by row"

@@ -40,9 +40,6 @@ const RETENTION: Duration = Duration::from_secs(400 * 86_400);
 const CHUNK_S: i64 = 600;
 
 /// Runs the benchmark, prints the report, and writes it to a file if requested.
-///
-/// # Errors
-/// Fails if the disk is full or DuckDB is missing.
 #[expect(
     clippy::print_stdout,
     clippy::print_stderr,

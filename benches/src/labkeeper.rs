@@ -33,17 +33,11 @@ pub(crate) fn version() -> anyhow::Result<String> {
 }
 
 /// Starts three nodes without authentication, with their data below `dir`.
-///
-/// # Errors
-/// Fails if a node does not start.
 pub(crate) async fn start_in(dir: &Path) -> anyhow::Result<Cluster> {
     start(dir, 3, false).await
 }
 
 /// Starts `nodes` nodes, with or without authentication.
-///
-/// # Errors
-/// Fails if a node does not start.
 pub(crate) async fn start(dir: &Path, nodes: usize, auth: bool) -> anyhow::Result<Cluster> {
     let mut cluster = Setup::new(nodes, lab()?)
         .reaching_only("driven")
@@ -143,9 +137,6 @@ fn bank(segment: &str, device: &str, port: &Port) -> String {
 }
 
 /// Opens `count` connections to the leader.
-///
-/// # Errors
-/// Fails if there is no leader.
 pub(crate) async fn connect_to_leader(
     cluster: &Cluster,
     count: usize,
@@ -154,9 +145,6 @@ pub(crate) async fn connect_to_leader(
 }
 
 /// Opens connections to the followers, round-robin.
-///
-/// # Errors
-/// Fails if a follower does not respond.
 pub(crate) async fn connect_to_followers(
     cluster: &Cluster,
     count: usize,

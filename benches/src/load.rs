@@ -163,9 +163,6 @@ pub(crate) fn connections(clients: usize) -> usize {
 }
 
 /// Runs `clients` clients for `duration`, assigned round-robin to the given connections.
-///
-/// # Errors
-/// Fails if there are more clients than tags, or if a client's task panics.
 pub(crate) async fn run(
     connections: &[Client],
     clients: usize,
@@ -213,9 +210,6 @@ pub(crate) async fn run(
 }
 
 /// Sends `count` requests as fast as possible, to each tag in turn.
-///
-/// # Errors
-/// Fails if a request fails.
 pub(crate) async fn send_many(client: &Client, count: u64) -> anyhow::Result<()> {
     let requests =
         futures::stream::iter(0..count).map(|n| async move { client.clone().send(n).await });

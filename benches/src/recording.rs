@@ -40,9 +40,6 @@ struct RecordingResults {
 }
 
 /// Runs the benchmark, prints the report, and writes it to a file if requested.
-///
-/// # Errors
-/// Fails if a cluster does not start or a request fails.
 #[expect(
     clippy::print_stdout,
     clippy::print_stderr,

@@ -11,9 +11,6 @@ pub(crate) const TAGS_PER_DEVICE: usize = 10;
 const DEVICES_PER_GATEWAY: usize = 20;
 
 /// Adds `devices` devices. Their gateways are assigned to the segments round-robin.
-///
-/// # Errors
-/// Fails if there is no free port.
 pub(crate) fn add(mut lab: Lab, segments: &[&str], devices: usize) -> anyhow::Result<Lab> {
     for (first, segment) in (0..devices)
         .step_by(DEVICES_PER_GATEWAY)

@@ -70,9 +70,6 @@ const READ_TABLES: &[Contestant] = &[
 pub(crate) type Results = BTreeMap<(usize, Contestant), Vec<LoadResult>>;
 
 /// Runs the benchmark, prints the report, and writes it to a file if requested.
-///
-/// # Errors
-/// Fails if a system does not start.
 #[expect(clippy::print_stdout, reason = "a program that prints a report")]
 pub(crate) async fn run(arguments: &SetpointsArgs) -> anyhow::Result<()> {
     let environment = environment(&arguments.disk)?;

@@ -22,9 +22,6 @@ pub(crate) struct SizeArgs {
 }
 
 /// Measures both programs, prints the report, and writes it to a file if requested.
-///
-/// # Errors
-/// Fails if a program or `strip` is missing.
 #[expect(clippy::print_stdout, reason = "a program that prints a report")]
 pub(crate) fn run(arguments: &SizeArgs) -> anyhow::Result<()> {
     let search_path = std::env::var_os("PATH").unwrap_or_default();

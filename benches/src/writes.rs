@@ -98,9 +98,6 @@ enum EndEvent {
 }
 
 /// Runs the benchmark, prints the report, and writes it to a file if requested.
-///
-/// # Errors
-/// Fails if a system does not start or a write fails.
 #[expect(
     clippy::print_stdout,
     clippy::print_stderr,

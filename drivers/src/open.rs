@@ -70,9 +70,6 @@ fn link(spec: &BusSpec, options: &BusOptions) -> Link {
 }
 
 /// Lists the variables of a server, over a connection of its own. It writes nothing.
-///
-/// # Errors
-/// Fails if the server cannot be reached, refuses the client or does not respond.
 pub async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverError> {
     descriptor::of_kind(request.driver).browse(request).await
 }

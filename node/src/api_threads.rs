@@ -20,9 +20,6 @@ pub(crate) struct ApiThreads {
 impl ApiThreads {
     /// Starts the threads. They run until the process exits, so a stop never waits for an expensive
     /// request.
-    ///
-    /// # Errors
-    /// Fails if the operating system cannot create a thread.
     pub(crate) fn start(has_view: bool) -> Result<Self, StartError> {
         // Use at least two threads, so that one expensive request does not delay all others on a
         // single-core host.

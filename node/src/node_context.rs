@@ -103,9 +103,6 @@ struct Listeners {
 
 impl NodeContext {
     /// Binds the ports and opens the store. Starts consensus if the node belongs to a site.
-    ///
-    /// # Errors
-    /// Returns a [`StartError`] that includes the remedy.
     pub(crate) async fn open(config: NodeConfig) -> Result<Self, StartError> {
         let connections = open_files::raise_limit();
         let api_threads = ApiThreads::start(config.listen_view.is_some())?;

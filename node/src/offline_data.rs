@@ -22,9 +22,6 @@ struct OfflineData(DataDir, NodeInfo, OnceLock<Arc<Archive>>);
 
 /// Opens the data directory of a stopped node. The node cannot start while the returned value
 /// exists.
-///
-/// # Errors
-/// Fails in the same cases as opening the directory at startup.
 pub fn open(config: &NodeConfig) -> Result<Box<dyn NodeData>, StartError> {
     check_owner(&config.data_dir)?;
     let dir = DataDir::open_for_reset(&config.data_dir, &config.name).map_err(to_start_error)?;

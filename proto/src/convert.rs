@@ -55,33 +55,21 @@ impl ConvertError {
 }
 
 /// Unwraps a required field.
-///
-/// # Errors
-/// Returns [`ConvertError`] if the field is absent.
 pub fn required<T>(field: &str, given: Option<T>) -> Result<T, ConvertError> {
     given.ok_or_else(|| ConvertError::new(field, "is missing"))
 }
 
 /// Parses a field that holds a name.
-///
-/// # Errors
-/// Returns [`ConvertError`] if the text is not a valid name.
 pub fn name(field: &str, text: &str) -> Result<Name, ConvertError> {
     Name::new(text).map_err(|e| ConvertError::new(field, e.to_string()))
 }
 
 /// Parses a field that holds a tag path.
-///
-/// # Errors
-/// Returns [`ConvertError`] if the text is not `segment/device/tag`.
 pub fn tag_path(field: &str, text: &str) -> Result<TagPath, ConvertError> {
     TagPath::parse(text).map_err(|e| ConvertError::new(field, e.to_string()))
 }
 
 /// Converts a field that holds the 16 bytes of a UUID.
-///
-/// # Errors
-/// Returns [`ConvertError`] if the length is not 16.
 pub fn uuid(field: &str, bytes: &[u8]) -> Result<[u8; 16], ConvertError> {
     bytes
         .try_into()
@@ -89,9 +77,6 @@ pub fn uuid(field: &str, bytes: &[u8]) -> Result<[u8; 16], ConvertError> {
 }
 
 /// Converts a field that holds a command id as 16 bytes.
-///
-/// # Errors
-/// Returns [`ConvertError`] if the length is not 16.
 pub fn command_id(field: &str, bytes: &[u8]) -> Result<CommandId, ConvertError> {
     uuid(field, bytes).map(CommandId)
 }
@@ -102,9 +87,6 @@ pub fn uuid_text(bytes: [u8; 16]) -> String {
 }
 
 /// Parses a field that holds a UUID as text.
-///
-/// # Errors
-/// Returns [`ConvertError`] if the text is not a UUID.
 pub fn uuid_parse(field: &str, text: &str) -> Result<[u8; 16], ConvertError> {
     CommandId::parse(text)
         .map(|id| id.0)

@@ -70,9 +70,6 @@ pub fn encode(mut record: v1::BackupRecord) -> Vec<u8> {
 /// Restores a backup in memory, and checks its checksum, the state machine's invariants and the
 /// audit hash chain. A backup from this same version must also re-encode to identical bytes. Other
 /// versions may encode the same state differently.
-///
-/// # Errors
-/// Returns the first [`BackupError`] found.
 pub fn verify(file: &[u8]) -> Result<(v1::BackupRecord, Machine), BackupError> {
     let (record, state, machine) = run_low_priority(|| restore_and_check(file))?;
     Ok((
@@ -147,9 +144,6 @@ pub fn save(path: &Path, record: v1::BackupRecord) -> io::Result<()> {
 
 /// Like [`save`], for a record that [`verify`] returned. Checks only that the bytes read back equal
 /// the bytes written.
-///
-/// # Errors
-/// Same as [`save`].
 pub fn save_verified(path: &Path, record: &v1::BackupRecord) -> io::Result<()> {
     let file = encode(record.clone());
     let check = |written: &[u8]| {
@@ -169,9 +163,6 @@ impl Cluster {
     /// Backs up the state, including everything that was committed before the call. Without a
     /// quorum, returns this node's local state, marked as unconfirmed. As with a snapshot, entries
     /// are delayed only while the state is dumped.
-    ///
-    /// # Errors
-    /// Fails if the node is shutting down.
     pub async fn backup(&self) -> io::Result<v1::BackupRecord> {
         let confirmed = self
             .read_barrier(Instant::now() + QUORUM_TIMEOUT)
@@ -195,9 +186,6 @@ impl Cluster {
     }
 
     /// Saves a backup that a quorum has confirmed. Creates the parent directory if it is missing.
-    ///
-    /// # Errors
-    /// Fails if there is no quorum, or as [`save`] does.
     pub async fn back_up_to(&self, path: PathBuf) -> io::Result<()> {
         let record = self.backup().await?;
         if !record.confirmed {

@@ -412,9 +412,6 @@ impl Cluster {
 
     /// Opens a dedicated connection to another node, authenticated as a member. Used to forward a
     /// client's call.
-    ///
-    /// # Errors
-    /// Fails if the node is unreachable.
     pub fn channel<'a>(
         &'a self,
         address: &'a str,

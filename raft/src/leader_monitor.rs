@@ -105,9 +105,6 @@ impl<Rt: AsyncRuntime> LeaderMonitor<Rt> {
 
     /// Handles a pre-vote request. If the request comes from another monitor and this node also
     /// suspects the leader, the leader's lease is ignored.
-    ///
-    /// # Errors
-    /// Fails if the Raft core has stopped.
     pub async fn handle_pre_vote(
         &self,
         raft: &RaftOf<Rt>,
@@ -217,9 +214,6 @@ impl<Rt: AsyncRuntime> LeaderMonitor<Rt> {
 /// Handles a vote request. An early election or a planned transfer overrides the lease of whichever
 /// leader this node follows. openraft requires the request to name that leader, but the protocol
 /// between nodes has only a flag (ADR 0068).
-///
-/// # Errors
-/// Fails if the Raft core has stopped.
 pub async fn handle_vote<Rt: AsyncRuntime>(
     raft: &RaftOf<Rt>,
     mut request: VoteRequest<Types<Rt>>,

@@ -241,9 +241,6 @@ impl Proposer {
 /// Rejects a command that needs a higher feature level than the site has, because some nodes might
 /// not understand it. The level only increases, so at worst a stale replica rejects a valid
 /// command.
-///
-/// # Errors
-/// Returns [`ProposeError::LevelNeeded`].
 pub(crate) fn check_level(replica: &Replica, command: &[u8]) -> Result<(), ProposeError> {
     let required =
         levels::required_level(command).map_err(|e| ProposeError::LevelNeeded(e.to_string()))?;

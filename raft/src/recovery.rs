@@ -45,9 +45,6 @@ pub struct ReplayResult {
 
 /// Applies the whole log, including entries that this node does not know to be committed. A failed
 /// leader may have acknowledged them to clients.
-///
-/// # Errors
-/// Returns the same errors as starting a node on this directory.
 pub async fn replay(dir: &DataDir) -> Result<ReplayResult, OpenError> {
     if dir.is_diverged() {
         return Err(OpenError::Diverged {

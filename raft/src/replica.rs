@@ -425,9 +425,6 @@ struct AppliedPosition {
 impl<Rt> StateMachine<Rt> {
     /// Restores the state from a snapshot. Without one, starts from the empty state before the
     /// first entry.
-    ///
-    /// # Errors
-    /// Returns [`CodecError`] if this version cannot decode the snapshot.
     pub fn new(
         replica: Replica,
         snapshots: Snapshots,

@@ -30,9 +30,6 @@ impl StateWatch {
 
     /// Waits for a change that the caller's last read cannot have seen. This is not cancel-safe:
     /// after a cancelled wait, the caller must read the state before it waits again.
-    ///
-    /// # Errors
-    /// Fails if the node has shut down.
     pub async fn changed(&mut self) -> Result<(), RecvError> {
         self.applied.changed().await?;
         sleep_until(self.not_before).await;

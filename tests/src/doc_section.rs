@@ -11,9 +11,6 @@ use anyhow::Context as _;
 use std::path::Path;
 
 /// Replaces the content of section `name` in the page at `path` with `text`.
-///
-/// # Errors
-/// Fails if the page or the section does not exist.
 pub fn write_section(path: &Path, name: &str, text: &str) -> anyhow::Result<()> {
     let page =
         std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;

@@ -48,9 +48,6 @@ pub(crate) struct AuthArgs {
 type Pair = [Vec<f64>; 2];
 
 /// Runs the benchmark, prints the report, and writes it to a file if requested.
-///
-/// # Errors
-/// Fails if a site does not start or rejects a command.
 #[expect(clippy::print_stdout, reason = "a program that prints a report")]
 pub(crate) async fn run(arguments: &AuthArgs) -> anyhow::Result<()> {
     let dir = tempfile::Builder::new()

@@ -82,9 +82,6 @@ struct StoreResults {
 }
 
 /// Runs the benchmark, prints the report, and writes it to a file if requested.
-///
-/// # Errors
-/// Fails if a database is missing or returns a wrong result.
 #[expect(
     clippy::print_stdout,
     clippy::print_stderr,

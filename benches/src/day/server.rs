@@ -18,9 +18,6 @@ pub(super) struct Server {
 
 impl Server {
     /// Starts a program that listens on `port`, and waits until its `health` path responds.
-    ///
-    /// # Errors
-    /// Fails if it does not respond in time.
     pub(super) async fn start(
         program: &str,
         args: &[&str],
@@ -42,9 +39,6 @@ impl Server {
     }
 
     /// Posts the bodies sequentially, and returns the total duration.
-    ///
-    /// # Errors
-    /// Fails if a request is rejected.
     pub(super) async fn post_all(
         &self,
         path: &str,
@@ -59,9 +53,6 @@ impl Server {
     }
 
     /// Sends a request and reads the complete response. Returns the duration and the body.
-    ///
-    /// # Errors
-    /// Fails if the request is rejected.
     pub(super) async fn request(
         &self,
         method: Method,

@@ -55,9 +55,6 @@ const CONTESTANTS: [(Contestant, &str); 4] = [
 type Scores = BTreeMap<(Duration, Contestant), Vec<Score>>;
 
 /// Runs the benchmark, prints the report, and writes it to a file if requested.
-///
-/// # Errors
-/// Fails if a peer is not installed or a contestant does not poll.
 #[expect(
     clippy::print_stdout,
     clippy::print_stderr,

@@ -44,9 +44,6 @@ pub(crate) struct SizingArgs {
 }
 
 /// Runs the benchmark, prints the report, and writes it to a file if requested.
-///
-/// # Errors
-/// Fails if a cluster does not start, or if the host is too busy for it.
 #[expect(
     clippy::print_stdout,
     reason = "a program that prints a report, row by row"

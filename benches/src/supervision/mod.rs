@@ -84,9 +84,6 @@ struct ProbeResult {
 }
 
 /// Runs the benchmark, prints the report, and writes it to a file if requested.
-///
-/// # Errors
-/// Fails if a program is missing or exits without results.
 #[expect(
     clippy::print_stdout,
     clippy::print_stderr,

@@ -31,9 +31,6 @@ const ISOLATED_CRASH_PAUSE: Duration = Duration::from_millis(10);
 const STRIDE: usize = 7_919;
 
 /// Runs one program and prints its results.
-///
-/// # Errors
-/// Fails if a child does not start, or `/proc` is unavailable.
 #[expect(
     clippy::print_stdout,
     reason = "the parent process reads the results from stdout"

@@ -26,17 +26,11 @@ use std::sync::Arc;
 /// everything.
 pub trait WriteRules: Send + Sync {
     /// Checks that this node still owns the devices under the epoch of the bus.
-    ///
-    /// # Errors
-    /// Returns the reason why it does not.
     fn check_owner(&self) -> Result<(), WriteDenied> {
         Ok(())
     }
 
     /// Checks the holds and the interlocks of a tag. For a step of a ramp, the value is its target.
-    ///
-    /// # Errors
-    /// Returns the reason why the value must not be written.
     fn check_tag(&self, _device: &Name, _tag: &Name, _value: &Value) -> Result<(), WriteDenied> {
         Ok(())
     }
@@ -47,9 +41,6 @@ pub trait WriteRules: Send + Sync {
     }
 
     /// Checks that no safe value or stop has overtaken work that began at this log entry.
-    ///
-    /// # Errors
-    /// Returns the reason why that work must not write the value.
     fn check_not_overtaken(
         &self,
         _device: &Name,

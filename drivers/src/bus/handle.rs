@@ -568,9 +568,6 @@ impl BusHandle {
     }
 
     /// Runs the lease check that also fences the bus's writes.
-    ///
-    /// # Errors
-    /// Returns the reason why this node may not control the bus.
     pub fn check_lease(&self) -> Result<(), WriteDenied> {
         (self.shared.options.lease_check)()
     }
@@ -588,9 +585,6 @@ impl BusHandle {
 
     /// Sends an ad hoc query to a unit over the owner's connection; see [`Driver::probe`]. It
     /// produces no sample.
-    ///
-    /// # Errors
-    /// Returns a [`DriverError`] if the query cannot be queued or fails.
     pub async fn probe(&self, unit_id: u8, query: &str) -> Result<String, DriverError> {
         let (reply, response) = oneshot::channel();
 

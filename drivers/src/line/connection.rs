@@ -46,9 +46,6 @@ pub struct LineConnection {
 
 impl LineConnection {
     /// Opens a connection.
-    ///
-    /// # Errors
-    /// Fails like [`Link::open`].
     pub async fn open(link: &Link) -> Result<Self, DriverError> {
         let stream = link.open().await?;
         Ok(Self {

@@ -90,9 +90,6 @@ impl ModbusClient {
     }
 
     /// Opens the connection, after closing any previous one.
-    ///
-    /// # Errors
-    /// Fails like [`Link::open`].
     pub async fn connect(&mut self) -> Result<(), DriverError> {
         self.close();
 

@@ -72,9 +72,6 @@ impl RegisterValueError {
 
 impl Layout {
     /// Decodes the value that starts at `offset`.
-    ///
-    /// # Errors
-    /// Returns [`RegisterValueError`] if the data is not valid for this layout.
     pub fn decode(&self, data: &RawData, offset: usize) -> Result<Value, RegisterValueError> {
         if let RawData::Bits(_) = data {
             let bit = data
@@ -92,9 +89,6 @@ impl Layout {
     }
 
     /// Encodes a value as registers.
-    ///
-    /// # Errors
-    /// Returns [`TagValueError`] if the registers cannot hold the value.
     pub fn encode(&self, value: &Value) -> Result<Vec<u16>, TagValueError> {
         let wrong_type = TagValueError::WrongType {
             expected: self.value_type,

@@ -59,9 +59,6 @@ impl InstalledDrivers {
     }
 
     /// Lists the digests of all installed code. Reads the disk.
-    ///
-    /// # Errors
-    /// Fails if the directory exists but cannot be read.
     pub fn digests(&self) -> io::Result<BTreeSet<String>> {
         let entries = match std::fs::read_dir(&self.0) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),

@@ -82,9 +82,6 @@ impl Fence {
 
     /// Checks a write from a connection that has claimed the epoch `claimed`, and records an
     /// accepted claim.
-    ///
-    /// # Errors
-    /// Returns the exception with which the fence refuses the write.
     pub(super) fn admit(
         &mut self,
         kind: WriteKind,

@@ -21,9 +21,6 @@ pub trait Model: Send {
     fn image(&self) -> Image;
     /// Applies the values that a client wrote to the image. After a refusal, the caller restores
     /// the image.
-    ///
-    /// # Errors
-    /// Returns the exception with which the device refuses the write.
     fn apply_write(&mut self, image: &Image) -> Result<(), Exception>;
     /// Advances by `dt` seconds.
     fn step(&mut self, dt: f64);

@@ -51,9 +51,6 @@ pub enum SpecFault {
 
 impl SupervisorSpec {
     /// Validates this specification and all nested ones.
-    ///
-    /// # Errors
-    /// Returns a [`SpecError`] for the first problem found.
     pub fn check(&self) -> Result<(), SpecError> {
         if self.period.is_zero() {
             return Err(SpecError {

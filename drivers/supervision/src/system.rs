@@ -92,9 +92,6 @@ impl System {
     ///
     /// Also installs a panic hook, once per process. The hook captures the message, location and
     /// backtrace of panics in children, and passes all other panics to the previous hook.
-    ///
-    /// # Errors
-    /// Returns a [`SpecError`] if the specification is invalid.
     pub fn new(name: impl Into<Arc<str>>, spec: SupervisorSpec) -> Result<(Self, Root), SpecError> {
         spec.check()?;
         panic::install_hook();
@@ -151,36 +148,24 @@ impl System {
     }
 
     /// Restarts the child at `path`.
-    ///
-    /// # Errors
-    /// See [`Children::restart_child`].
     pub async fn restart(&self, path: &str) -> Result<(), CommandError> {
         let (children, id) = self.split(path)?;
         children.restart_child(id).await
     }
 
     /// Kills the child at `path`.
-    ///
-    /// # Errors
-    /// See [`Children::kill_child`].
     pub async fn kill(&self, path: &str, reason: &str) -> Result<(), CommandError> {
         let (children, id) = self.split(path)?;
         children.kill_child(id, reason).await
     }
 
     /// Quarantines the child at `path`.
-    ///
-    /// # Errors
-    /// See [`Children::quarantine_child`].
     pub async fn quarantine(&self, path: &str, reason: &str) -> Result<(), CommandError> {
         let (children, id) = self.split(path)?;
         children.quarantine_child(id, reason).await
     }
 
     /// Releases the child at `path` from quarantine.
-    ///
-    /// # Errors
-    /// See [`Children::release_child`].
     pub async fn release(&self, path: &str) -> Result<(), CommandError> {
         let (children, id) = self.split(path)?;
         children.release_child(id).await

@@ -38,9 +38,6 @@ pub(crate) const FILES_PER_REQUEST_MAX: usize = if cfg!(test) { 3 } else { 100 }
 static QUERIES: Semaphore = Semaphore::const_new(2);
 
 /// Returns a page of the audit log. The state is locked only to copy references to its entries.
-///
-/// # Errors
-/// Fails if the archive cannot be read.
 pub async fn list(
     cluster: &Cluster,
     request: v1::ListAuditRequest,

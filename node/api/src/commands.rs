@@ -250,9 +250,6 @@ impl Commands {
     }
 
     /// Returns the state of a command, after waiting for the requested wait level.
-    ///
-    /// # Errors
-    /// Fails if the id is malformed or unknown.
     pub async fn get(&self, request: v1::GetCommandRequest) -> Result<v1::Command, ApiError> {
         let id = request::id(&request.id)?;
         let wait = wire::wait_level(request.wait)?;

@@ -173,9 +173,6 @@ impl ProposalSlot<'_> {
 /// Makes an operation idempotent by attaching the client's request id, by which the state machine
 /// deduplicates retries. If the client sent no id, generates one, so that at least this node's own
 /// retries are deduplicated.
-///
-/// # Errors
-/// Fails if the id is malformed.
 pub(super) fn with_request_id(id: &str, command: LogCommand) -> Result<LogCommand, ApiError> {
     let id = if id.is_empty() {
         CommandId(uuid::Uuid::now_v7().into_bytes())
@@ -201,9 +198,6 @@ pub(super) async fn commit(
 /// Like [`commit`], but also waits until this node has applied the entry, so that the next local
 /// read sees the outcome. If the node does not catch up in time, the call still succeeds, and reads
 /// return the older state.
-///
-/// # Errors
-/// See [`commit`].
 pub(super) async fn commit_and_wait(
     proposals: &Proposals,
     command: LogCommand,
@@ -226,9 +220,6 @@ pub(super) async fn commit_and_wait(
 ///
 /// Unauthenticated callers are checked locally, because they are accepted only on a site without
 /// authentication. At feature level 1, all callers are checked locally.
-///
-/// # Errors
-/// See [`commit`].
 pub(super) async fn authorize_via_log(
     proposals: &Proposals,
     permission: Permission,
@@ -248,9 +239,6 @@ pub(super) async fn authorize_via_log(
 }
 
 /// Like [`authorize_via_log`], for a part of the site.
-///
-/// # Errors
-/// See [`commit`].
 pub(super) async fn authorize_via_log_at(
     proposals: &Proposals,
     permission: Permission,
@@ -278,9 +266,6 @@ pub(super) async fn authorize_via_log_at(
 
 /// Like [`authorize_via_log_at`], but also writes the audit entry on a site without authentication.
 /// Feature level 1 has no such entry, so the node logs the call instead.
-///
-/// # Errors
-/// See [`commit`].
 pub(super) async fn audit_call(
     proposals: &Proposals,
     permission: Permission,

@@ -156,9 +156,6 @@ pub async fn pair(
 }
 
 /// Returns whether a host is paired.
-///
-/// # Errors
-/// Fails if there is no quorum.
 pub async fn get(
     cluster: &Cluster,
     request: v1::GetHostRequest,

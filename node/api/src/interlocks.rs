@@ -76,9 +76,6 @@ pub async fn restore(
 }
 
 /// Lists everything that affects an actor's commands to a tag.
-///
-/// # Errors
-/// Fails if the tag path is malformed.
 pub async fn explain(
     tags: &Tags,
     request: v1::ExplainTagRequest,

@@ -14,9 +14,6 @@ use std::sync::Arc;
 
 /// Checks the caller's permission and the control lock of each device with a restricted tag, and
 /// writes one audit entry for each.
-///
-/// # Errors
-/// Fails if any device is refused, or if there is no quorum.
 pub(crate) async fn authorize(
     proposals: &Proposals,
     readings: &[v1::TagReading],

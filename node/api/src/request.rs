@@ -36,9 +36,6 @@ pub fn wait_until(wait_ms_max: u32) -> Result<Instant, ApiError> {
 }
 
 /// Parses a request id that the client generated.
-///
-/// # Errors
-/// Fails if it is not a UUID.
 pub fn id(text: &str) -> Result<CommandId, ApiError> {
     CommandId::parse(text).ok_or_else(|| {
         ApiError::new(
@@ -49,9 +46,6 @@ pub fn id(text: &str) -> Result<CommandId, ApiError> {
 }
 
 /// Parses a tag path.
-///
-/// # Errors
-/// Fails if the path is malformed.
 pub fn tag(text: &str) -> Result<TagPath, ApiError> {
     TagPath::parse(text)
         .map_err(|error| ApiError::unknown_tag(text, format!("tag: {text:?}: {error}")))
@@ -70,9 +64,6 @@ fn bad_request(message: String) -> ApiError {
 }
 
 /// Parses a setpoint request. The default deadline counts from `now`.
-///
-/// # Errors
-/// Fails if the id, the tag or the value is malformed.
 pub fn setpoint(
     request: v1::SetSetpointRequest,
     now: Timestamp,
@@ -95,9 +86,6 @@ pub fn setpoint(
 }
 
 /// Parses an action request. The default deadline counts from `now`.
-///
-/// # Errors
-/// Fails if the id, the tag or the value is malformed.
 pub fn action(
     request: v1::RunActionRequest,
     now: Timestamp,

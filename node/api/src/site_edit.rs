@@ -45,9 +45,6 @@ impl SiteHistory {
     }
 
     /// Rebuilds the configuration of a version.
-    ///
-    /// # Errors
-    /// Fails if the version is not kept.
     pub(crate) fn site_at(&self, number: u64) -> Result<SiteSpec, ApiError> {
         let unknown = || {
             ApiError::new(

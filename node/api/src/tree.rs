@@ -158,9 +158,6 @@ pub(crate) async fn watch(
 }
 
 /// Returns the recent exits and log lines of a task on this node.
-///
-/// # Errors
-/// Fails if the task does not exist.
 pub(crate) fn task(source: &StatusSource, path: &str) -> Result<v1::GetTaskResponse, ApiError> {
     let system = system(source)?;
     let path = full_path(system, path);

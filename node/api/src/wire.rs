@@ -259,9 +259,6 @@ pub(crate) fn ends_when_written(machine: &Machine, record: &TagCommand) -> bool 
 }
 
 /// Parses the wait level of a request.
-///
-/// # Errors
-/// Fails if the number is not a value of the enum.
 pub fn wait_level(number: i32) -> Result<WaitLevel, ApiError> {
     labkeeper_proto::convert::wait_level("wait", number)
         .map_err(|error| ApiError::new(ErrorCode::BadRequest, error.to_string()))

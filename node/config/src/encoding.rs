@@ -60,9 +60,6 @@ impl Encoding {
 }
 
 /// Reads and decodes a text file written by a user.
-///
-/// # Errors
-/// Returns a [`ConfigError`] with `code` if the file cannot be read or decoded.
 pub fn read_text(path: &Path, code: ErrorCode) -> Result<String, ConfigError> {
     let file = path.display().to_string();
     let bytes = std::fs::read(path)

@@ -75,9 +75,6 @@ impl Profile {
     }
 
     /// Like [`Profile::append_to`], and gives these limits to the tags of the copy.
-    ///
-    /// # Errors
-    /// See [`Profile::append_to`].
     pub fn append_with_limits(
         self,
         text: &str,

@@ -78,9 +78,6 @@ pub struct Expression {
 
 impl Expression {
     /// Parses an expression.
-    ///
-    /// # Errors
-    /// Returns [`ExpressionError`] if the text has a syntax error or exceeds a size limit.
     pub fn parse(text: &str) -> Result<Self, ExpressionError> {
         parse::parse(text).map(|root| Self { root })
     }

@@ -17,9 +17,6 @@ impl ThreadLimit {
     }
 
     /// Waits for a free thread, and runs `work` on it.
-    ///
-    /// # Errors
-    /// Fails if `work` fails or panics.
     pub async fn run<T: Send + 'static>(
         &'static self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,

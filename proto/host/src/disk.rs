@@ -15,9 +15,6 @@ const MEASURE_MAX: Duration = Duration::from_secs(2);
 const PAGE: [u8; 4096] = [0x5a; 4096];
 
 /// Returns the longest of up to 50 `fdatasync` calls, measured within about two seconds.
-///
-/// # Errors
-/// Fails if a file cannot be created or written in the directory.
 pub fn slowest_sync(dir: &Path) -> Result<Duration> {
     let path = dir.join(format!(".disk-probe-{}", std::process::id()));
     let mut file = File::create(&path)?;

@@ -44,9 +44,6 @@ pub fn host_certificates() -> CertificateResult {
 }
 
 /// Returns the configuration of a client that trusts [`host_certificates`]. It blocks on the disk.
-///
-/// # Errors
-/// Fails if there is no certificate.
 pub fn host_config() -> Result<ClientConfig, String> {
     let loaded = host_certificates();
     if loaded.certs.is_empty() {

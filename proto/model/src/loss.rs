@@ -48,9 +48,6 @@ pub struct Refusal {
 
 /// Decides whether a command may proceed. `accept_loss` is its flag `--accept-loss`. Returns the
 /// accepted losses, which the command must show.
-///
-/// # Errors
-/// Refuses if there is a loss that was not accepted.
 pub fn check(losses: &[Loss], accept_loss: bool) -> Result<Vec<String>, Refusal> {
     if losses.is_empty() || accept_loss {
         return Ok(losses.iter().map(|loss| loss.what.clone()).collect());

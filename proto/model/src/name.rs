@@ -124,9 +124,6 @@ impl TagPath {
     }
 
     /// Parses a tag path.
-    ///
-    /// # Errors
-    /// Returns [`NameError`] unless the text is three valid names separated by slashes.
     pub fn parse(text: &str) -> Result<Self, NameError> {
         if text.split('/').count() != 3 {
             return Err(NameError::NotAPath);

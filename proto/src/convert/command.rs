@@ -24,9 +24,6 @@ map_enum! {
 }
 
 /// Converts a field that holds the number of a command state.
-///
-/// # Errors
-/// Returns [`ConvertError`] if the state is unspecified or unknown to this version.
 pub fn command_state(field: &str, number: i32) -> Result<CommandState, ConvertError> {
     let state = v1::CommandState::try_from(number).map_err(|_| unknown_number(field, number))?;
     CommandState::try_from(state).map_err(|e| ConvertError::new(field, e.what))
@@ -43,9 +40,6 @@ map_enum! {
 }
 
 /// Converts a field that holds the number of a wait level.
-///
-/// # Errors
-/// Returns [`ConvertError`] if the level is unknown to this version.
 pub fn wait_level(field: &str, number: i32) -> Result<WaitLevel, ConvertError> {
     v1::WaitLevel::try_from(number)
         .map(Into::into)

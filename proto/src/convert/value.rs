@@ -34,9 +34,6 @@ impl TryFrom<v1::Value> for Value {
 
 /// Converts an optional value. A message without a kind also counts as absent, because canonical
 /// JSON encodes it that way.
-///
-/// # Errors
-/// Returns [`ConvertError`] if the kind cannot be converted to a value.
 pub fn value_opt(value: Option<v1::Value>) -> Result<Option<Value>, ConvertError> {
     value
         .filter(|v| v.kind.is_some())

@@ -131,9 +131,6 @@ impl Archive {
 
     /// Records where the archive begins. The oldest files then count as a gap if they disappear
     /// while the node is stopped.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     pub fn save_first_entry(&self) -> io::Result<()> {
         let (Some(first), Some(dir)) = (self.store()?.index().expected_from(), self.dir.get())
         else {

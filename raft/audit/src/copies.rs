@@ -22,9 +22,6 @@ pub fn dir_name(site_id: [u8; 16]) -> String {
 }
 
 /// Returns the archive directories in `parent`.
-///
-/// # Errors
-/// Fails if `parent` cannot be listed.
 pub fn find_in(parent: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = std::fs::read_dir(parent)?.collect::<io::Result<Vec<_>>>()?;
     let named = entries
@@ -39,9 +36,6 @@ pub fn find_in(parent: &Path) -> io::Result<Vec<PathBuf>> {
 impl Store {
     /// Copies the missing entries up to number `last` from an archive of the same chain. An
     /// unreadable file does not stop the others.
-    ///
-    /// # Errors
-    /// Fails if a file cannot be read or written.
     pub fn copy_from(&self, source: &Self, last: u64) -> io::Result<()> {
         let files = source.index();
         let mut result = Ok(());
@@ -58,9 +52,6 @@ impl Store {
     }
 
     /// Copies the missing entries from any archive, as far as it has the same chain.
-    ///
-    /// # Errors
-    /// As [`Store::copy_from`].
     pub fn import(&self, source: &Self) -> io::Result<()> {
         let own = self.index();
         let other = source.index();
@@ -75,9 +66,6 @@ impl Store {
     }
 
     /// Checks up to `count` files, and sets the damaged ones aside. `seed` selects the files.
-    ///
-    /// # Errors
-    /// As [`Store::check`].
     pub fn check_sample(&self, count: u64, seed: u64) -> io::Result<()> {
         let index = self.index();
         let step = (index.files.len() as u64).div_ceil(count.max(1));

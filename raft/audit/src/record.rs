@@ -45,9 +45,6 @@ pub fn hash(field: &'static str, bytes: &[u8]) -> Result<Option<Hash>, ConvertEr
 }
 
 /// Converts a stored entry.
-///
-/// # Errors
-/// Fails if a field is malformed.
 pub fn from_wire(record: v1::AuditRecord) -> Result<AuditEntry, ConvertError> {
     Ok(AuditEntry {
         number: record.number,

@@ -64,9 +64,6 @@ fn parse_start(name: &str) -> Option<u64> {
 
 impl Store {
     /// Opens a directory. A new one is readable only by its owner.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     pub fn at(path: &Path) -> io::Result<Self> {
         std::fs::DirBuilder::new()
             .recursive(true)
@@ -118,9 +115,6 @@ impl Store {
     }
 
     /// Returns a file's bytes, without any check.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     pub fn read_bytes(&self, header: &Header) -> io::Result<Vec<u8>> {
         Ok(read_start(&*self.folder, &file::name(header), file::BYTES_MAX)?.0)
     }
@@ -163,9 +157,6 @@ impl Store {
     }
 
     /// Verifies a file, and sets it aside if it is damaged. Returns whether it is intact.
-    ///
-    /// # Errors
-    /// Returns other I/O errors.
     pub fn check(&self, header: &Header) -> io::Result<bool> {
         Ok(self
             .set_aside_if_damaged(header, self.read_verified(header))?
@@ -204,9 +195,6 @@ impl Store {
 
     /// Stores entries of the replicated state. Files that contradict them come from a replica that
     /// had diverged, and are set aside.
-    ///
-    /// # Errors
-    /// As [`Store::add`].
     pub fn add_committed(&self, block: &Block) -> io::Result<()> {
         let differs = |number: u64, hash: &[u8]| {
             block
@@ -276,9 +264,6 @@ impl Store {
 
     /// Deletes the files before an entry. The new start is recorded first, so that a power cut does
     /// not leave a gap.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     pub fn delete_before(&self, start: u64) -> io::Result<()> {
         let _writing = self.writing.lock();
         let previous = self.index().start;

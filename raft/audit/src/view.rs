@@ -47,9 +47,6 @@ impl Part {
     }
 
     /// Returns the entries. A damaged file has none, and is set aside for repair.
-    ///
-    /// # Errors
-    /// Returns other I/O errors.
     pub fn load(&self) -> io::Result<Arc<Block>> {
         let block = match &self.source {
             Source::File(store, header) => Arc::new(store.load(header)?.unwrap_or_default()),

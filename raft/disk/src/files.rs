@@ -12,17 +12,11 @@ const UNSYNCED_BYTES_MAX: usize = 1 << 20;
 
 /// Writes a file atomically, so that a power cut leaves either the old or the new contents. Writes
 /// a temporary file, syncs it, renames it, and syncs the directory.
-///
-/// # Errors
-/// Returns any I/O error.
 pub fn write(path: &Path, pieces: &[&[u8]]) -> io::Result<()> {
     write_with_mode(path, pieces, 0o666)
 }
 
 /// Like [`write()`], for a file that only its owner may read.
-///
-/// # Errors
-/// Returns any I/O error.
 pub fn write_private(path: &Path, pieces: &[&[u8]]) -> io::Result<()> {
     write_with_mode(path, pieces, 0o600)
 }
@@ -67,17 +61,11 @@ fn write_and_sync(mut file: File, pieces: &[&[u8]]) -> io::Result<()> {
 }
 
 /// Makes a directory's entries durable.
-///
-/// # Errors
-/// Returns any I/O error.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
     retry(|| File::open(path))?.sync_all()
 }
 
 /// Creates a directory and its missing parents, and syncs the directory and its parent.
-///
-/// # Errors
-/// Returns any I/O error.
 pub fn create_dir(path: &Path) -> io::Result<()> {
     std::fs::create_dir_all(path)?;
     sync_dir(path)?;
@@ -86,9 +74,6 @@ pub fn create_dir(path: &Path) -> io::Result<()> {
 
 /// Like [`write_private`], but reads the temporary file back and renames it only if `check` accepts
 /// the contents. Removes the temporary file on failure.
-///
-/// # Errors
-/// Returns any I/O error, or the error from `check`.
 pub fn write_checked(
     path: &Path,
     bytes: impl AsRef<[u8]>,

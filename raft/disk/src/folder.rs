@@ -12,68 +12,38 @@ use std::sync::Arc;
 /// A directory that belongs to one journal.
 pub trait Folder: Send + Sync + 'static {
     /// Returns the names of the files in the directory.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
     fn names(&self) -> io::Result<Vec<String>>;
 
     /// Opens a file, and creates an empty one if it does not exist.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
     fn open(&self, name: &str) -> io::Result<Arc<dyn LogFile>>;
 
     /// Opens a file for reading. Returns `None` if it does not exist.
-    ///
-    /// # Errors
-    /// Returns any other I/O error.
     fn find(&self, name: &str) -> io::Result<Option<Arc<dyn LogFile>>>;
 
     /// Renames a file, replacing any file with the new name. A power cut can undo this until
     /// [`Folder::sync_names`] is called.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes a file. Open handles can still read it. A power cut can undo this until
     /// [`Folder::sync_names`] is called.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
     fn remove(&self, name: &str) -> io::Result<()>;
 
     /// Makes the current directory entries durable.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
     fn sync_names(&self) -> io::Result<()>;
 }
 
 /// A file in a [`Folder`].
 pub trait LogFile: Send + Sync {
     /// Returns the length of the file in bytes.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
     fn size(&self) -> io::Result<u64>;
 
     /// Fills `buffer` with the bytes from offset `at`.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
     fn read(&self, buffer: &mut [u8], at: u64) -> io::Result<()>;
 
     /// Writes `bytes` at offset `at`. A gap after the previous end of the file reads as zeros.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
     fn write(&self, bytes: &[u8], at: u64) -> io::Result<()>;
 
     /// Makes all previous writes durable.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
     fn sync(&self) -> io::Result<()>;
 }
 
@@ -83,9 +53,6 @@ pub struct Directory(PathBuf);
 
 impl Directory {
     /// Opens the directory, and creates it if it does not exist.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
     pub fn open(path: PathBuf) -> io::Result<Self> {
         files::create_dir(&path)?;
         Ok(Self(path))

@@ -28,9 +28,6 @@ pub struct AdminSocket {
 impl AdminSocket {
     /// Listens in the data directory of the node named `node`. The caller holds the directory's
     /// lock, so an existing socket file is stale.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
     pub fn bind(data_dir: &Path, node: &str) -> io::Result<Self> {
         let path = data_dir.join(ADMIN_SOCKET);
         // Scripts wait for the file and then connect, so it gets its name only when the socket

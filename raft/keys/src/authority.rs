@@ -17,9 +17,6 @@ pub struct Ca(pub(crate) CertificateDer<'static>);
 
 impl Ca {
     /// Parses the first certificate in a PEM text.
-    ///
-    /// # Errors
-    /// Fails if the text contains no valid certificate.
     pub fn from_pem(text: &str) -> Result<Self, KeyError> {
         let der = CertificateDer::from_pem_slice(text.as_bytes())
             .ok()

@@ -18,9 +18,6 @@ pub struct HostPairing {
 
 impl HostPairing {
     /// Generates both keys. Python's standard library cannot generate the host's key.
-    ///
-    /// # Errors
-    /// Fails if the random number generator fails.
     pub fn generate() -> Result<Self, KeyError> {
         let (host_certificate, host_key) = self_signed("Labkeeper driver host")?;
         let (site_certificate, site_key) = self_signed("Labkeeper site of a driver host")?;

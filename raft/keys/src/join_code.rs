@@ -24,9 +24,6 @@ pub struct JoinCode {
 
 impl JoinCode {
     /// Generates a code for the nodes of the CA with this fingerprint.
-    ///
-    /// # Errors
-    /// Fails if the random number generator fails.
     pub fn new(authority: Fingerprint) -> Result<Self, KeyError> {
         Ok(Self {
             secret: random()?,

@@ -186,9 +186,6 @@ pub struct RunAppend {
 
 impl RunAppend {
     /// Checks the sizes of the request.
-    ///
-    /// # Errors
-    /// Fails if a text is too long.
     pub fn check(&self) -> Result<(), Rejection> {
         check_len("the run id", &self.run, ID_LEN_MAX)?;
         check_len("the writer", &self.writer, ID_LEN_MAX)?;

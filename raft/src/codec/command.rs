@@ -49,9 +49,6 @@ pub fn encode(command: &LogCommand) -> Bytes {
 }
 
 /// Decodes a `v1::CommandRecord`.
-///
-/// # Errors
-/// Returns [`CodecError`] if the bytes are not a command that this version knows.
 pub fn decode(bytes: &[u8]) -> Result<LogCommand, CodecError> {
     decode_by_device(bytes).map_or_else(|| decode_whole(bytes), Ok)
 }
@@ -99,9 +96,6 @@ pub(crate) fn encode_stamped_batch(stamp: SiteTime, commands: Vec<Bytes>) -> Byt
 }
 
 /// Decodes a `v1::Batch` into its timestamp and its encoded commands, without copying the commands.
-///
-/// # Errors
-/// Returns [`CodecError`] if the bytes are not a batch.
 pub fn decode_batch(bytes: Bytes) -> Result<(Timestamp, Vec<Bytes>), CodecError> {
     decode_stamped_batch(bytes).map(|(stamp, commands)| (stamp.time, commands))
 }

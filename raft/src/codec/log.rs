@@ -19,9 +19,6 @@ pub fn encode_entry(entry: &Entry) -> Vec<u8> {
 }
 
 /// Decodes a `v1::LogEntry` without copying its commands.
-///
-/// # Errors
-/// Returns [`CodecError`] if the bytes are not a valid entry.
 pub fn decode_entry(bytes: Bytes) -> Result<Entry, CodecError> {
     Ok(entry_from_wire(v1::LogEntry::decode(bytes)?)?)
 }
@@ -32,9 +29,6 @@ pub fn encode_vote(vote: &Vote) -> Vec<u8> {
 }
 
 /// Decodes a `v1::Vote`.
-///
-/// # Errors
-/// Returns [`CodecError`] if the bytes are not a valid vote.
 pub fn decode_vote(bytes: &[u8]) -> Result<Vote, CodecError> {
     Ok(vote_from_wire(v1::Vote::decode(bytes)?))
 }
@@ -45,9 +39,6 @@ pub fn encode_log_id(id: &LogId) -> Vec<u8> {
 }
 
 /// Decodes a `v1::LogId`.
-///
-/// # Errors
-/// Returns [`CodecError`] if the bytes are not a valid log id.
 pub fn decode_log_id(bytes: &[u8]) -> Result<LogId, CodecError> {
     Ok(id_from_wire(v1::LogId::decode(bytes)?))
 }
@@ -58,9 +49,6 @@ pub fn encode_meta(meta: &SnapshotMeta) -> Vec<u8> {
 }
 
 /// Decodes a `v1::SnapshotMeta`.
-///
-/// # Errors
-/// Returns [`CodecError`] if the bytes are not valid snapshot metadata.
 pub fn decode_meta(bytes: &[u8]) -> Result<SnapshotMeta, CodecError> {
     Ok(meta_from_wire(v1::SnapshotMeta::decode(bytes)?)?)
 }

@@ -50,9 +50,6 @@ pub(super) fn op_to_wire(op: &LogbookOp, actor: String, reason: String) -> Kind 
 }
 
 /// Decodes a request to add a note.
-///
-/// # Errors
-/// Fails if the id is not a UUID.
 pub fn add_from_wire(request: v1::AddNoteRequest) -> Result<LogCommand, ConvertError> {
     let v1::AddNoteRequest {
         id,

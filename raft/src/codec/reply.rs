@@ -70,9 +70,6 @@ fn with_term(sentence: &str, term: String) -> Message {
 }
 
 /// Decodes a `v1::ReplyRecord`.
-///
-/// # Errors
-/// Returns [`CodecError`] if the bytes are not a reply that this version knows.
 pub fn decode(bytes: &[u8]) -> Result<Result<Reply, Rejection>, CodecError> {
     let record = v1::ReplyRecord::decode(bytes)?;
     Ok(Ok(match required("kind", record.kind)? {

@@ -116,9 +116,6 @@ pub fn vote_request_to_wire<Rt: AsyncRuntime>(request: &VoteRequest<Types<Rt>>) 
 
 /// Decodes a vote request. The message does not name the leader of a transfer, so the candidate's
 /// vote is a placeholder for it. [`crate::leader_monitor::handle_vote`] replaces the placeholder.
-///
-/// # Errors
-/// Returns [`ConvertError`] if a field is missing.
 pub fn vote_request_from_wire<Rt: AsyncRuntime>(
     request: v1::VoteRequest,
 ) -> Result<VoteRequest<Types<Rt>>, ConvertError> {
@@ -141,9 +138,6 @@ pub fn vote_response_to_wire<Rt: AsyncRuntime>(
 }
 
 /// Decodes a vote response.
-///
-/// # Errors
-/// Returns [`ConvertError`] if a field is missing.
 pub fn vote_response_from_wire<Rt: AsyncRuntime>(
     response: v1::VoteResponse,
 ) -> Result<VoteResponse<Types<Rt>>, ConvertError> {
@@ -166,9 +160,6 @@ pub fn transfer_to_wire<Rt: AsyncRuntime>(
 }
 
 /// Decodes a leadership transfer request.
-///
-/// # Errors
-/// Returns [`ConvertError`] if a field is missing.
 pub fn transfer_from_wire<Rt: AsyncRuntime>(
     request: v1::TransferRequest,
 ) -> Result<TransferLeaderRequest<Types<Rt>>, ConvertError> {
@@ -229,9 +220,6 @@ pub fn header_to_wire(vote: &Vote, meta: &SnapshotMeta, bytes: u64) -> v1::Snaps
 }
 
 /// Decodes a snapshot header into the sender's vote, the snapshot's metadata and its size in bytes.
-///
-/// # Errors
-/// Returns [`ConvertError`] if a field is missing.
 pub fn header_from_wire(
     header: v1::SnapshotHeader,
 ) -> Result<(Vote, SnapshotMeta, u64), ConvertError> {
@@ -252,9 +240,6 @@ pub fn snapshot_response_to_wire<Rt: AsyncRuntime>(
 }
 
 /// Decodes a snapshot response.
-///
-/// # Errors
-/// Returns [`ConvertError`] if a field is missing.
 pub fn snapshot_response_from_wire<Rt: AsyncRuntime>(
     response: v1::SnapshotResponse,
 ) -> Result<SnapshotResponse<Types<Rt>>, ConvertError> {

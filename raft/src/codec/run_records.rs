@@ -67,9 +67,6 @@ pub(super) fn op_to_wire(op: &RunOp, actor: String, reason: String) -> v1::RunOp
 }
 
 /// Decodes a request. Its origin has no request id.
-///
-/// # Errors
-/// Fails if a name, an id, a state or a parameter is malformed.
 pub fn op_from_wire(kind: Kind) -> Result<(RunOp, RequestOrigin), ConvertError> {
     Ok(match kind {
         Kind::Start(request) => {
@@ -155,9 +152,6 @@ pub fn op_from_wire(kind: Kind) -> Result<(RunOp, RequestOrigin), ConvertError> 
 }
 
 /// Parses the name of a state.
-///
-/// # Errors
-/// Fails if no state has this name.
 pub fn state_from_wire(field: &str, text: &str) -> Result<RunState, ConvertError> {
     RunState::parse(text).ok_or_else(|| {
         ConvertError::new(

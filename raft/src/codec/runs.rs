@@ -24,9 +24,6 @@ pub(super) fn append_to_wire(append: &RunAppend, actor: String) -> v1::AppendRun
 }
 
 /// Decodes a change to a journal, and its actor.
-///
-/// # Errors
-/// Fails if the device's name is malformed.
 pub fn append_from_wire(
     request: v1::AppendRunRequest,
 ) -> Result<(RunAppend, String), ConvertError> {
@@ -59,9 +56,6 @@ pub fn append_from_wire(
 
 /// Parses `segment/device` or a device's name. Device names are unique in a site, so the segment is
 /// ignored.
-///
-/// # Errors
-/// Fails if the name is malformed.
 pub fn device_from_wire(text: &str) -> Result<Name, ConvertError> {
     name(
         "device",

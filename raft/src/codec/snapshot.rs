@@ -254,9 +254,6 @@ fn encode_tail(dump: &Dump) -> Vec<u8> {
 }
 
 /// Decodes a snapshot.
-///
-/// # Errors
-/// Returns [`CodecError`] if the bytes are not a snapshot that this version can read.
 pub fn decode(bytes: &[u8]) -> Result<Dump, CodecError> {
     let (snapshot, [sites, commands]) =
         decode_except::<v1::Snapshot, 2>(bytes, [SITE_FIELD, COMMANDS_FIELD])?;

@@ -52,9 +52,6 @@ struct MemberList {
 
 impl Cluster {
     /// Authorizes a call to `RaftService` or `PeerService`, identified by its gRPC path.
-    ///
-    /// # Errors
-    /// Returns the status to send to a caller that is denied.
     pub fn authorize_peer_call(
         &self,
         connection: &ConnectionInfo,

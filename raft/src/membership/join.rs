@@ -76,9 +76,6 @@ impl Cluster {
     }
 
     /// Like [`Cluster::join`], with the join code that a site with keys requires.
-    ///
-    /// # Errors
-    /// Same as [`Cluster::join`].
     pub async fn join_with(
         &self,
         to: &str,

@@ -64,9 +64,6 @@ impl Cluster {
     /// Like [`Cluster::initialize`], but creates the site's keys before consensus serves any call.
     /// The node stays protected until the caller has enabled authentication. Until then, this may
     /// be called again.
-    ///
-    /// # Errors
-    /// Same as [`Cluster::initialize`].
     pub async fn initialize_with_keys(
         &self,
         node: NodeInfo,

@@ -72,9 +72,6 @@ impl DataDir {
 
     /// Like [`DataDir::open`], but also opens a directory that is marked as diverged or superseded.
     /// Use it before [`DataDir::reset_for_rejoin`].
-    ///
-    /// # Errors
-    /// Same as [`DataDir::open`].
     pub fn open_for_reset(path: &Path, name: &Name) -> Result<Self, OpenError> {
         files::create_dir(path).map_err(|e| OpenError::io(path, &e))?;
         let lock = lock(path)?;
@@ -162,9 +159,6 @@ impl DataDir {
 
     /// Durably raises the directory's format to a feature level. From then on, older versions
     /// refuse the directory. The format is never lowered.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     pub fn raise_format(&self, level: FeatureLevel) -> Result<(), OpenError> {
         if self.level() >= level {
             Ok(())
@@ -175,9 +169,6 @@ impl DataDir {
 
     /// Records that this node's state has diverged from the majority's. The node never starts from
     /// this directory again.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     pub fn mark_diverged(&self) -> Result<(), OpenError> {
         self.rewrite(|record| record.condemned = true)
     }
@@ -256,9 +247,6 @@ impl DataDir {
     }
 
     /// Durably stores the node's identity. Must be called only once.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     pub fn set_identity(&self, identity: Identity) -> Result<(), OpenError> {
         self.rewrite(|record| {
             record.site_id = identity.site_id.to_vec();
@@ -268,9 +256,6 @@ impl DataDir {
 
     /// Moves the node's data aside, and returns its new path. At its next start, the node joins the
     /// site of the node at `to` as a new node.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     pub fn reset_for_rejoin(
         &self,
         to: &str,
@@ -300,9 +285,6 @@ impl DataDir {
     }
 
     /// Records that the pending rejoin is complete.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     pub fn clear_pending_rejoin(&self) -> io::Result<()> {
         std::fs::remove_file(self.path.join(REJOIN_FILE))
     }

@@ -64,9 +64,6 @@ pub trait Disk: Send + Sync + 'static {
     fn entries(&self, from: u64, to: u64) -> io::Result<Vec<(u64, Bytes)>>;
 
     /// Returns the last value of a mark.
-    ///
-    /// # Errors
-    /// Same as [`Disk::entries`].
     fn mark(&self, name: &str) -> io::Result<Option<Bytes>>;
 }
 

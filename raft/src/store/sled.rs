@@ -88,9 +88,6 @@ impl SledDisk {
     }
 
     /// Like [`SledDisk::open`], with another sync mode or part size.
-    ///
-    /// # Errors
-    /// Same as [`SledDisk::open`].
     #[doc(hidden)]
     pub fn open_with(path: &Path, sync_mode: SyncMode, part_bytes: usize) -> io::Result<Self> {
         files::create_dir(path)?;

@@ -30,15 +30,9 @@ const HEADER_BYTES: usize = 16;
 /// Storage for snapshot files, with a way to run slow work without blocking consensus.
 pub trait SnapshotDisk: Send + Sync + 'static {
     /// Writes a file, and returns once it is durable.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     fn save(&self, name: &str, pieces: &[&[u8]]) -> io::Result<()>;
 
     /// Reads a file.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     fn load(&self, name: &str) -> io::Result<Bytes>;
 
     /// Drops a file from the operating system's cache, so that the next read shows what is on the
@@ -46,9 +40,6 @@ pub trait SnapshotDisk: Send + Sync + 'static {
     fn evict(&self, _name: &str) {}
 
     /// Removes all files except the named one.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     fn keep_only(&self, name: &str) -> io::Result<()>;
 
     /// Runs slow work outside the calling task.
@@ -122,9 +113,6 @@ impl Snapshots {
     /// Saves a snapshot and makes it current, unless the current one is newer, or is equally new
     /// and intact. Returns the encoded bytes in either case. `encode` may be slow, and is
     /// offloaded.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     pub async fn save(
         &self,
         meta: SnapshotMeta,
@@ -312,9 +300,6 @@ pub struct SnapshotDir {
 impl SnapshotDir {
     /// Opens or creates the directory. `on_error` is called when a snapshot cannot be written,
     /// because openraft then stops without preserving the cause.
-    ///
-    /// # Errors
-    /// Returns I/O errors.
     pub fn open(
         path: &Path,
         on_error: impl Fn(&io::Error) + Send + Sync + 'static,

@@ -74,9 +74,6 @@ pub struct WriterThread {
 
 impl WriterThread {
     /// Starts the thread. `on_error` is called with the disk's first error.
-    ///
-    /// # Errors
-    /// Fails if the thread cannot be spawned.
     pub fn start(
         disk: Arc<dyn Disk>,
         on_error: impl FnOnce(&io::Error) + Send + 'static,

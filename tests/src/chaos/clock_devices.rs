@@ -54,9 +54,6 @@ pub fn rate() -> u32 {
 
 /// Adds clocks to each segment, so that the lab produces at least `rate` samples per second. `keys`
 /// is appended to the definition of each tag, for example `, record = false`.
-///
-/// # Errors
-/// Fails if there is no free port.
 pub fn add_devices(mut lab: Lab, rate: u32, keys: &str) -> anyhow::Result<Lab> {
     let devices = rate.div_ceil(TAGS_PER_DEVICE * POLLS_PER_S * 3);
     for (index, segment) in (0..).zip(SEGMENTS) {
@@ -79,9 +76,6 @@ pub fn add_devices(mut lab: Lab, rate: u32, keys: &str) -> anyhow::Result<Lab> {
 /// Delays each clock's responses by one millisecond. During a takeover, the new owner reads the
 /// device again right after the first poll. Without the delay, both reads would return the same
 /// value.
-///
-/// # Errors
-/// Fails if the plant does not respond.
 pub async fn make_readings_distinct(cluster: &Cluster) -> anyhow::Result<()> {
     for device in cluster
         .lab()

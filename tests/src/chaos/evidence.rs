@@ -33,9 +33,6 @@ pub struct Evidence {
 
 impl Evidence {
     /// Collects the grants that the leader currently reports.
-    ///
-    /// # Errors
-    /// Fails if there is no leader or it does not respond.
     pub async fn collect_grants(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
         let leader = cluster.leader().await?;
         self.merge_status(cluster.nodes[leader].client.status().await?);
@@ -94,18 +91,12 @@ impl Evidence {
 
     /// Checks that no device was controlled by two nodes at once since the previous check. Returns
     /// the total number of writes and claims checked so far.
-    ///
-    /// # Errors
-    /// Fails with all violations, or if the plant or the cluster does not respond.
     pub async fn check(&mut self, cluster: &Cluster) -> anyhow::Result<usize> {
         self.check_with(cluster, true).await
     }
 
     /// Like [`Evidence::check`], for tests that skew the nodes' wall clocks. The times of grants
     /// are then meaningless, so only the order at the devices is checked.
-    ///
-    /// # Errors
-    /// Same as [`Evidence::check`].
     pub async fn check_without_clocks(&mut self, cluster: &Cluster) -> anyhow::Result<usize> {
         self.check_with(cluster, false).await
     }

@@ -7,9 +7,6 @@ use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 
 /// Makes every running node read its entire history, and checks that no tag has a period with
 /// neither a sample nor a gap.
-///
-/// # Errors
-/// Fails with the first such periods, or if a node does not respond.
 pub async fn ensure_none_unexplained(cluster: &Cluster) -> anyhow::Result<()> {
     for node in cluster.nodes.iter().filter(|node| node.is_running()) {
         let request = v1::CheckHistoryRequest { read: true };

@@ -44,9 +44,6 @@ pub async fn run_then_stop<T>(done: watch::Sender<bool>, scenario: impl Future<O
 impl Load {
     /// Sends commands through `nodes` until `done` is set or `commands_max` commands are
     /// acknowledged. Returns the acknowledged commands.
-    ///
-    /// # Errors
-    /// Fails if a command is rejected or no node acknowledges it.
     pub async fn run(
         self,
         nodes: &[Client],

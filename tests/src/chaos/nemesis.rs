@@ -210,9 +210,6 @@ impl Nemesis {
     }
 
     /// Executes one step and returns its victim, if it has one.
-    ///
-    /// # Errors
-    /// Fails if the step cannot be executed or the cluster does not settle.
     pub async fn step(
         &mut self,
         cluster: &mut Cluster,
@@ -248,9 +245,6 @@ impl Nemesis {
     }
 
     /// Moves a stopped node's data to a small disk, so that a step can fill it.
-    ///
-    /// # Errors
-    /// Fails if the node is running or the mount fails.
     pub fn move_to_small_disk(
         &mut self,
         cluster: &Cluster,
@@ -280,9 +274,6 @@ impl Nemesis {
     }
 
     /// Moves a stopped node's data from its small disk back to the host's disk.
-    ///
-    /// # Errors
-    /// Fails if the node is running or its data is not on a small disk.
     pub fn move_to_host_disk(&mut self, cluster: &Cluster, index: usize) -> anyhow::Result<()> {
         ensure!(
             !cluster.nodes[index].is_running(),
@@ -656,9 +647,6 @@ impl Nemesis {
 
 impl Step {
     /// Checks that this host can execute the step.
-    ///
-    /// # Errors
-    /// Fails with the reason if it cannot.
     pub fn allowed(&self) -> anyhow::Result<()> {
         match self {
             Self::HangDisk(_) => LoopDisk::allowed(),

@@ -33,9 +33,6 @@ struct DiskCopy {
 
 impl OldDisks {
     /// Copies the disk of a node that was killed.
-    ///
-    /// # Errors
-    /// Fails if there is not enough space.
     pub fn copy(&mut self, cluster: &Cluster, index: usize) -> anyhow::Result<()> {
         if self.restored.contains(&index) {
             return Ok(());
@@ -72,9 +69,6 @@ impl OldDisks {
     }
 
     /// Waits until every copy is old. All nodes must be running.
-    ///
-    /// # Errors
-    /// Fails if a node does not see a renewal of the copied node's new session.
     pub async fn wait_until_old(&mut self, cluster: &Cluster) -> anyhow::Result<()> {
         for (index, copy) in self.copies.iter_mut().filter(|(_, copy)| !copy.is_old) {
             let name = &cluster.nodes[*index].name;
@@ -123,9 +117,6 @@ impl OldDisks {
     }
 
     /// Replaces a node's disk with its old copy, and starts the node.
-    ///
-    /// # Errors
-    /// Fails if there is no copy.
     pub fn restore(&mut self, cluster: &mut Cluster, index: usize) -> anyhow::Result<()> {
         let copy = self
             .copies
@@ -142,9 +133,6 @@ impl OldDisks {
     }
 
     /// Waits until every node with an old disk has exited, and joins it again as a new node.
-    ///
-    /// # Errors
-    /// Fails if such a node keeps running.
     pub async fn replace(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         for index in std::mem::take(&mut self.restored) {
             let status = cluster.nodes[index]

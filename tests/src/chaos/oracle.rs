@@ -20,9 +20,6 @@ pub struct Oracle {
 
 impl Oracle {
     /// Records an acknowledged command.
-    ///
-    /// # Errors
-    /// Fails if it contradicts an earlier acknowledgement of the same command.
     pub fn record(&mut self, command: v1::Command) -> Result<(), String> {
         match self.acknowledged.get(&command.id) {
             Some(before) => same_outcome(before, &command),
@@ -118,9 +115,6 @@ impl Oracle {
 
 impl Oracle {
     /// Queries each node for every acknowledged command, and checks the results.
-    ///
-    /// # Errors
-    /// Fails with all contradictions of the first node that has any.
     pub async fn verify_commands(&self, nodes: &[Client]) -> anyhow::Result<()> {
         for (index, node) in nodes.iter().enumerate() {
             let mut known = BTreeMap::new();

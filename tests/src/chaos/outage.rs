@@ -30,9 +30,6 @@ const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 pub const CONTROL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Sends a setpoint through `clients`, and returns the time from `since` until it is committed.
-///
-/// # Errors
-/// Fails if it is not committed in time.
 pub async fn until_committed(
     clients: &[Client],
     tag: &str,
@@ -45,9 +42,6 @@ pub async fn until_committed(
 
 /// Sends a setpoint through `clients`, and returns the time from `since` until it has been written
 /// to the device and read back.
-///
-/// # Errors
-/// Fails on timeout, or if the command ends in any state other than verified.
 pub async fn until_controlled(
     clients: &[Client],
     tag: &str,
@@ -63,9 +57,6 @@ pub async fn until_controlled(
 }
 
 /// Sets each of `values` in turn, and waits until it is verified at the device.
-///
-/// # Errors
-/// Fails if a value does not reach the device.
 pub async fn set_and_verify_each(
     clients: &[Client],
     tag: &str,
@@ -79,9 +70,6 @@ pub async fn set_and_verify_each(
 
 /// Like [`until_controlled`], but sends a new setpoint whenever one fails, as an operator would.
 /// Setpoints can fail while the device itself is unreachable.
-///
-/// # Errors
-/// Fails if no setpoint is verified in time.
 pub async fn until_controlled_with_retries(
     clients: &[Client],
     tag: &str,
@@ -129,9 +117,6 @@ async fn commit(clients: &[Client], tag: &str, value: u64) -> anyhow::Result<v1:
 
 /// Starts a new attempt at every `period`, even while earlier attempts are pending, and returns the
 /// first success. `attempt` receives the number of the attempt.
-///
-/// # Errors
-/// Fails if no attempt succeeds within [`CONTROL_TIMEOUT`].
 pub async fn first_success<T, E, F>(
     period: Duration,
     attempt: impl Fn(usize) -> F,

@@ -26,9 +26,6 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(30);
 const NS_PER_MS: i64 = 1_000_000;
 
 /// Checks all takeovers so far. Call it after the faults are repaired.
-///
-/// # Errors
-/// Lists each unexplained takeover with the next grant and the overlapping faults.
 pub async fn check(cluster: &Cluster, evidence: &Evidence, faults: &Faults) -> anyhow::Result<()> {
     wait::until("every takeover to gain control", FINISH_TIMEOUT, || async {
         let mut evidence = evidence.clone();

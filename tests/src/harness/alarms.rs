@@ -15,9 +15,6 @@ pub fn service(client: &Client) -> AlarmServiceClient<Channel> {
 
 /// Returns the alarms with the given paths. If `paths` is empty, returns all alarms that are not in
 /// their normal state.
-///
-/// # Errors
-/// Fails if the node does not respond.
 pub async fn alarms(client: &Client, paths: &[&str]) -> anyhow::Result<Vec<v1::AlarmStatus>> {
     let alarms = paths.iter().map(|path| (*path).to_owned()).collect();
     let request = v1::ListAlarmsRequest {
@@ -33,9 +30,6 @@ pub async fn alarms(client: &Client, paths: &[&str]) -> anyhow::Result<Vec<v1::A
 }
 
 /// Returns one alarm, whatever its state.
-///
-/// # Errors
-/// Fails if the node does not respond or has no such alarm.
 pub async fn alarm(client: &Client, path: &str) -> anyhow::Result<v1::AlarmStatus> {
     alarms(client, &[path])
         .await?
@@ -45,18 +39,12 @@ pub async fn alarm(client: &Client, path: &str) -> anyhow::Result<v1::AlarmStatu
 }
 
 /// Returns the whole journal, newest entry first.
-///
-/// # Errors
-/// Fails if the node does not respond.
 pub async fn journal(client: &Client) -> anyhow::Result<Vec<v1::AlarmJournalEntry>> {
     journal_after(client, 0).await
 }
 
 /// Returns the journal entries after entry `number`, newest first. The site retains only the last
 /// 10,000 entries, so a long test reads them incrementally.
-///
-/// # Errors
-/// Fails if the node does not respond.
 pub async fn journal_after(
     client: &Client,
     number: u64,
@@ -83,9 +71,6 @@ pub async fn journal_after(
 }
 
 /// Returns the alarm path of each `RAISED` journal entry, oldest first.
-///
-/// # Errors
-/// Fails if the node does not respond.
 pub async fn raised_paths(client: &Client) -> anyhow::Result<Vec<String>> {
     let entries = journal(client).await?.into_iter().rev();
     Ok(entries

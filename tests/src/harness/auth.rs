@@ -23,9 +23,6 @@ pub struct Token {
 impl Cluster {
     /// Like [`Cluster::start`], with authentication on. The client of each node uses TLS and
     /// authenticates as [`ADMIN`].
-    ///
-    /// # Errors
-    /// Fails if a process exits or the cluster does not settle.
     pub async fn start_with_auth(count: usize) -> anyhow::Result<Self> {
         Setup::new(count, Lab::for_nodes(count)?)
             .with_auth()
@@ -34,9 +31,6 @@ impl Cluster {
     }
 
     /// Like [`Cluster::initialize`], with authentication on.
-    ///
-    /// # Errors
-    /// Fails if a node rejects a step or gets no session.
     pub async fn initialize_with_auth(&mut self) -> anyhow::Result<()> {
         self.run_on_admin_socket(0, &["cluster", "init", "--closed", "--admin", ADMIN])
             .await?
@@ -57,9 +51,6 @@ impl Cluster {
     }
 
     /// Makes the client of each node trust the site's current CA and send the token of [`ADMIN`].
-    ///
-    /// # Errors
-    /// Fails if the CA certificate or the token is missing.
     pub fn use_credentials(&mut self) -> anyhow::Result<()> {
         let ca = self.ca()?;
         let token = self.admin_token()?;
@@ -70,9 +61,6 @@ impl Cluster {
     }
 
     /// Returns the site's CA certificate in PEM format, read from the first running node.
-    ///
-    /// # Errors
-    /// Fails if no node is running or the node has no certificate.
     pub fn ca(&self) -> anyhow::Result<String> {
         let path = self
             .nodes
@@ -90,9 +78,6 @@ impl Cluster {
     }
 
     /// Returns the token in a user's credentials file.
-    ///
-    /// # Errors
-    /// Fails if there is no token.
     pub fn token_of(&self, name: &str) -> anyhow::Result<String> {
         let file: toml::Table = std::fs::read_to_string(self.credentials_path(name))?.parse()?;
         let token = file
@@ -104,17 +89,11 @@ impl Cluster {
     }
 
     /// Returns the token of [`ADMIN`].
-    ///
-    /// # Errors
-    /// Fails if there is no token.
     pub fn admin_token(&self) -> anyhow::Result<String> {
         self.token_of(ADMIN)
     }
 
     /// Returns a command line that uses the credentials file of user `name`.
-    ///
-    /// # Errors
-    /// Fails if the binary has not been built.
     pub fn cli_for(&self, name: &str) -> anyhow::Result<Program> {
         Ok(Program::under_test()?.with_env(
             "LABKEEPER_CREDENTIALS",
@@ -123,17 +102,11 @@ impl Cluster {
     }
 
     /// Runs a command as [`ADMIN`], with all nodes as endpoints.
-    ///
-    /// # Errors
-    /// Fails if the program cannot be started or times out.
     pub async fn run_as_admin(&self, args: &[&str]) -> anyhow::Result<CliOutput> {
         self.cli_for(ADMIN)?.run(&self.endpoints(), args).await
     }
 
     /// Runs a command through a node's `admin.sock`.
-    ///
-    /// # Errors
-    /// Fails if the program cannot be started or times out.
     pub async fn run_on_admin_socket(
         &self,
         node: usize,
@@ -145,9 +118,6 @@ impl Cluster {
     }
 
     /// Creates a user with the password [`PASSWORD`].
-    ///
-    /// # Errors
-    /// Fails if the site rejects the request.
     pub async fn add_user(&self, name: &str, grants: &[&str]) -> anyhow::Result<()> {
         self.cli_for(ADMIN)?
             .run_with_input(
@@ -161,9 +131,6 @@ impl Cluster {
     }
 
     /// Logs in a user that [`Cluster::add_user`] created, and returns that user's command line.
-    ///
-    /// # Errors
-    /// Fails if the login is rejected.
     pub async fn log_in(&self, name: &str) -> anyhow::Result<Program> {
         let cli = self.cli_for(name)?;
         let fingerprint = self.fingerprint()?;
@@ -178,9 +145,6 @@ impl Cluster {
     }
 
     /// Returns the fingerprint of the site's CA certificate.
-    ///
-    /// # Errors
-    /// Fails if there is no certificate.
     pub fn fingerprint(&self) -> anyhow::Result<String> {
         Ok(labkeeper_keys::Ca::from_pem(&self.ca()?)?
             .fingerprint()
@@ -188,9 +152,6 @@ impl Cluster {
     }
 
     /// Creates a token that belongs to the site, not to a user.
-    ///
-    /// # Errors
-    /// Fails if the site rejects the request.
     pub async fn create_token(&self, label: &str, grants: &[&str]) -> anyhow::Result<Token> {
         let output = self
             .run_as_admin(&[&["token", "create", "--site", "--json", label], grants].concat())

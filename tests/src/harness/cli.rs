@@ -27,26 +27,17 @@ pub struct CliOutput {
 
 impl CliOutput {
     /// Checks that the command exited with `code`.
-    ///
-    /// # Errors
-    /// Fails with the complete output if the exit code differs.
     pub fn with_code(self, code: i32) -> anyhow::Result<Self> {
         anyhow::ensure!(self.code == code, "expected exit code {code}\n{self:#?}");
         Ok(self)
     }
 
     /// Parses stdout as one JSON document.
-    ///
-    /// # Errors
-    /// Fails if stdout is not valid JSON.
     pub fn json(&self) -> anyhow::Result<serde_json::Value> {
         serde_json::from_str(&self.out).with_context(|| format!("not JSON: {self:#?}"))
     }
 
     /// Returns the string under `key` in the JSON output.
-    ///
-    /// # Errors
-    /// Fails if the key is missing or its value is not a string.
     pub fn text(&self, key: &str) -> anyhow::Result<String> {
         Ok(self.json()?[key]
             .as_str()
@@ -55,9 +46,6 @@ impl CliOutput {
     }
 
     /// Checks that the command failed and that stderr contains `message`.
-    ///
-    /// # Errors
-    /// Fails if the command succeeded or printed a different error.
     pub fn expect_error(self, message: &str) -> anyhow::Result<Self> {
         anyhow::ensure!(
             self.code != 0 && self.err.contains(message),
@@ -69,9 +57,6 @@ impl CliOutput {
 
 /// Runs `labkeeper ARGS...` against the nodes at `endpoints`. If `endpoints` is empty, the program
 /// uses its default.
-///
-/// # Errors
-/// Fails if the program cannot be started or times out.
 pub async fn run(endpoints: &str, args: &[&str]) -> anyhow::Result<CliOutput> {
     Program::under_test()?.run(endpoints, args).await
 }
@@ -86,9 +71,6 @@ pub struct Program {
 
 impl Program {
     /// Returns the binary under test.
-    ///
-    /// # Errors
-    /// Fails if it has not been built.
     pub fn under_test() -> anyhow::Result<Self> {
         Ok(Self {
             path: program()?,
@@ -129,17 +111,11 @@ impl Program {
     }
 
     /// Like [`run`], with this binary and environment.
-    ///
-    /// # Errors
-    /// Fails if the program cannot be started or times out.
     pub async fn run(&self, endpoints: &str, args: &[&str]) -> anyhow::Result<CliOutput> {
         self.run_with_input(endpoints, args, "").await
     }
 
     /// Like [`run`], and writes `input` to standard input.
-    ///
-    /// # Errors
-    /// Fails if the program cannot be started or times out.
     pub async fn run_with_input(
         &self,
         endpoints: &str,

@@ -57,9 +57,6 @@ pub struct Client {
 
 impl Client {
     /// Creates a client for the node at these addresses. It connects on the first request.
-    ///
-    /// # Errors
-    /// Fails if the addresses do not form valid URLs.
     pub fn new(grpc: SocketAddr, http: SocketAddr) -> anyhow::Result<Self> {
         Self::build(grpc, http, None, Bearer::default(), RESPONSE_TIMEOUT)
     }
@@ -94,9 +91,6 @@ impl Client {
     }
 
     /// Returns a copy that uses TLS and trusts the given CA certificate.
-    ///
-    /// # Errors
-    /// Fails if `ca` is not a PEM certificate.
     pub fn with_ca(&self, ca: &str) -> anyhow::Result<Self> {
         Self::build(
             self.grpc,
@@ -182,9 +176,6 @@ impl Client {
     }
 
     /// Returns the cluster status as this node sees it.
-    ///
-    /// # Errors
-    /// Fails if the node does not respond.
     pub async fn status(&self) -> anyhow::Result<v1::GetClusterStatusResponse> {
         let response = self
             .cluster()
@@ -206,9 +197,6 @@ impl Client {
     }
 
     /// Returns the readings that match `selector`, from this node's local replica.
-    ///
-    /// # Errors
-    /// Fails if the node does not respond or rejects the selector.
     pub async fn readings(&self, selector: &str) -> anyhow::Result<Vec<v1::TagReading>> {
         let request = v1::GetTagsRequest {
             selectors: vec![selector.to_owned()],
@@ -227,9 +215,6 @@ impl Client {
     }
 
     /// Returns the reading of one tag, from this node's local replica.
-    ///
-    /// # Errors
-    /// Fails if the node does not respond or has no such tag.
     pub async fn reading(&self, tag: &str) -> anyhow::Result<v1::TagReading> {
         self.readings(tag)
             .await?
@@ -250,9 +235,6 @@ impl Client {
     }
 
     /// Returns the node's record of a command.
-    ///
-    /// # Errors
-    /// Fails if the node does not respond or does not know the command.
     pub async fn command(&self, id: &str) -> anyhow::Result<v1::Command> {
         let request = v1::GetCommandRequest {
             id: id.to_owned(),
@@ -275,9 +257,6 @@ impl Client {
 
     /// Sends an HTTP request. It carries the client's token unless `headers` has its own
     /// `authorization`.
-    ///
-    /// # Errors
-    /// Fails if the node does not respond.
     pub async fn request(
         &self,
         method: &str,
@@ -303,26 +282,17 @@ impl Client {
 
     /// Opens a WebSocket. The handshake carries no token, because browsers send it as the first
     /// message.
-    ///
-    /// # Errors
-    /// Fails if the node rejects the handshake or does not respond.
     pub async fn socket(&self, path: &str, headers: &[(&str, &str)]) -> anyhow::Result<Socket> {
         tokio::time::timeout(self.timeout, self.web.socket(path, headers)).await?
     }
 
     /// Sends an HTTP GET and returns the status and body.
-    ///
-    /// # Errors
-    /// Fails if the node does not respond.
     pub async fn get(&self, path: &str) -> anyhow::Result<(u16, String)> {
         let response = self.request("GET", path, &[], "").await?;
         Ok((response.status, response.body))
     }
 
     /// Sends an HTTP GET with an `accept` header and returns the status, content type and body.
-    ///
-    /// # Errors
-    /// Fails if the node does not respond.
     pub async fn get_as(&self, path: &str, accept: &str) -> anyhow::Result<(u16, String, String)> {
         let response = self.request("GET", path, &[("accept", accept)], "").await?;
         Ok((
@@ -333,9 +303,6 @@ impl Client {
     }
 
     /// Posts JSON and returns the status and body.
-    ///
-    /// # Errors
-    /// Fails if the node does not respond.
     pub async fn post(
         &self,
         path: &str,
@@ -353,9 +320,6 @@ impl Client {
     }
 
     /// Posts text and returns the status and body.
-    ///
-    /// # Errors
-    /// Fails if the node does not respond.
     pub async fn post_text(&self, path: &str, text: String) -> anyhow::Result<(u16, String)> {
         let response = self.request("POST", path, &[], text).await?;
         Ok((response.status, response.body))

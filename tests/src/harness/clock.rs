@@ -17,9 +17,6 @@ pub struct ClockFile {
 
 impl ClockFile {
     /// Creates the file with no skew.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
     pub fn create(path: PathBuf) -> anyhow::Result<Self> {
         let clock = Self {
             path,
@@ -40,9 +37,6 @@ impl ClockFile {
     }
 
     /// Steps the wall clock by `ms` milliseconds, relative to its current offset.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
     pub fn step(&mut self, ms: i64) -> anyhow::Result<()> {
         self.step_ms += ms;
         self.write()
@@ -50,18 +44,12 @@ impl ClockFile {
 
     /// Makes the node timestamp log entries with the skewed clock too. Use this when all nodes of a
     /// site run at a different date.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
     pub fn skew_entry_timestamps(&mut self) -> anyhow::Result<()> {
         self.stamps = true;
         self.write()
     }
 
     /// Sets the clock rate.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
     pub fn set_rate(&mut self, rate: f64) -> anyhow::Result<()> {
         self.rate = rate;
         self.write()

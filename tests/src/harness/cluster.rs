@@ -38,17 +38,11 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts a cluster of `count` nodes with the standard lab.
-    ///
-    /// # Errors
-    /// Fails if a process exits or the cluster does not settle.
     pub async fn start(count: usize) -> anyhow::Result<Self> {
         Self::with_lab(count, Lab::for_nodes(count)?).await
     }
 
     /// Like [`Cluster::start`], with the [long lease](Setup::with_long_lease).
-    ///
-    /// # Errors
-    /// Fails if a process exits or the cluster does not settle.
     pub async fn without_faults(count: usize) -> anyhow::Result<Self> {
         Setup::new(count, Lab::for_nodes(count)?)
             .with_long_lease()
@@ -57,17 +51,11 @@ impl Cluster {
     }
 
     /// Starts a cluster of `count` nodes with a custom lab.
-    ///
-    /// # Errors
-    /// Fails if a process exits or the cluster does not settle.
     pub async fn with_lab(count: usize, lab: Lab) -> anyhow::Result<Self> {
         Setup::new(count, lab).start().await
     }
 
     /// Starts the plant and the nodes without initializing a site.
-    ///
-    /// # Errors
-    /// Fails if a process exits.
     pub async fn uninitialised(count: usize, lab: Lab) -> anyhow::Result<Self> {
         Setup::new(count, lab).uninitialised().await
     }
@@ -92,9 +80,6 @@ impl Cluster {
 
     /// Initializes the site on the first node, joins the other nodes, and waits until each has a
     /// session. Segments that are configured afterwards go directly to their home nodes.
-    ///
-    /// # Errors
-    /// Fails if a node rejects a step or gets no session.
     pub async fn initialize(&mut self) -> anyhow::Result<()> {
         let first = self.nodes.first().context("the cluster has no nodes")?;
         first
@@ -135,9 +120,6 @@ impl Cluster {
     }
 
     /// Applies the lab's site file.
-    ///
-    /// # Errors
-    /// Fails if the site rejects it.
     pub async fn apply(&self) -> anyhow::Result<()> {
         let site = self.site_file().display().to_string();
         self.run_as_admin(&["site", "apply", &site, "--yes"])
@@ -169,9 +151,6 @@ impl Cluster {
 
     /// Waits until all running nodes agree on the leader, every segment has an owner, and every
     /// readable tag has good quality on every running node.
-    ///
-    /// # Errors
-    /// Fails on timeout.
     pub async fn wait_settled(&self) -> anyhow::Result<()> {
         // A restarted node replays up to 20,000 entries, which takes a debug build ten seconds on
         // an idle host.
@@ -182,9 +161,6 @@ impl Cluster {
     }
 
     /// Checks once what [`Self::wait_settled`] waits for. It reads all tags from every node.
-    ///
-    /// # Errors
-    /// Fails if the cluster has not settled.
     pub async fn ensure_settled(&self) -> anyhow::Result<()> {
         let leader = &self.nodes[self.find_leader().await?].name;
         for node in self.nodes.iter().filter(|node| node.is_running()) {
@@ -219,9 +195,6 @@ impl Cluster {
     }
 
     /// Waits until a node reports itself as leader, and returns its index in `nodes`.
-    ///
-    /// # Errors
-    /// Fails if no leader appears in time.
     pub async fn leader(&self) -> anyhow::Result<usize> {
         wait::until("a leader", wait::SOON, || self.find_leader()).await
     }
@@ -282,9 +255,6 @@ impl Cluster {
     }
 
     /// Returns the index of a running node that is not the leader.
-    ///
-    /// # Errors
-    /// Fails if there is no leader or no other running node.
     pub async fn follower(&self) -> anyhow::Result<usize> {
         let leader = self.leader().await?;
         (0..self.nodes.len())
@@ -293,17 +263,11 @@ impl Cluster {
     }
 
     /// Returns the index of the node that owns `segment`, according to the leader.
-    ///
-    /// # Errors
-    /// Fails if the segment gets no owner in time.
     pub async fn owner(&self, segment: &str) -> anyhow::Result<usize> {
         Ok(self.owner_and_epoch(segment).await?.0)
     }
 
     /// Waits until every segment is owned by its home node and the cluster has settled.
-    ///
-    /// # Errors
-    /// Fails on timeout.
     pub async fn wait_segments_at_home(&self) -> anyhow::Result<()> {
         wait::until(
             "every segment to return to its home node",
@@ -342,9 +306,6 @@ impl Cluster {
     }
 
     /// Returns the index of the segment's owner and its epoch, according to the leader.
-    ///
-    /// # Errors
-    /// Fails if the segment gets no owner in time.
     pub async fn owner_and_epoch(&self, segment: &str) -> anyhow::Result<(usize, u64)> {
         wait::until(&format!("an owner of {segment}"), wait::SOON, || async {
             let status = self.nodes[self.find_leader().await?]
@@ -375,9 +336,6 @@ impl Cluster {
 
     /// Sends a setpoint with retries. The same request, with the same id, goes to each node in turn
     /// until one succeeds, starting with node `first`.
-    ///
-    /// # Errors
-    /// Fails if no node accepts the request in time.
     pub async fn set(
         &self,
         first: usize,
@@ -392,9 +350,6 @@ impl Cluster {
     }
 
     /// Waits until every running node has applied the log up to `log_index`.
-    ///
-    /// # Errors
-    /// Fails on timeout.
     pub async fn wait_applied(&self, log_index: u64) -> anyhow::Result<()> {
         for node in self.nodes.iter().filter(|node| node.is_running()) {
             wait::until(
@@ -445,9 +400,6 @@ impl Cluster {
     }
 
     /// Ends the test. No process may have panicked, whatever faults were injected.
-    ///
-    /// # Errors
-    /// Fails if a process has panicked.
     pub fn finish(mut self) -> anyhow::Result<()> {
         self.plant.process().ensure_no_panic()?;
         for node in &self.nodes {
@@ -496,9 +448,6 @@ fn eprintln_test(text: &str) {
 
 /// Joins the node behind `client` to the site of the node at `to`. Returns its final role: "voter"
 /// or "learner".
-///
-/// # Errors
-/// Fails if the join is rejected.
 pub async fn join(client: &Client, to: &str) -> anyhow::Result<String> {
     let mut progress = client
         .cluster()
@@ -516,9 +465,6 @@ pub async fn join(client: &Client, to: &str) -> anyhow::Result<String> {
 }
 
 /// Like [`Cluster::set`], with the given clients.
-///
-/// # Errors
-/// Fails if no node accepts the request in time.
 pub async fn set_anywhere(
     clients: &[Client],
     first: usize,

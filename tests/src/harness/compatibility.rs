@@ -18,9 +18,6 @@ use std::path::Path;
 pub type InterfaceLines = BTreeSet<String>;
 
 /// Checks that `current` contains every line of each release's list `name`.
-///
-/// # Errors
-/// Fails with the missing lines, or if no release has such a list.
 pub fn check_against_releases(name: &str, current: &InterfaceLines) -> anyhow::Result<()> {
     if let Some(dir) = std::env::var_os("LABKEEPER_PIN") {
         std::fs::create_dir_all(&dir)?;
@@ -76,9 +73,6 @@ pub fn json_keys(value: &Value, prefix: &str, opaque: &[&str], lines: &mut Inter
 }
 
 /// Lists every method, field and enum value in an encoded protobuf descriptor set.
-///
-/// # Errors
-/// Fails if the bytes are not a descriptor set.
 pub fn protobuf_lines(set: &[u8]) -> anyhow::Result<InterfaceLines> {
     let mut lines = InterfaceLines::new();
     for file in FileDescriptorSet::decode(set)?.file {

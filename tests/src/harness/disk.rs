@@ -24,9 +24,6 @@ pub struct SmallDisk {
 
 impl SmallDisk {
     /// Mounts an empty file system at `mount_point`, and creates that directory if needed.
-    ///
-    /// # Errors
-    /// Fails if the mount fails.
     pub fn mount(mount_point: &Path, mib: u32) -> anyhow::Result<Self> {
         std::fs::create_dir_all(mount_point)?;
         run(
@@ -47,9 +44,6 @@ impl SmallDisk {
     }
 
     /// Fills all but 256 KiB of the disk with a file of zeros.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
     pub fn fill(&self) -> anyhow::Result<()> {
         let free = statvfs(&self.mount_point)?;
         let bytes = (free.f_bavail * free.f_frsize).saturating_sub(FREE_AFTER_FILL_BYTES);
@@ -62,9 +56,6 @@ impl SmallDisk {
 
     /// Fills the disk completely, whatever its size: shrinks it to slightly more than its contents,
     /// then fills the rest.
-    ///
-    /// # Errors
-    /// Fails if the remount or the write fails.
     pub fn exhaust(&self) -> anyhow::Result<()> {
         let disk = statvfs(&self.mount_point)?;
         let bytes = (disk.f_blocks - disk.f_bfree) * disk.f_frsize + SLACK_BYTES;
@@ -89,9 +80,6 @@ impl SmallDisk {
     }
 
     /// Grows the disk to ten times its original size.
-    ///
-    /// # Errors
-    /// Fails if the remount fails.
     pub fn grow(&self) -> anyhow::Result<()> {
         run(
             "mount",
@@ -132,9 +120,6 @@ pub struct LoopDisk {
 
 impl LoopDisk {
     /// Checks that this host allows loop mounts.
-    ///
-    /// # Errors
-    /// Fails with the reason if it does not.
     pub fn allowed() -> anyhow::Result<()> {
         ensure!(
             rustix::process::geteuid().is_root() && Path::new("/dev/loop-control").exists(),
@@ -145,9 +130,6 @@ impl LoopDisk {
 
     /// Mounts an empty file system at the new directory `mount_point`. The image is stored next to
     /// that directory.
-    ///
-    /// # Errors
-    /// Fails if this host does not allow loop mounts.
     pub fn mount(mount_point: &Path) -> anyhow::Result<Self> {
         let image = format!("{}.image", mount_point.display());
         let path = mount_point.display().to_string();
@@ -185,9 +167,6 @@ impl LoopDisk {
     }
 
     /// Freezes or thaws the file system. While it is frozen, every write blocks.
-    ///
-    /// # Errors
-    /// Fails if `fsfreeze` fails.
     pub fn set_frozen(&mut self, frozen: bool) -> anyhow::Result<()> {
         if frozen != self.is_frozen {
             // On a plain directory, `fsfreeze` would freeze the host's own file system.
@@ -217,9 +196,6 @@ impl Drop for LoopDisk {
 }
 
 /// Runs a system program and waits for it to exit.
-///
-/// # Errors
-/// Fails with the program's stderr if it does not succeed.
 pub fn run(program: &str, args: &[&str]) -> anyhow::Result<()> {
     let output = Command::new(program)
         .args(args)
@@ -246,9 +222,6 @@ pub struct SlowDisk {
 
 impl SlowDisk {
     /// Checks that this host can throttle a disk.
-    ///
-    /// # Errors
-    /// Fails with the reason if it cannot.
     pub fn allowed() -> anyhow::Result<()> {
         ensure!(
             rustix::process::geteuid().is_root(),
@@ -264,9 +237,6 @@ impl SlowDisk {
     }
 
     /// Limits the writes of process `pid` to the disk that contains `path`.
-    ///
-    /// # Errors
-    /// Fails with the reason if this host cannot throttle the disk.
     pub fn slow_down(pid: u32, path: &Path, writes_per_s: u32) -> anyhow::Result<Self> {
         Self::allowed()?;
         let disk = whole_disk(path)?;

@@ -52,9 +52,6 @@ impl SampleHistory {
 }
 
 /// Returns a node's history of `tag` from `from_unix_ms` until now.
-///
-/// # Errors
-/// Fails if the node does not respond or the columns of the response differ in length.
 pub async fn query_tag(
     client: &Client,
     tag: &str,
@@ -68,9 +65,6 @@ pub async fn query_tag(
 }
 
 /// Returns a node's history of all tags that match `selector`, by tag name.
-///
-/// # Errors
-/// Same as [`query_tag`].
 pub async fn query_tags(
     client: &Client,
     selector: &str,
@@ -93,9 +87,6 @@ pub async fn query_tags(
 }
 
 /// Sends a history query and returns the response, by tag name.
-///
-/// # Errors
-/// Same as [`query_tag`].
 pub async fn query(
     client: &Client,
     request: v1::QueryHistoryRequest,
@@ -159,9 +150,6 @@ pub fn random_samples(tag: &str, day_start_ms: i64, n: i64) -> v1::IngestHistory
 
 /// Waits until all running nodes return the same history of `tag`, and that history satisfies
 /// `is_expected`.
-///
-/// # Errors
-/// Fails on timeout.
 pub async fn wait_for_agreement(
     cluster: &Cluster,
     tag: &str,
@@ -195,9 +183,6 @@ pub async fn wait_for_agreement(
 
 /// Checks the history of one setpoint of a register bank (`s00`, ...) since `from_ms`. Returns the
 /// number of samples.
-///
-/// # Errors
-/// Fails with all violations, or if the nodes do not converge on the same history.
 pub async fn check_setpoint_history(
     cluster: &Cluster,
     segment: &str,
@@ -302,9 +287,6 @@ pub fn find_violations(
 }
 
 /// Returns the current Unix time in milliseconds.
-///
-/// # Errors
-/// Fails if the clock is set before 1970.
 pub fn now_ms() -> anyhow::Result<i64> {
     i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())
         .context("the time does not fit into an i64")
@@ -312,9 +294,6 @@ pub fn now_ms() -> anyhow::Result<i64> {
 
 /// Checks that the output of an export names one file, or two if midnight UTC has passed since the
 /// site started at `started_ms`.
-///
-/// # Errors
-/// Fails with the output otherwise.
 pub fn ensure_one_file_per_day(output: &str, started_ms: i64) -> anyhow::Result<()> {
     const DAY_MS: i64 = 86_400_000;
     let days = usize::try_from(now_ms()? / DAY_MS - started_ms / DAY_MS + 1)?;

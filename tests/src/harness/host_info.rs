@@ -47,9 +47,6 @@ pub fn file_system(dir: &Path) -> String {
 
 /// Measures the median time to append 4 KiB and sync it to disk. Any durable system pays this for
 /// each flush.
-///
-/// # Errors
-/// Fails if the directory is not writable.
 pub fn flush_time(dir: &Path) -> anyhow::Result<Duration> {
     let mut file = File::create(dir.join("flush"))?;
     let mut times = Vec::new();

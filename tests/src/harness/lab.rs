@@ -37,17 +37,11 @@ impl Lab {
 
     /// Returns three segments whose homes are the first three nodes. Each has a register bank:
     /// `bank-cryo`, `bank-furnace`, `bank-vacuum`.
-    ///
-    /// # Errors
-    /// Fails if there is no free port.
     pub fn standard() -> anyhow::Result<Self> {
         Self::for_nodes(3)
     }
 
     /// Like [`Lab::standard`], with the homes assigned round-robin to `nodes` nodes.
-    ///
-    /// # Errors
-    /// Fails if there is no free port.
     pub fn for_nodes(nodes: usize) -> anyhow::Result<Self> {
         let mut lab = Self::empty();
         for (index, segment) in ["cryo", "furnace", "vacuum"].into_iter().enumerate() {
@@ -61,9 +55,6 @@ impl Lab {
     /// Returns the lab for chaos scenarios: [`Lab::standard`] with fence registers on two of its
     /// three devices, so that those log the epoch of each write. Segments fail back after one
     /// second, so every scenario starts from the same state.
-    ///
-    /// # Errors
-    /// Fails if there is no free port.
     pub fn for_chaos() -> anyhow::Result<Self> {
         let lab = Self::standard()?.with_failback("1s");
         Ok(lab
@@ -103,18 +94,12 @@ impl Lab {
     /// Returns the demo lab (`deploy/demo`), on ports reserved for this test. It has a chiller, a
     /// furnace, a vacuum stand and more, with simulated physics. Its home nodes are the first three
     /// nodes.
-    ///
-    /// # Errors
-    /// Fails if the file is missing or there is no free port.
     pub fn demo() -> anyhow::Result<Self> {
         let computed_tags = std::fs::read_to_string(root().join("deploy/demo/computed.toml"))?;
         Ok(Self::read(&root().join("deploy/demo/site.toml"))?.text(&computed_tags))
     }
 
     /// Loads a site file and moves its devices to ports reserved for this test.
-    ///
-    /// # Errors
-    /// Fails if the file is missing or there is no free port.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         Self::on_reserved_ports(
             &std::fs::read_to_string(path)
@@ -123,9 +108,6 @@ impl Lab {
     }
 
     /// Wraps the text of a site file, and moves its devices to ports reserved for this test.
-    ///
-    /// # Errors
-    /// Fails if there is no free port.
     pub fn on_reserved_ports(text: &str) -> anyhow::Result<Self> {
         let mut lab = Self::from_toml(String::new());
         // Devices behind one gateway share an address, and must still share one afterwards.
@@ -156,9 +138,6 @@ impl Lab {
 
     /// Adds a register bank, a device that reads back what was written to it. Its tags are `s00`..
     /// (u32), `gain` (f32, 0 to 100 mV), `ready` (bool) and `level` (u16, read-only).
-    ///
-    /// # Errors
-    /// Fails if there is no free port.
     pub fn bank(mut self, segment: &str, device: &str) -> anyhow::Result<Self> {
         let port = Port::reserve()?;
         let mut tags = String::new();
@@ -200,9 +179,6 @@ verify = {{ readback = "gain", tolerance = 0.01, timeout = "2s" }}
     }
 
     /// Adds a simulated device of any kind. `tags` is the TOML of its tag table.
-    ///
-    /// # Errors
-    /// Fails if there is no free port.
     pub fn device(
         self,
         segment: &str,
@@ -222,9 +198,6 @@ verify = {{ readback = "gain", tolerance = 0.01, timeout = "2s" }}
     }
 
     /// Adds a segment `probes` with `count` tags, on devices that never respond.
-    ///
-    /// # Errors
-    /// Fails if there is no free port.
     pub fn with_probes(self, count: usize) -> anyhow::Result<Self> {
         const TAGS_PER_DEVICE: usize = 500;
         let port = Port::reserve()?;
@@ -269,9 +242,6 @@ verify = {{ readback = "gain", tolerance = 0.01, timeout = "2s" }}
     }
 
     /// Returns the segment of each device.
-    ///
-    /// # Errors
-    /// Fails if the site file is not valid TOML.
     pub fn segments_of_devices(&self) -> anyhow::Result<BTreeMap<String, String>> {
         let site: toml::Table = self.text.parse()?;
         let devices = site

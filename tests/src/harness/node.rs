@@ -56,18 +56,12 @@ struct ProcessLocation {
 impl Node {
     /// Writes the configuration of a node whose data is in its own directory below `dir`. Does not
     /// start the node.
-    ///
-    /// # Errors
-    /// Fails if there is no free port or the configuration cannot be written.
     pub fn prepare(name: &str, dir: &Path) -> anyhow::Result<Self> {
         Self::prepare_at(NetworkLocation::loopback()?, name, dir, "*", "")
     }
 
     /// Like [`Node::prepare`], at a given network location. `reach` selects the segments that the
     /// node can reach, and `extra_toml` is appended to its configuration.
-    ///
-    /// # Errors
-    /// Fails if the configuration cannot be written.
     pub fn prepare_at(
         location: NetworkLocation,
         name: &str,
@@ -82,9 +76,6 @@ impl Node {
     }
 
     /// Creates a node from the existing configuration file `NAME.toml` in `dir`.
-    ///
-    /// # Errors
-    /// Fails if its addresses do not form valid URLs.
     pub fn from_existing_config(
         location: NetworkLocation,
         name: &str,
@@ -133,9 +124,6 @@ impl Node {
     }
 
     /// Gives the node a clock that the test can skew. Call this before starting the node.
-    ///
-    /// # Errors
-    /// Fails if the clock file cannot be written.
     pub fn enable_clock_skew(&mut self) -> anyhow::Result<()> {
         self.clock = Some(ClockFile::create(self.config.with_extension("clock"))?);
         Ok(())
@@ -143,9 +131,6 @@ impl Node {
 
     /// Puts the data directory on a separate file system that the test can freeze. Call this before
     /// starting the node.
-    ///
-    /// # Errors
-    /// Fails if this host does not allow loop mounts.
     pub fn use_loop_disk(&mut self) -> anyhow::Result<()> {
         let default_dir = format!("{:?}", self.data_dir());
         self.disk = Some(LoopDisk::mount(&self.config.with_extension("disk"))?);
@@ -158,9 +143,6 @@ impl Node {
     }
 
     /// Blocks or unblocks all writes to the data directory.
-    ///
-    /// # Errors
-    /// Fails if `hung` is set and the node has no separate file system.
     pub fn set_disk_hung(&mut self, hung: bool) -> anyhow::Result<()> {
         match &mut self.disk {
             Some(disk) => disk.set_frozen(hung),
@@ -184,9 +166,6 @@ impl Node {
     }
 
     /// Allows the test to make the host's services hang. Call this before starting the node.
-    ///
-    /// # Errors
-    /// Fails if the directory cannot be created.
     pub fn allow_service_hangs(&mut self) -> anyhow::Result<()> {
         let dir = self.hang_dir();
         self.set_environment("LABKEEPER_HANG_DIR", &dir.display().to_string());
@@ -199,9 +178,6 @@ impl Node {
     }
 
     /// Makes these services hang, and repairs the others.
-    ///
-    /// # Errors
-    /// Fails if a service should hang and that was not enabled.
     pub fn set_hung_services(&self, hung: &[&str]) -> anyhow::Result<()> {
         for service in HOST_SERVICES {
             let file = self.hang_dir().join(service);
@@ -216,9 +192,6 @@ impl Node {
     }
 
     /// Pauses or resumes applying log entries.
-    ///
-    /// # Errors
-    /// Fails if `paused` is set and pausing was not enabled.
     pub fn set_apply_paused(&self, paused: bool) -> anyhow::Result<()> {
         match &self.apply_pause {
             Some(file) if paused => Ok(std::fs::write(file, "")?),
@@ -232,17 +205,11 @@ impl Node {
     }
 
     /// Adds a line to the `[node]` table of the configuration. Call this before starting the node.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be rewritten.
     pub fn add_key(&self, line: &str) -> anyhow::Result<()> {
         self.add_to_table("node", line)
     }
 
     /// Adds lines to any existing table of the configuration.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be rewritten.
     pub fn add_to_table(&self, table: &str, lines: &str) -> anyhow::Result<()> {
         let header = format!("[{table}]\n");
         let text = std::fs::read_to_string(&self.config)?.replacen(
@@ -259,9 +226,6 @@ impl Node {
     }
 
     /// Returns the node's skewable clock.
-    ///
-    /// # Errors
-    /// Fails if the node uses the host's clock.
     pub fn clock(&mut self) -> anyhow::Result<&mut ClockFile> {
         self.clock
             .as_mut()
@@ -313,18 +277,12 @@ impl Node {
     }
 
     /// Starts the node and waits until it responds.
-    ///
-    /// # Errors
-    /// Fails if the node exits or does not respond.
     pub async fn start(&mut self) -> anyhow::Result<()> {
         self.launch()?;
         self.wait_responding().await
     }
 
     /// Starts the node without waiting, for example when it is expected to fail.
-    ///
-    /// # Errors
-    /// Fails if the program cannot be started.
     pub fn launch(&mut self) -> anyhow::Result<()> {
         let config = self.config.display().to_string();
         let environment: Vec<_> = self
@@ -348,9 +306,6 @@ impl Node {
     }
 
     /// Waits until the node responds.
-    ///
-    /// # Errors
-    /// Fails if the node exits or does not respond.
     pub async fn wait_responding(&mut self) -> anyhow::Result<()> {
         let client = self.client.clone();
         let name = self.name.clone();
@@ -368,9 +323,6 @@ impl Node {
     }
 
     /// Kills the node with SIGKILL and waits until it has exited.
-    ///
-    /// # Errors
-    /// Fails if the node is not running.
     pub fn kill9(&mut self) -> anyhow::Result<()> {
         // A process that is blocked on a frozen file system cannot exit.
         self.set_disk_hung(false)?;
@@ -381,9 +333,6 @@ impl Node {
     }
 
     /// Shuts the node down gracefully and waits until it has exited.
-    ///
-    /// # Errors
-    /// Fails if the node is not running, does not exit, or exits with an error.
     pub async fn stop(&mut self) -> anyhow::Result<()> {
         let mut process = self
             .process
@@ -403,9 +352,6 @@ impl Node {
 
     /// Suspends the node with SIGSTOP and waits until it has stopped. It keeps its memory, its
     /// sockets and its view of the cluster.
-    ///
-    /// # Errors
-    /// Fails if the node is not running.
     pub fn pause(&mut self) -> anyhow::Result<()> {
         // A thread that is blocked on a frozen file system cannot stop until that is thawed.
         if self.disk.as_ref().is_some_and(LoopDisk::is_frozen) {
@@ -415,9 +361,6 @@ impl Node {
     }
 
     /// Resumes a suspended node.
-    ///
-    /// # Errors
-    /// Fails if the node is not running.
     pub fn resume(&mut self) -> anyhow::Result<()> {
         self.process()?.signal(Signal::CONT)
     }
@@ -428,9 +371,6 @@ impl Node {
     }
 
     /// Returns the node's process.
-    ///
-    /// # Errors
-    /// Fails if the node is not running.
     pub fn process(&mut self) -> anyhow::Result<&mut Process> {
         self.process
             .as_mut()
@@ -445,9 +385,6 @@ impl Node {
     }
 
     /// Waits until the node's log contains `text`.
-    ///
-    /// # Errors
-    /// Fails on timeout.
     pub async fn wait_for_log(&self, text: &str) -> anyhow::Result<()> {
         let check = || async {
             self.log()

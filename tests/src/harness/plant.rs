@@ -84,9 +84,6 @@ pub struct ReadCounter {
 
 impl ReadCounter {
     /// Returns the number of read requests so far, by device.
-    ///
-    /// # Errors
-    /// Fails if the plant does not respond.
     pub async fn counts(&self) -> anyhow::Result<BTreeMap<String, u64>> {
         #[derive(Deserialize)]
         struct Device {
@@ -128,17 +125,11 @@ fn deserialize_values<'de, D: serde::Deserializer<'de>>(json: D) -> Result<Vec<u
 
 impl Plant {
     /// Starts the devices of a site file and waits until they listen.
-    ///
-    /// # Errors
-    /// Fails if the plant exits or does not start.
     pub async fn start(site: &Path, dir: &Path) -> anyhow::Result<Self> {
         Self::start_at(NetworkLocation::loopback()?, site, dir).await
     }
 
     /// Like [`Plant::start`], at a given network location.
-    ///
-    /// # Errors
-    /// Fails if the plant exits or does not start.
     pub async fn start_at(
         location: NetworkLocation,
         site: &Path,
@@ -189,18 +180,12 @@ impl Plant {
     }
 
     /// Returns the writes that the plant has in memory, in order.
-    ///
-    /// # Errors
-    /// Fails if the plant does not respond.
     pub async fn writes(&self) -> anyhow::Result<Vec<Write>> {
         let text = self.get("/writes").await?;
         serde_json::from_str(&text).with_context(|| format!("reading {text}"))
     }
 
     /// Returns all connections so far to single-connection devices, in order.
-    ///
-    /// # Errors
-    /// Fails if the plant does not respond.
     pub async fn connections(&self) -> anyhow::Result<Vec<Connection>> {
         let text = self.get("/connections").await?;
         serde_json::from_str(&text).with_context(|| format!("reading {text}"))
@@ -208,9 +193,6 @@ impl Plant {
 
     /// Returns every write since the plant started, in order. Reads the write log file, so it
     /// includes writes that the plant has dropped from memory.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be read.
     pub fn logged_writes(&self) -> anyhow::Result<Vec<Write>> {
         let (bytes, writes) = &mut *self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
         let text = std::fs::read_to_string(&self.log)?;
@@ -234,9 +216,6 @@ impl Plant {
     }
 
     /// Returns the writes so far to one address of a device, in order.
-    ///
-    /// # Errors
-    /// Fails if the plant does not respond.
     pub async fn writes_to(
         &self,
         device: &str,
@@ -253,9 +232,6 @@ impl Plant {
     }
 
     /// Returns the current values of a device's registers or coils.
-    ///
-    /// # Errors
-    /// Fails if the plant does not respond or the addresses do not exist.
     pub async fn read_registers(
         &self,
         device: &str,
@@ -275,9 +251,6 @@ impl Plant {
 
     /// Writes registers of a device directly, as if from its front panel. This bypasses all nodes,
     /// and works before any node has claimed the device.
-    ///
-    /// # Errors
-    /// Fails if the device rejects the write or does not respond.
     pub async fn write_directly(
         device: SocketAddr,
         register: u16,
@@ -318,9 +291,6 @@ impl Plant {
 
     /// Injects a device fault: `no_answer`, `slow:MS`, `exception:CODE`, `garbage`, `disconnect`,
     /// `flood`, `clamp:MAX`, `hang_up:MS` or `stuck`.
-    ///
-    /// # Errors
-    /// Fails if the plant does not respond or does not know the fault.
     pub async fn fault(&self, device: &str, fault: &str) -> anyhow::Result<()> {
         let response = self
             .http
@@ -338,9 +308,6 @@ impl Plant {
     }
 
     /// Clears a device's fault.
-    ///
-    /// # Errors
-    /// Fails if the plant does not respond.
     pub async fn clear_fault(&self, device: &str) -> anyhow::Result<()> {
         let response = self
             .http

@@ -37,9 +37,6 @@ impl Port {
     }
 
     /// Reserves `len` consecutive ports, in ascending order.
-    ///
-    /// # Errors
-    /// Fails if 200 random attempts find no such range.
     pub fn reserve_range(len: u16) -> anyhow::Result<Vec<Self>> {
         for _ in 0..200 {
             let first = rand::random_range(RANGE.start..RANGE.end - len);

@@ -21,9 +21,6 @@ use tokio::time::{Instant, sleep};
 const LINE_TIMEOUT: Duration = wait::SOON.saturating_mul(4);
 
 /// Runs a script and returns its output.
-///
-/// # Errors
-/// Fails at the first line that fails.
 pub async fn run_script(cluster: &mut Cluster, name: &str) -> anyhow::Result<String> {
     let script = script(name)?;
     let mut printed = String::new();
@@ -51,9 +48,6 @@ pub async fn run_script(cluster: &mut Cluster, name: &str) -> anyhow::Result<Str
 }
 
 /// Returns the unmodified text of a script.
-///
-/// # Errors
-/// Fails if the script does not exist.
 pub fn script(name: &str) -> anyhow::Result<String> {
     Ok(std::fs::read_to_string(
         repo::root().join(format!("tests/procedures/{name}.sh")),
@@ -98,9 +92,6 @@ pub fn arguments<'a, const LINES: usize>(
 }
 
 /// Runs one line on a node's host.
-///
-/// # Errors
-/// Fails if the command times out, or the node does not carry out a `systemctl` request.
 pub async fn run_line(
     cluster: &mut Cluster,
     index: usize,

@@ -23,18 +23,12 @@ pub struct Process {
 
 impl Process {
     /// Starts the `labkeeper` binary and appends its output to `log`.
-    ///
-    /// # Errors
-    /// Fails if the program or the log file cannot be opened.
     pub fn labkeeper(name: &str, args: &[&str], log: &Path) -> anyhow::Result<Self> {
         Self::start(name, &program()?, args, log)
     }
 
     /// Starts a program with additional environment variables, under a command prefix such as
     /// `nsenter --net=...`.
-    ///
-    /// # Errors
-    /// Fails if the log file cannot be opened.
     pub fn start_with_prefix(
         name: &str,
         command_prefix: &[String],
@@ -54,9 +48,6 @@ impl Process {
     }
 
     /// Starts any program and appends its output to `log`.
-    ///
-    /// # Errors
-    /// Fails if the program or the log file cannot be opened.
     pub fn start(name: &str, program: &Path, args: &[&str], log: &Path) -> anyhow::Result<Self> {
         let program = program.display().to_string();
         let argv: Vec<&str> = [program.as_str()]
@@ -99,9 +90,6 @@ impl Process {
     }
 
     /// Kills the process with SIGKILL, so no handler runs, and waits until it has exited.
-    ///
-    /// # Errors
-    /// Fails if the process cannot be killed.
     pub fn kill9(&mut self) -> anyhow::Result<()> {
         self.child.kill()?;
         self.child.wait()?;
@@ -109,9 +97,6 @@ impl Process {
     }
 
     /// Sends a signal to the process.
-    ///
-    /// # Errors
-    /// Fails if the process has exited.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let pid = i32::try_from(self.child.id())
             .ok()
@@ -122,9 +107,6 @@ impl Process {
 
     /// Suspends the process with SIGSTOP, and waits until all its threads have stopped. They can
     /// still run after the signal is sent.
-    ///
-    /// # Errors
-    /// Fails if the process has exited or does not stop in time.
     pub fn freeze(&self) -> anyhow::Result<()> {
         self.signal(Signal::STOP)?;
         let started = Instant::now();
@@ -153,17 +135,11 @@ impl Process {
     }
 
     /// Returns the exit status if the process has exited.
-    ///
-    /// # Errors
-    /// Fails if the status cannot be queried.
     pub fn exit_status(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }
 
     /// Waits until the process exits by itself.
-    ///
-    /// # Errors
-    /// Fails if it is still running after `deadline`.
     pub async fn wait_for_exit(&mut self, deadline: Duration) -> anyhow::Result<ExitStatus> {
         let condition = format!("{} to exit", self.name);
         let child = std::cell::RefCell::new(&mut self.child);
@@ -174,9 +150,6 @@ impl Process {
     }
 
     /// Checks that the process is still running.
-    ///
-    /// # Errors
-    /// Fails with the exit status and the tail of the log if it has exited.
     pub fn ensure_running(&mut self) -> anyhow::Result<()> {
         if let Some(status) = self.exit_status()? {
             bail!("{} exited with {status}\n{}", self.name, self.log_tail(30));
@@ -207,9 +180,6 @@ impl Process {
     }
 
     /// Checks that the process has not panicked. No input and no fault may cause a panic.
-    ///
-    /// # Errors
-    /// Fails if the log contains a panic.
     pub fn ensure_no_panic(&self) -> anyhow::Result<()> {
         ensure!(
             !self.log().contains("panicked at"),
@@ -230,9 +200,6 @@ impl Drop for Process {
 }
 
 /// Returns the path of the binary under test: `LABKEEPER_BIN`, or else the output of `make build`.
-///
-/// # Errors
-/// Fails if the binary is missing or older than its sources.
 pub fn program() -> anyhow::Result<PathBuf> {
     if let Some(path) = std::env::var_os("LABKEEPER_BIN") {
         return Ok(path.into());

@@ -188,9 +188,6 @@ impl StoredSite {
     }
 
     /// Unpacks the site and starts its devices in their last state. Does not start the nodes.
-    ///
-    /// # Errors
-    /// Fails if an archive cannot be unpacked or the devices do not start.
     pub async fn unpack(self) -> anyhow::Result<(PrivateLoopback, Cluster)> {
         let dir = TempDir::with_prefix("labkeeper-released-")?;
         let loopback = PrivateLoopback::enter(dir.path()).await?;
@@ -248,9 +245,6 @@ impl StoredSite {
     }
 
     /// Unpacks the site and starts this build on it.
-    ///
-    /// # Errors
-    /// Fails if a node cannot open its data directory.
     pub async fn reopen(self) -> anyhow::Result<(PrivateLoopback, Cluster)> {
         let (loopback, mut cluster) = self.unpack().await?;
         cluster.nodes.iter_mut().try_for_each(Node::launch)?;
@@ -262,9 +256,6 @@ impl StoredSite {
 }
 
 /// Returns a command line for a stored site. It uses the same skewed clock as the nodes.
-///
-/// # Errors
-/// Fails if the binary has not been built, or the first node has no skewable clock.
 pub fn command_line(cluster: &mut Cluster) -> anyhow::Result<Program> {
     let environment = vec![cluster.nodes[0].clock()?.env_var()];
     Ok(Program {
@@ -279,9 +270,6 @@ pub fn program() -> Option<PathBuf> {
 }
 
 /// Starts this build on the site of 0.1.0.
-///
-/// # Errors
-/// Fails if a node cannot open its data directory.
 pub async fn reopen() -> anyhow::Result<(PrivateLoopback, Cluster)> {
     SITE_0_1.reopen().await
 }

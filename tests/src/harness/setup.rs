@@ -162,9 +162,6 @@ impl Setup {
     }
 
     /// Starts the plant and the nodes without initializing a site.
-    ///
-    /// # Errors
-    /// Fails if a process exits or the network cannot be set up.
     pub async fn uninitialised(self) -> anyhow::Result<Cluster> {
         let Self {
             nodes: count,
@@ -243,9 +240,6 @@ impl Setup {
 
     /// Starts the plant and the nodes, initializes the site, and waits until every segment has an
     /// owner.
-    ///
-    /// # Errors
-    /// Fails if a process exits or the cluster does not settle.
     pub async fn start(self) -> anyhow::Result<Cluster> {
         let auth = self.auth;
         let mut cluster = self.uninitialised().await?;

@@ -5,9 +5,6 @@ use anyhow::Context as _;
 use labkeeper_proto::v1;
 
 /// Applies `change` to the active site configuration.
-///
-/// # Errors
-/// Fails if the site has no configuration or rejects the changed one.
 pub async fn reconfigure(
     client: &Client,
     change: impl FnOnce(&mut v1::Site) -> anyhow::Result<()>,
@@ -31,9 +28,6 @@ pub async fn reconfigure(
 }
 
 /// Returns the configuration of a tag, for modification.
-///
-/// # Errors
-/// Fails if there is no such tag.
 pub fn tag<'a>(site: &'a mut v1::Site, device: &str, tag: &str) -> anyhow::Result<&'a mut v1::Tag> {
     let device = site
         .devices

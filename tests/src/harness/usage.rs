@@ -7,9 +7,6 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_millis(10);
 
 /// Returns the resident memory of a process, in bytes.
-///
-/// # Errors
-/// Fails if there is no such process.
 pub fn resident_bytes(process: u32) -> anyhow::Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{process}/status"))?;
     let line = status
@@ -20,9 +17,6 @@ pub fn resident_bytes(process: u32) -> anyhow::Result<u64> {
 }
 
 /// Returns the CPU time that a process has used, user and system combined.
-///
-/// # Errors
-/// Fails if there is no such process.
 pub fn cpu_time(process: u32) -> anyhow::Result<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
     // The name is in parentheses and may contain any character. The third field follows it. The

@@ -33,9 +33,6 @@ where
 }
 
 /// Like [`until`], but always polls at the shortest interval. Use it to measure the wait.
-///
-/// # Errors
-/// Same as [`until`].
 pub fn precisely_until<T, F>(
     condition: &str,
     deadline: Duration,

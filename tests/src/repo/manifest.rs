@@ -23,17 +23,11 @@ pub struct Manifest {
 }
 
 /// Returns the workspace's root Cargo.toml.
-///
-/// # Errors
-/// Fails if it cannot be read.
 pub fn workspace() -> anyhow::Result<toml::Table> {
     read("Cargo.toml")
 }
 
 /// Returns every crate of the workspace.
-///
-/// # Errors
-/// Fails if a Cargo.toml is missing or has no package name.
 pub fn crates() -> anyhow::Result<Vec<Manifest>> {
     let members = workspace()?["workspace"]["members"]
         .as_array()

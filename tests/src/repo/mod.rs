@@ -41,9 +41,6 @@ pub fn root() -> PathBuf {
 
 /// Returns every hand-written text file, ordered by path. Skips files that are not UTF-8, such as
 /// images and golden bytes.
-///
-/// # Errors
-/// Fails if a directory or a file cannot be read.
 pub fn files() -> anyhow::Result<Vec<File>> {
     let root = root();
     let mut found = Vec::new();
@@ -60,9 +57,6 @@ pub fn files() -> anyhow::Result<Vec<File>> {
 }
 
 /// Returns those [`files`] whose name ends in one of `suffixes`.
-///
-/// # Errors
-/// Same as [`files`].
 pub fn files_ending(suffixes: &[&str]) -> anyhow::Result<Vec<File>> {
     Ok(files()?
         .into_iter()

@@ -33,9 +33,6 @@ pub struct Certificate {
 
 impl Certificate {
     /// Generates a new certificate.
-    ///
-    /// # Errors
-    /// Fails if no random numbers are available.
     pub fn new() -> anyhow::Result<Self> {
         let self_signed = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()])?;
         let key = PrivatePkcs8KeyDer::from(self_signed.signing_key.serialize_der());

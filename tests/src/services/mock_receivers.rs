@@ -100,18 +100,12 @@ impl Inbox {
 impl MockReceivers {
     /// Starts both servers on ephemeral ports. The mail server requires no TLS and no
     /// authentication.
-    ///
-    /// # Errors
-    /// Fails if there is no free port.
     pub async fn start() -> anyhow::Result<Self> {
         Self::start_with_security(SmtpSecurity::none()).await
     }
 
     /// Like [`MockReceivers::start`], with these TLS and authentication settings for the mail
     /// server.
-    ///
-    /// # Errors
-    /// Fails if there is no free port.
     pub async fn start_with_security(security: SmtpSecurity) -> anyhow::Result<Self> {
         let (mode, mode_receiver) = watch::channel(ReceiverMode::Accept);
         let inbox = Inbox {

@@ -25,18 +25,12 @@ pub struct Mosquitto {
 
 impl Mosquitto {
     /// Starts a broker.
-    ///
-    /// # Errors
-    /// Fails if Mosquitto is not installed or does not start.
     pub async fn start() -> anyhow::Result<Self> {
         Self::start_at(Port::reserve()?, &[]).await
     }
 
     /// Starts a broker at `port`. The broker and its clients run under `command_prefix`, which can
     /// enter a network namespace.
-    ///
-    /// # Errors
-    /// Fails if Mosquitto is not installed or does not start.
     pub async fn start_at(port: Port, command_prefix: &[String]) -> anyhow::Result<Self> {
         let mut broker = Self {
             folder: TempDir::with_prefix("labkeeper-mosquitto-")?,
@@ -70,9 +64,6 @@ impl Mosquitto {
     }
 
     /// Starts or restarts the broker, with no retained messages.
-    ///
-    /// # Errors
-    /// Fails if the broker does not respond.
     pub async fn launch(&mut self) -> anyhow::Result<()> {
         let args = [
             "-c",
@@ -94,9 +85,6 @@ impl Mosquitto {
     }
 
     /// Kills the broker with SIGKILL, to simulate a host crash.
-    ///
-    /// # Errors
-    /// Fails if it is not running.
     pub fn kill9(&mut self) -> anyhow::Result<()> {
         self.process
             .take()
@@ -146,9 +134,6 @@ impl Mosquitto {
     }
 
     /// Publishes a retained message.
-    ///
-    /// # Errors
-    /// Fails if the broker does not accept it.
     pub async fn retain(&self, topic: &str, payload: &str) -> anyhow::Result<()> {
         self.client(
             "mosquitto_pub",
@@ -159,9 +144,6 @@ impl Mosquitto {
     }
 
     /// Returns the retained message of `topic`, or an empty string if there is none.
-    ///
-    /// # Errors
-    /// Fails if the broker does not respond.
     pub async fn retained(&self, topic: &str) -> anyhow::Result<String> {
         let first = self
             .client("mosquitto_sub", &["-t", topic, "-t", "ready", "-C", "1"])
@@ -175,9 +157,6 @@ impl Mosquitto {
 
     /// Starts a subscriber and waits until it has subscribed. Its log has the line `ready`, then
     /// one line per message.
-    ///
-    /// # Errors
-    /// Fails if the broker does not respond.
     pub async fn subscribe(&self, topic: &str) -> anyhow::Result<Process> {
         let login = self.client_args();
         let log = self.folder.path().join(topic.replace('/', "-"));

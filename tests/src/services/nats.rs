@@ -26,9 +26,6 @@ pub struct Nats {
 
 impl Nats {
     /// Starts a server. `settings` are additional lines for its configuration file.
-    ///
-    /// # Errors
-    /// Fails if NATS is not installed or does not start.
     pub async fn start(settings: &str) -> anyhow::Result<Self> {
         let mut server = Self::prepare(settings, false)?;
         server.launch().await?;
@@ -36,9 +33,6 @@ impl Nats {
     }
 
     /// Starts a server with JetStream and TLS, using a new self-signed certificate.
-    ///
-    /// # Errors
-    /// Same as [`Self::start`].
     pub async fn start_encrypted() -> anyhow::Result<Self> {
         let mut server = Self::prepare(
             &format!(
@@ -80,9 +74,6 @@ impl Nats {
     }
 
     /// Starts or restarts the server.
-    ///
-    /// # Errors
-    /// Fails if the server does not respond.
     pub async fn launch(&mut self) -> anyhow::Result<()> {
         let folder = self.folder.path().display().to_string();
         // The server resolves the paths in its configuration relative to its working directory.
@@ -101,9 +92,6 @@ impl Nats {
     }
 
     /// Kills the server with SIGKILL, to simulate a host crash.
-    ///
-    /// # Errors
-    /// Fails if it is not running.
     pub fn kill9(&mut self) -> anyhow::Result<()> {
         self.process
             .take()
@@ -131,9 +119,6 @@ impl Nats {
     }
 
     /// Connects an independent JetStream client.
-    ///
-    /// # Errors
-    /// Fails if the server does not respond.
     pub async fn client(&self) -> anyhow::Result<Context> {
         let mut options = async_nats::ConnectOptions::with_user_and_password(
             USER.to_owned(),
@@ -147,9 +132,6 @@ impl Nats {
 
     /// Returns the subject and payload of every message in `stream` that matches `subject`, in
     /// order.
-    ///
-    /// # Errors
-    /// Fails if the server does not respond or the stream does not exist.
     pub async fn messages(
         &self,
         stream: &str,

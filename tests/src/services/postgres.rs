@@ -28,9 +28,6 @@ pub struct Postgres {
 
 impl Postgres {
     /// Creates a database and starts the server.
-    ///
-    /// # Errors
-    /// Fails if PostgreSQL is not installed or does not start.
     pub async fn start() -> anyhow::Result<Self> {
         let folder = TempDir::with_prefix("labkeeper-postgres-")?;
         let mut server = Self {
@@ -66,9 +63,6 @@ impl Postgres {
     }
 
     /// Starts or restarts the server.
-    ///
-    /// # Errors
-    /// Fails if the server does not respond.
     pub async fn launch(&mut self) -> anyhow::Result<()> {
         let argv = server_command(&program("postgres")?);
         let data = self.data_dir();
@@ -101,9 +95,6 @@ impl Postgres {
 
     /// Turns on TLS with a self-signed certificate for 127.0.0.1, and returns the certificate's
     /// path.
-    ///
-    /// # Errors
-    /// Fails if the files cannot be written, or if the server does not respond.
     pub fn enable_tls(&self) -> anyhow::Result<PathBuf> {
         let self_signed = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()])?;
         let data = PathBuf::from(self.data_dir());
@@ -123,9 +114,6 @@ impl Postgres {
     }
 
     /// Kills the server with SIGKILL, to simulate a host crash.
-    ///
-    /// # Errors
-    /// Fails if it is not running.
     pub fn kill9(&mut self) -> anyhow::Result<()> {
         self.process
             .take()
@@ -139,9 +127,6 @@ impl Postgres {
     }
 
     /// Runs a query and returns its rows, with fields separated by `|`.
-    ///
-    /// # Errors
-    /// Fails with the server's error message.
     pub fn query(&self, sql: &str) -> anyhow::Result<Vec<String>> {
         self.query_in(DATABASE, sql)
     }

@@ -35,17 +35,11 @@ pub struct RegisterLayout {
 
 impl Pymodbus {
     /// Starts a TCP server and waits until it listens.
-    ///
-    /// # Errors
-    /// Fails if `make setup` has not been run or the server does not start.
     pub async fn start(address: SocketAddr) -> anyhow::Result<Self> {
         Ok(Self::start_at(&address.port().to_string()).await?.0)
     }
 
     /// Starts an RTU server. Also returns the path of the serial port that a client connects to.
-    ///
-    /// # Errors
-    /// Same as [`Pymodbus::start`].
     pub async fn start_serial() -> anyhow::Result<(Self, String)> {
         Self::start_at("rtu").await
     }
@@ -88,17 +82,11 @@ impl Pymodbus {
     }
 
     /// Stores a value in the device.
-    ///
-    /// # Errors
-    /// Fails if the server has exited.
     pub async fn write(&mut self, layout: &RegisterLayout, value: &Value) -> anyhow::Result<()> {
         self.request("write", layout, value).await.map(|_| ())
     }
 
     /// Returns a value that is stored in the device.
-    ///
-    /// # Errors
-    /// Fails if the server has exited.
     pub async fn read(&mut self, layout: &RegisterLayout) -> anyhow::Result<Value> {
         Ok(self.request("read", layout, &Value::Null).await?["value"].take())
     }

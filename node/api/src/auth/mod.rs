@@ -409,9 +409,6 @@ impl Authenticator {
 
     /// Waits until this node has applied everything that was committed before the call. Concurrent
     /// callers share one read barrier.
-    ///
-    /// # Errors
-    /// Fails if no leader responds.
     pub(crate) async fn catch_up(&self) -> Result<(), ApiError> {
         let called_at = Instant::now();
         let until = called_at + COMMIT_TIMEOUT;
@@ -442,9 +439,6 @@ impl Authenticator {
 
     /// Attaches the caller's identity to a command and authorizes it against this node's replica.
     /// The state machine authorizes it again at commit.
-    ///
-    /// # Errors
-    /// Fails if the caller lacks the permission.
     pub(crate) async fn authorize_command(
         &self,
         command: LogCommand,
@@ -547,9 +541,6 @@ impl Authenticator {
 
 impl AuthorizedCall {
     /// Authenticates and authorizes the caller again, against the current state.
-    ///
-    /// # Errors
-    /// Fails if the call would now be denied.
     pub fn reauthorize(&self) -> Result<Caller, ApiError> {
         self.auth
             .authenticate_and_authorize(&self.credentials, &self.policy)

@@ -174,9 +174,6 @@ impl History {
     }
 
     /// Stores the rows of one segment.
-    ///
-    /// # Errors
-    /// Fails if the disk cannot be written.
     async fn store(
         &self,
         ComparedBatch {

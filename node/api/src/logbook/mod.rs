@@ -128,9 +128,6 @@ pub async fn edit(
 }
 
 /// Deletes old notes.
-///
-/// # Errors
-/// Fails if no quorum commits the change in time.
 pub async fn prune(
     cluster: &Proposals,
     request: v1::PruneLogbookRequest,

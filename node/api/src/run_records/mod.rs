@@ -119,9 +119,6 @@ async fn commit(
 }
 
 /// Starts or queues a run.
-///
-/// # Errors
-/// Fails if the request is malformed or refused, or if no quorum commits it in time.
 pub async fn start(
     cluster: &Proposals,
     mut request: v1::StartRunRequest,
@@ -151,9 +148,6 @@ pub async fn start(
 }
 
 /// Stops or cancels a run.
-///
-/// # Errors
-/// See [`start`].
 pub async fn stop(
     cluster: &Proposals,
     request: v1::StopRunRequest,
@@ -164,9 +158,6 @@ pub async fn stop(
 }
 
 /// Changes a record.
-///
-/// # Errors
-/// See [`start`].
 pub async fn edit(
     cluster: &Proposals,
     mut request: v1::EditRunRequest,
@@ -183,9 +174,6 @@ pub async fn edit(
 }
 
 /// Pauses or resumes a queue.
-///
-/// # Errors
-/// See [`start`].
 pub async fn set_paused(
     cluster: &Proposals,
     request: v1::SetQueuePausedRequest,
@@ -199,9 +187,6 @@ pub async fn set_paused(
 }
 
 /// Stores a report on a run in progress.
-///
-/// # Errors
-/// See [`start`].
 pub async fn report(
     cluster: &Proposals,
     request: v1::ReportRunRequest,
@@ -212,9 +197,6 @@ pub async fn report(
 }
 
 /// Deletes finished runs.
-///
-/// # Errors
-/// See [`start`].
 pub async fn delete(
     cluster: &Proposals,
     request: v1::DeleteRunsRequest,

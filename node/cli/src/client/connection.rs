@@ -86,9 +86,6 @@ pub(crate) async fn open(
 
 /// Returns the certificate authority that signed a node's certificate, or `None` if the node does
 /// not support TLS. Sends only the handshake.
-///
-/// # Errors
-/// Fails if the node is unreachable.
 pub(crate) async fn fetch_ca(endpoint: &str) -> Result<Option<Ca>, Failure> {
     with_timeout(endpoint, CONNECT_TIMEOUT, async {
         fetch_unverified_ca(endpoint)

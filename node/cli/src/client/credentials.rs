@@ -67,26 +67,17 @@ pub(crate) fn sites() -> Result<Vec<SiteCredentials>, CliError> {
 }
 
 /// Saves a site's credentials, replacing any earlier entry for it. Returns the path of the file.
-///
-/// # Errors
-/// As [`update`].
 pub(crate) fn save(site: SiteCredentials) -> Result<PathBuf, CliError> {
     update(|sites| upsert(sites, site))
 }
 
 /// Checks that the file is writable. Call this before creating a token that would otherwise be
 /// lost.
-///
-/// # Errors
-/// As [`update`].
 pub(crate) fn check_writable() -> Result<(), CliError> {
     update(|_| ()).map(drop)
 }
 
 /// Edits the file atomically and returns its path.
-///
-/// # Errors
-/// Fails if the file cannot be read or written.
 pub(crate) fn update(edit: impl FnOnce(&mut Vec<SiteCredentials>)) -> Result<PathBuf, CliError> {
     let path = path().ok_or_else(|| {
         credentials_error(

@@ -156,9 +156,6 @@ pub(super) struct Client {
 
 impl Client {
     /// Creates a client from `--endpoint` and `--timeout`.
-    ///
-    /// # Errors
-    /// As [`Client::with_endpoints`].
     pub(super) fn new(args: &ClientArgs) -> Result<Self, CliError> {
         Self::with_endpoints(args.endpoint.clone(), args.timeout)
     }
@@ -239,9 +236,6 @@ impl Client {
     }
 
     /// As [`Client::call`], but retries until `deadline` instead of for the client's timeout.
-    ///
-    /// # Errors
-    /// As [`Client::call`].
     pub(super) fn call_until<'a, T: 'a>(
         &'a self,
         deadline: Instant,
@@ -358,9 +352,6 @@ impl Client {
 }
 
 /// Checks with the standard gRPC health service whether a node can accept commands.
-///
-/// # Errors
-/// Fails if the node does not respond.
 pub(super) async fn is_ready(channel: Channel) -> Result<bool, Status> {
     let response = HealthClient::new(channel)
         .check(HealthCheckRequest {

@@ -40,9 +40,6 @@ impl std::fmt::Debug for Trust {
 
 impl Trust {
     /// Loads the settings from the environment and `credentials.toml`.
-    ///
-    /// # Errors
-    /// Fails if a configured file is missing or invalid.
     pub(crate) fn load() -> Result<Self, CliError> {
         if cfg!(test) {
             // Unit tests must not use the developer's own logins.

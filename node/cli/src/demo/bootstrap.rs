@@ -36,9 +36,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Waits for the processes, forms the cluster, and applies the site configuration. Returns a client
 /// if the site is new.
-///
-/// # Errors
-/// Fails if a process exits or does not start, or if the cluster rejects a request.
 pub(super) async fn form_cluster(lab: &mut Lab) -> Result<Option<Client>, CliError> {
     let planned = lab.plan.nodes();
     let control = lab.plan.control();

@@ -68,9 +68,6 @@ impl Process {
 
     /// Starts the process if it is not running, or thaws it if it is frozen. Must be called on a
     /// thread that lives as long as the program.
-    ///
-    /// # Errors
-    /// Fails if the log file cannot be opened or the binary cannot be executed.
     pub(super) fn start(&mut self) -> Result<(), CliError> {
         if self.is_running() {
             self.thaw();

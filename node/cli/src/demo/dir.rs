@@ -75,9 +75,6 @@ impl DemoDir {
     }
 
     /// Creates the directory and writes all files of a new demo.
-    ///
-    /// # Errors
-    /// Fails if a file cannot be written.
     pub(super) fn create(&self, plan: Plan) -> Result<(), CliError> {
         let write = |name: &str, text: &str| {
             std::fs::write(self.file(name), text).map_err(|error| self.io_error(&error))

@@ -33,9 +33,6 @@ struct ApiState {
 }
 
 /// Serves the API until the program exits. Returns the receiver of the requests.
-///
-/// # Errors
-/// Fails if the port is in use.
 pub(super) async fn listen(
     address: &str,
     origins: Vec<String>,

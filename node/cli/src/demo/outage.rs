@@ -65,9 +65,6 @@ pub(super) struct OutageProbe {
 
 impl OutageProbe {
     /// Chooses the command to send after `leader` is killed.
-    ///
-    /// # Errors
-    /// Fails if no node responds or the site has no suitable tag.
     pub(super) async fn prepare(endpoints: Vec<String>, leader: &str) -> Result<Self, CliError> {
         let client = Client::with_endpoints(endpoints, PROBE_TIMEOUT)?;
         let get_all_tags = async |channel, _| {
@@ -89,9 +86,6 @@ impl OutageProbe {
 
     /// Sends the command, and measures the time until it is committed and until it is written.
     /// `killed_at` is the time of the kill.
-    ///
-    /// # Errors
-    /// Fails if the command is rejected or times out.
     pub(super) async fn measure(self, killed_at: Instant) -> Result<Outage, CliError> {
         let deadline_unix_ms = clock::now().saturating_add(PROBE_TIMEOUT).as_millis();
         let wait_for = async |level: WaitLevel| {

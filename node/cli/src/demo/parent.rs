@@ -21,9 +21,6 @@ pub(crate) fn child_arguments() -> [String; 2] {
 }
 
 /// Sets the parent-death signal if `--end-with` was given.
-///
-/// # Errors
-/// Fails if the parent has already exited or the system call fails.
 pub(crate) fn exit_with_parent(args: &ParentArgs) -> Result<(), CliError> {
     let Some(parent) = args.end_with else {
         return Ok(());

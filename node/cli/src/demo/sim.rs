@@ -39,9 +39,6 @@ pub(crate) struct SimArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the site file is invalid or a port is unavailable.
 pub(crate) async fn run(args: SimArgs) -> Result<(), CliError> {
     parent::exit_with_parent(&args.parent)?;
     labkeeper_host::init_logging();

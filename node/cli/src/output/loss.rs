@@ -16,9 +16,6 @@ pub(crate) struct LossArgs {
 
 impl LossArgs {
     /// Decides about the losses that the command line has found itself.
-    ///
-    /// # Errors
-    /// Fails if there is a loss that was not accepted.
     pub(crate) fn check(&self, losses: &[Loss]) -> Result<(), CliError> {
         let lost = loss::check(losses, self.accept_loss)
             .map_err(|refusal| CliError::failed(refusal.code, refusal.message))?;

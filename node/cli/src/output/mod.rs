@@ -26,26 +26,17 @@ pub(super) struct Output {
 
 impl Output {
     /// Prints one line. A line break in the text is escaped.
-    ///
-    /// # Errors
-    /// Fails if the pipe is closed or the disk is full.
     pub(super) fn line(&self, text: impl AsRef<str>) -> Result<(), CliError> {
         self.write(&format!("{}\n", printable(text.as_ref())))
     }
 
     /// Prints a text that has several lines.
-    ///
-    /// # Errors
-    /// As [`Output::line`].
     pub(super) fn lines(&self, text: impl AsRef<str>) -> Result<(), CliError> {
         self.write(&format!("{}\n", printable_lines(text.as_ref())))
     }
 
     /// Prints the contents of a file, such as CSV, without adding a newline. Only a terminal gets
     /// its control characters escaped.
-    ///
-    /// # Errors
-    /// As [`Output::line`].
     pub(super) fn text(&self, text: &str) -> Result<(), CliError> {
         if std::io::stdout().is_terminal() {
             self.write(&printable_lines(text))
@@ -66,9 +57,6 @@ impl Output {
 
     /// Prints a value as JSON: indented for a single document, or on one line for an item of a
     /// stream.
-    ///
-    /// # Errors
-    /// As [`Output::line`].
     pub(super) fn json(&self, value: &impl Serialize, layout: JsonLayout) -> Result<(), CliError> {
         let text = match layout {
             JsonLayout::Document => serde_json::to_string_pretty(value),
@@ -79,9 +67,6 @@ impl Output {
     }
 
     /// Prints rows in aligned columns. The first row is the header.
-    ///
-    /// # Errors
-    /// As [`Output::line`].
     pub(super) fn table(&self, rows: &[Vec<String>]) -> Result<(), CliError> {
         columns(rows).iter().try_for_each(|row| self.line(row))
     }

@@ -17,9 +17,6 @@ pub(crate) fn can_prompt() -> bool {
 }
 
 /// Asks a yes/no question. The default is no.
-///
-/// # Errors
-/// Fails if the terminal cannot be read.
 pub(crate) fn ask_yes_no(question: &str) -> Result<bool, CliError> {
     Ok(["y", "yes"].contains(
         &ask_line(&format!("{question} [y/N]"))?
@@ -29,9 +26,6 @@ pub(crate) fn ask_yes_no(question: &str) -> Result<bool, CliError> {
 }
 
 /// Asks a question and returns the trimmed input.
-///
-/// # Errors
-/// Fails if the terminal cannot be read.
 pub(crate) fn ask_line(question: &str) -> Result<String, CliError> {
     let typed = prompt_and_read(&format!("{question} "))
         .map_err(|error| CliError::internal(format!("cannot read the terminal: {error}")))?;

@@ -151,9 +151,6 @@ pub(crate) fn bad_response(error: &dyn std::fmt::Display) -> CliError {
 
 impl Reading {
     /// Stores a new sample and returns whether it differs from the previous one.
-    ///
-    /// # Errors
-    /// Fails if this version cannot interpret the sample.
     pub(crate) fn update(&mut self, wire: Option<v1::Sample>) -> Result<bool, CliError> {
         let before = std::mem::replace(&mut self.sample, sample(wire)?);
         Ok(before != self.sample)

@@ -12,26 +12,17 @@ const ROWS_DEFAULT: usize = 24;
 const COLUMNS_DEFAULT: usize = 80;
 
 /// Draws as many lines as fit, from the top of the screen, and clears the rest.
-///
-/// # Errors
-/// Fails if the terminal is closed.
 pub(crate) fn draw(output: Output, lines: &[String]) -> Result<(), CliError> {
     let (rows, columns) = size();
     output.write(&frame(lines, rows, columns))
 }
 
 /// Clears the screen and moves the cursor to the last row, where the user types.
-///
-/// # Errors
-/// Fails if the terminal is closed.
 pub(crate) fn clear(output: Output) -> Result<(), CliError> {
     output.write(&format!("\x1b[2J\x1b[{};1H", size().0))
 }
 
 /// As [`draw`], but does not touch the last row or the cursor, so the user can keep typing there.
-///
-/// # Errors
-/// Fails if the terminal is closed.
 pub(crate) fn draw_above_prompt(output: Output, lines: &[String]) -> Result<(), CliError> {
     let (rows, columns) = size();
     output.write(&frame_above_prompt(lines, rows, columns))

@@ -24,9 +24,6 @@ pub struct LabLimit {
 
 impl LabLimit {
     /// Parses the limits that a user has typed, such as `0 325`.
-    ///
-    /// # Errors
-    /// Returns a message for the user.
     pub fn parse(&self, answer: &str) -> Result<Limits, String> {
         let numbers: Vec<Option<f64>> = answer
             .split_whitespace()

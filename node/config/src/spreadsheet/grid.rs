@@ -47,9 +47,6 @@ impl<'t> Grid<'t> {
     }
 
     /// Like [`Grid::detect`], but searches `rows_max` rows for the header.
-    ///
-    /// # Errors
-    /// As [`Grid::detect`].
     pub(crate) fn detect_within(
         text: &'t str,
         rows_max: usize,

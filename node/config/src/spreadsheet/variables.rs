@@ -17,9 +17,6 @@ const SUFFIX_LEN_MAX: usize = 7;
 /// Adds tags to a device of a site file. Each tag comes with a suggested name, which is made valid
 /// and unique. The keys that name other tags hold suggested names. A tag is skipped if the device
 /// already has its variable.
-///
-/// # Errors
-/// Fails if the site file is invalid before or after the import.
 pub fn import_variables(
     (text, file): (&str, &str),
     device: &Name,

@@ -284,9 +284,6 @@ fn error_message(error: impl Display) -> String {
 }
 
 /// Serves a comparison request: lists the files of the days that differ.
-///
-/// # Errors
-/// Returns disk errors.
 pub async fn compare(
     recorder: Arc<Recorder>,
     request: v1::CompareHistoryRequest,
@@ -340,9 +337,6 @@ pub async fn compare(
 }
 
 /// Serves a request for one piece of a file.
-///
-/// # Errors
-/// Returns disk errors.
 pub async fn serve(
     recorder: Arc<Recorder>,
     request: v1::PullHistoryFileRequest,

@@ -214,9 +214,6 @@ pub fn positions_from_wire(wire: &[v1::HistoryPosition]) -> Positions {
 
 /// Serves a pull request with one piece of the requested records. Waits up to `LONG_POLL_TIMEOUT`
 /// if there are none yet.
-///
-/// # Errors
-/// Returns disk errors.
 pub async fn serve(
     recorder: Arc<Recorder>,
     request: v1::PullHistoryRequest,

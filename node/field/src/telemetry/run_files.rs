@@ -76,9 +76,6 @@ impl RunFiles {
     }
 
     /// Runs `work` on a thread that may block.
-    ///
-    /// # Errors
-    /// Fails if `work` fails, or if the store is not open.
     pub async fn with_store<T: Send + 'static>(
         &self,
         work: impl FnOnce(&RunStore) -> io::Result<T> + Send + 'static,
@@ -238,9 +235,6 @@ impl RunFiles {
     }
 
     /// Serves `CopyRunFile`.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be fetched or stored.
     pub async fn serve_copy(
         &self,
         request: v1::CopyRunFileRequest,

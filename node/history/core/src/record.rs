@@ -165,9 +165,6 @@ impl Record {
     }
 
     /// Decodes the record at the start of `bytes`. Returns it with its encoded length.
-    ///
-    /// # Errors
-    /// Returns [`RecordError`] if no complete and intact record starts there.
     pub fn read(bytes: &[u8]) -> Result<(Self, usize), RecordError> {
         let (header, rest) = bytes
             .split_first_chunk::<HEADER_BYTES>()

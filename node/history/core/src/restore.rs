@@ -40,9 +40,6 @@ pub struct Coverage {
 
 impl Coverage {
     /// Validates the coverage of a request. `latest_ms` is the latest time that a sample may have.
-    ///
-    /// # Errors
-    /// A description of the first problem.
     pub fn parse(wire: &v1::HistoryCoverage, latest_ms: i64) -> Result<Self, String> {
         let period = wire.from_unix_ms..wire.to_unix_ms;
         if period.is_empty() || period.start < 0 || day_of(period.start) != day_of(period.end - 1) {

@@ -53,9 +53,6 @@ impl Series {
     }
 
     /// Parses a series name.
-    ///
-    /// # Errors
-    /// Returns [`NameError`] if the tag path is invalid.
     pub fn parse(text: &str) -> Result<Self, NameError> {
         let (tag, is_setpoint) = split_setpoint_suffix(text);
         Ok(Self {

@@ -9,9 +9,6 @@ use std::io;
 
 impl HistoryFile {
     /// Returns the contents of the chunks that are marked in `selected`.
-    ///
-    /// # Errors
-    /// Same as [`HistoryFile::rows`].
     pub fn contents(&self, selected: &[bool]) -> io::Result<FileContents> {
         let spans = || {
             self.footer()

@@ -18,9 +18,6 @@ pub struct ExportWriter {
 
 impl ExportWriter {
     /// Starts an empty export of one segment and time range.
-    ///
-    /// # Errors
-    /// None in practice, because the file is written to memory.
     pub fn new(segment: &str, from_ms: i64, to_ms: i64) -> io::Result<Self> {
         let writer = FileWriter::new(segment, true).map_err(invalid_data)?;
         Ok(Self {
@@ -35,9 +32,6 @@ impl ExportWriter {
     }
 
     /// Adds the history of "device/tag", without the rows before `since_ms`.
-    ///
-    /// # Errors
-    /// Same as [`Self::new`].
     pub fn add(&mut self, tag: &str, result: QueryResult, since_ms: i64) -> io::Result<()> {
         // A loss without a tag applies to all tags of the segment, which `NotRecorded` does not.
         for gap in result
@@ -74,9 +68,6 @@ impl ExportWriter {
     }
 
     /// Returns the encoded file.
-    ///
-    /// # Errors
-    /// Same as [`Self::new`].
     pub fn finish(self) -> io::Result<Vec<u8>> {
         self.writer
             .finish(FileFooter::new(

@@ -84,17 +84,11 @@ impl HistoryFile {
     }
 
     /// Returns the embedded file of rollups over intervals of [`FINE_ROLLUP_MS`], if there is one.
-    ///
-    /// # Errors
-    /// Same as [`Self::open`].
     pub(crate) fn rollups(&self) -> io::Result<Option<&Self>> {
         self.embedded(self.footer.rollups, &self.rollups)
     }
 
     /// Returns the embedded file of row origins, if there is one.
-    ///
-    /// # Errors
-    /// Same as [`Self::open`].
     pub(crate) fn origins(&self) -> io::Result<Option<&Self>> {
         self.embedded(self.footer.origins, &self.origins)
     }
@@ -128,9 +122,6 @@ impl HistoryFile {
     }
 
     /// Reads the whole file to detect corruption.
-    ///
-    /// # Errors
-    /// Same as [`Self::rows`].
     pub fn verify(&self) -> io::Result<()> {
         if let Some((bytes, crc32)) = self.footer.data {
             let mut hasher = crc32fast::Hasher::new();
@@ -162,9 +153,6 @@ impl HistoryFile {
 
     /// Returns the periods in which a tag has neither a sample nor a gap for too long. A file of
     /// hourly rollups has none.
-    ///
-    /// # Errors
-    /// Same as [`Self::rows`].
     pub fn silences(&self) -> io::Result<Vec<Silence>> {
         let mut cursor = Cursor::new(self);
         let mut result = vec![];

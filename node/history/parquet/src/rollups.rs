@@ -47,9 +47,6 @@ pub fn build_hourly_rollups(segment: &str, file: &HistoryFile) -> io::Result<Vec
 }
 
 /// Encodes imported hourly rollups as a file. `footer` has one table and one chunk.
-///
-/// # Errors
-/// None in practice, because the file is written to memory.
 pub fn write_hourly_rollups(
     segment: &str,
     footer: FileFooter,

@@ -32,9 +32,6 @@ pub struct RunWriter(SerializedFileWriter<Vec<u8>>);
 
 impl RunWriter {
     /// Starts a file with the columns of `header`. `entries` are added to the footer.
-    ///
-    /// # Errors
-    /// None in practice, because the file is written to memory.
     pub fn new(header: &Table, entries: &[(&str, &str)]) -> io::Result<Self> {
         let mut footer: Vec<KeyValue> = entries
             .iter()
@@ -99,18 +96,12 @@ impl RunWriter {
     }
 
     /// Returns the last bytes of the file.
-    ///
-    /// # Errors
-    /// None in practice.
     pub fn finish(self) -> io::Result<Vec<u8>> {
         self.0.into_inner().map_err(invalid_data)
     }
 }
 
 /// Encodes a stored file of rows.
-///
-/// # Errors
-/// None in practice.
 pub fn write_run_rows(table: &Table, position: &str) -> io::Result<Vec<u8>> {
     let mut writer = RunWriter::new(table, &[(POSITION_KEY, position)])?;
     let mut file = writer.write(table)?;
@@ -129,9 +120,6 @@ pub struct RunReader {
 
 impl RunReader {
     /// Reads the footer.
-    ///
-    /// # Errors
-    /// Fails if the bytes are not a file of rows.
     pub fn open(bytes: Bytes) -> io::Result<Self> {
         let file = SerializedFileReader::new(bytes).map_err(invalid_data)?;
         let metadata = file.metadata().file_metadata();
@@ -163,9 +151,6 @@ impl RunReader {
 
     /// Decodes the columns that `wanted` has too. It decodes none of a file that has no such
     /// column.
-    ///
-    /// # Errors
-    /// Fails if the file is invalid.
     pub fn read(&self, wanted: &Table) -> io::Result<Table> {
         let mut columns = vec![];
         for (place, column) in self.header.columns().iter().enumerate() {

@@ -70,9 +70,6 @@ fn tags(reader: &HistoryFile) -> Peekable<Tags<'_>> {
 
 impl<'r> TagScanner<'r> {
     /// Returns the rows of "device/tag" for `from <= time < to`, and the row before that range.
-    ///
-    /// # Errors
-    /// Same as [`HistoryFile::rows`].
     pub fn read_tag(&mut self, tag: &str, from_ms: i64, to_ms: i64) -> io::Result<TagPart<'r>> {
         let lines = self.find(tag);
         let footer = self.reader.footer();

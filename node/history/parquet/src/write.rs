@@ -38,9 +38,6 @@ const PAGE_ROWS_MAX: usize = 16_384;
 const PAGE_ROWS_MIN: usize = 1_024;
 
 /// Encodes a finished chunk as a file.
-///
-/// # Errors
-/// None in practice, because the file is written to memory.
 pub fn write_chunk(segment: &str, chunk: &Chunk) -> io::Result<Vec<u8>> {
     let header = &chunk.table.header;
     let mut writer = FileWriter::new(segment, false).map_err(invalid_data)?;

@@ -19,9 +19,6 @@ use std::sync::Arc;
 impl Recorder {
     /// Copies the files that `dir` lacks, until `should_pause` returns true. Returns whether all
     /// files have a copy. Blocks.
-    ///
-    /// # Errors
-    /// Fails if a file cannot be read, is corrupt, or cannot be written. Finished copies are kept.
     pub fn copy_files(&self, dir: &Path, should_pause: impl Fn() -> bool) -> io::Result<bool> {
         for (tier, folder) in [(Tier::Samples, "samples"), (Tier::Hours, "hours")] {
             let Some(store) = self.store(tier) else {

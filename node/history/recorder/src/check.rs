@@ -71,9 +71,6 @@ impl Recorder {
     }
 
     /// Returns the days of which this node has samples, or has deleted them for its retention.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub fn stored_days(&self) -> io::Result<StoredDays> {
         let mut days = StoredDays::new();
         let mut add = |segment: &str, span: &ChunkSpan| {
@@ -111,9 +108,6 @@ impl Recorder {
 
     /// Verifies a file. Returns `false` if it is corrupt. The file is then quarantined, and another
     /// node's copy is fetched.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub fn verify_file(&self, tier: Tier, name: &FileName) -> io::Result<bool> {
         let Some(store) = self.store(tier) else {
             return Ok(true);

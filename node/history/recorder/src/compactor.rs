@@ -46,9 +46,6 @@ pub(crate) struct Compactor {
 impl Compactor {
     /// Opens the directories of samples and hourly rollups, and makes their files available to
     /// queries.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub(crate) fn open(
         recorder: Arc<Recorder>,
         [samples, hours]: [Box<dyn Folder>; 2],

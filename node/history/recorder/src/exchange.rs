@@ -14,9 +14,6 @@ use std::sync::atomic::Ordering;
 
 impl Recorder {
     /// Returns the files of a tier for a range of days, with their chunks.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub fn stored_files(&self, tier: Tier, days: Range<i64>) -> io::Result<Vec<StoredFile>> {
         let Some(store) = self.store(tier) else {
             return Ok(vec![]);
@@ -93,9 +90,6 @@ impl Recorder {
     }
 
     /// Returns whether another node's file has records that this node lacks.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub fn needs_file(&self, tier: Tier, file: &StoredFile) -> io::Result<bool> {
         let FileName { segment, day, .. } = &file.name;
         let mut local = ChunkEnds::new();
@@ -122,9 +116,6 @@ impl Recorder {
 
     /// Reads up to `bytes_max` bytes of a file at `offset`. Returns `None` if the file has been
     /// removed.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub fn read_file_range(
         &self,
         tier: Tier,

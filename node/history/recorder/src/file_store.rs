@@ -61,9 +61,6 @@ pub(crate) struct FileStore {
 
 impl FileStore {
     /// Lists the existing files and removes leftover temporary files.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub(crate) fn open(
         tier: Tier,
         folder: Box<dyn Folder>,
@@ -168,9 +165,6 @@ impl FileStore {
 
     /// Opens a file. Returns `None` if it has been merged into another file, has expired, or is
     /// corrupt.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub(crate) fn read(&self, name: &FileName) -> io::Result<Option<Arc<HistoryFile>>> {
         {
             let mut open = self.open.lock();
@@ -209,9 +203,6 @@ impl FileStore {
     }
 
     /// Returns the chunks of a file, or `None` if the file has been removed.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub(crate) fn spans(&self, name: &FileName) -> io::Result<Option<Arc<Vec<ChunkSpan>>>> {
         if let Some(spans) = self.spans.lock().get(name) {
             return Ok(Some(spans.clone()));
@@ -232,9 +223,6 @@ impl FileStore {
 
     /// Reads up to `bytes_max` bytes of a file at `offset`. Returns `None` if the file has been
     /// removed.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub(crate) fn read_range(
         &self,
         name: &FileName,
@@ -274,9 +262,6 @@ impl FileStore {
     }
 
     /// Returns whether a file was quarantined.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub(crate) fn is_quarantined(&self, name: &FileName) -> io::Result<bool> {
         Ok(self
             .folder
@@ -345,9 +330,6 @@ impl FileStore {
     }
 
     /// Deletes files.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub(crate) fn delete(&self, names: &[FileName]) -> io::Result<()> {
         {
             let mut files = self.files.write();
@@ -374,9 +356,6 @@ impl FileStore {
 
     /// Deletes the files of a day whose chunks are all in other files. Returns the chunks of the
     /// remaining files.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub(crate) fn remove_redundant(&self, segment: &str, day: i64) -> io::Result<Vec<ChunkSpan>> {
         let mut files = vec![];
         // Copy the names first, because reading a corrupt file changes the file list.

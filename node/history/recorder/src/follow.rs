@@ -75,17 +75,11 @@ pub struct SeriesInfo<'t> {
 impl Recorder {
     /// Returns the next batch of each segment for a consumer at `positions`. The list is empty if
     /// there is nothing to send.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub fn next_batches(&self, positions: &Positions) -> io::Result<Vec<FollowBatch>> {
         self.next_batches_of(positions, |_| true)
     }
 
     /// Like [`Self::next_batches`], for the wanted segments and their imports.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub fn next_batches_of(
         &self,
         positions: &Positions,

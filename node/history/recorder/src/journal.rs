@@ -37,9 +37,6 @@ pub(crate) struct HistoryJournal {
 
 impl HistoryJournal {
     /// Opens the journal and passes each readable record with its location to `on_record`.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub(crate) fn open(
         folder: Box<dyn Folder>,
         files: JournalFiles,
@@ -101,9 +98,6 @@ impl HistoryJournal {
 
     /// Removes the files numbered below `before`. With `None`, removes all files except the current
     /// one.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub(crate) fn remove_before(&mut self, before: Option<u64>) -> io::Result<()> {
         let newest = self.tail.as_ref().map_or(self.next, |(number, _)| *number);
         let before = before.map_or(newest, |before| before.min(newest));

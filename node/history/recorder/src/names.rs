@@ -10,9 +10,6 @@ use std::io;
 impl Recorder {
     /// Returns the series that have samples or rollups from `first_day` on, as "segment/device/tag"
     /// with an optional "@setpoint".
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub fn series_names(&self, first_day: i64) -> io::Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         let mut add = |storage_name: &str, tag: &str| {

@@ -215,9 +215,6 @@ impl Recorder {
 
     /// Returns the encoded records of a stream from number `from` on, as many as fit into
     /// `bytes_max`.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub fn records(&self, stream: &StreamId, from: u64, bytes_max: usize) -> io::Result<Bytes> {
         let mut remaining = Some(bytes_max);
         let mut fits = |location: &RecordLocation| {
@@ -243,9 +240,6 @@ impl Recorder {
 
     /// Returns part of the first available record from number `from` on: at most `bytes_max` bytes
     /// after `skip_bytes`. Also returns the number of bytes that remain.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub fn record_fragment(
         &self,
         stream: &StreamId,

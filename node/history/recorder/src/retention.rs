@@ -111,9 +111,6 @@ impl RetentionClock {
     }
 
     /// Saves the state if a save is due.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub(crate) fn save(&mut self) -> io::Result<()> {
         if self
             .saved

@@ -72,9 +72,6 @@ pub struct RunStore {
 impl RunStore {
     /// Opens the folder. Changes are numbered from `first_change`, which must exceed the numbers of
     /// an earlier process.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub fn open(path: PathBuf, first_change: u64) -> io::Result<Self> {
         files::create_dir(&path)?;
         let mut index = Index {
@@ -159,9 +156,6 @@ impl RunStore {
     }
 
     /// Encodes and stores rows, whose numbers begin at `first`.
-    ///
-    /// # Errors
-    /// See [`Self::put`].
     pub fn put_rows(
         &self,
         run: RunKey,
@@ -206,9 +200,6 @@ impl RunStore {
 
     /// Reads up to `bytes_max` bytes at `offset`. Also returns the file's size. The first part
     /// verifies the whole file.
-    ///
-    /// # Errors
-    /// See [`Self::read`].
     pub fn read_part(
         &self,
         file: &RunFile,
@@ -233,9 +224,6 @@ impl RunStore {
     /// Removes a run's redundant files, and merges its small ones. The merged files stay until the
     /// next call, because a reader may have just listed them. Returns whether a further call is
     /// needed for that.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub fn compact(&self, run: RunKey, has_ended: bool) -> io::Result<bool> {
         let files = self.files(run);
         let kept = essential(&files);
@@ -279,9 +267,6 @@ impl RunStore {
     /// Deletes the files of the runs whose records were `deleted`, and sets aside those of runs
     /// whose id another run has `taken`. The first call after a restore deletes nothing, because
     /// the backup lacked the records of later runs.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub fn apply_retention(
         &self,
         cluster: &str,

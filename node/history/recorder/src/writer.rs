@@ -113,9 +113,6 @@ impl WriteBatch {
 
 impl JournalWriter {
     /// Opens the journal and replays it into the head.
-    ///
-    /// # Errors
-    /// Returns an I/O error.
     pub(crate) fn open(
         recorder: Arc<Recorder>,
         folder: Box<dyn Folder>,

@@ -76,9 +76,6 @@ impl Server {
 
 /// Opens and closes the ports as the configuration changes. `last_error` gets the reason why
 /// published tags are not served.
-///
-/// # Errors
-/// Fails if one of the server's tasks panics.
 pub async fn run(
     services: Services,
     listen: Option<EpicsListen>,

@@ -228,9 +228,6 @@ struct Delivery {
 }
 
 /// Sends due notifications until the task is cancelled.
-///
-/// # Errors
-/// Fails if a delivery task panics.
 pub async fn run(context: NotifyContext, ctx: Context) -> Result<(), ChildError> {
     let webhooks = Arc::new(Webhooks::new());
     let mut state_changes = context.cluster.state_watch();

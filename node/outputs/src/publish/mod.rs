@@ -29,9 +29,6 @@ pub type PublishErrorSender = watch::Sender<Option<String>>;
 pub type PublishErrors = BTreeMap<Name, String>;
 
 /// Starts and stops the publishers until the task is cancelled.
-///
-/// # Errors
-/// Fails if a publisher panics.
 pub async fn run(
     owner: OwnerContext,
     errors: watch::Sender<PublishErrors>,

@@ -35,9 +35,6 @@ pub(super) trait SinkTarget: Send {
 }
 
 /// Forwards the history for as long as the connection lasts.
-///
-/// # Errors
-/// Returns a message that says why forwarding stopped.
 pub(super) async fn follow(sink: &Sink, mut target: impl SinkTarget) -> Result<(), String> {
     let mut history_changes = sink.recorder.subscribe();
     loop {
@@ -103,9 +100,6 @@ impl SampleReader {
 
     /// Passes the samples of each selected tag to `consume`, one tag at a time. It also passes the
     /// number of leading samples that a target at `position_ms` already has.
-    ///
-    /// # Errors
-    /// See [`Recorder::read_batch`].
     pub(super) fn read(
         &self,
         batch: &FollowBatch,

@@ -186,9 +186,6 @@ async fn catch_panic(attempt: impl Future<Output = Result<(), String>>) -> Resul
 }
 
 /// Starts and stops the sinks until the task is cancelled.
-///
-/// # Errors
-/// Never fails.
 pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> {
     let mut running: BTreeMap<Name, RunningSink> = BTreeMap::new();
     ctx.ready();

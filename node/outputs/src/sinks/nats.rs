@@ -91,9 +91,6 @@ struct JetStreamTarget<'s> {
 }
 
 /// Forwards the history for as long as the connection lasts.
-///
-/// # Errors
-/// Returns a message that says why forwarding stopped.
 pub(super) async fn run(sink: &Sink) -> Result<(), String> {
     // The server reports a missing permission apart from the request, which then only times out.
     let (server_errors, last_server_error) = watch::channel(None);

@@ -82,9 +82,6 @@ const UPSERT_POSITION: &str = "
     insert into labkeeper_positions values ($1, $2, $3, $4, $5) on conflict (site, sink, segment, epoch) do update set next = excluded.next";
 
 /// Forwards the history for as long as the connection lasts.
-///
-/// # Errors
-/// Returns a message that says why forwarding stopped.
 pub(super) async fn run(sink: &Sink) -> Result<(), String> {
     let (url, tls) = sslmode::split_url(&sink.spec.postgres)?;
     let mut config: Config = url.parse().map_err(describe_error)?;

@@ -62,9 +62,6 @@ const HEALTH_SERVICES: [&str; 2] = ["", "labkeeper.v1.CommandService"];
 ///
 /// The future is boxed so that it is compiled only once. The body of a public `async fn` is
 /// compiled again for its crate's tests and for each crate that awaits it.
-///
-/// # Errors
-/// Fails if the listener fails.
 pub fn serve(
     services: Services,
     port: Port,

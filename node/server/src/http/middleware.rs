@@ -40,9 +40,6 @@ pub(crate) struct HttpAuthContext {
 
 impl HttpAuthContext {
     /// Authorizes a call under the rules of this port.
-    ///
-    /// # Errors
-    /// See [`Authenticator::authorize_call`].
     pub(super) async fn authorize_call(
         &self,
         call: Call,

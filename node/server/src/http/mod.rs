@@ -76,9 +76,6 @@ pub enum HttpPortKind {
 }
 
 /// Serves until `stop`. The future is boxed for the same reason as in [`crate::grpc::serve`].
-///
-/// # Errors
-/// Fails if the listener fails.
 pub fn serve(
     state: HttpState,
     kind: HttpPortKind,

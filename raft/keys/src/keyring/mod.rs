@@ -61,9 +61,6 @@ impl fmt::Debug for Keyring {
 impl Keyring {
     /// Reads the keys in a data directory, if it has any. Writes nothing. `names` are the host
     /// names and addresses at which users reach the node.
-    ///
-    /// # Errors
-    /// Fails if the keys are unreadable or corrupt.
     pub fn open(data_dir: &Path, names: Vec<String>) -> Result<Self, KeyError> {
         let record = match store::read(data_dir)? {
             Some(record) => record,
@@ -128,9 +125,6 @@ impl Keyring {
 
     /// Like [`Self::key`], but first makes sure that the key is on disk. Use this before sending
     /// the fingerprint to a site.
-    ///
-    /// # Errors
-    /// Fails if the key cannot be written.
     pub fn persist_key(&self) -> Result<Fingerprint, KeyError> {
         if store::read(&self.0.data_dir)?.is_none() {
             self.change(|_| Ok(()))?;
@@ -140,9 +134,6 @@ impl Keyring {
 
     /// Generates and stores a CA, to be proposed to the site. It is not trusted until a [`Policy`]
     /// lists it.
-    ///
-    /// # Errors
-    /// Fails if the CA cannot be written.
     pub fn generate_ca(&self) -> Result<Fingerprint, KeyError> {
         let generated = authority::generate()?;
         let fingerprint = Fingerprint::of(&generated.certificate);
@@ -166,9 +157,6 @@ impl Keyring {
     }
 
     /// Stores keys from another node. Their CAs are not trusted until a [`Policy`] lists them.
-    ///
-    /// # Errors
-    /// Fails if the keys are invalid or cannot be written.
     pub fn import_site_keys(&self, shared: SiteKeys) -> Result<(), KeyError> {
         shared
             .authorities
@@ -258,9 +246,6 @@ impl Keyring {
     }
 
     /// Deletes the keys of a site that the node failed to join. Keeps the node's own key.
-    ///
-    /// # Errors
-    /// Fails if the change cannot be written.
     pub fn forget_site(&self) -> Result<(), KeyError> {
         if self.loaded().record.site.is_none() && !self.is_entering() {
             return Ok(());

@@ -22,9 +22,6 @@ pub(super) struct Setup {
 impl Keyring {
     /// Writes a new setup code. If `requires_authentication` is set, the node requires
     /// authentication from now on.
-    ///
-    /// # Errors
-    /// Fails if the code cannot be written.
     pub fn begin_setup(
         &self,
         requires_authentication: bool,
@@ -106,9 +103,6 @@ impl Keyring {
     }
 
     /// Sets [`Self::is_entering`]. The flag is stored, so it survives a crash.
-    ///
-    /// # Errors
-    /// Fails if the flag cannot be written.
     pub fn set_entering(&self, entering: bool) -> Result<(), KeyError> {
         self.change(|record| {
             record.entering = entering;

@@ -24,9 +24,6 @@ const RECENT_LOGIN_MAX: Duration = Duration::from_secs(5 * 60);
 
 impl Machine {
     /// Checks whether a command would be authorized if it were committed on this state at `now`.
-    ///
-    /// # Errors
-    /// Returns the rejection that the commit would give.
     pub fn authorize_command(&self, command: &LogCommand, now: Timestamp) -> Result<(), Rejection> {
         let LogCommand::Request(request) = command else {
             return Ok(());

@@ -127,9 +127,6 @@ impl fmt::Display for ChainBreak {
 /// Verifies entries from the oldest on, starting from the hash that precedes the oldest. Returns
 /// the hash of the newest entry. The first entries may come from a version without hashes. For
 /// those, only the entry numbers are checked.
-///
-/// # Errors
-/// Returns the first entry that fails the check.
 pub fn verify<'a>(
     anchor: Hash,
     entries: impl IntoIterator<Item = &'a AuditEntry>,

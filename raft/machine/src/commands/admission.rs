@@ -20,9 +20,6 @@ pub(crate) type AdmissionError = (ErrorCode, Message);
 
 impl Machine {
     /// Runs all checks, and returns the value converted to the tag's type.
-    ///
-    /// # Errors
-    /// Returns the error of the first check that fails.
     pub(crate) fn admit_write(
         &self,
         (tag, spec): (&TagPath, &TagSpec),
@@ -54,9 +51,6 @@ impl Machine {
 
     /// Runs the last two checks (control lock and interlocks) for a value that the tag has
     /// accepted.
-    ///
-    /// # Errors
-    /// Returns the error of the first check that fails.
     pub(crate) fn check_control_and_interlocks(
         &self,
         tag: &TagPath,

@@ -56,9 +56,6 @@ impl JournaledDisk {
 
     /// Like [`JournaledDisk::open`], with a fixed id for a new journal. For the test that compares
     /// the journal's bytes.
-    ///
-    /// # Errors
-    /// Same as [`JournaledDisk::open`].
     #[doc(hidden)]
     pub fn open_with_id(marks: SledDisk, entries: &Path, journal_id: u32) -> io::Result<Self> {
         let new = entries.with_extension("new");

@@ -31,9 +31,6 @@ pub trait Invariant {
     fn name(&self) -> &'static str;
 
     /// Checks one observation.
-    ///
-    /// # Errors
-    /// Returns a description of the violation.
     fn observe(&mut self, observation: &Observation, world: &World) -> Result<(), String>;
 }
 

@@ -46,9 +46,6 @@ const RESPONSE_MAX: Duration = Duration::from_secs(1);
 ///
 /// The device gets no commands, so each read is a poll. It serves only one connection, so a former
 /// owner does not poll it.
-///
-/// # Errors
-/// Fails if there is no free port.
 pub fn add_devices(mut lab: Lab) -> anyhow::Result<Lab> {
     for segment in SEGMENTS {
         let device = polled_device(segment);
@@ -225,9 +222,6 @@ impl Monitor {
 
 impl Observations {
     /// Checks the invariant. Returns the longest time in which a segment was not controlled.
-    ///
-    /// # Errors
-    /// Fails with all violations, or if the plant does not respond.
     pub async fn check(mut self, cluster: &Cluster, nemesis: &Nemesis) -> anyhow::Result<Duration> {
         let writes = cluster.plant.logged_writes()?;
         let connections = cluster.plant.connections().await?;

@@ -67,9 +67,6 @@ pub fn site_toml() -> String {
 
 /// Raises and acknowledges alarms until `done` is set. `earlier` holds the records of previous
 /// scenarios.
-///
-/// # Errors
-/// Fails if an alarm is not raised or no node responds.
 pub async fn run(
     nodes: &[Client],
     mut done: watch::Receiver<bool>,

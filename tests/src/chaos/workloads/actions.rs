@@ -47,9 +47,6 @@ pub fn device(segment: &str) -> String {
 }
 
 /// Runs actions on every device until `done` is set. Their values start at `first_value`.
-///
-/// # Errors
-/// Fails if an action never gets an outcome.
 pub async fn run(
     nodes: &[Client],
     done: &watch::Receiver<bool>,

@@ -53,9 +53,6 @@ fn service(node: &Client) -> ControlServiceClient<crate::harness::client::Channe
 }
 
 /// Runs both users until `done` is set. The written values start at `first_value`.
-///
-/// # Errors
-/// Fails if no node responds to one of the users.
 pub async fn run(
     nodes: &[Client],
     done: &watch::Receiver<bool>,

@@ -58,9 +58,6 @@ impl<T> RequestOutcome<T> {
 }
 
 /// Sends the same request to each node in turn, until one accepts or definitively rejects it.
-///
-/// # Errors
-/// Fails if no node does so in time.
 pub async fn call_with_retry<T, F>(
     nodes: &[Client],
     first: usize,

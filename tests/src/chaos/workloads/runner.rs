@@ -20,9 +20,6 @@ pub const SCENARIOS_MAX: u32 = (1 << 24) / VALUES_PER_SCENARIO;
 /// Adds the devices and alarms of the workloads to a lab: a counting device in each segment, a
 /// contended device, and the alarms to acknowledge and shelve. The action of one counting device
 /// has no probe, so its owner cannot query whether it was executed.
-///
-/// # Errors
-/// Fails if there is no free port.
 pub fn add_devices(mut lab: Lab) -> anyhow::Result<Lab> {
     for segment in actions::SEGMENTS {
         let action = if segment == "vacuum" {
@@ -74,9 +71,6 @@ pub struct ScenarioRecords {
 
 impl WorkloadRunner {
     /// Runs all workloads until `done` is set.
-    ///
-    /// # Errors
-    /// Fails if no node responds to one of them, or an alarm is not raised.
     pub async fn run(
         &mut self,
         nodes: &[Client],
@@ -119,9 +113,6 @@ impl WorkloadRunner {
     }
 
     /// Checks every recorded response against the cluster and the devices.
-    ///
-    /// # Errors
-    /// Fails with all violations, or if the plant or the cluster does not respond.
     pub async fn check(
         &mut self,
         cluster: &Cluster,
@@ -185,9 +176,6 @@ impl WorkloadRunner {
 
     /// Checks that each kind of operation ran at least once per scenario on average. Otherwise its
     /// check would be meaningless.
-    ///
-    /// # Errors
-    /// Fails with the counts.
     pub fn ensure_enough_operations(&self, scenarios: u32) -> anyhow::Result<()> {
         let counts = [
             self.actions.len(),

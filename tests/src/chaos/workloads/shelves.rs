@@ -51,9 +51,6 @@ pub fn site_toml() -> String {
 }
 
 /// Shelves and unshelves alarms until `done` is set.
-///
-/// # Errors
-/// Fails if no node responds.
 pub async fn run(
     nodes: &[Client],
     mut done: watch::Receiver<bool>,
@@ -76,9 +73,6 @@ pub async fn run(
 }
 
 /// Waits until no alarm is shelved.
-///
-/// # Errors
-/// Fails if an alarm stays shelved for too long.
 pub async fn wait_all_unshelved(node: &Client) -> anyhow::Result<()> {
     wait::until("every shelf to end", SHORT + wait::SOON, || async {
         let shelved = alarms(node, &[])

@@ -47,9 +47,6 @@ pub struct NetworkLocation {
 
 impl NetworkLocation {
     /// Returns a location on loopback, for a test without a simulated network.
-    ///
-    /// # Errors
-    /// Fails if there is no free port.
     pub fn loopback() -> anyhow::Result<Self> {
         let first = Port::reserve()?;
         let second = Port::reserve()?;
@@ -185,9 +182,6 @@ impl Network {
     }
 
     /// Changes the links, with immediate effect.
-    ///
-    /// # Errors
-    /// Fails if the kernel rejects the change.
     pub fn change(&mut self, change: impl FnOnce(&mut Links)) -> anyhow::Result<()> {
         change(&mut self.links);
         match &mut self.backend {
@@ -203,9 +197,6 @@ impl Network {
 
     /// Resets a node's established connections to the devices. Proxies cannot do this, and leave
     /// the connections open.
-    ///
-    /// # Errors
-    /// Fails if the kernel rejects the request.
     pub fn reset_device_connections(&self, node: usize) -> anyhow::Result<()> {
         match &self.backend {
             Backend::Namespaces(namespaces) => namespaces.reset_device_connections(node),

@@ -60,9 +60,6 @@ pub struct Namespaces {
 impl Namespaces {
     /// Creates the namespaces for `count` nodes and a plant, with all links up. The holder
     /// processes log to `dir`.
-    ///
-    /// # Errors
-    /// Fails with the reason if this host does not support it.
     pub async fn start(count: usize, dir: &Path) -> anyhow::Result<Self> {
         allowed()?;
         let switch = NetNamespace::open("switch", dir).await?;
@@ -159,9 +156,6 @@ impl Namespaces {
     }
 
     /// Applies `links`, with immediate effect.
-    ///
-    /// # Errors
-    /// Fails if the kernel rejects a command.
     pub fn set(&mut self, links: &Links) -> anyhow::Result<()> {
         let cut_paths = links.cut_paths();
         for path in cut_paths.symmetric_difference(&self.cut) {
@@ -208,9 +202,6 @@ impl Namespaces {
     }
 
     /// Resets a node's established connections to the devices.
-    ///
-    /// # Errors
-    /// Fails if `ss` fails.
     pub fn reset_device_connections(&self, node: usize) -> anyhow::Result<()> {
         batch(
             &[
@@ -240,9 +231,6 @@ impl Namespaces {
 }
 
 /// Checks that this host allows creating namespaces and links.
-///
-/// # Errors
-/// Fails with the reason if it does not.
 pub fn allowed() -> anyhow::Result<()> {
     ensure!(
         rustix::process::geteuid().is_root(),

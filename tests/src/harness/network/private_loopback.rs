@@ -23,9 +23,6 @@ pub struct PrivateLoopback {
 
 impl PrivateLoopback {
     /// Moves the current thread into a new namespace. A log is written to `dir`.
-    ///
-    /// # Errors
-    /// Fails if the host supports namespaces but creating or entering one fails.
     #[expect(
         clippy::print_stdout,
         reason = "the test output should show which network was used"

@@ -51,9 +51,6 @@ pub struct Proxies {
 
 impl Proxies {
     /// Starts a proxy in front of each node's listen address and each device.
-    ///
-    /// # Errors
-    /// Fails if there is no free port.
     pub fn start(nodes: &[SocketAddr], devices: &[SocketAddr]) -> anyhow::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)

@@ -47,9 +47,6 @@ struct EntryJson {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if no node responds.
 pub(super) async fn run(args: JournalArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let alarm = match &args.alarm {

@@ -52,9 +52,6 @@ pub(super) enum SimpleAlarmOp {
 }
 
 /// Runs `shelve`.
-///
-/// # Errors
-/// Fails if the cluster rejects the request or no node responds.
 pub(super) async fn shelve(args: ShelveArgs) -> Result<(), CliError> {
     // Send an absolute time instead of a duration, so that a retry is the same request.
     let client = Client::new(&args.client)?;
@@ -100,9 +97,6 @@ pub(super) async fn shelve(args: ShelveArgs) -> Result<(), CliError> {
 }
 
 /// Runs `unshelve`, `oos`, `rts`, `reset` or `comment`.
-///
-/// # Errors
-/// Fails if the cluster rejects the request or no node responds.
 pub(super) async fn run_simple(op: SimpleAlarmOp, args: SimpleOpArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let actor = args.client.actor();

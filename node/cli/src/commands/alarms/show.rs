@@ -18,9 +18,6 @@ pub(super) struct ShowArgs {
 }
 
 /// Runs `show`.
-///
-/// # Errors
-/// Fails if the alarm does not exist or no node responds.
 pub(super) async fn run(args: ShowArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let request = v1::ListAlarmsRequest {

@@ -24,9 +24,6 @@ pub(super) struct WatchArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if no node responds at the start, or if no node responds for 30 s after the stream breaks.
 pub(super) async fn run(args: WatchArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let output = Output {

@@ -212,9 +212,6 @@ pub(crate) async fn drain(args: &DrainArgs) -> Result<(), CliError> {
 }
 
 /// Prints what the drain of a node will interrupt.
-///
-/// # Errors
-/// Fails if no node responds.
 pub(crate) async fn announce_interruptions(client: &Client, node: &str) -> Result<(), CliError> {
     let status = status::request_status(client, true).await?;
 
@@ -302,9 +299,6 @@ async fn open(
 }
 
 /// Runs `undrain`.
-///
-/// # Errors
-/// Fails if the cluster rejects the request or no node responds.
 pub(crate) async fn undrain(args: &UndrainArgs) -> Result<(), CliError> {
     let request = v1::UndrainNodeRequest {
         node: args.node.clone(),

@@ -157,9 +157,6 @@ pub(crate) struct ReplaceArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the cluster rejects the request or no node responds.
 pub(crate) async fn run(
     command: ClusterCommand,
     program: crate::NodeProgram,

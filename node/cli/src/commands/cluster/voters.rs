@@ -50,9 +50,6 @@ struct ChangeArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the cluster rejects the request or no node responds.
 pub(crate) async fn run(args: &VotersArgs) -> Result<(), CliError> {
     match &args.command {
         Some(VotersCommand::Set {

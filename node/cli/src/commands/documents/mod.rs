@@ -115,9 +115,6 @@ impl RevisionJson {
 }
 
 /// Runs a `labkeeper screen` command.
-///
-/// # Errors
-/// Fails if a file is invalid, the cluster rejects a request, or no node responds.
 pub(crate) async fn run_screen(command: ScreenCommand) -> Result<(), CliError> {
     let kind = DocumentKind::Screen;
     match command {
@@ -168,9 +165,6 @@ async fn list(kind: DocumentKind, args: &ClientArgs) -> Result<(), CliError> {
 }
 
 /// Lists the stored revisions of a document, newest first.
-///
-/// # Errors
-/// Fails if the document is unknown, or no node responds.
 pub(crate) async fn history(kind: DocumentKind, args: &NameArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let document = Remote {

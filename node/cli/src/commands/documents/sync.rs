@@ -423,9 +423,6 @@ pub(crate) async fn push(kind: DocumentKind, args: &PushArgs) -> Result<(), CliE
 }
 
 /// Shows how the files of a directory differ from the site's documents.
-///
-/// # Errors
-/// Fails if a file is invalid, or no node responds.
 pub(crate) async fn diff(kind: DocumentKind, args: &DirArgs) -> Result<(), CliError> {
     let folder = Folder::open(kind, &args.dir, false)?;
     if let Some(error) = folder.errors() {
@@ -498,9 +495,6 @@ pub(crate) async fn diff(kind: DocumentKind, args: &DirArgs) -> Result<(), CliEr
 }
 
 /// Checks the files of a directory and their images, without a node.
-///
-/// # Errors
-/// Fails if a file is invalid, or the directory has no TOML file.
 pub(crate) fn check(kind: DocumentKind, args: &DirArgs) -> Result<(), CliError> {
     let folder = Folder::open(kind, &args.dir, false)?;
     if folder.documents.is_empty() {

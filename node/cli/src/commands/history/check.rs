@@ -106,9 +106,6 @@ impl NodeJson {
 
 /// Runs `history status`, or `history verify` if `read` is set. `read` makes each node read all of
 /// its files.
-///
-/// # Errors
-/// Fails if no node responds.
 pub(super) async fn run(args: &ClientArgs, read: bool) -> Result<(), CliError> {
     let client = Client::new(args)?;
     let output = Output { json: args.json };

@@ -197,10 +197,6 @@ impl<'p> Periods<'p> {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if a file is invalid, names unknown tags, or is rejected by every node. Samples imported
-/// before the error stay, and a retry is safe.
 pub(crate) async fn run(args: ImportArgs) -> Result<(), CliError> {
     let has_parquet = args
         .files

@@ -89,9 +89,6 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<Source>, CliError> {
 
 impl Source {
     /// Reads the rows and gaps of the selected chunks.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be read.
     pub(super) fn read(&self) -> Result<FileContents, CliError> {
         open(&self.path)
             .and_then(|file| file.contents(&self.selected))

@@ -46,9 +46,6 @@ struct GapJson {
 }
 
 /// Converts a tag's query result to JSON.
-///
-/// # Errors
-/// Fails if this version cannot interpret the response.
 pub(super) fn tag(result: &TagResult) -> Result<HistoryJson, CliError> {
     let mut stretches: Vec<SampleRunJson> = vec![];
     for message in &result.runs {

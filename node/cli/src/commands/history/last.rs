@@ -18,9 +18,6 @@ use std::collections::BTreeMap;
 const NAMES_MAX: usize = 64;
 
 /// Returns the last value of each aggregated tag, by name.
-///
-/// # Errors
-/// Fails if no node responds.
 pub(super) async fn values(
     client: &Client,
     request: &v1::QueryHistoryRequest,

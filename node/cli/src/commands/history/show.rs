@@ -15,9 +15,6 @@ const SINGLE_TAG_WIDTH: usize = 72;
 const MULTI_TAG_WIDTH: usize = 32;
 
 /// Prints one tag: its sparkline, a table, and its gaps with their reasons.
-///
-/// # Errors
-/// Fails if this version cannot interpret the response, or if standard output is closed.
 pub(super) fn one(result: &TagResult, range: TimeRange, output: Output) -> Result<(), CliError> {
     let rows = rows(result)?;
     output.line(format!("{}  {}", result.tag, units(result)).trim_end())?;
@@ -69,9 +66,6 @@ pub(super) fn one(result: &TagResult, range: TimeRange, output: Output) -> Resul
 }
 
 /// Prints several tags, one per line. `last` has the last values of the aggregated ones.
-///
-/// # Errors
-/// As [`one`].
 pub(super) fn several(
     results: &[TagResult],
     last: &BTreeMap<String, String>,

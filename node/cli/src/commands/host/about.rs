@@ -56,9 +56,6 @@ pub(crate) fn version(build: &Build, json: bool) -> Result<(), CliError> {
 }
 
 /// Runs `completions`.
-///
-/// # Errors
-/// Fails if standard output cannot be written.
 pub(crate) fn completions(
     args: &CompletionsArgs,
     mut definition: clap::Command,
@@ -70,9 +67,6 @@ pub(crate) fn completions(
 }
 
 /// Runs `man`.
-///
-/// # Errors
-/// Fails if the directory cannot be created or written to.
 pub(crate) fn man(ManArgs { dir }: &ManArgs, definition: clap::Command) -> Result<(), CliError> {
     let written =
         std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(definition, dir));

@@ -40,9 +40,6 @@ pub(crate) struct GateArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if an address is invalid, a port is unavailable, or the state file is unusable.
 pub(crate) async fn run(args: GateArgs) -> Result<(), CliError> {
     parent::exit_with_parent(&args.parent)?;
     labkeeper_host::init_logging();

@@ -86,9 +86,6 @@ pub trait NodeData: Send + Sync {
     fn identity(&self) -> Option<(NodeId, String)>;
     /// Moves the existing data aside, so that the next start joins the site at address `to` as a
     /// new node. Returns the new location of the old data.
-    ///
-    /// # Errors
-    /// Fails on a disk error.
     fn prepare_rejoin(&self, to: &str, code: Option<&JoinCode>) -> Result<PathBuf, StartError>;
     /// Returns the node's own description, from its configuration.
     fn node(&self) -> NodeInfo;

@@ -152,9 +152,6 @@ pub(crate) fn default_config() -> Result<NodeConfig, CliError> {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if a setting is missing or invalid, `doctor` finds a fault, or a step fails.
 pub(crate) async fn run(args: SetupArgs) -> Result<(), CliError> {
     if args.to.is_some() && args.join.is_none() && !args.open {
         return Err(usage(

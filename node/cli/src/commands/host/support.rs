@@ -31,9 +31,6 @@ pub(crate) struct SupportArgs {
 }
 
 /// Runs the command. If a section cannot be collected, the file contains the error in its place.
-///
-/// # Errors
-/// Fails if node.toml is invalid or the file cannot be created.
 pub(crate) async fn run(args: &SupportArgs) -> Result<(), CliError> {
     let config = args.node.load()?;
     let output = Output { json: false };

@@ -111,9 +111,6 @@ struct NumberArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the site rejects the request, a file cannot be written, or no node responds.
 pub(crate) async fn run(args: LogbookArgs) -> Result<(), CliError> {
     match args.command.unwrap_or(LogbookCommand::Ls(args.list)) {
         LogbookCommand::Ls(args) => list(args, String::new()).await,

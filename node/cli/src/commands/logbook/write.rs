@@ -107,9 +107,6 @@ impl ContentOptions {
 }
 
 /// Runs `labkeeper note`.
-///
-/// # Errors
-/// Fails if the site rejects the note or no node responds.
 pub(crate) async fn add(args: NoteArgs) -> Result<(), CliError> {
     if matches!(args.text.as_str(), "list" | "ls" | "search") {
         let message = format!(

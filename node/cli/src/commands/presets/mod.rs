@@ -141,9 +141,6 @@ pub(crate) struct DiffArgs {
 }
 
 /// Runs a `labkeeper preset` command.
-///
-/// # Errors
-/// Fails if a file is invalid, the cluster rejects a request, a restore fails, or no node responds.
 pub(crate) async fn run(command: PresetCommand) -> Result<(), CliError> {
     let kind = DocumentKind::Preset;
     match command {

@@ -212,9 +212,6 @@ pub(crate) struct ShowJson {
 
 impl ShowJson {
     /// Builds the result from a version and its configuration.
-    ///
-    /// # Errors
-    /// Fails if the generated TOML cannot be parsed again, which would be a bug.
     pub(crate) fn new(version: u64, site: Option<&SiteSpec>) -> Result<Self, CliError> {
         let parse_error = |error: toml::de::Error| {
             CliError::internal(format!(

@@ -40,9 +40,6 @@ impl<'a> From<&'a LintFinding> for FindingJson<'a> {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the site file is invalid.
 pub(crate) fn run(file: &Path, output: Output) -> Result<(), CliError> {
     let checked = SiteFile::load(file)?;
     let lint = Lint::of(&checked.site);

@@ -104,9 +104,6 @@ pub(crate) struct ApplyArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the file is invalid, the cluster rejects it, or no node responds.
 pub(crate) async fn run(command: SiteCommand) -> Result<(), CliError> {
     match command {
         SiteCommand::Check(args) => check(&args),
@@ -495,9 +492,6 @@ async fn show(args: &ClientArgs) -> Result<(), CliError> {
 }
 
 /// Fetches the active site configuration and its version.
-///
-/// # Errors
-/// Fails if no node responds or the response is malformed.
 pub(crate) async fn fetch_config(args: &ClientArgs) -> Result<(u64, Option<SiteSpec>), CliError> {
     fetch_version(args, 0).await
 }

@@ -64,10 +64,6 @@ fn parse_profile(name: &str) -> Result<Profile, String> {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the file cannot be read or written, if `add` finds the profile in it, or if `update`
-/// does not. The file is then unchanged.
 pub(crate) fn run(command: ProfileCommand) -> Result<(), CliError> {
     match command {
         ProfileCommand::List { json } => list(Output { json }),

@@ -101,9 +101,6 @@ pub(crate) async fn run(
 }
 
 /// Waits until a selection is countersigned.
-///
-/// # Errors
-/// Fails if the selection ends first or no node responds.
 pub(crate) async fn wait_for_countersignature(
     client: &Client,
     tag: &str,

@@ -44,9 +44,6 @@ pub(crate) struct GetArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if a glob is invalid, a tag does not exist, or no node responds.
 pub(crate) async fn run(args: GetArgs) -> Result<(), CliError> {
     check_selectors(&args.tags)?;
     let mut client = Client::new(&args.client)?;

@@ -150,9 +150,6 @@ impl InterlockJson {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the cluster rejects the request or no node responds.
 pub(crate) async fn run(args: InterlocksArgs) -> Result<(), CliError> {
     match args.command {
         None => list(&args.list).await,

@@ -78,9 +78,6 @@ struct StepJson {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if no node responds.
 pub(crate) async fn run(args: CommandsArgs) -> Result<(), CliError> {
     let args = match args.command {
         Some(CommandsCommand::Ls(args)) => args,
@@ -114,9 +111,6 @@ pub(crate) async fn run(args: CommandsArgs) -> Result<(), CliError> {
 }
 
 /// Fetches the most recent commands, newest first.
-///
-/// # Errors
-/// Fails if no node responds.
 pub(crate) async fn fetch(client: &Client, limit: u32) -> Result<Vec<CommandJson>, CliError> {
     let commands = fetch_wire(client, limit).await?;
     commands.into_iter().map(CommandJson::try_from).collect()

@@ -47,9 +47,6 @@ struct ResolveArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the cluster rejects the request or no node responds.
 pub(crate) async fn run(args: OutageArgs) -> Result<(), CliError> {
     match args.command {
         None => list(&args.client).await,

@@ -198,9 +198,6 @@ pub(crate) struct RequestedCommand {
 
 /// Sends the command until it reaches the wait level, ends, or times out. `request` receives a
 /// connection and the number of milliseconds that the node may wait.
-///
-/// # Errors
-/// Fails if a response is malformed.
 pub(crate) async fn send(
     client: &Client,
     requested: &RequestedCommand,

@@ -176,9 +176,6 @@ async fn is_under_way(client: &Client, tag: &str, outcome: &CommandOutcome) -> b
 }
 
 /// Sends a setpoint command and waits until it reaches `level`.
-///
-/// # Errors
-/// Fails if a response is malformed.
 pub(crate) async fn send(
     client: &Client,
     request: &v1::SetSetpointRequest,

@@ -107,9 +107,6 @@ async fn authenticated_name(client: &Client) -> Option<String> {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the site has no such tag or no node responds.
 pub(crate) async fn run(args: WhyArgs) -> Result<(), CliError> {
     let request = v1::ExplainTagRequest {
         tag: args.tag.clone(),

@@ -51,9 +51,6 @@ impl SiteFile {
     }
 
     /// Parses and validates the text of a file. `file` is the name used in messages.
-    ///
-    /// # Errors
-    /// See [`SiteFile::load`].
     pub fn parse(text: &str, file: &str) -> Result<Self, ConfigError> {
         Self::parse_with(text, file, |_| vec![])
     }

@@ -17,9 +17,6 @@ impl Recorder {
     /// Like [`Self::read_batch`], and also passes the number of leading samples that the consumer
     /// already has. `position_ms` is the time of its position in the batch's stream. `site` has the
     /// recording settings of the tags.
-    ///
-    /// # Errors
-    /// Same as [`Self::read_batch`].
     pub fn read_resumed(
         &self,
         batch: &FollowBatch,

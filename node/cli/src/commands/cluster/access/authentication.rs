@@ -46,9 +46,6 @@ enum AccessCommand {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the site rejects the request or no node responds.
 pub(crate) async fn run(args: AccessArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let output = Output {

@@ -100,9 +100,6 @@ struct GroupArgs {
 }
 
 /// Runs the command, and then prints the settings.
-///
-/// # Errors
-/// Fails if the site rejects the request or no node responds.
 pub(crate) async fn run(args: OidcArgs) -> Result<(), CliError> {
     let mut client = long_timeout_client(&args.client)?;
     match args.command.unwrap_or(OidcCommand::Show) {

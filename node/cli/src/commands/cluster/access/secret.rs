@@ -40,9 +40,6 @@ struct SecretNameArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the site rejects the request or no node responds.
 pub(crate) async fn run(args: SecretArgs) -> Result<(), CliError> {
     let mut client = Client::new(&args.client)?;
     let output = Output {

@@ -67,9 +67,6 @@ struct RevokeArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the site rejects the request or no node responds.
 pub(crate) async fn run(args: TokenArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let output = Output {

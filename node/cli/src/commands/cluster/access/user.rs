@@ -75,9 +75,6 @@ struct GrantArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the site rejects the request or no node responds.
 pub(crate) async fn run(args: UserArgs) -> Result<(), CliError> {
     let mut client = long_timeout_client(&args.client)?;
     let output = Output {

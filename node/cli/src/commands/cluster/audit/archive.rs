@@ -40,9 +40,6 @@ fn describe(dir: &Path, store: &Store, numbers: Numbers) {
 }
 
 /// Downloads the entries that precede those in a backup.
-///
-/// # Errors
-/// Fails if no node responds, or the directory cannot be written.
 pub(crate) async fn download(
     client: &Client,
     file: &Path,

@@ -89,9 +89,6 @@ enum ExportFormat {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if no node responds, the file cannot be read, or verification fails.
 pub(crate) async fn run(args: AuditArgs) -> Result<(), CliError> {
     match args.command.unwrap_or(AuditCommand::Ls(args.ls)) {
         AuditCommand::Ls(args) => ls(&args).await,

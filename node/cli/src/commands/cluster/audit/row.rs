@@ -132,18 +132,12 @@ impl AuditRow {
     }
 
     /// Returns the hash of the previous entry.
-    ///
-    /// # Errors
-    /// Fails if `hash_before` is not a valid hash.
     pub(super) fn previous_hash(&self) -> Result<Hash, String> {
         Hash::from_hex(&self.hash_before)
             .map_err(|_| format!("entry {}: hash_before is not a valid hash", self.number))
     }
 
     /// Converts the row back to an audit entry, so that its hash can be computed.
-    ///
-    /// # Errors
-    /// Fails if a field cannot be parsed.
     pub(super) fn entry(&self) -> Result<AuditEntry, String> {
         let invalid =
             |key: &str, text: &str| format!("entry {}: invalid {key} {text:?}", self.number);
@@ -237,9 +231,6 @@ pub(super) fn table(rows: &[AuditRow]) -> Vec<Vec<String>> {
 }
 
 /// Formats the rows as JSON lines.
-///
-/// # Errors
-/// Fails only if serialization fails, which no row can cause.
 pub(super) fn to_jsonl(rows: &[AuditRow]) -> Result<String, CliError> {
     let line = |row| serde_json::to_string(row).map(|line| line + "\n");
     rows.iter()
@@ -249,17 +240,11 @@ pub(super) fn to_jsonl(rows: &[AuditRow]) -> Result<String, CliError> {
 }
 
 /// Formats the rows as CSV with a header line.
-///
-/// # Errors
-/// Fails only if serialization fails, which no row can cause.
 pub(super) fn to_csv(rows: &[AuditRow]) -> Result<String, CliError> {
     write_csv(rows, true, rows.iter().any(AuditRow::has_auth_details))
 }
 
 /// Formats one batch of a CSV export.
-///
-/// # Errors
-/// As [`to_csv`].
 pub(super) fn write_csv(
     rows: &[AuditRow],
     has_header: bool,

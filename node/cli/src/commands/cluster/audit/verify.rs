@@ -51,9 +51,6 @@ impl VerifyResult {
     }
 
     /// Verifies the next entry. Only the first problem is kept.
-    ///
-    /// # Errors
-    /// Fails if the entry cannot be parsed.
     fn add(&mut self, row: &AuditRow) -> Result<(), CliError> {
         let file_error = |message: String| {
             CliError::failed(
@@ -91,9 +88,6 @@ impl VerifyResult {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the file cannot be read, no node responds, or verification fails.
 pub(super) async fn run(args: &VerifyArgs) -> Result<(), CliError> {
     let output = Output {
         json: args.client.json,

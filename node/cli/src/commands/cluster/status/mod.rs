@@ -29,9 +29,6 @@ pub(crate) struct StatusArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if no node responds, or if this version cannot interpret the response.
 pub(crate) async fn run(args: &StatusArgs) -> Result<(), CliError> {
     let status = request_status(&Client::new(&args.client)?, args.why).await?;
     let output = Output {
@@ -45,9 +42,6 @@ pub(crate) async fn run(args: &StatusArgs) -> Result<(), CliError> {
 }
 
 /// Fetches the cluster status, without the placement reasons.
-///
-/// # Errors
-/// Fails if no node responds.
 pub(crate) async fn fetch(client: &Client) -> Result<v1::GetClusterStatusResponse, Failure> {
     request_status(client, false).await
 }

@@ -81,9 +81,6 @@ impl Finding {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if node.toml is invalid or a check finds a fault.
 pub(crate) async fn run(args: DoctorArgs) -> Result<(), CliError> {
     let path = args.node.path();
     let output = Output { json: args.json };
@@ -168,9 +165,6 @@ pub(crate) fn before_setup(config: &NodeConfig) -> Vec<Finding> {
 }
 
 /// Prints the findings.
-///
-/// # Errors
-/// Returns the first fault among them.
 pub(crate) fn print_findings(output: Output, findings: &[Finding]) -> Result<(), CliError> {
     if output.json {
         output.json(&findings, JsonLayout::Document)?;

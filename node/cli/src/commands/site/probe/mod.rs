@@ -241,9 +241,6 @@ fn driver_error(error: &DriverError, remedy: &str) -> CliError {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the arguments are invalid or the device does not respond.
 pub(crate) async fn run(command: DeviceCommand) -> Result<(), CliError> {
     let args = match command {
         DeviceCommand::Probe(args) => args,

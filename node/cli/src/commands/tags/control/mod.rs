@@ -83,9 +83,6 @@ pub(crate) struct OperationArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// Fails if the cluster rejects the request or no node responds.
 pub(crate) async fn run(command: ControlCommand) -> Result<(), CliError> {
     match command {
         ControlCommand::Ls(args) => list(&args).await,
