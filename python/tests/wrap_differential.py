@@ -37,7 +37,7 @@ from labkeeper.driver._site_file import tags
 from labkeeper.driver._wrap import PACKAGES, wrap
 from labkeeper.driver._wrap._responses import Responses, for_constructor
 
-MANUAL = Path(__file__).parents[2] / "docs/guides/python-instruments.md"
+MANUAL = Path(__file__).parents[2] / "docs/reference/behaviour/wrapped-classes.md"
 TITLES = {"pymeasure": "PyMeasure", "qcodes": "QCoDeS"}
 # Each refusal must end with one of these remedies. They are in the order of the manual's columns.
 REMEDIES = ("pass --link", "--arg NAME=VALUE", "`labkeeper driver new`")
