@@ -45,7 +45,7 @@ fn section(kind: SystemAlarm) -> String {
         properties.push_str(" Acknowledging clears it.");
     }
 
-    let link = format!("../guides/troubleshoot.md#system{}", declared.name);
+    let link = format!("behaviour/system-alarm-remedies.md#system{}", declared.name);
     let paragraphs = [
         format!("## `{}`", pattern(kind)),
         format!("**{}.** {}", declared.title, declared.condition.trim()),
@@ -88,12 +88,12 @@ fn table_of_the_web_ui_matches_the_declaration() -> anyhow::Result<()> {
 }
 
 #[test]
-fn every_kind_has_a_section_in_the_troubleshooting_guide() -> anyhow::Result<()> {
-    let guide = read("docs/guides/troubleshoot.md")?;
+fn every_kind_has_a_section_on_the_page_of_remedies() -> anyhow::Result<()> {
+    let remedies = read("docs/reference/behaviour/system-alarm-remedies.md")?;
     let missing: Vec<String> = SystemAlarm::ALL
         .iter()
         .map(|kind| format!("### `system/{}`", kind.name()))
-        .filter(|heading| !guide.contains(heading))
+        .filter(|heading| !remedies.contains(heading))
         .collect();
 
     assert_no_violations("The reference page links to these headings.", &missing);

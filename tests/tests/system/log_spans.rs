@@ -1,4 +1,4 @@
-//! Follows a command and a takeover through the logs of three nodes, as the troubleshooting guide
+//! Follows a command and a takeover through the logs of three nodes, as the diagnostics reference
 //! shows.
 
 use anyhow::{Context as _, ensure};
@@ -6,7 +6,7 @@ use labkeeper_tests::harness::{cli, wait};
 use labkeeper_tests::{Cluster, Lab, Setup};
 use serde_json::Value;
 
-const GUIDE: &str = include_str!("../../../docs/guides/troubleshoot.md");
+const GUIDE: &str = include_str!("../../../docs/reference/behaviour/diagnostics.md");
 const TAG: &str = "cryo/bank-cryo/s05";
 /// The home node of the tag's segment.
 const OWNER: usize = 0;
