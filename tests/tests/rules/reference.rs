@@ -307,8 +307,8 @@ fn every_configuration_key_is_on_its_reference_page() -> anyhow::Result<()> {
             continue;
         }
         let path = match file.path.as_str() {
-            "node/config/src/documents/screen.rs" => "docs/guides/screens.md",
-            "node/config/src/preset.rs" => "docs/guides/presets.md",
+            "node/config/src/documents/screen.rs" => "docs/reference/behaviour/screens.md",
+            "node/config/src/preset.rs" => "docs/reference/behaviour/presets.md",
             other if other.contains("/src/site/") => "docs/reference/site-toml.md",
             _ => "docs/reference/node-toml.md",
         };
