@@ -29,8 +29,8 @@ impl PageBudget {
     pub(super) fn try_add(&mut self, bytes: usize) -> bool {
         let fits = self.items_left > 0 && (self.bytes == 0 || self.bytes + bytes <= PAGE_BYTES_MAX);
         if fits {
-            self.items_left = self.items_left - 1;
-            self.bytes = self.bytes + bytes;
+            self.items_left -= 1;
+            self.bytes += bytes;
         }
         fits
     }

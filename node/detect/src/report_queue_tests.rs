@@ -30,7 +30,7 @@ fn apply_reports(reports: &VecDeque<(Timestamp, AlarmReport)>) -> (RecordedCondi
         match report {
             AlarmReport::Active { severity, .. } => {
                 recorded.level = ConditionLevel::Active(*severity);
-                raised = raised + 1;
+                raised += 1;
             }
             AlarmReport::Clear { .. } => recorded.level = ConditionLevel::Clear,
             AlarmReport::Bad { .. } => recorded.is_bad = true,

@@ -110,7 +110,7 @@ impl FakeMachine {
             match report {
                 AlarmReport::Active { severity, .. } => {
                     recorded.level = ConditionLevel::Active(*severity);
-                    self.raised = self.raised + 1;
+                    self.raised += 1;
                 }
                 AlarmReport::Clear { .. } => recorded.level = ConditionLevel::Clear,
                 AlarmReport::Bad { .. } => (recorded.is_bad, self.bad) = (true, self.bad + 1),

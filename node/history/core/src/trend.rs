@@ -179,8 +179,8 @@ impl Interval {
             self.worst = worst;
         }
         if mean.is_finite() {
-            self.held_ms = self.held_ms + rollup.held_ms;
-            self.area = self.area + rollup.held_ms * mean;
+            self.held_ms += rollup.held_ms;
+            self.area += rollup.held_ms * mean;
             self.min = self.min.min(rollup.min);
             self.max = self.max.max(rollup.max);
         }
@@ -199,8 +199,8 @@ impl Interval {
         }
         // A value that lasted less than a millisecond still gets a small weight.
         let held = held_ms.max(0) as f64 + 1e-3;
-        self.held_ms = self.held_ms + held;
-        self.area = self.area + held * value;
+        self.held_ms += held;
+        self.area += held * value;
         self.min = self.min.min(value);
         self.max = self.max.max(value);
     }

@@ -171,7 +171,7 @@ pub fn batches(tags: &[(String, SampleRun)]) -> impl Iterator<Item = Vec<v1::Tag
         match spans.last_mut() {
             Some((days, total)) if *total + count <= ROWS_MAX => {
                 *days = *days.start()..=day;
-                *total = *total + count;
+                *total += count;
             }
             _ => spans.push((day..=day, count)),
         }

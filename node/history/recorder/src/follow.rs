@@ -220,7 +220,7 @@ fn consecutive_prefix(bytes: &[u8]) -> Option<(usize, Record)> {
             .as_ref()
             .is_none_or(|last| last.number + 1 == record.number)
     {
-        end = end + length;
+        end += length;
         last = Some(record);
     }
     last.map(|last| (end, last))

@@ -148,8 +148,8 @@ fn replay(bytes: &[u8], file: u64, on_record: &mut impl FnMut(Record, RecordLoca
                 offset += length;
             }
             Err(RecordError::Corrupt(length)) => {
-                offset = offset + length;
-                unconfirmed = unconfirmed + 1;
+                offset += length;
+                unconfirmed += 1;
             }
             Err(RecordError::End) => return corrupt,
         }

@@ -679,7 +679,7 @@ impl LocalStream {
             body,
         };
         write_batch.add(record, Record::write);
-        self.next = self.next + 1;
+        self.next += 1;
         self.recorded_until_ms = until_ms;
     }
 

@@ -207,8 +207,8 @@ impl Lab {
     /// The new leader fires the timers that are due.
     fn change_leader(&mut self, millis_later: i64) {
         self.machine = Machine::restore(self.machine.dump());
-        self.term = self.term + 1;
-        self.millis = self.millis + millis_later;
+        self.term += 1;
+        self.millis += millis_later;
         self.apply(LogCommand::FireTimers);
     }
 

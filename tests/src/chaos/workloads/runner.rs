@@ -99,8 +99,8 @@ impl WorkloadRunner {
         self.acks.extend(ack_records);
         self.shelves.extend(shelve_records);
         let (acquisitions, writes) = control_records.counts();
-        self.acquisitions = self.acquisitions + acquisitions;
-        self.writes = self.writes + writes;
+        self.acquisitions += acquisitions;
+        self.writes += writes;
         self.config_changes += config_records
             .iter()
             .filter(|record| record.outcome.result.is_ok())
