@@ -69,7 +69,7 @@ curl --cacert ca.crt -H "authorization: Bearer $(cat scan.token)" https://lab-a:
 ```
 
 A failed request returns an [error code](errors.md), a message and a remedy. See also
-[idempotent requests](../concepts/commands.md#idempotent-requests), [rate limits](../concepts/security.md#rate-limits) and
+[idempotent requests](../concepts/commands.md#idempotent-requests), [rate limits](behaviour/security.md#rate-limits) and
 [health checks](../guides/monitor.md#health-checks).
 
 ## Permissions

@@ -206,7 +206,7 @@ keys! {
         /// The time to wait for one response.
         pub timeout: Duration = Self::TIMEOUT_DEFAULT => "timeout": duration().between(MILLISECOND, INTERVAL_MAX).always_written(),
         /// How long a write can still take effect after it was sent. More than 0.9 s needs a gate.
-        /// See [Slow writes](../../guides/modbus.md#slow-writes). Default: the node's
+        /// See [Slow writes](../../guides/devices.md#slow-writes). Default: the node's
         /// `write_timeout`
         pub effect: Option<Duration> => "effect": duration().between(MILLISECOND, LeaseTerms::TIME_MAX),
         /// The timeout of the [device's own watchdog](../../concepts/fencing.md#device-watchdogs).
@@ -224,7 +224,7 @@ keys! {
         /// If true, only the holder of a [control lock](../../concepts/commands.md#control-locks)
         /// can write to the device.
         pub exclusive: bool => "exclusive": flag(),
-        /// If false, no [lost setpoint](../../concepts/commands.md#lost-setpoints) of the device
+        /// If false, no [lost setpoint](../behaviour/commands.md#lost-setpoints) of the device
         /// raises an alarm.
         pub setpoint_alarm: bool = true => "setpoint_alarm": flag(),
         /// The [priority](alarms.md) of the alarm `segment/device/comm-fault`.
@@ -232,7 +232,7 @@ keys! {
         /// The model that `labkeeper sim` runs for a Modbus device: `bank`, `chiller`, `clock`,
         /// `furnace`, `plc` or `vacuum`. Default: `"bank"`
         pub simulate: Option<String> => "simulate": text().format(Format::Name),
-        /// [Non-standard Modbus behaviour](../../guides/modbus.md#non-standard-devices) that
+        /// [Non-standard Modbus behaviour](../behaviour/modbus.md#non-standard-devices) that
         /// `labkeeper sim` imitates.
         pub quirks: Vec<String> => "quirk": list(text()).format(Format::Quirks),
         pub modbus: ModbusOptions => "..": group(&modbus::MODBUS_DEVICE).drivers(DriverKind::is_modbus),

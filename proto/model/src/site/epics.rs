@@ -17,7 +17,7 @@ keys! {
             |it, list| [it.ca, it.pva] = list.flags(PROTOCOLS),
         ),
         /// Serves flags and small whole numbers over PVAccess with
-        /// [the types of an IOC](../../guides/epics-server.md#types-and-severities).
+        /// [the types of an IOC](../behaviour/epics-server.md#types-and-severities).
         pub ioc_types: bool => "ioc_types": flag(),
         /// The only clients that are answered. Default: required
         pub clients: Vec<EpicsClient> => "clients": list(client()),

@@ -88,7 +88,7 @@ keys! {
     "require" => self.require: text().required("\"cryo/chiller-1/flow > 2\""),
     /// The writable tags that the interlock protects. They must be in one segment, because its
     /// owner evaluates the interlock. With `interlock` and `protect`, each tag needs `safe` or a
-    /// [stop action](../../concepts/interlocks.md#stop-actions), except actions. A trip sends a
+    /// [stop action](../behaviour/stops.md#stops-by-an-interlock), except actions. A trip sends a
     /// [safe action](tags.md#safe-actions), and refuses the others.
     "tags" => self.tags: list(tag_path()).required("[\"furnace/furnace-1/power\"]"),
     /// How long an input's last good reading stays valid while responses are lost or the device is

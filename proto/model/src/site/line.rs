@@ -185,7 +185,7 @@ keys! {
         /// directions.
         pub checksum: Option<LineChecksum> => "checksum": table(&CHECKSUM),
         /// A query that is sent first at each connect, and to [confirm each
-        /// poll](../../guides/instruments.md#shifted-responses). If the response does not match,
+        /// poll](../behaviour/instruments.md#shifted-responses). If the response does not match,
         /// the instrument is neither read nor written.
         pub identify: Option<LineExchange> => "identify": exchange(&IDENTIFY),
         /// The query for the error queue. It is repeated until the queue is empty, at most 10

@@ -174,7 +174,7 @@ keys! {
     /// An offset that is added to the addresses of all tags. A fence register belongs to the unit,
     /// so `base` does not move it. Default: `0`
     "base": custom(Format::Integer(0..=u16::MAX.into()), |_| Setting::Absent, |_, _| {}),
-    /// The options for [non-standard devices](../../guides/modbus.md#non-standard-devices).
+    /// The options for [non-standard devices](../behaviour/modbus.md#non-standard-devices).
     "modbus" => self: table(&MODBUS_OPTIONS).with_header(),
 }
 

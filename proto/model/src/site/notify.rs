@@ -61,7 +61,7 @@ keys! {
         pub email: Vec<String> => "email": list(text()),
         /// The lowest priority that is sent.
         pub min_priority: Priority => "min_priority": keyword(&Priority::ALL),
-        /// The [segments](../../concepts/alarms.md#segments-of-an-alarm) whose alarms are sent. If
+        /// The [segments](../behaviour/alarms.md#segments-of-an-alarm) whose alarms are sent. If
         /// this is set, alarms about nodes and the whole site are not sent. Default: all
         pub segments: Vec<Name> => "segments": list(name()),
         /// The [hours](../../guides/notifications.md#set-hours-and-weekdays) in which the route is
@@ -72,7 +72,7 @@ keys! {
         pub repeat: Option<Duration> => "repeat": duration().between(REPEAT_MIN, REPEAT_MAX),
         /// Whether the end of an alarm is sent too.
         pub resolved: bool => "resolved": flag(),
-        /// Whether the webhook receives [batches](../../guides/notifications.md#batching), as email
+        /// Whether the webhook receives [batches](../behaviour/notifications.md#batching), as email
         /// recipients do.
         pub together: bool => "together": flag(),
         /// A [JSON template](../../guides/notifications.md#send-to-a-chat-service) for the webhook,
@@ -83,7 +83,7 @@ keys! {
         /// `Transfer-Encoding` are refused.
         pub headers: BTreeMap<String, HeaderSource> => "headers": entries(Format::Headers, header()),
         /// The body of a [successful
-        /// response](../../guides/notifications.md#detect-errors-in-a-200-response), or a JSON
+        /// response](../behaviour/notifications.md#detect-errors-in-a-200-response), or a JSON
         /// object with some of its members. Default: any body that is not a known error
         pub success: Option<String> => "success": text(),
     }

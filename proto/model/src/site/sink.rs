@@ -11,7 +11,7 @@ keys! {
         /// A [PostgreSQL
         /// database](../../guides/history-sinks.md#send-history-to-postgresql-or-timescaledb), such
         /// as `"postgresql://user@host/database"`. It takes [`sslmode` and
-        /// `sslrootcert`](../../guides/history-sinks.md#encrypt-the-connection-with-tls). The modes
+        /// `sslrootcert`](../behaviour/history-sinks.md#encrypt-the-connection-with-tls). The modes
         /// are `disable`, `allow`, `prefer`, `require`, `verify-ca` and `verify-full`.
         pub postgres: String => "postgres": text(),
         /// A [NATS server](../../guides/history-sinks.md#send-history-to-nats-jetstream), such as

@@ -105,7 +105,7 @@ keys! {
         /// has no `within`. Default: `"10s"`
         pub within: Option<Duration> => "within": duration().at_most(check::safeguards::WITHIN_MAX),
         /// For a [Python driver](../../guides/python-actions.md) or an [OPC UA
-        /// method](../../guides/opcua.md#methods): how long the method may run. Default: the
+        /// method](../behaviour/opcua.md#methods): how long the method may run. Default: the
         /// device's `timeout`
         pub timeout: Option<Duration> => "timeout": duration().between(MILLISECOND, check::safeguards::ACTION_TIMEOUT_MAX),
         /// For a Python driver: the names of the method's parameters, in order, at most 64.
@@ -212,7 +212,7 @@ keys! {
         /// takeover](../../concepts/fencing.md#dangerous-tags) when only the lease protects its
         /// device.
         pub dangerous: bool => "dangerous": flag(),
-        /// If false, a [lost setpoint](../../concepts/commands.md#lost-setpoints) of this tag is
+        /// If false, a [lost setpoint](../behaviour/commands.md#lost-setpoints) of this tag is
         /// shown, but raises no alarm.
         pub setpoint_alarm: bool = true => "setpoint_alarm": flag(),
         /// If true, [only operators can
@@ -226,10 +226,10 @@ keys! {
         /// command, except for the safe value. With `true`, a selection lasts 10 s. Keep it shorter
         /// than the device's own selection timeout.
         pub select: Option<Duration> => "select": select().between(MILLISECOND, check::safeguards::SELECT_MAX),
-        /// Requires a [second user](../../concepts/commands.md#two-person-approval) to countersign
+        /// Requires a [second user](../behaviour/commands.md#two-person-approval) to countersign
         /// the selection. It needs a `select` that is long enough, such as `"2m"`.
         pub two_person: bool => "two_person": flag(),
-        /// The maximum rate at which a setpoint is [approached](../../concepts/commands.md#ramps),
+        /// The maximum rate at which a setpoint is [approached](../behaviour/commands.md#ramps),
         /// in units per second.
         pub ramp_per_s: Option<f64> => "ramp": number().not_negative(),
         /// The [rate of every move to the safe value](tags.md#rate-of-the-safe-value), in units per
@@ -243,7 +243,7 @@ keys! {
         pub record: Option<Recording> = Some(Recording::default()) => "record": flag_or_table(&RECORD),
         /// The tag's former names, latest first. The tag's history includes the earlier samples
         /// that were recorded under those names. [Presets and
-        /// screens](../../guides/presets.md#renamed-tags) follow the rename.
+        /// screens](../behaviour/presets.md#renamed-tags) follow the rename.
         pub was: Vec<FormerName> => "was": list(former_name()),
         /// The [age](../../concepts/reading.md#detect-an-old-value) at which a value is
         /// `uncertain:stale`. Not allowed for arrays and computed tags. Default: the device's
@@ -268,7 +268,7 @@ keys! {
         pub over_range: Option<Box<RangeBound>> => "over_range": range_bound::bound(),
         /// How the instrument reports a quantity below its range.
         pub under_range: Option<Box<RangeBound>> => "under_range": range_bound::bound(),
-        /// If true, the tag's text must be a [duration](../../guides/runs.md#durations), such as
+        /// If true, the tag's text must be a [duration](../behaviour/runs.md#durations), such as
         /// `"1h 30min"`. Only for a Python driver.
         pub is_duration: bool => "duration": flag().drivers(|driver| driver == super::DriverKind::Python),
         /// Whether the tag is never polled, and is read only when a client measures it.

@@ -64,7 +64,7 @@ system_alarms! {
     // An owner sends its reports in this order, so the most urgent kinds come first.
 
     /// An output that an interlock or a takeover sets to its safe value is [not confirmed
-    /// safe](../concepts/interlocks.md#outputs-that-are-not-safe).
+    /// safe](behaviour/interlocks.md#outputs-that-are-not-safe).
     NotSafe {
         name: "not-safe",
         subject: Device,
@@ -87,7 +87,7 @@ system_alarms! {
         remedy: "Put a gate before the device, or set a longer `lease` in node.toml.",
     }
 
-    /// Alarms of the device [cannot be evaluated](../concepts/alarms.md#bad-quality). The text
+    /// Alarms of the device [cannot be evaluated](behaviour/alarms.md#bad-quality). The text
     /// names them, with the cause. It takes the highest of their priorities.
     NotEvaluated {
         name: "not-evaluated",
@@ -100,7 +100,7 @@ system_alarms! {
             shows the cause.",
     }
 
-    /// The device [has lost a verified setpoint](../concepts/commands.md#lost-setpoints). The text
+    /// The device [has lost a verified setpoint](behaviour/commands.md#lost-setpoints). The text
     /// names the tags. The priority is medium for a tag with a safe value or a ramp.
     SetpointLost {
         name: "setpoint-lost",
@@ -114,7 +114,7 @@ system_alarms! {
     }
 
     /// The server refuses a monitor, or [pushed
-    /// changes](../concepts/reading.md#changes-between-polls) were lost in the last minute.
+    /// changes](behaviour/reading.md#changes-between-polls) were lost in the last minute.
     NotSubscribed {
         name: "not-subscribed",
         subject: Device,
@@ -137,8 +137,8 @@ system_alarms! {
         remedy: "Check the gap in the tag's history. Acknowledge the alarm to accept the total.",
     }
 
-    /// The history has lost [fast changes](../concepts/history.md#fast-changes) of the device in
-    /// the last minute.
+    /// The history has lost [fast changes](behaviour/history-recording.md#fast-changes) of the
+    /// device in the last minute.
     SamplesLost {
         name: "samples-lost",
         subject: Device,
@@ -165,7 +165,7 @@ system_alarms! {
         remedy: "Give all nodes the same time service.",
     }
 
-    /// The node's disk is [nearly full](../guides/troubleshoot.md#systemdisk).
+    /// The node's disk is [nearly full](behaviour/system-alarm-remedies.md#systemdisk).
     Disk {
         name: "disk",
         subject: Node,
@@ -176,7 +176,7 @@ system_alarms! {
         remedy: "Check the disk, and free some space if it is nearly full.",
     }
 
-    /// The nodes have [different states](../concepts/failover.md#state-divergence) for the same
+    /// The nodes have [different states](behaviour/failover.md#state-divergence) for the same
     /// log, and no state has a majority.
     States {
         name: "states",
@@ -249,7 +249,7 @@ system_alarms! {
     }
 
     /// Within the last minute, the node met [a restored copy of this site, or the site that this
-    /// one replaced](../guides/backup.md#when-a-restored-site-meets-the-original).
+    /// one replaced](behaviour/backups.md#when-a-restored-site-meets-the-original).
     OtherSite {
         name: "other-site",
         subject: Node,
@@ -341,7 +341,7 @@ system_alarms! {
         remedy: "Check the name servers of the node's host.",
     }
 
-    /// The node's [log output is blocked](../concepts/failover.md#host-services-that-hang).
+    /// The node's [log output is blocked](behaviour/failover.md#host-services-that-hang).
     LogOutput {
         name: "log-output",
         subject: Node,
@@ -404,7 +404,7 @@ system_alarms! {
             not return, remove it with `labkeeper cluster leave`.",
     }
 
-    /// The node runs but [cannot work](../concepts/failover.md#stalled-nodes), for example because
+    /// The node runs but [cannot work](behaviour/failover.md#stalled-nodes), for example because
     /// of a firewall or a hung disk. The text names the cause.
     NodeStalled {
         name: "node-stalled",
@@ -443,7 +443,7 @@ system_alarms! {
             expire.",
     }
 
-    /// The node's vote [goes to another node](../concepts/failover.md#replacement-of-a-dead-voter),
+    /// The node's vote [goes to another node](behaviour/failover.md#replacement-of-a-dead-voter),
     /// which the text names.
     VoterReplaced {
         name: "voter-replaced",
@@ -485,7 +485,7 @@ system_alarms! {
 
     /// For five seconds, several nodes have reached the segment, but at most one has had its
     /// [Python drivers](../guides/python-drivers.md#install-a-driver-on-every-node), or no standby
-    /// has had a [path to its devices](../concepts/failover.md#path-checks).
+    /// has had a [path to its devices](behaviour/failover.md#path-checks).
     NoFailover {
         name: "no-failover",
         subject: Segment,
@@ -511,7 +511,7 @@ system_alarms! {
     }
 
     /// The device's driver failed too often, so its owner [restarts it less
-    /// often](../guides/troubleshoot.md#systemquarantined).
+    /// often](behaviour/system-alarm-remedies.md#systemquarantined).
     Quarantined {
         name: "quarantined",
         subject: Device,
@@ -548,7 +548,7 @@ system_alarms! {
     }
 
     /// A setpoint, an action or a stop has failed, and [its caller has not seen
-    /// that](../concepts/commands.md#unseen-failures).
+    /// that](behaviour/commands.md#unseen-failures).
     CommandFailed {
         name: "command-failed",
         subject: Device,
@@ -561,7 +561,7 @@ system_alarms! {
     }
 
     /// A takeover or an interlock of low priority has [set outputs to their safe
-    /// values](../concepts/commands.md#outputs-that-labkeeper-switches-off). The text names them.
+    /// values](behaviour/commands.md#outputs-that-labkeeper-switches-off). The text names them.
     SwitchedOff {
         name: "switched-off",
         subject: Device,
@@ -573,7 +573,7 @@ system_alarms! {
         clears_on_ack: true,
     }
 
-    /// A [ramp](../concepts/commands.md#ramps) outside a restore or a program has failed after its
+    /// A [ramp](behaviour/commands.md#ramps) outside a restore or a program has failed after its
     /// start.
     RampFailed {
         name: "ramp-failed",
@@ -586,7 +586,7 @@ system_alarms! {
         clears_on_ack: true,
     }
 
-    /// A [ramp](../concepts/commands.md#ramps) has stopped because a takeover holds its tag.
+    /// A [ramp](behaviour/commands.md#ramps) has stopped because a takeover holds its tag.
     RampStalled {
         name: "ramp-stalled",
         subject: Device,
@@ -609,7 +609,7 @@ system_alarms! {
         clears_on_ack: true,
     }
 
-    /// The [restore of a preset](../guides/presets.md#failures) has failed.
+    /// The [restore of a preset](behaviour/presets.md#failures) has failed.
     RestoreFailed {
         name: "restore-failed",
         subject: Preset,
@@ -621,7 +621,7 @@ system_alarms! {
         clears_on_ack: true,
     }
 
-    /// A run could not start, [queued runs wait](../guides/runs.md#when-the-queue-pauses) after a
+    /// A run could not start, [queued runs wait](behaviour/runs.md#when-the-queue-pauses) after a
     /// failure, or the program was removed with unfinished runs. Resuming the queue clears it.
     RunQueue {
         name: "run-queue",
@@ -660,7 +660,7 @@ system_alarms! {
             TAG`.",
     }
 
-    /// A [notification](../guides/notifications.md#the-alarm-of-a-failing-route) was refused
+    /// A [notification](behaviour/notifications.md#the-alarm-of-a-failing-route) was refused
     /// permanently, has failed five times, or was abandoned.
     NotifyFailed {
         name: "notify-failed",
@@ -684,7 +684,7 @@ system_alarms! {
         remedy: "Export and delete old notes with `labkeeper logbook prune`.",
     }
 
-    /// The run records have reached 90 % of their [limit](../guides/runs.md#limits).
+    /// The run records have reached 90 % of their [limit](behaviour/runs.md#limits).
     RunsFull {
         name: "runs-full",
         subject: Fixed("site"),
@@ -707,8 +707,8 @@ system_alarms! {
         is_confidential: true,
     }
 
-    /// A token [expires soon](../guides/troubleshoot.md#systemtoken-ends). The alarm lasts until
-    /// the token is revoked or expires.
+    /// A token [expires soon](behaviour/system-alarm-remedies.md#systemtoken-ends). The alarm lasts
+    /// until the token is revoked or expires.
     TokenEnds {
         name: "token-ends",
         subject: Token,
