@@ -73,6 +73,7 @@ test('an alarm that has cleared stays listed until it is acknowledged', async ({
   await inject('raise', HELIUM);
   await expect(row(lab, HELIUM)).toContainText('below 50');
   await inject('clear', HELIUM);
+  await expect(row(lab, HELIUM)).toContainText('Cleared: Helium level is low');
   await expect(row(lab, HELIUM)).toContainText('normal since');
   await button(row(lab, HELIUM), 'Acknowledge').click();
   await expect(row(lab, HELIUM)).toHaveCount(0);

@@ -106,6 +106,15 @@ test('the second of two operators is notified of the conflict', async ({ lab, co
     await page.panel.getByRole('button', { name: 'Review' }).click();
   };
   await draft(lab, target);
+  const confirm = lab.panel.getByRole('button', { name: /^Confirm/ });
+  /** The distance from the top of the review, which scrolling does not change. */
+  const confirmOffset = () =>
+    confirm.evaluate(
+      (button) =>
+        button.getBoundingClientRect().top -
+        (button.closest('.review')?.getBoundingClientRect().top ?? NaN),
+    );
+  const offsetBefore = await confirmOffset();
   const other = new LabPage(await context.newPage());
   await other.open(nodeUrls()[0] as string);
   await draft(other, target + 0.1);
@@ -114,7 +123,8 @@ test('the second of two operators is notified of the conflict', async ({ lab, co
   await expect(lab.panel).toContainText(
     /changed while you were typing: it is [\d.]+\s+°C, set by operator/,
   );
-  await lab.panel.getByRole('button', { name: /^Confirm/ }).click();
+  expect(await confirmOffset()).toBeCloseTo(offsetBefore, 0);
+  await confirm.click();
   await expect(lab.panel.getByTestId('progress')).toContainText('LAB3007');
   if (!isMock) await expect(lab.panel.getByTestId('progress')).toContainText('operator set it to');
 });

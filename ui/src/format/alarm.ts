@@ -1,5 +1,6 @@
 // Formats alarm priorities, and describes an alarm's problem and location from its path.
 
+import type { AlarmStatus } from '../gen/labkeeper/v1/alarm_pb.js';
 import type { Site } from '../gen/labkeeper/v1/site_pb.js';
 import { systemAlarmOf } from './system-alarm';
 
@@ -53,6 +54,15 @@ export function describeAlarm(
     displayName: third === 'comm-fault' ? 'Not responding' : humanize(third),
     source: second,
   };
+}
+
+/** Describes an alarm in a live list. A title alone would say that its condition still holds. */
+export function describeLiveAlarm(
+  { alarm, active }: Pick<AlarmStatus, 'alarm' | 'active'>,
+  site?: Pick<Site, 'devices'>,
+): { displayName: string; source: string } {
+  const { displayName, source } = describeAlarm(alarm, site);
+  return { displayName: active ? displayName : `Cleared: ${displayName}`, source };
 }
 
 /** Joins the names of a tag and its alarm, unless one repeats the other. */

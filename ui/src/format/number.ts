@@ -200,6 +200,6 @@ const UNITS = new Map([
 ]);
 
 /** Replaces hyphens with minus signs, which are as wide as a plus. */
-function withMinusSigns(text: string): string {
+export function withMinusSigns(text: string): string {
   return text.replace(/-/g, '−');
 }

@@ -4,7 +4,7 @@
 <script lang="ts">
   import { isAnnunciated } from '../data/alarms';
   import { alarmTargetOf, isOutageAlarm, presetOfAlarm } from '../data/alarm-target';
-  import { describeAlarm, priorityOf, tagOfAlarm } from '../format/alarm';
+  import { describeLiveAlarm, priorityOf, tagOfAlarm } from '../format/alarm';
   import { formatUnit } from '../format/number';
   import { formatAge } from '../format/time';
   import type { AppState } from '../state/page.svelte';
@@ -19,7 +19,7 @@
   let { page, isReplay }: { page: AppState; isReplay: boolean } = $props();
 
   const alarm = $derived(page.alarms.all.find((each) => isAnnunciated(each) && !each.acknowledged));
-  const description = $derived(alarm && describeAlarm(alarm.alarm, page.config.site));
+  const description = $derived(alarm && describeLiveAlarm(alarm, page.config.site));
   const priority = $derived(alarm && priorityOf(alarm.priority));
   const target = $derived(alarm && alarmTargetOf(alarm, page.config.site));
   const tag = $derived(tagOfAlarm(alarm?.alarm ?? ''));

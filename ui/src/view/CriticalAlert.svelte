@@ -1,7 +1,7 @@
 <!-- Announces critical alarms to screen readers, one at a time. -->
 <script lang="ts">
   import { isAnnunciated } from '../data/alarms';
-  import { describeAlarm, priorityOf } from '../format/alarm';
+  import { describeLiveAlarm, priorityOf } from '../format/alarm';
   import type { AppState } from '../state/page.svelte';
 
   let { page }: { page: AppState } = $props();
@@ -24,7 +24,7 @@
     if (!next || page.site.ms - announcedMs < PAUSE_MS) return;
     announced.add(`${next.alarm}#${next.occurrence}`);
     announcedMs = page.site.ms;
-    const { displayName, source } = describeAlarm(next.alarm, page.config.site);
+    const { displayName, source } = describeLiveAlarm(next, page.config.site);
     text = `${displayName}, ${source}. ${next.action}`;
   });
 </script>

@@ -441,6 +441,19 @@ describe('setting a setpoint with the keyboard', () => {
     return { browser, page };
   }
 
+  it('warns of another user’s setpoint below Confirm, so that the button does not move', async () => {
+    const { browser } = await reviewed('22.5');
+    const changed = snapshot(3n);
+    const setpoint = { value: sample(25).value, revision: 4n, actor: 'bob' };
+    if (changed.case === 'snapshot') Object.assign(changed.value.tags?.[1] ?? {}, { setpoint });
+    browser.emit(N1, changed);
+    await browser.advance(16);
+
+    expect(
+      document.querySelector('[role=group][aria-label=Review]')?.textContent?.replace(/\s+/g, ' '),
+    ).toMatch(/Last set by ada.*Confirm.*The setpoint changed while you were typing/);
+  });
+
   it('reviews first, sends once, and shows each step as the site reports it', async () => {
     const { browser } = await reviewed('22.5');
     expect(
@@ -555,6 +568,24 @@ describe('alarms', () => {
       text('footer'),
       'the live value with its quality, not the one that raised the alarm',
     ).toContain('Temperature setpoint is high chiller-1 20◷ °C, for 4 min');
+  });
+
+  it('that have cleared say so in the alarm line, in the list and on the card of a node', async () => {
+    const lost = { alarm: 'system/node-lost/n2', text: 'n2 is not responding' };
+    const { browser, page } = await openWith(alarm({ ...lost, state: 'returned', active: false }));
+    const title = 'Cleared: The node does not respond';
+    expect(text('footer')).toContain(title);
+
+    press(document.body, '7');
+    const nodes = [{ name: 'n2', role: NodeRole.FOLLOWER }];
+    browser.emit(N1, { case: 'cluster', value: { nodes } });
+    await browser.advance(16);
+    expect(text('[aria-label="Node n2"]')).toContain(title);
+
+    page.address.go({ page: 'alarms', subject: lost.alarm });
+    await browser.advance(16);
+    expect(text('[data-alarm]')).toContain(title);
+    expect(text('tr.detail')).toContain('Earlier message n2 is not responding');
   });
 
   it('are acknowledged once for the displayed occurrence, and shown as acknowledged after the site confirms', async () => {
@@ -902,6 +933,24 @@ describe('the recent commands', () => {
     browser.respond = (url) => (url.includes('/commands?') ? [200, { commands: [] }] : undefined);
     await browser.advance(2_000);
     expect(recent()).toContain('No commands yet');
+  });
+
+  it('do not show the value that a node fills in for a call with named arguments', async () => {
+    const { browser, page } = await open();
+    const call = { tag: SETPOINT, kind: 'COMMAND_KIND_ACTION', value: { number: 1 } };
+    const commands = [
+      { ...call, id: 'a', argumentsJson: '{}' },
+      { ...call, id: 'b', argumentsJson: '{"speed":2}' },
+    ];
+    browser.respond = (url) => (url.includes('/commands?') ? [200, { commands }] : undefined);
+    page.address.go({ page: 'tags', subject: SETPOINT });
+    await browser.advance(2_000);
+
+    const outcomes = [...document.querySelectorAll('[aria-label="Recent commands"] .outcome')];
+    expect(outcomes.map((each) => each.firstChild?.textContent?.trim()).sort()).toEqual([
+      'call',
+      'call {"speed":2}',
+    ]);
   });
 });
 

@@ -74,7 +74,7 @@
       <dd>{timeLeftText}</dd>{/if}
     {#if alarm.consequence}<dt>Consequence</dt>
       <dd>{withQuotes(alarm.consequence)}</dd>{/if}
-    {#if alarm.text}<dt>Message</dt>
+    {#if alarm.text}<dt>{alarm.active ? 'Message' : 'Earlier message'}</dt>
       <dd>{withQuotes(alarm.text)}</dd>{/if}
     {#if alarm.badQuality}<dt>Bad input</dt>
       <dd>{alarm.badQuality}: the alarm keeps its state</dd>{/if}

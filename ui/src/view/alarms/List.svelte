@@ -2,7 +2,7 @@
   The alarm table. The selected alarm expands in place. In a narrow container, each row is a card.
 -->
 <script lang="ts">
-  import { describeAlarm, priorityOf, tagOfAlarm } from '../../format/alarm';
+  import { describeLiveAlarm, priorityOf, tagOfAlarm } from '../../format/alarm';
   import { formatUnit } from '../../format/number';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -86,7 +86,7 @@
 {#snippet row(alarm: AlarmStatus)}
   {@const isOpen = alarm.alarm === chosen}
   {@const config = page.config.alarmOf(alarm.alarm)}
-  {@const description = describeAlarm(alarm.alarm, page.config.site)}
+  {@const description = describeLiveAlarm(alarm, page.config.site)}
   {@const priority = priorityOf(alarm.priority)}
   {@const error = describeOpError(
     page.alarms.operations.get(alarm.alarm),
@@ -162,8 +162,8 @@
             {name.split('/')[1]}
             <span class="quiet">
               {name.split('/')[0]}, {count}
-              {count === 1 ? 'alarm' : 'alarms'}{#if first && count > 1}, the first: {describeAlarm(
-                  first.alarm,
+              {count === 1 ? 'alarm' : 'alarms'}{#if first && count > 1}, the first: {describeLiveAlarm(
+                  first,
                   page.config.site,
                 ).displayName} at
                 {formatWhen(msOf(first.raisedUnixNs), page.site.ms)}{/if}

@@ -1,7 +1,7 @@
 <!-- A card for each node, with its role, progress, alarms and operations. -->
 <script lang="ts">
   import { isAnnunciated } from '../../data/alarms';
-  import { describeAlarm, priorityOf } from '../../format/alarm';
+  import { describeLiveAlarm, priorityOf } from '../../format/alarm';
   import { isAboutNode } from '../../format/system-alarm';
   import { NodeRole, type NodeStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -74,8 +74,8 @@
       {#each alarmsOf(node) as alarm (alarm.alarm)}
         {@const priority = priorityOf(alarm.priority)}
         <p class="alarm">
-          {#if priority}<PriorityMark {priority} small />{/if}{describeAlarm(
-            alarm.alarm,
+          {#if priority}<PriorityMark {priority} small />{/if}{describeLiveAlarm(
+            alarm,
             page.config.site,
           ).displayName}
         </p>

@@ -1,10 +1,15 @@
 <!-- Shows the live values of a device, and lets the user pick them as tags. -->
 <script lang="ts">
   import { formatUnit } from '../../format/number';
-  import type { SuggestedTag } from '../../gen/labkeeper/v1/site_edit_pb.js';
   import Check from '../parts/Check.svelte';
   import PickedTag from './PickedTag.svelte';
-  import { describeReading, likelyReadings, type Probe, type Source } from './probe.svelte';
+  import {
+    describeReading,
+    formatReading,
+    likelyReadings,
+    type Probe,
+    type Source,
+  } from './probe.svelte';
   import { numberInManuals, parseRanges, type Ranges } from './registers';
   import type { Schema, Table } from './schema';
 
@@ -36,18 +41,6 @@
     ...probe.sources.flatMap((other) => (other !== source && other.pick?.name) || []),
   ];
   const onkeydown = ({ key, repeat }: KeyboardEvent) => key === 'Enter' && !repeat && start();
-
-  /** Shows seven digits, which is all that an `f32` has. */
-  function format({ value, problem, json }: SuggestedTag, scale = 1): string {
-    const keys = JSON.parse(json) as Table;
-    const number = Number(value) * scale;
-    if (value === '' || Number.isNaN(number) || String(keys['type']).startsWith('string'))
-      return value || (problem && 'no value');
-    if (Number.isInteger(number) && Math.abs(number) < 1e10) return String(number);
-    return Math.abs(number) < 1e-3 || Math.abs(number) >= 1e7
-      ? number.toExponential(3)
-      : String(Number(number.toPrecision(7)));
-  }
 
   /** The factor between the suggestion's value and that of the picked tag. */
   function factorOf({ pick, chosen }: Source): number {
@@ -111,7 +104,9 @@
             {#if !source.chosen}<option value="" disabled>Choose the value …</option>{/if}
             {#each source.readings as option (option.json)}
               <option value={option.json}
-                >{describeReading(option)}{option === reading ? '' : `: ${format(option)}`}</option
+                >{describeReading(option)}{option === reading
+                  ? ''
+                  : `: ${formatReading(option)}`}</option
               >
             {/each}
           </select>
@@ -122,9 +117,9 @@
           title={reading?.problem}
         >
           {#if source.chosen}
-            {reading ? format(reading, factorOf(source)) : 'no value'}
+            {reading ? formatReading(reading, factorOf(source)) : 'no value'}
             {formatUnit(String(source.pick?.keys['unit'] ?? ''))}
-          {:else}{[...new Set(likelyReadings(source).map((likely) => format(likely)))].join(
+          {:else}{[...new Set(likelyReadings(source).map((likely) => formatReading(likely)))].join(
               ' or ',
             )}{/if}
           {#if !source.isFresh}(earlier){:else if reading?.value && reading.problem}(uncertain){/if}

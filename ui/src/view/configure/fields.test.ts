@@ -2,9 +2,12 @@
 
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
-import { ExploreDeviceResponseSchema } from '../../gen/labkeeper/v1/site_edit_pb.js';
+import {
+  ExploreDeviceResponseSchema,
+  SuggestedTagSchema,
+} from '../../gen/labkeeper/v1/site_edit_pb.js';
 import { groupsOf, withValue } from './keys';
-import { Probe } from './probe.svelte';
+import { formatReading, Probe } from './probe.svelte';
 import { numberInManuals, parseRanges, parseRegister } from './registers';
 import { fieldOf, parseField, type Schema, textOf } from './schema';
 import { appliesToTag, splitWriteKeys, valueField } from './tag-keys';
@@ -36,6 +39,14 @@ test('a probe takes several ranges, and reads each', async () => {
   const probe = new Probe({ explore }, { after: () => () => {} });
   await probe.start({}, 'input:0', 'holding:10');
   expect(probe.sources.map(({ name }) => name)).toEqual(['input:0', 'holding:10']);
+});
+
+test('a probe shows numbers with minus signs, and a text as it is', () => {
+  const shown = (value: string, type = 'f32') =>
+    formatReading(create(SuggestedTagSchema, { value, json: JSON.stringify({ type }) }));
+
+  expect([shown('-3'), shown('-21.5'), shown('-2e-9')]).toEqual(['−3', '−21.5', '−2.000e−9']);
+  expect(shown('-3', 'string(8)')).toBe('-3');
 });
 
 test('choosing the encoding of a register picks it, and a second choice keeps its name', async () => {

@@ -2,6 +2,7 @@
 
 import { describeError } from '../../api/client';
 import type { SiteEditApi } from '../../api/site-edit';
+import { withMinusSigns } from '../../format/number';
 import type { ExploreDeviceResponse, SuggestedTag } from '../../gen/labkeeper/v1/site_edit_pb.js';
 import type { Timer } from '../../state/query.svelte';
 import { freeName, type Table } from './schema';
@@ -45,6 +46,19 @@ export function describeReading({ json }: SuggestedTag): string {
     .filter(Boolean)
     .join(' and ');
   return `${keys['type']}${swapped && `, ${swapped} swapped`}`;
+}
+
+/** Shows seven digits, which is all that an `f32` has. */
+export function formatReading({ value, problem, json }: SuggestedTag, scale = 1): string {
+  const keys = JSON.parse(json) as Table;
+  const number = Number(value) * scale;
+  if (value === '' || Number.isNaN(number) || String(keys['type']).startsWith('string'))
+    return value || (problem && 'no value');
+  if (Number.isInteger(number) && Math.abs(number) < 1e10) return withMinusSigns(String(number));
+  const needsExponent = Math.abs(number) < 1e-3 || Math.abs(number) >= 1e7;
+  return withMinusSigns(
+    needsExponent ? number.toExponential(3) : String(Number(number.toPrecision(7))),
+  );
 }
 
 /**

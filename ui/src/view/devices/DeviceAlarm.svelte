@@ -1,6 +1,6 @@
 <!-- One alarm of a device: its description, duration, guidance and acknowledgement. -->
 <script lang="ts">
-  import { describeAlarm, priorityOf, guidanceOf } from '../../format/alarm';
+  import { describeLiveAlarm, priorityOf, guidanceOf } from '../../format/alarm';
   import { formatAge } from '../../format/time';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
@@ -20,7 +20,7 @@
 <div class="alarm" {@attach showsAlarm(name)}>
   {#if priority}<PriorityMark {priority} unacknowledged={!alarm.acknowledged} />{/if}
   <span class="description">
-    <b>{describeAlarm(alarm.alarm, page.config.site).displayName}</b>
+    <b>{describeLiveAlarm(alarm, page.config.site).displayName}</b>
     <span class="quiet">{alarm.active ? `for ${age}` : `normal for ${age}`}</span><br />
     {guidanceOf(alarm)}
   </span>

@@ -2,7 +2,7 @@
 <script lang="ts">
   import { type Column, MARK_DIGITS } from '../../data/columns';
   import { bestFirst } from '../../data/search';
-  import { describeAlarm, priorityOf } from '../../format/alarm';
+  import { describeLiveAlarm, priorityOf } from '../../format/alarm';
   import { GLYPHS } from '../../format/quality';
   import type { AppState } from '../../state/page.svelte';
   import EditLink from '../configure/EditLink.svelte';
@@ -83,7 +83,7 @@
     page.site.cluster?.segments.find(({ name }) => name === segment)?.owner;
 
   const alarmNameOf = ({ alarm }: Device) =>
-    alarm ? describeAlarm(alarm.alarm, page.config.site).displayName : '';
+    alarm ? describeLiveAlarm(alarm, page.config.site).displayName : '';
   const longest = (texts: readonly string[]) =>
     texts.reduce((max, { length }) => Math.max(max, length), 0);
   const columns = $derived<Column<Name>[]>([
@@ -153,7 +153,7 @@
           {#if alarm && priority}<PriorityMark
               {priority}
               unacknowledged={!alarm.acknowledged}
-            />{describeAlarm(alarm.alarm, page.config.site).displayName}{/if}
+            />{describeLiveAlarm(alarm, page.config.site).displayName}{/if}
         </span>
       {/if}
       {#if visibleColumns.has('owner')}<span role="gridcell" class="quiet"

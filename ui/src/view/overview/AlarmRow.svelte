@@ -2,7 +2,7 @@
 <script lang="ts">
   import { numberOf } from '../../data/store';
   import { formatMeasured } from '../../command/entry';
-  import { describeAlarm, priorityOf, tagOfAlarm } from '../../format/alarm';
+  import { describeLiveAlarm, priorityOf, tagOfAlarm } from '../../format/alarm';
   import { describeLimit } from '../../format/limit';
   import { formatUnit } from '../../format/number';
   import { formatClock } from '../../format/time';
@@ -19,7 +19,7 @@
   const tag = $derived(tagOfAlarm(alarm.alarm));
   // svelte-ignore state_referenced_locally (`page` never changes)
   const live = new LiveTag(page, () => tag);
-  const description = $derived(describeAlarm(alarm.alarm, page.config.site));
+  const description = $derived(describeLiveAlarm(alarm, page.config.site));
   const priority = $derived(priorityOf(alarm.priority));
   const formatMinute = (unixNs: bigint | undefined) =>
     formatClock(Number((unixNs ?? 0n) / 1_000_000n)).slice(0, 5);

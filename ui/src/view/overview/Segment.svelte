@@ -4,7 +4,7 @@
 -->
 <script lang="ts">
   import { isAnnunciated } from '../../data/alarms';
-  import { describeAlarm, priorityOf, tagOfAlarm } from '../../format/alarm';
+  import { describeLiveAlarm, priorityOf, tagOfAlarm } from '../../format/alarm';
   import type { SegmentStatus } from '../../gen/labkeeper/v1/cluster_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import { areasOf } from '../alarms/matrix';
@@ -40,7 +40,7 @@
     ),
   );
   const priority = $derived(otherAlarm && priorityOf(otherAlarm.priority));
-  const description = $derived(otherAlarm && describeAlarm(otherAlarm.alarm, page.config.site));
+  const description = $derived(otherAlarm && describeLiveAlarm(otherAlarm, page.config.site));
 </script>
 
 <section class="card" class:dead={owner?.isDead} aria-label="Segment {segment.name}">

@@ -201,8 +201,14 @@ describe('an alarm', () => {
   it('that has cleared is shown until it is acknowledged', () => {
     const cleared = { ...WARM, state: 'returned', active: false, sinceUnixNs: ago(1) };
     expect(status({ alarms: listOf(cleared) })).toMatchObject({
-      title: 'Cold head is too warm: normal since 16:23, not acknowledged.',
+      title: 'Cleared at 16:23, not acknowledged: Cold head is too warm.',
       advice: 'Ramp magnet-1 to zero.',
+    });
+
+    const lost = { ...cleared, alarm: 'system/node-lost/lab-a', text: 'lab-a is not responding' };
+    expect(status({ alarms: listOf(lost) })).toMatchObject({
+      title: 'Cleared at 16:23, not acknowledged: The node does not respond (lab-a).',
+      advice: 'Earlier message: lab-a is not responding. Ramp magnet-1 to zero.',
     });
   });
   it('of a communication fault names the device', () => {

@@ -211,27 +211,33 @@ function floodStatus(
 }
 
 function causeAndAction(alarm: AlarmStatus): string {
-  return [withQuotes(alarm.text), guidanceOf(alarm)].filter(Boolean).join('. ');
+  const isPast = !alarm.active && alarm.text !== '';
+  const message = isPast ? `Earlier message: ${alarm.text}` : alarm.text;
+  return [withQuotes(message), guidanceOf(alarm)].filter(Boolean).join('. ');
 }
 
-function alarmStatus(alarm: AlarmStatus, input: StatusInput): Status {
+function alarmTitle(alarm: AlarmStatus, input: StatusInput): string {
   const { displayName, source } = describeAlarm(alarm.alarm, input.site);
   const tag = tagOfAlarm(alarm.alarm);
+  if (!alarm.active) {
+    const remaining = alarm.acknowledged ? 'to be reset' : 'not acknowledged';
+    const subject = tag ? displayName : `${displayName} (${source})`;
+    return `Cleared at ${clockOf(alarm.sinceUnixNs)}, ${remaining}: ${subject}.`;
+  }
+
   const subject = tag
     ? displayName
     : alarm.alarm.endsWith('/comm-fault')
       ? `${source} is not responding`
       : `${displayName}: ${source}`;
-  const duration = ageOf(alarm.raisedUnixNs, input.nowMs);
-  const parts = alarm.active
-    ? [...valueAndLimit(alarm, input), `for ${duration}`]
-    : [
-        `normal since ${clockOf(alarm.sinceUnixNs)}`,
-        alarm.acknowledged ? 'to be reset' : 'not acknowledged',
-      ];
+  const parts = [...valueAndLimit(alarm, input), `for ${ageOf(alarm.raisedUnixNs, input.nowMs)}`];
+  return `${subject}${tag ? ':' : ','} ${parts.join(', ')}.`;
+}
+
+function alarmStatus(alarm: AlarmStatus, input: StatusInput): Status {
   return {
     kind: 'alarm',
-    title: `${subject}${tag ? ':' : ','} ${parts.join(', ')}.`,
+    title: alarmTitle(alarm, input),
     advice: [causeAndAction(alarm), alarm.active && timeLeft(alarm, input.nowMs)]
       .filter(Boolean)
       .join(' '),

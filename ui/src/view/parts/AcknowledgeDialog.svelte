@@ -1,6 +1,6 @@
 <!-- Asks for a comment, and acknowledges the alarm as it was when the dialog opened. -->
 <script lang="ts">
-  import { describeAlarm, guidanceOf } from '../../format/alarm';
+  import { describeLiveAlarm, guidanceOf } from '../../format/alarm';
   import type { AlarmStatus } from '../../gen/labkeeper/v1/alarm_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import ReasonFields from '../setpoint/ReasonFields.svelte';
@@ -15,7 +15,7 @@
   /** The current alarm, once the dialog has reported that it changed. */
   let changed = $state.raw<AlarmStatus>();
 
-  const { displayName, source } = $derived(describeAlarm(alarm.alarm, page.config.site));
+  const { displayName, source } = $derived(describeLiveAlarm(changed ?? alarm, page.config.site));
   const op = $derived(page.alarms.operations.get(alarm.alarm));
   const isRequired = $derived(page.config.needsComment(alarm.alarm));
   const isBlocked = $derived(op?.error === '' || (isRequired && !comment.trim()));

@@ -4,6 +4,7 @@
   import { describeEnd, isPending, isTrouble, nameOfCommand } from '../../command/progress';
   import { startOf } from '../../command/recent';
   import { formatUnit } from '../../format/number';
+  import type { Command } from '../../gen/labkeeper/v1/command_pb.js';
   import type { AppState } from '../../state/page.svelte';
   import { formatWhen } from '../alarms/describe';
   import Empty from '../parts/Empty.svelte';
@@ -17,6 +18,15 @@
   const commands = $derived(
     page.commands.latest.filter(({ tag }) => !page.config.isCheckpoint(tag)),
   );
+
+  function describeValue({ tag, value, label, argumentsJson }: Command): string {
+    // With named arguments, the value is only a placeholder that the node has filled in.
+    if (argumentsJson) return argumentsJson === '{}' ? 'call' : `call ${argumentsJson}`;
+    if (label || !value) return label;
+
+    const config = page.config.tagOf(tag);
+    return `${formatSetpoint(value, config?.labels)} ${formatUnit(config?.unit ?? '')}`;
+  }
 </script>
 
 <Panel title="Recent commands">
@@ -38,9 +48,7 @@
           <Link {page} to={{ page: 'tags', subject: command.tag }}><Path path={command.tag} /></Link
           >
           <span class="outcome">
-            {command.label ||
-              (command.value &&
-                `${formatSetpoint(command.value, page.config.tagOf(command.tag)?.labels)} ${formatUnit(page.config.tagOf(command.tag)?.unit ?? '')}`)}
+            {describeValue(command)}
             <span class:failed={isTrouble(command)} class:moving={isPending(command)} class="state"
               >{nameOfCommand(command)}</span
             >
@@ -75,6 +83,7 @@
   }
   .outcome {
     grid-column: 2;
+    overflow-wrap: anywhere;
   }
   .state {
     margin-left: 6px;

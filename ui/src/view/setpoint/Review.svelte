@@ -78,6 +78,11 @@
     requested === undefined ? rateMax : Math.min(requested, rateMax ?? Infinity),
   );
   const origin = $derived(reading.setpoint ? describeOrigin(reading.setpoint, page.site.ms) : '');
+  /** A conflict must not add, remove or rewrap this line, because that would move Confirm. */
+  let shownOrigin = $state('');
+  $effect.pre(() => {
+    if (!isConflict) shownOrigin = origin;
+  });
   const from = $derived(numberOf(step.from));
   const durationMs = $derived(
     rate === undefined ? NaN : rampDurationMs(from, numberOf(flow.value), rate),
@@ -158,7 +163,9 @@
       {#if !isToSafe}If they wear out the device’s memory, lengthen the tag’s ramp_interval.{/if}
     </p>
   {/if}
-  {#if origin && !isConflict}<p class="quiet" data-testid="origin">Last set {origin}</p>{/if}
+  {#if shownOrigin}<p class="quiet" class:outdated={isConflict} data-testid="origin">
+      Last set {shownOrigin}
+    </p>{/if}
   {#if flow.kind === 'setpoint'}
     <p class="quiet">{flow.reason ? `Reason: ${flow.reason}` : 'No reason given.'}</p>
   {:else}
@@ -174,15 +181,6 @@
   <PinnedNotes {page} tag={reading.tag} />
   {#if warning}<p class="warning">{warning}</p>{/if}
   {#if areBlockersAbove}{@render blockers()}{/if}
-  {#if isConflict}
-    <p class="warning">
-      The setpoint changed while you were typing: it is {formatSetpoint(
-        reading.setpoint?.value,
-        reading.labels,
-      )}
-      {unit}{origin && `, set ${origin}`}. The site will refuse this.
-    </p>
-  {/if}
   {#if needsSelection(flow)}
     <p data-testid="selection">
       {#if mustSelect}Select it first: this blocks other writers and announces the value to the
@@ -203,6 +201,15 @@
   <!--
     These can appear at any moment. They are below the buttons, so that they do not move them.
   -->
+  {#if isConflict}
+    <p class="warning" role="alert">
+      The setpoint changed while you were typing: it is {formatSetpoint(
+        reading.setpoint?.value,
+        reading.labels,
+      )}
+      {unit}{origin && `, set ${origin}`}. The site will refuse this.
+    </p>
+  {/if}
   {#if !areBlockersAbove}{@render blockers()}{/if}
   {#if flow.error}<p class="warning" role="alert">
       {flow.error.code}
@@ -226,6 +233,9 @@
   }
   .owner {
     display: block;
+  }
+  .outdated {
+    visibility: hidden;
   }
   .who {
     display: grid;
