@@ -820,3 +820,7 @@ def test_without_records_a_start_during_a_run_is_fulfilled_only_with_the_same_pa
 
     report = resumed(program(bake, top=Kept(30)), "after*'heat'", during_downtime=start_again)
     assert (values(report), runs[-1].last_start in starts) == ([30], is_fulfilled)
+
+
+def test_description_of_the_state_tag_says_that_a_paused_run_is_running():
+    assert "running (also while paused)" in describe_tags(Anneal)["state"]["description"]

@@ -325,7 +325,7 @@ class _Runnable(Computed):
 
     @tag
     def state(self) -> str:
-        """State of the last run: idle, running, done, stopped or failed"""
+        """State of the last run: idle, running (also while paused), done, stopped or failed"""
         return self._read_checkpoint()[0] or "idle"
 
     @tag
