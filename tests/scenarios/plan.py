@@ -46,6 +46,11 @@ SOURCE = "source"
 MAGNET = "magnet"
 GAUGE = "gauge"
 PROGRAM = "sweep"
+# The program that is added after a run's scenario, and removed during its own run.
+HOLDER = "holder"
+# Its run sets the first level, and its cleanup the second. No sweep or safe value has either.
+HELD_LEVEL = 7.0
+PARKED_LEVEL = 1.0
 # The source's output, and the gauge's input for the interlock on it.
 LEVEL = "second"
 RUN_GUARD = "door"
@@ -101,6 +106,7 @@ class Kind(StrEnum):
     RENAME_TAG = auto()
     RENAME_INTERLOCK = auto()
     CHANGE_TIMEOUT = auto()
+    REMOVE_PROGRAM = auto()
     # Events of a node.
     KILL = auto()
     FREEZE = auto()

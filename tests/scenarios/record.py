@@ -89,6 +89,17 @@ class Pause(NamedTuple):
     row_count: int
 
 
+class Removal(NamedTuple):
+    """The removal of a program whose run is active."""
+
+    # When `site apply` began and ended.
+    asked: float
+    answered: float
+    # The run's state after that, and the levels that the source took in between.
+    state: str
+    levels: tuple[float, ...]
+
+
 @dataclass
 class RunRecord:
     """What the user of a run has seen."""
@@ -104,6 +115,7 @@ class RunRecord:
     state: str = ""
     message: str = ""
     warning: str = ""
+    removal: Removal | None = None
 
     @property
     def settings(self) -> Keys:
@@ -117,6 +129,8 @@ class RunRecord:
     def lines(self) -> list[tuple[float, str]]:
         lines = [(row.time, f"run    {row}") for row in self.rows]
         lines += [(pause.seen, f"run    {pause}") for pause in self.pauses]
+        if self.removal:
+            lines.append((self.removal.asked, f"run    {self.removal}"))
         return [*lines, (self.ended, f"run    {self.state} {self.message!r} {self.warning!r}")]
 
 

@@ -5,8 +5,8 @@ import math
 from dataclasses import replace
 from typing import Any, Self
 
-from plan import GAUGE, LEVEL, MAGNET, PROGRAM, Kind
-from record import Logged, Pause, Row, RunRecord
+from plan import GAUGE, LEVEL, MAGNET, PARKED_LEVEL, PROGRAM, Kind
+from record import Logged, Pause, Removal, Row, RunRecord
 from story import Story
 
 OUTAGE = "system/outage/site"
@@ -81,6 +81,8 @@ ramping = Story(ramp=2).set(1, 60).takes(1.5, *range(2, 62, 2))
 waited = finished.returns(15, 32, "the run of d-sweep")
 stayed = finished.returns(15, math.inf)
 
+removed = finished.has(removal=Removal(50, 57, "stopped", (PARKED_LEVEL,)))
+
 # A check, a right story and a wrong one.
 PAIRS = [
     ("run_ends_done", finished, halfway.has(state="running")),
@@ -128,6 +130,12 @@ PAIRS = [
     ("return_waits_for_run", waited, finished.returns(15, 18)),
     ("status_names_the_run", waited, finished.returns(15, 32)),
     ("idle_segment_returns", waited, stayed),
+    ("removal_cleans_up", removed, finished.has(removal=Removal(50, 51, "stopped", ()))),
+    (
+        "removal_cleans_up",
+        removed,
+        finished.has(removal=Removal(50, 57, "failed", (PARKED_LEVEL,))),
+    ),
     (
         "drain_names_the_run",
         finished.act(10, Kind.DRAIN, "lab-a", "it interrupts the run of d-sweep"),

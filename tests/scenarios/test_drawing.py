@@ -9,9 +9,11 @@ from checks.settings import Output
 from drawing import draw
 from drawing.keys import program_features
 from harness import PROGRAM
-from plan import EDITS, Event, Kind, Plan
+from plan import EDITS, HELD_LEVEL, PARKED_LEVEL, Event, Kind, Plan
+from record import RunRecord
 from running.edits import edit
 from running.python_devices import CODE, add_code
+from running.removal import holder_keys
 
 from labkeeper.driver import bench
 
@@ -86,6 +88,18 @@ def test_the_program_of_a_run_replays_correctly(name: str) -> None:
 
     assert report.state == "done"
     assert [write.value for write in report.writes] == [15, 15, 30, 30]
+
+
+def test_the_removed_program_parks_its_source_after_a_stop() -> None:
+    sweep = draw(1, device_count=1, run_count=1).site["devices"]["r000-sweep"]
+    keys = holder_keys(RunRecord({"sweep": sweep}), cleanup_s=7)
+
+    report = bench.run_program(
+        CODE.load(keys["class"]), settings=keys["settings"], stop_after="1min"
+    )
+
+    assert report.state == "stopped"
+    assert [write.value for write in report.writes] == [HELD_LEVEL, PARKED_LEVEL]
 
 
 def test_a_new_unit_keeps_the_physical_settings() -> None:

@@ -147,6 +147,7 @@ RUN_RULES = {
         returns.status_names_the_run,
         returns.idle_segment_returns,
     ],
+    "A program is removed only after its cleanup": [runs.removal_cleans_up],
     "A drain names what it interrupts": [returns.drain_names_the_run],
 }
 COMMON_RULES = {"The home node's return changes no output": [returns.return_changes_no_output]}

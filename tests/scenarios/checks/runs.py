@@ -4,7 +4,18 @@ import math
 from collections.abc import Iterator
 from itertools import pairwise
 
-from plan import GAUGE, LEVEL, MAGNET, MOVER, PROGRAM, RUN_GUARD, TAKEOVERS, Kind, device_name
+from plan import (
+    GAUGE,
+    LEVEL,
+    MAGNET,
+    MOVER,
+    PARKED_LEVEL,
+    PROGRAM,
+    RUN_GUARD,
+    TAKEOVERS,
+    Kind,
+    device_name,
+)
 from record import Act, Entry, Logged, Pause, Row
 
 from .evidence import PATIENCE_S, REACTION_S, Evidence, Span, Verdict, free_until
@@ -142,6 +153,14 @@ def forced_run_pauses(evidence: Evidence) -> Iterator[Verdict]:
                 pauses = _pauses_after(evidence, loss.time)
                 holds = any(pause.row_count <= number for pause in pauses)
                 yield Verdict(loss.time, holds, f"the run pauses before row {number}")
+
+
+def removal_cleans_up(evidence: Evidence) -> Iterator[Verdict]:
+    """The source has the cleanup's level before the removal of the program is confirmed."""
+    if removal := evidence.run.removal:
+        holds = removal.state == "stopped" and removal.levels[-1:] == (PARKED_LEVEL,)
+        found = f"it is {removal.state}, and the source took {list(removal.levels)}"
+        yield Verdict(removal.asked, holds, f"the run stops and parks its source first; {found}")
 
 
 def _may_lack_level(evidence: Evidence, row: Row) -> bool:

@@ -22,7 +22,7 @@ from plan import (
 from rig.servers import modbus
 
 from .choices import chance, optional
-from .events import Schedule
+from .events import EVENTS_S, Schedule
 
 ROLES = (SOURCE, MAGNET, GAUGE, PROGRAM)
 INSTRUMENTS = (SOURCE, MAGNET, GAUGE)
@@ -33,6 +33,8 @@ PACES = ({"stride": 60, "settle_s": 1}, {"stride": 15, "settle_s": 4})
 # Enough to outlast the node's absence, even if the takeover costs no time.
 POINT_COUNT = 8
 TRIP_S = 1
+# A node waits five seconds for a cleanup. For the longer one, the client must repeat its request.
+CLEANUPS_S = (1, 7)
 
 
 def add_run(random: Random, site: Keys, name: str, home: str) -> None:
@@ -91,6 +93,13 @@ def draw_run_events(random: Random, site: Keys, name: str, schedule: Schedule) -
     loses_owner = home == takeover.subject and takeover.kind in (Kind.KILL, Kind.FREEZE)
     if loses_owner and chance(random, 0.4):
         events.append(Event(takeover.at_s + 2, Kind.RESET, LEVEL, device=name))
+
+    # On a busy host, a short `max_age` could trip the interlock and fail the cleanup.
+    may_trip = site["interlocks"][f"{name}-{RUN_GUARD}"]["max_age"] != "5m"
+    if not may_trip and chance(random, 0.35):
+        program = device_name(name, PROGRAM)
+        cleanup_s = random.choice(CLEANUPS_S)
+        events.append(Event(EVENTS_S, Kind.REMOVE_PROGRAM, lasts_s=cleanup_s, device=program))
 
     return events
 

@@ -16,6 +16,7 @@ from plan import (
     EPILOGUE,
     FULL_ROUTE,
     GAUGE,
+    HOLDER,
     MAGNET,
     PAGER_ROUTE,
     PROGRAM,
@@ -39,6 +40,7 @@ from . import edits, python_devices, requests
 from .device import Device
 from .nodes import STATUS_INTERVAL_S, TIMING, Nodes
 from .receiver import Receiver
+from .removal import Remover, holder_keys
 from .run_operator import RunOperator
 
 # Commands wait for an interlock's first verdict, and the checks distrust a new connection.
@@ -100,6 +102,10 @@ class _Run:
         records = await self.play_scenarios(start)
 
         for event in self.plan.events:
+            if event.kind == Kind.REMOVE_PROGRAM:
+                await self.play_removal(event, records[scenario_of(event.device)].run)
+
+        for event in self.plan.events:
             if event.kind in EPILOGUE:
                 await self.act_and_note(event)
                 await asyncio.sleep(event.lasts_s)
@@ -144,6 +150,17 @@ class _Run:
         await asyncio.sleep(start + event.at_s - self.clock())
         await asyncio.to_thread(user.attend)
         return run
+
+    async def play_removal(self, event: Event, run: RunRecord | None) -> None:
+        """The scenarios are already recorded, so the removal cannot disturb their checks."""
+        assert run
+        name = scenario_of(event.device)
+        remover = Remover(self.tables, self.file, self.nodes, self.clock)
+        keys = holder_keys(run, event.lasts_s)
+
+        run.removal = await asyncio.to_thread(
+            remover.perform, device_name(name, HOLDER), keys, self.devices[name]
+        )
 
     async def watch_segments(self, start: float) -> None:
         """Notes where the failed node's segments are, from just before its return."""

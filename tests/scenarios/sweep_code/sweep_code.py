@@ -102,3 +102,22 @@ class SweepProcedure(Procedure):
 
 class DecayProcedure(SweepProcedure):
     pause_when_forced = False
+
+
+class Holder(Procedure):
+    """Holds a source's level until it is stopped. Its cleanup waits, and then parks the source."""
+
+    def __init__(self, source: str, held: float, parked: float, cleanup_s: float) -> None:
+        super().__init__()
+        self._source = source
+        self._held_level = held
+        self._parked_level = parked
+        self._cleanup_s = cleanup_s
+
+    def run(self) -> None:
+        self.set(self._source, self._held_level, expires=WAIT)
+        self.sleep("1h")
+
+    def cleanup(self) -> None:
+        self.sleep(self._cleanup_s)
+        self.set(self._source, self._parked_level, expires=WAIT)
