@@ -63,3 +63,11 @@ it('shows only the levels of an alarm that change', () => {
   );
   expect(readable('"hi 1 hihi 3 -> hi 2 hihi 3"')).toBe('"hi 1 hihi 3 -> hi 2 hihi 3"');
 });
+
+it("shows an alarm's states only if the operation has changed them", () => {
+  const alarm = { actor: 'ann', action: 'alarm', target: 'a/pump/flow/low', after: '', reason: '' };
+  const text = (detail: string) => describeOperation({ ...alarm, detail }, SITE).text;
+
+  expect(text('commented: unacknowledged -> unacknowledged')).toBe('commented');
+  expect(text('shelved: unacknowledged -> shelved')).toBe('shelved: unacknowledged → shelved');
+});

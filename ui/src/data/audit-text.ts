@@ -26,6 +26,8 @@ const LONG_NUMBER = /(?<![\w.:/])\d+\.\d{13,}(?![\w.])/g;
 const LEVEL = /\b(?:lolo|lo|hihi|hi) -?[\d.]*\d(?:e-?\d+)?/.source;
 /** An alarm's levels before and after a change: `hi 30 hihi 35 -> hi 10 hihi 35`. */
 const LEVEL_CHANGE = new RegExp(`(${LEVEL}(?: ${LEVEL})*) -> (${LEVEL}(?: ${LEVEL})*)`, 'g');
+/** An alarm's state before and after an operation that has not changed it, such as a comment. */
+const SAME_STATE = /: ([^:]+) -> \1$/;
 
 /** Returns only the levels that differ, such as "hi 30 → 10". */
 function changedLevels(whole: string, beforeText: string, afterText: string): string {
@@ -108,6 +110,7 @@ export function describeOperation(
   { actor, action, target, detail, after, reason }: Operation,
   site: Devices,
 ): { text: string; reason: string } {
+  if (action === 'alarm') return { text: readable(detail.replace(SAME_STATE, '')), reason };
   if (action !== 'setpoint' || after === '' || !isRunSwitch(target, site))
     return { text: readable(detail), reason };
 
