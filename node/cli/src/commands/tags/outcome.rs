@@ -78,6 +78,9 @@ pub(crate) struct OutcomeJson {
     /// The value that an action returned.
     #[serde(skip_serializing_if = "Option::is_none")]
     result: Option<serde_json::Value>,
+    /// An action that is called with arguments has a value only as a placeholder.
+    #[serde(skip)]
+    has_arguments: bool,
 }
 
 /// The final outcome of a command.
@@ -134,10 +137,16 @@ impl CommandOutcome {
             label,
             state,
             result,
+            has_arguments,
             ..
         } = &self.json;
-        let value = value::label_or(label, &value::json_to_text(value));
-        let line = format!("{tag} = {value}: {}", state.unwrap_or("not sent"));
+        let state = state.unwrap_or("not sent");
+        let line = if *has_arguments {
+            format!("{tag}: {state}")
+        } else {
+            let value = value::label_or(label, &value::json_to_text(value));
+            format!("{tag} = {value}: {state}")
+        };
 
         match result {
             Some(result) => format!("{line}\nresult: {result}"),
@@ -303,6 +312,7 @@ fn outcome_from_command(
         error: error.clone().map(Into::into),
         log_index: command.log_index,
         result: serde_json::from_str(&command.result_json).ok(),
+        has_arguments: !command.arguments_json.is_empty(),
     };
     Ok(CommandOutcome {
         json,
@@ -339,6 +349,7 @@ fn outcome_from_failure(requested: &RequestedCommand, failure: &Failure) -> Comm
         error: Some(error.clone().into()),
         log_index: 0,
         result: None,
+        has_arguments: false,
     };
     CommandOutcome {
         json,
