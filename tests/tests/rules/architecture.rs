@@ -412,7 +412,7 @@ const RESTRICTED_EXTERNAL_CRATES: &[(&str, &[&str], &str)] = &[
     (
         "lettre",
         &["labkeeper-outputs"],
-        "only the leader sends notifications",
+        "only the outputs send notifications",
     ),
     (
         "reqwest",
@@ -432,7 +432,7 @@ const RESTRICTED_EXTERNAL_CRATES: &[(&str, &[&str], &str)] = &[
     (
         "tokio-postgres",
         &["labkeeper-outputs"],
-        "only the leader exports history to sinks",
+        "only the outputs export history to sinks",
     ),
     (
         "async-nats",
