@@ -75,11 +75,12 @@ impl Trust {
         self.ca.is_none() && self.token.is_none() && self.sites.is_empty() && !self.confidential
     }
 
-    /// Returns the stored site that has this CA.
+    /// Returns the stored site that has this CA. A restored site has a new id and the CA of the
+    /// original. Each login moves its site to the end, so the last match has the latest token.
     pub(crate) fn site_by_ca(&self, presented: &Ca) -> Option<&SiteCredentials> {
         self.sites
             .iter()
-            .find(|site| Ca::from_pem(&site.ca).is_ok_and(|ca| is_same_ca(&ca, presented)))
+            .rfind(|site| Ca::from_pem(&site.ca).is_ok_and(|ca| is_same_ca(&ca, presented)))
     }
 
     /// Returns the stored site that was last contacted at this address.
@@ -213,6 +214,27 @@ mod tests {
 
     fn ca(site: &SiteCredentials) -> Ca {
         Ca::from_pem(&site.ca).expect("a certificate")
+    }
+
+    #[test]
+    fn latest_login_is_used_at_a_restored_site() {
+        let original = site("original", &[]);
+        let restored = SiteCredentials {
+            ca: original.ca.clone(),
+            ..site("restored", &["a:1"])
+        };
+        let presented = ca(&original);
+        let trust = Trust {
+            sites: vec![original, restored],
+            ..Trust::default()
+        };
+
+        let security = trust.security_for("b:1", Some(&presented));
+
+        assert_eq!(
+            security.map(|chosen| chosen.token),
+            Ok(Some("lk_s_restored"))
+        );
     }
 
     #[test]

@@ -207,11 +207,13 @@ pub(crate) async fn logout(args: LogoutArgs) -> Result<(), CliError> {
         Err(failure) => return Err(failure.clone().into()),
     };
     if let Some(site) = site {
+        // The entry from before a restore has another id and the same CA.
+        let is_this_site = |stored: &SiteCredentials| stored.id == site.id || stored.ca == site.ca;
         credentials::update(|sites| {
-            sites.retain(|stored| !args.forget || stored.id != site.id);
+            sites.retain(|stored| !args.forget || !is_this_site(stored));
             sites
                 .iter_mut()
-                .filter(|stored| stored.id == site.id)
+                .filter(|stored| is_this_site(stored))
                 .for_each(|stored| stored.token.clear());
         })?;
     }
