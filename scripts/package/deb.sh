@@ -23,4 +23,5 @@ install -D -t "$root/DEBIAN" deploy/debian/{postinst,prerm,postrm}
 sed "s/@VERSION@/$VERSION/; s/@ARCHITECTURE@/$ARCHITECTURE/; s/@SIZE@/$size/; s/@GLIBC@/$glibc/" deploy/debian/control >"$root/DEBIAN/control"
 (cd "$root" && find etc -type f -printf '/%p\n' >DEBIAN/conffiles && find lib usr -type f | sort | xargs md5sum >DEBIAN/md5sums)
 find "$root" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
-dpkg-deb --root-owner-group --build "$root" "$file" >/dev/null
+# xz is Debian's default. Ubuntu's is zstd, which dpkg cannot read before Debian 12.
+dpkg-deb -Zxz --root-owner-group --build "$root" "$file" >/dev/null
