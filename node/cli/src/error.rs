@@ -119,6 +119,7 @@ fn format_line(code: &str, message: &str, remedy: &str) -> String {
         .map(ErrorCode::name);
     let prefix = name.map_or_else(|| code.to_owned(), |name| format!("{code} {name}"));
     let message = message.trim_end_matches('.');
+
     let text = if remedy.is_empty() {
         format!("{prefix}: {message}")
     } else {

@@ -326,6 +326,7 @@ pub(super) fn asks_for_all_commands(words: &[OsString]) -> bool {
     if !has(&["help", "--help", "-h"]) || !has(&["--all", "-a"]) {
         return false;
     }
+
     // In `alarms --all --help`, both words belong to that command.
     crate::unknown_command::command_path(&crate::definition(), words).len() == 1
 }
@@ -339,6 +340,7 @@ fn template(root: &Command, headings: Headings, advice: &str) -> String {
         .flat_map(|(_, names)| names.iter().map(|name| name.len()))
         .max()
         .unwrap_or(0);
+
     let mut lines = vec!["{about-with-newline}\n{usage-heading} {usage}".to_owned()];
     for (heading, names) in headings {
         lines.push(format!("\n{header}{heading}:{header:#}"));
@@ -351,6 +353,7 @@ fn template(root: &Command, headings: Headings, advice: &str) -> String {
             lines.push(format!("  {literal}{name:width$}{literal:#}  {about}"));
         }
     }
+
     lines.push(format!("\n{advice}"));
     lines.push(format!(
         "\n{header}Options:{header:#}\n{{options}}{{after-help}}"
@@ -369,6 +372,7 @@ fn add_examples(mut command: Command, parent: &str) -> Command {
     if !blocks.is_empty() {
         command = command.after_help(format!("{header}Examples:{header:#}\n{blocks}"));
     }
+
     command.mut_subcommands(|subcommand| add_examples(subcommand, &full_name))
 }
 

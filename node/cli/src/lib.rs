@@ -165,6 +165,7 @@ pub fn main(node: NodeProgram, build: Build) -> ExitCode {
         parse(argv)
             .and_then(|arguments| arguments.map_or(Ok(()), |arguments| run(arguments, node, build)))
     };
+
     // A failed node must exit even if its log output is blocked, so that it can be restarted.
     let can_write = labkeeper_host::flush_log();
     match result {
@@ -222,6 +223,7 @@ fn parse(
             }
             Ok(arguments)
         });
+
     match parsed {
         Ok(arguments) => Ok(Some(arguments)),
         Err(help) if !help.use_stderr() => help
@@ -356,6 +358,7 @@ fn run(arguments: Arguments, node: NodeProgram, build: Build) -> Result<(), CliE
         }
         (result, _) => result,
     };
+
     // A thread may still be busy with a large history file or an abandoned request. Neither may
     // delay the exit.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);

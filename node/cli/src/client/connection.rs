@@ -56,6 +56,7 @@ pub(crate) async fn open(
                 .map_err(with_socket_hint)?;
             return Ok(Channel::new(channel, Bearer(None)));
         }
+
         let presented = if trust.is_empty() {
             None
         } else {
@@ -65,6 +66,7 @@ pub(crate) async fn open(
         let route = presented
             .filter(|_| security.tls)
             .map_or(Route::Plaintext, |ca| Route::Tls(Tls::trusting(&ca)));
+
         let bearer = security
             .token
             .map(|token| format!("Bearer {token}").parse())
@@ -76,6 +78,7 @@ pub(crate) async fn open(
                 "the token in credentials.toml is malformed",
             )
         })?;
+
         Ok(Channel::new(
             dial(endpoint, endpoint, route).await?,
             Bearer(bearer),
@@ -116,6 +119,7 @@ async fn dial(
                 .user_agent(concat!("labkeeper/", env!("CARGO_PKG_VERSION")))
         })
         .map_err(|error| connect_error(&error))?;
+
     with_timeout(endpoint, CONNECT_TIMEOUT, async {
         route
             .connect(target)

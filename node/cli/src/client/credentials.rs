@@ -99,6 +99,7 @@ fn upsert(sites: &mut Vec<SiteCredentials>, mut site: SiteCredentials) {
             .endpoints
             .retain(|endpoint| !site.endpoints.contains(endpoint));
     }
+
     let before: Vec<SiteCredentials> = sites.extract_if(.., |known| known.id == site.id).collect();
     site.endpoints
         .extend(before.into_iter().flat_map(|known| known.endpoints));
@@ -113,6 +114,7 @@ fn read(path: &Path) -> Result<Vec<SiteCredentials>, CliError> {
     let Ok(metadata) = fs::metadata(path) else {
         return Ok(Vec::new());
     };
+
     let mode = metadata.permissions().mode() & 0o777;
     if !metadata.is_file() {
         return Err(credentials_error(
@@ -128,6 +130,7 @@ fn read(path: &Path) -> Result<Vec<SiteCredentials>, CliError> {
             "run chmod 600 on it, and revoke the tokens that it contains",
         ));
     }
+
     let text = fs::read_to_string(path).map_err(|error| credentials_error(&file, error, REMEDY))?;
     // Do not use the parser's message. It quotes the offending line, which may contain the token.
     let content: CredentialsFile = toml::from_str(&text).map_err(|error| {
@@ -143,6 +146,7 @@ fn read(path: &Path) -> Result<Vec<SiteCredentials>, CliError> {
             REMEDY,
         )
     })?;
+
     match content
         .site
         .iter()
@@ -165,6 +169,7 @@ fn update_at(path: &Path, edit: impl FnOnce(&mut Vec<SiteCredentials>)) -> Resul
             "check its directory, or set LABKEEPER_CREDENTIALS to another path",
         )
     };
+
     let folder = path
         .parent()
         .filter(|folder| !folder.as_os_str().is_empty())
@@ -178,6 +183,7 @@ fn update_at(path: &Path, edit: impl FnOnce(&mut Vec<SiteCredentials>)) -> Resul
     // The lock serializes concurrent logins. NFS cannot lock a directory, so there the last writer
     // wins.
     let _ = folder.lock();
+
     let mut site = read(path)?;
     edit(&mut site);
     replace(path, &CredentialsFile { site }).map_err(unwritable)
@@ -192,6 +198,7 @@ fn replace(path: &Path, content: &CredentialsFile) -> io::Result<()> {
         .create_new(true)
         .mode(0o600)
         .open(&temp_path)?;
+
     let written = file
         .write_all(text.as_bytes())
         .and_then(|()| file.sync_all())

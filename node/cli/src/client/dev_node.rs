@@ -56,7 +56,9 @@ fn running_port(directory: &Path) -> Option<u16> {
     if !has_port_file(directory) {
         return None;
     }
+
     let file = File::open(directory.join(PORT_FILE)).ok()?;
+    // A running `labkeeper dev` holds the lock. A file without a lock is stale.
     if !matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
         return None;
     }

@@ -70,6 +70,7 @@ impl Failure {
         let Some(error) = Self::node_error(status) else {
             return Self::without_code(endpoint, status);
         };
+
         let code = error
             .code
             .strip_prefix("LAB")
@@ -86,6 +87,7 @@ impl Failure {
             Some(ErrorCode::CommitTimedOut | ErrorCode::NodeUnreachable) => FailureKind::InDoubt,
             _ => FailureKind::Final,
         };
+
         Self {
             kind,
             error: v1::Error {
@@ -130,6 +132,7 @@ impl Failure {
                 .clone_into(&mut failure.error.remedy);
             return failure;
         }
+
         match status.code() {
             Code::Unavailable
             | Code::Cancelled
@@ -170,10 +173,12 @@ impl Failure {
         else {
             return self;
         };
+
         let has_no_response = is_silent(&self) && (is_in_doubt || is_time_up);
         if !has_no_response {
             return self;
         }
+
         let mut error = earlier.error.clone();
         if is_in_doubt && earlier.kind != FailureKind::InDoubt {
             error.message.push_str(IN_DOUBT);

@@ -302,6 +302,7 @@ impl Client {
         let mut round = VecDeque::new();
         let mut attempts = FuturesUnordered::new();
         let mut next_at = Instant::now();
+
         loop {
             let can_start = next_at < deadline
                 && in_flight.len() < count
@@ -309,6 +310,7 @@ impl Client {
             if in_flight.is_empty() && !can_start {
                 return Err(combine_failures(failures));
             }
+
             tokio::select! {
                 Some(attempt) = attempts.next() => {
                     let (index, response): (usize, Result<(), Failure>) = attempt;
@@ -371,6 +373,7 @@ async fn attempt_at(
     let deadline = Instant::now() + attempt_timeout;
     let channel = connection::open(endpoint, attempt_timeout, trust).await?;
     let time_left = deadline.saturating_duration_since(Instant::now());
+
     match timeout(time_left, send(channel, time_left)).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(status)) => Err(Failure::from_status(endpoint, &status)),
@@ -397,6 +400,7 @@ fn combine_failures(failures: BTreeMap<usize, Failure>) -> Failure {
         .into_values()
         .filter(|failure| failure.kind != FailureKind::Unreachable)
         .max_by_key(|failure| failure.kind);
+
     from_reached_node.unwrap_or_else(|| {
         Failure::new(
             FailureKind::Unreachable,
@@ -412,6 +416,7 @@ fn in_doubt(failure: &Failure) -> Failure {
         "{}; it is unknown whether the request was executed",
         failure.error.message
     );
+
     let mut unknown_outcome =
         Failure::new(FailureKind::InDoubt, ErrorCode::CommitTimedOut, message);
     "Check the result before you retry.".clone_into(&mut unknown_outcome.error.remedy);

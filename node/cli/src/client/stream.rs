@@ -55,6 +55,7 @@ pub(crate) async fn reconnect<M, S>(
     note(format!(
         "{command}: the stream was interrupted ({reason}); reconnecting"
     ));
+
     let deadline = Instant::now() + RECONNECT_TIMEOUT;
     loop {
         match open().await {

@@ -45,6 +45,7 @@ impl Trust {
             // Unit tests must not use the developer's own logins.
             return Ok(Self::default());
         }
+
         let no_certificate = |_| {
             credentials_error(
                 "LABKEEPER_CA_FILE",
@@ -55,12 +56,14 @@ impl Trust {
         let ca = read_file_from_env("LABKEEPER_CA_FILE")?
             .map(|pem| Ca::from_pem(&pem).map_err(no_certificate))
             .transpose()?;
+
         let token = match env_var("LABKEEPER_TOKEN") {
             Some(text) => Some(parse_token("LABKEEPER_TOKEN", &text.to_string_lossy())?),
             None => read_file_from_env("LABKEEPER_TOKEN_FILE")?
                 .map(|text| parse_token("LABKEEPER_TOKEN_FILE", &text))
                 .transpose()?,
         };
+
         Ok(Self {
             ca,
             token,
@@ -116,6 +119,7 @@ impl Trust {
         let expected = self.expects_ca_at(endpoint);
         let is_local = is_loopback(endpoint);
         let would_leak = !is_local && (self.token.is_some() || self.confidential);
+
         match presented {
             Some(ca) if self.trusts(ca) => {
                 let stored = self

@@ -43,6 +43,7 @@ pub(super) async fn form_cluster(lab: &mut Lab) -> Result<Option<Client>, CliErr
     for (process, node) in lab.nodes.iter_mut().zip(&planned) {
         wait_until_listening(process, &node.grpc).await?;
     }
+
     let mut members = vec![];
     let mut non_members = vec![];
     for node in &planned {
@@ -53,6 +54,7 @@ pub(super) async fn form_cluster(lab: &mut Lab) -> Result<Option<Client>, CliErr
             non_members.push(node)
         }
     }
+
     if members.is_empty() {
         let first = non_members.remove(0);
         log_progress(&format!("{} initializes the cluster", first.name));
@@ -63,6 +65,7 @@ pub(super) async fn form_cluster(lab: &mut Lab) -> Result<Option<Client>, CliErr
         log_progress(&format!("{} joins", node.name));
         join(node, &members[0].grpc).await?;
     }
+
     let new_site = apply_if_none(lab, &planned).await?;
     for node in &planned {
         log_progress(&format!("{}: http://{}", node.name, node.http));
@@ -117,6 +120,7 @@ async fn join(node: &NodePlan, to: &str) -> Result<(), CliError> {
         to: to.to_owned(),
         ..Default::default()
     };
+
     let mut stages = ClusterServiceClient::new(channel)
         .join_cluster(request)
         .await
@@ -158,12 +162,14 @@ async fn apply_if_none(lab: &Lab, planned: &[NodePlan]) -> Result<Option<Client>
     if status::fetch(&client).await?.site_version > 0 {
         return Ok(None);
     }
+
     wait_for_sessions(&client).await?;
     let file = SiteFile::load(&lab.dir.file("site.toml"))?;
     log_progress(&format!(
         "applying the site: {}",
         crate::commands::site::describe_size(&file.site)
     ));
+
     let request = v1::ApplySiteRequest {
         site: Some((&file.site).into()),
         expected_version: Some(0),
@@ -179,6 +185,7 @@ async fn apply_if_none(lab: &Lab, planned: &[NodePlan]) -> Result<Option<Client>
                 .map(Response::into_inner)
         })
         .await?;
+
     match response.error {
         // Another client has just applied a configuration.
         Some(error) if error.code == ErrorCode::SiteConflict.to_string() => Ok(None),

@@ -73,6 +73,7 @@ impl Process {
             self.thaw();
             return Ok(());
         }
+
         let start_error = |error: std::io::Error| {
             CliError::internal(format!("cannot start {}: {error}", self.name))
         };
@@ -82,6 +83,7 @@ impl Process {
             .append(true)
             .open(log_path)
             .map_err(start_error)?;
+
         let mut command = Command::new(std::env::current_exe().map_err(start_error)?);
         command
             .args(&self.arguments)
@@ -147,6 +149,7 @@ impl Process {
             // Ignore the error: the process may have just exited on its own.
             let _ = child.kill().await;
         }
+        // This call records the exit status.
         self.is_running();
     }
 
@@ -187,6 +190,7 @@ impl Process {
 pub(super) async fn stop(processes: &mut [Process]) {
     let deadline = Instant::now() + STOP_TIMEOUT;
     processes.iter_mut().for_each(Process::terminate);
+
     for process in processes {
         if let Some(child) = &mut process.child
             && timeout_at(deadline, child.wait()).await.is_err()

@@ -79,6 +79,7 @@ impl DemoDir {
         let write = |name: &str, text: &str| {
             std::fs::write(self.file(name), text).map_err(|error| self.io_error(&error))
         };
+
         std::fs::create_dir_all(&self.path).map_err(|error| self.io_error(&error))?;
         // Write the marker first, so that the directory can be wiped and recreated after any later
         // failure.
@@ -100,10 +101,12 @@ impl DemoDir {
         let DirContents::Demo(plan) = self.contents()? else {
             return Ok(());
         };
+
         let ignore_missing = |result: std::io::Result<()>| match result {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(self.io_error(&error)),
             _ => Ok(()),
         };
+
         // Cover every possible node name, because a larger demo may have been only partly wiped.
         for node in (Plan {
             nodes: NODES_MAX,
@@ -122,6 +125,7 @@ impl DemoDir {
         for folder in [PROCEDURE_DIR, DRIVERS_DIR] {
             ignore_missing(std::fs::remove_dir_all(self.file(folder)))?;
         }
+
         // Delete the marker last, so that an interrupted wipe can be repeated.
         ["site.toml", "sim.log", "writes.jsonl", HISTORY_FILE, MARKER]
             .iter()

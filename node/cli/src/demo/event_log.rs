@@ -48,6 +48,7 @@ impl EventLog {
         let Some(reported) = self.reported.replace(keys) else {
             return vec![];
         };
+
         let new: Vec<_> = completed
             .into_iter()
             .filter(|takeover| !reported.contains(&(takeover.log_index, takeover.segment.clone())))

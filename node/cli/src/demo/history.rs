@@ -50,6 +50,7 @@ pub(super) fn import_request(recorded: &[WarmUpSeries]) -> v1::IngestHistoryRequ
             .collect(),
         ..Default::default()
     };
+
     let pressure = chamber_pressure(recorded);
     v1::IngestHistoryRequest {
         tags: recorded

@@ -41,6 +41,7 @@ pub(super) async fn listen(
     let listener = listener.map_err(|error| {
         CliError::failed(ErrorCode::PortUnavailable, format!("{address}: {error}"))
     })?;
+
     let (requests, received) = mpsc::channel(QUEUE_MAX);
     // The task ends with the program. axum retries a failed accept.
     tokio::spawn(async move { axum::serve(listener, router(requests, origins)).await });
@@ -70,6 +71,7 @@ async fn kill_leader(State(state): State<ApiState>, headers: HeaderMap) -> Respo
         )
             .into_response();
     }
+
     let mut response = submit(&state.requests).await;
     if let Some(origin) = origin {
         response

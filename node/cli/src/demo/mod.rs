@@ -81,6 +81,7 @@ pub(super) async fn run(args: DemoArgs, missing_ui_warning: Option<&str>) -> Res
     } else {
         device_addresses_in(&dir)?
     };
+
     // Check the ports before deleting anything. If a demo is still running in this directory, its
     // ports are in use.
     check_ports(&plan.addresses(&devices))?;
@@ -94,11 +95,13 @@ pub(super) async fn run(args: DemoArgs, missing_ui_warning: Option<&str>) -> Res
     if let Some(warning) = missing_ui_warning {
         note(format!("warning: {warning}"));
     }
+
     let mut lab = Lab::new(&dir, plan);
     let outcome = tokio::select! {
         result = lab.run(args.nemesis) => result,
         () = labkeeper_host::shutdown_signal() => Ok(()),
     };
+
     note("stopping");
     lab.stop().await;
     outcome
@@ -116,6 +119,7 @@ fn choose_plan(args: &DemoArgs, content: DirContents) -> Result<(Plan, bool), Cl
             ..plan
         })
     };
+
     let DirContents::Demo(existing) = content else {
         return if args.resume {
             Err(nothing_to_resume(args))
@@ -123,11 +127,13 @@ fn choose_plan(args: &DemoArgs, content: DirContents) -> Result<(Plan, bool), Cl
             Ok((new()?, true))
         };
     };
+
     let wants_fresh = args.fresh
         || (!args.resume && std::io::stdin().is_terminal() && prompt_for_fresh(args, existing)?);
     if wants_fresh {
         return Ok((new()?, true));
     }
+
     let options_conflict = args.nodes.is_some_and(|nodes| nodes != existing.nodes)
         || args
             .base_port
@@ -153,6 +159,7 @@ fn choose_plan(args: &DemoArgs, content: DirContents) -> Result<(Plan, bool), Cl
             "pass --fresh to start a new demo",
         ));
     }
+
     Ok((existing, false))
 }
 
@@ -243,6 +250,7 @@ impl Lab {
                 &history,
             ],
         );
+
         let api_url = format!("http://{}", plan.api_address());
         let node = |name: &str| {
             let arguments = ["node", "--config", &file(&format!("{name}.toml"))];
@@ -260,6 +268,7 @@ impl Lab {
             .iter()
             .map(|planned| node(&planned.name))
             .collect();
+
         Self {
             dir: dir.clone(),
             plan,
@@ -273,6 +282,7 @@ impl Lab {
         self.sim.start()?;
         self.nodes.iter_mut().try_for_each(Process::start)?;
         let new_site = bootstrap::form_cluster(self).await?;
+
         let history_file = self.dir.file(HISTORY_FILE);
         // The contents are stored in the background, so that they do not delay the start.
         let contents = async {

@@ -130,6 +130,7 @@ impl Nemesis {
         if !can_lose_one(up) {
             return None;
         }
+
         let node = self.rng.random_range(0..up.len());
         self.mark_down(now, node);
         Some(if self.rng.random() {

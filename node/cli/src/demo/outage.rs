@@ -77,6 +77,7 @@ impl OutageProbe {
         let request = no_op_setpoint(&readings, leader).ok_or_else(|| {
             CliError::internal("this site has no tag that can safely be set to its current value")
         })?;
+
         Ok(Self {
             client,
             leader: leader.to_owned(),
@@ -100,6 +101,7 @@ impl OutageProbe {
                 Some(error) => Err(CliError::from_wire(&error)),
             }
         };
+
         let committed_ms = wait_for(WaitLevel::Committed).await?;
         let written_ms = wait_for(WaitLevel::Written).await?;
         Ok(Outage {
@@ -119,6 +121,7 @@ fn no_op_setpoint(readings: &[v1::TagReading], leader: &str) -> Option<v1::SetSe
         .iter()
         .filter_map(|reading| Some((reading, settable_value(reading)?)));
     let (reading, value) = candidates.min_by_key(|(reading, _)| reading.owner != leader)?;
+
     Some(v1::SetSetpointRequest {
         id: new_id(),
         tag: reading.tag.clone(),
@@ -145,6 +148,7 @@ fn settable_value(reading: &v1::TagReading) -> Option<v1::Value> {
         && reading.hold.is_none()
         && reading.ramp.is_none();
     let limits = reading.limits.filter(|_| is_settable)?;
+
     let value = reading
         .setpoint
         .as_ref()

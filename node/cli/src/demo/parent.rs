@@ -25,6 +25,7 @@ pub(crate) fn exit_with_parent(args: &ParentArgs) -> Result<(), CliError> {
     let Some(parent) = args.end_with else {
         return Ok(());
     };
+
     set_parent_process_death_signal(Some(Signal::KILL)).map_err(|error| {
         CliError::internal(format!("cannot set the parent-death signal: {error}"))
     })?;

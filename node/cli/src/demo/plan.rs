@@ -69,6 +69,7 @@ impl Plan {
         let reject = |message: String, remedy: String| {
             Err(CliError::usage(ErrorCode::BadRequest, message, &remedy))
         };
+
         if !(1..=NODES_MAX).contains(&nodes) {
             return reject(
                 format!("--nodes {nodes} is not between 1 and {NODES_MAX}"),
@@ -84,6 +85,7 @@ impl Plan {
                 remedy,
             );
         }
+
         Ok(Self {
             nodes,
             base_port,
@@ -143,6 +145,7 @@ impl Plan {
             .map(|node| format!("{:?}", node.grpc))
             .collect();
         let seeds = seeds.join(", ");
+
         // EPICS has fixed search ports, so each node has its own loopback address.
         let host = self
             .nodes()
@@ -153,6 +156,7 @@ impl Plan {
         let epics = host
             .map(|host| format!("epics = \"127.0.0.{host}\"\n"))
             .unwrap_or_default();
+
         format!(
             "[node]\nname = \"{name}\"\ndata_dir = \"{name}\"\nreach = [\"*\"]\n\n[listen]\ngrpc = \"{grpc}\"\nhttp = \"{http}\"\n{epics}\n\
              [cluster]\nseeds = [{seeds}]\n"
@@ -167,11 +171,13 @@ impl Plan {
         let mut site: DocumentMut = SITE
             .parse()
             .map_err(|error: toml_edit::TomlError| template_error(error.message()))?;
+
         let nodes = self.nodes();
         let segments = site["segments"]
             .as_table_like_mut()
             .ok_or_else(|| template_error("no segments"))?;
         set_each(segments, "home", |i| nodes[i % nodes.len()].name.clone());
+
         let devices = site["devices"]
             .as_table_like_mut()
             .ok_or_else(|| template_error("no devices"))?;
@@ -181,6 +187,7 @@ impl Plan {
                 usize::from(self.base_port + DEVICES_OFFSET) + i
             )
         });
+
         Ok(site.to_string() + if self.epics { PUBLISH_EPICS } else { "" })
     }
 }
@@ -194,6 +201,7 @@ fn set_each(group: &mut dyn TableLike, key: &str, text: impl Fn(usize) -> String
         .map(|(name, _)| name.to_owned())
         .collect();
     names.sort();
+
     for (i, name) in names.iter().enumerate() {
         if let Some(item) = group
             .get_mut(name)

@@ -76,6 +76,7 @@ pub(super) async fn reinstall(dir: &DemoDir) {
 async fn install_and_configure(dir: &DemoDir) -> Result<(), String> {
     write_files(&dir.file(PROCEDURE_DIR)).map_err(|error| error.to_string())?;
     run_driver_command(dir, &["install"]).await?;
+
     let site = dir.file("site.toml").display().to_string();
     run_driver_command(
         dir,
@@ -109,6 +110,7 @@ async fn run_driver_command(dir: &DemoDir, arguments: &[&str]) -> Result<(), Str
         .stdin(Stdio::null())
         .kill_on_drop(true);
     command.envs(own_drivers_dir(dir).map(|drivers| (DRIVERS_ENV, drivers)));
+
     let output = command.output().await.map_err(|error| error.to_string())?;
     if output.status.success() {
         return Ok(());

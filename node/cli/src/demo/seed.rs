@@ -66,11 +66,13 @@ pub(super) async fn store(client: &Client, history_file: &Path) {
             "warning: the simulated history was not imported: {error}"
         ));
     }
+
     for &(kind, name, text) in DOCUMENTS {
         if let Err(error) = save_document(client, kind, name, text).await {
             note(format!("warning: the {kind} {name} was not saved: {error}"));
         }
     }
+
     for &(age_minutes, about, text) in NOTES {
         if let Err(error) = add_note(client, age_minutes, about, text).await {
             note(format!("warning: a note was not added: {error}"));
@@ -96,6 +98,7 @@ async fn add_note(
         actor: "demo".to_owned(),
         ..Default::default()
     };
+
     client
         .call(Retry::Idempotent, async |channel, _| {
             LogbookServiceClient::new(channel)
@@ -121,6 +124,7 @@ async fn save_document(
         actor: "demo".to_owned(),
         ..Default::default()
     };
+
     client
         .call(Retry::Idempotent, async |channel, _| {
             DocumentServiceClient::new(channel)
@@ -137,6 +141,7 @@ async fn import_history(client: &Client, file: &Path) -> Result<(), CliError> {
     let mut request = v1::IngestHistoryRequest::decode(bytes.as_slice())
         .map_err(|error| unreadable(error.to_string()))?;
     history::set_times(&mut request, clock::now().as_millis() + FIRST_READING_MS);
+
     let call = async |channel, _| {
         let responses = HistoryServiceClient::new(channel)
             .ingest_history(stream::iter([request.clone()]))

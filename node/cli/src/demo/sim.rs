@@ -42,6 +42,7 @@ pub(crate) struct SimArgs {
 pub(crate) async fn run(args: SimArgs) -> Result<(), CliError> {
     parent::exit_with_parent(&args.parent)?;
     labkeeper_host::init_logging();
+
     let file = crate::commands::site::load(&args.site)?;
     let warm_up = args.demo_history.is_some().then_some(history::WARM_UP);
     let options = PlantOptions {
@@ -52,6 +53,7 @@ pub(crate) async fn run(args: SimArgs) -> Result<(), CliError> {
     let plant = Plant::start(&file.site.devices, options)
         .await
         .map_err(|error| plant_error(&error))?;
+
     if let Some(path) = &args.demo_history {
         let request = history::import_request(plant.warm_up_series());
         std::fs::write(path, request.encode_to_vec()).map_err(|error| {
@@ -61,6 +63,7 @@ pub(crate) async fn run(args: SimArgs) -> Result<(), CliError> {
             )
         })?;
     }
+
     // Bind the control port last. A client that connects there then knows that the devices have
     // started and the history file exists.
     let control = match args.control {
@@ -73,6 +76,7 @@ pub(crate) async fn run(args: SimArgs) -> Result<(), CliError> {
     };
     let _twins = crate::commands::site::driver::start_twins(&file.site);
     announce(Output { json: args.json }, &file, &plant)?;
+
     let plant = Arc::new(plant);
     let server = async {
         match control {
@@ -84,6 +88,7 @@ pub(crate) async fn run(args: SimArgs) -> Result<(), CliError> {
         result = server => result.map_err(|error| CliError::internal(format!("the control API failed: {error}")))?,
         () = labkeeper_host::shutdown_signal() => {}
     }
+
     if let Some(plant) = Arc::into_inner(plant) {
         plant.stop().await;
     }
@@ -115,12 +120,14 @@ fn announce(output: Output, file: &SiteFile, plant: &Plant) -> Result<(), CliErr
         .devices
         .iter()
         .filter_map(|(name, spec)| Some((name, spec, plant.address(name.as_str())?)));
+
     if output.json {
         let list: Vec<_> = devices
             .map(|(name, spec, address)| json!({ "device": name.as_str(), "address": address.to_string(), "unit_id": spec.unit_id }))
             .collect();
         return output.json(&list, crate::output::JsonLayout::Line);
     }
+
     let rows: Vec<Vec<String>> = devices
         .map(|(name, spec, address)| {
             let model = spec.simulate.clone().unwrap_or_else(|| {

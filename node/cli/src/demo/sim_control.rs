@@ -127,6 +127,7 @@ async fn registers(
     if plant.address(&device).is_none() {
         return no_device(&device);
     }
+
     match plant.peek(&device, first, count) {
         Some(values) => Json(json!({ "values": values })).into_response(),
         None => (

@@ -62,6 +62,7 @@ async fn run_dashboard(lab: &mut Lab, with_nemesis: bool) -> Result<(), CliError
     let is_interactive = output.is_interactive() && std::io::stdin().is_terminal();
     let endpoints = lab.plan.nodes().into_iter().map(|node| node.grpc).collect();
     let client = Client::with_endpoints(endpoints, RESPONSE_TIMEOUT)?;
+
     let mut typed = typed_lines(is_interactive);
     let mut kill_requests =
         http_api::listen(&lab.plan.api_address(), lab.plan.web_origins()).await?;
@@ -70,6 +71,7 @@ async fn run_dashboard(lab: &mut Lab, with_nemesis: bool) -> Result<(), CliError
     if with_nemesis {
         dashboard.toggle_nemesis(lab).await?;
     }
+
     let mut ticks = interval(if is_interactive {
         DRAW_INTERVAL
     } else {
@@ -79,6 +81,7 @@ async fn run_dashboard(lab: &mut Lab, with_nemesis: bool) -> Result<(), CliError
     if is_interactive {
         screen::clear(output)?;
     }
+
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
@@ -86,6 +89,7 @@ async fn run_dashboard(lab: &mut Lab, with_nemesis: bool) -> Result<(), CliError
             Some(request) = kill_requests.recv() => dashboard.kill_leader(lab, Some(request)).await?,
             Some(outage) = outages.recv() => dashboard.report(&outage)?,
         }
+
         let polled = poll_cluster(&client).await;
         dashboard.tick(lab, &polled).await?;
         if is_interactive {
@@ -93,6 +97,7 @@ async fn run_dashboard(lab: &mut Lab, with_nemesis: bool) -> Result<(), CliError
         } else {
             output.line(status_line(&polled))?;
         }
+
         if !lab.sim.is_running() {
             note(format!(
                 "the device simulator has exited: {}; {}",
@@ -181,6 +186,7 @@ impl Dashboard {
         let verb = words.next().unwrap_or_default();
         let name = words.next().unwrap_or_default();
         let node = lab.nodes.iter().position(|process| process.name == name);
+
         match (verb, node) {
             ("kill", None) if name == "leader" => self.kill_leader(lab, None).await,
             ("kill", Some(node)) => self.perform(lab, NemesisAction::Kill(node)).await,
@@ -206,8 +212,10 @@ impl Dashboard {
                 return Ok(());
             }
         };
+
         let killed_at = Instant::now();
         self.perform(lab, NemesisAction::Kill(node)).await?;
+
         let outage_sender = self.outage_sender.clone();
         spawn_local(async move {
             let outage = probe
@@ -241,6 +249,7 @@ impl Dashboard {
             .iter()
             .position(|process| process.name == cluster.leader)
             .ok_or("there is no leader")?;
+
         let probe = OutageProbe::prepare(endpoints, &cluster.leader)
             .await
             .map_err(|error| error.to_string())?;
@@ -269,11 +278,13 @@ impl Dashboard {
         let Some(cluster) = &polled.cluster else {
             return Ok(());
         };
+
         for line in self.events.add_takeovers(clock::now(), &cluster.takeovers) {
             if !self.is_interactive {
                 self.output.line(line)?;
             }
         }
+
         match self.nemesis.tick(Instant::now(), &nodes_up(lab, cluster)) {
             Some(action) => self.perform(lab, action).await,
             None => Ok(()),
@@ -287,6 +298,7 @@ impl Dashboard {
         let Some(process) = lab.nodes.get_mut(node) else {
             return Ok(());
         };
+
         let name = process.name.clone();
         let event = match action {
             NemesisAction::Kill(_) => {
@@ -312,6 +324,7 @@ impl Dashboard {
             None => lines.push(format!("no node responds: {}", polled.error)),
             Some(cluster) => lines.extend(status::text(cluster).lines().map(str::to_owned)),
         }
+
         let mut processes = vec![row(["PROCESS", "STATE", "WEB"])];
         let web_urls: Vec<String> = lab
             .plan
@@ -324,12 +337,14 @@ impl Dashboard {
         processes.extend(nodes.map(|(process, web_url): (&mut Process, String)| {
             vec![process.name.clone(), process.state(), web_url]
         }));
+
         lines.push(String::new());
         lines.extend(columns(&processes));
         if polled.commands.len() > 1 {
             lines.push(String::new());
             lines.extend(columns(&polled.commands));
         }
+
         lines.push(String::new());
         lines.extend(self.events.lines().cloned());
         lines.push(format!("type: {HELP}; Ctrl-C to exit"));
@@ -364,6 +379,7 @@ fn status_line(polled: &PollResult) -> String {
     let Some(cluster) = &polled.cluster else {
         return format!("{time} no node responds: {}", polled.error);
     };
+
     let or_none = |name: &str| {
         if name.is_empty() {
             "none".to_owned()
@@ -382,6 +398,7 @@ fn status_line(polled: &PollResult) -> String {
     let leader = or_none(&cluster.leader);
     let term = cluster.term;
     let owners = owners.join(", ");
+
     format!(
         "{time} leader {leader}, term {term}; {owners}; {rate:.0} samples/s; {commands} recent commands"
     )

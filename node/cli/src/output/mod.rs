@@ -108,6 +108,7 @@ pub(super) fn columns(rows: &[Vec<String>]) -> Vec<String> {
             .unwrap_or(0)
     };
     let widths: Vec<usize> = (0..count).map(width).collect();
+
     let pad =
         |(cell, width): (&String, &usize)| format!("{:<width$}", printable(cell), width = *width);
     rows.iter()

@@ -42,6 +42,7 @@ pub(crate) fn read_secret(label: &str) -> Result<String, CliError> {
     } else {
         read_input_line(stdin().lock())
     };
+
     let invalid = |message: String| {
         CliError::usage(
             ErrorCode::BadRequest,
@@ -79,6 +80,7 @@ pub(crate) fn new_password(name: &str) -> Result<String, CliError> {
 /// As [`read_secret`]. Also fails if more input follows, which would otherwise be lost.
 pub(crate) fn read_single_line_secret(label: &str) -> Result<String, CliError> {
     let mut text = read_secret(label)?;
+
     if text.starts_with("-----BEGIN ") && !can_prompt() {
         text.push('\n');
         let read = stdin()
@@ -93,6 +95,7 @@ pub(crate) fn read_single_line_secret(label: &str) -> Result<String, CliError> {
             )
         })?;
     }
+
     if !can_prompt()
         && !stdin()
             .lock()
@@ -105,6 +108,7 @@ pub(crate) fn read_single_line_secret(label: &str) -> Result<String, CliError> {
             "pass a single line",
         ));
     }
+
     Ok(text)
 }
 
@@ -112,6 +116,7 @@ fn without_echo(question: &str) -> io::Result<String> {
     let original = tcgetattr(stdin())?;
     let mut no_echo = original.clone();
     no_echo.local_modes = (no_echo.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
+
     tcsetattr(stdin(), OptionalActions::Now, &no_echo)?;
     let input = prompt_and_read(question);
     tcsetattr(stdin(), OptionalActions::Now, &original)?;

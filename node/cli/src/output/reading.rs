@@ -111,6 +111,7 @@ impl TryFrom<v1::TagReading> for Reading {
                 lost: lost.transpose().map_err(|error| bad_response(&error))?,
             })
         });
+
         Ok(Self {
             is_write_only: wire.access == i32::from(v1::Access::Write),
             sample: sample(wire.sample)?,
@@ -227,6 +228,7 @@ impl Reading {
             }
             cells
         };
+
         let rows = readings
             .iter()
             .map(|reading| with_title(reading.terminal_row(now), &reading.display.title));
@@ -247,6 +249,7 @@ impl Reading {
         } else {
             None
         };
+
         let mut cells = self.row(now);
         cells[1] = rounded.unwrap_or_else(|| labelled(value));
         cells[6] = self.describe_setpoint(labelled);
@@ -283,6 +286,7 @@ impl Reading {
                 if loss.is_some() { "lost" } else { s.state }
             )
         });
+
         let drift = match loss {
             Some(Loss {
                 actual,
@@ -300,12 +304,14 @@ impl Reading {
                 .as_ref()
                 .map(|drift| format!("device had {}", format_value(drift.actual.as_ref()))),
         };
+
         let held = self.hold.as_ref().map(|_| "held".to_owned());
         let ramp = self
             .ramp
             .as_ref()
             .map(|ramp| ramp.describe(&self.unit))
             .filter(|text| !text.is_empty());
+
         setpoint
             .into_iter()
             .chain(ramp)
@@ -349,6 +355,7 @@ pub(crate) fn quality_reasons(readings: &[Reading]) -> Vec<String> {
             .and_modify(|(_, more)| *more += 1)
             .or_insert((&reading.tag, 0));
     }
+
     let line = |(reason, (tag, more))| {
         if more == 0 {
             format!("{tag}: {reason}")

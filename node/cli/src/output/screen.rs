@@ -49,6 +49,7 @@ fn fit(lines: &[String], rows: usize, columns: usize) -> Vec<String> {
             lines.len() - rows_available
         ));
     }
+
     shown
         .iter()
         .map(|line| printable(line).chars().take(columns).collect())

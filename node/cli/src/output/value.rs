@@ -13,6 +13,7 @@ pub(crate) fn parse(text: &str) -> Value {
         "false" => return Value::Bool(false),
         _ => {}
     }
+
     if let Ok(value) = text.parse() {
         return Value::I64(value);
     }
@@ -51,12 +52,14 @@ fn round_for_display(number: f64, spread: f64) -> f64 {
     if !fits_f32 && with_digits(12).to_bits() == number.to_bits() {
         return number;
     }
+
     let integer_digits = format!("{:.0}", number.abs()).len();
     let digits = if integer_digits > 15 {
         6
     } else {
         (integer_digits + 1).clamp(6, 15)
     };
+
     let is_close = |rounded: &f64| (rounded - number).abs() < spread / 10.0;
     (digits..=15)
         .map(with_digits)

@@ -108,10 +108,12 @@ pub(crate) async fn run(args: BackupArgs, program: NodeProgram) -> Result<(), Cl
                     format!("the node sent an invalid backup: {problem}"),
                 )
             })?;
+
             if args.keys {
                 backup.0.sealed_keys = keys::encrypt_for_backup(&args.node.load()?, &backup.1)?;
             }
             (program.save_backup)(&file, &backup.0).map_err(|error| file_error(&file, &error))?;
+
             let downloaded = archive::download(&Client::new(&args.client)?, &file, &backup.1).await;
             downloaded.inspect_err(|_| {
                 note(format!(
@@ -119,6 +121,7 @@ pub(crate) async fn run(args: BackupArgs, program: NodeProgram) -> Result<(), Cl
                     file.display()
                 ))
             })?;
+
             print_summary(
                 Output {
                     json: args.client.json,
@@ -140,6 +143,7 @@ pub(crate) fn read(file: &Path, program: NodeProgram) -> Result<Backup, CliError
     std::fs::File::open(file)
         .and_then(|open| open.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
         .map_err(|error| file_error(file, &error))?;
+
     let code = ErrorCode::BackupInvalid;
     (program.verify_backup)(&bytes).map_err(|problem| {
         CliError::usage(
@@ -168,12 +172,14 @@ async fn fetch(args: &ClientArgs) -> Result<Vec<u8>, CliError> {
             .await
     });
     let mut chunks = call.await?.into_inner();
+
     let interrupted = |reason: &str| {
         CliError::failed(
             ErrorCode::NodeUnreachable,
             format!("the download was interrupted and no file was written: {reason}"),
         )
     };
+
     let mut bytes = Vec::new();
     let mut reported_at = Instant::now();
     loop {
@@ -184,6 +190,7 @@ async fn fetch(args: &ClientArgs) -> Result<Vec<u8>, CliError> {
             return Ok(bytes);
         };
         bytes.extend(chunk.data);
+
         if reported_at.elapsed() >= PROGRESS_INTERVAL {
             note(format!(
                 "{} of {} kB",
@@ -234,6 +241,7 @@ fn print_summary(output: Output, file: &Path, backup: &Backup) -> Result<(), Cli
             record.node
         ));
     }
+
     if output.json {
         return output.json(&summary_json(file, backup), JsonLayout::Document);
     }
@@ -247,6 +255,7 @@ fn print_summary(output: Output, file: &Path, backup: &Backup) -> Result<(), Cli
 fn show(output: Output, file: &Path, backup: &Backup) -> Result<(), CliError> {
     let state = &backup.1;
     let alarms = state.alarm_records().filter(|(_, alarm)| !alarm.is_idle());
+
     if output.json {
         let mut all = summary_json(file, backup);
         all["declaration"] = to_toml(state.site()).into();
@@ -260,6 +269,7 @@ fn show(output: Output, file: &Path, backup: &Backup) -> Result<(), CliError> {
             .collect();
         return output.json(&all, JsonLayout::Document);
     }
+
     // Everything except the site configuration is a TOML comment, so the output is a valid site
     // file.
     let mut rows = vec![row(["#"]), row(["# SETPOINT", "VALUE", "STATE", "BY"])];
@@ -279,6 +289,7 @@ fn show(output: Output, file: &Path, backup: &Backup) -> Result<(), CliError> {
             &alarm.state().to_string(),
         ])
     }));
+
     output.line(format!("# {}", describe(backup)))?;
     output.table(&rows)?;
     output.text(&format!("\n{}", to_toml(state.site())))

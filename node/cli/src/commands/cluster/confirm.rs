@@ -83,6 +83,7 @@ pub(crate) async fn run(args: &ConfirmArgs) -> Result<(), CliError> {
     let output = Output {
         json: args.client.json,
     };
+
     if args.adopt || args.reassert {
         return confirm_all(&client, args, output).await;
     }
@@ -94,6 +95,7 @@ pub(crate) async fn run(args: &ConfirmArgs) -> Result<(), CliError> {
             remedy,
         ));
     }
+
     release(&client, args, &args.tag, false).await?;
     if output.json {
         return output.json(
@@ -115,8 +117,10 @@ async fn confirm_all(client: &Client, args: &ConfirmArgs, output: Output) -> Res
         note(format!("no held tag matches {}", args.tag));
         return Ok(());
     }
+
     note_lines(&table(args, &held));
     args.consent.require()?;
+
     let mut failed = 0;
     for tag in &held {
         let resolution = Resolution::for_tag(args, tag);
@@ -138,6 +142,7 @@ async fn confirm_all(client: &Client, args: &ConfirmArgs, output: Output) -> Res
             ))?;
         }
     }
+
     if failed == 0 {
         return Ok(());
     }
@@ -185,6 +190,7 @@ async fn resolve(
     else {
         return Ok(());
     };
+
     let request = v1::SetSetpointRequest {
         id: new_id(),
         tag: held.tag.clone(),
@@ -198,6 +204,7 @@ async fn resolve(
         reason: args.reason.clone(),
         ..Default::default()
     };
+
     let outcome = set::send(client, &request, WaitLevel::Written).await?;
     // A ramp that has started counts as a success, although it has not reached its target yet.
     let is_in_progress = outcome.json.state == Some(CommandState::Dispatched.as_str());

@@ -89,6 +89,7 @@ impl DrainProgress {
                 completed.push(takeover);
             }
         }
+
         self.remaining = message.left;
         self.done = message.done;
         self.is_known = true;
@@ -110,6 +111,7 @@ impl DrainProgress {
         if self.done {
             return None;
         }
+
         let remedy = "`labkeeper cluster status --why` shows which nodes reach the devices";
         if let Some(returned) = self
             .moved
@@ -126,6 +128,7 @@ impl DrainProgress {
                 remedy,
             ));
         }
+
         if self.remaining.is_empty() {
             let unfinished = self.moved.values().filter(|takeover| {
                 takeover.enabled_ms.is_none() || takeover.devices_reached < takeover.devices
@@ -148,6 +151,7 @@ impl DrainProgress {
                 &remedy,
             ));
         }
+
         let message = format!(
             "{node} still owns {} after {max_wait:?}; it stays drained",
             self.remaining.join(", ")
@@ -185,6 +189,7 @@ pub(crate) async fn drain(args: &DrainArgs) -> Result<(), CliError> {
         Ok(progress.done)
     })
     .await?;
+
     let timeout_error = progress.timeout_error(&args.node, max_wait);
     if output.json {
         let handed_over = progress.moved.into_values().map(Into::into).collect();
@@ -208,6 +213,7 @@ pub(crate) async fn drain(args: &DrainArgs) -> Result<(), CliError> {
             args.node
         ))?;
     }
+
     timeout_error.map_or(Ok(()), Err)
 }
 
@@ -262,6 +268,7 @@ async fn follow(
                 Err(status) => break status,
             }
         };
+
         if Instant::now() >= deadline {
             return Ok(());
         }
@@ -288,6 +295,7 @@ async fn open(
         wait_ms_max: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).max(1),
         id: new_id(),
     };
+
     client
         .call(Retry::Idempotent, async |channel, _| {
             ClusterServiceClient::new(channel)
@@ -313,6 +321,7 @@ pub(crate) async fn undrain(args: &UndrainArgs) -> Result<(), CliError> {
                 .await
         })
         .await?;
+
     let output = Output {
         json: args.client.json,
     };

@@ -56,6 +56,7 @@ pub(crate) async fn run(args: HealthArgs) -> Result<(), CliError> {
         Ok(false) => Some(not_ready_reason(endpoint, status::fetch(&client).await).error),
         Err(failure) => Some(failure.error),
     };
+
     let output = Output {
         json: args.client.json,
     };
@@ -71,6 +72,7 @@ pub(crate) async fn run(args: HealthArgs) -> Result<(), CliError> {
     } else if problem.is_none() {
         output.line(format!("{endpoint} is ready"))?;
     }
+
     problem.map_or(Ok(()), |error| Err(CliError::from_wire(&error)))
 }
 
@@ -86,6 +88,7 @@ fn not_ready_reason(
             format!("{endpoint} is not ready: {reason}"),
         )
     };
+
     match status {
         Err(failure) => failure,
         Ok(status) if !status.initialised => {

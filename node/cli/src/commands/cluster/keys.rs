@@ -54,6 +54,7 @@ pub(crate) async fn init(
 ) -> Result<(), CliError> {
     let client = Client::new(args)?;
     let endpoint = client.single_endpoint()?;
+
     let admin = admin.map_or_else(default_admin_name, str::to_owned);
     Name::new(&admin).map_err(|error| {
         CliError::usage(
@@ -63,6 +64,7 @@ pub(crate) async fn init(
         )
     })?;
     credentials::check_writable()?;
+
     let request = v1::InitClosedRequest {
         admin: admin.clone(),
         setup_code: setup_code.unwrap_or_default().to_owned(),
@@ -80,6 +82,7 @@ pub(crate) async fn init(
     } = result
         .map_err(|status| Failure::from_status(endpoint, &status))?
         .into_inner();
+
     let fingerprint = Ca::from_pem(&ca)
         .map_err(|error| CliError::internal(error.message))?
         .fingerprint()
@@ -93,11 +96,13 @@ pub(crate) async fn init(
         user: admin.clone(),
         token,
     })?;
+
     let output = Output { json: args.json };
     if output.json {
         let result = json!({ "node_id": node_id, "site_id": site_id, "admin": admin, "fingerprint": fingerprint, "credentials": file });
         return output.json(&result, JsonLayout::Document);
     }
+
     output.lines(format!("{grpc} initialized site {site_id} as node {node_id}, with authentication\nCA fingerprint: {fingerprint}"))?;
     let days = labkeeper_machine::access::TOKEN_LIFETIME_DEFAULT.as_secs() / 86_400;
     output.line(format!(
@@ -128,6 +133,7 @@ pub(crate) async fn invite(args: &InviteArgs) -> Result<(), CliError> {
             KeyServiceClient::new(channel).invite(request).await
         })
         .await?;
+
     let v1::InviteResponse {
         code,
         to,
@@ -135,6 +141,7 @@ pub(crate) async fn invite(args: &InviteArgs) -> Result<(), CliError> {
     } = response.into_inner();
     let line =
         format!("labkeeper cluster join --endpoint {INSTALLED_SOCKET} --to {to} --code {code}");
+
     let output = Output {
         json: args.client.json,
     };
@@ -144,6 +151,7 @@ pub(crate) async fn invite(args: &InviteArgs) -> Result<(), CliError> {
             JsonLayout::Document,
         );
     }
+
     let validity = humantime::format_duration(args.lasts);
     note(format!(
         "run this once as root on the new host, within {validity}; admin.sock is in the new node's data directory:"
@@ -171,6 +179,7 @@ pub(crate) async fn join(
         code,
         setup_code: setup_code.unwrap_or_default().to_owned(),
     };
+
     let stages = connect_uninitialized(client, setup_code)
         .await?
         .join_by_code(request)
@@ -196,6 +205,7 @@ async fn connect_uninitialized(
     let endpoint = client.single_endpoint()?;
     let connect_error =
         |error: &dyn std::error::Error| Failure::unreachable(endpoint, &root_cause(error));
+
     let (route, host) = match setup_code {
         _ if is_socket(endpoint) => (Route::Socket(endpoint.into()), "localhost"),
         Some(text) => (
@@ -218,6 +228,7 @@ async fn connect_uninitialized(
             (Route::Plaintext, endpoint)
         }
     };
+
     let target =
         Endpoint::from_shared(format!("http://{host}")).map_err(|error| connect_error(&error))?;
     let target = target
@@ -229,6 +240,7 @@ async fn connect_uninitialized(
             format!("{endpoint} {message}"),
         ))
     };
+
     match route.connect(target.clone()).await {
         Ok(channel) => Ok(KeyServiceClient::new(channel)),
         Err(error) if is_socket(endpoint) => Err(with_socket_hint(connect_error(&error)).into()),
@@ -255,6 +267,7 @@ pub(crate) async fn secure(args: &SecureArgs) -> Result<(), CliError> {
             "TLS between the nodes cannot be turned on or off over the network",
         ));
     }
+
     let progress = client
         .call(Retry::Idempotent, async |channel, _| {
             KeyServiceClient::new(channel).secure(request).await
@@ -278,6 +291,7 @@ pub(crate) async fn rekey(args: &ClientArgs) -> Result<(), CliError> {
                 .await
         })
         .await?;
+
     follow(progress.into_inner(), "secure", args).await?;
     note(
         "other clients and browsers need the new CA: `labkeeper login` or /ca.crt. Change any secrets that a lost node knew.",
@@ -305,6 +319,7 @@ async fn follow(
                     .for_each(|site| site.ca.clone_from(&ca))
             })?;
         }
+
         let keys = keys.unwrap_or_else(|| v1::KeyStatus {
             stage: "clear".into(),
             ..Default::default()
@@ -321,6 +336,7 @@ async fn follow(
             return Ok(());
         }
     }
+
     let remedy =
         "the change continues in the background; `labkeeper cluster status` shows its progress";
     Err(CliError::failed_with(

@@ -52,6 +52,7 @@ async fn raise(args: &ClientArgs) -> Result<(), CliError> {
                 .map(Response::into_inner)
         })
         .await?;
+
     let output = Output { json: args.json };
     if output.json {
         return output.json(&json!({ "level": raised.level }), JsonLayout::Document);
@@ -66,6 +67,7 @@ async fn show(args: &ClientArgs) -> Result<(), CliError> {
     let status = status::fetch(&Client::new(args)?).await?;
     let level = status.level.max(1);
     let newest = status.newest_level.max(1);
+
     let output = Output { json: args.json };
     if output.json {
         let nodes = status.nodes.iter().map(|node| {
@@ -97,6 +99,7 @@ fn text(level: u32, newest: u32, nodes: &[v1::NodeStatus]) -> String {
             "\nlevel {newest} becomes available once all nodes are reachable and support it\n"
         ),
     };
+
     format!(
         "the site is at feature level {level}\n\n{}\n{hint}",
         columns(&rows.collect::<Vec<_>>()).join("\n")

@@ -202,6 +202,7 @@ async fn init(args: &ClientArgs) -> Result<(), CliError> {
                 .map(Response::into_inner)
         })
         .await?;
+
     let output = Output { json: args.json };
     if output.json {
         return output.json(
@@ -232,6 +233,7 @@ async fn join(
             "use an address such as 10.1.0.5:7600",
         ));
     }
+
     let output = Output { json: args.json };
     // There is no overall timeout, because copying the site's state can take arbitrarily long. Each
     // stage is printed instead.
@@ -251,6 +253,7 @@ async fn join(
                 .into_inner()
         }
     };
+
     while let Some(stage) = stages.message().await.map_err(failed)? {
         let v1::JoinClusterResponse {
             stage,
@@ -379,6 +382,7 @@ async fn transfer(args: &NodeArgs) -> Result<(), CliError> {
                 .map(Response::into_inner)
         })
         .await?;
+
     let output = Output {
         json: args.client.json,
     };

@@ -74,6 +74,7 @@ pub(crate) fn describe(time: v1::SiteTimeStatus) -> String {
     let Some(ahead_ms) = time.clocks_ahead_ms else {
         return format!("the site's time is {site}, and the nodes' clocks agree with it");
     };
+
     let clocks = value::time(Timestamp::from_millis(
         time.unix_ms.saturating_add(ahead_ms),
     ));
@@ -94,6 +95,7 @@ pub(crate) async fn run(args: &TimeArgs) -> Result<(), CliError> {
     if let Some(TimeCommand::Correct(args)) = &args.command {
         return correct(args).await;
     }
+
     let time = fetch(&Client::new(&args.client)?).await?;
     let output = Output {
         json: args.client.json,
@@ -126,6 +128,7 @@ async fn fetch(client: &Client) -> Result<v1::SiteTimeStatus, CliError> {
 async fn correct(args: &CorrectArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let time = fetch(&client).await?;
+
     let mut moved_ms = 0;
     if let Some(clocks_ahead_ms) = time.clocks_ahead_ms {
         note(format!(
@@ -133,6 +136,7 @@ async fn correct(args: &CorrectArgs) -> Result<(), CliError> {
             describe(time)
         ));
         args.consent.require()?;
+
         let request = v1::CorrectSiteTimeRequest {
             clocks_ahead_ms,
             actor: args.client.actor(),
@@ -149,6 +153,7 @@ async fn correct(args: &CorrectArgs) -> Result<(), CliError> {
             .get_ref()
             .moved_ms;
     }
+
     let output = Output {
         json: args.client.json,
     };

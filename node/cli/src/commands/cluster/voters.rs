@@ -78,6 +78,7 @@ async fn set(nodes: &[String], force: bool, args: &ChangeArgs) -> Result<(), Cli
                 .await
         })
         .await?;
+
     let output = Output {
         json: args.client.json,
     };
@@ -135,6 +136,7 @@ fn text(status: &v1::GetClusterStatusResponse) -> String {
         };
         row([node.name.as_str(), format!("{vote}{problem}").as_str()])
     });
+
     format!(
         "{}\n\n{}\n",
         describe_choice(&status.allowed_voters),

@@ -170,11 +170,13 @@ pub(crate) async fn run_export(args: &ExportArgs) -> Result<(), CliError> {
             .1
             .unwrap_or_default(),
     };
+
     let text = export(&site, kind);
     let created = OpenOptions::new().write(true).create_new(true).open(file);
     created
         .and_then(|mut file| file.write_all(text.as_bytes()))
         .map_err(|error| file_error(file, &error))?;
+
     let rows = match kind {
         CsvKind::Alarms => site
             .devices
@@ -184,6 +186,7 @@ pub(crate) async fn run_export(args: &ExportArgs) -> Result<(), CliError> {
             .sum(),
         CsvKind::Tags => site.tags().count(),
     };
+
     let output = Output {
         json: args.client.json,
     };
@@ -211,11 +214,13 @@ pub(crate) async fn run_import(args: &ImportArgs) -> Result<(), CliError> {
         Some(imported) => imported,
         None => import_csv(args, (&text, &name))?,
     };
+
     let target = args.out.as_ref().unwrap_or(&args.site);
     let is_written = !args.dry_run && (args.out.is_some() || imported.text != text);
     if is_written {
         replace_file(target, &imported.text).map_err(|error| file_error(target, &error))?;
     }
+
     show(
         &imported,
         is_written.then_some(target.as_path()),
@@ -232,6 +237,7 @@ fn import_csv(args: &ImportArgs, site: (&str, &str)) -> Result<ImportResult, Con
         Some(encoding) => encoding.to_utf8(&bytes, &file)?,
         None => bytes,
     };
+
     match args.manual.registers {
         Some(_) => import_registers(site, &args.manual.options(), (&bytes, &file)),
         None => import(site, kind, (&bytes, &file)),
@@ -242,6 +248,7 @@ fn show(imported: &ImportResult, written: Option<&Path>, output: Output) -> Resu
     let ImportResult { before, after, .. } = imported;
     let changes = labkeeper_machine::diff(before, &after.site);
     let written = written.map(|path| path.display().to_string());
+
     if output.json {
         let problems = after.warnings.iter().map(Into::into).collect();
         return output.json(
@@ -253,6 +260,7 @@ fn show(imported: &ImportResult, written: Option<&Path>, output: Output) -> Resu
             JsonLayout::Document,
         );
     }
+
     after
         .warnings
         .iter()
@@ -272,11 +280,13 @@ pub(crate) fn replace_file(path: &Path, text: &str) -> io::Result<()> {
     let mut temp_path = path.file_name().unwrap_or_default().to_owned();
     temp_path.push(".part");
     let temp_path = path.with_file_name(temp_path);
+
     let mut file = File::create(&temp_path)?;
     file.write_all(text.as_bytes())?;
     if let Ok(old) = fs::metadata(&path) {
         file.set_permissions(old.permissions())?;
     }
+
     file.sync_all()?;
     fs::rename(&temp_path, &path)
 }

@@ -35,6 +35,7 @@ fn tool_arguments(args: DriverArgs) -> Vec<OsString> {
     if arguments.first().is_some_and(|command| command == "deploy") {
         arguments.insert(1, program_option());
     }
+
     if arguments.first().is_some_and(|command| {
         ["deploy", "invite", "unpair"]
             .iter()
@@ -55,6 +56,7 @@ fn tool_arguments(args: DriverArgs) -> Vec<OsString> {
             arguments.insert(1, OsString::from(format!("--as={actor}")));
         }
     }
+
     arguments
 }
 
@@ -126,6 +128,7 @@ async fn supervise_for_node() -> Result<(), CliError> {
         port.read_exact(&mut digest)?;
         Ok((port, String::from_utf8_lossy(&digest).into_owned()))
     };
+
     let remedy = "this command is run by labkeeper-drivers.socket";
     let (port, digest) = read_digest().map_err(|error| {
         CliError::usage(
@@ -134,6 +137,7 @@ async fn supervise_for_node() -> Result<(), CliError> {
             remedy,
         )
     })?;
+
     run_driver_process(InstalledDrivers::at(None), digest, port.into()).await;
     Ok(())
 }
@@ -150,6 +154,7 @@ pub(crate) fn start_twins(site: &SiteSpec) -> Vec<tokio::process::Child> {
         else {
             continue;
         };
+
         let command = InstalledDrivers::at(None).command(&python.digest, "labkeeper.driver._twin");
         match command.and_then(|mut twin| {
             twin.args([&python.class, &device.address])
@@ -161,5 +166,6 @@ pub(crate) fn start_twins(site: &SiteSpec) -> Vec<tokio::process::Child> {
             Err(error) => note(format!("{name} is not simulated: {error}")),
         }
     }
+
     twins
 }

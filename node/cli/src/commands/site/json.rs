@@ -219,6 +219,7 @@ impl ShowJson {
                 error.message()
             ))
         };
+
         let site = site
             .map(|site| toml::from_str(&to_toml(site)))
             .transpose()

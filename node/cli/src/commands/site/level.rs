@@ -142,6 +142,7 @@ pub(super) fn adapt(site: &mut SiteSpec) -> Result<Vec<v1::SiteProblem>, CliErro
             format!("publish.{name}.ioc_types requires feature level 4"),
         ));
     }
+
     let mut warnings = Vec::new();
     for (name, device) in &mut site.devices {
         let changes = [
@@ -155,6 +156,7 @@ pub(super) fn adapt(site: &mut SiteSpec) -> Result<Vec<v1::SiteProblem>, CliErro
                 format!("devices.{name}.{key} requires feature level 4"),
             ));
         }
+
         warnings.extend(changes.into_iter().flatten().map(|change| v1::SiteProblem {
             is_error: false,
             path: vec!["devices".into(), name.to_string()],
@@ -162,6 +164,7 @@ pub(super) fn adapt(site: &mut SiteSpec) -> Result<Vec<v1::SiteProblem>, CliErro
             remedy: "run `labkeeper cluster level raise`, and apply the file again".into(),
         }));
     }
+
     Ok(warnings)
 }
 
@@ -184,6 +187,7 @@ fn remove_move_keys(device: &mut DeviceSpec) -> Option<String> {
             changed.push(name.as_str());
         }
     }
+
     (!changed.is_empty()).then(|| {
         format!(
             "`stop` and `done` are left out, so no stop reaches {}",
@@ -201,6 +205,7 @@ fn remove_relative_tolerances(device: &mut DeviceSpec) -> Option<String> {
         let Some(verify) = tag.verify.as_mut().filter(|verify| verify.relative > 0.0) else {
             continue;
         };
+
         let relative = std::mem::take(&mut verify.relative);
         if let Some(limits) = tag
             .limits
@@ -211,6 +216,7 @@ fn remove_relative_tolerances(device: &mut DeviceSpec) -> Option<String> {
         }
         changed.push(format!("{name} {}", verify.tolerance as f32));
     }
+
     (!changed.is_empty()).then(|| {
         format!(
             "fixed tolerances replace `verify.relative`: {}",
@@ -234,6 +240,7 @@ fn remove_needs_value(device: &mut DeviceSpec) -> Option<String> {
             changed.push(name.as_str());
         }
     }
+
     (!changed.is_empty()).then(|| {
         format!(
             "`needs_value` is left out, so a run without a value sends 1 to {}",

@@ -49,6 +49,7 @@ pub(crate) fn run(file: &Path, output: Output) -> Result<(), CliError> {
             .map(|(_, name)| *name)
             .zip(lint.priorities)
     };
+
     if output.json {
         let findings = lint.findings.iter().map(Into::into).collect();
         let json = LintJson {
@@ -58,6 +59,7 @@ pub(crate) fn run(file: &Path, output: Output) -> Result<(), CliError> {
         };
         return output.json(&json, JsonLayout::Document);
     }
+
     checked
         .warnings
         .iter()
@@ -73,6 +75,7 @@ pub(crate) fn run(file: &Path, output: Output) -> Result<(), CliError> {
             finding.rule, finding.message, finding.remedy
         ))?;
     }
+
     let counts: Vec<String> = priorities()
         .map(|(name, count)| format!("{count} {name}"))
         .collect();

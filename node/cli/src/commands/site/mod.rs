@@ -155,6 +155,7 @@ fn check(args: &CheckArgs) -> Result<(), CliError> {
         file.warnings.extend(outdated);
         file
     });
+
     if output.json {
         output.json(&CheckJson::new(&args.file, &checked), JsonLayout::Document)?;
     }
@@ -162,6 +163,7 @@ fn check(args: &CheckArgs) -> Result<(), CliError> {
     if output.json {
         return Ok(());
     }
+
     file.warnings
         .iter()
         .for_each(|warning| note(format!("warning: {warning}")));
@@ -220,6 +222,7 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
             "repeat the change on the current configuration",
         ));
     }
+
     if !output.json {
         print_plan(output, &plan, &file.site, &args.file.client.actor())?;
     }
@@ -235,6 +238,7 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
             Ok(())
         };
     }
+
     if !plan.undone_edits.is_empty() && !args.overwrite {
         return Err(pull::undo_refusal(&plan, &args.file.file));
     }
@@ -245,6 +249,7 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
     if should_prompt {
         check_no_new_runs(&args.file.client, &file.site, &plan).await?;
     }
+
     let request = v1::ApplySiteRequest {
         site: Some((&file.site).into()),
         expected_version: Some(plan.base_version),
@@ -261,6 +266,7 @@ async fn apply(args: ApplyArgs) -> Result<(), CliError> {
             .filter(unseen)
             .for_each(note_problem);
     }
+
     response.problems.extend(warnings);
     let rejection = response.error.clone();
     let version = response.version;
@@ -339,6 +345,7 @@ async fn send(
                 .map(Response::into_inner)
         })
         .await;
+
     match response {
         Err(failure) if failure.kind == FailureKind::InDoubt => {
             match applied_version(args, request).await {
@@ -389,6 +396,7 @@ async fn fetch_plan(args: &ClientArgs, site: &SiteSpec) -> Result<v1::PlanSiteRe
         args.endpoint.clone(),
         args.timeout + max_transfer_time(request.encoded_len()),
     )?;
+
     let response = client.call(Retry::Idempotent, async |channel, _| {
         let mut service =
             SiteServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
@@ -419,6 +427,7 @@ fn print_plan(
     plan.problems.iter().for_each(note_problem);
     pull::warn_of_undone_edits(plan);
     pull::warn_of_replaced_edits(plan, own_name);
+
     match plan.changes.len() {
         0 if plan.base_version > 0 => output.line(format!(
             "no changes: the file matches version {}",
@@ -446,6 +455,7 @@ fn print_plan(
                 };
                 output.line(format!("computes {tag}: {}{note}", result.trim_end()))?;
             }
+
             for v1::Interruption {
                 device,
                 description,
@@ -453,6 +463,7 @@ fn print_plan(
             {
                 output.line(format!("interrupts {device}: {description}"))?;
             }
+
             output.line(format!(
                 "{} to version {}",
                 value::count(count, "change"),
@@ -508,6 +519,7 @@ async fn fetch_version(
         ..Default::default()
     };
     let mut site = None;
+
     loop {
         let response = client
             .call(Retry::Idempotent, async |channel, _| {
@@ -528,6 +540,7 @@ async fn fetch_version(
             }
             response => response?,
         };
+
         if let Some(page) = response.site {
             add_site_page(site.get_or_insert_default(), page);
         }

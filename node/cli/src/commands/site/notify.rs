@@ -156,6 +156,7 @@ impl RouteJson {
             .as_deref()
             .or(self.refused.as_deref())
             .unwrap_or("-");
+
         row([
             &self.name,
             &to,
@@ -204,6 +205,7 @@ async fn list(args: &LsArgs) -> Result<(), CliError> {
     let routes: Vec<RouteJson> = response.routes.into_iter().map(Into::into).collect();
     let waiting: Vec<NotificationJson> = response.waiting.into_iter().map(Into::into).collect();
     let given_up: Vec<NotificationJson> = response.given_up.into_iter().map(Into::into).collect();
+
     let output = Output {
         json: args.client.json,
     };
@@ -214,6 +216,7 @@ async fn list(args: &LsArgs) -> Result<(), CliError> {
     if routes.is_empty() {
         return output.line("the site has no notification routes");
     }
+
     let header = row([
         "ROUTE",
         "TO",
@@ -228,6 +231,7 @@ async fn list(args: &LsArgs) -> Result<(), CliError> {
             .chain(routes.iter().map(RouteJson::cells))
             .collect::<Vec<_>>(),
     )?;
+
     if waiting.is_empty() && given_up.is_empty() {
         return Ok(());
     }
@@ -275,6 +279,7 @@ async fn test(args: &TestArgs) -> Result<(), CliError> {
             .map(Response::into_inner)
     };
     let key = client.call(Retry::AtMostOnce, call).await?.key;
+
     let started = clock::now();
     let deadline = Instant::now() + TEST_TIMEOUT;
     while Instant::now() < deadline {
@@ -284,6 +289,7 @@ async fn test(args: &TestArgs) -> Result<(), CliError> {
             .iter()
             .chain(&response.given_up)
             .find(|notification| notification.key == key);
+
         match pending {
             None => {
                 let output = Output {
@@ -299,6 +305,7 @@ async fn test(args: &TestArgs) -> Result<(), CliError> {
                     .iter()
                     .find(|route| route.name == args.route && route.webhook);
                 let body = route.and_then(|route| non_empty(route.test_response.clone()));
+
                 return if output.json {
                     output.json(
                         &serde_json::json!({ "key": key, "told": true, "response": body }),
@@ -317,6 +324,7 @@ async fn test(args: &TestArgs) -> Result<(), CliError> {
             Some(_) => sleep(POLL_INTERVAL).await,
         }
     }
+
     Err(delivery_error(
         &args.route,
         "no delivery attempt has finished; check that there is a leader",

@@ -88,6 +88,7 @@ fn list(output: Output) -> Result<(), CliError> {
             JsonLayout::Document,
         );
     }
+
     let rows = Profile::ALL
         .iter()
         .map(|profile| row([profile.name, profile.description(), profile.test_status()]));
@@ -128,6 +129,7 @@ fn add(profile: Profile, path: &Path, output: Output) -> Result<(), CliError> {
         json["open_limits"] = open_limits.into();
         return output.json(&json, JsonLayout::Document);
     }
+
     if is_new {
         output.line(format!("{file}: created, with the segment \"hall\"."))?;
     }
@@ -180,6 +182,7 @@ fn update(profile: Profile, path: &Path, output: Output) -> Result<(), CliError>
         json["open_limits"] = open_limits.into();
         return output.json(&json, JsonLayout::Document);
     }
+
     output.line(format!(
         "{file}: updated [profiles.{name}]. The previous file is {}.",
         backup.display()

@@ -54,6 +54,7 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
     let text = read_text(&args.file, ErrorCode::SiteUnreadable)?;
     let own = load(&args.file)?.site;
     let (plan, _) = plan_for_level(&args.client, &mut own.clone()).await?;
+
     // A node that has no version yet returns no configuration.
     let (version, Some(mut active)) = fetch_version(&args.client, plan.base_version).await? else {
         return Err(CliError::failed_with(
@@ -62,6 +63,7 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
             "run `labkeeper site apply FILE`",
         ));
     };
+
     let mut base = match plan.undone_edits.iter().map(|edit| edit.version).min() {
         _ if args.all => own.clone(),
         Some(oldest) => closest_version(&args.client, &own, oldest)
@@ -69,6 +71,7 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
             .unwrap_or_else(|| own.clone()),
         None => active.clone(),
     };
+
     let hidden = active.redacted_routes();
     keep_routes(&mut active, &own, &hidden);
     let hidden_before = base.redacted_routes();
@@ -78,6 +81,7 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
             "notify.{route} is neither pulled nor compared, because reading its webhook needs the configure permission"
         ));
     }
+
     let pulled = pull((&text, &name), &base, &active)?;
     let is_written = !args.dry_run && pulled.text != text;
     if is_written {
@@ -86,6 +90,7 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
         };
         replace_file(&args.file, &pulled.text).map_err(unwritable)?;
     }
+
     let changes = diff(&pulled.before, &pulled.after.site);
     let unapplied = diff(&active, &pulled.after.site);
     let output = Output {
@@ -102,6 +107,7 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
             JsonLayout::Document,
         );
     }
+
     changes.iter().try_for_each(|change| output.line(change))?;
     let outcome = if is_written {
         format!("written to {name}")
@@ -112,6 +118,7 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
         "{} from version {version}; {outcome}",
         value::count(changes.len(), "change")
     ))?;
+
     if !unapplied.is_empty() {
         note(
             "the file still differs from the site; `site apply` would make these changes, and `site pull --all` discards them:",
@@ -154,6 +161,7 @@ async fn closest_version(
                 .map(Response::into_inner)
         })
         .await?;
+
     let mut closest = None;
     let mut least = usize::MAX;
     for version in listed
@@ -173,6 +181,7 @@ async fn closest_version(
             break;
         }
     }
+
     Ok(closest)
 }
 

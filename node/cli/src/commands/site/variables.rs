@@ -56,6 +56,7 @@ impl VariableArgs {
             }
             return Ok(Some((DriverKind::Epics, names)));
         }
+
         let opcua = self
             .opcua
             .clone()
@@ -72,6 +73,7 @@ impl VariableArgs {
         let Some((driver, names)) = self.source()? else {
             return Ok(None);
         };
+
         let site = SiteFile::parse(text, file)?.site;
         let (name, spec) = find_device(&site, driver, device)?;
         // A gate is bypassed, because a connection through it would displace the owner's. Browsing
@@ -87,6 +89,7 @@ impl VariableArgs {
             self.certificate.as_deref(),
             self.password_file.as_deref(),
         )?;
+
         let catalog = browse(&BrowseRequest {
             driver,
             link,
@@ -96,6 +99,7 @@ impl VariableArgs {
             progress: progress(),
         })
         .await?;
+
         let tags = catalog
             .variables
             .into_iter()
@@ -128,6 +132,7 @@ fn find_device<'s>(
         device.driver == driver && wanted.is_none_or(|wanted| name.as_str() == wanted)
     };
     let driver = driver.as_str();
+
     let (message, remedy) = match site.devices.iter().filter(is_wanted).collect::<Vec<_>>()[..] {
         [one] => return Ok(one),
         [] => {

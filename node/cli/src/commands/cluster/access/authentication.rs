@@ -51,6 +51,7 @@ pub(crate) async fn run(args: AccessArgs) -> Result<(), CliError> {
     let output = Output {
         json: args.client.json,
     };
+
     let request = match args.command.unwrap_or(AccessCommand::Status) {
         AccessCommand::Status => {
             let status = call_idempotent(&client, async |mut node| {
@@ -137,6 +138,7 @@ fn describe(status: &v1::GetAccessStatusResponse) -> String {
                 .collect::<Vec<_>>(),
         ));
     }
+
     lines.extend(
         status
             .silent_nodes
@@ -146,6 +148,7 @@ fn describe(status: &v1::GetAccessStatusResponse) -> String {
     for what in &status.losses {
         lines.push(format!("! `access close` would lose {what}"));
     }
+
     if !status.epics_clients.is_empty() {
         lines.push(
             "\nEPICS has no authentication. These clients are known only by their address, so this is as strong as the network:".to_owned(),
@@ -157,6 +160,7 @@ fn describe(status: &v1::GetAccessStatusResponse) -> String {
                 .map(|client| format!("  {client}")),
         );
     }
+
     lines.join("\n")
 }
 
@@ -169,6 +173,7 @@ fn cells(client: &v1::Stranger) -> Vec<String> {
     .flatten()
     .collect();
     let when = time(client.last_unix_ms).unwrap_or_default();
+
     row([
         &client.address,
         &client.program,
@@ -187,6 +192,7 @@ fn to_json(status: &v1::GetAccessStatusResponse) -> Value {
             "calls": client.calls, "call": client.call, "time": time(client.last_unix_ms), "node": client.node,
         })
     });
+
     json!({
         "closed": status.closed,
         "strangers": clients.collect::<Vec<_>>(),

@@ -36,10 +36,12 @@ pub(super) async fn begin_session(
             ),
             _ => failure.into(),
         })?;
+
     note(format!(
         "open {url} in a browser, log in, and type the code {code}"
     ));
     note(format!("waiting for up to {WAIT_MINUTES} minutes"));
+
     let request = v1::PollBrowserLoginRequest { secret };
     let until = Instant::now() + Duration::from_secs(60 * WAIT_MINUTES);
     let mut is_interrupted = false;
@@ -66,6 +68,7 @@ pub(super) async fn begin_session(
             }
         }
     }
+
     let message = format!("the code {code} was not approved within {WAIT_MINUTES} minutes");
     Err(CliError::failed_with(
         ErrorCode::OidcLoginRefused,

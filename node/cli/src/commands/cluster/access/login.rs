@@ -57,6 +57,7 @@ pub(crate) struct LogoutArgs {
 pub(crate) async fn login(args: LoginArgs) -> Result<(), CliError> {
     let mut client = long_timeout_client(&args.client)?;
     credentials::check_writable()?;
+
     let (endpoint, ca) = find_tls_node(&args.client.endpoint).await?;
     let stored = std::mem::replace(
         &mut client.trust,
@@ -67,6 +68,7 @@ pub(crate) async fn login(args: LoginArgs) -> Result<(), CliError> {
         },
     );
     verify_ca(&stored, endpoint, &ca, args.fingerprint.as_deref())?;
+
     let (token, identity) = if args.token {
         let token = trust::parse_token("the input", &prompt::read_single_line_secret("token")?)?;
         client.trust.token = Some(token.clone());
@@ -84,6 +86,7 @@ pub(crate) async fn login(args: LoginArgs) -> Result<(), CliError> {
         )
         .await?
     };
+
     let id = identity.site_id.clone();
     let user = identity.name.clone();
     let file = credentials::save(SiteCredentials {
@@ -93,11 +96,13 @@ pub(crate) async fn login(args: LoginArgs) -> Result<(), CliError> {
         user,
         token,
     })?;
+
     if stored.token.is_some() {
         note(
             "LABKEEPER_TOKEN or LABKEEPER_TOKEN_FILE is set, and takes precedence over this login",
         );
     }
+
     let text = format!(
         "logged in as {} ({}); credentials saved in {}",
         identity.name,
@@ -138,6 +143,7 @@ async fn find_tls_node(endpoints: &[String]) -> Result<(&str, Ca), CliError> {
             "specify a node as host:port",
         ));
     }
+
     let mut code = ErrorCode::NodeUnreachable;
     let mut reasons = Vec::new();
     for endpoint in endpoints {
@@ -150,6 +156,7 @@ async fn find_tls_node(endpoints: &[String]) -> Result<(&str, Ca), CliError> {
             Err(failure) => reasons.push(failure.error.message),
         }
     }
+
     Err(CliError::failed(code, reasons.join(", ")))
 }
 
@@ -167,6 +174,7 @@ fn verify_ca(trust: &Trust, endpoint: &str, ca: &Ca, given: Option<&str>) -> Res
             "{endpoint} is not known yet. Its CA has the fingerprint\n  {fingerprint}\nIs this your site's CA?"
         ))?,
     };
+
     if is_trusted {
         Ok(())
     } else {
@@ -184,6 +192,7 @@ pub(crate) async fn logout(args: LogoutArgs) -> Result<(), CliError> {
         json: args.client.json,
     };
     client.trust.token = None;
+
     let trust = &client.trust;
     let endpoints = &args.client.endpoint;
     let site_at_endpoint = endpoints
@@ -193,6 +202,7 @@ pub(crate) async fn logout(args: LogoutArgs) -> Result<(), CliError> {
         Ok((_, ca)) => trust.site_by_ca(&ca).or(site_at_endpoint),
         Err(error) => Some(site_at_endpoint.ok_or(error)?),
     };
+
     let ended = match site.filter(|site| !site.token.is_empty()) {
         None => Ok(false),
         Some(_) => end_session(&client).await.map(|()| true),
@@ -206,6 +216,7 @@ pub(crate) async fn logout(args: LogoutArgs) -> Result<(), CliError> {
         ),
         Err(failure) => return Err(failure.clone().into()),
     };
+
     if let Some(site) = site {
         // The entry from before a restore has another id and the same CA.
         let is_this_site = |stored: &SiteCredentials| stored.id == site.id || stored.ca == site.ca;
@@ -217,6 +228,7 @@ pub(crate) async fn logout(args: LogoutArgs) -> Result<(), CliError> {
                 .for_each(|stored| stored.token.clear());
         })?;
     }
+
     print_result(output, &json!({ "ended": ended == Ok(true) }), text)
 }
 
@@ -259,6 +271,7 @@ pub(crate) async fn whoami(args: &ClientArgs) -> Result<(), CliError> {
         }
     );
     let expires = time(identity.ends_unix_ms).unwrap_or_default();
+
     let fields = [
         ("name", &name),
         ("grants", &format_grants(&identity)),

@@ -127,6 +127,7 @@ pub(crate) async fn run(args: OidcArgs) -> Result<(), CliError> {
         OidcCommand::Grant { group, grants } => set_group(&client, group, grants).await?,
         OidcCommand::Revoke(group) => set_group(&client, group, vec![]).await?,
     }
+
     let settings = get_settings(&client).await?;
     print_settings(
         Output {
@@ -186,6 +187,7 @@ fn provider_request(args: ProviderArgs) -> Result<v1::SetOidcProviderRequest, Cl
             u64::try_from(lifetime.as_millis().max(1)).unwrap_or(u64::MAX)
         }),
     };
+
     Ok(v1::SetOidcProviderRequest {
         provider: Some(provider),
         client_secret,
@@ -248,6 +250,7 @@ fn print_settings(output: Output, settings: &v1::GetOidcResponse) -> Result<(), 
         redirect_uris,
         can_move_users: _,
     } = settings;
+
     let mut rows = vec![row([
         "issuer",
         provider
@@ -256,6 +259,7 @@ fn print_settings(output: Output, settings: &v1::GetOidcResponse) -> Result<(), 
                 &provider.issuer
             }),
     ])];
+
     let mut provider_json = json!(null);
     if let Some(v1::OidcProvider {
         issuer,
@@ -294,6 +298,7 @@ fn print_settings(output: Output, settings: &v1::GetOidcResponse) -> Result<(), 
             "name_claim": name_claim, "groups_claim": groups_claim, "token_lifetime_ms_max": token_lifetime_ms_max,
         });
     }
+
     rows.extend(redirect_uris.iter().map(|uri| row(["redirect URI", uri])));
     rows.extend(groups.iter().map(|group| {
         row([
@@ -307,6 +312,7 @@ fn print_settings(output: Output, settings: &v1::GetOidcResponse) -> Result<(), 
             "none, so no account can log in; add one with `labkeeper oidc grant GROUP GRANT`",
         ]));
     }
+
     let groups: Vec<_> = groups
         .iter()
         .map(|group| json!({ "name": group.name, "grants": group.grants }))

@@ -45,6 +45,7 @@ pub(crate) async fn run(args: SecretArgs) -> Result<(), CliError> {
     let output = Output {
         json: args.client.json,
     };
+
     match args.command.unwrap_or(SecretCommand::Ls) {
         SecretCommand::Ls => {
             let names = call_idempotent(&client, async |mut node| {
@@ -74,6 +75,7 @@ pub(crate) async fn run(args: SecretArgs) -> Result<(), CliError> {
                 node.set_secret(request.clone()).await
             })
             .await?;
+
             print_result(
                 output,
                 &json!({ "name": name, "set": true }),
@@ -90,6 +92,7 @@ pub(crate) async fn run(args: SecretArgs) -> Result<(), CliError> {
                 node.remove_secret(request.clone()).await
             })
             .await?;
+
             print_result(
                 output,
                 &json!({ "name": name, "set": false }),

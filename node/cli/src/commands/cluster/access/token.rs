@@ -72,6 +72,7 @@ pub(crate) async fn run(args: TokenArgs) -> Result<(), CliError> {
     let output = Output {
         json: args.client.json,
     };
+
     match args.command.unwrap_or(TokenCommand::Ls) {
         TokenCommand::Ls => {
             let tokens = fetch(&client).await?;
@@ -108,6 +109,7 @@ async fn create(client: &Client, output: Output, args: CreateArgs) -> Result<(),
         lasts,
         reason,
     } = args;
+
     let valid_ms = u64::try_from(lasts.as_millis().max(1)).unwrap_or(u64::MAX);
     let request = v1::CreateTokenRequest {
         label,
@@ -121,6 +123,7 @@ async fn create(client: &Client, output: Output, args: CreateArgs) -> Result<(),
         node.create_token(request.clone()).await
     })
     .await?;
+
     let status = created.status.unwrap_or_default();
     if !output.json {
         note(format!(
@@ -129,6 +132,7 @@ async fn create(client: &Client, output: Output, args: CreateArgs) -> Result<(),
             time(status.ends_unix_ms).unwrap_or_default()
         ));
     }
+
     let mut json = to_json(&status);
     json["token"] = created.token.as_str().into();
     print_result(output, &json, created.token)
@@ -149,6 +153,7 @@ async fn revoke(
         }
         id => id,
     };
+
     let token_id = id.clone().unwrap_or_default();
     let user_name = user.clone().unwrap_or_default();
     let text = if id.is_some() {
@@ -156,6 +161,7 @@ async fn revoke(
     } else {
         format!("revoked all sessions and tokens of {user_name}")
     };
+
     let request = v1::RevokeTokenRequest {
         token_id,
         person: user_name,
@@ -166,6 +172,7 @@ async fn revoke(
         node.revoke_token(request.clone()).await
     })
     .await?;
+
     print_result(
         output,
         &json!({ "id": id, "user": user, "revoked": true }),
@@ -181,6 +188,7 @@ fn id_by_label(tokens: &[v1::TokenStatus], label: &str) -> Result<String, CliErr
         .filter(|token| !token.session && token.label == label)
         .map(|token| &*token.token_id)
         .collect();
+
     match ids[..] {
         [id] => Ok(id.to_owned()),
         [] => Err(CliError::failed_with(

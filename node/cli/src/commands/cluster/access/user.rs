@@ -80,6 +80,7 @@ pub(crate) async fn run(args: UserArgs) -> Result<(), CliError> {
     let output = Output {
         json: args.client.json,
     };
+
     match args.command.unwrap_or(UserCommand::Ls) {
         UserCommand::Ls => list(&client, output).await,
         UserCommand::Add {
@@ -119,6 +120,7 @@ async fn list(client: &Client, output: Output) -> Result<(), CliError> {
     })
     .await?
     .people;
+
     let mut objects = vec![];
     let mut rows = vec![row(["NAME", "LOGIN", "GRANTS"])];
     for v1::PersonStatus {
@@ -138,6 +140,7 @@ async fn list(client: &Client, output: Output) -> Result<(), CliError> {
         rows.push(row([&name, login, &grants.join(" ")]));
         objects.push(json!({ "name": name, "grants": grants, "disabled": disabled, "has_password": has_password, "source": source }));
     }
+
     print_result(
         output,
         &json!({ "people": objects }),
@@ -157,6 +160,7 @@ async fn add(
     } else {
         prompt::new_password(&user.name)?
     };
+
     let request = v1::AddPersonRequest {
         name: user.name,
         password,
@@ -168,6 +172,7 @@ async fn add(
         node.add_person(request.clone()).await
     })
     .await?;
+
     let v1::AddPersonRequest { name, grants, .. } = request;
     print_result(
         output,
@@ -216,6 +221,7 @@ async fn change(
         node.change_person(request.clone()).await
     })
     .await?;
+
     let v1::ChangePersonRequest { name, grants, .. } = request;
     let Some(disabled) = disabled else {
         return print_result(
@@ -224,6 +230,7 @@ async fn change(
             format!("{name} now has these grants: {}", grants.join(" ")),
         );
     };
+
     let change_text = if disabled {
         "is disabled; all sessions and tokens are revoked"
     } else {
@@ -243,6 +250,7 @@ async fn set_password(
     reason: String,
 ) -> Result<(), CliError> {
     let identity = prepare_confidential(client).await?;
+
     let no_user = || {
         CliError::usage(
             ErrorCode::BadRequest,
@@ -260,6 +268,7 @@ async fn set_password(
             "change it at your institute",
         ));
     }
+
     let needs_old = name == identity.name
         && (identity.proof == "password" || !identity.grants.iter().any(|grant| grant == "admin"));
     let old_password = if needs_old {
@@ -267,6 +276,7 @@ async fn set_password(
     } else {
         String::new()
     };
+
     let request = v1::SetPasswordRequest {
         name: name.clone(),
         password: prompt::new_password(&name)?,
@@ -280,6 +290,7 @@ async fn set_password(
         node.set_password(request.clone()).await
     })
     .await?;
+
     print_result(
         output,
         &json!({ "name": name, "has_password": true }),

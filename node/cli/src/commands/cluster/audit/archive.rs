@@ -49,6 +49,7 @@ pub(crate) async fn download(
     let Some(site_id) = state.site_id().filter(|_| recent.first() > 1) else {
         return Ok(());
     };
+
     let dir = parent_of(file).join(copies::dir_name(site_id));
     let failed = |error: io::Error| {
         CliError::failed(
@@ -56,6 +57,7 @@ pub(crate) async fn download(
             format!("{}: {error}", dir.display()),
         )
     };
+
     let store = Store::at(&dir).map_err(failed)?;
     store
         .index()
@@ -64,6 +66,7 @@ pub(crate) async fn download(
         .try_for_each(|header| store.check(header).map(drop))
         .map_err(failed)?;
     store.add_committed(&recent).map_err(failed)?;
+
     let missing = store.index().missing(1, recent.last());
     for numbers in missing {
         let (mut from, last) = numbers.into_inner();
@@ -77,6 +80,7 @@ pub(crate) async fn download(
             else {
                 break;
             };
+
             let block = to_block(first, &rows).map_err(|error| failed(io::Error::other(error)))?;
             let block = block.slice(first.number, first.number.next_multiple_of(BLOCK_ENTRIES));
             store.add(&block).map_err(failed)?;
@@ -86,6 +90,7 @@ pub(crate) async fn download(
             }
         }
     }
+
     describe(
         &dir,
         &store,
@@ -114,6 +119,7 @@ pub(crate) fn verify(file: &Path, state: &Machine) -> Result<(), CliError> {
     if recent.first() == 1 {
         return Ok(());
     }
+
     let mut is_found = false;
     for dir in copies::find_in(parent_of(file)).unwrap_or_default() {
         let Ok(store) = Store::at(&dir)
@@ -121,6 +127,7 @@ pub(crate) fn verify(file: &Path, state: &Machine) -> Result<(), CliError> {
         else {
             continue;
         };
+
         let remedy = "Delete that file, and make a new backup in the same directory.";
         let damaged = |error: io::Error| {
             CliError::usage(
@@ -134,6 +141,7 @@ pub(crate) fn verify(file: &Path, state: &Machine) -> Result<(), CliError> {
             is_found = true;
         }
     }
+
     if !is_found {
         note(format!(
             "warning: no audit archive is beside {}, so its audit log starts at entry {}",
@@ -151,6 +159,7 @@ pub(crate) fn restore(file: &Path, state: &Machine, data_dir: &Path, new_site_id
     if recent.entries.is_empty() {
         return;
     }
+
     let dir = data_dir.join(copies::dir_name(new_site_id));
     let store = match Store::at(&dir).and_then(|store| store.add(&recent).map(|()| store)) {
         Ok(store) => store,
@@ -161,6 +170,7 @@ pub(crate) fn restore(file: &Path, state: &Machine, data_dir: &Path, new_site_id
             ));
         }
     };
+
     for failure in [parent_of(file), data_dir]
         .into_iter()
         .flat_map(|parent| store.import_all(parent))
@@ -169,6 +179,7 @@ pub(crate) fn restore(file: &Path, state: &Machine, data_dir: &Path, new_site_id
             "warning: cannot import audit entries from {failure}"
         ));
     }
+
     for gap in store.index().missing(1, recent.last()) {
         let first = gap.start();
         let last = gap.end();

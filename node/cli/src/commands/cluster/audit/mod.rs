@@ -111,6 +111,7 @@ async fn ls(args: &LsArgs) -> Result<(), CliError> {
             page.next_from
         ));
     }
+
     let mut rows = chain_rows(page);
     let output = Output {
         json: args.client.json,
@@ -146,6 +147,7 @@ async fn export(args: &ExportArgs) -> Result<(), CliError> {
     let client = Client::new(&args.client)?;
     let mut pages = Pages::new(&client, args.from);
     let mut is_first = true;
+
     while !pages.is_done {
         let mut rows = Vec::new();
         while !pages.is_done && rows.len() <= AUDIT_MAX {
@@ -155,6 +157,7 @@ async fn export(args: &ExportArgs) -> Result<(), CliError> {
             }
             rows.extend(page);
         }
+
         let text = match args.format {
             ExportFormat::Jsonl => row::to_jsonl(&rows),
             ExportFormat::Csv if is_first && pages.is_done => row::to_csv(&rows),
@@ -199,12 +202,14 @@ impl<'a> Pages<'a> {
         let end = *self.end.get_or_insert(response.last_number);
         let next_from = response.next_from;
         let rows = chain_rows(response);
+
         let first = rows.first().map_or(next_from, |row| row.number);
         let next = rows
             .last()
             .map_or(next_from, |row| row.number.saturating_add(1));
         self.is_done = next <= self.from || next > end;
         self.from = next;
+
         Ok((
             (first > expected).then(|| format!("entries {expected} to {} are missing", first - 1)),
             rows,

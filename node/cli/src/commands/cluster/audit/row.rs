@@ -56,6 +56,7 @@ impl AuditRow {
         } else {
             hash_before
         };
+
         Self {
             number: wire.number,
             log_index: wire.log_index,
@@ -148,6 +149,7 @@ impl AuditRow {
                 .ok()
                 .and_then(ErrorCode::from_number)
         };
+
         Ok(AuditEntry {
             number: self.number,
             log_index: self.log_index,
@@ -215,6 +217,7 @@ pub(super) fn table(rows: &[AuditRow]) -> Vec<Vec<String>> {
     let mut table: Vec<_> = std::iter::once(header)
         .chain(rows.iter().map(cells))
         .collect();
+
     if rows.iter().any(AuditRow::has_auth_details) {
         let auth_cells = rows.iter().map(|entry| {
             row([&entry.proof, &entry.from].map(|cell| cell.as_deref().unwrap_or("")))
@@ -227,6 +230,7 @@ pub(super) fn table(rows: &[AuditRow]) -> Vec<Vec<String>> {
             line.splice(3..3, auth_cells);
         }
     }
+
     table
 }
 
@@ -255,6 +259,7 @@ pub(super) fn write_csv(
     let mut writer = csv::WriterBuilder::new()
         .has_headers(has_header)
         .from_writer(vec![]);
+
     rows.iter()
         .map(|row| {
             if needs_all_columns {
@@ -265,6 +270,7 @@ pub(super) fn write_csv(
         })
         .try_for_each(|row| writer.serialize(row.map_texts(escape)))
         .map_err(|error| csv_error(&error))?;
+
     let bytes = writer.into_inner().map_err(|error| csv_error(&error))?;
     String::from_utf8(bytes).map_err(|error| csv_error(&error))
 }
@@ -277,6 +283,7 @@ pub(super) fn read<'a>(
         Ok(start) => start,
         Err(error) => return Box::new(std::iter::once(Err(error.to_string()))),
     };
+
     if start.is_empty() || start.starts_with(b"{") {
         return Box::new(input.lines().enumerate().map(|(i, line)| {
             let line = line.map_err(|error| format!("line {}: {error}", i + 1))?;
@@ -284,12 +291,14 @@ pub(super) fn read<'a>(
                 .map_err(|error| format!("line {}: {error}", i + 1))
         }));
     }
+
     // A disk image that is given by mistake would otherwise be read into memory as one line.
     if !start.contains(&b'\n') {
         return Box::new(std::iter::once(Err(
             "line 1: it is neither a JSON object nor a CSV header".to_owned(),
         )));
     }
+
     let rows = csv::Reader::from_reader(input).into_deserialize::<AuditRow>();
     Box::new(rows.map(|row| {
         row.map(AuditRow::unescaped)

@@ -63,6 +63,7 @@ impl VerifyResult {
             .map_or_else(|| row.previous_hash(), Ok)
             .map_err(file_error)?;
         let entry = row.entry().map_err(file_error)?;
+
         let number = self.last.map_or(row.number, |last| last.saturating_add(1));
         let out_of_order = chain::ChainBreak {
             number,
@@ -74,6 +75,7 @@ impl VerifyResult {
             Some(out_of_order)
         };
         self.report(problem.map(|problem| problem.to_string()));
+
         self.anchor = Some(entry.hash.unwrap_or(anchor));
         self.entries += 1;
         self.first = self.first.or(Some(row.number));
@@ -96,6 +98,7 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(), CliError> {
         Some(file) => vec![verify_file(file, args.from)?],
         None => verify_all_nodes(&Client::new(&args.client)?, args.from).await?,
     };
+
     if output.json {
         output.json(&results, JsonLayout::Document)?;
     } else {
@@ -103,6 +106,7 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(), CliError> {
             .iter()
             .try_for_each(|result| output.line(describe(result)))?;
     }
+
     let problems: Vec<String> = results
         .iter()
         .filter_map(|v| {
@@ -114,6 +118,7 @@ pub(super) async fn run(args: &VerifyArgs) -> Result<(), CliError> {
     if let Some(warning) = incomplete_warning(&results)? {
         note(warning);
     }
+
     if problems.is_empty() {
         Ok(())
     } else {
@@ -135,6 +140,7 @@ fn incomplete_warning(results: &[VerifyResult]) -> Result<Option<String>, CliErr
         .map(|result| result.place.as_str())
         .collect();
     let names = missing.join(", ");
+
     match results.len() - missing.len() {
         _ if missing.is_empty() => Ok(None),
         0 => Err(CliError::failed(
@@ -157,6 +163,7 @@ fn verify_file(file: &Path, from: u64) -> Result<VerifyResult, CliError> {
         )
     };
     let input = std::fs::File::open(file).map_err(|error| file_error(error.to_string()))?;
+
     let mut result = VerifyResult::new(file.display().to_string());
     for row in row::read(std::io::BufReader::new(input)) {
         let row = row.map_err(file_error)?;
@@ -171,12 +178,14 @@ async fn verify_all_nodes(client: &Client, from: u64) -> Result<Vec<VerifyResult
     let status = status::fetch(client).await?;
     // admin.sock needs no login, but reaches only its own node.
     let is_at_socket = client.single_endpoint().is_ok_and(is_socket);
+
     let mut seen = Seen::new();
     let mut results = vec![];
     for node in status.nodes {
         let remote = Client::with_endpoints(vec![node.grpc], client.timeout())?;
         let is_local = is_at_socket && node.name == status.answered_by;
         let mut result = VerifyResult::new(node.name.clone());
+
         match verify_node(
             Pages::new(if is_local { client } else { &remote }, from),
             &mut result,
@@ -205,6 +214,7 @@ async fn verify_all_nodes(client: &Client, from: u64) -> Result<Vec<VerifyResult
         }
         results.push(result);
     }
+
     Ok(results)
 }
 
@@ -217,6 +227,7 @@ async fn verify_node(
         let (gap, mut rows) = pages.fetch().await?;
         result.report(gap);
         rows.iter().try_for_each(|row| result.add(row))?;
+
         // A hash covers all earlier entries, so one for each file is enough to compare archives.
         let recent_from = pages.end.unwrap_or(0).saturating_sub(AUDIT_MAX as u64);
         rows.retain(|row| row.number >= recent_from || row.number.is_multiple_of(BLOCK_ENTRIES));
@@ -254,6 +265,7 @@ fn describe(result: &VerifyResult) -> String {
     if !result.asked {
         return format!("{place}: unreachable, so its audit log was not verified or compared");
     }
+
     let range = result
         .first
         .zip(result.last)

@@ -51,6 +51,7 @@ async fn check_nodes_are_down(
         .into_inner();
         (!state.site_id.is_empty()).then(|| (state.site_id, address.to_owned()))
     };
+
     let alive: Vec<(String, String)> = join_all(addresses.into_iter().map(&probe))
         .await
         .into_iter()
@@ -75,6 +76,7 @@ fn describe_running(nodes: &[(String, String)]) -> String {
             .or_default()
             .push(address.as_str());
     }
+
     let clauses: Vec<String> = sites
         .iter()
         .map(|(site, addresses)| {
@@ -131,6 +133,7 @@ async fn write_recovered_site(
             is_rehearsal,
         )
         .await?;
+
     let site_id = uuid_text(site_id);
     let held = state.held_tags().count();
     let old_data = old_data.map(|old_data| old_data.display().to_string());
@@ -139,6 +142,7 @@ async fn write_recovered_site(
         return output
             .json(&json!({ "node": node.name.as_str(), "site_id": site_id, "held": held, "kept": old_data }), JsonLayout::Document);
     }
+
     if let Some(old_data) = old_data {
         output.line(format!(
             "the old data of {} was moved to {old_data}",
@@ -149,6 +153,7 @@ async fn write_recovered_site(
         "{} is now the only node of site {site_id}: start it",
         node.name
     ))?;
+
     if is_rehearsal {
         return output
             .line("this is a rehearsal: the node will contact no device and no other host");
@@ -156,6 +161,7 @@ async fn write_recovered_site(
     if held > 0 {
         output.line(format!("then review the held tags ({held}) and run: labkeeper cluster confirm '**' --adopt, or --reassert"))?;
     }
+
     let code = if state.keys().is_secured() {
         " --code CODE, with a code from `labkeeper cluster invite`"
     } else {

@@ -71,12 +71,14 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
             format!("{} belongs to no cluster", config.name),
         ));
     };
+
     note(format!("reading the log in {}", config.data_dir.display()));
     let log = data.replay().await?;
     if args.look {
         return print_log_end(&config, log.end, &args.client);
     }
     refuse_rehearsal(&*data, &config)?;
+
     let lost = lost_nodes(&log, own_id, &args.lost)?;
     let successor = data.successor_address();
     // Skip this check in two cases. A node that another site has stopped cannot start again, and
@@ -92,6 +94,7 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
         &args.client,
     )
     .await?;
+
     for (_, survivor) in log
         .machine
         .nodes()
@@ -100,6 +103,7 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
     {
         check_log_is_not_newer(survivor, log.end, &args.client).await?;
     }
+
     note(format!(
         "{} will continue as the only node, from {}",
         config.name,
@@ -150,6 +154,7 @@ pub(crate) async fn run(args: RecoverArgs, program: NodeProgram) -> Result<(), C
         });
         RecoverySource::Log
     };
+
     args.consent.require()?;
     let site_id = uuid::Uuid::new_v4().into_bytes();
     write_recovered_site(
@@ -189,6 +194,7 @@ fn lost_nodes<'a>(
                 )
             })
     };
+
     if names.is_empty() && log.machine.nodes().len() > 1 {
         return Err(CliError::usage(
             ErrorCode::BadRequest,
@@ -233,6 +239,7 @@ async fn check_log_is_not_newer(
             "start it; or, if `--look` on that node shows no newer log than here, stop it and add it to --lost",
         )
     })?;
+
     if (end.term, end.index) <= (own_end.term, own_end.index) {
         return Ok(());
     }

@@ -75,6 +75,7 @@ pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), C
     refuse_preset_name(&args.file)?;
     let config = args.node.load()?;
     let backup = backup::read(&args.file, program)?;
+
     let data = (program.open)(&config)?;
     if !args.rehearsal {
         refuse_rehearsal(&*data, &config)?;
@@ -85,12 +86,14 @@ pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), C
             format!("{} belongs to site {site}", config.data_dir.display()),
         ));
     }
+
     let state = &backup.1;
     let level = if args.keep_level {
         state.feature_level()
     } else {
         FeatureLevel::NEWEST
     };
+
     if args.rehearsal {
         note(format!(
             "{} will show {}",
@@ -127,6 +130,7 @@ pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), C
             ));
         }
     }
+
     if level < FeatureLevel::Two {
         note(
             "warning: at feature level 1 the other nodes do not stop, and safe values and heartbeats are written before any confirmation",
@@ -140,6 +144,7 @@ pub(crate) async fn run(args: RestoreArgs, program: NodeProgram) -> Result<(), C
 
     let keys = choose_keys(&args, &config, &*data, &backup)?;
     args.consent.require()?;
+
     let site_id = uuid::Uuid::new_v4().into_bytes();
     audit::archive::restore(&args.file, state, &config.data_dir, site_id);
     write_recovered_site(
@@ -229,6 +234,7 @@ fn warn_about_lost_secrets(state: &Machine) {
             ));
         }
     }
+
     if let Some(provider) = state
         .access()
         .oidc_provider

@@ -44,6 +44,7 @@ pub(crate) fn stage(keys: &v1::KeyStatus) -> String {
         "using" => "nodes use the new CA, and still trust the old one",
         other => other,
     };
+
     if keys.waits_for.is_empty() {
         format!("keys: {description}")
     } else {
@@ -72,6 +73,7 @@ pub(crate) fn lines(keys: &v1::KeyStatus) -> Vec<String> {
             },
         ])
     });
+
     std::iter::once(stage(keys))
         .chain(columns(&authorities.chain(nodes).collect::<Vec<_>>()))
         .collect()

@@ -32,6 +32,7 @@ fn text_at(status: &v1::GetClusterStatusResponse, now: Timestamp) -> String {
         let remedy = ErrorCode::NodeRemoved.remedy();
         return format!("{node} was removed from the site: {}\n", as_clause(remedy));
     }
+
     let rehearsal = status.rehearsal.then(|| {
         "REHEARSAL: this node shows a backup, controls no device and contacts no other host"
             .to_owned()
@@ -49,6 +50,7 @@ fn text_at(status: &v1::GetClusterStatusResponse, now: Timestamp) -> String {
         .chain([headline(status)])
         .chain(fault_tolerance(status))
         .collect();
+
     let mut blocks = vec![header, columns(&nodes(status, now))];
     if status.segments.is_empty() {
         blocks.push(vec![
@@ -57,12 +59,14 @@ fn text_at(status: &v1::GetClusterStatusResponse, now: Timestamp) -> String {
     } else {
         blocks.push(columns(&segments(status, now)));
     }
+
     blocks.extend(status.keys.as_ref().map(super::keys::lines));
     blocks.push(site_warnings(status, now));
     blocks.extend(status.segments.iter().filter_map(explain_placement));
     if !status.takeovers.is_empty() {
         blocks.push(columns(&takeovers(&status.takeovers, now)));
     }
+
     let blocks: Vec<String> = blocks
         .into_iter()
         .filter(|lines| !lines.is_empty())
@@ -88,6 +92,7 @@ fn headline(status: &v1::GetClusterStatusResponse) -> String {
     let name = &status.site_name;
     let version = status.site_version;
     let level = status.level.max(1);
+
     format!(
         "site {name:?}, version {version}, feature level {level}; {leader}, term {term}; reported by {reporter}"
     )
@@ -109,6 +114,7 @@ fn fault_tolerance(status: &v1::GetClusterStatusResponse) -> Option<String> {
         (_, 1) => "can tolerate one failure".to_owned(),
         (_, more) => format!("can tolerate {more} failures"),
     };
+
     let without_failover: Vec<&str> = status
         .segments
         .iter()
@@ -120,6 +126,7 @@ fn fault_tolerance(status: &v1::GetClusterStatusResponse) -> Option<String> {
     } else {
         format!("; no failover for {}", without_failover.join(", "))
     };
+
     let count = status.voters.len();
     Some(format!(
         "{count} {} ({}): {tolerance}{except}",
@@ -173,6 +180,7 @@ fn nodes(status: &v1::GetClusterStatusResponse, now: Timestamp) -> Vec<Vec<Strin
             &applied,
         ])
     };
+
     std::iter::once(header)
         .chain(status.nodes.iter().map(to_row))
         .collect()
@@ -220,6 +228,7 @@ fn segments(status: &v1::GetClusterStatusResponse, now: Timestamp) -> Vec<Vec<St
             .iter()
             .map(|(level, count)| format!("{count} x {level}"))
             .collect();
+
         row([
             &segment.name,
             &owner,
@@ -231,6 +240,7 @@ fn segments(status: &v1::GetClusterStatusResponse, now: Timestamp) -> Vec<Vec<St
             &or_dash(&fencing.join(", ")),
         ])
     };
+
     std::iter::once(header)
         .chain(status.segments.iter().map(to_row))
         .collect()
@@ -242,10 +252,12 @@ fn site_warnings(status: &v1::GetClusterStatusResponse, now: Timestamp) -> Vec<S
         let reachable = status.nodes.iter().filter(|node| node.role() != v1::NodeRole::Unreachable).count();
         format!("! {reachable} of {} nodes respond: nothing can be committed until a majority is running and connected", status.nodes.len())
     });
+
     let newest = status.newest_level;
     let all_support = newest > status.level && status.nodes.iter().all(|node| node.level >= newest);
     let raise_hint = all_support
         .then(|| format!("! all nodes support feature level {newest}; once you will not downgrade, run `labkeeper cluster level raise`"));
+
     let stalls = status
         .nodes
         .iter()
@@ -256,6 +268,7 @@ fn site_warnings(status: &v1::GetClusterStatusResponse, now: Timestamp) -> Vec<S
             if status.leader.is_empty() { "recording its end needs a quorum" } else { "it ends unless the node renews it at the leader" };
         format!("! {} has no connection to {}, whose lease session is still recorded as open: {outlook}", status.answered_by, node.name)
     });
+
     let other_site = (!status.other_site.is_empty()).then(|| format!("! {}", status.other_site));
     let site = other_site
         .into_iter()
@@ -280,6 +293,7 @@ fn segment_warnings(segment: &v1::SegmentStatus, now: Timestamp) -> Vec<String> 
             held.tag, held.tag
         )
     });
+
     let drifting = segment.drifting.iter().map(|drifting| {
         let setpoint = format_value(drifting.desired.as_ref());
         let actual = format_value(
@@ -294,6 +308,7 @@ fn segment_warnings(segment: &v1::SegmentStatus, now: Timestamp) -> Vec<String> 
             drifting.tag
         )
     });
+
     let quarantined = segment.quarantined.iter().map(|device| {
         format!(
             "! {}/{}: quarantined for {}: {}",
@@ -303,6 +318,7 @@ fn segment_warnings(segment: &v1::SegmentStatus, now: Timestamp) -> Vec<String> 
             device.reason
         )
     });
+
     let no_failover = (!segment.no_failover.is_empty()).then(|| {
         format!(
             "! {} has no failover: {}",
@@ -315,6 +331,7 @@ fn segment_warnings(segment: &v1::SegmentStatus, now: Timestamp) -> Vec<String> 
             segment.name, segment.home
         )
     });
+
     held.chain(drifting)
         .chain(quarantined)
         .chain(no_failover)
@@ -343,6 +360,7 @@ fn explain_placement(segment: &v1::SegmentStatus) -> Option<Vec<String>> {
             enum_text::describe_cause(segment.cause)
         ));
     }
+
     let candidates = placement.candidates.iter().map(|candidate| {
         let eligibility = if candidate.eligible {
             "can own it"
@@ -389,6 +407,7 @@ fn takeovers(takeovers: &[v1::TakeoverStatus], now: Timestamp) -> Vec<Vec<String
             &ms(takeover.enabled_ms),
         ])
     };
+
     std::iter::once(header)
         .chain(takeovers.iter().take(TAKEOVERS_SHOWN).map(to_row))
         .collect()

@@ -127,6 +127,7 @@ async fn follow(client: &Client, node: String, output: Output) -> Result<(), Cli
         let Some(v1::WatchTreeResponse { tree: Some(tree) }) = message else {
             return Ok(());
         };
+
         match (output.json, output.is_interactive()) {
             (true, _) => output.json(&TreeJson::from(&tree), JsonLayout::Line)?,
             (false, true) => screen::draw(output, &text::lines(&tree))?,
@@ -166,6 +167,7 @@ async fn control_task(
         reason: args.reason.clone(),
         passed_on: false,
     };
+
     let response = Client::new(&args.client)?
         .call(Retry::AtMostOnce, async |channel, _| {
             TreeServiceClient::new(channel)
@@ -174,6 +176,7 @@ async fn control_task(
                 .map(Response::into_inner)
         })
         .await?;
+
     let output = Output {
         json: args.client.json,
     };

@@ -21,6 +21,7 @@ pub(super) fn lines(tree: &v1::Tree) -> Vec<String> {
         .iter()
         .map(|child| task_row(child, tree.now_ms));
     let table = columns(&std::iter::once(header).chain(rows).collect::<Vec<_>>());
+
     let title = format!(
         "{}, up {}",
         tree.node,
@@ -43,6 +44,7 @@ fn traceback(child: &v1::TreeChild) -> Vec<String> {
     else {
         return vec![];
     };
+
     let lines = exit.reason.lines().map(|line| format!("  {line}"));
     [String::new(), format!("{}:", child.path)]
         .into_iter()
@@ -73,6 +75,7 @@ fn task_row(child: &v1::TreeChild, now_ms: u64) -> Vec<String> {
     let mailbox = child
         .mailbox
         .map_or_else(|| "-".to_owned(), |mailbox| describe_mailbox(&mailbox));
+
     row([
         &format!("{}{id}{suffix}", "  ".repeat(depth)),
         &describe_state(child, now_ms),
@@ -131,6 +134,7 @@ fn describe_exit(child: &v1::TreeChild, now_ms: u64) -> String {
                 exit.reason
             )
         });
+
     let quarantine = (!child.quarantine.is_empty()).then(|| child.quarantine.clone());
     // Collapse a multi-line message, so that it does not break the table.
     let text = quarantine

@@ -26,6 +26,7 @@ pub(super) fn run(args: &CertificateArgs) -> Result<(), CliError> {
         .map_err(|error| driver_error(&error, "install a package"))?;
     let [private, public] =
         ["pem", "der"].map(|extension| args.out.join(format!("{name}.{extension}")));
+
     for (path, bytes, mode) in [(&private, bundle.as_bytes(), 0o600), (&public, &der, 0o644)] {
         let written = OpenOptions::new()
             .write(true)
@@ -40,6 +41,7 @@ pub(super) fn run(args: &CertificateArgs) -> Result<(), CliError> {
             )
         })?;
     }
+
     let private = private.display();
     let public = public.display();
     Output { json: false }.lines(format!(

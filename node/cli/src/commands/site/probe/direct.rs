@@ -78,6 +78,7 @@ impl<'a> DirectConnection<'a> {
             self.after_connect = AFTER_CONNECT_MAX;
             response = self.send(request).await;
         }
+
         response.map_err(|error| no_response_error(&error))
     }
 
@@ -97,6 +98,7 @@ impl<'a> DirectConnection<'a> {
         if let Some(earliest) = earliest.filter(|at| *at > Instant::now()) {
             sleep_until(earliest).await;
         }
+
         let response = match request {
             ProbeRequest::Registers(span) => self.read(span).await,
             ProbeRequest::Line(line) => self.query_line(line).await.map(|reply| Ok(vec![reply])),
@@ -120,6 +122,7 @@ impl<'a> DirectConnection<'a> {
                 client
             }
         };
+
         let response = match client
             .read(
                 UnitTarget {
@@ -138,6 +141,7 @@ impl<'a> DirectConnection<'a> {
             Err(rejection) if rejection.device_responded() => Err(rejection.to_string()),
             Err(error) => return Err(error),
         };
+
         self.modbus = Some(client);
         Ok(response)
     }
@@ -150,6 +154,7 @@ impl<'a> DirectConnection<'a> {
             timeout: self.args.wait,
             ..LineFraming::default()
         };
+
         let mut connection = match self.line_connection.take() {
             Some(connection) => connection,
             None => {
@@ -164,6 +169,7 @@ impl<'a> DirectConnection<'a> {
                 connection
             }
         };
+
         let reply = connection.query(&options, line).await?;
         self.line_connection = Some(connection);
         Ok(reply)

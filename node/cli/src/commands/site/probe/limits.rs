@@ -49,6 +49,7 @@ pub(super) async fn run(args: &ProbeArgs, request: ProbeRequest<'_>) -> Result<(
     let mut device = DirectConnection::new(args);
     let mut limits = Limits::default();
     connect_until_response(&mut device, request).await?;
+
     if let ProbeRequest::Registers(span) = request {
         limits.after_connect_ms = Some(device.after_connect.as_millis());
         note("testing shorter and shorter pauses");
@@ -58,6 +59,7 @@ pub(super) async fn run(args: &ProbeArgs, request: ProbeRequest<'_>) -> Result<(
         limits.cells_max = Some(cells_max);
         limits.beyond = beyond;
     }
+
     // Behind a gate, connection tests would measure the gate instead of the device.
     if !args.gate {
         note("testing a second connection");
@@ -67,6 +69,7 @@ pub(super) async fn run(args: &ProbeArgs, request: ProbeRequest<'_>) -> Result<(
                 .await?
                 .map(|idle| idle.as_millis());
     }
+
     if args.client.json {
         args.output().json(&limits, JsonLayout::Document)
     } else {
@@ -120,6 +123,7 @@ async fn shortest_pause(device: &mut DirectConnection<'_>, request: ProbeRequest
         }
         shortest_accepted = pause;
     }
+
     device.pause = shortest_accepted.max(PAUSE_DEFAULT);
     shortest_accepted
 }
@@ -134,6 +138,7 @@ async fn longest_request(device: &mut DirectConnection<'_>, span: Span) -> (u16,
     let mut count = (u16::MAX - span.first.address)
         .saturating_add(1)
         .min(protocol_max);
+
     let mut largest_accepted = 1;
     let mut smallest_rejected = count + 1;
     let mut beyond = None;
@@ -148,6 +153,7 @@ async fn longest_request(device: &mut DirectConnection<'_>, span: Span) -> (u16,
         }
         count = largest_accepted.midpoint(smallest_rejected);
     }
+
     (largest_accepted, beyond)
 }
 
@@ -161,16 +167,19 @@ async fn test_second_connection(
     second.after_connect = first.after_connect;
     let pause = first.pause;
     sleep(pause).await;
+
     let started = Instant::now();
     let is_served = responds(&mut second, request).await;
     sleep(pause).await;
     let idle = started.elapsed() + pause;
+
     if !is_served {
         return Ok(SecondConnection::Refused);
     }
     if responds(first, request).await {
         return Ok(SecondConnection::Served);
     }
+
     drop(second);
     // This counts as fencing only if a connection that is idle for equally long stays open.
     Ok(if idle_timeout(first, request, idle).await?.is_none() {
@@ -189,6 +198,7 @@ async fn idle_timeout(
     if !responds(device, request).await {
         connect_until_response(device, request).await?;
     }
+
     note(format!(
         "waiting {max_wait:.1?} for the device to close the idle connection"
     ));
@@ -199,6 +209,7 @@ async fn idle_timeout(
             return Ok(Some(started.elapsed()));
         }
     }
+
     Ok(None)
 }
 
@@ -211,6 +222,7 @@ impl Limits {
             format!("address = {address:?}"),
         ];
         lines.extend(args.unit.map(|unit| format!("unit_id = {unit}")));
+
         lines.push(match self.second_connection {
             None => format!("fence = {{ gate = {address:?} }}"),
             Some(SecondConnection::EndsFirst) => "fence = \"single_connection\"  # a second connection closes the first".into(),
@@ -223,6 +235,7 @@ impl Limits {
             Some(ms) => format!("# closes an idle connection after about {ms} ms; no key is needed, because the owner reconnects"),
             None => format!("# does not close an idle connection within {:?}", args.watch.unwrap_or(IDLE_WAIT)),
         }));
+
         let ProbeRequest::Registers(Span { first, .. }) = request else {
             lines.push(format!(
                 "\n[devices.NAME.line]\nends = {{ send = {:?}, receive = {:?} }}",
@@ -230,6 +243,7 @@ impl Limits {
             ));
             return lines;
         };
+
         lines.push("\n[devices.NAME.modbus]".into());
         let key = if first.table.is_bits() {
             "bits_max"
@@ -240,6 +254,7 @@ impl Limits {
             Some(message) => format!("# {message}\n{key} = {count}  # omit this if the device's register map simply ends there"),
             None => format!("# one request can read {count} registers from {first}"),
         }));
+
         for (key, ms) in [
             ("pause", self.pause_ms),
             ("after_connect", self.after_connect_ms),

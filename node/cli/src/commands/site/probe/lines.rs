@@ -33,6 +33,7 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
         }
         given => given.iter().map(String::as_str).collect(),
     };
+
     if let Some(command) = queries
         .iter()
         .find(|line| line.is_empty() || is_scpi && !is_query(line))
@@ -42,10 +43,12 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
             "use a query such as 'VOLT?', without a semicolon",
         ));
     }
+
     let mut connection = ProbeConnection::open(args).await?;
     if args.limits {
         return limits::run(args, ProbeRequest::Line(queries[0])).await;
     }
+
     let output = args.output();
     let width = queries
         .iter()
@@ -60,6 +63,7 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
             .await?
             .map_err(rejected)?
             .concat();
+
         if output.json {
             output.json(
                 &json!({ "question": query, "answer": response }),

@@ -123,6 +123,7 @@ impl DeviceAddress {
                 SCHEMES.map(|(name, ..)| name).join("://, ")
             )
         })?;
+
         // The OPC UA driver takes the path from the server's own list of endpoints.
         let rest = rest
             .split_once('/')
@@ -136,6 +137,7 @@ impl DeviceAddress {
                 "expected an address such as 10.1.0.41:502 or scpi://10.1.0.60:5025".into(),
             );
         }
+
         Ok(Self {
             driver,
             is_encrypted: name == "mqtts",
@@ -247,6 +249,7 @@ pub(crate) async fn run(command: DeviceCommand) -> Result<(), CliError> {
         DeviceCommand::Ls(client) => return crate::commands::tags::list::devices(&client).await,
         DeviceCommand::Certificate(args) => return certificate::run(&args),
     };
+
     match args.address.driver {
         DriverKind::ModbusTcp | DriverKind::ModbusRtu => registers::run(&args).await,
         DriverKind::Scpi | DriverKind::Line => lines::run(&args).await,

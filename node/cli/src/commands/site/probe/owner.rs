@@ -28,6 +28,7 @@ impl<'a> OwnerConnection<'a> {
         if args.direct {
             return Ok(None);
         }
+
         let connection = Self {
             args,
             client: Client::new(&args.client)?,
@@ -62,6 +63,7 @@ impl<'a> OwnerConnection<'a> {
                 ));
             }
         };
+
         if driver != args.address.driver.as_str() {
             return Err(usage_error(
                 format!("{address} is configured as {device}, with the driver {driver}"),
@@ -77,6 +79,7 @@ impl<'a> OwnerConnection<'a> {
                 "remove the device from the site configuration during the test",
             ));
         }
+
         note(format!(
             "{address} is configured as {device}: probing through its owner {owner}"
         ));
@@ -89,6 +92,7 @@ impl<'a> OwnerConnection<'a> {
             ProbeRequest::Registers(span) => format!("{}+{}", span.first, span.count),
             ProbeRequest::Line(line) => line.to_owned(),
         };
+
         // Send it at most once. Otherwise, a slow device would cause the request to go to every
         // node.
         match self.call(&request, Retry::AtMostOnce).await {
@@ -109,6 +113,7 @@ impl<'a> OwnerConnection<'a> {
             question: question.to_owned(),
             passed_on: false,
         };
+
         self.client
             .call(retry, async |channel, _| {
                 Ok(DeviceServiceClient::new(channel)

@@ -44,6 +44,7 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
             "specify a unit from 1 to 247",
         ));
     }
+
     let ranges = args
         .what
         .iter()
@@ -54,6 +55,7 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
     } else {
         ranges
     };
+
     let mut connection = ProbeConnection::open(args).await?;
     if args.limits {
         return limits::run(
@@ -65,12 +67,15 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
         )
         .await;
     }
+
     let mut values = RegisterValues::new();
     let result = read(&mut connection, &ranges, &mut values).await;
+    // The registers that were read before a failure are still printed.
     if !values.is_empty() {
         print(args, &values)?;
     }
     result?;
+
     let remedy = "try input: instead of holding:, or another --unit; 40001 in a manual is holding:0, and 30001 is input:0";
     if values.values().any(Result::is_ok) {
         Ok(())
@@ -99,6 +104,7 @@ fn parse_range(text: &str) -> Result<Span, CliError> {
                 + 1,
         })
     };
+
     let remedy = "use a range such as holding:0..20, input:0x100, coil:0..7 or discrete:3; for an instrument, start the address with scpi://";
     parse().ok_or_else(|| {
         usage_error(
@@ -142,6 +148,7 @@ async fn read(
             ));
             reported_at = Instant::now();
         }
+
         let response = if span.count > REGISTERS_PER_REQUEST {
             None
         } else {
@@ -168,6 +175,7 @@ async fn read(
                 .for_each(|part| pending.push_front(part)),
         }
     }
+
     Ok(())
 }
 
@@ -182,6 +190,7 @@ impl RegisterJson {
         let Some(word) = plain.u16.filter(|_| !at.table.is_bits()) else {
             return plain;
         };
+
         let next = at
             .address
             .checked_add(1)
@@ -201,6 +210,7 @@ impl RegisterJson {
             .flat_map(orders)
             .map(|(order, bytes)| (order, f32::from_be_bytes(bytes)))
             .collect();
+
         let text = [a, b].map(|byte| {
             if (b' '..=b'~').contains(&byte) {
                 char::from(byte)
@@ -208,6 +218,7 @@ impl RegisterJson {
                 '.'
             }
         });
+
         Self {
             i16: Some(word.cast_signed()),
             f32,
@@ -220,6 +231,7 @@ impl RegisterJson {
         let Some(word) = self.u16 else {
             return vec![self.register, "rejected".into()];
         };
+
         let format_float = |value: f32| {
             if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
                 value.to_string()
@@ -241,6 +253,7 @@ impl RegisterJson {
                 .map(|signed| signed.to_string())
                 .unwrap_or_default(),
         ];
+
         integer_cells
             .into_iter()
             .chain(float_cells)
@@ -255,6 +268,7 @@ fn print(args: &ProbeArgs, values: &RegisterValues) -> Result<(), CliError> {
     if output.json {
         return output.json(&registers.collect::<Vec<_>>(), JsonLayout::Document);
     }
+
     let header = row([
         "REGISTER", "HEX", "U16", "I16", "F32 ABCD", "F32 BADC", "F32 CDAB", "F32 DCBA", "TEXT",
     ]);
@@ -264,6 +278,7 @@ fn print(args: &ProbeArgs, values: &RegisterValues) -> Result<(), CliError> {
             .chain(registers.map(RegisterJson::row))
             .collect::<Vec<_>>(),
     )?;
+
     note(
         "an f32 spans this register and the next; BADC is byte_order = \"little\", CDAB is word_order = \"little\", DCBA is both",
     );

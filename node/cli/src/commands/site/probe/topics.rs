@@ -38,6 +38,7 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
             "use a form such as mqtt://broker 'weather/#'",
         ));
     }
+
     let filter = args.what.first().map_or("#", String::as_str);
     let time = args.watch.unwrap_or(LISTEN_FOR);
     let login = BrokerLogin {
@@ -46,6 +47,7 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
         tls: args.address.is_encrypted,
     };
     let access = access(args)?;
+
     note(format!("listening to {filter} for {time:?}"));
     let mut topics: BTreeMap<String, TopicJson> = BTreeMap::new();
     let on_message = |topic: &str, payload: &[u8], is_retained: bool| {
@@ -58,12 +60,15 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
             entry.live += u64::from(!is_retained);
         }
     };
+
+    // Listening ends only with an error, so the timeout is the normal end.
     let failure = tokio::time::timeout(
         time,
         listen(&args.link(), &login, &access, filter, on_message),
     )
     .await
     .ok();
+
     if !topics.is_empty() {
         print(args, &topics)?;
     }
@@ -97,6 +102,7 @@ fn print(args: &ProbeArgs, topics: &BTreeMap<String, TopicJson>) -> Result<(), C
     if args.client.json {
         return args.output().json(topics, JsonLayout::Document);
     }
+
     let mut rows = vec![row(["TOPIC", "RETAINED", "LIVE", "JSON", "VALUE"])];
     for (
         topic,
@@ -126,6 +132,7 @@ fn print(args: &ProbeArgs, topics: &BTreeMap<String, TopicJson>) -> Result<(), C
             );
         }
     }
+
     args.output().table(&rows)
 }
 

@@ -51,6 +51,7 @@ pub(in crate::commands::site) fn login(
             "pass --password-file",
         ));
     }
+
     let certificate = certificate
         .map(|file| read_secret_file("--certificate", file))
         .transpose()?;
@@ -91,6 +92,7 @@ pub(in crate::commands::site) async fn browse(
             ),
         )
     })?;
+
     catalog
         .skipped
         .iter()
@@ -99,6 +101,7 @@ pub(in crate::commands::site) async fn browse(
         .warnings
         .iter()
         .for_each(|(name, text)| note(format!("warning: {name}: {text}")));
+
     if catalog.variables.is_empty() && catalog.keys.is_empty() {
         let message = format!("{} has none of these variables", request.link.address);
         return Err(CliError::failed_with(
@@ -119,6 +122,7 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
             "use a form such as epics://ioc1 BL:E BL:E.RBV",
         ));
     }
+
     let options = ServerOptions {
         user: args.user.clone(),
         ..ServerOptions::default()
@@ -137,6 +141,7 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
         progress: progress(),
     })
     .await?;
+
     let variables: Vec<VariableJson<'_>> = catalog.variables.iter().map(describe).collect();
     if args.client.json {
         let device = catalog
@@ -158,10 +163,12 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
             JsonLayout::Document,
         );
     }
+
     catalog
         .keys
         .iter()
         .try_for_each(|(key, value)| args.output().line(format!("{key} = {value:?}")))?;
+
     let cells = |variable: &VariableJson<'_>| {
         let VariableJson {
             name,
@@ -193,6 +200,7 @@ pub(super) async fn run(args: &ProbeArgs) -> Result<(), CliError> {
         .map(str::to_owned)
         .into()
     };
+
     let header = row([
         "NAME", "TYPE", "ACCESS", "VALUE", "UNIT", "LIMITS", "QUALITY",
     ]);
@@ -233,6 +241,7 @@ fn describe(Variable { tag, reading, .. }: &Variable) -> VariableJson<'_> {
             message.as_str(),
         ),
     };
+
     VariableJson {
         name: format!(
             "{}{}",
