@@ -58,17 +58,18 @@ impl Cluster {
                 "cannot record whether the site requires authentication",
                 || async { self.record_auth_required() },
             );
+            let renew = run_periodically(
+                MAINTENANCE_INTERVAL,
+                "cannot renew or reload a certificate, so the previous one remains in use",
+                || async { self.renew_certificates() },
+            );
 
             tokio::join!(
                 refresh_members,
                 keep_connections_open,
                 sync,
                 record_auth,
-                run_periodically(
-                    MAINTENANCE_INTERVAL,
-                    "cannot renew or reload a certificate, so the previous one remains in use",
-                    || async { self.renew_certificates() }
-                )
+                renew
             );
         })
     }
@@ -166,10 +167,9 @@ impl Cluster {
             keyring.end_setup();
         }
 
-        // Either the log is being replayed, or there is nothing to do.
-        if keys.step < keyring.step()
-            || keys.step == keyring.step() && !keys.awaited.contains(&node)
-        {
+        let is_replaying = keys.step < keyring.step();
+        let is_up_to_date = keys.step == keyring.step() && !keys.awaited.contains(&node);
+        if is_replaying || is_up_to_date {
             return Ok(());
         }
 
@@ -227,17 +227,12 @@ impl Cluster {
                 break;
             };
 
-            let mut peer = self.peer_unpooled(
-                &address,
-                &Route::Tls(keyring.client_tls_for_ca(authorities[0])),
-            )?;
-            match call_with_timeout(
-                &address,
-                RESPONSE_TIMEOUT,
-                peer.fetch_keys(v1::FetchKeysRequest {}),
-            )
-            .await
-            {
+            let route = Route::Tls(keyring.client_tls_for_ca(authorities[0]));
+            let mut peer = self.peer_unpooled(&address, &route)?;
+            let call = peer.fetch_keys(v1::FetchKeysRequest {});
+            let response = call_with_timeout(&address, RESPONSE_TIMEOUT, call).await;
+
+            match response {
                 Ok(shared)
                     if shared
                         .authorities

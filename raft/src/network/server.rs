@@ -103,13 +103,14 @@ impl RaftRpc {
         // If a second process runs under this identity, it may not have announced its address to
         // the site yet.
         let is_other_address = !address.is_empty() && !self.addresses.is_own(address);
+        let place = if is_other_address {
+            format!(" at {address}")
+        } else {
+            String::new()
+        };
+
         let message = format!(
-            "this node's log ends at entry {last}, but it had acknowledged entry {entry}: the data directory is an older copy, or a newer one is in use{}",
-            if is_other_address {
-                format!(" at {address}")
-            } else {
-                String::new()
-            }
+            "this node's log ends at entry {last}, but it had acknowledged entry {entry}: the data directory is an older copy, or a newer one is in use{place}"
         );
         self.faults.report(ErrorCode::DataDirOld, message);
     }

@@ -70,10 +70,11 @@ impl InputWindow {
     /// Adds a good reading. Returns `true` if the caller must refill the window from the history.
     fn push(&mut self, point: Point, now: Option<Moment>) -> bool {
         if self.readings.last() != Some(point) {
-            if let Some((now, seen)) = now.zip(self.last_seen) {
-                self.next_refill += self
-                    .readings
-                    .follow_time_step(point.time, now.saturating_since(seen).as_secs_f64());
+            if let Some(now) = now
+                && let Some(seen) = self.last_seen
+            {
+                let elapsed_s = now.saturating_since(seen).as_secs_f64();
+                self.next_refill += self.readings.follow_time_step(point.time, elapsed_s);
             }
             self.last_seen = now;
         }
@@ -82,7 +83,9 @@ impl InputWindow {
         let must_refill = !self.is_refilling
             && point.time >= self.next_refill
             && self.readings.statistics(point.time).is_err();
-        self.is_refilling |= must_refill;
+        if must_refill {
+            self.is_refilling = true;
+        }
         must_refill
     }
 }
@@ -210,24 +213,29 @@ impl Evaluator {
         let mut seen = BTreeSet::new();
         let mut sources = BTreeSet::new();
         while let Some(index) = open.pop() {
-            if let Ok(Compiled {
-                formula,
-                computed_inputs,
-                ..
-            }) = &self.tags[index].compiled
-                && seen.insert(index)
+            let Ok(compiled) = &self.tags[index].compiled else {
+                continue;
+            };
+            let is_new = seen.insert(index);
+            if !is_new {
+                continue;
+            }
+
+            for (tag, computed) in compiled
+                .formula
+                .tags()
+                .iter()
+                .zip(&compiled.computed_inputs)
             {
-                open.extend(computed_inputs.iter().flatten());
-                sources.extend(
-                    formula
-                        .tags()
-                        .iter()
-                        .zip(computed_inputs)
-                        .filter(|(_, index)| index.is_none())
-                        .map(|(tag, _)| tag.clone()),
-                );
+                match computed {
+                    Some(index) => open.push(*index),
+                    None => {
+                        sources.insert(tag.clone());
+                    }
+                }
             }
         }
+
         sources.into_iter().collect()
     }
 
@@ -273,11 +281,11 @@ impl Evaluator {
                     };
                     Arc::new(Mutex::new(window))
                 };
-                windows.push(Arc::clone(
-                    self.windows
-                        .entry(key)
-                        .or_insert_with(|| kept.unwrap_or_else(create)),
-                ));
+                let shared = self
+                    .windows
+                    .entry(key)
+                    .or_insert_with(|| kept.unwrap_or_else(create));
+                windows.push(Arc::clone(shared));
             }
 
             let computed_inputs = formula
@@ -385,10 +393,9 @@ impl Evaluator {
         }
 
         let mut evaluation = compiled.formula.eval(&snapshot);
-        if let Some((total, reset)) = compiled
-            .total
-            .as_ref()
-            .zip(compiled.formula.eval_reset(&snapshot))
+        let reset = compiled.formula.eval_reset(&snapshot);
+        if let Some(total) = &compiled.total
+            && let Some(reset) = reset
         {
             evaluation = integrate(path, total, evaluation, reset, round);
         }
@@ -473,10 +480,10 @@ fn seconds(time: Timestamp) -> f64 {
 fn as_input(outcome: Outcome, spec: &TagSpec) -> Input {
     let Evaluation { value, quality, .. } = outcome.evaluation;
     let number = value.as_ref().and_then(Value::as_f64);
-    let is_outside = spec
-        .valid
-        .zip(number)
-        .is_some_and(|(Limits { min, max }, number)| number < min || number > max);
+    let is_outside = match (spec.valid, number) {
+        (Some(Limits { min, max }), Some(number)) => number < min || number > max,
+        _ => false,
+    };
 
     let quality = if is_outside {
         Quality::Uncertain(UncertainReason::OutOfRange)

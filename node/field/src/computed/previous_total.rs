@@ -64,8 +64,9 @@ impl PreviousTotals {
                 (is_recent || sources.has_caught_up(tag.segment()))
                     .then(|| sources.find(&tag, relayed))
             };
-            if let (Ok(Some(previous)), Some(total)) =
-                (spawn_blocking(search).await, total.upgrade())
+            let searched = spawn_blocking(search).await;
+            if let Ok(Some(previous)) = searched
+                && let Some(total) = total.upgrade()
             {
                 total.lock().resume(previous);
                 return;
@@ -145,21 +146,17 @@ impl PreviousTotals {
             interval_ms: 0,
         };
 
+        let series = Series::readings(tag.clone());
         let mut from_ms = now_ms - FIRST_SPAN_MS;
         let mut to_ms = context.now_ms;
+
         while self.recorder.is_readable() && to_ms > 0 && from_ms < to_ms {
-            match self
+            let history = self
                 .recorder
-                .query(
-                    &Series::readings(tag.clone()),
-                    from_ms,
-                    to_ms,
-                    &context,
-                    options,
-                )
-                .map(|history| last_value(&history))
-            {
+                .query(&series, from_ms, to_ms, &context, options);
+            match history.map(|history| last_value(&history)) {
                 Ok(Some(found)) => return Some(found),
+                // The next period ends where this one begins, and reaches about twice as far back.
                 Ok(None) => {
                     to_ms = from_ms;
                     from_ms = (from_ms - (now_ms - from_ms).abs() - FIRST_SPAN_MS).max(0);
@@ -199,16 +196,13 @@ fn last_value(history: &QueryResult) -> Option<Recorded> {
             .min()
             .unwrap_or(time_ms);
 
-        let [date, held_until] = [time_ms, until_ms].map(Timestamp::from_millis);
-        Some((
-            PreviousTotal {
-                date,
-                value: rows.value[row],
-                held_until,
-                is_uncertain: is_uncertain(row),
-            },
-            Unit::new(&run.unit),
-        ))
+        let total = PreviousTotal {
+            date: Timestamp::from_millis(time_ms),
+            value: rows.value[row],
+            held_until: Timestamp::from_millis(until_ms),
+            is_uncertain: is_uncertain(row),
+        };
+        Some((total, Unit::new(&run.unit)))
     })
 }
 
@@ -224,18 +218,20 @@ fn newest(
         return relayed;
     };
 
-    match relayed.filter(|relayed| {
-        relayed.date.as_millis() > total.date.as_millis() && recorded_unit == *unit
-    }) {
-        Some(newer) => Some(PreviousTotal {
-            held_until: newer.date.max(total.held_until),
-            ..newer
-        }),
-        None => Some(PreviousTotal {
-            value: recorded_unit.convert_amount(total.value, unit)?,
-            ..total
-        }),
+    if let Some(relayed) = relayed
+        && relayed.date.as_millis() > total.date.as_millis()
+        && recorded_unit == *unit
+    {
+        return Some(PreviousTotal {
+            held_until: relayed.date.max(total.held_until),
+            ..relayed
+        });
     }
+
+    Some(PreviousTotal {
+        value: recorded_unit.convert_amount(total.value, unit)?,
+        ..total
+    })
 }
 
 #[cfg(test)]

@@ -310,13 +310,9 @@ impl SessionTask {
             node: self.context.me,
             session,
         };
-        let ended = timeout(
-            END_SESSION_TIMEOUT,
-            self.context
-                .cluster
-                .propose(command, Instant::now() + END_SESSION_TIMEOUT),
-        )
-        .await;
+        let deadline = Instant::now() + END_SESSION_TIMEOUT;
+        let proposal = self.context.cluster.propose(command, deadline);
+        let ended = timeout(END_SESSION_TIMEOUT, proposal).await;
 
         if matches!(ended, Ok(Ok(_))) {
             tracing::info!(

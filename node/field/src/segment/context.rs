@@ -12,7 +12,6 @@ use labkeeper_history::clock::Lead;
 use labkeeper_host::clock;
 use labkeeper_machine::Machine;
 use labkeeper_machine::log_command::CommandReport;
-use labkeeper_machine::state::TakeoverCause;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Epoch, LeaseTerms, Name, NodeId};
 use labkeeper_ownership::effect;
@@ -73,6 +72,17 @@ impl OwnerContext {
         )
     }
 
+    /// Tells the recorder that this node takes a segment back after its own restart. Call it before
+    /// [`Self::start_recording`].
+    pub(super) fn report_restart(&self, segment: &str, site: &Arc<SiteSpec>) {
+        self.recorder.report_restart(
+            segment,
+            site,
+            |device, tag| labkeeper_drivers::descriptor(device).pushes_changes(tag),
+            clock::boot(),
+        );
+    }
+
     /// Starts recording a segment. `reason` tells users why this node is polling it.
     pub fn start_recording(
         &self,
@@ -85,14 +95,6 @@ impl OwnerContext {
             segment: segment.to_owned(),
             epoch,
         };
-        if reason == TakeoverCause::Restarted.describe().as_str() {
-            self.recorder.report_restart(
-                segment,
-                site,
-                |device, tag| labkeeper_drivers::descriptor(device).pushes_changes(tag),
-                clock::boot(),
-            );
-        }
 
         let lead = self.lead_of(segment, site);
         self.recorder.record_with_lead(

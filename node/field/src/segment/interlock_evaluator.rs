@@ -105,18 +105,32 @@ struct InterlockEntry {
     monitor: Option<Arc<Monitor>>,
     /// It outlives a configuration change that keeps the requirement.
     state: Arc<Mutex<Interlock>>,
-    /// The inputs whose devices have restarted and not delivered them yet, each with the time of
-    /// the restart and the end of its grace.
-    awaited: Mutex<BTreeMap<TagPath, (Moment, Moment)>>,
+    /// The inputs whose devices have restarted and not delivered them yet.
+    awaited: Mutex<BTreeMap<TagPath, Grace>>,
+}
+
+/// The period in which an input may lack a reading, because its device has restarted.
+#[derive(Clone, Copy)]
+struct Grace {
+    since: Moment,
+    until: Moment,
 }
 
 impl InterlockEntry {
     /// Keeps an indeterminate requirement from tripping the interlock while the device of an input
     /// restarts.
-    fn excuse(&self, requirement: &Requirement, state: &mut Interlock, record: RecordedInterlock) {
-        if matches!(requirement, Requirement::Indeterminate(_))
-            && let Some(until) = self.awaited.lock().values().map(|(_, until)| *until).max()
-        {
+    fn apply_grace(
+        &self,
+        requirement: &Requirement,
+        state: &mut Interlock,
+        record: RecordedInterlock,
+    ) {
+        if !matches!(requirement, Requirement::Indeterminate(_)) {
+            return;
+        }
+
+        let latest_end = self.awaited.lock().values().map(|grace| grace.until).max();
+        if let Some(until) = latest_end {
             state.await_inputs(until, record);
         }
     }
@@ -134,7 +148,7 @@ impl InterlockEntry {
             None => return,
         };
 
-        self.excuse(&requirement, &mut state, record);
+        self.apply_grace(&requirement, &mut state, record);
         state.handle(requirement, record, clock::boot());
     }
 }
@@ -198,20 +212,19 @@ impl InterlockEvaluator {
                 awaited: Mutex::default(),
             };
 
-            let times = (clock::boot(), entry.state.lock().grace_until());
+            let grace = Grace {
+                since: clock::boot(),
+                until: entry.state.lock().grace_until(),
+            };
             let restarted = entry
                 .require
                 .iter()
                 .flat_map(Expression::tags)
                 .filter(|tag| changed.contains(tag));
-            entry.awaited = Mutex::new(restarted.map(|tag| (tag, times)).collect());
+            entry.awaited = Mutex::new(restarted.map(|tag| (tag, grace)).collect());
 
-            self.start(
-                &mut entry,
-                spec,
-                site,
-                old.interlocks.iter().find(|old| old.name == *name),
-            );
+            let previous = old.interlocks.iter().find(|old| old.name == *name);
+            self.start(&mut entry, spec, site, previous);
             interlocks.push(entry);
         }
 
@@ -231,6 +244,7 @@ impl InterlockEvaluator {
         previous: Option<&InterlockEntry>,
     ) {
         let record = self.recorded(&entry.name);
+        // A verdict is valid only for the requirement that it was made for.
         let previous = previous.filter(|previous| previous.require == entry.require);
         entry.monitor = match previous {
             Some(previous)
@@ -250,8 +264,8 @@ impl InterlockEvaluator {
             }
             previous.handle_violation(record);
 
-            for (tag, times) in previous.awaited.lock().iter() {
-                entry.awaited.get_mut().entry(tag.clone()).or_insert(*times);
+            for (tag, grace) in previous.awaited.lock().iter() {
+                entry.awaited.get_mut().entry(tag.clone()).or_insert(*grace);
             }
 
             entry.state = Arc::clone(&previous.state);
@@ -298,27 +312,28 @@ impl InterlockEvaluator {
         let config = self.config();
         let now = clock::boot();
         for interlock in &config.interlocks {
-            let times = (now, Interlock::grace_end(interlock.max_age, now));
-            interlock.awaited.lock().extend(
-                interlock
-                    .require
-                    .iter()
-                    .flat_map(Expression::tags)
-                    .map(|tag| (tag, times)),
-            );
+            let grace = Grace {
+                since: now,
+                until: Interlock::grace_end(interlock.max_age, now),
+            };
+            let inputs = interlock.require.iter().flat_map(Expression::tags);
+            interlock
+                .awaited
+                .lock()
+                .extend(inputs.map(|tag| (tag, grace)));
         }
     }
 
     /// Ends the grace of the inputs that have had a good reading since their restart.
     fn update_awaited(&self, interlock: &InterlockEntry) {
-        interlock.awaited.lock().retain(|tag, (since, until)| {
+        interlock.awaited.lock().retain(|tag, grace| {
             let now = clock::boot();
-            if now >= *until {
+            if now >= grace.until {
                 return false;
             }
 
             let last_good = self.inputs.last_good(tag);
-            last_good.is_none_or(|(_, age)| age >= now.saturating_since(*since))
+            last_good.is_none_or(|(_, age)| age >= now.saturating_since(grace.since))
         });
     }
 
@@ -330,18 +345,17 @@ impl InterlockEvaluator {
     /// Trips an interlock as a momentary violation would.
     pub(super) fn trip(&self, name: &Name, reason: String) {
         let record = self.recorded(name);
-        if let Some(interlock) = self
-            .config()
-            .interlocks
-            .iter()
-            .find(|interlock| interlock.name == *name)
-        {
-            interlock
-                .state
-                .lock()
-                .handle(Requirement::Violated(reason), record, clock::boot());
-            self.wakeup.request(Duration::ZERO);
-        }
+        let config = self.config();
+        let Some(interlock) = config.interlocks.iter().find(|entry| entry.name == *name) else {
+            return;
+        };
+
+        let requirement = Requirement::Violated(reason);
+        interlock
+            .state
+            .lock()
+            .handle(requirement, record, clock::boot());
+        self.wakeup.request(Duration::ZERO);
     }
 
     /// Waits until an interlock may have tripped. Call [`Self::evaluate_all`] then. Cancel safe.
@@ -383,13 +397,13 @@ impl InterlockEvaluator {
                 evaluation.undecided.extend(interlock.tags.iter().cloned());
             }
             if state.forces(record) {
-                evaluation.tripped.extend(
-                    interlock
-                        .ordered_tags
-                        .iter()
-                        .map(|tag| (tag.clone(), interlock.name.clone())),
-                );
+                for tag in &interlock.ordered_tags {
+                    evaluation
+                        .tripped
+                        .push((tag.clone(), interlock.name.clone()));
+                }
             }
+
             drop(state);
             self.update_awaited(interlock);
         }
@@ -413,7 +427,7 @@ impl InterlockEvaluator {
         };
 
         let mut state = interlock.state.lock();
-        interlock.excuse(&requirement, &mut state, record);
+        interlock.apply_grace(&requirement, &mut state, record);
         state.handle(requirement, record, clock::boot());
     }
 
@@ -499,7 +513,7 @@ impl InterlockEvaluator {
         interlock.handle_violation(record);
 
         let mut state = interlock.state.lock();
-        interlock.excuse(&requirement, &mut state, record);
+        interlock.apply_grace(&requirement, &mut state, record);
         let reason = block_reason(state.verdict(), &requirement, record)?;
 
         let is_known = match state.verdict() {

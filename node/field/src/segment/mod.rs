@@ -167,12 +167,12 @@ impl Segment {
         epoch: Epoch,
         site: Arc<SiteSpec>,
     ) -> Arc<Self> {
-        let recording = Arc::new(context.start_recording(
-            &name,
-            epoch,
-            &describe_grant(&context, &name, epoch),
-            &site,
-        ));
+        let cause = cause_of_grant(&context, &name, epoch);
+        if cause == TakeoverCause::Restarted {
+            context.report_restart(&name, &site);
+        }
+
+        let recording = Arc::new(context.start_recording(&name, epoch, &cause.to_string(), &site));
         let raw_readings = Arc::new(RawReadings::new(recording.tags()));
         let inputs = TagInputs::new(
             context.me,
@@ -368,15 +368,13 @@ impl Segment {
     }
 }
 
-/// Describes why the segment was granted to this node.
-fn describe_grant(context: &OwnerContext, name: &str, epoch: Epoch) -> String {
+/// Returns why the segment was granted to this node.
+fn cause_of_grant(context: &OwnerContext, name: &str, epoch: Epoch) -> TakeoverCause {
     context.cluster.read(|machine| {
         let grant = machine
             .takeovers()
             .rev()
             .find(|takeover| takeover.segment == name && takeover.epoch == epoch);
-        grant
-            .map_or(TakeoverCause::FirstOwner, |takeover| takeover.cause)
-            .to_string()
+        grant.map_or(TakeoverCause::FirstOwner, |takeover| takeover.cause)
     })
 }

@@ -61,7 +61,7 @@ pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers
                 .nodes()
                 .iter()
                 .filter(|(id, _)| **id != me)
-                .map(|(id, n)| (*id, n.grpc.clone()))
+                .map(|(id, node)| (*id, node.grpc.clone()))
                 .collect()
         });
         streams.retain(|id, (grpc, _)| nodes.get(id) == Some(grpc));
@@ -234,6 +234,8 @@ impl Receiver {
         });
         let log_failure = |status: &Status| tracing::debug!(node = origin.0, %status, "a node's sample stream failed");
 
+        // The stream's id of each tag, with this node's id and the path. A stream names a tag only
+        // once.
         let mut tags: HashMap<u32, Option<(u32, TagPath)>> = HashMap::new();
         loop {
             let mut message = match stream.next().await {
@@ -264,10 +266,11 @@ impl Receiver {
             });
 
             let accept = |owned: v1::OwnedSample| {
-                let (tag, _) = tags
-                    .get(&owned.id)?
-                    .as_ref()
-                    .filter(|(_, path)| current.contains(path.segment()))?;
+                let (tag, path) = tags.get(&owned.id)?.as_ref()?;
+                if !current.contains(path.segment()) {
+                    return None;
+                }
+
                 let sample = Sample::try_from(owned.sample?).ok()?;
                 let quality_message = (!owned.why.is_empty()).then(|| owned.why.into());
                 Some((

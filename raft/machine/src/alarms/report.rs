@@ -49,10 +49,10 @@ impl Machine {
             ));
         }
 
-        let owned = self.require_owner(node, segment, epoch).is_ok();
+        let is_owner = self.require_owner(node, segment, epoch).is_ok();
         let mut refused: u32 = 0;
         for report in reports {
-            if owned && report.alarm.area() == segment && self.is_field_alarm(&report.alarm) {
+            if is_owner && report.alarm.area() == segment && self.is_field_alarm(&report.alarm) {
                 self.apply_condition_report(segment, epoch, report, effects);
             } else {
                 // Bounded by the number of reports.

@@ -33,6 +33,15 @@ pub(crate) struct CommandRefusal {
     pub(crate) message: Message,
 }
 
+/// What is stored with a request that is committed.
+struct AcceptedSetpoint {
+    /// The value in the tag's type.
+    value: Value,
+    revision: Revision,
+    /// See [`Machine::kept_value`].
+    kept_value: Option<Value>,
+}
+
 impl Machine {
     pub(crate) fn submit_setpoint(
         &mut self,
@@ -210,12 +219,12 @@ impl Machine {
         self.end_drift(&request.tag, effects);
         self.operate.ramps.remove(&request.tag);
 
-        let record = self.store_setpoint_command(
-            request,
-            origin,
-            Ok((accepted, revision, kept_value)),
-            effects,
-        );
+        let accepted = AcceptedSetpoint {
+            value: accepted,
+            revision,
+            kept_value,
+        };
+        let record = self.store_setpoint_command(request, origin, Ok(accepted), effects);
         self.audit_command(&record, previous_value, detail);
         record
     }
@@ -244,57 +253,53 @@ impl Machine {
         record
     }
 
-    /// Stores a request and its outcome in the command table. An accepted request has its value,
-    /// its revision and [`Self::kept_value`].
+    /// Stores a request and its outcome in the command table.
     fn store_setpoint_command(
         &mut self,
         request: SetpointRequest,
         origin: RequestOrigin,
-        outcome: Result<(Value, Revision, Option<Value>), CommandRefusal>,
+        outcome: Result<AcceptedSetpoint, CommandRefusal>,
         effects: &mut Vec<Effect>,
     ) -> Arc<TagCommand> {
-        let phase = if outcome.is_ok() {
-            CommandPhase::Outstanding
-        } else {
-            CommandPhase::Ended
+        let state = match &outcome {
+            Ok(_) => CommandState::Committed,
+            Err(refusal) => refusal.state,
         };
-        let (accepted, revision, probe_before, state, error) = match outcome {
-            Ok((accepted, revision, kept_value)) => (
-                Some(accepted),
-                revision,
-                kept_value,
-                CommandState::Committed,
-                None,
-            ),
-            Err(refusal) => (
-                None,
-                Revision(0),
-                None,
-                refusal.state,
-                Some((refusal.code, refusal.message)),
-            ),
-        };
-
-        let record = Arc::new(TagCommand {
+        let mut record = TagCommand {
             id: request.id,
             tag: request.tag,
             requested: request.value,
-            accepted,
-            revision,
+            accepted: None,
+            revision: Revision(0),
             expected_revision: request.expected_revision,
             deadline: request.deadline,
             actor: origin.actor,
             reason: origin.reason,
             log_index: self.applied,
             steps: vec![(state, self.time)],
-            error,
+            error: None,
             owner: None,
             kind: CommandKind::Setpoint,
             ramp_per_s: request.ramp_per_s,
-            probe_before,
+            probe_before: None,
             dispatched_epoch: None,
             call: crate::ActionCall::default(),
-        });
+        };
+
+        let phase = match outcome {
+            Ok(accepted) => {
+                record.accepted = Some(accepted.value);
+                record.revision = accepted.revision;
+                record.probe_before = accepted.kept_value;
+                CommandPhase::Outstanding
+            }
+            Err(refusal) => {
+                record.error = Some((refusal.code, refusal.message));
+                CommandPhase::Ended
+            }
+        };
+
+        let record = Arc::new(record);
 
         self.commands.insert(Arc::clone(&record), phase);
         effects.push(Effect::CommandChanged { id: record.id });

@@ -186,13 +186,11 @@ impl AlarmTask {
         let now = now();
         let has_lease = may_send(&self.segment);
         for (_, bus) in self.segment.buses() {
-            for (((device, stats), values), missed) in bus
-                .stats()
-                .devices
-                .into_iter()
-                .zip(bus.value_statuses())
-                .zip(bus.missed_changes())
-            {
+            // The three lists have the bus's devices in the same order.
+            let devices = bus.stats().devices.into_iter();
+            let statuses = bus.value_statuses().into_iter().zip(bus.missed_changes());
+
+            for ((device, stats), (values, missed)) in devices.zip(statuses) {
                 let responding = responding_from_health(stats.health, has_lease);
                 if responding == Responding::Yes {
                     let report = device_alarms::not_subscribed(&device, missed.unwrap_or_default());
@@ -279,13 +277,8 @@ impl AlarmTask {
             epoch,
             ..
         } = self.segment.as_ref();
-        for PendingReport {
-            alarm,
-            at,
-            report: word,
-        } in &pending
-        {
-            tracing::debug!(%alarm, at = at.0, ?word, "reporting an alarm condition");
+        for PendingReport { alarm, at, report } in &pending {
+            tracing::debug!(%alarm, at = at.0, word = ?report, "reporting an alarm condition");
         }
 
         let level = context.cluster.read(|machine| machine.feature_level());
