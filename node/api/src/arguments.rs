@@ -26,6 +26,7 @@ pub(crate) fn normalize(
     let bad_request = |problem: String| {
         ApiError::new(ErrorCode::BadRequest, format!("arguments_json: {problem}"))
     };
+
     let json = std::mem::take(&mut request.arguments);
     if json.is_empty() {
         // A default such as None is no value of the tag. The driver applies it to empty arguments.
@@ -34,6 +35,7 @@ pub(crate) fn normalize(
         }
         return Ok(());
     }
+
     if json.len() > ACTION_JSON_BYTES_MAX {
         return Err(bad_request(format!(
             "{} bytes exceed the limit of {ACTION_JSON_BYTES_MAX}",
@@ -45,6 +47,7 @@ pub(crate) fn normalize(
             "an action takes either a value or named arguments".to_owned(),
         ));
     }
+
     let arguments: Arguments = serde_json::from_str(&json)
         .map_err(|error| bad_request(format!("not a JSON object: {error}")))?;
     let parameters = tag
@@ -54,6 +57,7 @@ pub(crate) fn normalize(
     // Only the signature tells a switch from a parameter whose type no tag can have.
     let is_switch =
         tag.is_some_and(|tag| tag.value_type == ValueType::Bool && tag.value_parameter().is_some());
+
     request.value = match parameters {
         [] if arguments.is_empty() => return Ok(()),
         [only] if arguments.len() == 1 && is_switch => {
@@ -67,6 +71,7 @@ pub(crate) fn normalize(
         }
         _ => None,
     };
+
     if request.value.is_none() {
         request.arguments =
             serde_json::to_string(&arguments).map_err(|error| bad_request(error.to_string()))?;

@@ -61,6 +61,7 @@ impl ArrayTransfers {
         let transfer = Arc::new(transfer);
         let mut running = self.0.lock();
         running.retain(|other| other.strong_count() > 0);
+
         let all: Vec<Arc<Transfer>> = running
             .iter()
             .filter_map(Weak::upgrade)
@@ -73,6 +74,7 @@ impl ArrayTransfers {
             Transfer::Relayed => (Arc::as_ptr(each).addr(), RELAY_BYTES),
         });
         let held: BTreeMap<usize, usize> = held.collect();
+
         if all.len() > TRANSFERS_MAX || held.values().sum::<usize>() > HELD_BYTES_MAX {
             let limit = format!("{TRANSFERS_MAX} transfers or {} MiB", HELD_BYTES_MAX >> 20);
             return Err(ApiError::new(
@@ -80,6 +82,7 @@ impl ArrayTransfers {
                 format!("too many concurrent array transfers (limit {limit})"),
             ));
         }
+
         running.push(Arc::downgrade(&transfer));
         Ok(transfer)
     }
@@ -98,6 +101,7 @@ pub async fn get(
     let path = TagPath::parse(&request.tag)
         .map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("tag: {error}")))?;
     let (mut reading, sample, remote_owner) = look_up(tags, &path)?;
+
     if let Some(address) = remote_owner.as_ref().filter(|_| !request.forwarded) {
         let transfer = tags.array_transfers.admit(Transfer::Relayed)?;
         let owner = &reading.owner;
@@ -107,8 +111,10 @@ pub async fn get(
                 format!("{owner} at {address}: {error}"),
             )
         };
+
         let mut client =
             ArrayServiceClient::new(tags.cluster.channel(address).await.map_err(unreachable)?);
+
         let response = tree::await_forwarded(
             owner,
             client.get_array(v1::GetArrayRequest {
@@ -123,6 +129,7 @@ pub async fn get(
             services.stop.clone(),
         ));
     }
+
     let Some(measured) = tags
         .latest
         .arrays
@@ -142,6 +149,7 @@ pub async fn get(
             })
                 .into(),
         );
+
         let header = v1::GetArrayResponse {
             reading: Some(reading),
             ..Default::default()
@@ -152,6 +160,7 @@ pub async fn get(
             services.stop.clone(),
         ));
     };
+
     let transfer = tags
         .array_transfers
         .admit(Transfer::Local(Arc::clone(&measured)))?;
@@ -164,6 +173,7 @@ pub async fn get(
         })
             .into(),
     );
+
     let element = array.element().as_str().to_owned();
     let header = v1::GetArrayResponse {
         reading: Some(reading),
@@ -171,6 +181,7 @@ pub async fn get(
         shape: array.shape().to_vec(),
         data: vec![],
     };
+
     let length = array.data().len();
     let chunks = (0..length)
         .step_by(CHUNK_BYTES)
@@ -178,6 +189,7 @@ pub async fn get(
             data: array.data()[start..length.min(start + CHUNK_BYTES)].to_vec(),
             ..Default::default()
         });
+
     Ok(send(
         stream::iter(std::iter::once(header).chain(chunks).map(Ok)),
         Some(transfer),
@@ -205,6 +217,7 @@ fn look_up(
                 format!("{path} is not an array tag"),
             ));
         }
+
         let owner = machine
             .ownership(path.segment())
             .owner
@@ -212,6 +225,7 @@ fn look_up(
         let address = owner
             .and_then(|id| machine.nodes().get(&id))
             .map(|node| node.grpc.clone());
+
         Ok((
             wire::reading(readings, path, device, tag),
             readings.sample(path, device),
@@ -234,6 +248,7 @@ fn send(
         .clone()
         .try_reserve_owned()
         .expect("the channel is empty");
+
     spawn(async move {
         let sending = async move {
             let mut messages = Box::pin(messages);
@@ -251,6 +266,7 @@ fn send(
             }
             Ok::<(), ApiError>(())
         };
+
         let stopped = || {
             Err(ApiError::new(
                 ErrorCode::NodeUnreachable,
@@ -261,6 +277,7 @@ fn send(
             .run_until_cancelled(sending)
             .await
             .unwrap_or_else(stopped);
+
         drop(transfer);
         if let Err(error) = result {
             error_place.send(Err(error));

@@ -47,6 +47,7 @@ pub async fn list(
         cluster.read(|machine| (Block::of_state(machine), Arc::clone(machine.site())));
     let archive = cluster.audit_archive();
     let reader = caller();
+
     let query = spawn_blocking(move || {
         let _permit = permit;
         page(&archive.view(state), &site, &request, &reader)
@@ -79,6 +80,7 @@ fn newest_until(view: &View, until_ms: i64) -> io::Result<(u64, Vec<u8>)> {
             return Ok((entry.number, entry.hash.unwrap_or_default().to_vec()));
         }
     }
+
     Ok((0, labkeeper_machine::chain::GENESIS.to_vec()))
 }
 
@@ -101,6 +103,7 @@ fn page(
         expected_from: view.expected_from,
         ..Default::default()
     };
+
     let since = request.since_unix_ms.unwrap_or(i64::MIN);
     let is_action = any_of(&request.actions);
     let is_target = any_of(&request.targets);
@@ -116,6 +119,7 @@ fn page(
                     .zip(&targets)
                     .any(|(a, b)| a & b != 0))
     };
+
     let matches = |entry: &AuditEntry| {
         (request.from..=last_number).contains(&entry.number)
             && entry.time.as_millis() >= since
@@ -123,6 +127,7 @@ fn page(
             && is_target(&entry.target)
             && is_visible(entry)
     };
+
     let parts = view
         .parts
         .iter()
@@ -131,6 +136,7 @@ fn page(
         .filter(|part| part.header().is_none_or(&may_match))
         .collect();
     add_entries(&mut response, request, parts, matches)?;
+
     if response.partial {
         response.entries.iter_mut().for_each(redact_routes);
     }
@@ -158,12 +164,14 @@ fn add_entries(
     if !is_forward {
         parts.reverse();
     }
+
     let mut files = 0;
     for part in parts {
         let room = limit - response.entries.len();
         if room == 0 {
             break;
         }
+
         files += usize::from(part.header().is_some());
         // The entries after a gap need their own `hash_before`, so they start a new page.
         let follows_gap = is_chain
@@ -175,10 +183,12 @@ fn add_entries(
             response.next_from = part.first;
             break;
         }
+
         if files > FILES_PER_REQUEST_MAX {
             response.kept_from_unix_ms = part.header().map(|header| header.latest_unix_ms);
             break;
         }
+
         let block = part.load()?;
         let matching = block
             .entries
@@ -190,6 +200,7 @@ fn add_entries(
         } else {
             matching.rev().take(room).collect()
         };
+
         if let Some(oldest) = found
             .iter()
             .map(|entry| entry.number)
@@ -200,6 +211,7 @@ fn add_entries(
         }
         response.entries.extend(found);
     }
+
     response.entries.sort_by_key(|entry| entry.number);
     Ok(())
 }
@@ -229,6 +241,7 @@ fn is_in_area(site: &SiteSpec, entry: &AuditEntry, reader: &Caller) -> bool {
     if matches!(entry.action.as_str(), "ownership" | "takeover") {
         return true;
     }
+
     // The paths of tags and their alarms start with the segment and the device.
     let device = || {
         let mut names = entry.target.split('/');
@@ -239,6 +252,7 @@ fn is_in_area(site: &SiteSpec, entry: &AuditEntry, reader: &Caller) -> bool {
     let target = Scope::parse(&entry.target)
         .or_else(device)
         .map_or(AccessTarget::Site, AccessTarget::Scope);
+
     !ACCESS_ACTIONS.contains(&entry.action.as_str())
         && reader.has_permission_at(Permission::Operate, &target)
 }
@@ -265,6 +279,7 @@ pub fn since(machine: &Machine, from: u64, reader: &Caller) -> Option<v1::ListAu
     if from > last_number {
         return None;
     }
+
     // A live socket never waits for the disk. A client that is further behind lists the older
     // entries.
     let (hash_before, entries) = machine.audit_after(from - 1);
@@ -272,6 +287,7 @@ pub fn since(machine: &Machine, from: u64, reader: &Caller) -> Option<v1::ListAu
         hash_before,
         entries,
     });
+
     let mut response = page(
         &view,
         machine.site(),
@@ -282,12 +298,14 @@ pub fn since(machine: &Machine, from: u64, reader: &Caller) -> Option<v1::ListAu
         reader,
     )
     .ok()?;
+
     response.kept_from_unix_ms = machine
         .audit()
         .next()
         .filter(|entry| entry.number > 1)
         .map(|entry| entry.time.as_millis());
     response.expected_from = 0;
+
     let mut bytes = 0;
     let fitting = response.entries.iter().take_while(|entry| {
         bytes += entry.encoded_len();

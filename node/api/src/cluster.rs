@@ -188,6 +188,7 @@ impl Membership {
                 message,
             }));
         };
+
         if let Err(error) = self
             .cluster
             .join_with(to, code, self.me.clone(), progress)
@@ -213,11 +214,13 @@ impl Membership {
                 .await
                 .map(|()| v1::RemoveResponse {})
         };
+
         let removed = self
             .run_on_leader(request, local, |mut leader, request| async move {
                 leader.remove(request).await
             })
             .await;
+
         match removed {
             // The id was valid a moment ago. Either another client or the first attempt of this
             // call has removed the node.
@@ -239,11 +242,13 @@ impl Membership {
                 .await
                 .map(|term| v1::TransferToResponse { term })
         };
+
         let transferred = self
             .run_on_leader(request, local, |mut leader, request| async move {
                 leader.transfer_to(request).await
             })
             .await?;
+
         Ok(v1::TransferLeaderResponse {
             leader: name.to_owned(),
             term: transferred.term,
@@ -266,11 +271,13 @@ impl Membership {
                     level: level.number(),
                 })
         };
+
         let raised = self
             .run_on_leader(request, local, |mut leader, request| async move {
                 leader.raise_level_to(request).await
             })
             .await?;
+
         // A leader of an older version reports success at the newest level that it supports.
         if raised.level < FeatureLevel::NEWEST.number() {
             let level = raised.level;
@@ -280,6 +287,7 @@ impl Membership {
             );
             return Err(ApiError::new(ErrorCode::NodeTooOld, message));
         }
+
         Ok(raised.level)
     }
 
@@ -307,6 +315,7 @@ impl Membership {
             reach: request.reach,
             driver_digests: [].into(),
         };
+
         // Version 0.1 sends no feature level and supports level 1. A node with a newer level
         // supports all levels that this node does.
         let newest = if request.level == 0 {
@@ -321,6 +330,7 @@ impl Membership {
                 code: Fingerprint::of(&request.code).0,
                 key: key.0,
             });
+
         let (identity, level) = self
             .cluster
             .admit(node, newest, ticket)
@@ -330,6 +340,7 @@ impl Membership {
             .map(|_| self.cluster.keyring().export_site_keys())
             .transpose()
             .map_err(key_error)?;
+
         Ok(v1::AdmitResponse {
             node_id: identity.node_id.0,
             site_id: CommandId(identity.site_id).to_string(),
@@ -356,6 +367,7 @@ impl Membership {
                 .await
                 .map(|is_voter| v1::PromoteResponse { learner: !is_voter })
         };
+
         self.run_on_leader(request, local, |mut leader, request| async move {
             leader.promote(request).await
         })
@@ -379,6 +391,7 @@ impl Membership {
     {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         let mut connection_error = None;
+
         loop {
             let result = match self.remote_leader() {
                 Ok(None) => local().await.map_err(cluster_error),
@@ -401,6 +414,7 @@ impl Membership {
                 },
                 Err(error) => Err(error),
             };
+
             match (result, &connection_error) {
                 // The operation may have succeeded, or the next leader may not be known yet.
                 (Err(error), Some(last_error))
@@ -425,12 +439,14 @@ impl Membership {
                 "this node belongs to no cluster",
             ));
         }
+
         let leader = status
             .leader
             .ok_or_else(|| ApiError::new(ErrorCode::NoLeader, "no leader is known to this node"))?;
         if status.node_id == Some(leader) {
             return Ok(None);
         }
+
         let address = self.cluster.address_of(leader);
         let address = address.ok_or_else(|| {
             ApiError::new(
@@ -438,6 +454,7 @@ impl Membership {
                 "the leader's address is not known to this node",
             )
         })?;
+
         let client = self.cluster.peer(&address).map_err(cluster_error)?;
         Ok(Some((address, client)))
     }

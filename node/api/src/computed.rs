@@ -38,6 +38,7 @@ fn inputs_to_measure(site: &SiteSpec, tags: &[String]) -> BTreeSet<TagPath> {
         .collect();
     let mut visited = BTreeSet::new();
     let mut inputs = BTreeSet::new();
+
     while let Some(tag) = pending.pop() {
         for input in inputs_of(site, &tag) {
             let is_computed = site
@@ -50,6 +51,7 @@ fn inputs_to_measure(site: &SiteSpec, tags: &[String]) -> BTreeSet<TagPath> {
             }
         }
     }
+
     inputs
 }
 
@@ -67,11 +69,13 @@ impl Tags {
             let Some(segment) = tags.first().and_then(|tag| tag.split('/').next()) else {
                 return Ok(());
             };
+
             let mut readings: Vec<v1::TagReading> = vec![];
             for input in &inputs {
                 readings.extend(self.readings(&crate::tags::selectors(&[input.to_string()])?));
             }
             self.measure_readings(&mut readings, until).await?;
+
             for reading in readings {
                 let Ok(path) = TagPath::parse(&reading.tag) else {
                     continue;
@@ -82,6 +86,7 @@ impl Tags {
                 else {
                     continue;
                 };
+
                 // A bus of this segment has stored a usable reading before it responded.
                 let is_stored =
                     path.segment() == segment && !matches!(measured.quality, Quality::Bad(_));
@@ -95,6 +100,7 @@ impl Tags {
                     sleep(RELAY_CHECK_INTERVAL).await;
                 }
             }
+
             Ok(())
         })
     }
@@ -105,6 +111,7 @@ impl Tags {
         if measured.quality == Quality::Bad(BadReason::Quarantined) {
             return false;
         }
+
         self.latest
             .get(path)
             .map_or(!is_bad(measured.quality), |latest| {

@@ -50,6 +50,7 @@ pub async fn probe(
     services
         .authorize_probe(&site, name, device, &request)
         .await?;
+
     let owner = services.cluster.read(|machine| {
         let (_, ownership) = machine
             .ownerships()
@@ -59,6 +60,7 @@ pub async fn probe(
             .get(&ownership.owner?)
             .map(|node| (node.name.to_string(), node.grpc.clone()))
     });
+
     let answers = match &owner {
         _ if request.question.is_empty() => vec![],
         Some((node, address)) if node != services.status.me.name.as_str() && !request.passed_on => {
@@ -68,6 +70,7 @@ pub async fn probe(
                     format!("{node} at {address}: {error}"),
                 )
             };
+
             let mut owner = DeviceServiceClient::new(
                 services
                     .cluster
@@ -75,6 +78,7 @@ pub async fn probe(
                     .await
                     .map_err(unreachable)?,
             );
+
             let forwarded = owner.probe_device(v1::ProbeDeviceRequest {
                 passed_on: true,
                 ..request
@@ -85,6 +89,7 @@ pub async fn probe(
         }
         _ => services.send_probe(name, device, &request).await?,
     };
+
     let (owner, _) = owner.unwrap_or_default();
     Ok(v1::ProbeDeviceResponse {
         device: name.to_string(),
@@ -128,6 +133,7 @@ impl Services {
             .as_ref()
             .map_or_else(|| format!("unit {unit} beside {name}"), Scope::to_string);
         let access_target = scope.map_or(AccessTarget::Site, AccessTarget::Scope);
+
         if request.question.is_empty() {
             return self
                 .cluster
@@ -140,6 +146,7 @@ impl Services {
                 format!("question: more than {QUERY_BYTES_MAX} bytes"),
             ));
         }
+
         authorize_via_log_at(
             &self.cluster,
             Permission::Configure,
@@ -159,6 +166,7 @@ impl Services {
     ) -> Result<Vec<String>, ApiError> {
         let unit = request.unit.map_or(Ok(device.unit_id), u8::try_from);
         let unit = unit.map_err(|_| ApiError::new(ErrorCode::BadRequest, "unit: more than 255"))?;
+
         let bus = self
             .status
             .buses
@@ -174,11 +182,13 @@ impl Services {
                 format!("no node is connected to {name} at the moment"),
             )
         })?;
+
         let guard = timeout(QUEUE_TIMEOUT, PROBE_LOCK.lock())
             .await
             .map_err(|_| ApiError::new(ErrorCode::Overloaded, "too many concurrent probes"))?;
         sleep(PROBE_INTERVAL).await;
         drop(guard);
+
         let response = bus
             .probe(unit, &request.question)
             .await
@@ -194,6 +204,7 @@ pub(crate) async fn find_device_at<'a>(
     address: &str,
 ) -> Option<(&'a Name, &'a DeviceSpec)> {
     let (_, port) = address.rsplit_once(':')?;
+
     let mut same_port = vec![];
     for (name, device) in &site.devices {
         let gate = if let Fencing::Gate { address } = &device.fencing {
@@ -212,6 +223,7 @@ pub(crate) async fn find_device_at<'a>(
             same_port.push((configured.clone(), name, device));
         }
     }
+
     for (name, device) in &site.devices {
         if !labkeeper_field::capabilities(device).has_address {
             same_port.extend(
@@ -219,6 +231,7 @@ pub(crate) async fn find_device_at<'a>(
             );
         }
     }
+
     let requested = if same_port.is_empty() {
         vec![]
     } else {
@@ -233,6 +246,7 @@ pub(crate) async fn find_device_at<'a>(
             return Some((name, device));
         }
     }
+
     None
 }
 
@@ -242,6 +256,7 @@ fn network_address(link: &str, any_port: &str) -> Option<String> {
     if let Some((_, server)) = link.split_once("://") {
         return Some(server.to_owned());
     }
+
     match link.to_ascii_lowercase().split("::").collect::<Vec<_>>()[..] {
         [kind, host, port, "socket"] if kind.starts_with("tcpip") => Some(format!("{host}:{port}")),
         [kind, host, ..] if kind.starts_with("tcpip") => {

@@ -62,6 +62,7 @@ impl Drain {
             );
             return Err(ApiError::new(ErrorCode::BadRequest, message));
         }
+
         let until = Instant::now() + if wait.is_zero() { WAIT_DEFAULT } else { wait };
         if request.follow_entry > 0 {
             let node = cluster.read(|machine| id_of(machine, &request.node))?;
@@ -72,6 +73,7 @@ impl Drain {
                 until,
             });
         }
+
         // Skip the check on a node that cannot catch up, because its state is out of date. The
         // drain's progress then reports the segments that cannot move.
         let skips_check = request.partly
@@ -82,6 +84,7 @@ impl Drain {
                 }
                 caught_up => caught_up.is_err(),
             };
+
         let node = cluster.read(|machine| {
             let node = id_of(machine, &request.node)?;
             if skips_check {
@@ -90,6 +93,7 @@ impl Drain {
                 check_replaceable(machine, node, &request.node).map(|()| node)
             }
         })?;
+
         let command = Operation::SetDraining {
             node,
             draining: true,
@@ -99,6 +103,7 @@ impl Drain {
             .admit_even_if_blocked()?
             .commit(with_request_id(&request.id, command)?)
             .await?;
+
         Ok(Self {
             cluster: Cluster::clone(cluster),
             node,
@@ -129,6 +134,7 @@ impl Drain {
                 return;
             }
         }
+
         let mut last_sent = None;
         loop {
             let (progress, is_draining) = self.cluster.read(|machine| {
@@ -140,12 +146,14 @@ impl Drain {
             // A drain that was undone ends once the node has a segment again, so that clients of
             // every version report a failure.
             let is_last = progress.done || !(is_draining || progress.left.is_empty());
+
             if last_sent.as_ref() != Some(&progress)
                 && out.send(Ok(progress.clone())).await.is_err()
             {
                 return;
             }
             last_sent = Some(progress);
+
             if is_last || Instant::now() >= self.until {
                 return;
             }
@@ -167,6 +175,7 @@ impl Drain {
                 "the drain has started, but this node cannot see its progress; use another node",
             )
         };
+
         let status = self.cluster.status();
         let leader = status
             .leader
@@ -177,6 +186,7 @@ impl Drain {
             .channel(&leader.ok_or_else(no_progress_error)?)
             .await
             .map_err(|_| no_progress_error())?;
+
         let remaining_ms = self
             .until
             .saturating_duration_since(Instant::now())
@@ -188,6 +198,7 @@ impl Drain {
             follow_entry: self.since,
             ..Default::default()
         };
+
         let mut progress = ClusterServiceClient::new(channel)
             .drain_node(request)
             .await?
@@ -231,6 +242,7 @@ pub async fn confirm_hold(
         .adopt
         .then(|| good_reading(&services.tags, &tag))
         .transpose()?;
+
     let command = Operation::ReleaseHold { tag, adopt }
         .into_command(RequestOrigin::new(request.actor, request.reason));
     commit_and_wait(&services.cluster, with_request_id(&request.id, command)?).await?;
@@ -242,6 +254,7 @@ fn good_reading(tags: &Tags, tag: &TagPath) -> Result<Value, ApiError> {
         let (device, spec) = machine.site().tag(tag)?;
         super::wire::reading(readings, tag, device, spec).sample
     });
+
     let value = sample
         .filter(|sample| sample.quality() == v1::Quality::Good)
         .and_then(|sample| value_opt(sample.value).ok()?);
@@ -270,6 +283,7 @@ fn check_replaceable(machine: &Machine, node: NodeId, name: &str) -> Result<(), 
     if machine.draining(node) {
         return Ok(());
     }
+
     let owned = machine
         .ownerships()
         .filter(|(_, ownership)| ownership.owner == Some(node));
@@ -279,6 +293,7 @@ fn check_replaceable(machine: &Machine, node: NodeId, name: &str) -> Result<(), 
     if stuck.is_empty() {
         return Ok(());
     }
+
     Err(ApiError::new(
         ErrorCode::NoOtherOwner,
         format!("{name} is the only node that can own {}", stuck.join("; ")),
@@ -299,6 +314,7 @@ pub(crate) fn stuck_reason(machine: &Machine, node: NodeId, segment: &str) -> Op
     {
         return None;
     }
+
     let reasons: Vec<String> = others
         .iter()
         .map(|other| format!("{} {}", machine.node_name(other.node), other.reason))
@@ -321,6 +337,7 @@ fn progress(machine: &Machine, node: NodeId, since: LogIndex) -> v1::DrainNodeRe
         .map(|record| &**record)
         .filter(|record| record.from == Some(node) && record.log_index >= since)
         .collect();
+
     let mut done = still_owned.is_empty();
     for (segment, ownership) in machine.ownerships() {
         // This includes the handovers of an earlier request, so that repeating a failed drain does
@@ -329,17 +346,20 @@ fn progress(machine: &Machine, node: NodeId, since: LogIndex) -> v1::DrainNodeRe
             .takeovers_without_control(segment)
             .find(|record| record.from == Some(node));
         handed_over.extend(unfinished.filter(|record| record.log_index < since));
+
         let was_owned = ownership
             .vacancy
             .is_some_and(|vacancy| vacancy.from == node)
             || handed_over.iter().any(|record| record.segment == segment);
         done &= unfinished.is_none() && (ownership.owner.is_some() || !was_owned);
     }
+
     handed_over.sort_by_key(|record| record.log_index);
     let handed_over = handed_over
         .into_iter()
         .map(|record| takeovers::status(machine, record))
         .collect();
+
     v1::DrainNodeResponse {
         left: still_owned,
         handed_over,

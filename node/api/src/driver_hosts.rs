@@ -48,6 +48,7 @@ pub async fn invite(
     let cluster = &services.cluster;
     let address = &request.address;
     require_tls()?;
+
     let lifetime = if request.lasts_ms == 0 {
         INVITE_LIFETIME_MAX
     } else {
@@ -66,6 +67,7 @@ pub async fn invite(
             "a pairing code lasts at most an hour",
         ));
     }
+
     try_catch_up(cluster).await?;
     if cluster.read(Machine::feature_level) < FeatureLevel::Four {
         return Err(ApiError::new(
@@ -78,6 +80,7 @@ pub async fn invite(
         .keyring()
         .ca()
         .ok_or_else(|| ApiError::new(ErrorCode::NotSecured, "this node has no site keys"))?;
+
     for name in expired_codes(cluster) {
         // Another request may have removed it already.
         let _ = services
@@ -88,6 +91,7 @@ pub async fn invite(
             )
             .await;
     }
+
     let code = JoinCode::new(ca.fingerprint()).map_err(key_error)?;
     let ends_unix_ms = cluster.site_now().saturating_add(lifetime).as_millis();
     let store = set_secret(
@@ -98,6 +102,7 @@ pub async fn invite(
     services
         .commit_access_op(store, &format!("invite the driver host {address}"), "")
         .await?;
+
     Ok(v1::InviteHostResponse {
         code: code.for_driver_host(),
         to: services.membership.me.grpc.clone(),
@@ -116,6 +121,7 @@ pub async fn pair(
     let cluster = &services.cluster;
     require_tls()?;
     try_catch_up(cluster).await?;
+
     let code = code_name(&request.secret);
     let unknown = || {
         ApiError::new(
@@ -125,18 +131,21 @@ pub async fn pair(
     };
     let text = decrypt(cluster, &code)?.ok_or_else(unknown)?;
     let (ends_unix_ms, address) = parse_code(&text).ok_or_else(unknown)?;
+
     if cluster.site_now().as_millis() > ends_unix_ms {
         return Err(ApiError::new(
             ErrorCode::PairingCodeInvalid,
             "the code has expired",
         ));
     }
+
     let pairing = HostPairing::generate().map_err(key_error)?;
     let store = set_secret(
         cluster,
         pairing_name(address).ok_or_else(unknown)?,
         &pairing.site,
     )?;
+
     let removed = commit_for_host(services, AccessOp::RemoveSecret { name: code }, address).await;
     removed.map_err(|error| {
         if error.code == ErrorCode::UnknownSecret {
@@ -146,6 +155,7 @@ pub async fn pair(
         }
     })?;
     commit_for_host(services, store, address).await?;
+
     let site_id = site_id(cluster);
     Ok(v1::PairHostResponse {
         host_pem: pairing.host,
@@ -184,6 +194,7 @@ pub async fn deploy(
         archive,
         again,
     } = request;
+
     let name = pairing_name(&address)
         .filter(|_| PythonOptions::is_digest(&digest) && Name::new(&class).is_ok());
     let name = name.ok_or_else(|| {
@@ -192,6 +203,7 @@ pub async fn deploy(
             "the address, the digest or the class is invalid",
         )
     })?;
+
     refuse_in_rehearsal(&services.cluster)?;
     if !archive.is_empty() {
         authorize_via_log(
@@ -203,6 +215,7 @@ pub async fn deploy(
         )
         .await?;
     }
+
     try_catch_up(&services.cluster).await?;
     let not_paired = || {
         ApiError::new(
@@ -211,6 +224,7 @@ pub async fn deploy(
         )
     };
     let keys = decrypt(&services.cluster, &name)?.ok_or_else(not_paired)?;
+
     let package = HostPackage {
         digest,
         class,
@@ -219,6 +233,7 @@ pub async fn deploy(
     };
     let deployment =
         HostDeployment::start(address, services.status.devices.source, &keys, package).await;
+
     let reports = stream::try_unfold(
         Some(deployment.map_err(|error| host_error(&error))?),
         next_report,
@@ -234,6 +249,7 @@ async fn next_report(
     let Some(mut deployment) = deployment else {
         return Ok(None);
     };
+
     Ok(Some(
         match deployment
             .progress()
@@ -284,6 +300,7 @@ pub fn login(cluster: &Cluster, address: &str) -> Result<HostLogin, String> {
             "this node lacks the site key for the pairing with the driver host at {address}; pair it again with `labkeeper driver invite`"
         )
     })?;
+
     let level = cluster.read(Machine::feature_level).number();
     Ok(HostLogin {
         site: site_id(cluster),
@@ -316,6 +333,7 @@ async fn commit_for_host(services: &Services, op: AccessOp, address: &str) -> Re
         authentication,
         from: caller().audit_address(),
     });
+
     services
         .cluster
         .propose(command, Instant::now() + COMMIT_TIMEOUT)

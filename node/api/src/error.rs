@@ -104,6 +104,7 @@ impl From<labkeeper_model::loss::Refusal> for ApiError {
 pub fn describe_error(error: impl std::error::Error) -> String {
     let mut message = error.to_string();
     let mut cause = error.source();
+
     while let Some(inner) = cause {
         let inner_message = inner.to_string();
         if !message.contains(&inner_message) {
@@ -111,6 +112,7 @@ pub fn describe_error(error: impl std::error::Error) -> String {
         }
         cause = inner.source();
     }
+
     message
 }
 

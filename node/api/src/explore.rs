@@ -59,11 +59,13 @@ pub async fn explore(
         );
         return Err(ApiError::new(ErrorCode::BadRequest, message).into());
     }
+
     let device = parse_device(&request.json).map_err(|error| invalid_device(&error))?;
     refuse_in_rehearsal(&services.cluster)?;
     // A node that is behind could connect to a device that the site has just begun to control.
     try_catch_up(&services.cluster).await?;
     services.cluster.read(check_editable)?;
+
     let site = services.cluster.read(|machine| machine.site().clone());
     let controlled = find_device_at(&site, &device.address)
         .await
@@ -78,6 +80,7 @@ pub async fn explore(
                 bus: services.status.buses.lock().get(&key).cloned(),
             }
         });
+
     let exploration = Exploration {
         device,
         query: request.query.trim().to_owned(),
@@ -85,6 +88,7 @@ pub async fn explore(
         access: services.status.devices.clone(),
     };
     audit(services, &exploration).await?;
+
     let segment = &exploration
         .controlled
         .as_ref()
@@ -99,6 +103,7 @@ pub async fn explore(
             .get(&ownership.owner?)
             .map(|node| (node.name.to_string(), node.grpc.clone()))
     });
+
     let me = services.status.me.name.as_str();
     if let Some((node, address)) = owner.filter(|(node, _)| node != me && !request.passed_on) {
         let unreachable = |error| {
@@ -107,6 +112,7 @@ pub async fn explore(
                 format!("{node} at {address}: {error}"),
             )
         };
+
         let mut owner = SiteEditServiceClient::new(
             services
                 .cluster
@@ -114,6 +120,7 @@ pub async fn explore(
                 .await
                 .map_err(unreachable)?,
         );
+
         let forwarded = owner.explore_device(v1::ExploreDeviceRequest {
             passed_on: true,
             ..request
@@ -122,6 +129,7 @@ pub async fn explore(
             .await
             .map(Response::into_inner);
     }
+
     let exploring = async {
         let _guard = EXPLORE_LOCK.lock().await;
         exploration.run().await
@@ -132,10 +140,12 @@ pub async fn explore(
             format!("the probe took more than {EXPLORE_TIMEOUT:?}; ask for fewer values"),
         )
     };
+
     let catalog = timeout(EXPLORE_TIMEOUT, exploring)
         .await
         .map_err(too_slow)?;
     let catalog = catalog.map_err(|error| ApiError::new(error.code(), error.to_string()))?;
+
     Ok(v1::ExploreDeviceResponse {
         node: me.to_owned(),
         repeatable: exploration.is_repeatable(),
@@ -159,6 +169,7 @@ async fn audit(services: &Services, exploration: &Exploration) -> Result<(), Api
     if exploration.is_repeatable() && AUDITED.lock().contains_key(&key) {
         return Ok(());
     }
+
     authorize_via_log(
         &services.cluster,
         Permission::Configure,
@@ -167,6 +178,7 @@ async fn audit(services: &Services, exploration: &Exploration) -> Result<(), Api
         &key[2],
     )
     .await?;
+
     AUDITED.lock().insert(key, Instant::now());
     Ok(())
 }
@@ -192,12 +204,14 @@ fn to_wire(catalog: &Catalog) -> v1::ExploreDeviceResponse {
             .filter(|more| *more > 0)
             .map(|more| format!("and {more} more")),
     );
+
     if catalog.variables.len() > TAGS_MAX {
         notes.push(format!(
             "only {TAGS_MAX} of {} values are shown; narrow the query",
             catalog.variables.len()
         ));
     }
+
     v1::ExploreDeviceResponse {
         tags: catalog
             .variables
@@ -223,6 +237,7 @@ fn suggestion(Variable { name, tag, reading }: &Variable) -> v1::SuggestedTag {
             .label(other)
             .map_or_else(|| other.to_string(), str::to_owned),
     };
+
     let (value, problem) = match reading {
         None => (String::new(), "it cannot be read".to_owned()),
         Some(
@@ -235,6 +250,7 @@ fn suggestion(Variable { name, tag, reading }: &Variable) -> v1::SuggestedTag {
             message.clone(),
         ),
     };
+
     v1::SuggestedTag {
         source: name.clone(),
         json: tag_keys(tag),

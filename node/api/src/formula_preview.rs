@@ -23,6 +23,7 @@ pub(crate) fn previews(change: &SiteChange<'_>) -> Vec<v1::FormulaPreview> {
         computed: RefCell::default(),
         depth: Cell::new(0),
     };
+
     let mut previews = vec![];
     for (path, _, tag) in change
         .new
@@ -32,6 +33,7 @@ pub(crate) fn previews(change: &SiteChange<'_>) -> Vec<v1::FormulaPreview> {
         let Ok(formula) = Formula::new(tag, change.new) else {
             continue;
         };
+
         let Evaluation { value, reason, .. } = formula.eval(&inputs);
         let (factor, note) = if formula.is_integral() {
             (3_600.0, "the increase in one hour")
@@ -42,6 +44,7 @@ pub(crate) fn previews(change: &SiteChange<'_>) -> Vec<v1::FormulaPreview> {
             Some(Value::F64(number)) => format_number(number * factor),
             other => other.map(|value| value.to_string()).unwrap_or_default(),
         };
+
         previews.push(v1::FormulaPreview {
             tag: path.to_string(),
             value,
@@ -49,6 +52,7 @@ pub(crate) fn previews(change: &SiteChange<'_>) -> Vec<v1::FormulaPreview> {
             note: reason.unwrap_or_else(|| note.into()),
         });
     }
+
     previews
 }
 
@@ -94,6 +98,7 @@ impl Inputs for PlannedInputs<'_> {
         if let Some(input) = self.computed.borrow().get(path) {
             return Some(input.clone());
         }
+
         let (_, tag) = self.change.new.tag(path)?;
         let unread = Input {
             value: None,
@@ -101,6 +106,7 @@ impl Inputs for PlannedInputs<'_> {
             quality: NOT_YET_READ,
             age: Duration::MAX,
         };
+
         let formula = tag
             .source
             .expression()
@@ -116,9 +122,11 @@ impl Inputs for PlannedInputs<'_> {
                 Some(unread)
             };
         };
+
         self.depth.set(self.depth.get() + 1);
         let Evaluation { value, quality, .. } = formula.eval(self);
         self.depth.set(self.depth.get() - 1);
+
         let input = Input {
             value,
             quality,

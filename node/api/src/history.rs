@@ -153,6 +153,7 @@ impl History {
     async fn query_here(&self, request: &v1::QueryHistoryRequest) -> Result<QueryStream, ApiError> {
         let query = self.resolve_query(request, false).await?;
         let permit = self.acquire_query_slot()?;
+
         if !request.passed_on
             && let Some(mut peer) = self.node_with_older_samples(&query).await
             && let Ok(response) = peer
@@ -164,6 +165,7 @@ impl History {
         {
             return Ok(relay_stream(response.into_inner(), permit));
         }
+
         let (out, messages) = mpsc::channel(1);
         let history = self.clone();
         spawn(async move {
@@ -196,6 +198,7 @@ impl History {
     ) -> Result<ResolvedQuery, ApiError> {
         let to_ms = end_of_period(request)?;
         let mut series = self.matching_series(&request.selectors).await?;
+
         // A client that requests positions is going to follow new samples, so it only needs
         // configured tags.
         if with_unconfigured
@@ -211,11 +214,13 @@ impl History {
             series.sort();
             series.dedup();
         }
+
         series
             .retain(|series| request.segment.is_empty() || series.tag.segment() == request.segment);
         let positions = request
             .positions
             .then(|| labkeeper_raft::run_blocking(|| self.recorder.end_positions()));
+
         Ok(ResolvedQuery {
             series,
             from_ms: request.from_unix_ms,
@@ -231,6 +236,7 @@ impl History {
     async fn matching_series(&self, texts: &[String]) -> Result<Vec<Series>, ApiError> {
         let filter = SeriesFilter::parse(texts)?;
         let site = self.tags.cluster.read(|machine| machine.site().clone());
+
         let series_of = |(path, (_, tag)): (TagPath, (&DeviceSpec, &TagSpec))| {
             let read = tag
                 .access
@@ -239,12 +245,14 @@ impl History {
             read.into_iter()
                 .chain(has_setpoint(tag).then(|| Series::setpoints(path)))
         };
+
         let mut matching: Vec<Series> = site
             .select(&filter.globs())
             .into_iter()
             .flat_map(series_of)
             .filter(|series| filter.matches(series))
             .collect();
+
         // A tag that was removed from the site may still have history.
         let is_unconfigured = |series: &Series| {
             site.tag(&series.tag)
@@ -273,6 +281,7 @@ impl History {
             }
             matching.push(literal);
         }
+
         matching.sort();
         matching.dedup();
         Ok(matching)
@@ -289,6 +298,7 @@ impl History {
             HOUR_MS.. => (ROLLUP_BATCH_TAGS, THREADS_MAX),
             _ => (AGGREGATE_BATCH_TAGS, THREADS_MAX),
         };
+
         // The series are sorted, so those of one segment are adjacent.
         let by_segment = query
             .series
@@ -297,6 +307,7 @@ impl History {
             .flat_map(|segment_series| segment_series.chunks(batch_size))
             .map(<[Series]>::to_vec)
             .collect();
+
         if let Some(positions) = &query.positions {
             let message = v1::QueryHistoryResponse {
                 positions: to_wire(positions),
@@ -306,6 +317,7 @@ impl History {
                 return;
             }
         }
+
         let query = Arc::new(query);
         let rows_sent = Arc::new(AtomicUsize::new(0));
         let tasks = batches.into_iter().map(|series| {
@@ -322,6 +334,7 @@ impl History {
                 }
             }))
         });
+
         let mut tasks = stream::iter(tasks).buffered(concurrency);
         while let Some(messages) = tasks.next().await {
             let messages = match messages.map_err(internal_error).flatten() {
@@ -331,6 +344,7 @@ impl History {
                     return;
                 }
             };
+
             for message in messages {
                 // A client that does not read blocks no other query, and times out.
                 let message = v1::QueryHistoryResponse {
@@ -355,12 +369,14 @@ impl History {
         let Some(segment) = series.first().map(|series| series.tag.segment()) else {
             return Ok(vec![]);
         };
+
         let thread_permit = self
             .threads
             .clone()
             .acquire_owned()
             .await
             .map_err(internal_error)?;
+
         let context = Arc::new(self.segment_state(segment));
         let recorder = self.recorder.clone();
         let queried: Arc<[QueriedTag]> = series
@@ -374,6 +390,7 @@ impl History {
             rows_max: ROWS_MAX.saturating_sub(rows_sent.load(Ordering::Relaxed)),
             interval_ms: query.interval_ms(),
         };
+
         let to_messages = move |queried: &QueriedTag, result: &QueryResult| {
             wire::messages(
                 &queried.series.to_string(),
@@ -383,10 +400,12 @@ impl History {
                 points_max,
             )
         };
+
         let is_partial =
             !self.keeps_all() && !self.recorder.placement().local.complete.contains(segment);
         let batch = queried.clone();
         let segment_state = context.clone();
+
         let result = spawn_blocking(move || {
             let _thread = thread_permit;
             let mut rows = 0;
@@ -409,6 +428,7 @@ impl History {
             )?;
             Ok((rows, messages))
         });
+
         let (rows, result) = match result.await.map_err(internal_error)? {
             Ok(result) => result,
             Err(TooManyRows) if options.interval_ms == 0 => return Err(too_many_samples()),
@@ -430,6 +450,7 @@ impl History {
                 (0, result)
             }
         };
+
         if points_max == 0 {
             rows_sent.fetch_add(rows, Ordering::Relaxed);
         }
@@ -446,6 +467,7 @@ impl History {
             recorder: self.recorder.clone(),
             threads: self.threads.clone(),
         };
+
         let mut messages = vec![];
         for series in batch {
             let segment = series.tag.segment();
@@ -456,6 +478,7 @@ impl History {
                 .await?;
             messages.extend(summary::messages(&series.to_string(), summaries));
         }
+
         Ok(messages)
     }
 
@@ -470,6 +493,7 @@ impl History {
                 former_names: vec![],
             };
         };
+
         let former = |former: &FormerName| PreviousName {
             series: Series {
                 tag: former.tag.clone(),
@@ -480,6 +504,7 @@ impl History {
             context: Arc::new(self.segment_state(former.tag.segment())),
         };
         let former_names = spec.was.iter().map(former).collect();
+
         QueriedTag {
             unit: spec.unit.clone(),
             kind: spec.value_type.to_string(),
@@ -508,6 +533,7 @@ impl History {
                 nodes,
             )
         });
+
         let mut peers_ahead = BTreeMap::new();
         for (id, name) in nodes {
             let Some(state) = self.tags.peers.state(id) else {
@@ -544,6 +570,7 @@ fn end_of_period(request: &v1::QueryHistoryRequest) -> Result<i64, ApiError> {
     } else {
         request.to_unix_ms
     };
+
     if request.from_unix_ms >= to_ms {
         let message = format!(
             "from_unix_ms: {} is not before the end, {to_ms}",

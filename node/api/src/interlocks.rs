@@ -96,6 +96,7 @@ pub async fn explain(
     reasons.extend(
         tags.with_readings(|_, readings| crate::setpoint_origin::loss_explanation(readings, &tag)),
     );
+
     let refused = reasons
         .iter()
         .any(|reason| reason.impact == Impact::Refuses);
@@ -110,6 +111,7 @@ pub async fn explain(
             .tag(&tag)
             .is_some_and(|(_, spec)| spec.two_person)
     });
+
     let quarantine_remedy = tags
         .cluster
         .read(|machine| machine.quarantine_remedy(tag.device()));
@@ -130,11 +132,13 @@ pub async fn explain(
             ..reason_to_wire(reason)
         },
     };
+
     let stop_action = tags
         .cluster
         .read(|machine| machine.stop_action(&tag))
         .map(|action| action.to_string())
         .unwrap_or_default();
+
     Ok(v1::ExplainTagResponse {
         refused,
         reasons: reasons.into_iter().map(to_wire).collect(),
@@ -151,6 +155,7 @@ fn read_error_reason(readings: &Readings<'_>, tag: &TagPath) -> Option<Explanati
     let quality = readings.sample(tag, device).quality;
     let error_text =
         Some(readings.quality_message(tag, quality)).filter(|error_text| !error_text.is_empty())?;
+
     Some(Explanation {
         impact: Impact::Informs,
         topic: "device",

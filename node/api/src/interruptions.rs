@@ -67,6 +67,7 @@ impl<'a> SiteEdit<'a> {
                 .or_default()
                 .extend(effect);
         }
+
         let successors: BTreeMap<_, _> = self
             .old
             .segments
@@ -107,6 +108,7 @@ impl<'a> SiteEdit<'a> {
                 });
             }
         }
+
         interruptions
     }
 
@@ -145,6 +147,7 @@ impl<'a> SiteEdit<'a> {
                 outputs.push(format!("{tag} (set to {value})"));
             }
         }
+
         (!outputs.is_empty()).then(|| format!("nothing switches off {}", list(outputs)))
     }
 
@@ -161,6 +164,7 @@ impl<'a> SiteEdit<'a> {
                     .into(),
             );
         };
+
         let reconnects = capabilities(old).has_instrument && !edit.keeps_connection(&old.address);
         edit.changed.contains(name).then(|| {
             if reconnects {
@@ -217,6 +221,7 @@ impl<'a> SiteEdit<'a> {
             .iter()
             .filter(|(tag, spec)| spec.takeover != Takeover::Adopt && has_setpoint(tag));
         let tags: Vec<&str> = tags.map(|(tag, _)| tag.as_str()).collect();
+
         (!tags.is_empty()).then(|| format!("the takeover policy applies to {}", tags.join(", ")))
     }
 }

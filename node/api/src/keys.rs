@@ -39,6 +39,7 @@ pub async fn init_closed(
         services.authenticate_setup(arrival(&request)?, &request.get_ref().setup_code)?;
     let admin = Name::new(&request.get_ref().admin)
         .map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("admin: {error}")))?;
+
     let identity = services
         .cluster
         .initialize_with_keys(
@@ -47,6 +48,7 @@ pub async fn init_closed(
         )
         .await
         .map_err(cluster_error)?;
+
     let token = services
         .enable_auth_with_admin(
             admin,
@@ -56,6 +58,7 @@ pub async fn init_closed(
             },
         )
         .await?;
+
     let ca = pem(services.cluster.keyring());
     let grpc = services.membership.me.grpc.clone();
     Ok(v1::InitClosedResponse {
@@ -77,6 +80,7 @@ pub async fn invite(
             "join codes are not sent without TLS",
         ));
     }
+
     let lifetime = Some(Duration::from_millis(request.get_ref().lasts_ms))
         .filter(|lifetime| !lifetime.is_zero())
         .unwrap_or(INVITE_LIFETIME_MAX);
@@ -85,6 +89,7 @@ pub async fn invite(
         .invite(lifetime, &services.authorize_admin("Invite").await?)
         .await
         .map_err(cluster_error)?;
+
     Ok(v1::InviteResponse {
         code: code.to_string(),
         to: services.membership.me.grpc.clone(),
@@ -104,6 +109,7 @@ pub async fn join_by_code(
         accept_loss,
         ..
     } = request.into_inner();
+
     Ok(services.membership.join_or_replace(
         services,
         v1::JoinClusterRequest {
@@ -125,6 +131,7 @@ pub async fn secure(
             "TLS between nodes cannot be switched over the network",
         ));
     }
+
     let actor = services.authorize_admin("Secure").await?;
     let started = if request.get_ref().undo {
         services.cluster.undo_secure(&actor).await
@@ -158,6 +165,7 @@ impl Services {
         let keyring = self.cluster.keyring();
         let node = &self.membership.me.name;
         let refuse = |message: String| Err(ApiError::new(ErrorCode::SetupCodeNeeded, message));
+
         match &arrival.transport {
             Transport::Local(user) => Ok(user.clone()),
             _ if self.cluster.identity().is_some() && !keyring.is_entering() => Err(ApiError::new(
@@ -200,6 +208,7 @@ impl Services {
                 machine.access().credentials.len(),
             )
         });
+
         let label = Name::new(&format!("founding-{}", credential_count + 1))
             .expect("the label is a valid name");
         let add_user = is_new.then(|| AccessOp::AddUser {
@@ -214,6 +223,7 @@ impl Services {
             grants: vec![],
             lifetime: TOKEN_LIFETIME_DEFAULT,
         };
+
         for op in add_user
             .into_iter()
             .chain([make_token, AccessOp::EnableAuth])
@@ -229,6 +239,7 @@ impl Services {
                 .map_err(propose_error)?
                 .reply?;
         }
+
         run_blocking(|| self.cluster.keyring().set_entering(false)).map_err(key_error)?;
         self.cluster.keyring().end_setup();
         Ok(token)
@@ -253,6 +264,7 @@ impl Services {
                 }) {
                     return None;
                 }
+
                 loop {
                     let (keys, site_id) = cluster.read(|machine| {
                         (
@@ -265,6 +277,7 @@ impl Services {
                         ca: pem(cluster.keyring()),
                         site_id: site_id.unwrap_or_default(),
                     };
+
                     if last_sent.as_ref() != Some(&current) {
                         return Some((Ok(current.clone()), (cluster, Some(current))));
                     }
@@ -272,6 +285,7 @@ impl Services {
                 }
             },
         );
+
         changes
             .take_until(self.stop.clone().cancelled_owned())
             .boxed()

@@ -99,6 +99,7 @@ impl Tags {
                 "selectors: name at least one tag or glob to measure",
             ));
         }
+
         let tags = self.readings(&selectors(&request.selectors)?);
         check_named_tags_exist(&request.selectors, usize::MAX, &tags)?;
         if tags.len() > MEASURE_TAGS_MAX {
@@ -110,6 +111,7 @@ impl Tags {
                 ),
             ));
         }
+
         Ok(tags)
     }
 
@@ -119,6 +121,7 @@ impl Tags {
         until: Instant,
     ) -> Result<v1::MeasureTagsResponse, ApiError> {
         self.measure_readings(&mut tags, until).await?;
+
         for reading in &mut tags {
             let has_value = matches!(
                 Quality::try_from(quality(reading)),
@@ -128,6 +131,7 @@ impl Tags {
                 sample.value = None;
             }
         }
+
         Ok(v1::MeasureTagsResponse { tags })
     }
 
@@ -150,6 +154,7 @@ impl Tags {
         loop {
             let outcome = self.call_owner(names(&pending), true, until).await;
             let is_last_attempt = Instant::now() + RETRY_INTERVAL + RESPONSE_MARGIN >= until;
+
             match outcome {
                 Ok((owner, samples)) => {
                     for (reading, owned) in pending.iter_mut().zip(samples) {
@@ -170,6 +175,7 @@ impl Tags {
                 }
                 Err(_) => {}
             }
+
             sleep(RETRY_INTERVAL).await;
         }
     }
@@ -212,12 +218,14 @@ impl Tags {
                 });
             }
         }
+
         // After a failure, the tags that were not measured still have the empty sample.
         let _ = join(
             self.measure_readings(&mut fresh, Instant::now() + GET_TIMEOUT),
             self.refresh_from_owners(tags),
         )
         .await;
+
         let mut measured = BTreeSet::new();
         for reading in fresh {
             if !matches!(
@@ -229,6 +237,7 @@ impl Tags {
                 *polled = reading;
             }
         }
+
         measured
     }
 
@@ -237,6 +246,7 @@ impl Tags {
         if matches!(&outcome, Err(error) if error.code == ErrorCode::NodeTooOld) {
             return;
         }
+
         // This node's replica may not know the current owner or the last setpoint yet.
         let mut may_lag = false;
         if outcome.is_err() {
@@ -249,6 +259,7 @@ impl Tags {
                 outcome = self.call_owner(names(&batch), false, until).await;
             }
         }
+
         let (owner, samples) = outcome.unwrap_or_default();
         let mut samples = samples.into_iter();
         for reading in batch {
@@ -258,6 +269,7 @@ impl Tags {
                     .as_ref()
                     .is_some_and(|s| s.quality() != v1::Quality::BadNotYetRead)
             };
+
             if let Some(owned) = samples.next().filter(is_read) {
                 self.store(reading, &owner, owned);
                 if clock::now().saturating_since(time(reading))
@@ -280,6 +292,7 @@ impl Tags {
         let Ok(path) = TagPath::parse(&reading.tag) else {
             return false;
         };
+
         readbacks
             .get(&path)
             .into_iter()
@@ -332,6 +345,7 @@ impl Tags {
                 format!("no node owns {segment}"),
             ));
         };
+
         let name = self.cluster.read(|machine| machine.node_name(owner));
         let time_left = until.saturating_duration_since(Instant::now());
         let wait = time_left.saturating_sub(RESPONSE_MARGIN).max(time_left / 2);
@@ -344,6 +358,7 @@ impl Tags {
             }
             () = self.wait_for_new_epoch(&segment, ownership.epoch) => Err(ApiError::new(ErrorCode::NotOwner, "it has lost the segment")),
         };
+
         match outcome {
             Ok(response) => Ok((name, response)),
             Err(error) => Err(ApiError::new(
@@ -365,11 +380,13 @@ impl Tags {
         {
             return self.serve_read_owned(&request).await;
         }
+
         let address = self.cluster.address_of(owner).unwrap_or_default();
         let mut peer = self
             .cluster
             .peer_for_clients(&address)
             .map_err(wire::cluster_error)?;
+
         match peer.read_owned(request).await {
             Ok(response) => Ok(response.into_inner()),
             Err(status) if status.code() == tonic::Code::Unimplemented => Err(ApiError::new(
@@ -394,6 +411,7 @@ impl Tags {
         if request.fresh {
             self.measure_inputs(&site, &request.tags, until).await?;
         }
+
         let wait_ms_max =
             u32::try_from(until.saturating_duration_since(Instant::now()).as_millis())
                 .unwrap_or(u32::MAX);
@@ -419,6 +437,7 @@ impl Tags {
                 wire::setpoint_loss(readings, &path, setpoint.revision, sample.as_ref())
             });
         }
+
         owner.clone_into(&mut reading.owner);
         reading.sample = owned.sample;
         reading.why = owned.why;
@@ -464,6 +483,7 @@ fn find_readbacks(site: &SiteSpec, tags: &[v1::TagReading]) -> Readbacks {
         .iter()
         .filter_map(|reading| reading.tag.split('/').nth(1))
         .collect();
+
     let mut readbacks = Readbacks::new();
     for (name, device) in devices
         .into_iter()
@@ -480,6 +500,7 @@ fn find_readbacks(site: &SiteSpec, tags: &[v1::TagReading]) -> Readbacks {
             }
         }
     }
+
     readbacks
 }
 

@@ -29,6 +29,7 @@ pub(crate) async fn authorize(
                 Permission::Operate,
                 &AccessTarget::Scope(Scope::Device(name.clone())),
             )?;
+
             let Some((device, _)) = site.tag(tag) else {
                 continue;
             };
@@ -40,6 +41,7 @@ pub(crate) async fn authorize(
             })?;
         }
     }
+
     for (name, tag) in restricted {
         let target = AccessTarget::Scope(Scope::Device(name));
         authorize_via_log_at(
@@ -52,6 +54,7 @@ pub(crate) async fn authorize(
         )
         .await?;
     }
+
     Ok(())
 }
 
@@ -64,12 +67,14 @@ fn restricted_tags(site: &SiteSpec, readings: &[v1::TagReading]) -> BTreeMap<Nam
         .collect();
     let mut visited = BTreeSet::new();
     let mut restricted = BTreeMap::new();
+
     while let Some(tag) = pending.pop() {
         pending.extend(
             inputs_of(site, &tag)
                 .into_iter()
                 .filter(|input| visited.insert(input.clone())),
         );
+
         if site
             .tag(&tag)
             .is_some_and(|(_, spec)| spec.measure_needs_operate)
@@ -78,5 +83,6 @@ fn restricted_tags(site: &SiteSpec, readings: &[v1::TagReading]) -> BTreeMap<Nam
             restricted.insert(device, tag);
         }
     }
+
     restricted
 }

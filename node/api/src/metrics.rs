@@ -88,12 +88,14 @@ impl Metrics {
             "Samples from all nodes published to watchers",
             ConstCounter::new(self.latest.published()),
         );
+
         register_raft(&mut registry, status);
         register_ownership(&mut registry, status);
         register_buses(&mut registry, status);
         register_devices(&mut registry, status);
         register_node(&mut registry, status);
         register_sinks(&mut registry, &self.sinks);
+
         let me = status.cluster.status().node_id;
         let started = Timestamp(clock::now().0.saturating_sub(
             i64::try_from(status.started.elapsed().as_nanos()).unwrap_or(i64::MAX),
@@ -104,6 +106,7 @@ impl Metrics {
                 .lock()
                 .register(&mut registry, machine, me, started);
         });
+
         let mut text = String::new();
         if let Err(error) = encode(&mut text, &registry) {
             tracing::error!(%error, "failed to encode metrics");
@@ -115,6 +118,7 @@ impl Metrics {
 fn register_raft(registry: &mut Registry, status: &StatusSource) {
     let raft = status.cluster.status();
     let as_gauge = |value: u64| ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
+
     registry.register("raft_term", "Election term", as_gauge(raft.term));
     registry.register(
         "raft_is_leader",
@@ -148,6 +152,7 @@ fn register_raft(registry: &mut Registry, status: &StatusSource) {
         "Voters of the cluster",
         as_gauge(raft.voters.len() as u64),
     );
+
     let peer_follows_log = |id| {
         status
             .peers
@@ -162,6 +167,7 @@ fn register_raft(registry: &mut Registry, status: &StatusSource) {
             peer_follows_log(id)
         }
     };
+
     let reachable = raft
         .voters
         .iter()
@@ -172,11 +178,13 @@ fn register_raft(registry: &mut Registry, status: &StatusSource) {
         "1 if most voters are reachable",
         as_gauge(u64::from(2 * reachable > raft.voters.len())),
     );
+
     registry.register(
         "raft_leader_changes",
         "Leader changes seen by this node",
         status.elections.leader_changes.clone(),
     );
+
     let raft_metrics = status.cluster.metrics();
     registry.register(
         "log_sync_seconds",
@@ -193,6 +201,7 @@ fn register_raft(registry: &mut Registry, status: &StatusSource) {
         "State mismatches detected between replicas",
         raft_metrics.mismatches,
     );
+
     let (site_version, setpoints) = status
         .cluster
         .read(|machine| (machine.site_version(), machine.setpoints().count()));
@@ -219,6 +228,7 @@ fn register_node(registry: &mut Registry, status: &StatusSource) {
         "Time until this node's lease expires without a renewal",
         ConstGauge::new(lease),
     );
+
     let Some(me) = status
         .cluster_status(false)
         .nodes
@@ -227,6 +237,7 @@ fn register_node(registry: &mut Registry, status: &StatusSource) {
     else {
         return;
     };
+
     if let Some(ahead_ms) = me.clock_ahead_ms {
         registry.register(
             "clock_offset_seconds",
@@ -234,6 +245,7 @@ fn register_node(registry: &mut Registry, status: &StatusSource) {
             ConstGauge::new(ahead_ms / 1e3),
         );
     }
+
     // Export this even before the first backup, because an alert cannot fire on a missing series.
     let last_backup = ConstGauge::new(me.backup_unix_ms.unwrap_or(0) / 1_000);
     registry.register(
@@ -241,6 +253,7 @@ fn register_node(registry: &mut Registry, status: &StatusSource) {
         "When this node last made a backup; 0 if never",
         last_backup,
     );
+
     if let Some(disk) = me.disk {
         registry.register(
             "disk_free_bytes",
@@ -261,6 +274,7 @@ fn register_sinks(registry: &mut Registry, sinks: &Sinks) {
             .get_or_create(&vec![("sink", sink.name.clone())])
             .set(sink.until_unix_ms / 1_000);
     }
+
     registry.register(
         "sink_exported_timestamp_seconds",
         "On the node that runs a sink, the time up to which it has all samples; 0 if unknown",
@@ -271,12 +285,14 @@ fn register_sinks(registry: &mut Registry, sinks: &Sinks) {
 fn register_devices(registry: &mut Registry, status: &StatusSource) {
     let devices = Gauges::default();
     let requests = Counters::default();
+
     for (key, stats) in bus_registry::statistics(&status.buses) {
         for device in stats.devices.values() {
             devices
                 .get_or_create(&vec![("health", device.health.as_str().to_owned())])
                 .inc();
         }
+
         // Label by bus, because each bus counts from its own start. A sum would drop whenever a bus
         // restarts.
         let errors = stats.errors();
@@ -297,6 +313,7 @@ fn register_devices(registry: &mut Registry, status: &StatusSource) {
             requests.get_or_create(&labels).inc_by(count);
         }
     }
+
     registry.register("devices", "Devices that this node reads", devices);
     registry.register("bus_requests", "Requests to the bus's devices", requests);
 }
@@ -305,6 +322,7 @@ fn register_ownership(registry: &mut Registry, status: &StatusSource) {
     let epochs = Family::<SegmentLabels, Gauge>::default();
     let owned = Family::<SegmentLabels, Gauge>::default();
     let me = status.cluster.identity().map(|identity| identity.node_id);
+
     status.cluster.read(|machine| {
         for (segment, ownership) in machine.ownerships() {
             let labels = SegmentLabels {
@@ -318,6 +336,7 @@ fn register_ownership(registry: &mut Registry, status: &StatusSource) {
             ));
         }
     });
+
     registry.register("segment_epoch", "Fencing token of each segment", epochs);
     registry.register("segment_owned", "1 for segments that this node owns", owned);
 }
@@ -333,6 +352,7 @@ fn register_buses(registry: &mut Registry, status: &StatusSource) {
             .get_or_create(labels)
             .set(i64::try_from(value).unwrap_or(i64::MAX));
     };
+
     for (key, stats) in bus_registry::statistics(&status.buses) {
         let labels = BusLabels {
             segment: key.segment,
@@ -348,6 +368,7 @@ fn register_buses(registry: &mut Registry, status: &StatusSource) {
         set(&late, &labels, stats.late());
         set(&skipped, &labels, stats.skipped());
     }
+
     registry.register(
         "bus_devices_online",
         "Devices on the bus that respond",

@@ -48,11 +48,13 @@ pub async fn send_test(
         )
     };
     let route = Name::new(&request.route).map_err(unknown)?;
+
     let command = Operation::TestRoute {
         route: route.clone(),
     }
     .into_command(RequestOrigin::new(request.actor, request.reason));
     let log_index = commit_and_wait(cluster, command).await?;
+
     Ok(v1::TestNoticeRouteResponse {
         key: PendingNotification::key_of(
             &AlarmId::notify_test(&route),
@@ -70,6 +72,7 @@ fn route_to_wire(machine: &Machine, name: &Name, record: RouteStats) -> Option<v
         .pending_notifications()
         .filter(|pending| pending.route == *name)
         .count();
+
     Some(v1::NoticeRoute {
         name: name.to_string(),
         webhook: spec.webhook.is_some(),

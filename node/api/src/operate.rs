@@ -37,9 +37,11 @@ pub async fn steer(
             "how: hold, resume or stop is missing",
         )
     })?;
+
     if op == RampOp::Halt {
         return Stop::commit(services, request).await?.confirm(until).await;
     }
+
     let actor = request.actor.clone();
     let reason = request.reason.clone();
     let steer = Operation::Ramp {
@@ -48,6 +50,7 @@ pub async fn steer(
     }
     .into_command(RequestOrigin::new(actor, reason));
     commit_and_wait(cluster, with_request_id(&request.id, steer)?).await?;
+
     let mut unconfirmed = String::new();
     if op == RampOp::Stop && cluster.read(|machine| stop::action_of(machine, &tag).is_some()) {
         unconfirmed = Stop::commit(services, request)
@@ -56,6 +59,7 @@ pub async fn steer(
             .await?
             .unconfirmed;
     }
+
     let is_stopping = || {
         cluster.read(|machine| {
             machine
@@ -69,6 +73,7 @@ pub async fn steer(
             break;
         }
     }
+
     let superseded = || {
         ApiError::new(
             ErrorCode::NoRamp,
@@ -81,6 +86,7 @@ pub async fn steer(
     if let Some(ramp) = command.ramp.as_mut().filter(|_| !unconfirmed.is_empty()) {
         ramp.set_state(v1::RampState::Stopping);
     }
+
     Ok(v1::SteerRampResponse {
         command: Some(command),
         unconfirmed,
@@ -106,6 +112,7 @@ pub async fn select(
     let tag = request::tag(&request.tag)?;
     let bad_request = |error| ApiError::new(ErrorCode::BadRequest, format!("value: {error}"));
     let value = value_opt(request.value).map_err(bad_request)?;
+
     let needs_two_users = |machine: &Machine| {
         let Some((_, spec)) = machine.site().tag(&tag) else {
             return false;
@@ -123,6 +130,7 @@ pub async fn select(
             format!("{tag} requires two users: log in, or use a personal token"),
         ));
     }
+
     let selection_request = SelectionRequest {
         id,
         tag: tag.clone(),
@@ -134,6 +142,7 @@ pub async fn select(
             .into_command(RequestOrigin::new(request.actor, "").with_client(request.client)),
     )
     .await?;
+
     let stored = cluster.read(|machine| {
         machine
             .selection(&tag)
@@ -147,6 +156,7 @@ pub async fn select(
         )
     };
     let stored = stored.ok_or_else(expired)?;
+
     let needs_countersignature = cluster.read(|machine| {
         machine
             .site()
@@ -173,6 +183,7 @@ pub async fn countersign(
     let tag = request::tag(&request.tag)?;
     let value = value_opt(request.value)
         .map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("value: {error}")))?;
+
     commit_and_wait(
         cluster,
         Operation::Countersign(SelectionRequest { id, tag, value })

@@ -47,6 +47,7 @@ pub(super) fn paginate<T: Message>(
     if size == 0 {
         return (items, String::new());
     }
+
     let begin = items.partition_point(|item| name(item) <= token);
     let mut budget = PageBudget::new(size);
     let count = items[begin..]
@@ -54,6 +55,7 @@ pub(super) fn paginate<T: Message>(
         .take_while(|item| budget.try_add(item.encoded_len()))
         .count();
     let end = begin + count;
+
     let next = if end < items.len() {
         items[begin..end]
             .last()
@@ -61,6 +63,7 @@ pub(super) fn paginate<T: Message>(
     } else {
         String::new()
     };
+
     items.truncate(end);
     (items.split_off(begin), next)
 }
@@ -87,6 +90,7 @@ pub(super) fn paginate_site(
             String::new(),
         ));
     }
+
     let after = match token.split_once(' ') {
         None => None,
         Some((token_version, _)) if token_version != version.to_string() => {
@@ -97,6 +101,7 @@ pub(super) fn paginate_site(
         }
         Some((_, path)) => path.split_once('/'),
     };
+
     let mut page = if token.is_empty() {
         site
     } else {
@@ -104,12 +109,14 @@ pub(super) fn paginate_site(
     };
     let mut budget = PageBudget::new(size);
     let mut last = String::new();
+
     for (name, mut device) in devices {
         let tags = std::mem::take(&mut device.tags);
         let resume_at = after.filter(|(device, _)| name.as_str() <= *device);
         if resume_at.is_some_and(|(device, _)| name != device) {
             continue;
         }
+
         // A device counts as an item on its first page, so that a device without tags also appears
         // on a page.
         if resume_at.is_none() && !budget.try_add(device.encoded_len()) {
@@ -117,6 +124,7 @@ pub(super) fn paginate_site(
         }
         let device = page.devices.entry(name.clone()).or_insert(device);
         last = format!("{name}/{}", resume_at.map_or("", |(_, tag)| tag));
+
         for (tag, spec) in tags
             .into_iter()
             .filter(|(tag, _)| resume_at.is_none_or(|(_, last)| tag.as_str() > last))
@@ -128,6 +136,7 @@ pub(super) fn paginate_site(
             device.tags.insert(tag, spec);
         }
     }
+
     Ok((page, String::new()))
 }
 

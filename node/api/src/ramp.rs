@@ -15,6 +15,7 @@ pub fn to_wire(machine: &Machine, tag: &TagPath, ramp: &Ramp) -> v1::Ramp {
     let is_moving = !is_paused
         && !machine.is_ramp_held(tag)
         && machine.ownership(tag.segment()).owner.is_some();
+
     v1::Ramp {
         state: ramp_state_to_wire(if is_paused {
             RampState::Paused

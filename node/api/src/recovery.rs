@@ -35,12 +35,14 @@ pub async fn backup(
         .read(|machine| machine.site_id())
         .ok_or_else(no_site)?;
     services.authorize_backup().await?;
+
     let slot = BACKUP_SLOTS.try_acquire().map_err(|_| {
         ApiError::new(
             ErrorCode::Overloaded,
             "too many concurrent backups at this node",
         )
     })?;
+
     let encode = async {
         let record = services.cluster.backup().await?;
         std::io::Result::Ok(spawn_blocking(move || backup::encode(record)).await?)
@@ -48,6 +50,7 @@ pub async fn backup(
     let file = encode
         .await
         .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+
     let chunks = (0..file.len()).step_by(CHUNK_BYTES).map(move |from| {
         let _held_until_last_chunk = &slot;
         v1::GetBackupResponse {
@@ -87,10 +90,12 @@ impl Services {
                 "only an admin may back up a site that has users",
             ));
         }
+
         if self.status.leader().is_some() {
             return authorize_via_log(&self.cluster, Permission::Admin, "GetBackup", "site", "")
                 .await;
         }
+
         if caller().credential_id().is_some()
             && self.cluster.read(|machine| machine.requires_auth())
         {

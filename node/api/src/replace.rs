@@ -47,6 +47,7 @@ impl Membership {
         if request.replaces.is_empty() {
             return self.join(request.to, code);
         }
+
         let (out, stages) = mpsc::channel(STAGE_QUEUE_LEN);
         let membership = self.clone();
         let services = services.clone();
@@ -54,6 +55,7 @@ impl Membership {
             let last = membership.replace(&services, request, code, &out).await;
             let _ = out.send(last).await;
         });
+
         ReceiverStream::new(stages)
     }
 
@@ -66,6 +68,7 @@ impl Membership {
     ) -> Stage {
         let name = self.me.name.as_str();
         let temporary = self.with_temporary_name(&request.replaces)?;
+
         if request.to.is_empty() {
             let no_seed = || {
                 ApiError::new(
@@ -75,6 +78,7 @@ impl Membership {
             };
             request.to = self.cluster.seed_with_a_site().await.ok_or_else(no_seed)?;
         }
+
         let mut joining = temporary.join(request.to, code).into_inner();
         while let Some(stage) = joining.recv().await {
             // Drop the join's message, because its text about voting does not apply to a
@@ -84,6 +88,7 @@ impl Membership {
                 ..stage?
             }));
         }
+
         let node_id = self
             .cluster
             .identity()
@@ -107,6 +112,7 @@ impl Membership {
             };
             lost = remove_when_saved(services, &removal, out).await?;
         }
+
         self.announce_with_retry().await?;
 
         let mut message =
@@ -159,6 +165,7 @@ impl Membership {
                 format!("this is the site's current {name}; --endpoint must name the new machine"),
             ));
         }
+
         let name = Name::new(&temporary_name(name))
             .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
         Ok(Self {

@@ -60,6 +60,7 @@ impl<'a> RunEffects<'a> {
                 effects.push(format!("its queue uses the new configuration: {queued}"));
             }
         }
+
         effects
     }
 

@@ -44,22 +44,26 @@ pub async fn get(
             format!("{device} is not a device of this site"),
         ));
     }
+
     let limit = if request.limit == 0 {
         PAGE_STEPS_MAX
     } else {
         request.limit.min(PAGE_STEPS_MAX)
     };
+
     // A suspension replaces this doubt, so the other order could miss both.
     let unconfirmed_output = cluster.read(|machine| {
         machine
             .unconfirmed_output_of(&device)
             .map(ToString::to_string)
     });
+
     // This precedes the steps, so that a run that is shown as resumed has its extended waits.
     let work = [Work::Program(device.clone()), Work::Actor(device.clone())];
     let suspended =
         cluster.read(|machine| work.iter().any(|work| machine.suspension(work).is_some()));
     let paused = cluster.read(|machine| work.iter().any(|work| machine.is_paused_by_outage(work)));
+
     let (found, record, finished_start) = cluster.read(|machine| {
         let found = machine
             .program_run(&device)
@@ -75,6 +79,7 @@ pub async fn get(
             idle_queue.and_then(|queue| queue.last_start),
         )
     });
+
     let forced_output =
         cluster.read(|machine| machine.forced_output_of(&device).map(ToString::to_string));
     let reassertion_index = cluster.read(|machine| machine.last_reassertion_of(&device));
@@ -145,6 +150,7 @@ pub async fn append(
     let (change, actor) = append_from_wire(request).map_err(|error| bad_request(&error))?;
     change.check()?;
     let device = change.device.clone();
+
     commit_and_wait(
         cluster,
         Operation::AppendRun(change).into_command(RequestOrigin::new(actor, "")),

@@ -41,6 +41,7 @@ pub async fn serve(
 ) -> Result<v1::SetAndMeasureResponse, ApiError> {
     let until = request::wait_until(request.wait_ms_max)?;
     check_setpoints(&request.setpoints)?;
+
     // A retry must return its commands, even if an edit has removed a measured tag since.
     let is_retry = services.cluster.read(|machine| {
         request.setpoints.iter().any(|setpoint| {
@@ -51,6 +52,7 @@ pub async fn serve(
         request::wait_until(measure.wait_ms_max)?;
         services.tags.select_for_measurement(measure)?;
     }
+
     let preparations: Vec<_> = request
         .setpoints
         .into_iter()
@@ -60,6 +62,7 @@ pub async fn serve(
     for prepared in try_join_all(preparations).await? {
         executions.push(execute(services, prepared, until));
     }
+
     let mut response = v1::SetAndMeasureResponse::default();
     let mut have_succeeded = true;
     for outcome in join_all(executions).await {
@@ -67,6 +70,7 @@ pub async fn serve(
         response.commands.push(command);
         have_succeeded &= has_succeeded;
     }
+
     if have_succeeded && let Some(measure) = &request.measure {
         match services
             .tags
@@ -77,6 +81,7 @@ pub async fn serve(
             Err(error) => response.measure_error = Some(error.to_wire()),
         }
     }
+
     Ok(response)
 }
 
@@ -90,6 +95,7 @@ fn check_setpoints(setpoints: &[v1::SetSetpointRequest]) -> Result<(), ApiError>
             ),
         ));
     }
+
     let mut tags = BTreeSet::new();
     let mut ids = BTreeSet::new();
     for setpoint in setpoints {
@@ -101,6 +107,7 @@ fn check_setpoints(setpoints: &[v1::SetSetpointRequest]) -> Result<(), ApiError>
             return Err(ApiError::new(ErrorCode::BadRequest, message));
         }
     }
+
     Ok(())
 }
 
@@ -110,6 +117,7 @@ async fn prepare(
 ) -> Result<Prepared<'_>, ApiError> {
     let slot = services.cluster.admit()?;
     services.commands.check_unit(&setpoint).await?;
+
     let (setpoint, origin) = request::setpoint(setpoint, clock::now())?;
     let id = setpoint.id;
     let tag = setpoint.tag.clone();
@@ -136,6 +144,7 @@ async fn execute(
         slot,
         command,
     } = prepared;
+
     let record = match slot.propose(command).await?.reply {
         Ok(Reply::Command(record)) => record,
         Ok(_) => {
@@ -159,6 +168,7 @@ async fn execute(
             ));
         }
     };
+
     let record = services
         .commands
         .wait_for(record, WaitLevel::Verified, until)

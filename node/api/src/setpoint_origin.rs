@@ -32,6 +32,7 @@ pub(crate) fn time(machine: &Machine, setpoint: &Setpoint) -> Option<Timestamp> 
 fn describe(machine: &Machine, tag: &TagPath) -> Option<String> {
     let setpoint = machine.setpoint(tag)?;
     let (_, spec) = machine.site().tag(tag)?;
+
     let second = time(machine, setpoint)
         .and_then(|time| jiff::Timestamp::from_second(time.as_millis().div_euclid(1_000)).ok());
     let when = second
@@ -42,6 +43,7 @@ fn describe(machine: &Machine, tag: &TagPath) -> Option<String> {
     } else {
         format!(" ({})", setpoint.reason)
     };
+
     Some(format!(
         "{} set it to {}{when}{why}",
         setpoint.actor,
@@ -118,5 +120,6 @@ pub(crate) fn command_error(machine: &Machine, command: &TagCommand) -> Option<v
     if message_fields::failure_of(command).is_some_and(|failure| !failure.stopped_by.is_empty()) {
         error.remedy.clear();
     }
+
     Some(error)
 }

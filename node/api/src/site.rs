@@ -63,6 +63,7 @@ pub async fn get(
 ) -> Result<v1::GetSiteResponse, ApiError> {
     let (mut version, mut site) =
         cluster.read(|machine| (machine.site_version(), machine.site().clone()));
+
     if request.version > 0 && request.version != version {
         let _ = crate::presets::try_catch_up(cluster).await;
         let history = cluster.read(SiteHistory::of);
@@ -71,9 +72,11 @@ pub async fn get(
             Arc::new(run_blocking(|| history.site_at(request.version))?),
         );
     }
+
     if version == 0 {
         return Ok(v1::GetSiteResponse::default());
     }
+
     let may_see_secrets = caller().has_permission(Permission::Configure);
     let page = || {
         let mut shown = if may_see_secrets {
@@ -92,6 +95,7 @@ pub async fn get(
             &request.page_token,
         )
     };
+
     let capabilities = capabilities(&site)
         .filter(|_| request.page_token.is_empty())
         .collect();
@@ -143,6 +147,7 @@ pub(crate) async fn plan_parsed(
         // The level may just have been raised. Without a leader, the plan uses this node's state.
         let _ = crate::presets::try_catch_up(cluster).await;
     }
+
     let _guard = lock_with_timeout(&PLAN_LOCK).await?;
     let may_see_secrets = caller().has_permission(Permission::Configure);
     let own_name = caller().name("");
@@ -159,6 +164,7 @@ pub(crate) async fn plan_parsed(
                 Some((sample, age))
             })
         };
+
         let (old, moves) = cluster.read(|machine| {
             (
                 machine.site().clone(),
@@ -167,6 +173,7 @@ pub(crate) async fn plan_parsed(
         });
         let edit = SiteEdit::new(&old, &site, &moves);
         let interruptions = cluster.read(|machine| edit.interruptions(machine));
+
         let change = SiteChange {
             old: &old,
             new: &site,
@@ -181,6 +188,7 @@ pub(crate) async fn plan_parsed(
         };
         let broken = document_warnings(cluster, &site);
         let of_safety = labkeeper_config::safety_warnings(&site);
+
         let (mut plan, active, versions) = cluster.read(|machine| {
             let stopped = machine.runs_stopped_by(&site);
             let stopped_programs = stopped.iter().map(|run| run.program.to_string()).collect();
@@ -200,6 +208,7 @@ pub(crate) async fn plan_parsed(
                 plan.problems
                     .extend((!machine.site().routes.is_empty()).then(redaction_warning));
             }
+
             let problems = plan.problems.iter().map(Into::into).collect();
             let plan = v1::PlanSiteResponse {
                 base_version: machine.site_version(),
@@ -218,6 +227,7 @@ pub(crate) async fn plan_parsed(
                 machine.site_versions().clone(),
             )
         });
+
         plan.replaced_edits = replaced_edits(&versions, &plan.changes);
         plan.replaced_edits.retain(|edit| edit.actor != own_name);
         if versions.iter().any(|version| version.is_from_browser) {
@@ -233,6 +243,7 @@ pub(crate) async fn plan_parsed(
                 });
             }
         }
+
         Ok(plan)
     })
 }
@@ -252,6 +263,7 @@ pub async fn apply(
         request,
         encoded_site,
     } = request;
+
     let origin = RequestOrigin::new(request.actor, request.reason);
     apply_parsed(
         cluster,
@@ -280,20 +292,24 @@ pub(crate) async fn apply_parsed(
         // Another node may just have accepted a run. Without a leader, the proposal fails below.
         let _ = crate::presets::try_catch_up(cluster).await;
     }
+
     let mut guard = lock_with_timeout(&APPLY_LOCK).await?;
     let replication = REPLICATION_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
     // The entry is transferred twice: to the leader, and from there to the followers.
     let commit_timeout = APPLY_TIMEOUT + max_transfer_time(bytes) * 2;
+
     let (site, mut warnings) = run_blocking(|| {
         let started = thread_cpu_time();
         let site = parse()?;
         cluster.read(|machine| {
+            // The plan is computed only to measure how long this configuration takes to process.
             std::hint::black_box(machine.plan_site(&site));
             check_cost(
                 owner_lease_terms(machine),
                 replication + thread_cpu_time().saturating_sub(started),
             )
         })?;
+
         let of_state = cluster.read(|machine| {
             [
                 machine.failover_warnings(&site),
@@ -408,6 +424,7 @@ async fn wait_for_lease_terms(cluster: &Cluster) {
                 .keys()
                 .all(|node| machine.session(*node).is_none())
     };
+
     let mut applied = cluster.applied();
     let opened = async { while cluster.read(is_starting) && applied.changed().await.is_ok() {} };
     // Without a session, only a warning is missing.
@@ -453,6 +470,7 @@ fn check_cost(owners: impl Iterator<Item = LeaseTerms>, cost: Duration) -> Resul
                 .max(DELAY_ALLOWED_MIN)
         })
         .min();
+
     let Some(allowed) = allowed.filter(|allowed| cost > *allowed) else {
         return Ok(());
     };
@@ -490,6 +508,7 @@ fn parse(site: Option<v1::Site>, encoded: Option<Vec<u8>>) -> Result<SiteSpec, A
             ApiError::new(code, error.to_string())
         });
     }
+
     let site = site.ok_or_else(|| ApiError::new(ErrorCode::BadRequest, "site: missing"))?;
     site.try_into()
         .map_err(|error: labkeeper_proto::convert::ConvertError| {

@@ -65,6 +65,7 @@ impl SiteHistory {
         let is_own = |version: &SiteVersion| {
             version.is_from_browser && version.actor == caller().name(&request.actor)
         };
+
         if !request.dry_run
             && self
                 .versions
@@ -80,6 +81,7 @@ impl SiteHistory {
                 ..Default::default()
             });
         }
+
         let author = self
             .versions
             .back()
@@ -103,6 +105,7 @@ impl SiteHistory {
                 warnings: vec![],
             }));
         }
+
         let edits: Vec<_> = request
             .edits
             .iter()
@@ -142,6 +145,7 @@ pub async fn keys(
 ) -> Result<v1::GetSiteKeysResponse, ApiError> {
     let _ = try_catch_up(cluster).await;
     let _guard = site::lock_with_timeout(&CONVERSION_LOCK).await?;
+
     let (version, site, refusal) = cluster.read(|machine| {
         (
             machine.site_version(),
@@ -149,6 +153,7 @@ pub async fn keys(
             check_editable(machine).err(),
         )
     });
+
     let may_see_secrets = caller().has_permission(Permission::Configure);
     let json = run_blocking(|| {
         let shown = if may_see_secrets {
@@ -172,6 +177,7 @@ pub async fn versions(
 ) -> Result<v1::ListSiteVersionsResponse, ApiError> {
     let _ = try_catch_up(cluster).await;
     let history = cluster.read(SiteHistory::of);
+
     let to_wire = |version: &Arc<SiteVersion>| v1::SiteVersion {
         number: version.number,
         time_unix_ns: version.time.0,
@@ -182,6 +188,7 @@ pub async fn versions(
         change_count: version.change_count,
     };
     let mut versions: Vec<_> = history.versions.iter().rev().map(to_wire).collect();
+
     // The version before the oldest record can be rebuilt too.
     let oldest = history.version.saturating_sub(versions.len() as u64);
     versions.extend((oldest > 0).then(|| v1::SiteVersion {
@@ -207,6 +214,7 @@ pub async fn edit(
             format!("edits: at most {EDITS_MAX} are allowed, and none with revert_to"),
         ));
     }
+
     let cluster: &Cluster = services.as_ref();
     // A node that is behind would report a conflict with a version that it has not seen yet.
     try_catch_up(cluster).await?;
@@ -215,10 +223,12 @@ pub async fn edit(
     // machine detects.
     let (history, editable) =
         cluster.read(|machine| (SiteHistory::of(machine), check_editable(machine)));
+
     if history.version != request.base_version {
         return run_blocking(|| history.earlier_result(&request));
     }
     editable?;
+
     let edited = run_blocking(|| history.edited(&request))?;
     drop(guard);
     let SiteFile { site, warnings } = match edited {
@@ -235,6 +245,7 @@ pub async fn edit(
             ));
         }
     };
+
     if request.dry_run {
         let mut plan = site::plan_parsed(&services.tags, || Ok(site.clone())).await?;
         let is_edited = |finding: &&Finding| {
@@ -244,6 +255,7 @@ pub async fn edit(
                 .any(|edit| finding.key.starts_with(&edit.path.join(".")))
         };
         let extra: Vec<_> = warnings.iter().filter(is_edited).map(problem).collect();
+
         let known =
             run_blocking(|| cluster.read(|machine| machine.plan_site(&history.site).problems));
         let known: Vec<v1::SiteProblem> = known.iter().map(Into::into).collect();
@@ -255,6 +267,7 @@ pub async fn edit(
         plan.problems.extend(extra);
         plan.problems
             .retain(|problem| problem.is_error || !known.contains(problem));
+
         plan.undone_edits.clear();
         let items = run_blocking(|| changed_items(&history.site, &site, &plan.changes));
         return Ok(v1::EditSiteResponse {
@@ -263,6 +276,7 @@ pub async fn edit(
             ..Default::default()
         });
     }
+
     apply(services, &request, site).await
 }
 
@@ -275,6 +289,7 @@ async fn apply(
     let origin =
         RequestOrigin::new(request.actor.clone(), request.reason.clone()).with_client(BROWSER);
     let bytes = run_blocking(|| labkeeper_raft::codec::site::encoded_len(&site));
+
     let applied = site::apply_parsed(
         &services.cluster,
         bytes,
@@ -284,6 +299,7 @@ async fn apply(
         request.accept_loss,
     )
     .await?;
+
     let Some(error) = applied.error else {
         return Ok(v1::EditSiteResponse {
             version: applied.version,
@@ -293,6 +309,7 @@ async fn apply(
     if error.code != ErrorCode::SiteConflict.to_string() {
         return Ok(refused(error, applied.problems));
     }
+
     // The other version may come from a copy of this request, which was sent through a node that
     // has failed.
     try_catch_up(cluster).await?;

@@ -44,6 +44,7 @@ impl<R: Message> Message for SiteRequest<R> {
         if tag != SITE_FIELD {
             return self.request.merge_field(tag, wire_type, buf, ctx);
         }
+
         // Protobuf merges the occurrences of a message field, which is the same as concatenating
         // them.
         let mut occurrence = prost::bytes::Bytes::new();

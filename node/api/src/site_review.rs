@@ -100,6 +100,7 @@ pub(crate) fn replaced_edits(versions: &SiteVersions, lines: &[String]) -> Vec<v
             }
         }
     }
+
     edits.truncate(REPLACED_MAX);
     edits
 }

@@ -102,6 +102,7 @@ async fn send_stop(
         let command = machine.command(&id)?;
         command.error.clone().filter(|_| command.accepted.is_none())
     });
+
     match refusal {
         Some((code, cause)) => Err(ApiError::new(
             code,

@@ -26,6 +26,7 @@ pub async fn get(
 ) -> Result<v1::GetSiteTextResponse, ApiError> {
     try_catch_up(cluster).await?;
     let _guard = site::lock_with_timeout(&CONVERSION_LOCK).await?;
+
     let (version, site) = cluster.read(|machine| (machine.site_version(), machine.site().clone()));
     let may_see_secrets = caller().has_permission(Permission::Configure);
     let text = run_blocking(|| {
@@ -35,6 +36,7 @@ pub async fn get(
             to_toml(&SiteSpec::clone(&site).redacted())
         }
     });
+
     Ok(v1::GetSiteTextResponse {
         text: if version == 0 { String::new() } else { text },
         version,
@@ -58,6 +60,7 @@ pub async fn apply(
             "applying a site file without the `labkeeper` program needs feature level 4",
         ));
     }
+
     let guard = site::lock_with_timeout(&CONVERSION_LOCK).await?;
     let parsed = run_blocking(|| {
         SiteFile::parse_with(&request.text, "site.toml", labkeeper_field::check_patterns)
@@ -66,6 +69,7 @@ pub async fn apply(
     let site = parsed
         .map_err(|error| ApiError::new(ErrorCode::SiteInvalid, error.to_string()))?
         .site;
+
     if request.dry_run {
         let plan = site::plan_parsed(&services.tags, || Ok(site)).await?;
         return Ok(v1::ApplySiteTextResponse {
@@ -73,6 +77,7 @@ pub async fn apply(
             applied: None,
         });
     }
+
     let bytes = run_blocking(|| labkeeper_raft::codec::site::encoded_len(&site));
     let origin = RequestOrigin::new(request.actor, request.reason);
     let applied = site::apply_parsed(
@@ -84,6 +89,7 @@ pub async fn apply(
         request.accept_loss,
     )
     .await?;
+
     Ok(v1::ApplySiteTextResponse {
         plan: None,
         applied: Some(applied),

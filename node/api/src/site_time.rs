@@ -34,6 +34,7 @@ pub async fn correct(
     let Some(jump) = proposals.site_clock().jump() else {
         return Ok(v1::CorrectSiteTimeResponse { moved_ms: 0 });
     };
+
     let moved_ms = jump.ahead_ms();
     if moved_ms.abs_diff(request.clocks_ahead_ms) > CONFIRMED_WITHIN_MS {
         let message = format!(
@@ -42,6 +43,7 @@ pub async fn correct(
         );
         return Err(ApiError::new(ErrorCode::BadRequest, message));
     }
+
     let correction = Operation::CorrectTime {
         to: jump.clocks,
         corrections: jump.corrections,

@@ -118,6 +118,7 @@ impl StatusSource {
                 "the site has removed this node; stop it and run `labkeeper rejoin` to let it join as a new node",
             ));
         }
+
         crate::commit::refuse_if_blocked(&self.cluster)?;
         if !self.cluster.is_recovered() {
             return Err(ApiError::new(
@@ -125,6 +126,7 @@ impl StatusSource {
                 "catching up with the entries that were committed before the node started",
             ));
         }
+
         let no_leader = || {
             ApiError::new(
                 ErrorCode::NoLeader,
@@ -144,6 +146,7 @@ impl StatusSource {
         // This takes the state lock itself, so it must not be called inside `read`.
         let removed = self.cluster.is_removed();
         let own_state = self.node_state();
+
         self.cluster.read(|machine| {
             let mut states: BTreeMap<NodeId, v1::GetNodeStateResponse> = machine
                 .nodes()
@@ -153,11 +156,13 @@ impl StatusSource {
             if let Some(id) = raft.node_id {
                 states.insert(id, own_state.clone());
             }
+
             let responding = raft
                 .voters
                 .iter()
                 .filter(|id| states.get(id).is_some_and(follows_log))
                 .count();
+
             v1::GetClusterStatusResponse {
                 voters: nodes::names(machine, &raft.voters),
                 allowed_voters: machine
@@ -202,6 +207,7 @@ impl StatusSource {
         } else {
             raft.role
         };
+
         let identity = self.cluster.identity();
         let mut devices_online: BTreeMap<String, u32> = BTreeMap::new();
         for (key, bus) in self.buses.lock().iter() {
@@ -212,6 +218,7 @@ impl StatusSource {
         let members: Vec<NodeId> = self
             .cluster
             .read(|machine| machine.nodes().keys().copied().collect());
+
         v1::GetNodeStateResponse {
             node_id: identity.as_ref().map_or(0, |identity| identity.node_id.0),
             name: self.me.name.to_string(),

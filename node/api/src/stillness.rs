@@ -42,6 +42,7 @@ impl Stillness {
         while readings.len() > READINGS_MIN && now - readings[1].0 >= STILL_FOR {
             readings.pop_front();
         }
+
         if let Some((_, earlier)) = readings
             .iter()
             .find(|(_, earlier)| !value.within(earlier, tolerance))
@@ -51,6 +52,7 @@ impl Stillness {
         if readings.len() < READINGS_MIN || now - readings[0].0 < STILL_FOR {
             return Some("has not rested for long enough yet".into());
         }
+
         let numbers: Vec<_> = readings
             .iter()
             .filter_map(|(_, value)| value.as_f64())

@@ -81,6 +81,7 @@ impl Stop {
         let tag = request::tag(&request.tag)?;
         let (site, action) =
             cluster.read(|machine| (Arc::clone(machine.site()), action_of(machine, &tag)));
+
         if site
             .tag(&tag)
             .is_some_and(|(_, spec)| !spec.access.is_writable())
@@ -90,6 +91,7 @@ impl Stop {
                 format!("{tag} is read-only; stop the tag that has started the move"),
             ));
         }
+
         let stop = Self {
             services: services.clone(),
             site,
@@ -102,6 +104,7 @@ impl Stop {
             Some(action) => stop.run_action(&action, request).await.map(Some),
             None => stop.cancel_writes(&id, origin.clone()).await.map(|()| None),
         };
+
         match committed {
             // An operator of another area may stop only a ramp.
             Err(refusal) if refusal.code == ErrorCode::Forbidden => {
@@ -142,6 +145,7 @@ impl Stop {
         } else {
             id
         };
+
         let run = v1::RunActionRequest {
             id,
             tag: action.to_string(),
@@ -149,6 +153,7 @@ impl Stop {
             reason,
             ..Default::default()
         };
+
         let (mut run, origin) = request::action(run, clock::now())?;
         run.deadline = clock::now().saturating_add(STOP_DEADLINE);
         let id = run.id;
@@ -167,6 +172,7 @@ impl Stop {
         } else {
             RampOp::Stop
         };
+
         if op == RampOp::Stop
             && self
                 .spec(&self.tag)
@@ -181,6 +187,7 @@ impl Stop {
             }
             return Ok(());
         }
+
         let command = with_request_id(
             id,
             Operation::Ramp {
@@ -210,6 +217,7 @@ impl Stop {
         } else {
             Duration::ZERO
         };
+
         let unconfirmed = loop {
             let outcome = match &self.action {
                 Some(id) => self.check_stop_action(id).await,
@@ -229,6 +237,7 @@ impl Stop {
                 }
             }
         };
+
         let command = self.services.cluster.read(|machine| {
             Some(wire::command(
                 machine,
@@ -284,6 +293,7 @@ impl Stop {
         });
         let record =
             record.ok_or_else(|| Pending("the device has not confirmed the stop yet".into()))?;
+
         for tag in self.stopped_tags() {
             let has_done = self.spec(&tag)?.1.done.is_some();
             // `done` also decides about a stop whose response was lost.
@@ -308,6 +318,7 @@ impl Stop {
             }
             self.check_done(&tag).await?;
         }
+
         // The readbacks are watched together, so that a stop of several axes is as quick as that of
         // one.
         join_all(self.stopped_tags().iter().map(|tag| self.check_still(tag)))
@@ -320,6 +331,7 @@ impl Stop {
         if self.spec(&self.tag)?.1.action.is_some() {
             return self.check_action_has_ended();
         }
+
         let ramp = self
             .services
             .cluster
@@ -327,6 +339,7 @@ impl Stop {
         if matches!(ramp, Some((RampState::Stopping, _))) {
             return Err(Pending("the owner has not stopped the ramp yet".into()));
         }
+
         let Err(Pending(reason) | Failed(reason)) = self.check_arrived().await else {
             return Ok(());
         };
@@ -334,6 +347,7 @@ impl Stop {
         let may_follow = ramp.is_some_and(|(_, since)| {
             clock::now().saturating_since(since) < TagSpec::VERIFY_TIMEOUT_DEFAULT
         });
+
         Err(match self.site.stop_action(&self.tag) {
             Some(action) => Failed(format!(
                 "{reason}, and {action} was not run; that needs feature level 4 and the permission to run it"
@@ -349,6 +363,7 @@ impl Stop {
         if !self.open_commands().is_empty() {
             return Err(Pending("the action has not ended yet".into()));
         }
+
         let find = |machine: &Machine| {
             machine
                 .recent_commands()
@@ -363,6 +378,7 @@ impl Stop {
                 .action
                 .as_ref()
                 .is_some_and(|action| action.timeout.is_some());
+
         if !can_be_stopped
             && latest.as_ref().is_some_and(|record| {
                 matches!(
@@ -376,6 +392,7 @@ impl Stop {
                     .into(),
             ));
         }
+
         let stopped = latest.filter(|record| record.call.stop_requested_by.is_some());
         let error = stopped
             .filter(|record| record.state() == CommandState::Unknown)
@@ -389,6 +406,7 @@ impl Stop {
         if !self.open_commands().is_empty() {
             return Err(Pending("its setpoint is not verified yet".into()));
         }
+
         let setpoint = self.services.cluster.read(|machine| {
             machine
                 .setpoint(&self.tag)
@@ -399,6 +417,7 @@ impl Stop {
         if spec.done.is_some() && !matches!(setpoint, Some((_, CommandState::Cancelled))) {
             return self.check_still(&self.tag).await;
         }
+
         let Some(verify) = spec
             .verify
             .as_ref()
@@ -422,6 +441,7 @@ impl Stop {
                 _ => Err(Pending("the tag has no readback that shows a move".into())),
             };
         };
+
         let target = match setpoint {
             _ if spec.access.is_readable() => self.measure(&self.tag, self.tag.tag()).await?,
             Some((value, _)) => value,
@@ -441,6 +461,7 @@ impl Stop {
         else {
             return Ok(());
         };
+
         let value = self.measure(tag, done.tag.as_str()).await?;
         if done.is_met(device, &value) {
             Ok(())
@@ -462,17 +483,20 @@ impl Stop {
         else {
             return Ok(());
         };
+
         if readback.as_str() == tag.tag() && spec.done.is_some() {
             return Ok(());
         }
         if readback.as_str() == tag.tag() && capabilities(device).echoes_setpoints {
             return Err(Failed("the device has accepted the stop, but the tag has neither `done` nor a readback that shows a move".into()));
         }
+
         let value = self.measure(tag, readback.as_str()).await?;
         if spec.done.is_some() {
             sleep(STILL_FOR).await;
             return self.check_readback(tag, &readback, &value, "after").await;
         }
+
         let tolerance = spec
             .verification(&readback, &value)
             .map_or(0.0, |verify| verify.tolerance);
@@ -503,6 +527,7 @@ impl Stop {
             .1
             .verification(readback, expected)
             .map_or(0.0, |verify| verify.tolerance);
+
         let actual = self.measure(tag, readback.as_str()).await?;
         if actual.within(expected, tolerance) {
             Ok(())
@@ -528,6 +553,7 @@ impl Stop {
             .map_err(|error| Pending(error.message))?
             .tags
             .pop();
+
         match reading.and_then(|reading| Sample::try_from(reading.sample?).ok()) {
             Some(Sample {
                 value: Some(value),

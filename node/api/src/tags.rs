@@ -60,6 +60,7 @@ pub fn selectors(texts: &[String]) -> Result<Vec<Selector>, ApiError> {
             ),
         ));
     }
+
     let parse = |text: &String| {
         Selector::parse(text)
             .map_err(|error| ApiError::new(ErrorCode::BadSelector, format!("{text:?}: {error}")))
@@ -89,6 +90,7 @@ pub(crate) fn check_named_tags_exist(
             ));
         }
     }
+
     Ok(())
 }
 
@@ -133,6 +135,7 @@ impl Tags {
                 .await
                 .map_err(wire::propose_error)?;
         }
+
         let tags = self.readings(&globs);
         check_named_tags_exist(&request.selectors, 1, &tags)?;
         let (tags, next_page_token) = pagination::paginate(

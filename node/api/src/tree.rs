@@ -63,6 +63,7 @@ pub(crate) async fn resolve_target(
             format!("this is {}, not {node:?}", source.me.name),
         ));
     }
+
     let address = source.cluster.read(|machine| {
         machine
             .node_by_name(node)
@@ -74,6 +75,7 @@ pub(crate) async fn resolve_target(
             format!("the site has no node {node:?}"),
         )
     })?;
+
     let unreachable = |error| {
         ApiError::new(
             ErrorCode::NodeUnreachable,
@@ -117,6 +119,7 @@ pub(crate) fn local_tree(source: &StatusSource) -> v1::Tree {
         started: source.started,
         now,
     };
+
     let children = children
         .iter()
         .map(|child| clock.child(child, system.is_some_and(|system| gave_up(system, child))))
@@ -136,11 +139,13 @@ pub(crate) async fn watch(
     let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_sent = None;
+
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
             () = out.closed() => return,
         }
+
         let tree = local_tree(&source);
         if last_sent.as_ref() == Some(&tree.children) {
             continue;
@@ -164,6 +169,7 @@ pub(crate) fn task(source: &StatusSource, path: &str) -> Result<v1::GetTaskRespo
     let history = system
         .past(&path)
         .ok_or_else(|| command_error(CommandError::NoSuchChild(path.clone())))?;
+
     let clock = UptimeClock {
         started: source.started,
         now: Instant::now(),
@@ -191,6 +197,7 @@ pub(crate) async fn control(
     let path = full_path(system, &request.path);
     let v1::ControlChildRequest { actor, reason, .. } = request;
     let action = request.action();
+
     // Log inside the task's span, so that the line appears in the task's own log.
     tracing::error_span!("actor", path).in_scope(|| {
         tracing::warn!(
@@ -201,6 +208,7 @@ pub(crate) async fn control(
             "operator action on a task"
         )
     });
+
     let result = match action {
         v1::ChildAction::Unspecified => {
             return Err(ApiError::new(
@@ -222,6 +230,7 @@ pub(crate) async fn control(
         v1::ChildAction::Release => system.release(&path).await,
     };
     result.map_err(command_error)?;
+
     let now = Instant::now();
     let clock = UptimeClock {
         started: source.started,
@@ -258,6 +267,7 @@ fn full_path(system: &System, path: &str) -> String {
     if system.find(path).is_some() {
         return path.to_owned();
     }
+
     let root = system
         .tree()
         .first()
@@ -306,6 +316,7 @@ impl UptimeClock {
             Kind::Supervisor => v1::ChildKind::Supervisor,
             Kind::Worker => v1::ChildKind::Worker,
         };
+
         let (state, retry_at, quarantine) = match &child.state {
             State::Waiting => (v1::ChildState::Waiting, None, ""),
             State::Starting => (v1::ChildState::Starting, None, ""),
@@ -315,6 +326,7 @@ impl UptimeClock {
             State::Stopped => (v1::ChildState::Stopped, None, ""),
             State::Quarantined { reason } => (v1::ChildState::Quarantined, None, &**reason),
         };
+
         v1::TreeChild {
             path: child.path.clone(),
             kind: kind.into(),

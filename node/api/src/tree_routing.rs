@@ -44,6 +44,7 @@ pub async fn watch(
 ) -> Result<ReceiverStream<Result<v1::WatchTreeResponse, Status>>, Status> {
     let v1::WatchTreeRequest { node, passed_on } = request;
     let (out, stream) = mpsc::channel(WATCH_QUEUE);
+
     match tree::resolve_target(&services.status, &node, passed_on).await? {
         TargetNode::Local => {
             drop(spawn(services.stop.clone().run_until_cancelled_owned(
@@ -66,6 +67,7 @@ pub async fn watch(
             );
         }
     }
+
     Ok(ReceiverStream::new(stream))
 }
 
@@ -106,6 +108,7 @@ pub async fn control(
     } else {
         &request.node
     };
+
     authorize_via_log(
         &services.cluster,
         Permission::Configure,
@@ -114,6 +117,7 @@ pub async fn control(
         &request.reason,
     )
     .await?;
+
     match tree::resolve_target(&services.status, &request.node, request.passed_on).await? {
         TargetNode::Local => Ok(tree::control(&services.status, &request).await?),
         TargetNode::Remote(mut peer) => {

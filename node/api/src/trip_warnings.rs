@@ -27,6 +27,7 @@ impl SiteChange<'_> {
             let Ok(requirement) = Expression::condition(&interlock.require, self.new) else {
                 continue;
             };
+
             let inputs = requirement.tags();
             let (message, remedy) = if let Some(tag) =
                 inputs.iter().find(|tag| self.loses_value(tag, edit))
@@ -50,6 +51,7 @@ impl SiteChange<'_> {
             } else {
                 continue;
             };
+
             let path = vec!["interlocks".to_owned(), name.to_string()];
             warnings.push(Problem {
                 severity: Severity::Warning,
@@ -58,6 +60,7 @@ impl SiteChange<'_> {
                 remedy: remedy.into(),
             });
         }
+
         warnings
     }
 

@@ -37,10 +37,12 @@ fn check_choice(
             format!("nodes: a site has at most {NODES_MAX} nodes"),
         ));
     }
+
     let nodes: Result<BTreeSet<Name>, _> =
         request.nodes.iter().map(|name| Name::new(name)).collect();
     let nodes =
         nodes.map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("nodes: {error}")))?;
+
     if (1..TOLERANT_VOTERS_MIN).contains(&nodes.len())
         && site_size >= TOLERANT_VOTERS_MIN
         && !request.force
@@ -62,6 +64,7 @@ pub(crate) fn check_removal(
         && machine
             .node_by_name(&request.node)
             .is_some_and(|(id, _)| !excluded.contains(&id));
+
     if is_chosen && machine.nodes().len() - excluded.len() == TOLERANT_VOTERS_MIN && !request.force
     {
         let message = format!(

@@ -35,10 +35,12 @@ pub fn reading(
         .as_ref()
         .map(|sample| readings.quality_message(path, sample.quality))
         .unwrap_or_default();
+
     let mut reading = reading_without_sample(readings.machine, path, device, tag);
     if let Some(setpoint) = &mut reading.setpoint {
         setpoint.lost = setpoint_loss(readings, path, setpoint.revision, sample.as_ref());
     }
+
     v1::TagReading {
         sample: sample.as_ref().map(Into::into),
         why,
@@ -206,6 +208,7 @@ pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
         .tag(&record.tag)
         .and_then(|(_, tag)| tag.action.as_ref()?.timeout)
         .unwrap_or_default();
+
     v1::Command {
         id: record.id.to_string(),
         tag: record.tag.to_string(),

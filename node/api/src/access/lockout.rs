@@ -49,6 +49,7 @@ pub(super) fn of_processes(
             losses.push(Loss::new(&what, &remedy));
         }
     }
+
     losses
 }
 
@@ -107,6 +108,7 @@ pub(super) fn of_requests(
             ));
         }
     }
+
     losses
 }
 

@@ -43,6 +43,7 @@ pub async fn login(services: &Services, request: v1::LoginRequest) -> RpcResult<
     } = require_encryption(request)?;
     let auth = services.cluster.auth();
     services.require_keys()?;
+
     let token = if ticket.is_empty() {
         let (user, revision) =
             crate::auth::login::authenticate_password(auth, &caller(), &name, password).await?;
@@ -58,6 +59,7 @@ pub async fn login(services: &Services, request: v1::LoginRequest) -> RpcResult<
     } else {
         auth.logins.redeem(&ticket, Instant::now())?
     };
+
     Ok(services.login_response(token)?)
 }
 
@@ -92,6 +94,7 @@ pub async fn renew_session(
         )
         .await?;
     }
+
     who_am_i(services, request).await
 }
 
@@ -123,6 +126,7 @@ pub async fn set_password(services: &Services, request: v1::SetPasswordRequest) 
         .filter(|_| name.is_empty())
         .cloned()
         .map_or_else(|| parse_name("name", &name), Ok)?;
+
     if caller.user() != Some(&name) {
         services
             .cluster
@@ -142,6 +146,7 @@ pub async fn set_password(services: &Services, request: v1::SetPasswordRequest) 
         )
         .await?;
     }
+
     let password = services.cluster.auth().logins.hash(password).await?;
     services
         .commit_access_op(AccessOp::SetPassword { name, password }, &reason, &id)
@@ -167,11 +172,13 @@ pub async fn add_person(services: &Services, request: v1::AddPersonRequest) -> A
     } = require_encryption(request)?;
     let name = parse_name("name", &name)?;
     let grants = parse_grants(&grants)?;
+
     let password = if password.is_empty() {
         None
     } else {
         Some(services.cluster.auth().logins.hash(password).await?)
     };
+
     services
         .commit_access_op(
             AccessOp::AddUser {
@@ -198,11 +205,13 @@ pub async fn change_person(
     } = request;
     let name = parse_name("name", &name)?;
     let grants = parse_grants(&grants)?;
+
     let op = match disabled {
         Some(disabled) if grants.is_empty() => AccessOp::SetDisabled { name, disabled },
         None if !grants.is_empty() => AccessOp::SetGrants { name, grants },
         _ => return Err(bad_request("give either grants or disabled").into()),
     };
+
     services.commit_access_op(op, &reason, &id).await
 }
 
@@ -247,6 +256,7 @@ pub async fn create_token(
         valid_ms,
         reason,
     } = require_encryption(request)?;
+
     let user = match (person.as_str(), of_site) {
         ("", true) => None,
         ("", false) => caller().user().cloned(),
@@ -257,6 +267,7 @@ pub async fn create_token(
             );
         }
     };
+
     let mut lifetime = Duration::from_millis(valid_ms);
     // The CLI and the web UI send the default as a number. It must also work for a user whose
     // tokens have a lower limit.
@@ -267,10 +278,12 @@ pub async fn create_token(
                 .read(|machine| machine.token_lifetime_max(user.as_ref())),
         );
     }
+
     let token = crate::auth::secret::token();
     let digest = digest(&token);
     let label = parse_name("label", &label)?;
     let grants = parse_grants(&grants)?;
+
     services
         .commit_access_op(
             AccessOp::CreateToken {
@@ -284,6 +297,7 @@ pub async fn create_token(
             "",
         )
         .await?;
+
     let id = CredentialId::from_digest(&digest);
     let status = services.cluster.read(|machine| {
         machine
@@ -296,6 +310,7 @@ pub async fn create_token(
         token_id: id.to_string(),
         ..Default::default()
     });
+
     Ok(v1::CreateTokenResponse {
         token,
         status: Some(status),
@@ -312,11 +327,13 @@ pub async fn revoke_token(services: &Services, request: v1::RevokeTokenRequest) 
     if token_id.is_empty() == person.is_empty() {
         return Err(bad_request("give either token_id or person").into());
     }
+
     if token_id.is_empty() {
         return services
             .revoke_all_credentials(&parse_name("person", &person)?, &reason)
             .await;
     }
+
     // Do not echo the value: it may be the token itself.
     let malformed = || {
         ApiError::new(
@@ -394,18 +411,21 @@ pub async fn set_secret(services: &Services, request: v1::SetSecretRequest) -> A
     if value.is_empty() {
         return Err(bad_request("value: empty").into());
     }
+
     if let Some(device) = device_of_pairing(&services.cluster, &name) {
         let message = format!(
             "name: it is reserved for the pairing with the driver host of {device}; use `labkeeper driver invite`"
         );
         return Err(bad_request(&message).into());
     }
+
     services.require_keys()?;
     let encrypted = services
         .cluster
         .keyring()
         .encrypt_secret(name.as_str(), value.as_bytes())
         .map_err(|error| ApiError::new(error.code, error.message))?;
+
     services
         .commit_access_op(AccessOp::SetSecret { name, encrypted }, &reason, &id)
         .await
@@ -417,6 +437,7 @@ pub async fn remove_secret(
 ) -> AccessOpResult {
     let v1::RemoveSecretRequest { name, reason, id } = request;
     let name = parse_name("name", &name)?;
+
     // No key of site.toml names a pairing, so it looks like an unused secret.
     if let Some(device) =
         device_of_pairing(&services.cluster, &name).filter(|_| reason.trim().is_empty())
@@ -427,6 +448,7 @@ pub async fn remove_secret(
         );
         return Err(bad_request(&message).into());
     }
+
     services
         .commit_access_op(AccessOp::RemoveSecret { name }, &reason, &id)
         .await
@@ -468,6 +490,7 @@ impl Services {
                 .auth()
                 .require_permission(Permission::Admin, &AccessTarget::Site)?;
         }
+
         self.cluster.auth().catch_up().await?;
         if !self
             .cluster
@@ -479,6 +502,7 @@ impl Services {
             )
             .into());
         }
+
         let caller_credential = caller().credential_id();
         let now = clock::now();
         let next_to_revoke = |machine: &Machine| {
@@ -497,10 +521,12 @@ impl Services {
                 })
                 .map(|(id, _)| *id)
         };
+
         while let Some(id) = self.cluster.read(next_to_revoke) {
             self.commit_access_op(AccessOp::Revoke { id }, reason, "")
                 .await?;
         }
+
         Ok(v1::AccessDeedResponse {
             log_index: self.cluster.read(Machine::applied),
         })

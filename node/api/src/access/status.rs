@@ -33,6 +33,7 @@ pub(super) async fn node_status(services: &Services) -> v1::GetAccessStatusRespo
             ..client
         })
         .collect();
+
     let site = services.cluster.read(|machine| Arc::clone(machine.site()));
     let rules = site.publish.iter().flat_map(|(name, publish)| {
         publish
@@ -44,6 +45,7 @@ pub(super) async fn node_status(services: &Services) -> v1::GetAccessStatusRespo
     let epics_clients = rules
         .map(|(name, client)| format!("publish.{name}: {client}"))
         .collect();
+
     v1::GetAccessStatusResponse {
         closed: auth.requires_auth(),
         strangers: clients,
@@ -101,6 +103,7 @@ pub(super) async fn site_status(services: &Services) -> v1::GetAccessStatusRespo
             status.losses.extend(loss.map(|loss| loss.what));
         }
     }
+
     status
         .strangers
         .sort_by_key(|client| Reverse(client.last_unix_ms));

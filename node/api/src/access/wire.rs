@@ -38,6 +38,7 @@ impl Services {
             node: self.status.me.name.to_string(),
             ..Default::default()
         };
+
         self.cluster.read(|machine| {
             response.site_name.clone_from(&machine.site().name);
             response.oidc_label = machine
@@ -46,9 +47,11 @@ impl Services {
                 .as_ref()
                 .map(|provider| provider.label.clone())
                 .unwrap_or_default();
+
             let Some(credential) = credential else {
                 return Ok(response);
             };
+
             let identity = machine.identify(&credential, now)?;
             if let Some(stored) = identity.credential {
                 response.token_id = CredentialId::from_digest(&stored.digest).to_string();
@@ -58,6 +61,7 @@ impl Services {
                     response.ends_at_last_unix_ms,
                 ] = [stored.created, stored.ends_at(), stored.expires].map(Timestamp::as_millis);
             }
+
             Ok(v1::WhoAmIResponse {
                 proof: identity.auth_method(),
                 grants: grant_strings(&identity.grants()),
@@ -97,6 +101,7 @@ pub(super) fn tokens(machine: &Machine, caller: &Caller, now: Timestamp) -> Vec<
             credential.is_valid(now)
                 && (caller.has_permission(Permission::Admin) || is_own(**id, credential))
         });
+
     let mut tokens: Vec<_> = visible
         .map(|(id, credential)| token(*id, credential))
         .collect();

@@ -39,10 +39,12 @@ pub async fn list(
         .iter()
         .map(|text| parse(text))
         .collect::<Result<BTreeSet<AlarmId>, _>>()?;
+
     cluster.read(|machine| {
         if let Some(unknown) = requested.iter().find(|id| machine.alarm(id).is_none()) {
             return Err(unknown_alarm(unknown.as_str()));
         }
+
         let mut alarms = if requested.is_empty() {
             statuses(machine, request.all)
         } else {
@@ -52,6 +54,7 @@ pub async fn list(
                 .collect()
         };
         alarms.retain(|alarm| request.all || !requested.is_empty() || !only_lacks_a_value(alarm));
+
         let no_quorum = no_quorum::status(cluster, machine, clock::now());
         no_quorum::add_to(
             &mut alarms,
@@ -59,6 +62,7 @@ pub async fn list(
                 requested.is_empty() || requested.iter().any(|id| id.as_str() == alarm.alarm)
             }),
         );
+
         if request.page_size == 0 {
             alarms.sort_by_cached_key(urgency);
         } else {
@@ -70,6 +74,7 @@ pub async fn list(
             request.page_size,
             &request.page_token,
         );
+
         Ok(v1::ListAlarmsResponse {
             alarms,
             floods: wire::floods(machine),
@@ -96,6 +101,7 @@ pub(crate) fn statuses(machine: &Machine, all: bool) -> Vec<v1::AlarmStatus> {
             .map(|(id, alarm)| wire::status_of(machine, id, alarm))
             .collect();
     }
+
     let non_idle = machine
         .alarm_records()
         .filter(|(_, alarm)| !alarm.is_idle());
@@ -119,6 +125,7 @@ pub async fn journal(
     } else {
         request.before
     };
+
     cluster.read(|machine| {
         let newest_first = machine
             .alarm_journal()
@@ -126,6 +133,7 @@ pub async fn journal(
             .filter(|entry| entry.number < before);
         let matching = newest_first
             .filter(|entry| request.alarm.is_empty() || entry.alarm.as_str() == request.alarm);
+
         Ok(v1::ListAlarmJournalResponse {
             entries: matching
                 .take(limit)
@@ -152,6 +160,7 @@ pub async fn acknowledge(
         id,
     } = request;
     let alarm = parse(&alarm)?;
+
     commit_alarm_op(
         cluster,
         &id,
@@ -180,6 +189,7 @@ pub async fn shelve(
     } = request;
     let alarm = parse(&alarm)?;
     let until = until_unix_ns.map(Timestamp);
+
     commit_alarm_op(
         cluster,
         &id,

@@ -22,8 +22,10 @@ pub(super) fn status(
         ))
     };
     let since = machine.no_quorum_since(now).or_else(unreported)?;
+
     let id = SystemAlarm::NoQuorum.site_id();
     let replicated = wire::status(machine, &id)?;
+
     Some(v1::AlarmStatus {
         state: "unacknowledged".into(),
         letter: "B".into(),
@@ -48,6 +50,7 @@ fn text(cluster: &Cluster, machine: &Machine) -> String {
         .unwrap_or_else(|| "has lost contact with the quorum".to_owned());
     let mut text =
         format!("this node {cause}; its state is out of date, and it cannot carry out commands");
+
     let segments: Vec<&str> = machine
         .site()
         .segments
@@ -60,6 +63,7 @@ fn text(cluster: &Cluster, machine: &Machine) -> String {
             segments.join(", ")
         );
     }
+
     text
 }
 

@@ -74,6 +74,7 @@ pub async fn watch(cluster: Cluster, all: bool, page_bytes: usize, out: UpdateSe
         ..ChangedAlarms::default()
     };
     let mut had_no_quorum = false;
+
     loop {
         let (has_no_quorum, message) = cluster.read(|machine| {
             let no_quorum = no_quorum::status(&cluster, machine, clock::now());
@@ -84,6 +85,7 @@ pub async fn watch(cluster: Cluster, all: bool, page_bytes: usize, out: UpdateSe
                         .filter(|alarm| !changed.known.contains(alarm)),
                 );
             }
+
             if changed.missed {
                 let mut alarms = statuses(machine, all);
                 no_quorum::add_to(&mut alarms, no_quorum);
@@ -101,6 +103,7 @@ pub async fn watch(cluster: Cluster, all: bool, page_bytes: usize, out: UpdateSe
                     },
                 );
             }
+
             let (mut alarms, removed) = read_changed(machine, &changed.order);
             no_quorum::add_to(
                 &mut alarms,
@@ -119,6 +122,7 @@ pub async fn watch(cluster: Cluster, all: bool, page_bytes: usize, out: UpdateSe
                 },
             )
         });
+
         if has_no_quorum != had_no_quorum || !changed.is_empty() {
             for page in pages(message, page_bytes) {
                 if out.send(Ok(page)).await.is_err() {
@@ -126,6 +130,7 @@ pub async fn watch(cluster: Cluster, all: bool, page_bytes: usize, out: UpdateSe
                 }
             }
         }
+
         had_no_quorum = has_no_quorum;
         let Some(next) = collect_changes(&mut effects, &out).await else {
             return;
@@ -156,6 +161,7 @@ fn pages(message: v1::WatchAlarmsResponse, bytes_max: usize) -> Vec<v1::WatchAla
         ..message
     };
     let mut pages = vec![];
+
     loop {
         let mut bytes = 0;
         while let Some(alarm) =
@@ -164,12 +170,14 @@ fn pages(message: v1::WatchAlarmsResponse, bytes_max: usize) -> Vec<v1::WatchAla
             bytes += alarm.encoded_len();
             page.alarms.push(alarm);
         }
+
         page.more = rest.peek().is_some();
         let more = page.more;
         pages.push(page);
         if !more {
             return pages;
         }
+
         page = v1::WatchAlarmsResponse {
             log_index,
             ..v1::WatchAlarmsResponse::default()
@@ -189,18 +197,21 @@ async fn collect_changes(
     let mut changed = ChangedAlarms::default();
     let check_at = Instant::now() + QUORUM_CHECK_INTERVAL;
     let mut batch_deadline: Option<Instant> = None;
+
     loop {
         let next = timeout_at(batch_deadline.unwrap_or(check_at), effects.recv());
         let effect = tokio::select! {
             () = out.closed() => return None,
             effect = next => effect,
         };
+
         match effect {
             Ok(Ok((_, effect))) => changed.record(effect),
             Ok(Err(RecvError::Lagged(_))) => changed.missed = true,
             Ok(Err(RecvError::Closed)) => return None,
             Err(_) => return Some(changed),
         }
+
         if batch_deadline.is_none() && !changed.is_empty() {
             batch_deadline = Some(Instant::now() + BATCH_WINDOW);
         }

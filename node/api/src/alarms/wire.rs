@@ -27,6 +27,7 @@ pub(super) fn status_of(machine: &Machine, id: &AlarmId, alarm: &Alarm) -> v1::A
         _ => (None, String::new()),
     };
     let state = alarm.state();
+
     v1::AlarmStatus {
         alarm: id.to_string(),
         segments: machine

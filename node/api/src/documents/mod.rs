@@ -77,6 +77,7 @@ pub(crate) async fn commit_change(
         "screens and presets need feature level 3",
     )
     .await?;
+
     let has_new_keys = change.kind == DocumentKind::Screen
         && change
             .content
@@ -90,12 +91,14 @@ pub(crate) async fn commit_change(
         )
         .await?;
     }
+
     authorize_below_level_four(cluster, &change).await?;
     let index = commit_and_wait(
         cluster,
         with_request_id(id, Operation::ChangeDocument(change).into_command(origin))?,
     )
     .await?;
+
     if cluster.read(Machine::applied) < index {
         return Err(ApiError::new(
             ErrorCode::CommitTimedOut,
@@ -134,6 +137,7 @@ async fn authorize_below_level_four(
     let Some(identity) = caller().log_identity() else {
         return Ok(());
     };
+
     read(cluster, true).await?;
     let now = clock::now();
     Ok(cluster.read(|machine| {
@@ -189,6 +193,7 @@ fn find<'a>(
 ) -> Result<&'a DocumentRevision, ApiError> {
     check_name(kind, name)
         .map_err(|rejection| ApiError::new(ErrorCode::UnknownDocument, rejection.message))?;
+
     let history = store.history(kind, name);
     history
         .iter()
@@ -265,6 +270,7 @@ pub async fn get(
     let revision = find(&store, kind, &request.name, request.revision)?;
     let Content { text, images } = revision.content.clone().unwrap_or_default();
     let revisions = revisions_to_wire(&store, kind, &request.name);
+
     Ok(v1::GetDocumentResponse {
         text: text.to_string(),
         images,
@@ -293,10 +299,12 @@ pub async fn save(
     } = request;
     let kind = parse_kind(&kind)?;
     check_name(kind, &name)?;
+
     let checked = run_blocking(|| {
         labkeeper_config::documents::check(kind.as_str(), &format!("{name}.toml"), &text)
     })
     .map_err(|error| invalid(error.code, error.findings.iter().map(ToString::to_string)))?;
+
     let needs_stored_image = checked.images.iter().any(|file| !images.contains_key(file));
     let store = read(cluster, needs_stored_image).await?;
     let stored = store
@@ -304,6 +312,7 @@ pub async fn save(
         .map(|(_, content)| &content.images);
     let (hashes, new_images) =
         run_blocking(|| attach_images(checked.images.iter(), images, stored))?;
+
     let content = Content {
         text: checked.text.as_str().into(),
         images: hashes,
@@ -316,6 +325,7 @@ pub async fn save(
         new_images,
     };
     let saved = commit_change(cluster, change, &id, RequestOrigin::new(actor, reason)).await?;
+
     let site = cluster.read(|machine| machine.site().clone());
     let warnings = run_blocking(|| references::warnings(&checked, &site));
     Ok(v1::SaveDocumentResponse {
@@ -334,6 +344,7 @@ fn attach_images<'a>(
 ) -> Result<(BTreeMap<String, String>, Images), ApiError> {
     let mut hashes = BTreeMap::new();
     let mut new_images = Images::new();
+
     for file in files {
         let image_hash = if let Some(bytes) = sent.remove(file) {
             image_type(file, &bytes)?;
@@ -354,6 +365,7 @@ fn attach_images<'a>(
         };
         hashes.insert(file.clone(), image_hash);
     }
+
     Ok((hashes, new_images))
 }
 
@@ -380,6 +392,7 @@ pub async fn delete(
         content: None,
         new_images: Images::new(),
     };
+
     let store = commit_change(cluster, change, &id, RequestOrigin::new(actor, reason)).await?;
     Ok(v1::DeleteDocumentResponse {
         version: store.version,

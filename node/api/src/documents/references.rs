@@ -17,6 +17,7 @@ fn names(site: &SiteSpec) -> Names {
         .tags()
         .map(|(path, _, tag)| (path, tag.access.is_writable()))
         .collect();
+
     for (former, rename) in site.renames() {
         let is_writable = names.get(&rename.tag) == Some(&true);
         names.insert(former, is_writable);
@@ -49,6 +50,7 @@ pub(crate) fn broken_by(store: &Documents, old: &SiteSpec, new: &SiteSpec) -> Ve
     if store.revisions.is_empty() {
         return vec![];
     }
+
     let old = &names(old);
     let new = &names(new);
     let lost: Vec<&TagPath> = old
@@ -61,6 +63,7 @@ pub(crate) fn broken_by(store: &Documents, old: &SiteSpec, new: &SiteSpec) -> Ve
     if lost.is_empty() {
         return vec![];
     }
+
     let new_fault = |document: &CheckedDocument, text: &str| {
         if let Ok(path) = TagPath::parse(text) {
             return fault(document, &path, new).filter(|_| fault(document, &path, old).is_none());
@@ -70,12 +73,14 @@ pub(crate) fn broken_by(store: &Documents, old: &SiteSpec, new: &SiteSpec) -> Ve
             && !new.keys().any(|path| glob.matches(path));
         is_emptied.then(|| format!("{text} matches no tag"))
     };
+
     let mut problems = vec![];
     for kind in DocumentKind::ALL {
         for (name, _, content) in store.list(kind) {
             let Ok(document) = check(kind.as_str(), name, &content.text) else {
                 continue;
             };
+
             let faults: Vec<String> = document
                 .tags
                 .iter()
@@ -84,6 +89,7 @@ pub(crate) fn broken_by(store: &Documents, old: &SiteSpec, new: &SiteSpec) -> Ve
             problems.extend((!faults.is_empty()).then(|| warning(kind, name, faults)));
         }
     }
+
     problems
 }
 
@@ -91,6 +97,7 @@ fn warning(kind: DocumentKind, name: &str, mut faults: Vec<String>) -> Problem {
     let omitted = faults.len().saturating_sub(NAMED_MAX);
     faults.truncate(NAMED_MAX);
     faults.extend((omitted > 0).then(|| format!("and {omitted} more")));
+
     Problem {
         severity: Severity::Warning,
         path: vec![format!("{kind}s"), name.to_owned()],

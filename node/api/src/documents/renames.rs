@@ -20,6 +20,7 @@ pub(crate) fn follow_in_rows(site: &SiteSpec, rows: &mut [PresetRow]) {
     if rows.iter().all(|row| site.tag(&row.tag).is_some()) {
         return;
     }
+
     let renames = site.renames();
     let mut tags: BTreeSet<TagPath> = rows.iter().map(|row| row.tag.clone()).collect();
     for row in rows {
@@ -29,6 +30,7 @@ pub(crate) fn follow_in_rows(site: &SiteSpec, rows: &mut [PresetRow]) {
         else {
             continue;
         };
+
         row.tag.clone_from(&rename.tag);
         if let (Some(factor), Some(number), Some((_, spec))) =
             (rename.factor, row.value.as_f64(), site.tag(&row.tag))
@@ -50,17 +52,20 @@ pub(super) fn follow_in_screen(site: &SiteSpec, mut screen: v1::Screen) -> v1::S
             .iter()
             .flat_map(|text| follow_selector(site, &renames, text))
             .collect();
+
         for trace in &mut card.traces {
             if let Some(factor) = rename(&renames, &mut trace.tag) {
                 (trace.min, trace.max) = convert_range(trace.min, trace.max, factor);
             }
         }
+
         for item in &mut card.items {
             rename(&renames, &mut item.operate);
             let former = item.tag.clone();
             let Some(factor) = rename(&renames, &mut item.tag) else {
                 continue;
             };
+
             if !item.states.is_empty() || (factor < 0.0 && item.symbol != "value") {
                 // The symbol would show a wrong state, so it shows an unknown tag instead.
                 item.tag = former;
@@ -70,6 +75,7 @@ pub(super) fn follow_in_screen(site: &SiteSpec, mut screen: v1::Screen) -> v1::S
             }
         }
     }
+
     screen
 }
 
@@ -91,6 +97,7 @@ fn follow_selector(site: &SiteSpec, renames: &Renames, text: &str) -> Vec<String
     let Ok(glob) = Selector::parse(text) else {
         return vec![text.to_owned()];
     };
+
     let lost: Vec<_> = renames
         .iter()
         .filter(|(former, rename)| glob.matches(former) && !glob.matches(&rename.tag))
@@ -98,6 +105,7 @@ fn follow_selector(site: &SiteSpec, renames: &Renames, text: &str) -> Vec<String
     let Some((former, first)) = lost.first() else {
         return vec![text.to_owned()];
     };
+
     let is_still_used =
         glob.literal().is_none() && site.tags().any(|(path, ..)| glob.matches(&path));
     let parts = text.split('/').zip(
@@ -110,12 +118,14 @@ fn follow_selector(site: &SiteSpec, renames: &Renames, text: &str) -> Vec<String
         .map(|(part, (old, new))| if part == old { new } else { part })
         .collect::<Vec<_>>()
         .join("/");
+
     if !is_still_used
         && Selector::parse(&renamed)
             .is_ok_and(|glob| lost.iter().all(|(_, rename)| glob.matches(&rename.tag)))
     {
         return vec![renamed];
     }
+
     let tags: BTreeSet<String> = lost
         .iter()
         .map(|(_, rename)| rename.tag.to_string())

@@ -89,6 +89,7 @@ pub fn list(store: &Documents, unless_version: Option<u64>) -> v1::ListScreensRe
             unchanged: true,
         };
     }
+
     let heads: Vec<_> = store
         .list(Screen)
         .map(|(name, revision, content)| (name, revision, screen_toml::parse_head(&content.text)))
@@ -98,6 +99,7 @@ pub fn list(store: &Documents, unless_version: Option<u64>) -> v1::ListScreensRe
         .filter(|(_, _, head)| head.start)
         .map(|(_, revision, _)| revision.version)
         .max();
+
     let screens = heads
         .into_iter()
         .map(|(name, revision, head)| v1::ScreenSummary {
@@ -106,6 +108,7 @@ pub fn list(store: &Documents, unless_version: Option<u64>) -> v1::ListScreensRe
             start: start_version == Some(revision.version),
             current: Some(revision_to_wire(revision)),
         });
+
     v1::ListScreensResponse {
         screens: screens.collect(),
         version: store.version,
@@ -132,6 +135,7 @@ pub fn get(
         )
     };
     let content = revision.content.as_ref().ok_or_else(deleted)?;
+
     let site = cluster.read(|machine| Arc::clone(machine.site()));
     Ok(v1::GetScreenResponse {
         screen: Some(run_blocking(|| {
@@ -178,6 +182,7 @@ pub async fn save(
     } = request;
     let screen = screen.ok_or_else(|| ApiError::new(ErrorCode::BadRequest, "screen: missing"))?;
     let (content, new_images) = run_blocking(|| to_content(screen))?;
+
     let change = DocumentChange {
         kind: Screen,
         name: name.clone(),
@@ -192,6 +197,7 @@ pub async fn save(
         RequestOrigin::new(actor.clone(), reason),
     )
     .await?;
+
     let revision = revision_of(&store, Screen, &name, &content);
     let saved = run_blocking(|| from_content(&content))?;
     let is_current = store
@@ -202,6 +208,7 @@ pub async fn save(
     } else {
         vec![]
     };
+
     for former in former_starts {
         let origin = RequestOrigin::new(actor.clone(), format!("{name} is the new start page"));
         // The save has succeeded either way, and `list` prefers the newer start page.
@@ -209,6 +216,7 @@ pub async fn save(
             tracing::warn!(%error, "the former start page keeps its start flag");
         }
     }
+
     Ok(v1::SaveScreenResponse {
         screen: Some(saved),
         revision,
@@ -256,6 +264,7 @@ fn describe(finding: &Finding) -> String {
             place.push(part.to_owned());
         }
     }
+
     format!(
         "{}: {}; {}",
         place.join(", "),
@@ -276,6 +285,7 @@ fn from_content(content: &Content) -> Result<v1::Screen, ApiError> {
 fn to_content(mut screen: v1::Screen) -> Result<(Content, Images), ApiError> {
     let mut images = BTreeMap::<String, String>::new();
     let mut new_images = Images::new();
+
     for card in screen
         .cards
         .iter_mut()
@@ -290,9 +300,11 @@ fn to_content(mut screen: v1::Screen) -> Result<(Content, Images), ApiError> {
                 std::mem::take(&mut card.image_data).into(),
             );
         }
+
         if card.image.is_empty() {
             continue;
         }
+
         // Two different uploads may have the same file name.
         if images
             .get(&card.image)
@@ -306,6 +318,7 @@ fn to_content(mut screen: v1::Screen) -> Result<(Content, Images), ApiError> {
         }
         images.insert(card.image.clone(), card.image_hash.clone());
     }
+
     let draft = screen_toml::to_toml(&screen);
     if draft.len() > SOURCE_BYTES_MAX {
         let message = format!(
@@ -314,6 +327,7 @@ fn to_content(mut screen: v1::Screen) -> Result<(Content, Images), ApiError> {
         );
         return Err(ApiError::new(ErrorCode::DocumentLimit, message));
     }
+
     Ok((
         Content {
             text: screen_toml::to_toml(&parse(&draft)?).into(),

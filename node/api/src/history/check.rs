@@ -62,9 +62,11 @@ impl History {
         let permit = self.acquire_query_slot()?;
         let (out, receiver) = mpsc::channel(1);
         let history = self.clone();
+
         spawn(async move {
             let mut progress = CheckProgress::default();
             let mut last_sent = Instant::now();
+
             if read {
                 let recorder = history.recorder.clone();
                 progress.add(
@@ -73,6 +75,7 @@ impl History {
                         .unwrap_or_default(),
                 );
             }
+
             let files = if read {
                 history.recorder.files()
             } else {
@@ -82,6 +85,7 @@ impl History {
                 let Ok(thread_permit) = history.threads.clone().acquire_owned().await else {
                     return;
                 };
+
                 let recorder = history.recorder.clone();
                 let file = name.clone();
                 let checked = spawn_blocking(move || {
@@ -95,11 +99,13 @@ impl History {
                         }
                     })
                 });
+
                 match checked.await {
                     Ok(Ok(Some(silences))) => progress.add(silences),
                     _ => progress.damaged.push(name.to_string()),
                 }
                 progress.files_read += 1;
+
                 if last_sent.elapsed() >= PROGRESS_INTERVAL {
                     if out.send(history.check_response(&progress)).await.is_err() {
                         return;
@@ -122,6 +128,7 @@ impl History {
             let _ = out.send(history.check_response(&progress)).await;
             drop(permit);
         });
+
         Ok(receiver)
     }
 
@@ -135,6 +142,7 @@ impl History {
         } = self
             .recorder
             .storage_usage(day_of(clock::now().as_millis()));
+
         v1::CheckHistoryResponse {
             partial: !self.keeps_all(),
             segments: self
@@ -178,12 +186,14 @@ impl History {
             });
             owned.collect()
         });
+
         let missing = |(segment, epoch, owner)| {
             let stream = StreamId { segment, epoch };
             let state = self.tags.peers.state(owner)?;
             let next = positions_from_wire(&state.history).get(&stream).copied()?;
             Some(next.saturating_sub(local.get(&stream).copied().unwrap_or(0)))
         };
+
         let placement = self.recorder.placement();
         owned
             .into_iter()

@@ -34,14 +34,17 @@ impl Summary {
         if self.incomplete.is_empty() {
             return None;
         }
+
         let segments = self.incomplete.join(", ");
         let warning = format!(
             "no complete copy of {segments} was read, so samples may be missing; export again when all nodes have caught up"
         );
+
         // Without a file to carry the warning, the client would conclude that nothing was recorded.
         if self.last_file.is_empty() {
             return Some(Err(ApiError::new(ErrorCode::NodeUnreachable, warning)));
         }
+
         Some(Ok(v1::ExportHistoryResponse {
             file: self.last_file,
             data: vec![],
@@ -80,6 +83,7 @@ impl History {
             to_unix_ms,
             ..Default::default()
         };
+
         let mut query = self.resolve_query(&query_request, true).await?;
         if request.segment.is_empty()
             && let Some(text) = self.first_unmatched_glob(&query_request.selectors, &query.series)
@@ -89,8 +93,10 @@ impl History {
                 format!("no tag matches {text}"),
             ));
         }
+
         // The series in a file are sorted by their full name.
         query.series.sort_by_cached_key(Series::to_string);
+
         let permit = self.acquire_query_slot()?;
         if !request.passed_on
             && let Some(mut peer) = self.node_with_older_samples(&query).await
@@ -103,6 +109,7 @@ impl History {
         {
             return Ok(relay_stream(response.into_inner(), permit));
         }
+
         let (out, receiver) = mpsc::channel(1);
         let history = self.clone();
         spawn(async move {
@@ -119,11 +126,13 @@ impl History {
                     return;
                 }
             }
+
             if let Some(warning) = summary.into_warning() {
                 send_or_abort(&out, warning).await;
             }
             drop(permit);
         });
+
         Ok(receiver)
     }
 
@@ -146,6 +155,7 @@ impl History {
             .iter()
             .map(|series| self.recorder_query(series.clone()))
             .collect();
+
         // Skip the days before the first file, so that a request for years of history does not
         // iterate over empty days.
         let segments = queries
@@ -161,6 +171,7 @@ impl History {
             })
             .unwrap_or(i64::MAX),
         );
+
         for day in first_day..=day_of(to_ms - 1) {
             let span = (from_ms.max(day * DAY_MS), to_ms.min((day + 1) * DAY_MS));
             let mut remaining = queries.clone();
@@ -176,6 +187,7 @@ impl History {
                     drop(thread_permit);
                     result
                 });
+
                 let (file, exported, lacks_records) =
                     match result.await.map_err(io::Error::other).flatten() {
                         Ok(result) => result,
@@ -189,8 +201,10 @@ impl History {
                             return None;
                         }
                     };
+
                 is_partial |= lacks_records;
                 remaining.drain(..exported);
+
                 let name = FileName {
                     segment: segment.clone(),
                     day,
@@ -209,6 +223,7 @@ impl History {
                 file_number += 1;
             }
         }
+
         summary.incomplete.extend(is_partial.then_some(segment));
         Some(())
     }

@@ -88,6 +88,7 @@ impl History {
             .clone()
             .try_acquire_owned()
             .map_err(limit_error)?;
+
         let mut positions = match request.positions.as_slice() {
             [] if request.everything => FollowPositions::new(),
             [] => labkeeper_raft::run_blocking(|| self.recorder.end_positions()),
@@ -104,6 +105,7 @@ impl History {
                 })
                 .collect(),
         };
+
         let segments: Segments = request.segments.iter().cloned().collect();
         let (out, receiver) = mpsc::channel(1);
         let follower = Arc::new(HistoryFollower {
@@ -115,6 +117,7 @@ impl History {
             out,
         });
         positions.retain(|stream, _| follower.follows(base_segment(&stream.segment)));
+
         spawn(async move {
             if let Err(error) = follower.run(positions).await
                 && error.kind() != io::ErrorKind::BrokenPipe
@@ -128,6 +131,7 @@ impl History {
             }
             drop(permit);
         });
+
         Ok(receiver)
     }
 }
@@ -160,6 +164,7 @@ impl HistoryFollower {
                 .await
                 .map_err(io::Error::other)
                 .flatten()?;
+
             tokio::select! {
                 _ = timeout(POLL_INTERVAL, new_records.changed()) => {}
                 () = self.out.closed() => return Err(io::ErrorKind::BrokenPipe.into()),
@@ -192,6 +197,7 @@ impl HistoryFollower {
             if batches.is_empty() {
                 return Ok(positions);
             }
+
             for batch in batches {
                 let advanced = self.send_batch(&batch, &positions)?;
                 positions.extend(advanced);
@@ -212,6 +218,7 @@ impl HistoryFollower {
                 .block_on(self.threads.acquire())
                 .map_err(io::Error::other)
         };
+
         // The client may already have the first part of a chunk that is read from a file.
         let position_ms = batch
             .positions
@@ -219,12 +226,14 @@ impl HistoryFollower {
             .filter_map(|stream| positions.get(stream))
             .map(|(_, until_ms)| *until_ms)
             .max();
+
         let mut thread_permit = Some(acquire_thread()?);
         let mut buffered = vec![];
         let mut count = 0;
         let is_wanted =
             |tag: &str| Series::parse(tag).is_ok_and(|series| self.filter.matches(&series));
         let site = self.cluster.read(|machine| machine.site().clone());
+
         self.recorder.read_resumed(
             batch,
             position_ms,
@@ -248,6 +257,7 @@ impl HistoryFollower {
         )?;
         drop(thread_permit);
         wire::batches(&buffered).try_for_each(|tags| runtime.block_on(self.send(tags, vec![])))?;
+
         let advanced: FollowPositions = batch
             .positions
             .iter()

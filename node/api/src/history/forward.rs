@@ -32,6 +32,7 @@ impl History {
         if query.interval_ms() >= HOUR_MS || day_of(query.from_ms) >= own_oldest_day {
             return None;
         }
+
         let nodes = self.tags.cluster.read(|machine| {
             machine
                 .nodes()
@@ -39,6 +40,7 @@ impl History {
                 .map(|(id, node)| (*id, node.grpc.clone()))
                 .collect::<Vec<_>>()
         });
+
         let oldest_day_of = |id| {
             let state = self.tags.peers.state(id)?;
             let kept = state
@@ -52,10 +54,12 @@ impl History {
                     .all(|series| kept.complete.contains(series.tag.segment()));
             state.samples_from_day.filter(|_| has_segments)
         };
+
         let others = nodes
             .into_iter()
             .filter_map(|(id, address)| Some((oldest_day_of(id)?, address)));
         let (_, address) = others.filter(|(day, _)| *day < own_oldest_day).min()?;
+
         // If that node is unreachable, fall back to the local hourly rollups.
         Some(HistoryServiceClient::new(
             self.tags.cluster.channel(&address).await.ok()?,
@@ -101,6 +105,7 @@ pub(super) async fn send_or_abort<M: Send + 'static>(
     if let Ok(sent) = timeout(SEND_TIMEOUT, out.send(message)).await {
         return sent.is_ok();
     }
+
     let error = ApiError::new(
         ErrorCode::Overloaded,
         format!("the result is incomplete: the client did not read it for {SEND_TIMEOUT:?}"),

@@ -73,11 +73,13 @@ impl Import {
                 AccessTarget::Scope(Scope::Device(device))
             })
         };
+
         request.tags.iter().try_for_each(|series| {
             self.proposals
                 .auth()
                 .require_permission(Permission::Operate, &access_target(&series.tag))
         })?;
+
         if let Some(first) = request
             .tags
             .first()
@@ -94,6 +96,7 @@ impl Import {
             .await?;
             self.is_audited = true;
         }
+
         let actor = caller().name(&request.actor);
         let dry_run = request.dry_run;
         let mut response = v1::IngestHistoryResponse {
@@ -108,6 +111,7 @@ impl Import {
             compares_existing: true,
             ..Default::default()
         };
+
         for mut compared in self
             .history
             .prepare(v1::IngestHistoryRequest {
@@ -123,6 +127,7 @@ impl Import {
             if dry_run {
                 continue;
             }
+
             if let Some((tag, text)) = compared.describe_replaced() {
                 audit_call(
                     &self.proposals,
@@ -136,6 +141,7 @@ impl Import {
             }
             self.history.store(compared).await?;
         }
+
         Ok(response)
     }
 }
@@ -161,11 +167,13 @@ impl History {
             })?
             .node_id;
         let node = (me, self.tags.cluster.read(|machine| machine.node_name(me)));
+
         let keep_existing = request.keep_existing;
         // Parsing is slow, and must not block the async runtime's threads.
         let batches = spawn_blocking(move || parse_batches(request, &site, &node))
             .await
             .map_err(internal_error)??;
+
         let mut compared = vec![];
         for (batch, rollups) in batches.into_values() {
             compared.push(self.compare(batch, rollups, keep_existing).await?);
@@ -187,6 +195,7 @@ impl History {
         if batch.samples.is_empty() && (batch.coverage.is_none() || !overlap.skipped.is_empty()) {
             return Ok(());
         }
+
         let is_stored = if rollups.is_empty() {
             self.recorder.import(batch).await
         } else {
@@ -202,6 +211,7 @@ impl History {
                 )
                 .is_ok()
         };
+
         if is_stored {
             Ok(())
         } else {
@@ -233,6 +243,7 @@ fn parse_batches(
         ("", source) => format!("imported from {source}"),
         (actor, source) => format!("imported by {actor} from {source}"),
     };
+
     let count = request
         .tags
         .iter()
@@ -244,6 +255,7 @@ fn parse_batches(
             format!("more than {SAMPLES_MAX} samples in one message; send several"),
         ));
     }
+
     let now_ms = clock::now().as_millis();
     let coverage = request
         .coverage
@@ -258,6 +270,7 @@ fn parse_batches(
             .tags
             .iter()
             .all(|tag| tag.interval_ms == HOUR_MS.unsigned_abs());
+
     let mut batches = Batches::new();
     // Usually all samples belong to one segment, so the first batch gets the whole capacity.
     let mut buffer = Some(Vec::with_capacity(count));
@@ -266,6 +279,7 @@ fn parse_batches(
         let series = Series::parse(&message.tag)
             .map_err(|error| invalid_series(&message.tag, &error.to_string()))?;
         let path = &series.tag;
+
         let batch = || {
             (
                 ImportBatch {
@@ -283,6 +297,7 @@ fn parse_batches(
         let (batch, rollups) = batches
             .entry(path.segment().to_owned())
             .or_insert_with(batch);
+
         let next = u32::try_from(batch.tags.len()).unwrap_or(u32::MAX);
         let number = *numbers.entry(message.tag.clone()).or_insert(next);
         // Restored history keeps the unit and the type under which it was recorded.
@@ -292,6 +307,7 @@ fn parse_batches(
             .filter(|_| coverage.is_none());
         check_name(site, &series, request.undeclared)?;
         let header = tag_header(spec, &series, number, &message)?;
+
         match batch.tags.get(number as usize) {
             // The samples of one tag may be split over several entries.
             Some(existing) if *existing == header => {}
@@ -306,6 +322,7 @@ fn parse_batches(
             }
             None => batch.tags.push(header),
         }
+
         let first_new_sample = batch.samples.len();
         if is_hourly {
             rollups.extend(hourly_rollups(&message)?);
@@ -315,6 +332,7 @@ fn parse_batches(
                 "contains interval means, not samples",
             ));
         }
+
         append_samples(
             &mut batch.samples,
             spec.map(|tag| tag.value_type),
@@ -322,6 +340,7 @@ fn parse_batches(
             &message,
             now_ms,
         )?;
+
         let is_outside = |sample: &&TagSample| {
             coverage
                 .as_ref()
@@ -337,6 +356,7 @@ fn parse_batches(
             ));
         }
     }
+
     Ok(batches)
 }
 
@@ -357,6 +377,7 @@ fn check_name(
             path.segment()
         ));
     }
+
     // Samples of a former name become the early history of the renamed tag.
     let is_former = || {
         site.tags()
@@ -367,6 +388,7 @@ fn check_name(
             "{path} is not a tag of this site; set `undeclared` to import it anyway"
         ));
     }
+
     Ok(())
 }
 
@@ -392,6 +414,7 @@ fn tag_header(
                 &format!("{kind:?} is not a type"),
             ));
         }
+
         return Ok(TagHeader {
             number,
             tag,
@@ -400,6 +423,7 @@ fn tag_header(
             every_ms: 0,
         });
     };
+
     if !message.unit.is_empty() && message.unit != spec.unit {
         return Err(invalid_series(
             &message.tag,
@@ -409,6 +433,7 @@ fn tag_header(
             ),
         ));
     }
+
     Ok(TagHeader {
         number,
         tag,
@@ -430,6 +455,7 @@ fn hourly_rollups(message: &v1::TagHistory) -> Result<Vec<Rollup>, ApiError> {
             "hourly rollups need `min`, `max` and `held_ms` for each row",
         ));
     }
+
     let [min, max, held_ms] = columns.map(|column| {
         column
             .as_chunks::<8>()
@@ -447,6 +473,7 @@ fn hourly_rollups(message: &v1::TagHistory) -> Result<Vec<Rollup>, ApiError> {
             interval_ms: HOUR_MS,
         })
         .collect();
+
     if rollups
         .iter()
         .any(|rollup| !rollup.held_ms.is_finite() || rollup.held_ms < 0.0)
@@ -456,6 +483,7 @@ fn hourly_rollups(message: &v1::TagHistory) -> Result<Vec<Rollup>, ApiError> {
             "`held_ms` must be a finite number, and not negative",
         ));
     }
+
     Ok(rollups)
 }
 
@@ -478,6 +506,7 @@ fn append_samples(
     {
         return Err(invalid("the columns have different lengths"));
     }
+
     samples.reserve(times.len());
     for (row, (time, value)) in times.iter().zip(values).enumerate() {
         let time_ms = i64::from_le_bytes(*time);
@@ -492,6 +521,7 @@ fn append_samples(
                 }
             )));
         }
+
         let quality = if has_qualities {
             message.quality[row]
         } else {
@@ -504,6 +534,7 @@ fn append_samples(
                 "row {row} has the invalid quality {quality}"
             )));
         }
+
         let text = u32::try_from(row)
             .ok()
             .and_then(|row| message.text.get(&row))
@@ -520,6 +551,7 @@ fn append_samples(
                 "row {row} is {value:?}, which is not valid for the tag's type"
             )));
         }
+
         let number = Some(number).filter(|number| !number.is_nan());
         samples.push(TagSample {
             tag,
@@ -527,5 +559,6 @@ fn append_samples(
             value: StoredValue::from_columns(number, text, quality),
         });
     }
+
     Ok(())
 }

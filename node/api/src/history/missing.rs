@@ -39,6 +39,7 @@ impl History {
                 });
             }
         }
+
         Ok(missing)
     }
 }
@@ -81,5 +82,6 @@ fn controlled_periods(machine: &Machine) -> Vec<Period> {
             end = takeover.last_renewal;
         }
     }
+
     periods
 }

@@ -30,6 +30,7 @@ impl ComparedBatch {
         let replaced = &self.overlap.replaced;
         let from = format_time(replaced.first()?.0);
         let to = format_time(replaced.last()?.0);
+
         let numbers: BTreeSet<u32> = replaced.iter().map(|(_, number)| *number).collect();
         let name = |number: &u32| {
             format!(
@@ -43,6 +44,7 @@ impl ComparedBatch {
         } else {
             ""
         };
+
         let count = replaced.len();
         let tags = names.join(", ");
         let cause = &self.batch.cause;
@@ -69,6 +71,7 @@ impl History {
             .acquire_owned()
             .await
             .map_err(internal_error)?;
+
         let history = self.clone();
         let compare = move || -> Result<ComparedBatch, ApiError> {
             let _thread = thread_permit;
@@ -81,6 +84,7 @@ impl History {
                     ),
                 );
             }
+
             let context = history.segment_state(&batch.segment);
             let interval_ms = rollups.first().map_or(1, |rollup| rollup.interval_ms);
             let import = ImportComparison {
@@ -95,6 +99,7 @@ impl History {
                 .recorder
                 .compare_import(&import)
                 .map_err(|_| too_many_samples())?;
+
             // Restored history has the true start of each tag.
             if batch.coverage.is_none()
                 && let Some(tag) = history.recorder.find_hiding_tag(&import, &overlap)
@@ -113,6 +118,7 @@ impl History {
                     format!("{problem}, which another tag has now; {remedy}"),
                 ));
             }
+
             let mut counts = vec![0_u64; batch.tags.len()];
             overlap
                 .skipped
@@ -123,6 +129,7 @@ impl History {
                 .iter()
                 .map(|header| format!("{}/{}", batch.segment, header.tag));
             let skipped_by_tag = names.zip(counts).filter(|(_, count)| *count > 0).collect();
+
             remove(&mut batch.samples, &overlap.skipped);
             remove(&mut rollups, &overlap.skipped);
             Ok(ComparedBatch {
@@ -132,6 +139,7 @@ impl History {
                 skipped_by_tag,
             })
         };
+
         spawn_blocking(compare).await.map_err(internal_error)?
     }
 }

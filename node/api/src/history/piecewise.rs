@@ -71,6 +71,7 @@ impl PiecewiseReader {
                 .into_iter()
                 .for_each(|next| summary::append(&mut total, next))
         };
+
         // The last value must not count for the future.
         self.read(
             query,
@@ -81,6 +82,7 @@ impl PiecewiseReader {
             append,
         )
         .await?;
+
         Ok(total)
     }
 
@@ -107,6 +109,7 @@ impl PiecewiseReader {
         })
         .unwrap_or(i64::MAX);
         let first_ms = first_day.saturating_mul(DAY_MS);
+
         let mut at_ms = from_ms;
         let mut length_ms = DAY_MS;
         while at_ms < to_ms {
@@ -116,6 +119,7 @@ impl PiecewiseReader {
                 (at_ms.div_euclid(length_ms) + 1) * length_ms
             }
             .min(to_ms);
+
             let thread_permit = self
                 .threads
                 .clone()
@@ -135,6 +139,7 @@ impl PiecewiseReader {
                     |_, result| reduce(result, (at_ms, until_ms)),
                 )
             });
+
             match piece.await.map_err(internal_error)? {
                 Ok(pieces) => {
                     pieces.into_iter().for_each(|piece| append(piece, until_ms));
@@ -145,6 +150,7 @@ impl PiecewiseReader {
                 Err(TooManyRows) => length_ms /= 2,
             }
         }
+
         Ok(())
     }
 }
@@ -173,6 +179,7 @@ fn append_piece(total: &mut QueryResult, piece: QueryResult, (from_ms, until_ms)
             None => total.runs.push(run),
         }
     }
+
     total.gaps = normalize_gaps(
         [std::mem::take(&mut total.gaps), piece.gaps].concat(),
         from_ms,

@@ -49,6 +49,7 @@ impl History {
     ) -> Result<QueryStream, ApiError> {
         let mut parts = self.split(request)?;
         let permit = self.acquire_query_slot()?;
+
         let mut positions = vec![];
         for part in &mut parts {
             // Without a copy, the owner has its own recording. This node can at least report the
@@ -63,10 +64,12 @@ impl History {
                     .map(Source::Peer),
             );
             part.sources.push(Source::Local);
+
             if request.positions {
                 positions.extend(self.end_at_positions(part).await?);
             }
         }
+
         let header = request.positions.then(|| {
             Ok::<_, ApiError>(v1::QueryHistoryResponse {
                 positions,
@@ -74,6 +77,7 @@ impl History {
             })
         });
         let responses = concatenate(self.query_parts(parts)).await?;
+
         let is_raw = request.points_max == 0;
         let mut rows = 0_usize;
         let limit = move |message: Result<v1::QueryHistoryResponse, ApiError>| {
@@ -88,6 +92,7 @@ impl History {
                 message
             }
         };
+
         Ok(relay(
             stream::iter(header).chain(responses.map(limit)).boxed(),
             permit,
@@ -120,6 +125,7 @@ impl History {
                 .iter()
                 .filter_map(|text| Some(Series::parse(text).ok()?.tag.segment().to_owned())),
         );
+
         let placement = self.recorder.placement();
         let part = |segment: String| {
             let sources = placement.sources(&segment);
@@ -135,6 +141,7 @@ impl History {
                 },
             }
         };
+
         let mut parts: Vec<Part> = segments.into_iter().map(part).collect();
         parts.sort_by_cached_key(|part| format!("{}/", part.request.segment));
         Ok(parts)
@@ -149,6 +156,7 @@ impl History {
                 .map(ToString::to_string)
                 .collect()
         });
+
         segments.extend(self.recorder.placement().segments.iter().cloned());
         segments.retain(|segment| filter.may_match_in(segment));
         segments
@@ -167,9 +175,11 @@ impl History {
             from_unix_ms: request.to_unix_ms - 1,
             ..request.clone()
         };
+
         let (source, mut responses) = self.query_any(&part.sources, &probe).await?;
         let mut positions = responses.try_next().await?.unwrap_or_default().positions;
         positions.retain(|position| base_segment(&position.segment) == request.segment);
+
         let recorded = positions
             .iter()
             .filter(|position| position.segment == request.segment);
@@ -180,6 +190,7 @@ impl History {
         request.to_unix_ms = request
             .to_unix_ms
             .min(until_ms.max(request.from_unix_ms).saturating_add(1));
+
         part.sources = vec![source];
         Ok(positions)
     }
@@ -199,6 +210,7 @@ impl History {
             let Some(mut peer) = self.connect(id).await else {
                 continue;
             };
+
             if let Some(responses) = self
                 .unless_unreachable(id, peer.query_history(request.clone()).boxed())
                 .await?
@@ -206,6 +218,7 @@ impl History {
                 return Ok((*source, responses));
             }
         }
+
         Err(no_copy(&request.segment))
     }
 
@@ -226,6 +239,7 @@ impl History {
             points_max: 1,
             ..Default::default()
         };
+
         let parts = self.split(&query)?;
         for text in &query.selectors {
             // Only the nodes that keep a segment know its removed tags.
@@ -249,6 +263,7 @@ impl History {
                 ));
             }
         }
+
         let permit = self.acquire_query_slot()?;
         let history = self.clone();
         let opened = stream::iter(parts)
@@ -275,6 +290,7 @@ impl History {
             segment,
             passed_on: false,
         };
+
         for source in part.sources {
             let Source::Peer(id) = source else {
                 return Ok(ReceiverStream::new(self.export_here(request).await?).boxed());
@@ -282,6 +298,7 @@ impl History {
             let Some(mut peer) = self.connect(id).await else {
                 continue;
             };
+
             if let Some(responses) = self
                 .unless_unreachable(id, peer.export_history(request.clone()).boxed())
                 .await?
@@ -289,6 +306,7 @@ impl History {
                 return Ok(responses);
             }
         }
+
         Err(no_copy(&request.segment))
     }
 
@@ -298,6 +316,7 @@ impl History {
             .tags
             .cluster
             .read(|machine| machine.nodes().get(&id).map(|node| node.grpc.clone()))?;
+
         let channel = timeout(CONNECT_TIMEOUT, self.tags.cluster.channel(&address))
             .await
             .ok()?
@@ -316,6 +335,7 @@ impl History {
             result = call => result.map_err(ApiError::from),
             () = self.wait_for_silence(id) => return Ok(None),
         };
+
         match result {
             Ok(response) => Ok(Some(response.into_inner().map_err(ApiError::from).boxed())),
             Err(error) if error.code == ErrorCode::NodeUnreachable => Ok(None),
@@ -335,6 +355,7 @@ impl History {
         if self.keeps_all() {
             return Ok(());
         }
+
         let best = self
             .recorder
             .placement()
@@ -345,6 +366,7 @@ impl History {
         let Source::Peer(id) = best else {
             return Ok(());
         };
+
         let name = self.tags.cluster.read(|machine| machine.node_name(id));
         Err(ApiError::new(
             ErrorCode::BadRequest,

@@ -47,6 +47,7 @@ impl History {
     ) -> Result<FollowStream, ApiError> {
         let filter = SeriesFilter::parse(&request.selectors)?;
         let permit = self.acquire_query_slot()?;
+
         let (out, receiver) = mpsc::channel(1);
         let positions = request
             .positions
@@ -62,11 +63,13 @@ impl History {
             streams: vec![],
             out,
         };
+
         let (plan, without_copy) = follower.choose_sources();
         if let Some(segment) = without_copy {
             return Err(no_copy(&segment));
         }
         follower.open(plan).await?;
+
         spawn(async move {
             if let Err(error) = follower.run().await {
                 // The client may have disconnected.
@@ -74,6 +77,7 @@ impl History {
             }
             drop(permit);
         });
+
         Ok(receiver)
     }
 
@@ -99,18 +103,21 @@ impl MergedFollower {
         let placement = self.history.recorder.placement();
         let mut plan = Plan::new();
         let mut without_copy = None;
+
         for segment in self.history.segments_for(&self.filter) {
             match placement.sources(&segment).first() {
                 Some(source) => plan.entry(*source).or_default().push(segment),
                 None => without_copy = Some(segment),
             }
         }
+
         (plan, without_copy)
     }
 
     async fn open(&mut self, plan: Plan) -> Result<(), ApiError> {
         self.streams.clear();
         self.request.positions = self.positions.values().cloned().collect();
+
         let mut positions = vec![];
         for (source, segments) in plan.clone() {
             let request = v1::FollowHistoryRequest {
@@ -121,6 +128,7 @@ impl MergedFollower {
             positions.extend(stream.next().await.ok_or_else(interrupted)??.positions);
             self.streams.push(stream);
         }
+
         self.advance(&positions);
         // A stream without a position is new from here on, so it is followed from its start.
         self.request.everything = true;
@@ -135,6 +143,7 @@ impl MergedFollower {
             positions,
         })
         .await?;
+
         while !self.out.is_closed() {
             let check_at = Instant::now() + CHECK_INTERVAL;
             while Instant::now() < check_at {
@@ -143,6 +152,7 @@ impl MergedFollower {
                 };
                 self.send_batch(message, index).await?;
             }
+
             // A segment without a source continues from its positions when it has one again.
             let (plan, _) = self.choose_sources();
             if plan != self.plan {
@@ -158,9 +168,11 @@ impl MergedFollower {
         for stream in &mut self.streams {
             reads.push(stream.next());
         }
+
         if reads.is_empty() {
             return pending().await;
         }
+
         let (message, index, _) = select_all(reads).await;
         (message, index)
     }
@@ -180,6 +192,7 @@ impl MergedFollower {
                 self.streams.rotate_left(index + 1);
                 return Ok(());
             }
+
             next = self.streams[index].next().await;
         }
     }

@@ -44,6 +44,7 @@ impl History {
             .acquire_owned()
             .await
             .map_err(internal_error)?;
+
         let names = spawn_blocking(move || {
             let _thread = thread_permit;
             recorder.series_names(day_of(from_ms))
@@ -52,11 +53,13 @@ impl History {
             .await
             .map_err(internal_error)?
             .map_err(internal_error)?;
+
         let site = self.tags.cluster.read(|machine| machine.site().clone());
         let is_former = |series: &Series| {
             site.tags()
                 .any(|(_, _, tag)| tag.was.iter().any(|former| former.tag == series.tag))
         };
+
         let series = names.iter().filter_map(|name| Series::parse(name).ok());
         Ok(series
             .filter(|series| {

@@ -43,6 +43,7 @@ pub async fn list(
     } else {
         SCANS.acquire().await.ok()
     };
+
     let (logbook, audit, site, log_index, time) = cluster.read(|machine| {
         let audit = if query.is_notes_only() {
             Block::default()
@@ -57,10 +58,12 @@ pub async fn list(
             machine.time(),
         )
     });
+
     query.add_former_names(&site);
     let used_bytes = logbook.bytes() as u64;
     let archive = cluster.audit_archive();
     let reader = caller();
+
     let scan = spawn_blocking(move || {
         let _permit = permit;
         let view = archive.view(audit.clone());
@@ -73,6 +76,7 @@ pub async fn list(
         {
             entry.restore = starts.get(&entry.number).copied().unwrap_or(0);
         }
+
         // A new view also lacks the damaged files that the search has found.
         Ok::<_, std::io::Error>((entries, next_page_token, archive.view(audit).has_gap()))
     });
@@ -80,6 +84,7 @@ pub async fn list(
         .await
         .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?
         .map_err(archive_error)?;
+
     Ok(v1::ListLogbookResponse {
         entries,
         next_page_token,
@@ -105,6 +110,7 @@ pub async fn add(
     }
     let id = crate::request::id(&request.id)?;
     request.id = id.to_string();
+
     let command = add_from_wire(request)
         .map_err(|error| ApiError::new(ErrorCode::BadRequest, error.to_string()))?;
     let logbook = commit_change(cluster, command.with_request_id(id)).await?;
@@ -146,6 +152,7 @@ async fn commit_change(cluster: &Proposals, command: LogCommand) -> Result<Logbo
     if let Some(Operation::Logbook(op)) = command.operation() {
         op.check()?;
     }
+
     let index: LogIndex = commit_and_wait(cluster, command).await?;
     let logbook =
         cluster.read(|machine| (machine.applied() >= index).then(|| machine.logbook().clone()));

@@ -146,6 +146,7 @@ fn is_related(path: &str, requested: &str) -> bool {
     if !requested.contains('/') {
         return path.split('/').take(2).any(|name| name == requested);
     }
+
     path.contains('/')
         && path
             .split('/')
@@ -196,6 +197,7 @@ impl Query {
                 request.about.len()
             )));
         }
+
         let is_path = |text: &str| {
             text.split('/').count() <= 3 && text.split('/').all(|name| Name::new(name).is_ok())
         };
@@ -204,6 +206,7 @@ impl Query {
                 "about: \"{bad:.200}\" is not the name of a tag, a device or a segment"
             )));
         }
+
         if let Some(bad) = request
             .kinds
             .iter()
@@ -213,6 +216,7 @@ impl Query {
                 "kinds: \"{bad:.200}\" is none of note, command, alarm and change"
             )));
         }
+
         request.kinds.sort_unstable();
         request.kinds.dedup();
         let previous = parse_position(&request.page_token);
@@ -221,12 +225,14 @@ impl Query {
                 "page_token: it is not the token of a previous page".to_owned(),
             ));
         }
+
         let words = request
             .search
             .to_lowercase()
             .split_whitespace()
             .map(str::to_owned)
             .collect();
+
         Ok(Self {
             request,
             words,
@@ -267,6 +273,7 @@ impl Query {
             ),
             Entry::Reason(reason) => (position.0, position.0, std::slice::from_ref(&reason.target)),
         };
+
         let is_about = || {
             request.about.is_empty()
                 || (request.general && about.is_empty())
@@ -281,6 +288,7 @@ impl Query {
             let text = entry.searchable_text();
             self.words.iter().all(|word| text.contains(word.as_str()))
         };
+
         self.previous.is_none_or(|previous| position < previous)
             && (request.kinds.is_empty() || request.kinds.iter().any(|kind| kind == entry.kind()))
             && request.from_unix_ms.is_none_or(|from| end_ms >= from)
@@ -310,6 +318,7 @@ impl Query {
             (ACTIONS_WITH_REASONS.contains(&action) && wants(kind))
                 || (ACTIONS_WITH_CHANGES.contains(&action) && wants(CHANGE))
         };
+
         file.actions_with_reason
             .iter()
             .any(|action| is_wanted(action))
@@ -342,12 +351,14 @@ impl Query {
                 part.last + 1,
             )
         };
+
         let mut parts: Vec<&Part> = view
             .parts
             .iter()
             .filter(|part| part.header().is_none_or(|file| self.may_match(file)))
             .collect();
         parts.sort_by_key(|part| Reverse(end(part)));
+
         let limit = self.limit() as usize;
         let mut entries: Vec<Arc<AuditEntry>> = Vec::new();
         let mut files = 0;
@@ -363,6 +374,7 @@ impl Query {
                     searched_from: Some(end(part)),
                 });
             }
+
             let block = part.load()?;
             let matching = block.entries.iter().filter(|entry| {
                 is_listed(entry) && self.matches(Entry::Reason(entry)) && is_visible(entry)
@@ -372,6 +384,7 @@ impl Query {
             // One entry more than the page shows that another page follows.
             entries.truncate(limit + 1);
         }
+
         Ok(Reasons {
             entries,
             searched_from: None,
@@ -412,6 +425,7 @@ impl Query {
             .last()
             .filter(|_| page.len() < matching.len())
             .map(|entry| entry.position());
+
         (
             page,
             last.or(reasons.searched_from)

@@ -58,10 +58,12 @@ pub(super) fn find_starts(
         {
             continue;
         }
+
         files += 1;
         if files > FILES_PER_REQUEST_MAX {
             break;
         }
+
         for entry in part
             .load()?
             .entries
@@ -92,6 +94,7 @@ pub(super) fn find_starts(
             starts.extend(rows.map(|row| (row.number, entry.number)));
         }
     }
+
     Ok(starts)
 }
 

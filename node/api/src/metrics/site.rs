@@ -32,11 +32,13 @@ impl Takeovers {
                 .get_or_create(&vec![("cause", label)])
                 .inc_by(increment);
         };
+
         // Start every series at 0, because Prometheus sees no increase in a series that starts
         // at 1.
         (1..)
             .map_while(|number| v1::GrantCause::try_from(number).ok())
             .for_each(|cause| count(cause, 0));
+
         for grant in machine
             .takeovers()
             .filter(|grant| grant.log_index > self.counted)
@@ -47,6 +49,7 @@ impl Takeovers {
             );
         }
         self.counted = machine.applied();
+
         registry.register(
             "takeovers",
             "Segments assigned to this node",
@@ -66,12 +69,14 @@ pub(super) fn register(registry: &mut Registry, machine: &Machine) {
             .inc();
     }
     registry.register("alarms", "Alarms of the site that are not normal", by_state);
+
     let failed = Counters::default();
     for (route, record) in machine.route_stats() {
         failed
             .get_or_create(&vec![("route", route.to_string())])
             .inc_by(record.given_up);
     }
+
     registry.register(
         "notices_failed",
         "Alarm notifications that could not be delivered",

@@ -81,6 +81,7 @@ pub(super) fn groups(claims: &Claims, claim: &str) -> Vec<String> {
         .filter_map(Value::as_str)
         .map(str::to_owned)
         .collect();
+
     groups.sort_unstable();
     groups.dedup();
     groups
@@ -96,12 +97,14 @@ pub(super) fn user_name(claims: &Claims, claim: &str) -> Result<Name, ApiError> 
             describe_names(claims)
         )));
     };
+
     let text = labkeeper_config::transliterate(text);
     let local_part = text
         .split('@')
         .next()
         .unwrap_or_default()
         .trim_start_matches(|c: char| !c.is_ascii_alphanumeric());
+
     let replace = |c: char| {
         if c.is_ascii_alphanumeric() || matches!(c, '-' | '.') {
             c
@@ -114,6 +117,7 @@ pub(super) fn user_name(claims: &Claims, claim: &str) -> Result<Name, ApiError> 
         .take(NAME_CHARS_MAX)
         .map(replace)
         .collect();
+
     Ok(Name::new(if name.is_empty() { "user" } else { &name })
         .expect("it has only the characters of a name"))
 }
@@ -134,6 +138,7 @@ pub(super) fn describe(claims: &Claims, groups_claim: &str) -> String {
     } else {
         format!("the provider sent no claim {claim}")
     };
+
     format!("{about_groups}; {}", describe_names(claims))
 }
 
@@ -148,10 +153,12 @@ fn list<'a>(texts: impl ExactSizeIterator<Item = &'a String>) -> String {
         bytes += text.len() + 2;
         bytes <= LIST_BYTES_MAX
     };
+
     let mut shown: Vec<String> = texts.map(|text| quoted(text)).take_while(fits).collect();
     if shown.len() < count {
         shown.push(format!("and {} more", count - shown.len()));
     }
+
     if shown.is_empty() {
         "nothing".to_owned()
     } else {

@@ -135,6 +135,7 @@ fn check_authentication_time(
                 .to_owned(),
         );
     }
+
     Ok(())
 }
 
@@ -154,6 +155,7 @@ fn decode(
             header.alg
         ));
     }
+
     let mut validation = Validation::new(header.alg);
     // Google may omit the scheme. The keys still come from the issuer's own address.
     let issuer = provider.issuer.as_str();
@@ -161,6 +163,7 @@ fn decode(
     validation.set_audience(&[&provider.client_id]);
     validation.set_required_spec_claims(required_claims);
     validation.validate_nbf = true;
+
     let may_have_signed = |key: &&Jwk| {
         (header.kid.is_none() || key.common.key_id == header.kid)
             && key.common.public_key_use != Some(PublicKeyUse::Encryption)
@@ -177,6 +180,7 @@ fn decode(
             Err(error) => return Err(describe_error(&error, provider)),
         }
     }
+
     Err("is not signed by any of the provider's current keys".to_owned())
 }
 

@@ -47,6 +47,7 @@ pub(super) fn losses_of_change(access: &AccessState, new: &OidcProvider) -> Vec<
         let what = format!("the names, sessions and tokens of the users {names}");
         losses.push(Loss::new(&what, &remedy));
     }
+
     losses
 }
 
@@ -74,6 +75,7 @@ pub(super) fn losses_of_removal(access: &AccessState, now: Timestamp) -> Vec<Los
             ));
         }
     }
+
     losses
 }
 

@@ -82,6 +82,7 @@ pub async fn start(
             ("max_age", "0"),
         ],
     );
+
     Ok(v1::StartOidcLoginResponse {
         url,
         logout_url: endpoints
@@ -105,6 +106,7 @@ pub async fn finish(
                 .auth()
                 .record_denial(caller().denial("FinishOidcLogin", error.code));
         })?;
+
     Ok(services.login_response(token)?)
 }
 
@@ -152,6 +154,7 @@ async fn log_in(
         .await?;
         services.cluster.auth().catch_up().await?;
     }
+
     if !services
         .cluster
         .read(|machine| machine.has_credential(&digest))
@@ -159,6 +162,7 @@ async fn log_in(
         let reason = "none of the account's groups has a grant";
         return Err(no_granted_group(reason, &claims, provider));
     }
+
     Ok(token)
 }
 
@@ -230,6 +234,7 @@ async fn read_account(
             return Err(no_granted_group(reason, &claims, provider));
         }
     }
+
     Ok((account, claims))
 }
 
@@ -261,6 +266,7 @@ async fn verify(
         return Err(refused("this browser tab has not started the login"));
     }
     check_redirect_uri(services, redirect_uri)?;
+
     let client = &services.cluster.auth().oidc;
     let endpoints = client.discover(&provider.issuer).await?;
     let verifier = parameter(secret, "verifier");
@@ -270,6 +276,7 @@ async fn verify(
         ("redirect_uri", redirect_uri),
         ("code_verifier", &verifier),
     ];
+
     let tokens = client
         .exchange(
             &endpoints,
@@ -316,6 +323,7 @@ fn check_redirect_uri(services: &Services, redirect_uri: &str) -> Result<(), Api
                     .any(|node| is_host(host_of(&node.http)))
             })
     };
+
     let has_page = redirect_uri
         .parse()
         .is_ok_and(|uri: Uri| uri.path().ends_with(REDIRECT_PAGE) && uri.query().is_none());
@@ -325,6 +333,7 @@ fn check_redirect_uri(services: &Services, redirect_uri: &str) -> Result<(), Api
     {
         return Ok(());
     }
+
     let own_url = super::web_ui_url(&services.status.me.http);
     Err(refused(format!(
         "{} is not an address of this site; open the web UI at {own_url}",

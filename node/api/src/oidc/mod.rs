@@ -79,11 +79,13 @@ pub async fn set_provider(
     } = require_encryption(request)?;
     services.require_keys()?;
     require_level(services).await?;
+
     let mut provider = provider.map(provider_from_wire);
     if let Some(provider) = &mut provider {
         if !provider.scopes.split(' ').any(|scope| scope == "openid") {
             return Err(bad_request("scopes: must include openid").into());
         }
+
         provider.encrypted_secret = encrypted_secret(services, provider, given_secret)?;
         // A mistyped issuer would end the sessions and tokens of all users of the right one.
         services
@@ -116,6 +118,7 @@ pub async fn set_group(services: &Services, request: v1::SetOidcGroupRequest) ->
         reason,
         id,
     } = request;
+
     require_level(services).await?;
     services
         .commit_access_op(
@@ -156,6 +159,7 @@ fn encrypted_secret(
         });
         let stored = stored
             .ok_or_else(|| bad_request("client_secret: needed for a new issuer or client id"))?;
+
         // A restore without the keys leaves such a secret.
         client_secret(services, &stored).map_err(|_| {
             bad_request("client_secret: needed, because this node cannot decrypt the stored one")
@@ -165,6 +169,7 @@ fn encrypted_secret(
     if secret.is_empty() {
         return Ok(Vec::new());
     }
+
     services
         .cluster
         .keyring()

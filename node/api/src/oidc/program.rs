@@ -24,6 +24,7 @@ pub async fn start(
 ) -> RpcResult<v1::StartBrowserLoginResponse> {
     require_encryption(request)?;
     current_provider(services).await?;
+
     let secret = new_secret();
     let code = code_of(&secret);
     // The address does not contain the code. A user who has to type it does not approve a link from
@@ -41,6 +42,7 @@ pub async fn approve(
     request: v1::ApproveBrowserLoginRequest,
 ) -> AccessOpResult {
     current_provider(services).await?;
+
     let malformed = || {
         bad_request(&format!(
             "code: expected the {APPROVAL_CODE_LEN} letters and digits that the program shows"
@@ -63,15 +65,18 @@ pub async fn poll(
 ) -> RpcResult<v1::LoginResponse> {
     let v1::PollBrowserLoginRequest { secret } = require_encryption(request)?;
     current_provider(services).await?;
+
     let code = code_of(&secret);
     let token = secret::session_from(&derive(&secret, "session"));
     let digest = digest(&token);
     let now = clock::now();
+
     if !services.cluster.read(|machine| {
         machine.has_credential(&digest) || machine.approving_session(&code, now).is_some()
     }) {
         return Ok(v1::LoginResponse::default());
     }
+
     if !services
         .cluster
         .read(|machine| machine.has_credential(&digest))
@@ -83,6 +88,7 @@ pub async fn poll(
         };
         commit_and_wait(&services.cluster, LogCommand::Access(login)).await?;
     }
+
     Ok(services.login_response(token)?)
 }
 

@@ -109,6 +109,7 @@ impl ProviderClient {
             );
             return Err(ApiError::new(ErrorCode::BadRequest, message));
         }
+
         let url = format!(
             "{}/.well-known/openid-configuration{query}",
             issuer.trim_end_matches('/')
@@ -118,6 +119,7 @@ impl ProviderClient {
         endpoints
             .check(issuer)
             .map_err(|reason| failed(&url, &reason))?;
+
         Ok(endpoints)
     }
 
@@ -300,12 +302,14 @@ impl ProviderClient {
                     .map_err(|_| "the access token contains a control character")?,
             );
         }
+
         if form.is_some() {
             headers.insert(
                 CONTENT_TYPE,
                 HeaderValue::from_static("application/x-www-form-urlencoded"),
             );
         }
+
         let method = if form.is_some() {
             Method::POST
         } else {
@@ -317,12 +321,14 @@ impl ProviderClient {
         let reply = timeout(REQUEST_TIMEOUT, sending)
             .await
             .map_err(|_| format!("no reply within {} s", REQUEST_TIMEOUT.as_secs()))??;
+
         if reply.body().len() >= REPLY_BYTES_MAX {
             return Err(format!(
                 "the reply is larger than {} KiB",
                 REPLY_BYTES_MAX >> 10
             ));
         }
+
         Ok(reply)
     }
 }

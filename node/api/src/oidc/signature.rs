@@ -52,6 +52,7 @@ impl Verifier<Vec<u8>> for RingVerifier {
             .is_ok(),
             DecodingKeyKind::SecretOrDer(_) => false,
         };
+
         let curve = |algorithm: &'static dyn VerificationAlgorithm| {
             self.key.try_get_as_bytes().is_ok_and(|key| {
                 UnparsedPublicKey::new(algorithm, key)
@@ -59,6 +60,7 @@ impl Verifier<Vec<u8>> for RingVerifier {
                     .is_ok()
             })
         };
+
         let is_valid = match self.algorithm {
             _ if self.key.family() != self.algorithm.family() => false,
             Algorithm::RS256 => rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
@@ -71,6 +73,7 @@ impl Verifier<Vec<u8>> for RingVerifier {
             Algorithm::ES384 => curve(&signature::ECDSA_P384_SHA384_FIXED),
             _ => false,
         };
+
         if is_valid { Ok(()) } else { Err(Error::new()) }
     }
 }

@@ -31,6 +31,7 @@ pub async fn check_forever(tags: &Tags) {
     let mut state_watch = tags.cluster.state_watch();
     let mut running = BTreeSet::new();
     let mut checks = FuturesUnordered::new();
+
     loop {
         let due: Vec<(Work, Outage)> = tags.cluster.read(|machine| {
             let unchecked = machine
@@ -40,6 +41,7 @@ pub async fn check_forever(tags: &Tags) {
                 .map(|(work, outage)| (work.clone(), outage.clone()))
                 .collect()
         });
+
         if !due.is_empty() && tags.cluster.status().role == Role::Leader {
             for (work, outage) in due {
                 if running.insert((work.clone(), outage.index)) {
@@ -47,6 +49,7 @@ pub async fn check_forever(tags: &Tags) {
                 }
             }
         }
+
         tokio::select! {
             Some(finished) = checks.next() => { running.remove(&finished); }
             changed = state_watch.changed() => if changed.is_err() { return },
@@ -61,6 +64,7 @@ async fn check(tags: &Tags, work: Work, outage: Outage) -> (Work, LogIndex) {
             are_policies_applied(machine, &work) && !awaits_verdict(machine, &work),
         )
     });
+
     let mut measured = readings(tags, paths);
     let is_measured = is_ready
         && tags
@@ -72,12 +76,14 @@ async fn check(tags: &Tags, work: Work, outage: Outage) -> (Work, LogIndex) {
     } else {
         Samples::new()
     };
+
     let (found, limit) = tags.cluster.read(|machine| {
         (
             differences(machine, &work, outage.since, &samples),
             machine.site().resume_within,
         )
     });
+
     let is_overdue = clock::now().saturating_since(outage.since) > limit;
     if let Some(problem) = verdict(&found, is_length_unknown(tags, &outage), is_overdue) {
         let report = LogCommand::ReportOutageCheck(OutageCheck {
@@ -93,6 +99,7 @@ async fn check(tags: &Tags, work: Work, outage: Outage) -> (Work, LogIndex) {
             tracing::debug!(%error, %work, "the check after an outage was not committed and will be repeated");
         }
     }
+
     sleep(RETRY_AFTER).await;
     (work, outage.index)
 }
@@ -146,6 +153,7 @@ fn verdict(found: &[Difference], is_length_unknown: bool, is_overdue: bool) -> O
             return Some(format!("{tag} was {actual} instead of {expected}"));
         }
     }
+
     match found.first() {
         Some(unread) => is_overdue.then(|| format!("{} could not be read in time", unread.tag)),
         None if is_length_unknown => is_overdue

@@ -103,6 +103,7 @@ fn equal_row_difference(
     {
         return difference(machine, &row.tag, None, since, samples);
     }
+
     let (_, spec) = machine
         .site()
         .tag(&row.tag)
@@ -114,6 +115,7 @@ fn equal_row_difference(
     {
         return None;
     }
+
     Some(Difference {
         tag: row.tag.clone(),
         expected: with_unit(&row.value, spec),
@@ -142,6 +144,7 @@ fn difference(
             actual,
         })
     };
+
     let readback = readback(tag, device, spec).unwrap_or_else(|| tag.clone());
 
     if let Some(ramp) = machine
@@ -170,6 +173,7 @@ fn difference(
         let Some(position) = position else {
             return differs(expected, None);
         };
+
         if may_have_been_made_safe(machine, tag, since, &|read| {
             usable(read).and_then(|sample| sample.value)
         }) {
@@ -178,6 +182,7 @@ fn difference(
                 Some(format!("at its safe value {}", show(&position))),
             );
         }
+
         let name = Name::new(tag.tag()).ok()?;
         let tolerance = spec
             .verification(&name, &ramp.target)?
@@ -188,6 +193,7 @@ fn difference(
         } else {
             0.0
         };
+
         // A separate readback can lag by any amount, so it does not show where the ramp was.
         let is_lost = spec.access.is_readable()
             && has_left_ramp(
@@ -205,10 +211,12 @@ fn difference(
             None
         };
     }
+
     // Such a tag is declared to change by itself, so it would pause the work at every failover.
     if !spec.setpoint_alarm {
         return None;
     }
+
     // A failed attempt to set the value again must not hide its loss. The work itself knows the
     // outcome of its own command.
     let has_failed = matches!(
@@ -224,10 +232,12 @@ fn difference(
             Some(format!("unconfirmed ({})", setpoint.state)),
         );
     }
+
     let verified = VerifiedSetpoint::of(machine, tag)?;
     if usable(&readback).is_none() {
         return differs(show(&setpoint.value), None);
     }
+
     // A tag that is ramped to its safe value still reads as its setpoint at first.
     let is_made_safe = machine
         .drift(tag)

@@ -45,6 +45,7 @@ pub async fn list(
     });
     let total = u32::try_from(items.len()).unwrap_or(u32::MAX);
     items.truncate(ITEMS_MAX);
+
     let paths = items
         .iter()
         .flat_map(|(work, _)| tags.cluster.read(|machine| tags_to_read(machine, work)))
@@ -52,6 +53,7 @@ pub async fn list(
     let mut latest = readings(tags, paths);
     tags.refresh_from_owners(&mut latest).await;
     let samples = samples(latest);
+
     Ok(v1::ListSuspendedWorkResponse {
         work: items
             .iter()
@@ -92,12 +94,14 @@ async fn resolve(
     } = request;
     let message = "name: expected program/DEVICE, actor/DEVICE, restore/ID or ramp/TAG, as `labkeeper outage` lists them";
     let work = Work::parse(&name).ok_or_else(|| ApiError::new(ErrorCode::BadRequest, message))?;
+
     let command = Operation::ResolveOutage {
         work: work.clone(),
         resume,
     }
     .into_command(RequestOrigin::new(actor.clone(), reason.clone()));
     commit_and_wait(&services.cluster, with_request_id(&id, command)?).await?;
+
     if let (Work::Restore(restore), false) = (work, resume) {
         // This sends the stop actions of the restore's moves.
         restores::cancel(
@@ -110,6 +114,7 @@ async fn resolve(
         )
         .await?;
     }
+
     Ok(v1::ResolveWorkResponse {})
 }
 
@@ -127,6 +132,7 @@ fn to_wire(tags: &Tags, work: &Work, outage: &Outage, samples: &Samples) -> v1::
         }
         _ => ("checking", "its devices have not been read yet"),
     };
+
     let difference_to_wire = |Difference {
                                   tag,
                                   expected,
@@ -204,6 +210,7 @@ fn describe_restore(restore: &Restore) -> Option<String> {
             writes.join(", ")
         ));
     }
+
     let row = request.rows.get(started.saturating_sub(1))?;
     let progress = format!(
         "row {started} of {} ({} to {})",

@@ -38,6 +38,7 @@ pub async fn capture(
         Err(error) if request.selectors.is_empty() => return Err(error),
         Err(_) => (Preset::default(), 0),
     };
+
     let site = services.cluster.read(|machine| machine.site().clone());
     let mut values = Values::new();
     let mut wanted = BTreeSet::new();
@@ -53,6 +54,7 @@ pub async fn capture(
             wanted.insert(tag);
         }
     }
+
     if wanted.len() > PRESET_ROWS_MAX {
         let message = format!(
             "{} writable tags are selected, and a preset has at most {PRESET_ROWS_MAX} rows",
@@ -60,6 +62,7 @@ pub async fn capture(
         );
         return Err(ApiError::new(ErrorCode::TooLarge, message));
     }
+
     let is_past = request.at_unix_ms != 0;
     let lab = if is_past {
         past_values(&services.history, &site, wanted.clone(), request.at_unix_ms).await?
@@ -71,6 +74,7 @@ pub async fn capture(
         paths.extend(wanted.iter().cloned());
         lab_values(&services.tags, paths, ReadFrom::Devices).await
     };
+
     for tag in wanted {
         let Some(((_, spec), known)) = site.tag(&tag).zip(lab.get(&tag)) else {
             continue;
@@ -86,6 +90,7 @@ pub async fn capture(
                 .ok_or_else(|| describe_missing_value(known, is_past)),
         );
     }
+
     let (preset, omitted) = assemble(&site, values, previous);
     let differences = preset
         .rows
@@ -120,12 +125,14 @@ fn difference(site: &SiteSpec, row: &PresetRow, lab: &LabValues) -> Option<Strin
     if known.is_outdated {
         return Some(OUTDATED_NOTE.to_owned());
     }
+
     let show = |value: &Value| {
         site.label(&row.tag, value).map_or_else(
             || format!("{value} {}", spec.unit).trim_end().to_owned(),
             str::to_owned,
         )
     };
+
     if let Some(setpoint) = known
         .setpoint
         .as_ref()
@@ -142,9 +149,11 @@ fn difference(site: &SiteSpec, row: &PresetRow, lab: &LabValues) -> Option<Strin
             show(setpoint)
         ));
     }
+
     if known.reading.is_none() && spec.access.is_readable() {
         return Some("the setpoint is saved, because the tag has no good reading".to_owned());
     }
+
     let readback = readback(site, &row.tag)?;
     let reading = lab
         .get(&readback)?
@@ -169,12 +178,14 @@ fn selected_tags(
     if texts.is_empty() {
         return Ok(previous.rows.iter().map(|row| row.tag.clone()).collect());
     }
+
     let globs = selectors(texts)?;
     let writable: Vec<TagPath> = site
         .tags()
         .filter(|(.., spec)| spec.access.is_writable())
         .map(|(tag, ..)| tag)
         .collect();
+
     if let Some((text, _)) = texts
         .iter()
         .zip(&globs)
@@ -185,6 +196,7 @@ fn selected_tags(
             format!("{text} selects no writable tag"),
         ));
     }
+
     Ok(writable
         .into_iter()
         .filter(|tag| globs.iter().any(|glob| glob.matches(tag)))
@@ -224,6 +236,7 @@ fn assemble(site: &SiteSpec, values: Values, previous: Preset) -> (Preset, Vec<v
         .iter()
         .map(|row| (&row.tag, row.wait))
         .collect();
+
     let mut rows = Vec::new();
     let mut omitted = Vec::new();
     for (tag, value) in values {
@@ -236,6 +249,7 @@ fn assemble(site: &SiteSpec, values: Values, previous: Preset) -> (Preset, Vec<v
                 .map_err(|error| format!("its value {value} cannot be set: {error}"))?;
             Ok((accepted, spec.unit.clone()))
         });
+
         match accepted {
             Ok((value, unit)) => rows.push(PresetRow {
                 wait: earlier.get(&tag).is_none_or(|wait| *wait),
@@ -249,6 +263,7 @@ fn assemble(site: &SiteSpec, values: Values, previous: Preset) -> (Preset, Vec<v
             }),
         }
     }
+
     order::sort(site, &mut rows, &previous.rows);
     omitted.truncate(PRESET_ROWS_MAX);
     (
@@ -273,6 +288,7 @@ async fn past_values(
             "the time of the values is in the future",
         ));
     }
+
     let mut names = Vec::new();
     for tag in &tags {
         names.push(Series::setpoints(tag.clone()).to_string());
@@ -283,6 +299,7 @@ async fn past_values(
             names.push(tag.to_string());
         }
     }
+
     let mut recorded: BTreeMap<String, Vec<v1::TagHistory>> = BTreeMap::new();
     for chunk in names.chunks(QUERY_SERIES_MAX) {
         let query = v1::QueryHistoryRequest {
@@ -301,6 +318,7 @@ async fn past_values(
             }
         }
     }
+
     let value_of = |tag: &TagPath| -> Option<(TagPath, LabValue)> {
         let (_, spec) = site.tag(tag)?;
         let last = |series: Series| recorded_value(recorded.get(&series.to_string())?, spec, at_ms);
@@ -328,6 +346,7 @@ fn recorded_value(messages: &[v1::TagHistory], spec: &TagSpec, at_ms: i64) -> Op
     {
         return None;
     }
+
     let message = messages
         .iter()
         .rfind(|message| !message.quality.is_empty())
@@ -339,6 +358,7 @@ fn recorded_value(messages: &[v1::TagHistory], spec: &TagSpec, at_ms: i64) -> Op
         .min_max
         .map_or(Some(row.value), |(min, max)| (min >= max).then_some(min))
         .filter(|number| number.is_finite());
+
     match (spec.value_type, row.text) {
         (ValueType::Text(_), text) => text.map(|text| Value::Text(text.to_owned())),
         (ValueType::Bool, _) => number.map(|number| Value::Bool(number > 0.5)),

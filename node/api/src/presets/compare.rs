@@ -76,6 +76,7 @@ pub async fn compare(
             ),
         )
     };
+
     let site = services.cluster.read(|machine| machine.site().clone());
     if !request.other.is_empty() {
         let (other, _) = load(&services.cluster, &request.other)?;
@@ -84,6 +85,7 @@ pub async fn compare(
             rows: with_preset(&site, rows, &other),
         });
     }
+
     let paths: BTreeSet<TagPath> = rows
         .iter()
         .flat_map(|row| [Some(row.tag.clone()), readback(&site, &row.tag)])
@@ -99,10 +101,12 @@ pub async fn compare(
         },
     )
     .await;
+
     let actor = caller().name(&request.actor);
     let refusals = services
         .cluster
         .read(|machine| refusals(machine, &rows, &actor));
+
     let mut review = Vec::new();
     let mut to_write = Vec::new();
     for (row, refusals) in rows.iter().zip(refusals) {
@@ -113,6 +117,7 @@ pub async fn compare(
             compared.equal = false;
             compared.note = note;
         }
+
         if programs::is_control_tag(&site, &row.tag) {
             // Clients of every version omit an equal row, so the other rows of a stored preset are
             // still restored.
@@ -126,9 +131,11 @@ pub async fn compare(
         } else {
             compared.refusals = refusals;
         }
+
         to_write.extend(row.with_value().filter(|_| !compared.equal));
         review.push(compared);
     }
+
     let mut warnings = order::warnings(&site, &to_write);
     warnings.extend(
         services
@@ -143,6 +150,7 @@ pub async fn compare(
                 .map(|(_, text)| text.clone()),
         );
     }
+
     Ok(v1::ComparePresetResponse { name, rows: review })
 }
 
@@ -164,6 +172,7 @@ fn undo_rows(site: &SiteSpec, restore: &Restore) -> Vec<Row> {
             wait: true,
         })
         .collect();
+
     let mut known: Vec<PresetRow> = rows.iter().filter_map(Row::with_value).collect();
     follow_in_rows(site, &mut known);
     for (row, renamed) in rows.iter_mut().filter(|row| row.value.is_some()).zip(known) {
@@ -190,6 +199,7 @@ fn refusals(machine: &Machine, rows: &[Row], actor: &str) -> Vec<Vec<v1::Error>>
         })
     };
     let restore_rows: Vec<RestoreRow> = rows.iter().filter_map(to_restore_row).collect();
+
     let mut by_tag = BTreeMap::new();
     for (row, mut refusals) in restore_rows
         .iter()
@@ -209,6 +219,7 @@ fn refusals(machine: &Machine, rows: &[Row], actor: &str) -> Vec<Vec<v1::Error>>
         if let Some(identity) = &identity {
             command = command.with_caller(identity.clone());
         }
+
         refusals.extend(
             machine
                 .authorize_command(&command, now)
@@ -221,6 +232,7 @@ fn refusals(machine: &Machine, rows: &[Row], actor: &str) -> Vec<Vec<v1::Error>>
         });
         by_tag.insert(&row.tag, errors.collect::<Vec<_>>());
     }
+
     let unknown = |row: &Row| {
         vec![convert::error(
             ErrorCode::BadRequest,
@@ -241,6 +253,7 @@ fn readback_difference(
 ) -> Option<String> {
     let (tag, (_, spec)) = readback(site, &row.tag).zip(site.tag(&row.tag))?;
     let (known, wanted) = lab.get(&tag).zip(row.value.as_ref())?;
+
     match known.reading.as_ref().filter(|_| !known.is_outdated) {
         Some(reading) if is_equal(&row.tag, spec, wanted, reading) => None,
         Some(reading) => {
@@ -257,6 +270,7 @@ fn with_lab(site: &SiteSpec, row: &Row, lab: Option<&LabValue>) -> v1::ComparedR
     let Some(((_, spec), lab)) = site.tag(&row.tag).zip(lab) else {
         return compared(site, row, None, "");
     };
+
     let current = lab.current(&row.tag, spec);
     let mut result = compared(site, row, current, &spec.unit);
     if lab.is_in_progress {
@@ -268,6 +282,7 @@ fn with_lab(site: &SiteSpec, row: &Row, lab: Option<&LabValue>) -> v1::ComparedR
     } else if current.is_none() {
         result.note = lab.describe_missing_reading();
     }
+
     result.ramp_ms =
         ramp_ms(spec, current.or(lab.setpoint.as_ref()), row.value.as_ref()).unwrap_or(0);
     result
@@ -288,6 +303,7 @@ fn with_preset(site: &SiteSpec, mut rows: Vec<Row>, other: &Preset) -> Vec<v1::C
         value: None,
         ..Row::from(row.clone())
     }));
+
     let others: BTreeMap<&TagPath, &PresetRow> =
         other.rows.iter().map(|row| (&row.tag, row)).collect();
     let compare_row = |row: &Row| match others.get(&row.tag) {
@@ -310,6 +326,7 @@ fn compared(
             is_equal(&row.tag, spec, saved, current)
         })
     };
+
     let value = row.value.as_ref().map(v1::Value::from);
     v1::ComparedRow {
         saved: Some(v1::PresetRow {

@@ -66,6 +66,7 @@ pub(crate) fn is_equal(tag: &TagPath, spec: &TagSpec, wanted: &Value, actual: &V
             .or_else(|_| spec.coerce(value))
             .unwrap_or_else(|_| value.clone())
     });
+
     let verification = Name::new(tag.tag())
         .ok()
         .and_then(|name| spec.verification(&name, &wanted));
@@ -114,6 +115,7 @@ pub(super) async fn lab_values(
                 continue;
             };
             readings.push(wire::reading(samples, &path, device, spec));
+
             let mut value = LabValue::default();
             if let Some(setpoint) = machine.setpoint(&path) {
                 value.revision = setpoint.revision;
@@ -130,13 +132,16 @@ pub(super) async fn lab_values(
             }
             values.push((path, value));
         }
+
         (machine.site().clone(), readings, values)
     });
+
     let mut measured: Option<BTreeSet<String>> = None;
     match from {
         ReadFrom::Devices => measured = Some(tags.refresh_from_devices(&site, &mut readings).await),
         ReadFrom::LastPoll => tags.refresh_from_owners(&mut readings).await,
     }
+
     for ((path, value), reading) in values.iter_mut().zip(readings) {
         let sample = reading
             .sample
@@ -144,6 +149,7 @@ pub(super) async fn lab_values(
         let Some((sample, (_, spec))) = sample.zip(site.tag(path)) else {
             continue;
         };
+
         value.quality = Some(sample.quality);
         value.reading = sample
             .value
@@ -156,6 +162,7 @@ pub(super) async fn lab_values(
                 .as_ref()
                 .is_some_and(|measured| !measured.contains(path.as_str()));
     }
+
     values.into_iter().collect()
 }
 

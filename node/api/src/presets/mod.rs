@@ -44,6 +44,7 @@ pub async fn list(
 ) -> Result<v1::ListPresetsResponse, ApiError> {
     let _ = try_catch_up(cluster).await;
     let store = documents::local(cluster);
+
     let mut presets = Vec::new();
     for (name, revision, content) in store.list(DocumentKind::Preset) {
         let (description, row_count) = Preset::summarize(&content.text);
@@ -56,6 +57,7 @@ pub async fn list(
             revision,
         });
     }
+
     Ok(v1::ListPresetsResponse { presets })
 }
 
@@ -96,6 +98,7 @@ pub async fn save(
             .map(row_from_wire)
             .collect::<Result<_, _>>()?,
     };
+
     let kind = DocumentKind::Preset.as_str().to_owned();
     let text = preset.to_toml();
     let document = v1::SaveDocumentRequest {
@@ -119,6 +122,7 @@ fn load(cluster: &Proposals, name: &str) -> Result<(Preset, v1::DocumentRevision
     if name.is_empty() {
         return Err(ApiError::new(ErrorCode::BadRequest, "name: missing"));
     }
+
     let store = documents::local(cluster);
     let unknown = || {
         ApiError::new(
@@ -129,6 +133,7 @@ fn load(cluster: &Proposals, name: &str) -> Result<(Preset, v1::DocumentRevision
     let (revision, content) = store
         .current(DocumentKind::Preset, name)
         .ok_or_else(unknown)?;
+
     let mut preset = Preset::parse(name, &content.text)
         .map_err(|error| ApiError::new(ErrorCode::DocumentInvalid, error.to_string()))?;
     documents::renames::follow_in_rows(
@@ -160,12 +165,14 @@ fn row_from_wire(row: v1::PresetRow) -> Result<PresetRow, ApiError> {
             format!("the row of {tag} has no value"),
         )
     })?;
+
     if value.as_f64().is_some_and(|number| !number.is_finite()) {
         return Err(ApiError::new(
             ErrorCode::NotFinite,
             format!("the value of {tag} is {value}"),
         ));
     }
+
     Ok(PresetRow {
         tag,
         value,

@@ -33,9 +33,11 @@ fn off_value(spec: &TagSpec) -> Option<Value> {
     } else {
         accept(Value::Bool(false))
     };
+
     if zero.is_none() && spec.labels.is_empty() {
         return None;
     }
+
     let labelled = || {
         OFF_LABELS
             .into_iter()
@@ -71,6 +73,7 @@ pub(super) fn sort(site: &SiteSpec, rows: &mut [PresetRow], stored: &[PresetRow]
         .filter(|row| stage(site, row) == Stage::On)
         .filter_map(|row| positions.get(&row.tag).copied())
         .min();
+
     rows.sort_by_cached_key(|row| match (positions.get(&row.tag), stage(site, row)) {
         (Some(at), _) => (*at, Stage::On),
         (None, Stage::Off) => (0, Stage::Off),
@@ -88,6 +91,7 @@ pub(super) fn warnings(site: &SiteSpec, rows: &[PresetRow]) -> Vec<(TagPath, Str
     let stages: Vec<Stage> = rows.iter().map(|row| stage(site, row)).collect();
     let ends_before = |first: usize, second: usize| first < second && rows[first].wait;
     let mut warnings = Vec::new();
+
     for (switch, PresetRow { tag, .. }) in rows.iter().enumerate() {
         let mut settings = (0..rows.len())
             .filter(|at| stages[*at] == Stage::Setting && rows[*at].tag.device() == tag.device());
@@ -102,6 +106,7 @@ pub(super) fn warnings(site: &SiteSpec, rows: &[PresetRow]) -> Vec<(TagPath, Str
             ),
             Stage::Setting => continue,
         };
+
         if let Some(at) = setting {
             let remedy = "check the order and the waiting of these rows";
             warnings.push((
@@ -110,6 +115,7 @@ pub(super) fn warnings(site: &SiteSpec, rows: &[PresetRow]) -> Vec<(TagPath, Str
             ));
         }
     }
+
     warnings
 }
 

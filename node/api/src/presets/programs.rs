@@ -37,12 +37,14 @@ pub(super) fn warnings(
         if program == actor {
             continue;
         }
+
         let commanded = machine.commands_of(&Work::Program(name.clone()));
         let waits = run
             .steps
             .iter()
             .filter(|step| step.kind == "until" && step.state == "running");
         let awaited: BTreeSet<&str> = waits.map(|step| step.name.as_str()).collect();
+
         for PresetRow { tag, .. } in rows {
             // The setpoint also shows the tags of an earlier run, and those below feature level 4.
             let has_set = commanded.contains_key(tag)
@@ -54,5 +56,6 @@ pub(super) fn warnings(
             }
         }
     }
+
     warnings
 }

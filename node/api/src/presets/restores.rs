@@ -48,6 +48,7 @@ pub async fn start(
     } else {
         Some(request::id(&request.undo)?)
     };
+
     if request.rows.len() > RESTORE_ROWS_MAX {
         return Err(ApiError::new(
             ErrorCode::TooLarge,
@@ -57,11 +58,13 @@ pub async fn start(
             ),
         ));
     }
+
     let mut rows = request
         .rows
         .into_iter()
         .map(row_from_wire)
         .collect::<Result<Vec<PresetRow>, ApiError>>()?;
+
     try_catch_up(cluster).await?;
     if cluster.read(Machine::feature_level) < FeatureLevel::Three {
         return Err(ApiError::new(
@@ -69,6 +72,7 @@ pub async fn start(
             "restoring a preset needs feature level 3",
         ));
     }
+
     let site = cluster.read(|machine| machine.site().clone());
     if !rows.is_empty() && rows.iter().all(|row| is_control_tag(&site, &row.tag)) {
         return Err(ApiError::new(
@@ -77,6 +81,7 @@ pub async fn start(
         ));
     }
     rows.retain(|row| !is_control_tag(&site, &row.tag));
+
     let mut paths: BTreeSet<TagPath> = rows.iter().map(|row| row.tag.clone()).collect();
     // Clients omit the rows that are equal. The restore still relies on them.
     let mut omitted = Vec::new();
@@ -90,6 +95,7 @@ pub async fn start(
         follow_in_rows(&site, &mut omitted);
         omitted.retain(|row| !is_control_tag(&site, &row.tag) && paths.insert(row.tag.clone()));
     }
+
     let lab = lab_values(&services.tags, paths, ReadFrom::Devices).await;
     let mut restore = RestoreRequest {
         id,
@@ -99,6 +105,7 @@ pub async fn start(
         rows: Vec::new(),
         equal_rows: Vec::new(),
     };
+
     for PresetRow {
         tag,
         value,
@@ -125,6 +132,7 @@ pub async fn start(
             });
         }
     }
+
     for PresetRow {
         tag,
         value,
@@ -147,6 +155,7 @@ pub async fn start(
             revision: known.revision,
         });
     }
+
     commit_and_wait(
         cluster,
         Operation::StartRestore(restore)
@@ -192,6 +201,7 @@ pub async fn cancel(
             .into_command(RequestOrigin::new(actor.clone(), reason.clone())),
     )
     .await?;
+
     let mut stops = Vec::new();
     for (tag, stop) in cluster.read(|machine| moves(machine, &id)) {
         let actor = actor.clone();
@@ -207,6 +217,7 @@ pub async fn cancel(
             },
         ));
     }
+
     if let Some(error) = join_all(stops).await.into_iter().find_map(Result::err) {
         return Err(ApiError::new(
             ErrorCode::NotStopped,
@@ -216,6 +227,7 @@ pub async fn cancel(
             ),
         ));
     }
+
     Ok(v1::CancelRestoreResponse {
         restore: read(cluster, &id),
     })
@@ -227,6 +239,7 @@ fn moves(machine: &Machine, id: &CommandId) -> Vec<(TagPath, CommandId)> {
     let Some(restore) = machine.find_restore(id) else {
         return vec![];
     };
+
     let request = &restore.request;
     let mut moves = Vec::new();
     for (number, (row, result)) in request.rows.iter().zip(&restore.results).enumerate() {
@@ -240,6 +253,7 @@ fn moves(machine: &Machine, id: &CommandId) -> Vec<(TagPath, CommandId)> {
             ));
         }
     }
+
     moves
 }
 
@@ -273,6 +287,7 @@ pub async fn list(
     } else {
         ids.push(find(cluster, &request.id).await?.request.id);
     }
+
     let mut budget = PageBudget::new(u32::MAX);
     let restores = ids
         .iter()
@@ -303,6 +318,7 @@ fn read(cluster: &Proposals, id: &CommandId) -> Option<v1::PresetRestore> {
             machine.site().clone(),
         ))
     })?;
+
     let mut rows = Vec::new();
     for (number, row) in restore.request.rows.iter().enumerate() {
         let saved = v1::PresetRow {
@@ -317,6 +333,7 @@ fn read(cluster: &Proposals, id: &CommandId) -> Option<v1::PresetRestore> {
             label: label(&site, &row.tag, Some(&row.value)),
             ..Default::default()
         };
+
         if let Some(result) = restore.results.get(number) {
             let command = restore.request.command_id(number);
             wire.command_id = command.to_string();
@@ -331,6 +348,7 @@ fn read(cluster: &Proposals, id: &CommandId) -> Option<v1::PresetRestore> {
         }
         rows.push(wire);
     }
+
     Some(v1::PresetRestore {
         id: id.to_string(),
         name: restore.request.preset.to_string(),
@@ -362,6 +380,7 @@ fn ramp_progress(machine: &Machine, tag: &TagPath, command: &CommandId) -> Optio
     if ramp.state == RampState::Ramping && machine.is_ramp_held(tag) {
         return Some(("stalled".to_owned(), 0));
     }
+
     let left = ramp.arrival().map_or(Duration::ZERO, |arrival| {
         arrival.saturating_since(clock::now())
     });

@@ -115,6 +115,7 @@ fn history_losses(only: &Inventory, others: &[Member]) -> Vec<Loss> {
             Loss::being_saved(&what, &format!("parts left: {}", parts.len()))
         });
     }
+
     losses
 }
 
@@ -158,6 +159,7 @@ fn run_losses(services: &Services, only: &Inventory, others: &[Member]) -> Vec<L
             &format!("files left: {copying}"),
         ));
     }
+
     losses
 }
 
@@ -201,5 +203,6 @@ pub(super) async fn possible_losses(
             ));
         }
     }
+
     Ok(losses)
 }

@@ -215,6 +215,7 @@ fn control_losses(machine: &Machine, id: NodeId) -> Vec<Loss> {
             ));
         }
     }
+
     losses
 }
 

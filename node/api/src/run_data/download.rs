@@ -45,6 +45,7 @@ pub async fn start(
             "`format` must be \"parquet\" or \"csv\"",
         ));
     }
+
     let run = Run::find(services, request.run).await?;
     let overview = run.overview().await.map_err(|error| run.error(&error))?;
     let header = overview.header.clone();
@@ -55,6 +56,7 @@ pub async fn start(
         ("labkeeper.label", run.record.label.as_str()),
         ("labkeeper.parameters", parameters_json.as_str()),
     ];
+
     let parquet = (request.format != "csv")
         .then(|| RunWriter::new(&header, &entries))
         .transpose()
@@ -66,6 +68,7 @@ pub async fn start(
         .filter(|_| request.with_parameters)
         .map(|(name, parameter)| ParameterColumn::new(name, &parameter.value, &parameter.unit))
         .collect();
+
     let download = Download {
         run,
         overview,
@@ -74,6 +77,7 @@ pub async fn start(
         parameters,
         rows_done: 0,
     };
+
     let pages = stream::try_unfold(Some(download), |download| async move {
         let Some(mut download) = download else {
             return Ok::<_, ApiError>(None);
@@ -84,6 +88,7 @@ pub async fn start(
             .map_err(|error| download.run.error(&error))?;
         let rows_done = download.rows_done;
         let row_count = download.overview.row_count;
+
         let message = |data: &[u8]| {
             Ok::<_, ApiError>(v1::DownloadRunResponse {
                 data: data.to_vec(),
@@ -128,6 +133,7 @@ impl Download {
             .await?;
         self.rows_done += u64::from(count);
         let is_last = self.rows_done == row_count;
+
         let parquet = self.parquet.take();
         let parameters = self.parameters.clone();
         let encoded = self.run.files.with_store(move |_| {
@@ -145,6 +151,7 @@ impl Download {
                     None,
                 ));
             };
+
             let bytes = writer.write(&page)?;
             Ok(if is_last {
                 ([bytes, writer.finish()?].concat(), None)
@@ -152,6 +159,7 @@ impl Download {
                 (bytes, Some(writer))
             })
         });
+
         let bytes;
         (bytes, self.parquet) = encoded.await?;
         Ok(bytes)

@@ -35,6 +35,7 @@ impl Run {
             // The run may have just been started through another node.
             services.cluster.auth().catch_up().await?;
         }
+
         let record = find().ok_or_else(|| unknown_run(id))?;
         Ok(Self {
             key: RunKey::new(id, record.request_id),

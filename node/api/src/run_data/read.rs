@@ -82,6 +82,7 @@ impl Run {
                 position: String::new(),
             });
         };
+
         let bytes = self.files.read(&view, &last).await?;
         let (header, position) = self
             .files
@@ -124,6 +125,7 @@ impl Run {
         let mut table = header.clone();
         let mut next = rows.start;
         let mut bytes = 0;
+
         let later = pieces(&view.files)
             .into_iter()
             .filter(|piece| piece.rows.end > rows.start);
@@ -135,6 +137,7 @@ impl Run {
             {
                 break;
             }
+
             let piece = Piece {
                 rows: next..piece.rows.end.min(end),
                 file: piece.file,
@@ -148,11 +151,13 @@ impl Run {
             });
             table = extended.await?;
         }
+
         if next == rows.start && !rows.is_empty() {
             return Err(io::Error::other(format!(
                 "no node that responds has row {next}"
             )));
         }
+
         Ok((table, u32::try_from(next - rows.start).unwrap_or(u32::MAX)))
     }
 
@@ -167,6 +172,7 @@ impl Run {
         if selected.columns().is_empty() && !request.column.is_empty() {
             return Err(refusal(format!("it has no column {:?}", request.column)));
         }
+
         let has_values = |column: &Column| !(column.array && request.without_arrays);
         let end = overview.row_count.min(
             request
@@ -180,6 +186,7 @@ impl Run {
                 request.first_row..end,
             )
             .await?;
+
         let mut filled = page.into_columns().into_iter();
         let fill = |column: Column| {
             if has_values(&column) {
@@ -189,6 +196,7 @@ impl Run {
             }
         };
         let columns = selected.into_columns().into_iter().map(fill).collect();
+
         let Overview {
             row_count,
             attempt,

@@ -40,6 +40,7 @@ pub async fn append(
             format!("`position` exceeds {POSITION_BYTES_MAX} bytes, or `first_row` {ROW_MAX}"),
         ));
     }
+
     let columns = std::mem::take(&mut request.columns);
     let rows =
         run_blocking(|| Table::new(columns)).map_err(|problem| run.error(&refusal(problem)))?;
@@ -66,6 +67,7 @@ pub async fn put_document(
             "a document's name has 1 to 40 lower-case letters, digits and underscores",
         ));
     }
+
     // This checks the syntax without building the value.
     if let Err(error) =
         run_blocking(|| serde_json::from_str::<serde::de::IgnoredAny>(&request.json))
@@ -75,6 +77,7 @@ pub async fn put_document(
             format!("the document {:?} is not JSON: {error}", request.name),
         ));
     }
+
     run.put_document(request.name, request.json)
         .await
         .map_err(|error| run.error(&error))?;
@@ -93,6 +96,7 @@ impl Run {
         let is_continued_by = |last: &RunFile| {
             last.attempt() == Some(attempt) && last.rows().end == first_row && rows.rows() > 0
         };
+
         // The other nodes are asked only if this node does not have the writer's previous rows.
         let mut last = last_rows(&self.files.store()?.files(self.key)).cloned();
         let mut view = RunView::default();
@@ -100,6 +104,7 @@ impl Run {
             view = self.files.view(self.key).await?;
             last = last_rows(&view.files).cloned();
         }
+
         let row_count = last.as_ref().map_or(0, |last| last.rows().end);
         let last_attempt = last.as_ref().and_then(RunFile::attempt);
         if last_attempt > Some(attempt) {
@@ -110,6 +115,7 @@ impl Run {
                 "the nodes that respond have {row_count} rows, so row {first_row} cannot come next"
             )));
         }
+
         let first_new = if last_attempt == Some(attempt) {
             row_count
         } else {
@@ -120,6 +126,7 @@ impl Run {
         if self.record.state.has_ended() && !is_repeated {
             return Err(refusal("it has ended, and accepts no more rows".to_owned()));
         }
+
         let mut previous = None;
         if let Some(last) = last {
             let bytes = self.files.read(&view, &last).await?;
@@ -139,6 +146,7 @@ impl Run {
                 }
             }
         }
+
         let key = self.key;
         let stored = self.files.with_store(move |store| {
             let known = previous
@@ -152,6 +160,7 @@ impl Run {
                 .map_err(refusal)?;
             store.put_rows(key, attempt, first_new, &new, &position)
         });
+
         let file = stored.await?;
         self.files.copy_to_another_node(&file, self.segment()).await
     }
@@ -160,6 +169,7 @@ impl Run {
         let view = self.files.view(self.key).await?;
         let newest = newest_document(&view.files, &name);
         let names: BTreeSet<&str> = view.files.iter().filter_map(RunFile::document).collect();
+
         let file = match newest {
             Some(same)
                 if same.bytes == json.len() as u64
@@ -188,6 +198,7 @@ impl Run {
                 )
             }
         };
+
         let stored = file.clone();
         self.files
             .with_store(move |store| store.put(&stored, json.as_bytes()))

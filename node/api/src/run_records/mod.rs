@@ -61,6 +61,7 @@ pub(crate) fn describe(machine: &Machine, record: &RunRecord) -> v1::RunRecord {
             ..record_to_wire(record)
         };
     };
+
     let waiting = machine
         .run_records()
         .queues
@@ -71,6 +72,7 @@ pub(crate) fn describe(machine: &Machine, record: &RunRecord) -> v1::RunRecord {
         .zip(waiting)
         .find(|(_, id)| **id == record.id)
         .map_or(0, |(position, _)| position);
+
     v1::RunRecord {
         position,
         pause_cause: pause_cause(machine, program),
@@ -129,6 +131,7 @@ pub async fn start(
         crate::request::id(&request.request_id)?
     };
     request.request_id = id.to_string();
+
     commit(cluster, Kind::Start(request), None).await?;
     let run = cluster.read(|machine| {
         machine
@@ -136,6 +139,7 @@ pub async fn start(
             .by_request(&id)
             .map(|record| describe(machine, record))
     });
+
     let behind = || {
         ApiError::new(
             ErrorCode::CommitTimedOut,
@@ -233,6 +237,7 @@ pub async fn list(
     if request.linearizable {
         cluster.auth().catch_up().await?;
     }
+
     let limit = if request.limit == 0 {
         PAGE_RUNS_DEFAULT
     } else {
@@ -251,6 +256,7 @@ fn page(cluster: &Proposals, search: &Search, mut before: u64, limit: u32) -> v1
     let mut runs: Vec<v1::RunRecord> = Vec::new();
     let mut names = BTreeSet::new();
     let is_first_page = before == u64::MAX;
+
     loop {
         let batch: Vec<Arc<RunRecord>> = cluster.read(|machine| {
             machine
@@ -272,10 +278,12 @@ fn page(cluster: &Proposals, search: &Search, mut before: u64, limit: u32) -> v1
                 warning: warning.unwrap_or_default(),
             };
         };
+
         before = oldest.id;
         if runs.is_empty() {
             search.add_parameter_names(&batch, &mut names);
         }
+
         for record in batch.iter().filter(|record| search.matches(record)) {
             let run = if record.state.has_ended() {
                 record_to_wire(record)

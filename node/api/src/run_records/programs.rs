@@ -27,10 +27,12 @@ pub async fn list_programs(
     if request.linearizable {
         services.cluster.auth().catch_up().await?;
     }
+
     services.tags.with_readings(|machine, readings| {
         if let Some(program) = &only {
             machine.program_spec(program)?;
         }
+
         let mut programs = Vec::new();
         for (name, device) in &machine.site().devices {
             if !device.has_program_tags()
@@ -39,6 +41,7 @@ pub async fn list_programs(
             {
                 continue;
             }
+
             let parameters = Machine::parameter_tags(device).map(|(tag, spec)| {
                 let sample = readings.sample(&TagPath::new(&device.segment, name, tag), device);
                 parameter(
@@ -52,6 +55,7 @@ pub async fn list_programs(
             });
             programs.push(program(machine, name, device, parameters.collect()));
         }
+
         Ok(v1::ListProgramsResponse { programs })
     })
 }
@@ -85,6 +89,7 @@ fn program(
     let pause_cause = pause_cause(machine, name);
     let record = |id: u64| machine.run_record(id).map(|record| record_to_wire(record));
     let waiting = (1..).zip(queue.into_iter().flat_map(|queue| &queue.waiting));
+
     v1::ProgramInfo {
         program: name.to_string(),
         segment: device.segment.to_string(),

@@ -103,6 +103,7 @@ impl Search {
             );
             return Err(ConvertError::new("text", limit));
         }
+
         let parse = |text: &String| {
             Condition::parse(text).ok_or_else(|| {
                 ConvertError::new(
@@ -111,6 +112,7 @@ impl Search {
                 )
             })
         };
+
         Ok(Self {
             program: (!request.program.is_empty())
                 .then(|| device_from_wire(&request.program))
@@ -142,6 +144,7 @@ impl Search {
                 .get(&condition.name)
                 .is_some_and(|found| condition.is_met_by(&found.value))
         };
+
         (self.program.is_none() || self.program == record.program)
             && self.state.is_none_or(|state| state == record.state)
             && (self.user.is_empty() || self.user == record.user)
@@ -162,6 +165,7 @@ impl Search {
             !self.conditions.is_empty()
                 && (self.program.is_none() || self.program == record.program)
         });
+
         for name in searched.flat_map(|record| record.parameters.keys()) {
             let is_wanted = names.len() < LISTED_NAMES_MAX
                 || self
@@ -199,6 +203,7 @@ impl Search {
             record.message.as_str(),
         ]
         .join(" ");
+
         for (name, parameter) in &record.parameters {
             // Writing to a String cannot fail.
             let _ = match &parameter.value {
@@ -206,6 +211,7 @@ impl Search {
                 value => write!(text, " {name}={value}"),
             };
         }
+
         let text = text.to_lowercase();
         self.words.iter().all(|word| text.contains(word.as_str()))
     }

@@ -26,6 +26,7 @@ impl Elections {
         let mut term = changes.borrow().term;
         let mut started = None;
         let mut leader = changes.borrow().leader;
+
         while changes.changed().await.is_ok() {
             let status = changes.borrow_and_update().clone();
             let now = clock::now().as_millis();
@@ -35,11 +36,13 @@ impl Elections {
             {
                 self.leader_changes.inc();
             }
+
             // The winner of a term is the node that started its election.
             if status.term != term {
                 term = status.term;
                 started = Some(now);
             }
+
             if let Some(called_unix_ms) = started.take_if(|_| status.role == Role::Leader) {
                 *self.last_won.lock() = Some(v1::Election {
                     term,

@@ -38,6 +38,7 @@ fn centre_clocks(nodes: &mut [v1::NodeStatus]) {
     clocks.sort_by(f64::total_cmp);
     // A single clock has nothing to be compared with.
     let median = (clocks.len() > 1).then(|| clocks[(clocks.len() - 1) / 2]);
+
     for node in nodes {
         node.clock_ahead_ms = node
             .clock_ahead_ms
@@ -68,6 +69,7 @@ fn status(
     let stall = own_stall
         .map(|health| format!("{} {}", node.name, health.stall))
         .or_else(|| machine.stall_cause(id).map(str::to_owned));
+
     Some(v1::NodeStatus {
         stall: stall.unwrap_or_default(),
         starved: health.is_some_and(|health| health.starved),

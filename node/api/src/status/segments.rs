@@ -25,6 +25,7 @@ pub(super) fn statuses(
     let now = clock::now();
     let mut without_failover = machine.segments_without_failover(machine.site());
     without_failover.extend(machine.segments_without_standby_path());
+
     let status = |(name, ownership): (&str, Ownership)| {
         let online = ownership
             .owner
@@ -33,6 +34,7 @@ pub(super) fn statuses(
             .owner
             .filter(|owner| Some(*owner) == me)
             .and_then(|_| source.lease_handle.remaining());
+
         v1::SegmentStatus {
             devices_online: online.unwrap_or(0),
             lease_remaining_ms: own_lease
@@ -52,6 +54,7 @@ pub(super) fn statuses(
             ..segment(machine, name, ownership)
         }
     };
+
     machine.ownerships().map(status).collect()
 }
 
@@ -72,6 +75,7 @@ fn segment(machine: &Machine, name: &str, ownership: Ownership) -> v1::SegmentSt
     let quarantined = machine
         .quarantined()
         .filter(|(_, quarantine)| quarantine.segment.as_str() == name);
+
     v1::SegmentStatus {
         name: name.to_owned(),
         owner: ownership
@@ -171,6 +175,7 @@ fn millis(span: Duration) -> u64 {
 
 fn placement(machine: &Machine, name: &str, now: Timestamp) -> Option<v1::PlacementStatus> {
     let placement = machine.placement(name)?;
+
     let candidate = |candidate: &Candidate| v1::CandidateStatus {
         node: machine.node_name(candidate.node),
         eligible: candidate.eligible,
@@ -185,6 +190,7 @@ fn placement(machine: &Machine, name: &str, now: Timestamp) -> Option<v1::Placem
             None => describe_candidate(candidate.reason, now),
         },
     };
+
     Some(v1::PlacementStatus {
         choice: placement
             .choice

@@ -27,6 +27,7 @@ pub fn status(machine: &Machine, record: &TakeoverRecord) -> v1::TakeoverStatus 
         u64::try_from(time.saturating_since(began).as_millis()).unwrap_or(u64::MAX)
     };
     let report = record.report;
+
     v1::TakeoverStatus {
         segment: record.segment.clone(),
         from: record

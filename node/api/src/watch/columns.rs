@@ -12,6 +12,7 @@ pub(super) fn frame<'s>(
         base_unix_ms,
         ..Default::default()
     };
+
     for (index, sample) in samples {
         let number = match sample.value.as_ref().and_then(|value| value.kind.as_ref()) {
             Some(Kind::Boolean(value)) => f64::from(u8::from(*value)),
@@ -25,6 +26,7 @@ pub(super) fn frame<'s>(
             }
             None => f64::NAN,
         };
+
         frame.ids.push(index);
         frame.values.push(number);
         frame.dt_ms.push(
@@ -38,6 +40,7 @@ pub(super) fn frame<'s>(
         );
         frame.qualities.push(sample.exact_quality().into());
     }
+
     frame
 }
 

@@ -107,6 +107,7 @@ impl WatchGroups {
     ) -> Watcher {
         texts.sort_unstable();
         texts.dedup();
+
         let mut groups = self.0.lock();
         groups.retain(|_, group| group.strong_count() > 0);
         let key = (texts, step_interval);
@@ -120,6 +121,7 @@ impl WatchGroups {
             groups.insert(key, Arc::downgrade(&group));
             group
         });
+
         drop(groups);
         group.refresh();
         Watcher {
@@ -139,6 +141,7 @@ impl Watcher {
         } else {
             UpdateFormat::Messages(page_size)
         };
+
         loop {
             let update = self
                 .group
@@ -146,6 +149,7 @@ impl Watcher {
                 .lock()
                 .watch_state
                 .next_update(&mut self.position, format);
+
             if update.is_some() {
                 return update;
             }
@@ -215,6 +219,7 @@ impl WatchGroup {
             last_quality_check: Instant::now(),
             last_step: None,
         };
+
         let group = Arc::new(Self {
             tags,
             globs,
@@ -246,6 +251,7 @@ impl WatchGroup {
         // that state, and are left for the next step.
         let effects = state.effects.len();
         let now = Instant::now();
+
         self.tags.with_readings(|machine, readings| {
             state.last_step = Some((now, machine.applied()));
             let is_due = state
@@ -258,12 +264,14 @@ impl WatchGroup {
             };
             let recheck_all = changed == ChangedTags::All
                 || now - state.last_quality_check >= QUALITY_CHECK_INTERVAL;
+
             if new_samples.is_empty()
                 && !recheck_all
                 && changed == ChangedTags::Tags(BTreeSet::new())
             {
                 return state.watch_state.step();
             }
+
             state.watch_state.begin_step(readings.now);
             match changed {
                 ChangedTags::All => {
@@ -288,6 +296,7 @@ impl WatchGroup {
                     }
                 }
             }
+
             if recheck_all {
                 state.last_quality_check = now;
             }
@@ -315,6 +324,7 @@ async fn run(group: Weak<WatchGroup>, step_interval: Duration, step_sender: watc
     // The first tick fires immediately, and the watcher that created the group has already run that
     // step.
     ticks.tick().await;
+
     loop {
         ticks.tick().await;
         let Some(group) = group.upgrade() else { return };
@@ -366,5 +376,6 @@ fn changed_tags(
             Ok(_) | Err(TryRecvError::Lagged(_)) => return ChangedTags::All,
         }
     }
+
     ChangedTags::Tags(tags)
 }

@@ -19,6 +19,7 @@ pub(super) fn parts<'s>(
     let mut parts = vec![];
     let mut current = v1::TagColumns::default();
     let mut budget = PageBudget::new(page_size);
+
     for (index, sample) in samples {
         let (kind, number, text) = value_columns(sample);
         let bytes = ROW_BYTES + text.as_ref().map_or(0, String::len);
@@ -27,6 +28,7 @@ pub(super) fn parts<'s>(
             budget = PageBudget::new(page_size);
             budget.try_add(bytes);
         }
+
         current.place.extend(index.to_le_bytes());
         current.time_ns.extend(sample.time_unix_ns.to_le_bytes());
         current.value.extend(number.to_le_bytes());
@@ -34,6 +36,7 @@ pub(super) fn parts<'s>(
         current.quality.push(sample.exact_quality() as u8);
         current.text.extend(text.map(|text| (index, text)));
     }
+
     parts.push(current);
     parts
 }

@@ -34,6 +34,7 @@ pub fn snapshot(
             ..header.clone()
         })];
     }
+
     let total = to_u32(tags.len());
     let make_part = |range: Range<usize>| {
         let part = tags.drain(..range.len()).collect();
@@ -75,6 +76,7 @@ pub(super) fn frame(mut frame: v1::LiveFrame) -> Vec<v1::LiveFrame> {
     if ranges.len() < 2 {
         return vec![frame];
     }
+
     let make_part = |range: Range<usize>| {
         let ids = frame.ids[range.clone()].to_vec();
         v1::LiveFrame {
@@ -96,6 +98,7 @@ pub(super) fn frame(mut frame: v1::LiveFrame) -> Vec<v1::LiveFrame> {
 fn ranges(sizes: impl Iterator<Item = usize>) -> Vec<Range<usize>> {
     let mut ranges: Vec<Range<usize>> = vec![];
     let mut bytes = 0;
+
     for (index, size) in sizes.enumerate() {
         match ranges.last_mut() {
             Some(last) if bytes + size <= PART_BYTES_MAX => last.end = index + 1,
@@ -106,6 +109,7 @@ fn ranges(sizes: impl Iterator<Item = usize>) -> Vec<Range<usize>> {
         }
         bytes += size;
     }
+
     ranges
 }
 

@@ -28,6 +28,7 @@ pub(super) fn encode(message: &v1::TagSample, out: &mut Vec<u8>) {
     ) else {
         return message.encode_raw(out);
     };
+
     out.extend_from_slice(&[TAG, tag_bytes]);
     out.extend_from_slice(tag.as_bytes());
     out.extend_from_slice(&[SAMPLE, short.length as u8]);
@@ -52,8 +53,10 @@ impl ShortSample {
         else {
             return None;
         };
+
         let mut short = Self::default();
         short.put_varint(TIME, time.cast_unsigned());
+        // The length of the value is not known yet, and is filled in below.
         short.put([VALUE, 0]);
         let value_from = short.length;
         match *kind.as_ref()? {
@@ -68,6 +71,7 @@ impl ShortSample {
             }
             Kind::Text(_) => return None,
         }
+
         short.bytes[value_from - 1] = (short.length - value_from) as u8;
         short.put_varint(QUALITY, quality.cast_unsigned().into());
         Some(short)

@@ -154,6 +154,7 @@ impl WatchState {
                 .iter()
                 .zip(&all)
                 .all(|(row, (path, _))| row.path == *path);
+
         if !has_same_tags {
             let mut old_rows: BTreeMap<TagPath, Row> = std::mem::take(&mut self.rows)
                 .into_iter()
@@ -167,6 +168,7 @@ impl WatchState {
                         .unwrap_or_else(|| Row::new(path, measured(path)))
                 })
                 .collect();
+
             for row in &self.rows {
                 self.removed.remove(&row.path);
             }
@@ -179,6 +181,7 @@ impl WatchState {
             self.layout = self.step;
             self.readings_changed = self.step;
         }
+
         self.devices.clear();
         for (row, (path, tag)) in self.rows.iter_mut().zip(all) {
             let metadata = describe(&path, tag);
@@ -193,6 +196,7 @@ impl WatchState {
             {
                 self.devices.push((path, metadata.poll));
             }
+
             row.device = self.devices.len() - 1;
             row.is_readable = metadata.is_readable;
             if row.update_metadata(metadata.reading, self.step) {
@@ -228,6 +232,7 @@ impl WatchState {
             .iter()
             .map(|(tag, poll)| context_of(tag, *poll))
             .collect();
+
         self.samples_received += replaced;
         for (id, measured) in new_samples {
             let Some(row) = self
@@ -241,6 +246,7 @@ impl WatchState {
             self.samples_received += u64::from(row.publish_sample(contexts[row.device], self.step));
             self.readings_changed = self.readings_changed.max(row.reading_changed);
         }
+
         if recheck_all {
             for row in self.rows.iter_mut().filter(|row| row.is_readable) {
                 let current_quality = v1::Quality::from(effective_quality(
@@ -280,6 +286,7 @@ impl WatchState {
             if !needs_details && row.sample_changed != self.step {
                 continue;
             }
+
             let lost = loss_of(
                 &row.path,
                 setpoint.revision,
@@ -306,6 +313,7 @@ impl WatchState {
         {
             return None;
         }
+
         let key = (position.step, format);
         let encoded = match self.encoded_cache.get(&key) {
             Some(encoded) => encoded.clone(),
@@ -315,6 +323,7 @@ impl WatchState {
                 encoded
             }
         };
+
         self.advance(position, encoded.samples);
         let skipped = self
             .samples_received
@@ -354,6 +363,7 @@ impl WatchState {
         if self.readings_changed <= since {
             return Some(vec![]);
         }
+
         let changed = (0u32..)
             .zip(&self.rows)
             .filter(|(_, row)| row.reading_changed > since);
@@ -380,6 +390,7 @@ impl WatchState {
                 .zip(&self.rows)
                 .filter(move |(_, row)| row.sample_changed > since)
         };
+
         let messages = match format {
             UpdateFormat::Messages(page_size) => self.messages(since, page_size, |pages| {
                 let mut entry = vec![];
@@ -414,6 +425,7 @@ impl WatchState {
                     .collect()
             }
         };
+
         EncodedUpdate {
             messages: messages.into(),
             samples: samples().count() as u64,
@@ -433,6 +445,7 @@ impl WatchState {
                 .filter(|(_, step)| **step > since)
                 .for_each(|(tag, _)| pages.add_text(REMOVED, tag.as_str()));
         }
+
         self.rows
             .iter()
             .filter(|row| row.reading_changed > since)
@@ -440,6 +453,7 @@ impl WatchState {
         // Send readings first, because samples refer to tags that the client already knows.
         pages.end_page();
         add_samples(&mut pages);
+
         let mut messages = pages.finish();
         if since == 0 && messages.is_empty() {
             // The selection is empty. Send one empty message, so that the client knows that no tag
@@ -497,6 +511,7 @@ impl Row {
         {
             new.lost.clone_from(&old.lost);
         }
+
         self.has_setpoint = reading.setpoint.is_some();
         let is_changed = *self.reading != reading;
         if is_changed {
@@ -524,6 +539,7 @@ impl Row {
             self.has_error_text = !why.is_empty();
             self.reading_changed = step;
         }
+
         let sample = v1::Sample::from(&sample);
         let is_changed = self.published.sample.as_ref().is_none_or(|published| {
             // Use the absolute difference, because a new owner's clock may be behind.
@@ -534,6 +550,7 @@ impl Row {
                 || published.value != sample.value
                 || elapsed >= REPORT_INTERVAL_MAX
         });
+
         if is_changed {
             self.published.sample = Some(sample);
             self.sample_changed = step;
