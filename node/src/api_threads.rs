@@ -27,12 +27,14 @@ impl ApiThreads {
             "api",
             std::thread::available_parallelism().map_or(2, |cores| cores.get().max(2)),
         )?;
+
         // One thread serves the fifty viewers that the port admits.
         let view = if has_view {
             runtime("view", 1)?
         } else {
             clients.clone()
         };
+
         Ok(Self {
             clients,
             view,

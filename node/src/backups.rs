@@ -90,22 +90,26 @@ pub(crate) async fn run(
     ctx: Context,
 ) -> Result<(), ChildError> {
     ctx.ready();
+
     let dir = config.backup.dir.display();
     let interval = config.backup.every;
     let backup_loop = async {
         let _ = timeout(CHECK_INTERVAL, refresh_backups(&config, &status)).await;
         let mut last_complete = Instant::now();
         let mut audit_copied_for = None;
+
         loop {
             sleep(CHECK_INTERVAL.min(interval / 2)).await;
             if status.cluster.read(|machine| machine.site_id().is_none()) {
                 continue;
             }
+
             let result =
                 report_if_hung(back_up_if_due(&config, &status), &config.backup.dir, &alarm).await;
             let backup_error = result
                 .err()
                 .map(|error| format!("cannot create a backup in {dir}: {error}"));
+
             let result = report_if_hung(
                 copy_audit(&config, &status, &mut audit_copied_for),
                 &config.backup.dir,
@@ -115,6 +119,7 @@ pub(crate) async fn run(
             let audit_error = result
                 .err()
                 .map(|error| format!("cannot copy the audit archive to {dir}: {error}"));
+
             let copy_error = match &config.backup.history_dir {
                 Some(dir) => {
                     let copied =
@@ -133,6 +138,7 @@ pub(crate) async fn run(
                 }
                 None => None,
             };
+
             backup_error
                 .iter()
                 .chain(&audit_error)
@@ -143,6 +149,7 @@ pub(crate) async fn run(
             alarm.send_replace(Some(BackupFaults::of(errors)));
         }
     };
+
     ctx.token().run_until_cancelled(backup_loop).await;
     Ok(())
 }
@@ -154,6 +161,7 @@ async fn report_if_hung<T>(work: impl Future<Output = T>, dir: &Path, alarm: &Ba
         let dir = dir.to_owned();
         spawn_blocking(move || slowest_sync(&dir))
     };
+
     let mut work = std::pin::pin!(work);
     tokio::select! {
         done = &mut work => return done,
@@ -217,12 +225,14 @@ async fn copy_history(dir: &Path, config: &NodeConfig, status: &StatusSource) ->
             "the remaining disk space is reserved for the log",
         ));
     }
+
     let Some(site) = status
         .cluster
         .read(labkeeper_machine::Machine::first_site_id)
     else {
         return Ok(false);
     };
+
     let dir = dir
         .join(CommandId(site).to_string())
         .join(config.name.as_str());
@@ -259,6 +269,7 @@ async fn back_up_if_due(config: &NodeConfig, status: &StatusSource) -> io::Resul
     ) {
         return Ok(());
     }
+
     if config.backup.dir.starts_with(&config.data_dir)
         && run_blocking(|| reserve::is_low_on_space(&config.data_dir))
     {
@@ -266,6 +277,7 @@ async fn back_up_if_due(config: &NodeConfig, status: &StatusSource) -> io::Resul
             "the remaining disk space is reserved for the log",
         ));
     }
+
     let now = clock::now();
     let time = jiff::Timestamp::from_millisecond(now.as_millis())
         .map_err(io::Error::other)?
@@ -275,9 +287,13 @@ async fn back_up_if_due(config: &NodeConfig, status: &StatusSource) -> io::Resul
         .backup
         .dir
         .join(format!("{}-{time}.lkb", config.name));
+
     status.cluster.back_up_to(path.clone()).await?;
     tracing::info!(file = %path.display(), "backup created and verified");
     *status.last_backup.lock() = Some(now);
+
+    // Select the backups to delete. The list starts with the oldest one, and lacks the new one,
+    // which also counts towards `keep`.
     backups.truncate((backups.len() + 1).saturating_sub(config.backup.keep.into()));
     spawn_blocking(move || {
         backups
@@ -302,12 +318,14 @@ fn list_backups(dir: &Path, node: &Name, now: Timestamp) -> io::Result<Vec<(Time
             .ok()?;
         Some(Timestamp::from_millis(time.as_millisecond())).filter(|created| *created <= now)
     };
+
     let paths: Vec<PathBuf> = match std::fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         entries => entries?
             .map(|entry| Ok(entry?.path()))
             .collect::<io::Result<_>>()?,
     };
+
     let mut backups: Vec<_> = paths
         .into_iter()
         .filter_map(|path| Some((created(&path)?, path)))

@@ -84,10 +84,12 @@ async fn run_tree(config: NodeConfig) -> Result<(), StartError> {
         () = crate::reserve::wait_for_free_space(&config.data_dir) => {}
         () = shutdown_signal() => return Ok(()),
     }
+
     let node = NodeContext::open(config).await?;
     if let Some(warning) = MISSING_UI_WARNING {
         tracing::warn!("{warning}");
     }
+
     let (system, root) = System::new("node", tree(&node))
         .map_err(|error| StartError::internal(error.to_string()))?;
     node.expose_tree(system);
@@ -98,6 +100,7 @@ async fn run_tree(config: NodeConfig) -> Result<(), StartError> {
         fault = node.cluster.fatal() => Err(StartError::new(fault.code, fault.message)),
         result = &mut running => return Err(start::tree_exit_error(result)),
     };
+
     tracing::info!("stopping");
     stop.cancel();
     start::wait_for_shutdown(running).await;
@@ -112,11 +115,13 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
         node.worker("door", NodeContext::access_events),
         node.worker("epics", NodeContext::epics),
     ];
+
     let telemetry = vec![
         node.worker("relay", NodeContext::relay),
         node.worker("peers", NodeContext::peers),
         node.worker("rate", NodeContext::rate),
     ];
+
     let history = vec![
         ChildSpec {
             shutdown: RECORDER_SHUTDOWN,
@@ -128,12 +133,14 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
             labkeeper_outputs::sinks::run(node.sinks(), ctx)
         }),
     ];
+
     let upkeep = vec![
         node.worker("backups", NodeContext::backups),
         node.worker("reserve", NodeContext::reserve),
         node.worker("predecessors", NodeContext::predecessors),
         node.worker("outage", NodeContext::outage_checks),
     ];
+
     let membership = ChildSpec {
         start_timeout: Duration::MAX,
         ..node.worker("membership", NodeContext::membership)
@@ -168,12 +175,14 @@ fn tree(node: &NodeContext) -> SupervisorSpec {
         strategy: Strategy::RestForOne,
         ..one_for_one(ownership)
     };
+
     // A graceful shutdown waits for another node to take over leadership. That takes tens of
     // milliseconds, and at most two seconds.
     let consensus = ChildSpec {
         shutdown: Duration::from_secs(4),
         ..node.worker("consensus", NodeContext::consensus)
     };
+
     one_for_one(vec![
         ChildSpec::supervisor("api", one_for_one(api)),
         node.worker("keys", NodeContext::keys),

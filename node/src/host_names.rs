@@ -43,6 +43,7 @@ pub(crate) fn configured(machine: &Machine, me: NodeId) -> BTreeSet<String> {
             &device.address
         }
     });
+
     nodes
         .chain(devices)
         .filter_map(|address| resolver::name_and_port(address))
@@ -70,6 +71,7 @@ pub(crate) async fn run(
     ctx: Context,
 ) -> Result<(), ChildError> {
     ctx.ready();
+
     let mut saved = String::new();
     let mut has_warned = false;
     while ctx
@@ -81,6 +83,7 @@ pub(crate) async fn run(
         let Some(me) = cluster.identity() else {
             continue;
         };
+
         let names = cluster.read(|machine| to_save(machine, me.node_id));
         for name in &names {
             resolver::refresh(name);
@@ -90,6 +93,7 @@ pub(crate) async fn run(
         if text == saved || cluster.status().leader.is_none() {
             continue;
         }
+
         let path = data_dir.join(FILE);
         match spawn_blocking(move || files::write(&path, &[text.as_bytes()]).map(|()| text)).await?
         {
@@ -101,6 +105,7 @@ pub(crate) async fn run(
             }
         }
     }
+
     Ok(())
 }
 

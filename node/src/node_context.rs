@@ -106,6 +106,7 @@ impl NodeContext {
     pub(crate) async fn open(config: NodeConfig) -> Result<Self, StartError> {
         let connections = open_files::raise_limit();
         let api_threads = ApiThreads::start(config.listen_view.is_some())?;
+
         let grpc = start::bind("listen.grpc", config.listen_grpc)?;
         let mut http = vec![(
             HttpPortKind::Full,
@@ -125,10 +126,12 @@ impl NodeContext {
                 start::bind("listen.metrics", address)?,
             ));
         }
+
         crate::host_names::load(&config.data_dir);
         let cluster = start::open_cluster(&config).await?;
         let me = start::node_info(&config, cluster.instance());
         tracing::info!(node = %me.name, grpc = me.grpc, http = me.http, version = labkeeper_host::VERSION, "started");
+
         let peers = Arc::new(Peers::default());
         let lease_handle = LeaseHandle::default();
         let recorder = Arc::new(Recorder::default());
@@ -144,6 +147,7 @@ impl NodeContext {
                 ..Placement::default()
             });
         }
+
         let status = Arc::new(StatusSource {
             cluster: cluster.clone(),
             me: me.clone(),
@@ -167,6 +171,7 @@ impl NodeContext {
             demo_address: std::env::var(labkeeper_host::DEMO_URL_ENV).unwrap_or_default(),
             drivers_dir: crate::python::drivers_dir(&config),
         });
+
         let retention = config.history.keep;
         let latest = Arc::<LatestSamples>::default();
         let tags = Tags {
@@ -178,6 +183,7 @@ impl NodeContext {
             watch_groups: Arc::default(),
             array_transfers: Arc::default(),
         };
+
         Ok(Self {
             proposals: Proposals::new(Authenticator::new(cluster.clone(), (&config).into())),
             python: crate::python::access(&config, cluster.clone()),
@@ -221,6 +227,7 @@ impl NodeContext {
                 Ok(())
             });
         }
+
         let node = self.clone();
         ChildSpec::worker(id, move |ctx| run(node.clone(), ctx))
     }
@@ -246,6 +253,7 @@ impl NodeContext {
         let config = self.config.clone();
         let connections = self.connections.clone();
         let clients = self.api_threads.clients.clone();
+
         // Raft heartbeats arrive on this port. Serve it on the consensus runtime, where neither
         // devices nor the web UI can starve it.
         let serving = self.cluster.runtime().spawn(async move {
@@ -259,6 +267,7 @@ impl NodeContext {
             )
             .await
         });
+
         ctx.ready();
         Ok(AbortOnDropHandle::new(serving).await??)
     }
@@ -270,6 +279,7 @@ impl NodeContext {
             services: Arc::new(services),
             find_ui_file,
         };
+
         let mut serving = vec![];
         for (port_kind, listener) in &self.listeners.http {
             let runtime = if matches!(port_kind, HttpPortKind::ReadOnly { .. }) {
@@ -277,6 +287,7 @@ impl NodeContext {
             } else {
                 &self.api_threads.clients
             };
+
             // The listener and its tasks belong to the runtime in which they are created.
             let _runtime_guard = runtime.enter();
             let listener = tokio::net::TcpListener::from_std(listener.try_clone()?)?;
@@ -293,6 +304,7 @@ impl NodeContext {
             )));
             serving.push(async { task.await.map_err(|error| error.to_string())? });
         }
+
         ctx.ready();
         futures::future::try_join_all(serving).await?;
         Ok(())
@@ -306,6 +318,7 @@ impl NodeContext {
             self.epics_error,
         );
         let serving = AbortOnDropHandle::new(self.api_threads.clients.spawn(serving));
+
         ctx.ready();
         ctx.token()
             .run_until_cancelled(serving)
@@ -340,6 +353,7 @@ impl NodeContext {
 
     pub(crate) async fn relay(self, ctx: Context) -> Result<(), ChildError> {
         ctx.ready();
+
         // There are no other nodes until this node belongs to a site.
         let follow = async {
             let Some(me) = start::wait_for_node_id(&self.cluster).await else {
@@ -353,6 +367,7 @@ impl NodeContext {
             )
             .await;
         };
+
         ctx.token().run_until_cancelled(follow).await;
         Ok(())
     }
@@ -360,6 +375,7 @@ impl NodeContext {
     /// Records the samples of this node and of the other nodes.
     pub(crate) async fn recorder(self, ctx: Context) -> Result<(), ChildError> {
         ctx.ready();
+
         // The node controls no devices until it belongs to a site.
         let Some(Some(site)) = ctx
             .token()
@@ -368,6 +384,7 @@ impl NodeContext {
         else {
             return Ok(());
         };
+
         let HistoryConfig {
             dir, keep, disk, ..
         } = self.config.history.clone();
@@ -384,10 +401,12 @@ impl NodeContext {
     /// Fetches the history that the other nodes have recorded, and maintains the files of runs.
     pub(crate) async fn fetcher(self, ctx: Context) -> Result<(), ChildError> {
         ctx.ready();
+
         let fetch = async {
             let Some(me) = start::wait_for_node_id(&self.cluster).await else {
                 return;
             };
+
             let cluster = self.cluster.clone();
             let recorder = self.history.recorder().clone();
             let records =
@@ -404,6 +423,7 @@ impl NodeContext {
                 copies,
             );
             let runs = run_upkeep::run(self.services(ctx.token()).run_files());
+
             tokio::join!(
                 placement,
                 records,
@@ -411,6 +431,7 @@ impl NodeContext {
                 file_sync::run(cluster, me, recorder)
             );
         };
+
         ctx.token().run_until_cancelled(fetch).await;
         Ok(())
     }
@@ -511,6 +532,7 @@ impl NodeContext {
         let Some(()) = start::confirm(&self.cluster, &self.me, stop).await else {
             return Ok(());
         };
+
         ctx.ready();
         ctx.cancelled().await;
         Ok(())
@@ -644,6 +666,7 @@ fn broker_access(cluster: &Cluster, config: &NodeConfig) -> mqtt::BrokerAccess {
         cluster.clone(),
         config.mqtt_password_file.clone(),
     ));
+
     mqtt::BrokerAccess {
         site: u32::from_be_bytes([a, b, c, d]),
         password,

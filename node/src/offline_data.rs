@@ -40,6 +40,7 @@ fn check_owner(dir: &Path) -> Result<(), StartError> {
     else {
         return Ok(());
     };
+
     let message = format!(
         "{} belongs to user {owner}: run this as that user, as with `runuser -u labkeeper -- labkeeper ...`",
         dir.display()
@@ -95,6 +96,7 @@ impl NodeData for OfflineData {
             // spare directory.
             let _ = archive.flush();
         }
+
         let dir = self.0;
         Box::pin(async move {
             recovery::initialize_recovered_site(

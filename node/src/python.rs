@@ -25,6 +25,7 @@ pub(crate) fn access(config: &NodeConfig, cluster: Cluster) -> PythonAccess {
     let endpoint = config.advertise_grpc.clone();
     let token_file = config.drivers.token_file.clone();
     let state = cluster.clone();
+
     PythonAccess {
         host_login: Arc::new(move |address| labkeeper_api::driver_hosts::login(&state, address)),
         installed: InstalledDrivers::at(config.drivers.dir.clone()),
@@ -40,6 +41,7 @@ pub(crate) fn access(config: &NodeConfig, cluster: Cluster) -> PythonAccess {
                 authority,
                 token: String::new(),
             };
+
             let token_file = token_file.clone();
             Box::pin(async move {
                 if let Some(file) = token_file {
@@ -71,6 +73,7 @@ pub(crate) async fn report_installed_code(
     ctx: Context,
 ) -> Result<(), ChildError> {
     ctx.ready();
+
     let mut last_error = None;
     loop {
         ctx.progress();
@@ -81,6 +84,7 @@ pub(crate) async fn report_installed_code(
         else {
             return Ok(());
         };
+
         let previous_error =
             std::mem::replace(&mut last_error, result.err().map(|error| error.to_string()));
         if last_error.is_some() && last_error != previous_error {
@@ -89,6 +93,7 @@ pub(crate) async fn report_installed_code(
                 "cannot report this node's installed Python drivers to the site"
             );
         }
+
         ctx.token().run_until_cancelled(sleep(SCAN_INTERVAL)).await;
     }
 }
@@ -99,6 +104,7 @@ async fn report_if_changed(context: &OwnerContext) -> Result<(), ChildError> {
     if digests.len() > DRIVER_DIGESTS_MAX {
         return Err(format!("more than {DRIVER_DIGESTS_MAX} versions are installed; delete the directories of old ones").into());
     }
+
     let recorded = context.cluster.read(|machine| {
         machine
             .nodes()
@@ -106,6 +112,7 @@ async fn report_if_changed(context: &OwnerContext) -> Result<(), ChildError> {
             .filter(|_| machine.feature_level() >= FeatureLevel::Two)
             .cloned()
     });
+
     if let Some(recorded) = recorded.filter(|recorded| recorded.driver_digests != digests) {
         let command = LogCommand::UpdateNode {
             id: context.me,
@@ -121,5 +128,6 @@ async fn report_if_changed(context: &OwnerContext) -> Result<(), ChildError> {
             .reply
             .map_err(|rejection| rejection.to_string())?;
     }
+
     Ok(())
 }

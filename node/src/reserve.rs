@@ -35,6 +35,7 @@ const STEP_BYTES: u64 = MIB / 4;
 /// Maintains the reserve until the task is cancelled.
 pub(crate) async fn run(data_dir: PathBuf, ctx: Context) -> Result<(), ChildError> {
     ctx.ready();
+
     let mut has_failed = false;
     while ctx
         .token()
@@ -49,6 +50,7 @@ pub(crate) async fn run(data_dir: PathBuf, ctx: Context) -> Result<(), ChildErro
         }
         has_failed = result.is_err();
     }
+
     Ok(())
 }
 
@@ -86,6 +88,7 @@ fn free_bytes(dir: &Path) -> io::Result<u64> {
 fn adjust_reserve(data_dir: &Path, free: u64) -> io::Result<()> {
     let path = data_dir.join("reserve");
     let reserved = path.metadata().map_or(0, |file| file.len());
+
     if free < LOW_BYTES && reserved > 0 {
         std::fs::remove_file(path)?;
         tracing::warn!(code = %ErrorCode::DiskFull, mib = reserved / MIB, "the disk is nearly full; released the disk reserve");
@@ -97,5 +100,6 @@ fn adjust_reserve(data_dir: &Path, free: u64) -> io::Result<()> {
             .open(path)?;
         fallocate(file, FallocateFlags::empty(), reserved, STEP_BYTES)?;
     }
+
     Ok(())
 }

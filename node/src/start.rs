@@ -38,12 +38,14 @@ pub(crate) fn bind(key: &str, address: SocketAddr) -> Result<TcpListener, StartE
             format!("{key} = {address}: {error}"),
         )
     };
+
     let socket = if address.is_ipv4() {
         TcpSocket::new_v4()
     } else {
         TcpSocket::new_v6()
     }
     .map_err(unavailable)?;
+
     // A restarted node must be able to bind at once, even if old connections are still in
     // `TIME_WAIT`.
     socket
@@ -69,6 +71,7 @@ pub(crate) async fn open_cluster(config: &NodeConfig) -> Result<Cluster, StartEr
         .map(|(certificate, key)| ExternalCertificate::open(certificate, key))
         .transpose()
         .map_err(unusable)?;
+
     let options = Options {
         timing,
         names: names(config),
@@ -80,10 +83,12 @@ pub(crate) async fn open_cluster(config: &NodeConfig) -> Result<Cluster, StartEr
         backup_dir: Some(config.backup.dir.clone()),
         ..options
     };
+
     let cluster = Cluster::open(options)
         .await
         .map_err(|error| StartError::new(error.code(), error.to_string()))?;
     cluster.check_has_own_keys().map_err(unusable)?;
+
     if cluster.is_rehearsal() {
         tracing::warn!(
             "this node is a rehearsal: it controls no device and contacts no other host"
@@ -94,6 +99,7 @@ pub(crate) async fn open_cluster(config: &NodeConfig) -> Result<Cluster, StartEr
             "the site requires authentication: set `closed = true` under [node], so that a new disk does not disable it"
         );
     }
+
     if let Some(external_certificate) = external_certificate {
         cluster
             .keyring()
@@ -108,6 +114,7 @@ pub(crate) async fn open_cluster(config: &NodeConfig) -> Result<Cluster, StartEr
             )
             .map_err(unusable)?;
     }
+
     clock::check_source();
     let site = cluster.site_clock();
     clock::set_correction(move |host_time| site.now(host_time));
@@ -126,6 +133,7 @@ fn names(config: &NodeConfig) -> Vec<String> {
                 .to_owned(),
         )
     };
+
     let advertised = [&config.advertise_grpc, &config.advertise_http]
         .into_iter()
         .filter_map(host);
@@ -137,6 +145,7 @@ fn names(config: &NodeConfig) -> Vec<String> {
         .nodename()
         .to_string_lossy()
         .into_owned();
+
     advertised
         .chain(
             bound
@@ -177,6 +186,7 @@ pub(crate) async fn wait_for_membership(
     if cluster.identity().is_none() {
         log_setup_hint(config, config.closed || cluster.was_auth_required()).await;
     }
+
     let mut changes = cluster.status_changes();
     loop {
         if let Some(identity) = cluster.identity() {
@@ -223,6 +233,7 @@ async fn log_setup_hint(config: &NodeConfig, is_closed: bool) {
     } else {
         (me, "")
     };
+
     let mut unreachable_seeds = vec![];
     for seed in config.seeds.iter().filter(|seed| *seed != me) {
         match query_seed(seed).await {
@@ -243,6 +254,7 @@ async fn log_setup_hint(config: &NodeConfig, is_closed: bool) {
             None => unreachable_seeds.push(seed.as_str()),
         }
     }
+
     if !unreachable_seeds.is_empty() {
         let code = ErrorCode::SeedUnreachable;
         tracing::warn!(%code, seeds = unreachable_seeds.join(", "), "seeds are unreachable; {}", code.remedy());
@@ -263,6 +275,7 @@ async fn query_seed(seed: &str) -> Option<v1::GetNodeStateResponse> {
             .ok()
             .map(tonic::Response::into_inner)
     };
+
     timeout(SEED_TIMEOUT, query).await.ok().flatten()
 }
 
@@ -279,6 +292,7 @@ pub(crate) async fn confirm(
             sleep(RETRY_DELAY).await;
         }
     };
+
     // Allow cancellation in the middle of an attempt, because an attempt may take seconds, and a
     // rejected node gets no response at all.
     stop.run_until_cancelled(confirm).await
@@ -294,10 +308,12 @@ async fn try_confirm(cluster: &Cluster, me: &NodeInfo) -> Result<(), String> {
         }
         Err(error) => return Err(error.to_string()),
     }
+
     cluster
         .read_barrier(Instant::now() + CONFIRM_TIMEOUT)
         .await
         .map_err(|error| error.to_string())?;
+
     // The quorum may consist of nodes of a previous cluster that a recovery has replaced.
     if cluster.compare_sites(&me.grpc).await {
         Ok(())

@@ -36,6 +36,7 @@ impl AuditConfig {
                 .unwrap_or(Self::DEFAULT_BUDGET_BYTES),
             accept_gaps_before: accepted.map_or(0, i64::unsigned_abs),
         };
+
         table.into_iter().for_each(Table::finish);
         config
     }

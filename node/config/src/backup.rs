@@ -41,6 +41,7 @@ impl BackupConfig {
                 .unwrap_or(Self::DEFAULT_KEEP),
             history_dir: keys.and_then(|table| table.get("history_dir", file_path)),
         };
+
         table.into_iter().for_each(Table::finish);
         config
     }

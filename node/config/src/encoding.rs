@@ -55,6 +55,7 @@ impl Encoding {
                 (line_of(before.as_bytes()), invalid),
             ));
         }
+
         Ok(text.into_owned().into_bytes())
     }
 }
@@ -119,6 +120,7 @@ pub(crate) fn guess_windows_1252(bytes: &[u8]) -> Option<(String, InvalidValue)>
     if valid >= invalid || bytes.contains(&0) || encoding_rs::Encoding::for_bom(bytes).is_some() {
         return None;
     }
+
     let mut words: Vec<String> = vec![];
     for word in bytes
         .split(|byte| is_word_separator(*byte))
@@ -132,6 +134,7 @@ pub(crate) fn guess_windows_1252(bytes: &[u8]) -> Option<(String, InvalidValue)>
             break;
         }
     }
+
     let message = format!(
         "is not UTF-8, and is read as Windows-1252: {}",
         words.join(", ")
@@ -147,6 +150,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, (usize, Inval
     let (pairs, rest) = bytes.as_chunks::<2>();
     let mut text = String::with_capacity(pairs.len());
     let chars = char::decode_utf16(pairs.iter().map(|pair| unit(*pair)));
+
     for character in chars.map(Result::ok).chain(rest.first().map(|_| None)) {
         let decode_error = || {
             (
@@ -160,6 +164,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, (usize, Inval
         let character = character.ok_or_else(decode_error)?;
         text.push(character);
     }
+
     Ok(text)
 }
 
@@ -174,10 +179,12 @@ fn utf8(bytes: &[u8]) -> Result<String, (usize, InvalidValue)> {
             ),
         ));
     }
+
     let error = match std::str::from_utf8(bytes) {
         Ok(text) => return Ok(text.to_owned()),
         Err(error) => error,
     };
+
     let (valid_prefix, rest) = bytes.split_at(error.valid_up_to());
     let byte = rest.first().copied().unwrap_or_default();
     let from = word_start(valid_prefix);
@@ -192,6 +199,7 @@ fn utf8(bytes: &[u8]) -> Result<String, (usize, InvalidValue)> {
         .copied()
         .collect();
     let word = windows_1252(&word);
+
     let message = format!(
         "is not UTF-8: byte 0x{byte:02X} is in {word:?} if this is Windows-1252, but the code page is unknown"
     );

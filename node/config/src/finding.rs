@@ -40,6 +40,7 @@ impl fmt::Display for Finding {
         if !self.key.is_empty() {
             write!(f, ": {}", self.key)?;
         }
+
         write!(
             f,
             ": {}; {}",

@@ -49,6 +49,7 @@ impl HistoryConfig {
                 InvalidValue::new("is \"none\", but the node can control devices", remedy),
             );
         }
+
         let default_copies = if segments == HistoryScope::Own { 2 } else { 1 };
         Self {
             segments,

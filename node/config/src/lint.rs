@@ -62,6 +62,7 @@ impl Lint {
                     );
             }
         }
+
         lint.check_distribution();
         lint.check_receivers(site);
         lint
@@ -119,6 +120,7 @@ impl Lint {
         if announced < DISTRIBUTION_ALARMS_MIN {
             return;
         }
+
         for (priority, percent_max) in [
             (Priority::Critical, CRITICAL_PERCENT_MAX),
             (Priority::High, HIGH_PERCENT_MAX),
@@ -191,6 +193,7 @@ fn incomplete_guidance(alarm: &AlarmSpec) -> Option<RuleViolation> {
         (false, true) => "no response time",
         (false, false) => return None,
     };
+
     let is_urgent = matches!(alarm.priority, Priority::Critical | Priority::High);
     (is_urgent && !alarm.guidance.action.is_empty()).then(|| {
         (
@@ -213,6 +216,7 @@ fn no_deadband(alarm: &AlarmSpec, tag: &TagSpec) -> Option<RuleViolation> {
     );
     let is_debounced =
         alarm.deadband > 0.0 || !alarm.on_delay.is_zero() || !alarm.off_delay.is_zero();
+
     (is_limit && tag.value_type.is_number() && !is_debounced).then(|| {
         let message = "it has neither a deadband nor a delay, so it chatters when the value is near its limit".to_owned();
         ("no-deadband", message, "add deadband = about 1 % of the range, or a delay")

@@ -60,6 +60,7 @@ pub(super) fn check_conflicts(listen: &Table<'_>, ports: &[(&'static str, Option
             );
         }
     }
+
     for (key, required) in [
         ("http_cert", "http_key"),
         ("http_key", "http_cert"),
@@ -95,6 +96,7 @@ pub(super) fn port(value: &DeValue<'_>, example: &str) -> Result<SocketAddr, Inv
             format!("write it like {example}"),
         )
     })?;
+
     // Clients and peers must know the port before the node starts.
     if address.port() == 0 {
         return Err(InvalidValue::new(
@@ -110,6 +112,7 @@ pub(super) fn loopback_port(value: &DeValue<'_>) -> Result<SocketAddr, InvalidVa
     if address.ip().is_loopback() {
         return Ok(address);
     }
+
     let remedy = "write it like \"127.0.0.1:7691\"; other hosts can use listen.http with a token";
     Err(InvalidValue::new(
         format!("{address} is not on loopback, and this port has no authentication"),
@@ -126,6 +129,7 @@ pub(super) fn host_name(value: &DeValue<'_>) -> Result<String, InvalidValue> {
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
     };
+
     if name.split('.').all(is_label) || name.parse::<IpAddr>().is_ok() {
         return Ok(name);
     }

@@ -120,6 +120,7 @@ impl NodeConfig {
             config.http_key = config.http_key.map(|file| folder.join(file));
             config.history.dir = folder.join(&config.history.dir);
         }
+
         Ok(config)
     }
 
@@ -134,6 +135,7 @@ impl NodeConfig {
         } else {
             None
         };
+
         match config {
             Some(config) if !source.has_errors() => Ok(config),
             _ => Err(ConfigError {
@@ -179,6 +181,7 @@ fn read(source: &TomlSource<'_>) -> Option<NodeConfig> {
         .as_ref()
         .and_then(|t| t.get("mqtt_password_file", file_path));
     let mqtt_ca_file = node.as_ref().and_then(|t| t.get("mqtt_ca_file", file_path));
+
     let grpc = listen
         .as_ref()
         .and_then(|t| required_port(t, "grpc", "\"0.0.0.0:7600\""));
@@ -223,6 +226,7 @@ fn read(source: &TomlSource<'_>) -> Option<NodeConfig> {
             ],
         );
     }
+
     let advertise_grpc = advertised(&root, advertise.as_ref(), "grpc", grpc, host_port)
         .or_else(|| grpc.map(|a| a.to_string()));
     let advertise_http = advertised(&root, advertise.as_ref(), "http", http, url)
@@ -236,6 +240,7 @@ fn read(source: &TomlSource<'_>) -> Option<NodeConfig> {
         .as_ref()
         .and_then(|t| t.get("check_paths", values::flag))
         .unwrap_or(true);
+
     let timing = Timing::read(timing_table.as_ref());
     let drivers = DriversConfig::read(&root);
     let history_table = root.table("history");
@@ -263,6 +268,7 @@ fn read(source: &TomlSource<'_>) -> Option<NodeConfig> {
     .into_iter()
     .flatten()
     .for_each(Table::finish);
+
     Some(NodeConfig {
         name: name?,
         data_dir: data_dir?.into(),
@@ -337,6 +343,7 @@ fn advertised(
             None => root.error(&format!("advertise.{key}"), invalid),
         }
     }
+
     configured
 }
 
@@ -371,6 +378,7 @@ fn source_address(value: &DeValue<'_>) -> Result<IpAddr, InvalidValue> {
             "use this host's address on the device network, like \"10.1.0.5\"",
         )
     };
+
     let address: IpAddr = text.parse().map_err(|_| invalid("is not an address"))?;
     if address.is_unspecified() || address.is_multicast() {
         Err(invalid("is not the address of a single host"))
@@ -387,6 +395,7 @@ fn host_port(value: &DeValue<'_>) -> Result<String, InvalidValue> {
             "write it like \"10.1.0.5:7600\"",
         )
     };
+
     if !is_host_port(&text) {
         return Err(invalid("is not host:port"));
     }
@@ -407,6 +416,7 @@ fn url(value: &DeValue<'_>) -> Result<String, InvalidValue> {
             "write it like \"http://10.1.0.5:7680\"",
         )
     };
+
     let trimmed = text.trim_end_matches('/');
     let host = trimmed
         .strip_prefix("http://")

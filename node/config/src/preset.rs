@@ -56,6 +56,7 @@ impl Preset {
         } else {
             Self::default()
         };
+
         if source.has_errors() {
             Err(ConfigError {
                 code: ErrorCode::ConfigInvalid,
@@ -73,6 +74,7 @@ impl Preset {
         } else {
             format!("description = {}\n", quoted(&self.description))
         };
+
         text.push_str("rows = [\n");
         for row in &self.rows {
             let value = match &row.value {
@@ -95,6 +97,7 @@ impl Preset {
                 row.tag
             );
         }
+
         text + "]\n"
     }
 
@@ -108,6 +111,7 @@ impl Preset {
         let description = description
             .and_then(|value| values::text(value.get_ref()).ok())
             .unwrap_or_default();
+
         (
             description,
             canonical
@@ -130,6 +134,7 @@ fn read(root: Table<'_>) -> Preset {
             InvalidValue::new(format!("has {} rows", tables.len()), remedy),
         );
     }
+
     let mut tags = BTreeSet::new();
     let mut rows = Vec::new();
     for table in tables.into_iter().take(PRESET_ROWS_MAX) {
@@ -148,6 +153,7 @@ fn read(root: Table<'_>) -> Preset {
                 ),
             );
         }
+
         rows.extend(tag.zip(value).map(|(tag, value)| PresetRow {
             tag,
             value,
@@ -156,6 +162,7 @@ fn read(root: Table<'_>) -> Preset {
         }));
         table.finish();
     }
+
     root.finish();
     Preset { description, rows }
 }

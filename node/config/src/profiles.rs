@@ -105,6 +105,7 @@ impl Profile {
                 findings,
             });
         }
+
         let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
         let copy = format!("{}\n{}", self.revision_comment(), self.text_with(limits));
         let added = format!(

@@ -80,6 +80,7 @@ impl<'t> TomlSource<'t> {
             };
             source.error(span.start, key, invalid);
         }
+
         source
     }
 
@@ -128,6 +129,7 @@ impl<'t> TomlSource<'t> {
                 .into_iter()
                 .for_each(|(offset, key, invalid)| self.error(offset, &key, invalid));
         }
+
         let mut findings = self.findings.into_inner();
         findings.sort_by_key(|finding| finding.line);
         findings
@@ -181,6 +183,7 @@ impl<'t> TomlSource<'t> {
     fn locate(&self, path: &[String]) -> usize {
         let mut offset = 0;
         let mut current: Option<&DeValue<'_>> = None;
+
         for key in path {
             let next = match current {
                 None => entry(&self.root, key),
@@ -196,6 +199,7 @@ impl<'t> TomlSource<'t> {
             offset = start;
             current = Some(value);
         }
+
         offset
     }
 }
@@ -312,6 +316,7 @@ impl<'s> Table<'s> {
         let Some(parent) = self.table(key) else {
             return vec![];
         };
+
         let mut found = vec![];
         for (name, value) in parent.entries {
             let path = parent.key(name.get_ref());
@@ -328,6 +333,7 @@ impl<'s> Table<'s> {
                 ),
             }
         }
+
         found
     }
 

@@ -116,12 +116,14 @@ impl Timing {
     pub(super) fn read(table: Option<&Table<'_>>) -> Self {
         let default = Self::default();
         let Some(table) = table else { return default };
+
         let time = |key, default| table.get(key, values::duration).unwrap_or(default);
         let election = table.get("election_timeout", values::list(values::duration));
         let drift_range = i64::from(DRIFT_PPM_MIN)..=i64::from(LeaseTerms::DRIFT_PPM_MAX);
         let drift_ppm = table
             .get("drift_ppm", values::integer_in(drift_range))
             .and_then(|ppm| u32::try_from(ppm).ok());
+
         let timing = Self {
             heartbeat: time("heartbeat", default.heartbeat),
             renew: time("renew", default.renew),
@@ -148,6 +150,7 @@ impl Timing {
                 return default;
             }
         };
+
         if let Err((key, invalid)) = timing.check() {
             table.error(key, invalid);
         }
@@ -206,6 +209,7 @@ impl Timing {
             election_max,
             ..
         } = *self;
+
         if heartbeat < HEARTBEAT_MIN {
             let message = format!(
                 "{} is shorter than {}",
@@ -218,6 +222,7 @@ impl Timing {
                 "choose a longer one; the default is \"60ms\"",
             );
         }
+
         let three_heartbeats = heartbeat.saturating_mul(3);
         if election_min < three_heartbeats {
             let message = format!(
@@ -234,6 +239,7 @@ impl Timing {
                 ),
             );
         }
+
         let election_max_floor = election_min.saturating_add(heartbeat);
         if election_max < election_max_floor {
             let min = show(election_min);
@@ -249,6 +255,7 @@ impl Timing {
                 format!("raise the maximum to {} or more", show(election_max_floor)),
             );
         }
+
         Ok(())
     }
 
@@ -259,6 +266,7 @@ impl Timing {
             stall,
             ..
         } = *self;
+
         for (key, time) in [("write_timeout", write_timeout), ("stall", stall)] {
             if time < STALL_MIN {
                 let message = format!("{} is shorter than {}", show(time), show(STALL_MIN));
@@ -269,6 +277,7 @@ impl Timing {
                 );
             }
         }
+
         let guard_min = write_timeout.saturating_add(stall);
         if guard < guard_min {
             let message = format!(
@@ -284,6 +293,7 @@ impl Timing {
                 format!("raise it to {} or more", show(guard_min)),
             );
         }
+
         if guard > LeaseTerms::TIME_MAX {
             let message = format!(
                 "{} is longer than {}",
@@ -296,6 +306,7 @@ impl Timing {
                 "choose a shorter one; the default is \"400ms\"",
             );
         }
+
         Ok(())
     }
 
@@ -308,6 +319,7 @@ impl Timing {
             write_timeout,
             ..
         } = *self;
+
         if renew < RENEW_MIN {
             let message = format!("{} is shorter than {}", show(renew), show(RENEW_MIN));
             return conflict(
@@ -316,6 +328,7 @@ impl Timing {
                 "choose a longer one; the default is \"300ms\"",
             );
         }
+
         if lease > LeaseTerms::TIME_MAX {
             let message = format!(
                 "{} is longer than {}",
@@ -328,6 +341,7 @@ impl Timing {
                 "choose a shorter one; the default is \"1.5s\"",
             );
         }
+
         let two_renewals = renew.saturating_mul(2);
         let election = self.longest_election();
         if self.lease_window() < election {
@@ -350,6 +364,7 @@ impl Timing {
                 ),
             );
         }
+
         let reserved = two_renewals.saturating_add(write_timeout);
         if lease <= reserved {
             let message = format!(
@@ -364,6 +379,7 @@ impl Timing {
                 "shorten it, or lengthen the lease",
             );
         }
+
         Ok(())
     }
 }

@@ -157,6 +157,7 @@ pub(super) fn duration(value: &DeValue<'_>) -> Result<Duration, InvalidValue> {
             REMEDY,
         )
     })?;
+
     let invalid = |reason: &str| InvalidValue::new(format!("{text:?} {reason}"), REMEDY);
     let duration = humantime::parse_duration(text).map_err(|_| invalid("is not a duration"))?;
     if duration.subsec_nanos() % 1_000_000 != 0 {
@@ -175,10 +176,12 @@ pub(super) fn disk_size(value: &DeValue<'_>) -> Result<u64, InvalidValue> {
         ("GiB", 1 << 30),
         ("TiB", 1 << 40),
     ];
+
     let invalid = |message: String| InvalidValue::new(message, "write it like \"120GB\"");
     let text = value
         .as_str()
         .ok_or_else(|| invalid(format!("takes a disk size, not {}", describe_type(value))))?;
+
     let (number, unit) = text.split_at(
         text.find(|c: char| !c.is_ascii_digit())
             .unwrap_or(text.len()),
@@ -187,6 +190,7 @@ pub(super) fn disk_size(value: &DeValue<'_>) -> Result<u64, InvalidValue> {
         .iter()
         .find(|(suffix, _)| suffix.eq_ignore_ascii_case(unit.trim()))
         .map(|(_, bytes)| *bytes);
+
     let bytes = number
         .parse::<u64>()
         .ok()

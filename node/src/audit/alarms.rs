@@ -81,6 +81,7 @@ pub(super) fn check_budget(bytes: u64, bytes_max: u64, previous: &Finding) -> Fi
     } else {
         RAISE_PERCENT
     };
+
     let text = format!(
         "{AUDIT_BUDGET} {percent} % of its budget; above 100 %, its oldest entries are deleted: raise `disk` under [audit] in node.toml"
     );
@@ -115,6 +116,7 @@ impl GapWatch {
             self.since = None;
             return Some((false, String::new()));
         };
+
         let first = gap.start();
         let last = gap.end();
         let text = format!(

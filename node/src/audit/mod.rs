@@ -33,6 +33,7 @@ pub(crate) async fn run(
     ctx: Context,
 ) -> Result<(), ChildError> {
     ctx.ready();
+
     let upkeep = Upkeep {
         cluster: cluster.clone(),
         config: config.clone(),
@@ -42,6 +43,7 @@ pub(crate) async fn run(
         checked: (u64::MAX, Instant::now()),
         findings,
     };
+
     tokio::select! {
         result = upkeep.run() => result?,
         () = repair::run(&cluster, &config) => {}
@@ -101,12 +103,14 @@ impl Upkeep {
         if evicted == 0 {
             return flushed.map(|()| Some((false, String::new())));
         }
+
         let store = archive.store()?;
         // A failed write must not prevent the deletion that makes room for it.
         self.delete_oldest(&store, evicted)?;
         flushed?;
         archive.save_first_entry()?;
         self.check_next_file(&store)?;
+
         let index = store.index();
         let from = index
             .expected_from()
@@ -123,6 +127,7 @@ impl Upkeep {
         self.findings.send_modify(|findings| {
             findings.budget = alarms::check_budget(index.bytes(), config.disk, &findings.budget)
         });
+
         // Age is counted from the oldest entry of the state. A wrong date then deletes nothing
         // until it has lasted for 10,000 entries.
         let now = self.cluster.read(|machine| {
@@ -135,6 +140,7 @@ impl Upkeep {
             now.as_millis()
                 .saturating_sub(i64::try_from(config.keep.as_millis()).unwrap_or(i64::MAX)),
         );
+
         let is_announced = self
             .cluster
             .read(|machine| alarms::is_budget_announced(machine, &self.config.name));
@@ -150,6 +156,7 @@ impl Upkeep {
         } else {
             start.min(evicted - evicted % BLOCK_ENTRIES + 1)
         };
+
         if start > index.start() {
             tracing::info!(
                 "deleting the audit entries before number {start}, because of `keep` or `disk` under [audit]"
@@ -163,6 +170,7 @@ impl Upkeep {
         if self.checked.1.elapsed() < CHECK_INTERVAL {
             return Ok(());
         }
+
         let next = store.index().newest_in(1, self.checked.0 - 1);
         if let Some(header) = &next {
             store.check(header)?;

@@ -26,6 +26,7 @@ pub(super) async fn run(cluster: &Cluster, config: &NodeConfig) {
     let mut previous = Vec::new();
     let mut pause = INTERVAL;
     let mut tried = Instant::now();
+
     loop {
         sleep(INTERVAL).await;
         let missing = find_missing(cluster).await.unwrap_or_default();
@@ -34,10 +35,12 @@ pub(super) async fn run(cluster: &Cluster, config: &NodeConfig) {
         if previous.is_empty() || (!is_new && tried.elapsed() < pause) {
             continue;
         }
+
         if is_new {
             import_local(cluster, config).await;
         }
         pull_from_others(cluster, config).await;
+
         pause = if is_new {
             INTERVAL
         } else {
@@ -83,6 +86,7 @@ async fn pull_from_others(cluster: &Cluster, config: &NodeConfig) {
             .map(|(_, node)| node.grpc.clone())
             .collect()
     });
+
     for address in others {
         let missing = find_missing(cluster).await.unwrap_or_default();
         let archive = cluster.audit_archive();
@@ -96,6 +100,7 @@ async fn pull_from_others(cluster: &Cluster, config: &NodeConfig) {
         let Ok(Ok(bytes_max)) = limit.await else {
             return;
         };
+
         for numbers in missing.into_iter().rev() {
             if let Err(error) = cluster.pull_audit(&address, numbers, bytes_max).await {
                 tracing::debug!(%error, %address, "cannot fetch audit entries; will retry");
@@ -123,6 +128,7 @@ pub(crate) fn back_up(cluster: &Cluster, config: &NodeConfig) -> io::Result<()> 
     else {
         return Ok(());
     };
+
     let archive = cluster.audit_archive();
     archive.flush()?;
     let store = archive.store()?;
@@ -131,6 +137,7 @@ pub(crate) fn back_up(cluster: &Cluster, config: &NodeConfig) -> io::Result<()> 
         copies::dir_name(site_id),
         config.name
     )))?;
+
     copy.delete_before(store.index().start())?;
     copy.check_sample(BACKUP_CHECK_FILES, cluster.read(Machine::applied))?;
     let needed = store.index().bytes().saturating_sub(copy.index().bytes());
@@ -139,6 +146,7 @@ pub(crate) fn back_up(cluster: &Cluster, config: &NodeConfig) -> io::Result<()> 
             "the remaining disk space is reserved for the log",
         ));
     }
+
     copy.copy_from(&store, u64::MAX).and(store.import(&copy))
 }
 

@@ -69,6 +69,7 @@ fn merge(findings: Vec<SystemReport>) -> Vec<SystemReport> {
         let causes = findings.into_iter().flat_map(|finding| finding.causes);
         reports.push(SystemReport::of_text(alarm, text).with_causes(causes));
     }
+
     reports
 }
 
@@ -82,6 +83,7 @@ fn changes(findings: Vec<Report>, committed: impl Fn(&AlarmId) -> Option<String>
             .or_default()
             .extend(is_active.then_some(text));
     }
+
     let mut reports = vec![];
     for (alarm, texts) in causes {
         if let Some(shown) = committed(&alarm) {
@@ -96,6 +98,7 @@ fn changes(findings: Vec<Report>, committed: impl Fn(&AlarmId) -> Option<String>
             reports.push((alarm, true, join(&texts)));
         }
     }
+
     reports
 }
 

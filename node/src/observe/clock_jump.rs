@@ -31,6 +31,7 @@ impl JumpWatch {
             self.last_jump_at = Some(Instant::now());
             return Some((!has_jump_alarm(cluster), describe(jump)));
         }
+
         if self
             .last_jump_at
             .is_some_and(|at| at.elapsed() < COMPARISON_WINDOW)
@@ -72,6 +73,7 @@ fn describe(jump: ClockJump) -> String {
     } else {
         "ahead of"
     };
+
     format!(
         "clock jump: most clocks show {}, {seconds} s {direction} the site's time {}. If the clocks are wrong, fix the time service. \
          If they are right, run `labkeeper cluster time correct`",

@@ -44,6 +44,7 @@ impl<'d> DiskUsage<'d> {
             }
             Err(_) => self.reading = Some(reading),
         }
+
         Some((self.last?, self.dir))
     }
 }

@@ -95,6 +95,7 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
     let mut quota = HistoryMonitor::new(quota_active);
     // The actual offset is not needed, because an active alarm is not reported again.
     let mut offset_ms = clock_active.then_some(0.0);
+
     let sync_limit = context
         .config
         .timing
@@ -108,10 +109,12 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
     let slow_text = format!(
         "for a minute, more than 1 % of its disk writes have taken over {sync_limit:?}, which is too long for the lease"
     );
+
     let mut jumps = JumpWatch::default();
     let mut shortages = ShortageWatch::default();
     let mut data_disk = DiskUsage::new(&context.config.data_dir);
     let mut history_disk = DiskUsage::new(&context.config.history.dir);
+
     let check_loop = async {
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -120,6 +123,7 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
             *context.status.disk.lock() = fullest.map(|(space, _)| space);
             let is_slow = syncs.handle(&take_sync_times(&context));
             shortages.check(&context.connections);
+
             let Some(session) = *context.lease_handle.session().borrow() else {
                 continue;
             };
@@ -129,6 +133,7 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
             let own_clock = check_clock(&context.cluster, &mut clock, offset_ms)
                 .await
                 .filter(|(is_off, _)| can_blame_clock || !is_off);
+
             let reports = [
                 clock_jump::site_alarm(&context.cluster),
                 jumps
@@ -177,6 +182,7 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
             report_listen_scope(&context).await;
         }
     };
+
     ctx.token().run_until_cancelled(check_loop).await;
     Ok(())
 }
@@ -204,10 +210,12 @@ fn check_history_quota(
         from_day,
         ..
     } = context.recorder.storage_usage(day_of(now_ms));
+
     let is_reported = bytes_max > 0 && has_alarm(&context.cluster, SystemAlarm::HistoryRoom);
     let used = (samples_bytes + hours_bytes) as f64 / bytes_max.max(1) as f64;
     let has_all_days = from_day
         .is_some_and(|from| from <= oldest_retained_day(now_ms, context.config.history.keep));
+
     let text = format!(
         "{:.0} % of its history quota is in use: samples will soon be deleted early; raise `disk` or lower `keep`",
         used * 100.0
@@ -289,6 +297,7 @@ fn check_snapshot(context: &NodeAlarmsContext) -> Option<(AlarmId, bool, String)
     } else {
         SystemAlarm::Disk
     };
+
     let alarm = kind.id(&context.config.name);
     (has_feature_level || text.is_some()).then(|| (alarm, text.is_some(), text.unwrap_or_default()))
 }
@@ -334,6 +343,7 @@ fn check_links(context: &NodeAlarmsContext) -> Vec<SystemReport> {
                 machine.node_name(forwarding.via)
             ))
         };
+
         if !machine.feature_level().has_alarm(SystemAlarm::Link) {
             return vec![];
         }
@@ -389,6 +399,7 @@ fn offset_from_peers(context: &NodeAlarmsContext, previous: Option<f64>) -> Opti
                 .state(*id)
                 .is_none_or(|state| state.clock_unix_ns.is_some())
     });
+
     clock_skew_ms(
         &others
             .into_iter()
@@ -408,12 +419,14 @@ async fn check_clock(
     let mut applied = cluster.applied();
     applied.mark_unchanged();
     timeout(ENTRY_TIMEOUT, applied.changed()).await.ok()?.ok()?;
+
     let now = Now {
         time: clock::host_time(),
         moment: clock::boot(),
     };
     let site_time = cluster.read(labkeeper_machine::Machine::time);
     let (is_off, ahead_s) = monitor.handle(now, site_time)?;
+
     let direction = |ahead: f64| if ahead < 0.0 { "behind" } else { "ahead of" };
     Some(match peer_offset_ms {
         Some(ms) if !is_off => (
@@ -506,6 +519,7 @@ async fn report_changes(
     if changes.is_empty() {
         return;
     }
+
     for SystemReport {
         alarm,
         active,
@@ -515,6 +529,7 @@ async fn report_changes(
     {
         tracing::warn!(%alarm, found = *active, text = text.as_str(), "node alarm changed");
     }
+
     report(
         context,
         LogCommand::Alarm(AlarmCommand::ReportSystem {
@@ -534,6 +549,7 @@ async fn report_listen_scope(context: &NodeAlarmsContext) {
     let beyond_loopback = [config.listen_grpc, config.listen_http]
         .iter()
         .any(|address| !address.ip().to_canonical().is_loopback());
+
     if context.cluster.read(|machine| {
         machine.feature_level() >= FeatureLevel::Two
             && machine.access().exposed_nodes.contains(&node) != beyond_loopback

@@ -30,6 +30,7 @@ pub(crate) fn raise_limit() -> ConnectionLimit {
     {
         tracing::warn!(%error, limit = soft_limit(), "cannot raise the open file limit");
     }
+
     ConnectionLimit::for_open_files(soft_limit())
 }
 
@@ -60,6 +61,7 @@ impl ShortageWatch {
             );
             problems.insert(None, text);
         }
+
         self.update(problems, Instant::now());
     }
 

@@ -31,6 +31,7 @@ pub async fn run(
 ) -> Result<(), ChildError> {
     let has_systemd = notify(NotifyState::Ready)?;
     ctx.ready();
+
     let timeout =
         daemon::watchdog_enabled(false).filter(|timeout| has_systemd && !timeout.is_zero());
     let keep_alive_loop = async {
@@ -49,6 +50,7 @@ pub async fn run(
             sleep(timeout / MESSAGES_PER_TIMEOUT).await;
         }
     };
+
     let result = ctx
         .token()
         .run_until_cancelled(keep_alive_loop)

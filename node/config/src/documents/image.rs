@@ -46,12 +46,14 @@ impl ImageType {
         if is_file_name(uploaded) {
             return uploaded.to_owned();
         }
+
         let stem = uploaded.rsplit_once('.').map_or(uploaded, |(stem, _)| stem);
         let mut stem = name_from_text(stem, "-");
         if stem.is_empty() {
             stem.push_str("image");
         }
         stem.truncate(STEM_LEN_MAX);
+
         let extension = match self {
             Self::Svg => "svg",
             Self::Png => "png",
@@ -85,6 +87,7 @@ fn is_svg(text: &str) -> bool {
         };
         rest = &rest[next..];
     }
+
     rest.starts_with("<svg") && text.contains("http://www.w3.org/2000/svg")
 }
 

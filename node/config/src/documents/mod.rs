@@ -47,6 +47,7 @@ pub fn check(kind: &str, file: &str, text: &str) -> Result<CheckedDocument, Conf
             &reason,
         ));
     }
+
     // Git may convert line endings, which would otherwise change the content of multi-line strings.
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     match kind {

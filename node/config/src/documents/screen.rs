@@ -55,6 +55,7 @@ pub fn parse(file: &str, text: &str) -> Result<v1::Screen, ConfigError> {
     } else {
         v1::Screen::default()
     };
+
     if source.has_errors() {
         Err(ConfigError {
             code: ErrorCode::DocumentInvalid,
@@ -85,6 +86,7 @@ pub fn describe(screen: &v1::Screen) -> CheckedDocument {
         .flat_map(|card| &card.items)
         .map(|item| item.operate.clone())
         .filter(|name| !name.is_empty());
+
     CheckedDocument {
         text: to_toml(screen),
         images: screen
@@ -138,6 +140,7 @@ fn read_screen(table: Table<'_>) -> v1::Screen {
             .filter_map(read_card)
             .collect(),
     };
+
     let selectors: std::collections::BTreeSet<&String> =
         screen.cards.iter().flat_map(|card| &card.tags).collect();
     let globs = selectors
@@ -153,6 +156,7 @@ fn read_screen(table: Table<'_>) -> v1::Screen {
             ),
         );
     }
+
     table.finish();
     screen
 }
@@ -167,6 +171,7 @@ fn read_card(table: Table<'_>) -> Option<v1::Card> {
             .unwrap_or_else(|| default_width(card_type)),
         ..v1::Card::default()
     };
+
     match card_type {
         "value" => card.tag = table.require("tag", TAG_EXAMPLE, tag).unwrap_or_default(),
         "setpoint" => {
@@ -224,6 +229,7 @@ fn read_card(table: Table<'_>) -> Option<v1::Card> {
         }
         _ => card.text = table.get("text", values::text).unwrap_or_default(),
     }
+
     table.finish();
     Some(card)
 }
@@ -240,6 +246,7 @@ fn read_trace(table: Table<'_>) -> v1::Trace {
         min,
         max,
     };
+
     for (key, end) in [("min", min), ("max", max)] {
         if trace.log && end.is_some_and(|end| end <= 0.0) {
             table.error(
@@ -251,6 +258,7 @@ fn read_trace(table: Table<'_>) -> v1::Trace {
             );
         }
     }
+
     table.finish();
     trace
 }
@@ -262,6 +270,7 @@ fn read_item(table: Table<'_>) -> Option<v1::DrawingItem> {
         ..v1::DrawingItem::default()
     };
     item.label = table.get("label", title).unwrap_or_default();
+
     match symbol {
         "text" => {}
         "link" => {
@@ -272,6 +281,7 @@ fn read_item(table: Table<'_>) -> Option<v1::DrawingItem> {
         "value" => item.tag = table.require("tag", TAG_EXAMPLE, tag).unwrap_or_default(),
         _ => item.tag = table.get("tag", tag).unwrap_or_default(),
     }
+
     if !matches!(symbol, "text" | "link") {
         item.operate = table.get("operate", tag).unwrap_or_default();
     }
@@ -285,6 +295,7 @@ fn read_item(table: Table<'_>) -> Option<v1::DrawingItem> {
             );
         }
     }
+
     if symbol == "pipe" {
         let points = table.require("points", "[[10, 55], [40, 55]]", values::list(pair));
         if points.as_ref().is_some_and(|points| points.len() < 2) {
@@ -304,10 +315,12 @@ fn read_item(table: Table<'_>) -> Option<v1::DrawingItem> {
             .get("rotation", values::small_integer_in(0..=359_u32))
             .unwrap_or_default();
     }
+
     (item.width, item.height) = table.get("size", size).unwrap_or_default();
     if matches!(symbol, "level" | "vessel") {
         (item.min, item.max) = read_range(&table);
     }
+
     table.finish();
     Some(item)
 }
@@ -333,6 +346,7 @@ fn states(value: &DeValue<'_>) -> Result<BTreeMap<String, String>, InvalidValue>
             "write it like { 1 = \"closed\", 2 = \"open\" }",
         )
     })?;
+
     let mut by_value = BTreeMap::new();
     for (key, state) in table {
         by_value.insert(
@@ -340,6 +354,7 @@ fn states(value: &DeValue<'_>) -> Result<BTreeMap<String, String>, InvalidValue>
             one_of(STATES)(state.get_ref())?.to_owned(),
         );
     }
+
     let has_both =
         |flag: &str, code: &str| by_value.contains_key(flag) && by_value.contains_key(code);
     if by_value.len() < table.len() || has_both("false", "0") || has_both("true", "1") {
@@ -348,6 +363,7 @@ fn states(value: &DeValue<'_>) -> Result<BTreeMap<String, String>, InvalidValue>
             "keep one of them",
         ));
     }
+
     Ok(by_value)
 }
 
@@ -414,6 +430,7 @@ fn image_file(value: &DeValue<'_>) -> Result<String, InvalidValue> {
     if image::is_file_name(&text) {
         return Ok(text);
     }
+
     let remedy = "name an .svg, .png or .jpg file beside this one, with at most 64 letters, digits, '.', '-' and '_'";
     Err(InvalidValue::new(
         format!("{text:?} is not the name of an image file"),
@@ -428,6 +445,7 @@ fn window(value: &DeValue<'_>) -> Result<u32, InvalidValue> {
             "write it like \"30m\" or \"7d\"",
         )
     };
+
     let duration = values::duration(value)
         .ok()
         .filter(|duration| duration.subsec_nanos() == 0)

@@ -53,6 +53,7 @@ pub fn to_toml(screen: &v1::Screen) -> String {
     head.text("title", &screen.title);
     head.add_if(screen.start, "start", "true");
     let head = (!head.0.is_empty()).then(|| format!("{}\n", head.0.join("\n")));
+
     let cards = screen
         .cards
         .iter()
@@ -69,6 +70,7 @@ fn card_keys(card: &v1::Card) -> Keys {
         "width",
         &card.width.to_string(),
     );
+
     match card.r#type.as_str() {
         "value" => keys.text("tag", &card.tag),
         "setpoint" => {
@@ -96,6 +98,7 @@ fn card_keys(card: &v1::Card) -> Keys {
         }
         _ => keys.text("text", &card.text),
     }
+
     keys
 }
 
@@ -120,6 +123,7 @@ fn item_table(item: &v1::DrawingItem) -> String {
             keys.text("operate", &item.operate);
         }
     }
+
     if SYMBOLS_WITH_STATE.contains(&item.symbol.as_str()) {
         keys.add_if(!item.states.is_empty(), "states", &states_table(item));
         keys.add_if(
@@ -128,6 +132,7 @@ fn item_table(item: &v1::DrawingItem) -> String {
             &number(item.on_above.unwrap_or_default()),
         );
     }
+
     keys.text("label", &item.label);
     if item.symbol == "pipe" {
         let points: Vec<String> = item
@@ -140,6 +145,7 @@ fn item_table(item: &v1::DrawingItem) -> String {
         keys.add("at", &pair(item.x, item.y));
         keys.add_if(item.rotation != 0, "rotation", &item.rotation.to_string());
     }
+
     if item.height == 0.0 {
         keys.add_if(item.width != 0.0, "size", &number(item.width));
     } else {
@@ -148,6 +154,7 @@ fn item_table(item: &v1::DrawingItem) -> String {
     if matches!(item.symbol.as_str(), "level" | "vessel") {
         keys.range(item.min, item.max);
     }
+
     keys.inline()
 }
 
@@ -165,6 +172,7 @@ fn states_table(item: &v1::DrawingItem) -> String {
         };
         keys.add(&key, &quoted(state));
     }
+
     keys.inline()
 }
 

@@ -166,6 +166,7 @@ impl Profile {
             let is_own = Some(kept) != range && kept.min <= kept.max;
             (is_comparable && is_own).then(|| (name.to_owned(), kept))
         };
+
         tags_of(&document["profiles"][self.name])
             .filter_map(keep)
             .collect()

@@ -104,6 +104,7 @@ fn find_named(headers: &StringRecord, name: &str) -> Option<usize> {
             *index < headers.len() && headers.iter().all(|header| index_of(header).is_none())
         })
     };
+
     headers
         .iter()
         .position(|header| header_matches(header, name))
@@ -142,6 +143,7 @@ pub(super) fn is_header(row: &StringRecord, time_names: &[String]) -> bool {
             .iter()
             .all(|name| row.iter().any(|header| header_matches(header, name))),
     };
+
     // A row such as `Date,2025-12-31` belongs to the description above the table.
     has_time
         && row.iter().filter(|cell| !cell.trim().is_empty()).count() > 1
@@ -188,6 +190,7 @@ impl Columns {
             );
             return None;
         };
+
         let fraction = find_fraction(headers, time_of_day.unwrap_or(time));
         let time_columns = [Some(time), time_of_day, fraction.map(|(index, _)| index)];
         let column = |column_name: &str| find_column(headers, &[column_name]);
@@ -212,6 +215,7 @@ impl Columns {
                 diagnostics,
             )?),
         };
+
         let unit_columns = match &values {
             ValueLayout::Wide(tags) => find_unit_columns(headers, &time_columns, tags),
             ValueLayout::Long { .. } => vec![],
@@ -290,6 +294,7 @@ fn find_unit_columns(
             }
         }),
     };
+
     let is_shared = value_indexes.len() > 1;
     tags.iter()
         .map(|(column, _)| unit_index(*column).map(|index| UnitColumn { index, is_shared }))
@@ -315,6 +320,7 @@ fn tag_columns(
             .collect::<Vec<_>>()
             .join(", ")
     };
+
     let mut found: Vec<(usize, TagPath)> = vec![];
     for (header, tag) in &format.columns {
         // A mapping may omit the unit in the header, as long as only one column matches.
@@ -340,6 +346,7 @@ fn tag_columns(
             );
             diagnostics.error(row_number, header, invalid);
         }
+
         match named.or(shortened) {
             Some(index) => found.push((index, tag.clone())),
             None => diagnostics.error(
@@ -352,6 +359,7 @@ fn tag_columns(
             ),
         }
     }
+
     let mapped: BTreeSet<usize> = found.iter().map(|(index, _)| *index).collect();
     let mut ignored = vec![];
     for (index, header) in
@@ -363,6 +371,7 @@ fn tag_columns(
         }
     }
     warn_of_ignored(row_number, &ignored, diagnostics);
+
     if found.is_empty() {
         let message = format!("no column is mapped to a tag: {}", names());
         diagnostics.error(row_number, "", InvalidValue::new(message, format.hints.tag));

@@ -247,6 +247,7 @@ fn normalize(unit: &str) -> String {
         .replace('^', "")
         .replace('\u{b2}', "2")
         .replace('\u{b3}', "3");
+
     // These two are case-sensitive, because "of" is a word.
     let unit = if ["oC", "oF"].contains(&unit.as_str()) {
         unit.replace('o', "deg")

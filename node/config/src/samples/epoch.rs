@@ -137,6 +137,7 @@ impl FromStr for Epoch {
         let (time, offset) = parse_origin(text, None).ok_or_else(|| {
             format!("{text:?} is not an epoch; write unix, labview, spreadsheet, a date like 1899-12-30, or the start of the log like 2025-12-31T08:00")
         })?;
+
         if offset.is_none() && !text.contains(':') {
             return Ok(Self::LocalClock(time));
         }

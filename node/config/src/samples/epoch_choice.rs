@@ -34,6 +34,7 @@ pub(super) fn choose(
     if let Some(open_time) = open_time {
         return use_open_time(open_time, first_count, times, diagnostics);
     }
+
     if quantum_design::has_their_columns(&table.header.1)
         && CENTURY_OF_SECONDS.contains(&first_count)
     {
@@ -44,6 +45,7 @@ pub(super) fn choose(
             assumption(Epoch::QUANTUM_DESIGN, first_count, times),
         );
     }
+
     Some(())
 }
 
@@ -115,6 +117,7 @@ fn use_open_time(
         );
         diagnostics.warning(open_time.line, "FILEOPENTIME", invalid);
     }
+
     times.epoch = Some(epoch);
     Some(())
 }

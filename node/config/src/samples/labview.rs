@@ -42,6 +42,7 @@ pub(super) fn to_csv(text: &str, times: &TimeParser) -> Result<String, (usize, I
     let mut layout: Option<[String; 2]> = None;
     let mut segment: Option<Segment> = None;
     let mut lines: Vec<String> = vec![];
+
     for (index, line) in text.split('\n').enumerate() {
         let cells: Vec<&str> = line.split(separator).map(str::trim).collect();
         let key = cells[0];
@@ -84,8 +85,10 @@ pub(super) fn to_csv(text: &str, times: &TimeParser) -> Result<String, (usize, I
                 .map_err(at_line)?;
             converted = csv_line(&time_ms.to_string(), &cells[1..]);
         }
+
         lines.push(converted);
     }
+
     Ok(lines.join("\n"))
 }
 
@@ -98,6 +101,7 @@ fn csv_line(first: &str, rest: &[&str]) -> String {
             format!("\"{}\"", cell.replace('"', "\"\""))
         }
     };
+
     std::iter::once(first.to_owned())
         .chain(rest.iter().map(format_cell))
         .collect::<Vec<_>>()
@@ -139,6 +143,7 @@ impl Segment {
                 .collect()
         };
         let first = |key: &str| values(key).into_iter().next().unwrap_or_default();
+
         if let Some(dimension) = values("X_Dimension")
             .into_iter()
             .find(|dimension| dimension.as_str() != "Time")
@@ -148,6 +153,7 @@ impl Segment {
                 "import only time series",
             ));
         }
+
         let start_text = format!("{} {}", first("Date"), first("Time"));
         let start = times.read(&start_text).map_err(|error| error.invalid)?;
         if start.repeat_ms > 0 {
@@ -164,6 +170,7 @@ impl Segment {
                 "correct Date and Time in the header",
             ));
         }
+
         let intervals = values("Delta_X");
         let interval = intervals
             .first()
@@ -198,6 +205,7 @@ impl Segment {
                 "save each channel in its own file",
             ));
         }
+
         let elapsed_s = match first {
             Some(cell) => {
                 parse_number(cell).map(|seconds| seconds - *self.first_s.get_or_insert(seconds))
@@ -209,6 +217,7 @@ impl Segment {
                 .map(|interval| interval * f64::from(self.rows_read)),
         };
         self.rows_read = self.rows_read.saturating_add(1);
+
         let no_time = || {
             InvalidValue::new(
                 "has no valid X value, and the header does not give its time",

@@ -164,6 +164,7 @@ pub fn parse_samples<'s>(
     let Some(tags) = read_series(bytes, format.clone(), &lookup, &mut diagnostics) else {
         return Err(diagnostics.into_error());
     };
+
     let hold_ms = tags
         .iter()
         .map(|(_, run)| median_interval_ms(&run.rows.time_ms) * HOLD_FACTOR)
@@ -198,6 +199,7 @@ fn read_series<'t>(
         }
         times.epoch = Some(Epoch::Unix);
     }
+
     let mut open_time = None;
     if let Some(parts) = quantum_design::split_header(&text, format.dates) {
         (text, open_time) = parts;
@@ -224,6 +226,7 @@ fn read_series<'t>(
         series: vec![],
         series_indexes: BTreeMap::new(),
     };
+
     parser.add_column_series(diagnostics);
     table.rows().for_each(|(_, row)| parser.detect_format(&row));
     if format.dates.is_none()
@@ -236,6 +239,7 @@ fn read_series<'t>(
     {
         diagnostics.warning(number, "time", warning);
     }
+
     parser.resolve_repeated_hours();
     parser.add_rows(
         text.ends_with(['\n', '\r']),
@@ -254,6 +258,7 @@ fn read_series<'t>(
         .map(|series| series.finish(&mut replaced))
         .filter(|(_, run)| !run.rows.is_empty())
         .collect();
+
     let replaced: Vec<usize> = replaced.into_iter().collect();
     warn_about_rows(
         &replaced,
@@ -276,6 +281,7 @@ fn choose_zone(
     let Some((number, named)) = named else {
         return specified;
     };
+
     if specified
         .as_ref()
         .is_some_and(|specified| !specified.is_same(&named))
@@ -286,6 +292,7 @@ fn choose_zone(
         );
         diagnostics.warning(number, "time", invalid);
     }
+
     specified.or(Some(named))
 }
 
@@ -297,6 +304,7 @@ fn warn_about_rows(
     diagnostics: &mut Diagnostics,
 ) {
     let Some(first) = numbers.first() else { return };
+
     let mut ranges = numbers
         .chunk_by(|a, b| a + 1 == *b)
         .map(|range| match range {
@@ -305,6 +313,7 @@ fn warn_about_rows(
         });
     let mut listed: Vec<String> = ranges.by_ref().take(LISTED_RANGES_MAX).collect();
     listed.extend(ranges.next().map(|_| "and others".to_owned()));
+
     diagnostics.warning(
         *first,
         "",
@@ -422,6 +431,7 @@ impl<'s> SampleParser<'s, '_> {
                 series.warn_of_possible_unit(number, possible_unit);
             }
         }
+
         let mut seen = BTreeSet::new();
         for series in self
             .series
@@ -500,6 +510,7 @@ impl<'s> SampleParser<'s, '_> {
         if self.times.zone.as_ref().is_none_or(Zone::is_fixed) {
             return;
         }
+
         let columns = &self.table.columns;
         let mut sequences: BTreeMap<String, Vec<TimedRow>> = BTreeMap::new();
         for (index, (_, row)) in self.table.rows().enumerate() {
@@ -514,6 +525,7 @@ impl<'s> SampleParser<'s, '_> {
                     .push((index, time));
             }
         }
+
         self.repeated_times = sequences
             .into_values()
             .flat_map(repeated_hour::resolve)
@@ -531,6 +543,7 @@ impl<'s> SampleParser<'s, '_> {
         let mut rows = table.rows().enumerate().peekable();
         let mut invalid_rows: Vec<usize> = vec![];
         let mut below_repeated_header = None;
+
         while let Some((index, (number, row))) = rows.next() {
             // A logger may have been switched off in the middle of the last line, which could then
             // end in a partial number.
@@ -563,6 +576,7 @@ impl<'s> SampleParser<'s, '_> {
                 }
                 continue;
             };
+
             // Skipping a different header would give the rows below it the columns, units and zone
             // of the first header.
             let is_header = table.is_repeated_header(&row);
@@ -583,6 +597,7 @@ impl<'s> SampleParser<'s, '_> {
                 );
                 return;
             }
+
             below_repeated_header = is_header.then_some(index + 1);
             invalid_rows.push(number);
             if affects_all_rows || !(skip_invalid || is_truncated) {
@@ -601,6 +616,7 @@ impl<'s> SampleParser<'s, '_> {
                 );
             }
         }
+
         if invalid_rows.is_empty() && self.series.iter().all(Series::is_empty) {
             let invalid = InvalidValue::new(
                 "no row has a value, so nothing is imported from this file",
@@ -628,6 +644,7 @@ impl<'s> SampleParser<'s, '_> {
                 ),
             ));
         }
+
         let mut parsed: Vec<(usize, StoredValue, bool)> = vec![];
         for (series, column, cell, quality) in self.values(number, row)? {
             let value = self.series[series]
@@ -640,9 +657,11 @@ impl<'s> SampleParser<'s, '_> {
         if parsed.is_empty() {
             return Ok(());
         }
+
         let time_text = self.table.columns.time_text(row);
         let time_ms = self.time_ms(index, &time_text)?;
         self.assumptions.add(number, &time_text, &self.times);
+
         for (series, ..) in &parsed {
             if let Some(column) = self
                 .table
@@ -658,6 +677,7 @@ impl<'s> SampleParser<'s, '_> {
                     .map_err(RowError::unit)?;
             }
         }
+
         for (series, value, has_quality) in parsed {
             let sample = self.series[series].to_sample(value, has_quality);
             self.series[series].push(number, time_ms, sample);
@@ -674,10 +694,12 @@ impl<'s> SampleParser<'s, '_> {
             affects_all_rows,
             ..RowError::new("time", invalid)
         };
+
         let time = self.times.read(text).map_err(time_error)?;
         if time.repeat_ms == 0 {
             return Ok(time.first_ms);
         }
+
         self.repeated_times.get(&index).copied().ok_or_else(|| {
             let message =
                 format!("{text:?} occurs twice when daylight saving time ends, and the order of the rows does not show which is meant");
@@ -720,6 +742,7 @@ impl<'s> SampleParser<'s, '_> {
                         ),
                     ));
                 }
+
                 let name = cell(*tag).trim();
                 let unit = unit.map_or("", |column| cell(column).trim());
                 let key = (name.to_owned(), unit.to_owned());
@@ -745,6 +768,7 @@ impl<'s> SampleParser<'s, '_> {
                         self.series.len() - 1
                     }
                 };
+
                 let quality = quality
                     .map(|column| cell(column).trim())
                     .filter(|keyword| !keyword.is_empty());
@@ -760,6 +784,7 @@ impl<'s> SampleParser<'s, '_> {
                 let quality = quality
                     .map(|keyword| quality_code(keyword).ok_or_else(|| invalid(keyword)))
                     .transpose()?;
+
                 let text = text.filter(|_| cell(*value).trim().is_empty());
                 let (header, column) =
                     text.map_or(("value", *value), |column| (TEXT_COLUMN, column));

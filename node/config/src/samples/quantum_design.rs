@@ -53,6 +53,7 @@ pub(super) fn split_header(
         }
         open_time = open_time.or_else(|| OpenTime::parse(index + 1, content, dates));
     }
+
     None
 }
 

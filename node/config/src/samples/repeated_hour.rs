@@ -31,6 +31,7 @@ pub(super) fn resolve(mut rows: Vec<TimedRow>) -> BTreeMap<usize, i64> {
     if !is_oldest_first {
         rows.reverse();
     }
+
     let usual_ms = usual_interval_ms(&rows);
     let mut start: usize = 0;
     for run in rows.chunk_by(|(_, a), (_, b)| in_same_repeated_hour(*a, *b)) {
@@ -53,6 +54,7 @@ pub(super) fn resolve(mut rows: Vec<TimedRow>) -> BTreeMap<usize, i64> {
             );
         }
     }
+
     resolved
 }
 
@@ -78,6 +80,7 @@ fn is_oldest_first(rows: &[TimedRow]) -> Option<bool> {
                 .count(),
         )
     };
+
     let ((forwards, backwards), ratio_min) = match count_steps(false) {
         (0, 0) => (count_steps(true), 1),
         counts => (counts, ORDERED_RATIO_MIN),
@@ -95,6 +98,7 @@ fn usual_interval_ms(rows: &[TimedRow]) -> Option<i64> {
         .map(|pair| pair[1].1.first_ms - pair[0].1.first_ms)
         .filter(|step| *step > 0)
         .collect();
+
     let middle = intervals.len() / 2;
     if intervals.is_empty() {
         None
@@ -123,11 +127,13 @@ fn find_split(
         .windows(2)
         .map(|pair| Some(pair[1]? - pair[0]?))
         .collect();
+
     let step_indices_where = |test: &dyn Fn(i64) -> bool| {
         (0..steps.len())
             .filter(|index| steps[*index].is_some_and(test))
             .collect::<Vec<usize>>()
     };
+
     // If the file starts or ends within the hour, a small step back may be a clock correction or
     // two swapped rows.
     let gap_ms_max = if before.is_some() && after.is_some() {
@@ -143,6 +149,7 @@ fn find_split(
         }
         _ => return None,
     }
+
     // A short hourly file has no two adjacent rows outside the repeated hour. It shows the same
     // time twice.
     let is_same_time_twice =
@@ -151,6 +158,7 @@ fn find_split(
     let is_usual =
         |step: i64| (step - usual_ms).abs() <= usual_ms.min(repeat_ms) / TOLERANCE_DIVISOR;
     let is_continuous = |step: i64| is_usual(step) || step <= repeat_ms / TOLERANCE_DIVISOR;
+
     match (
         &step_indices_where(&|step: i64| is_usual(step + repeat_ms))[..],
         before,

@@ -195,6 +195,7 @@ impl<'t> Series<'t> {
             let quality = Quality::Uncertain(UncertainReason::OutOfRange);
             return StoredValue::new(Some(&Value::F64(number)), quality);
         }
+
         StoredValue { number, ..value }
     }
 
@@ -229,6 +230,7 @@ impl<'t> Series<'t> {
             );
             self.run.rows.sort_and_dedup();
         }
+
         (self.name, self.run)
     }
 }
@@ -241,6 +243,7 @@ fn flag_code(spec: &TagSpec, reading: f64) -> Option<StoredValue> {
     } else {
         raw
     };
+
     if let Some(side) = spec.side_of_code(spec.value_type, raw) {
         return Some(match spec.bound_value(side) {
             Some(value) => StoredValue::new(Some(&value), Quality::Good),
@@ -309,6 +312,7 @@ fn parse_value(
             .filter(|quality| *quality != GOOD)
             .map(|quality| StoredValue::from_columns(None, None, quality)));
     }
+
     if is_text {
         return Ok(Some(StoredValue::from_columns(
             None,
@@ -316,6 +320,7 @@ fn parse_value(
             quality_or_good,
         )));
     }
+
     let lowercase = trimmed.to_lowercase();
     if let Some(reason) = range_marker(&lowercase) {
         return Ok(Some(StoredValue::new(None, Quality::Bad(reason))));
@@ -331,6 +336,7 @@ fn parse_value(
             quality.unwrap_or(GOOD),
         )));
     }
+
     // An `f64` cannot represent all integers above 2^53, so these are stored as text.
     if trimmed
         .parse::<i128>()
@@ -342,6 +348,7 @@ fn parse_value(
             quality_or_good,
         )));
     }
+
     if trimmed.starts_with(char::is_alphabetic)
         && let Ok(flag) = flag(trimmed)
     {
@@ -351,6 +358,7 @@ fn parse_value(
             quality_or_good,
         )));
     }
+
     number(&without_padding(trimmed), decimals).map(|number| {
         Some(StoredValue::from_columns(
             Some(number),

@@ -50,6 +50,7 @@ impl<'t> Table<'t> {
         } else {
             &[]
         };
+
         let mut grid = diagnostics.record(Grid::detect_within(text, PREAMBLE_ROWS_MAX, |row| {
             columns::is_header(row, time_names)
         }))?;
@@ -58,6 +59,7 @@ impl<'t> Table<'t> {
                 .next()
                 .unwrap_or_else(|| (1, StringRecord::new()))
         };
+
         let mut header = first_row(&grid);
         let mut header_rows = 1;
         if !time_indexes.is_empty() && !columns::is_header(&header.1, time_names) {
@@ -75,6 +77,7 @@ impl<'t> Table<'t> {
                 let is_count = format.epoch.is_some() && parse_number(&text).is_some();
                 row.len() > 1 && (is_count || TimeParser::is_time(&text))
             }))?;
+
             let width = first_row(&grid).1.len();
             grid.extend_upwards(|row| {
                 row.len() >= width && row.iter().skip(1).any(|cell| !cell.trim().is_empty())
@@ -87,6 +90,7 @@ impl<'t> Table<'t> {
                 header_rows = 0;
             }
         }
+
         let columns = Columns::from_header(header.0, &header.1, format, diagnostics)?;
         let mut table = Self {
             grid,
@@ -95,16 +99,19 @@ impl<'t> Table<'t> {
             columns,
             header_rows,
         };
+
         let below_header = table.rows().next().filter(|_| header_rows > 0);
         let is_toa5 = text.trim_start_matches('"').starts_with("TOA5");
         table.units = below_header.filter(|(_, row)| table.is_units_row(row, is_toa5));
         table.header_rows += usize::from(table.units.is_some());
+
         let has_processing_row = is_toa5
             && table
                 .rows()
                 .next()
                 .is_some_and(|(_, row)| !has_time_digits(&table.columns.time_text(&row)));
         table.header_rows += usize::from(has_processing_row);
+
         Some(table)
     }
 
@@ -136,6 +143,7 @@ impl<'t> Table<'t> {
                     .or_insert((number, units::in_cell(unit).to_owned()));
             }
         }
+
         found
     }
 
@@ -170,6 +178,7 @@ impl<'t> Table<'t> {
         if has_time_digits(&self.columns.time_text(row)) {
             return false;
         }
+
         let has_number = self
             .columns
             .value_cells(row)

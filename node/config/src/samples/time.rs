@@ -53,6 +53,7 @@ impl Zone {
                 .filter(|part| part.starts_with(['+', '-']) || part.contains('/'))
                 .find_map(|part| part.parse().ok());
         };
+
         let rest = FORMAT_NAMES
             .iter()
             .fold(rest.to_ascii_lowercase().replace(' ', ""), |rest, name| {
@@ -67,6 +68,7 @@ impl Zone {
                 .unwrap_or(rest.len());
             return offset(&rest[..end]).map(TimeZone::fixed).map(Self);
         }
+
         // Windows calls British time "GMT Standard Time" and "GMT Daylight Time". An offset in any
         // other form is not guessed.
         let is_other_zone = rest.starts_with("standard")
@@ -218,6 +220,7 @@ impl TimeParser {
         if !has_short_fields || text.starts_with(char::is_alphabetic) {
             return None;
         }
+
         let year_first = Self::new(None, Some(DayMonthOrder::YearFirst));
         let used = self.civil(text).ok()??.date();
         let other = year_first.civil(text).ok()??.date();
@@ -326,6 +329,7 @@ impl TimeParser {
                 });
             }
         };
+
         let times = zone.to_ambiguous_timestamp(civil);
         let repeat_ms = match times.offset() {
             AmbiguousOffset::Unambiguous { .. } => 0,
@@ -340,6 +344,7 @@ impl TimeParser {
                 return Err(InvalidValue::new(message, remedy).into());
             }
         };
+
         let first = times
             .earlier()
             .map_err(|error| InvalidValue::new(format!("{text:?}: {error}"), "correct it"))?;
@@ -359,6 +364,7 @@ impl TimeParser {
             .split(['-', '/', '.', ' ', ','])
             .filter(|part| !part.is_empty())
             .collect();
+
         let integer = |part: &str| part.parse::<i16>().ok();
         let year = |part: &str| match part.len() {
             4 => integer(part),
@@ -372,6 +378,7 @@ impl TimeParser {
             }),
             _ => None,
         };
+
         let found = match parts[..] {
             [one] if one.len() == 8 && one.is_ascii() => {
                 (integer(&one[..4]), integer(&one[4..6]), integer(&one[6..]))
@@ -412,6 +419,7 @@ impl TimeParser {
             },
             _ => (None, None, None),
         };
+
         let (Some(year), Some(month), Some(day)) = found else {
             return Ok(None);
         };
@@ -421,6 +429,7 @@ impl TimeParser {
         let Ok(date) = Date::new(year, month, day) else {
             return Ok(None);
         };
+
         // Campbell loggers can write midnight as 24:00:00 of the day that ends.
         if clock
             .strip_prefix("24:")
@@ -431,6 +440,7 @@ impl TimeParser {
                 .ok()
                 .map(|next| next.to_datetime(Time::midnight())));
         }
+
         Ok(parse_time_of_day(clock).map(|time| date.to_datetime(time)))
     }
 }
@@ -467,6 +477,7 @@ fn split_date_time(text: &str) -> (&str, &str) {
             .rfind([' ', 'T', 't', '_'])
             .map_or(0, |index| index + 1)
     });
+
     match clock.or_else(|| {
         text.rfind([' ', 'T'])
             .map(|index| index + 1)
@@ -499,6 +510,7 @@ fn parse_time_of_day(text: &str) -> Option<Time> {
         (_, Some(afternoon)) => (afternoon.trim(), Some(12)),
         _ => (text.as_str(), None),
     };
+
     let parts: Vec<&str> = match text {
         "" => vec!["0"],
         text if text.len() == 6 && text.bytes().all(|byte| byte.is_ascii_digit()) => {
@@ -513,16 +525,19 @@ fn parse_time_of_day(text: &str) -> Option<Time> {
         [hour, minute, second, ms] if ms.len() == 3 => (hour, minute, format!("{second}.{ms}")),
         _ => return None,
     };
+
     let hour: i8 = hour.parse().ok()?;
     let hour = hour_offset.map_or(Some(hour), |hour_offset| {
         (1..=12).contains(&hour).then_some(hour % 12 + hour_offset)
     })?;
+
     let (second, rest) = second.split_once('.').unwrap_or((&second, ""));
     let nanoseconds = if rest.bytes().all(|byte| byte.is_ascii_digit()) {
         format!("{rest:0<9}").get(..9)?.parse().ok()?
     } else {
         return None;
     };
+
     Time::new(
         hour,
         minute.parse().ok()?,
@@ -542,6 +557,7 @@ fn split_offset(text: &str) -> (&str, Option<Offset>) {
             return (rest.trim_end(), Some(Offset::UTC));
         }
     }
+
     let sign = text
         .find(':')
         .and_then(|colon| text[colon..].find(['+', '-']).map(|index| colon + index));
@@ -563,6 +579,7 @@ fn offset(text: &str) -> Option<Offset> {
     if digits.is_empty() || digits.len() > 4 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+
     let (hours, minutes) = if digits.len() > 2 {
         digits.split_at(digits.len() - 2)
     } else {

@@ -78,6 +78,7 @@ impl UnitCheck {
                 format!("{conversion} with {}", hints.convert),
             ));
         }
+
         accepted.conversion = Some(conversion);
         accepted.warnings.push(InvalidValue::new(
             message,
@@ -142,6 +143,7 @@ impl UnitCheck {
                     self.option(tag_unit)
                 )
             };
+
         InvalidValue::new(message, remedy)
     }
 

@@ -25,6 +25,7 @@ pub(super) fn of_column<'h>(header: &'h str, tag_unit: &str) -> HeaderUnit<'h> {
     if tag_unit.is_empty() {
         return HeaderUnit::Stated(known.unwrap_or(""));
     }
+
     if let Some(unit) = known
         && !may_name_channel(header, unit, tag_unit)
     {
@@ -99,6 +100,7 @@ fn bracketed_texts(header: &str) -> Vec<&str> {
             }
         }
     }
+
     texts.truncate(HEADER_WORDS_MAX);
     texts
 }
@@ -126,6 +128,7 @@ fn in_header(header: &str) -> Option<&str> {
                 .trim(),
         )
     };
+
     // "Degrees" alone may be an angle or a temperature.
     let is_unit = |text: &&str| is_known(text) && !text.eq_ignore_ascii_case("degrees");
     within('[', ']')
@@ -141,6 +144,7 @@ fn among_words<'h>(header: &'h str, tag_unit: &str) -> Option<&'h str> {
     if !is_known(tag_unit) || TagPath::parse(strip_suffix(header)).is_ok() {
         return None;
     }
+
     let is_separator = |c: char| c.is_whitespace() || "_,;:()[]".contains(c);
     // Units such as `deg F` have two words, and `°F` may follow a word without a space.
     let lowercase = header.to_ascii_lowercase();
@@ -156,6 +160,7 @@ fn among_words<'h>(header: &'h str, tag_unit: &str) -> Option<&'h str> {
                 .map_or(rest.len(), |end| prefix.len() + end)],
         )
     });
+
     let is_comparable = |word: &&str| {
         is_convertible(word, tag_unit) && !ABBREVIATIONS.contains(&word.to_lowercase().as_str())
     };
@@ -165,6 +170,7 @@ fn among_words<'h>(header: &'h str, tag_unit: &str) -> Option<&'h str> {
         .clone()
         .filter(|word| !is_known(word))
         .filter_map(|word| Some(word.split_once(['/', '-'])?.1));
+
     let found = words
         .chain(suffixes)
         .chain(degree_units)
@@ -178,6 +184,7 @@ fn may_name_channel(header: &str, unit: &str, tag_unit: &str) -> bool {
     if !matches!(unit.as_bytes(), [letter] if letter.is_ascii_alphabetic()) {
         return false;
     }
+
     let header = header.replace(' ', "");
     let is_in_brackets =
         header.contains(&format!("({unit})")) || header.contains(&format!("[{unit}]"));

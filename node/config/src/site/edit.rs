@@ -53,6 +53,7 @@ pub fn keys_at(site: &SiteSpec, path: &[String]) -> Option<String> {
         }
         true
     });
+
     let root = Value::Table(tree(&shown));
     serde_json::to_string(
         path.iter()
@@ -85,6 +86,7 @@ pub fn edit_site(
                 && path.get(1).is_none_or(|key| key == device)
         })
     };
+
     let (edited, untouched) = site
         .devices
         .clone()
@@ -94,6 +96,7 @@ pub fn edit_site(
         devices: edited,
         ..site.clone()
     }));
+
     for KeyEdit { path, json } in edits {
         let invalid = |reason: &str| invalid_edit(path, reason);
         if path.is_empty() || path.len() > PATH_LEN_MAX {
@@ -105,6 +108,7 @@ pub fn edit_site(
             .map_err(|error| invalid(&error.to_string()))?;
         set(&mut root, path, value).map_err(invalid)?;
     }
+
     let text = toml::to_string(&root).map_err(|error| invalid_edit(&[], &error.to_string()))?;
     SiteFile::parse_beside(&text, ORIGIN, untouched, extra_checks)
 }
@@ -118,6 +122,7 @@ pub fn parse_device(json: &str) -> Result<DeviceSpec, ConfigError> {
     let table: Table =
         serde_json::from_str(json).map_err(|error| invalid_edit(&[], &error.to_string()))?;
     let text = toml::to_string(&table).map_err(|error| invalid_edit(&[], &error.to_string()))?;
+
     let source = TomlSource::parse(ORIGIN, &text);
     let device = device::read(source.root(), &Name::new("probe").expect("a name"));
     let findings = source.into_findings();
@@ -127,6 +132,7 @@ pub fn parse_device(json: &str) -> Result<DeviceSpec, ConfigError> {
             findings,
         });
     };
+
     // The port is written in its usual form, because the address is compared with those of the
     // configured devices.
     let parts = device
@@ -146,6 +152,7 @@ pub fn parse_device(json: &str) -> Result<DeviceSpec, ConfigError> {
             .for_each(|finding| finding.remedy = "write it like 10.1.0.41:502".to_owned());
         return Err(error);
     };
+
     Ok(DeviceSpec { address, ..device })
 }
 
@@ -177,6 +184,7 @@ fn set(parent: &mut Value, path: &[String], value: Option<Value>) -> Result<(), 
     if value.is_none() && child(parent, key).is_none() {
         return Ok(());
     }
+
     let is_removal = rest.is_empty() && value.is_none();
     let slot = match parent {
         Value::Table(table) if is_removal => {
@@ -212,6 +220,7 @@ fn set(parent: &mut Value, path: &[String], value: Option<Value>) -> Result<(), 
         }
         _ => return Err("the path leads through a value that is not a table"),
     };
+
     match value {
         Some(value) if rest.is_empty() => *slot = value,
         value => set(slot, rest, value)?,

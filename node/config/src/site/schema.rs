@@ -21,6 +21,7 @@ pub fn site_schema() -> Value {
         definitions.insert(name.clone(), schema);
         reference(&name)
     };
+
     let mut devices = vec![];
     for driver in DriverKind::ALL {
         let mut device = object(
@@ -39,12 +40,14 @@ pub fn site_schema() -> Value {
             define(format!("device-{}", driver.as_str()), device),
         ));
     }
+
     let profile = define(
         "profile".to_owned(),
         object(&keys::DEVICE.keys, &Case::default(), Required::No),
     );
     let with_profile = json!({ "title": "device with a profile", "allOf": [profile], "required": ["segment", "profile"] });
     devices.push((json!({ "required": ["profile"] }), with_profile));
+
     let alarms = AlarmKind::KEYWORDS.map(|keyword| {
         let mut alarm = object(
             &keys::ALARM.keys,
@@ -60,6 +63,7 @@ pub fn site_schema() -> Value {
             define(format!("alarm-{keyword}"), alarm),
         )
     });
+
     let publish = [("publish-mqtt", false), ("publish-epics", true)].map(|(name, is_epics)| {
         define(
             name.to_owned(),
@@ -73,9 +77,11 @@ pub fn site_schema() -> Value {
             ),
         )
     });
+
     define("device".to_owned(), choice(&devices));
     define("alarm".to_owned(), choice(&alarms));
     define("publish".to_owned(), json!({ "anyOf": publish }));
+
     let mut schema = object(&keys::FILE.keys, &Case::default(), Required::Yes);
     schema["properties"]["profiles"]["additionalProperties"] = profile;
     schema["$schema"] = json!("http://json-schema.org/draft-07/schema#");
@@ -109,6 +115,7 @@ fn choice(alternatives: &[(Value, Value)]) -> Value {
         .map(|(condition, schema)| json!({ "if": condition, "then": schema }))
         .collect();
     rules.push(json!({ "if": { "anyOf": conditions }, "else": { "anyOf": schemas } }));
+
     // Taplo takes its completions only from `anyOf`. The empty schema keeps that list from
     // reporting errors.
     schemas.push(json!({}));
@@ -134,6 +141,7 @@ fn object(keys: &Keys, case: &Case, required: Required) -> Value {
         case.driver.is_none() && keys.name == "DEVICE",
         &mut allowed,
     );
+
     let mut properties = Map::new();
     let mut order = vec![];
     let mut required_names = vec![];
@@ -147,6 +155,7 @@ fn object(keys: &Keys, case: &Case, required: Required) -> Value {
                 order.push(key.name);
             }
         }
+
         if required == Required::Yes
             && key.example.is_some()
             && cases.iter().all(|case| key.is_known(case))
@@ -154,6 +163,7 @@ fn object(keys: &Keys, case: &Case, required: Required) -> Value {
             required_names.push(key.name);
         }
     }
+
     json!({ "type": "object", "properties": properties, "required": required_names, "additionalProperties": false, "x-order": order })
 }
 
@@ -193,6 +203,7 @@ fn property(key: &Key, case: &Case, required: Required) -> Value {
         // Draft 7 ignores all keywords beside a reference.
         schema = json!({ "allOf": [schema] });
     }
+
     let mut description = without_links(key.description);
     if let Some(limits) = &key.limits {
         let min = write::duration(*limits.start());
@@ -201,6 +212,7 @@ fn property(key: &Key, case: &Case, required: Required) -> Value {
         schema["x-minimum-ms"] = json!(limits.start().as_millis());
         schema["x-maximum-ms"] = json!(limits.end().as_millis());
     }
+
     if key.is_not_negative {
         schema["minimum"] = json!(0);
     }
@@ -209,6 +221,7 @@ fn property(key: &Key, case: &Case, required: Required) -> Value {
         None if let Some(default) = default(key) => schema["default"] = default,
         None => {}
     }
+
     schema["description"] = json!(description);
     schema
 }
@@ -243,6 +256,7 @@ fn format(format: &Format, case: &Case, required: Required) -> Value {
     let keywords = |keywords: &[&str]| json!({ "type": "string", "enum": keywords });
     let map = |names: Value, item: Value| json!({ "type": "object", "propertyNames": names, "additionalProperties": item });
     let name = format!("[a-zA-Z0-9][a-zA-Z0-9_.-]{{0,{}}}", NAME_LEN_MAX - 1);
+
     match format {
         Format::Flag => json!({ "type": "boolean" }),
         Format::Integer(range) => {

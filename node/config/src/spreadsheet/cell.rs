@@ -75,6 +75,7 @@ impl DecimalSeparator {
             parts.is_some_and(|(integer_part, rest)| are_digits(integer_part) && are_digits(rest))
                 && !may_be_thousands(number, ',')
         };
+
         if numbers.any(has_decimal_comma) {
             Self::Comma
         } else {
@@ -90,6 +91,7 @@ pub(super) fn may_be_thousands(number: &str, separator: char) -> bool {
         .trim_start_matches(MINUS_SIGNS)
         .trim_start_matches('+')
         .split(separator);
+
     let first = groups.next().unwrap_or("");
     let is_leading_group = (1..=3).contains(&first.len()) && !first.starts_with('0');
     let mut rest = groups.peekable();
@@ -150,6 +152,7 @@ pub(super) fn decode(
     if cell.is_empty() || (trimmed.is_empty() && !is_text) {
         return Ok(None);
     }
+
     match kind {
         CellType::Text => Ok(Some(unescape(cell).into())),
         CellType::Toml => parse_toml(trimmed).map(Some),
@@ -211,6 +214,7 @@ pub(crate) fn number(trimmed: &str, decimals: DecimalSeparator) -> Result<f64, I
             &format!("remove the thousands separators: {ungrouped}"),
         ));
     }
+
     if decimals == DecimalSeparator::Point && trimmed.contains(',') {
         let remedy = "write it like 1000.5, with a decimal point and no thousands separator (set the spreadsheet's locale to English)";
         return Err(invalid("has a comma", remedy));
@@ -222,6 +226,7 @@ pub(crate) fn number(trimmed: &str, decimals: DecimalSeparator) -> Result<f64, I
             remedy,
         ));
     }
+
     let number: Option<f64> = trimmed
         .replace(',', ".")
         .replace(UNICODE_MINUS, "-")
@@ -238,6 +243,7 @@ fn parse_seconds(trimmed: &str, decimals: DecimalSeparator) -> Result<Duration, 
             "give seconds, like 90 or 0.5",
         )
     };
+
     let time = Duration::try_from_secs_f64(number(trimmed, decimals)?)
         .ok()
         .filter(|time| *time <= DURATION_MAX);

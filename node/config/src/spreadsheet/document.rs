@@ -26,6 +26,7 @@ pub(super) fn add_tag(document: &mut DocumentMut, tag: &TagPath, table: Table) {
         .get_mut("devices")
         .and_then(|devices| devices.as_table_like_mut()?.get_mut(tag.device()));
     let Some(device) = device else { return };
+
     let is_inline = device
         .get("tags")
         .map_or(device.is_inline_table(), Item::is_inline_table);
@@ -43,6 +44,7 @@ pub(super) fn add_tag(document: &mut DocumentMut, tag: &TagPath, table: Table) {
             .as_table_like_mut()
     });
     let Some(tags) = tags else { return };
+
     tags.insert(
         tag.tag(),
         if is_inline {
@@ -96,12 +98,14 @@ pub(crate) fn add_alarm(tag: &mut dyn TableLike, alarm: InlineTable) {
     if let Some(Item::ArrayOfTables(list)) = tag.get_mut("alarms") {
         return list.push(alarm.into_table());
     }
+
     let list = tag
         .entry("alarms")
         .or_insert_with(|| Item::Value(Array::new().into()));
     let Some(list) = list.as_array_mut() else {
         return;
     };
+
     let mut element = Value::InlineTable(alarm);
     match list.iter().last() {
         Some(previous) => {
@@ -112,6 +116,7 @@ pub(crate) fn add_alarm(tag: &mut dyn TableLike, alarm: InlineTable) {
                 .and_then(RawString::as_str)
                 .unwrap_or(" ");
             let indentation = before.rfind('\n').map_or(" ", |at| &before[at..]);
+
             // A comment beside the previous alarm is stored as the end of the list, and must stay
             // on its line.
             let trailing = list.trailing().as_str().unwrap_or_default().to_owned();
@@ -121,6 +126,7 @@ pub(crate) fn add_alarm(tag: &mut dyn TableLike, alarm: InlineTable) {
                     .filter(|_| indentation != " ")
                     .unwrap_or(0),
             );
+
             element
                 .decor_mut()
                 .set_prefix(format!("{}{indentation}", comment.trim_end_matches('\r')));
@@ -132,6 +138,7 @@ pub(crate) fn add_alarm(tag: &mut dyn TableLike, alarm: InlineTable) {
             list.set_trailing_comma(true);
         }
     }
+
     list.push_formatted(element);
 }
 
@@ -140,6 +147,7 @@ pub(crate) fn remove_alarm(tag: &mut dyn TableLike, name: &str) {
     let Some(index) = alarm_index(tag, name) else {
         return;
     };
+
     let is_empty = match tag.get_mut("alarms") {
         Some(Item::Value(Value::Array(list))) => {
             let removed = list.remove(index);
@@ -152,6 +160,7 @@ pub(crate) fn remove_alarm(tag: &mut dyn TableLike, name: &str) {
         }
         _ => false,
     };
+
     if is_empty {
         tag.remove("alarms");
     }
@@ -169,6 +178,7 @@ fn keep_comment(list: &mut Array, index: usize, removed: &Value) {
     if !before.contains('#') {
         return;
     }
+
     let joined = |after: Option<&str>| format!("{before}{}", after.unwrap_or("\n"));
     if let Some(next) = list.get_mut(index) {
         let prefix = joined(next.decor().prefix().and_then(RawString::as_str));
@@ -196,6 +206,7 @@ pub(super) fn set(table: &mut dyn TableLike, path: &[&str], value: Option<Value>
             if value.is_none() && table.get(key).is_none() {
                 return;
             }
+
             let inner = table
                 .entry(key)
                 .or_insert_with(|| Item::Value(InlineTable::new().into()));

@@ -21,6 +21,7 @@ pub fn export(site: &SiteSpec, kind: CsvKind) -> String {
             .write_record(row)
             .expect("in-memory writes succeed, and all rows have the same length")
     };
+
     write(
         &kind
             .headers()
@@ -28,6 +29,7 @@ pub fn export(site: &SiteSpec, kind: CsvKind) -> String {
             .map(str::to_owned)
             .collect::<Vec<_>>(),
     );
+
     for (device_name, device) in &site.devices {
         for (name, tag) in &device.tags {
             let path = TagPath::new(&device.segment, device_name, name).to_string();
@@ -51,6 +53,7 @@ pub fn export(site: &SiteSpec, kind: CsvKind) -> String {
             }
         }
     }
+
     let bytes = writer.into_inner().expect("in-memory writes succeed");
     let text = String::from_utf8(bytes).expect("every cell is UTF-8");
     if text.is_ascii() {

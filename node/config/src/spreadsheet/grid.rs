@@ -57,6 +57,7 @@ impl<'t> Grid<'t> {
         separators
             .iter()
             .try_for_each(|separator| check_width(text, *separator))?;
+
         let header_index = |separator: &u8| {
             split(text, *separator)
                 .take(rows_max)
@@ -74,6 +75,7 @@ impl<'t> Grid<'t> {
                 title_rows: 0,
             });
         };
+
         let has_spaces = split(text, separator)
             .nth(title_rows)
             .is_some_and(|(_, headers)| {
@@ -93,6 +95,7 @@ impl<'t> Grid<'t> {
             // Without the spaces, other quotes take effect.
             check_width(&text, separator)?;
         }
+
         Ok(Self {
             separator,
             text,
@@ -131,6 +134,7 @@ fn check_width(text: &str, separator: u8) -> Result<(), (usize, InvalidValue)> {
         Quoted,
         AfterQuote,
     }
+
     let mut position = Position::CellStart;
     let mut row = 1;
     let mut cells = 1;
@@ -151,6 +155,7 @@ fn check_width(text: &str, separator: u8) -> Result<(), (usize, InvalidValue)> {
             }
             _ => Position::Unquoted,
         };
+
         if cells > COLUMNS_MAX {
             return Err((
                 row,
@@ -161,6 +166,7 @@ fn check_width(text: &str, separator: u8) -> Result<(), (usize, InvalidValue)> {
             ));
         }
     }
+
     Ok(())
 }
 
@@ -172,6 +178,7 @@ fn split_sep_directive(text: &str) -> (Option<u8>, &str) {
     let is_directive = first
         .get(..4)
         .is_some_and(|prefix| prefix.eq_ignore_ascii_case("sep="));
+
     match first.as_bytes().get(4..) {
         Some([separator]) if is_directive && separator.is_ascii() && *separator != b'"' => {
             (Some(*separator), rest)
@@ -198,6 +205,7 @@ fn split(text: &str, separator: u8) -> impl Iterator<Item = NumberedRow> {
         .flexible(true)
         .delimiter(separator)
         .from_reader(text.as_bytes());
+
     // Counts the line breaks inside cells, which do not start a new row.
     let mut embedded_lines = 0;
     reader.into_records().filter_map(move |record| {
@@ -210,6 +218,7 @@ fn split(text: &str, separator: u8) -> impl Iterator<Item = NumberedRow> {
             .take_while(|byte| matches!(byte, b'\r' | b'\n'))
             .filter(|byte| **byte == b'\n')
             .count();
+
         let number = (usize::try_from(line).ok()? + empty_lines).saturating_sub(embedded_lines);
         embedded_lines += record
             .iter()
@@ -227,6 +236,7 @@ fn strip_leading_spaces(text: &str, separator: u8) -> String {
     let mut is_quoted = false;
     let mut in_quotes = false;
     let mut stripped = String::with_capacity(text.len());
+
     for character in text.chars() {
         if at_cell_start && character == ' ' {
             continue;
@@ -241,6 +251,7 @@ fn strip_leading_spaces(text: &str, separator: u8) -> String {
             !in_quotes && (character == char::from(separator) || matches!(character, '\n' | '\r'));
         stripped.push(character);
     }
+
     stripped
 }
 

@@ -79,12 +79,14 @@ pub(super) fn merge(
         diagnostics,
     };
     rows.iter().for_each(|row| merge.merge_row(row));
+
     let Merge {
         mut document,
         diagnostics,
         ..
     } = merge;
     let mut warnings = diagnostics.finish()?;
+
     let text = document.to_string();
     let mut after = SiteFile::parse(&text, file)
         .map_err(|error| map_findings_to_cells(error, kind, rows, &mut document, csv_file))?;
@@ -148,6 +150,7 @@ impl Merge<'_> {
             self.diagnostics
                 .error(row.number, TAG, InvalidValue::new(message, remedy))
         };
+
         if self.kind == CsvKind::Alarms {
             return report_error(
                 format!("the site has no tag {tag}"),
@@ -161,6 +164,7 @@ impl Merge<'_> {
                 "add it to the site file first, or correct the name",
             );
         }
+
         let source_columns: &[&str] = match device.map(|device| device.driver) {
             Some(DriverKind::Scpi | DriverKind::Line) => &["line_ask", "line_write"],
             Some(DriverKind::Mqtt) => &["mqtt_topic", "mqtt_publish"],
@@ -184,6 +188,7 @@ impl Merge<'_> {
             }
             _ => &["register"],
         };
+
         let is_empty = |header: &&str| row.cell(header).is_none_or(|cell| cell.trim().is_empty());
         if source_columns.iter().all(is_empty) || is_empty(&"type") {
             let message = format!(
@@ -192,6 +197,7 @@ impl Merge<'_> {
             );
             return report_error(message, "correct the name, or fill in both columns");
         }
+
         if let Some(similar) = device.and_then(|device| {
             device
                 .tags
@@ -206,6 +212,7 @@ impl Merge<'_> {
                 InvalidValue::new(message, format!("did you mean \"{similar}\"?")),
             );
         }
+
         let empty_cells = vec![String::new(); self.kind.columns().len()];
         // `F64` is a placeholder. The row's `type` cell determines the type of the safe value.
         let changes = self.changes(row, &empty_cells, ValueType::F64, false);
@@ -225,11 +232,13 @@ impl Merge<'_> {
                 );
                 self.diagnostics.error(row.number, column.header, invalid);
             }
+
             if let (["register" | "scale"], Some(value)) = (column.path, &mut value)
                 && let Err(invalid) = inherited::subtract_base(value, base)
             {
                 self.diagnostics.error(row.number, column.header, invalid);
             }
+
             let Some(table) = inherited::own_tag(&mut self.document, &row.tag) else {
                 return;
             };
@@ -248,6 +257,7 @@ impl Merge<'_> {
             return;
         };
         document::remove_alarm(table, name);
+
         // Without an empty list of its own, the tag would inherit the profile's alarms again.
         if is_inherited {
             table
@@ -273,6 +283,7 @@ impl Merge<'_> {
                 ),
             );
         }
+
         let removal = decode(
             CellType::Flag,
             row.cell(REMOVE).unwrap_or(""),
@@ -283,6 +294,7 @@ impl Merge<'_> {
             Ok(flag) => flag.is_some(),
             Err(invalid) => return self.diagnostics.error(row.number, REMOVE, invalid),
         };
+
         let existing = spec.alarms.iter().find(|alarm| alarm.name.as_str() == name);
         if existing.is_none()
             && let Some(similar) = spec
@@ -298,6 +310,7 @@ impl Merge<'_> {
                 InvalidValue::new(message, format!("did you mean {similar:?}?")),
             );
         }
+
         if is_removed {
             return match existing {
                 Some(_) => self.remove_alarm(row, name),
@@ -308,6 +321,7 @@ impl Merge<'_> {
                 ),
             };
         }
+
         let Some(existing) = existing else {
             let empty_cells = vec![String::new(); self.kind.columns().len()];
             let mut alarm = InlineTable::from_iter([("name", name)]);
@@ -319,6 +333,7 @@ impl Merge<'_> {
             }
             return;
         };
+
         let old = cells(self.kind.columns(), &write::alarm_table(existing));
         let type_keyword_in_file = document::tag(&mut self.document, &row.tag)
             .and_then(|tag| document::alarm(tag, name)?.get("type")?.as_str());
@@ -349,6 +364,7 @@ impl Merge<'_> {
             .get("type")
             .and_then(|cell| ValueType::parse(cell.trim()))
             .unwrap_or(configured_type);
+
         let mut cells: Vec<(Change, bool)> = vec![];
         let no_unit = String::new();
         for (column, old) in self.kind.columns().iter().zip(old) {
@@ -361,6 +377,7 @@ impl Merge<'_> {
             } else {
                 cell
             };
+
             match decode(column.kind, cell, value_type, self.decimals) {
                 Ok(value) => {
                     let is_changed = cell != old
@@ -389,6 +406,7 @@ impl Merge<'_> {
                 Err(invalid) => self.diagnostics.error(row.number, column.header, invalid),
             }
         }
+
         let any_changed = |filter: fn(&Column) -> bool| {
             cells
                 .iter()
@@ -400,6 +418,7 @@ impl Merge<'_> {
         let is_written = |column: &Column, is_changed: bool| {
             is_changed || (rewrites_condition && column.is_condition_key)
         };
+
         cells
             .into_iter()
             .filter(|((column, _), is_changed)| is_written(column, *is_changed))
@@ -420,6 +439,7 @@ fn map_findings_to_cells(
         .iter()
         .filter_map(|row| Some((key_of(row, document)?, row.number)))
         .collect();
+
     let mut findings = error.findings;
     for finding in &mut findings {
         let key = finding.key.clone();
@@ -432,6 +452,7 @@ fn map_findings_to_cells(
         else {
             continue;
         };
+
         let path: Vec<&str> = rest.split('.').filter(|key| !key.is_empty()).collect();
         let column = kind
             .columns()
@@ -441,6 +462,7 @@ fn map_findings_to_cells(
         finding.file = csv_file.to_owned();
         finding.line = Some(number);
     }
+
     ConfigError {
         code: ErrorCode::SheetInvalid,
         findings,

@@ -54,6 +54,7 @@ pub(super) fn subtract_base(value: &mut Value, base: u16) -> Result<(), InvalidV
     {
         return subtract_base(exponent, base);
     }
+
     let Some(mut location) = value
         .as_str()
         .filter(|_| base > 0)
@@ -61,6 +62,7 @@ pub(super) fn subtract_base(value: &mut Value, base: u16) -> Result<(), InvalidV
     else {
         return Ok(());
     };
+
     let below_base = || {
         InvalidValue::new(
             format!("{location} is below the device's base, {base}"),

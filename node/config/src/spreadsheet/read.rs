@@ -53,6 +53,7 @@ pub(super) fn rows(bytes: &[u8], kind: CsvKind, diagnostics: &mut Diagnostics) -
     let Some(text) = decode_csv(bytes, diagnostics) else {
         return vec![];
     };
+
     let is_header = |row: &StringRecord| {
         kind.required()
             .iter()
@@ -61,11 +62,13 @@ pub(super) fn rows(bytes: &[u8], kind: CsvKind, diagnostics: &mut Diagnostics) -
     let Some(grid) = diagnostics.record(Grid::detect(&text, is_header)) else {
         return vec![];
     };
+
     let mut records = grid.rows();
     let (number, first) = records.next().unwrap_or_else(|| (1, StringRecord::new()));
     let Some(headers) = parse_headers(number, &first, kind, diagnostics) else {
         return vec![];
     };
+
     let mut seen = BTreeMap::new();
     let mut rows = vec![];
     for (number, record) in
@@ -83,6 +86,7 @@ pub(super) fn rows(bytes: &[u8], kind: CsvKind, diagnostics: &mut Diagnostics) -
             );
             continue;
         }
+
         let Some(row) = row(&record, number, &headers, kind, diagnostics) else {
             continue;
         };
@@ -98,6 +102,7 @@ pub(super) fn rows(bytes: &[u8], kind: CsvKind, diagnostics: &mut Diagnostics) -
             None => rows.push(row),
         }
     }
+
     rows
 }
 
@@ -152,6 +157,7 @@ fn parse_headers(
         }
         headers.push(header);
     }
+
     let missing: Vec<_> = kind
         .required()
         .iter()
@@ -166,6 +172,7 @@ fn parse_headers(
             InvalidValue::new("is missing from the first row", remedy),
         );
     }
+
     missing.is_empty().then_some(headers)
 }
 
@@ -184,6 +191,7 @@ pub(crate) fn find_stray_cell<'r>(
         .skip(headers.len())
         .find(|cell| !cell.trim().is_empty());
     let is_longer = record.len() > headers.len();
+
     let adjacent_cells = record
         .iter()
         .zip(record.iter().skip(1))
@@ -216,6 +224,7 @@ fn row(
     let cells: BTreeMap<_, _> = cells
         .filter_map(|(header, cell)| Some(((*header)?, cell.to_owned())))
         .collect();
+
     let tag = cells.get(TAG).map_or("", |cell| cell.trim());
     let tag = TagPath::parse(tag).map_err(|reason| {
         diagnostics.error(
@@ -227,6 +236,7 @@ fn row(
             ),
         );
     });
+
     let alarm = match kind {
         CsvKind::Tags => None,
         CsvKind::Alarms => {
@@ -241,6 +251,7 @@ fn row(
             Some(Name::new(text).map_err(invalid).ok()?)
         }
     };
+
     Some(Row {
         number,
         tag: tag.ok()?,

@@ -36,6 +36,7 @@ pub fn import_variables(
             .iter()
             .filter_map(|(name, tag)| Some((key(tag.source.variable()?), name)))
             .collect();
+
         let mut names = UniqueNames {
             taken: spec.tags.keys().cloned().collect(),
             last_suffix: BTreeMap::new(),
@@ -51,6 +52,7 @@ pub fn import_variables(
             renamed.entry(suggestion).or_insert_with(|| name.clone());
             added.extend(known.is_none().then_some((name, tag)));
         }
+
         for (name, mut tag) in added {
             let readback = tag.verify.iter_mut().map(|verify| &mut verify.readback);
             for other in readback
@@ -68,6 +70,7 @@ pub fn import_variables(
             {
                 tag.stop = None;
             }
+
             document::add_tag(
                 &mut document,
                 &TagPath::new(&spec.segment, device, &name),
@@ -75,6 +78,7 @@ pub fn import_variables(
             );
         }
     }
+
     let text = document.to_string();
     Ok(ImportResult {
         after: SiteFile::parse(&text, file)?,
@@ -97,6 +101,7 @@ impl UniqueNames {
         let stem = joined[joined.len().saturating_sub(NAME_LEN_MAX - SUFFIX_LEN_MAX)..]
             .trim_start_matches('_');
         let stem = if stem.is_empty() { "tag" } else { stem };
+
         let suffix = self.last_suffix.entry(stem.to_owned()).or_default();
         loop {
             *suffix += 1;

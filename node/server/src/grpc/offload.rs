@@ -42,6 +42,7 @@ pub(super) async fn offload<E: Send + 'static>(
         };
         Ok(Response::from_parts(head, body))
     });
+
     AbortOnDropHandle::new(task)
         .await
         .unwrap_or_else(|error| Ok(Status::internal(error.to_string()).into_http()))
@@ -61,6 +62,7 @@ fn forward(mut body: Body, active: ActiveRequest) -> Body {
             }
         }
     }));
+
     Body::new(StreamBody::new(ReceiverStream::new(frames).inspect(
         move |_| {
             let _owned_by_the_body = (&task, &active);

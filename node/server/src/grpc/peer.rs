@@ -148,6 +148,7 @@ impl PeerService for Peer {
                 .map(|address| address.ip().to_string())
                 .unwrap_or_default();
         }
+
         Ok(Response::new(
             self.cluster.serve_compare_sites(&request, is_trusted),
         ))
@@ -186,10 +187,12 @@ impl PeerService for Peer {
                 "this node belongs to no cluster",
             )));
         };
+
         tracing::debug!(
             node = request.get_ref().node,
             "a peer subscribed to this node's samples"
         );
+
         let (out, stream) = mpsc::channel(RELAY_QUEUE);
         let me = identity.node_id;
         let cluster = Cluster::clone(&self.cluster);
@@ -200,6 +203,7 @@ impl PeerService for Peer {
             accepts_encoded,
             ..
         } = request.into_inner();
+
         match origin {
             Some(origin) => spawn(stop.run_until_cancelled_owned(relay::forward(
                 NodeId(origin),
@@ -220,6 +224,7 @@ impl PeerService for Peer {
                 spawn(stop.run_until_cancelled_owned(serve))
             }
         };
+
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 

@@ -62,6 +62,7 @@ fn start_watching(
         columns,
     } = request;
     let watcher = services.tags.watch(selectors, rate_hz_max)?;
+
     let mut response = tonic::Response::new(stream::empty());
     response.extensions_mut().insert(PreEncodedStream {
         watcher,
@@ -114,6 +115,7 @@ fn message_prefix(message: &Bytes, skipped: u64) -> Bytes {
     if skipped > 0 {
         encoding::uint64::encode(SKIPPED_FIELD, &skipped, &mut field);
     }
+
     let mut prefix = BytesMut::with_capacity(5 + field.len());
     prefix.put_u8(0);
     // Clients accept a few megabytes at most, so the length fits.

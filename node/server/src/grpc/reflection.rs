@@ -46,6 +46,7 @@ where
             }
         }
     };
+
     router.route_service(
         &format!("/{}/ServerReflectionInfo", S::NAME),
         service_fn(serve),

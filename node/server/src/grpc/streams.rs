@@ -107,6 +107,7 @@ fn import_each(
         Import::new(services.history.clone(), services.cluster.clone()),
         services.history.acquire_query_slot()?,
     );
+
     let responses =
         futures::stream::try_unfold(initial, move |(mut messages, mut import, permit)| {
             caller.scope(async move {

@@ -11,6 +11,7 @@ pub(super) fn preferred(headers: &HeaderMap, media_types: &[&str]) -> usize {
         .filter_map(|value| value.to_str().ok())
         .collect();
     let accept = accept.join(",");
+
     let mut best = (0, 0.0);
     for (index, media_type) in media_types.iter().enumerate() {
         let quality = quality(&accept, media_type);
@@ -18,6 +19,7 @@ pub(super) fn preferred(headers: &HeaderMap, media_types: &[&str]) -> usize {
             best = (index, quality);
         }
     }
+
     best.0
 }
 
@@ -31,6 +33,7 @@ fn quality(accept: &str, media_type: &str) -> f32 {
         Some(("*", "*")) => 1,
         _ => 0,
     };
+
     let ranges = accept.split(',').map(|entry| {
         let mut parts = entry.split(';').map(str::trim);
         let range = parts.next().unwrap_or_default();
@@ -42,6 +45,7 @@ fn quality(accept: &str, media_type: &str) -> f32 {
             quality.map_or(1.0, |(_, quality)| quality.trim().parse().unwrap_or(0.0)),
         )
     });
+
     ranges
         .filter(|(specificity, _)| *specificity > 0)
         .max_by_key(|(specificity, _)| *specificity)

@@ -52,6 +52,7 @@ pub(super) async fn serve_read_only(
             "the read-only view has no such route\n",
         );
     }
+
     serve(find, method, uri).await
 }
 
@@ -68,14 +69,17 @@ pub(super) async fn serve(
             "only GET is allowed here; the API is under /api/v1\n",
         );
     }
+
     if let Some(location) = screen_location(&uri) {
         return Redirect::temporary(&location).into_response();
     }
+
     let path = uri.path().trim_start_matches('/');
     let Some(asset) = find(path).or_else(|| find("index.html").filter(|_| !path.contains('.')))
     else {
         return text_response(StatusCode::NOT_FOUND, "no such file\n");
     };
+
     let caching = if asset.is_immutable {
         "public, max-age=31536000, immutable"
     } else {

@@ -37,6 +37,7 @@ pub(crate) async fn drain(
         first = progress.recv() => first,
         () = drain.follow(out) => progress.recv().await,
     };
+
     let unknown = || {
         ApiError::new(
             ErrorCode::WaitTimedOut,

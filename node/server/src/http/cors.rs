@@ -26,6 +26,7 @@ pub(super) async fn check_cors(
     let Some(origin) = request.headers().get(header::ORIGIN).cloned() else {
         return next.run(request).await;
     };
+
     let origin_text = origin.to_str().unwrap_or_default();
     let is_same_origin = origin_text
         .split_once("://")
@@ -41,11 +42,13 @@ pub(super) async fn check_cors(
         );
         return HttpError(error).into_response();
     }
+
     let mut response = if request.method() == Method::OPTIONS {
         StatusCode::NO_CONTENT.into_response()
     } else {
         next.run(request).await
     };
+
     let headers = response.headers_mut();
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.insert(header::VARY, HeaderValue::from_static("origin"));
@@ -62,5 +65,6 @@ pub(super) async fn check_cors(
         header::ACCESS_CONTROL_MAX_AGE,
         HeaderValue::from_static("600"),
     );
+
     response
 }

@@ -13,6 +13,7 @@ pub(super) fn to_prometheus_text(open_metrics: &str) -> String {
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '))
         .collect();
+
     let mut text = String::with_capacity(open_metrics.len());
     for line in open_metrics.lines() {
         let words = line
@@ -35,6 +36,7 @@ pub(super) fn to_prometheus_text(open_metrics: &str) -> String {
         }
         text.push('\n');
     }
+
     text
 }
 

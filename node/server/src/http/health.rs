@@ -33,6 +33,7 @@ pub(super) async fn readyz(State(state): State<HttpState>, headers: HeaderMap) -
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     };
+
     if wants_json(&headers) {
         let error = readiness
             .as_ref()
@@ -44,6 +45,7 @@ pub(super) async fn readyz(State(state): State<HttpState>, headers: HeaderMap) -
         )
             .into_response();
     }
+
     let Err(error) = readiness else {
         return "ready\n".into_response();
     };

@@ -65,6 +65,7 @@ pub(crate) async fn get(
         }
         Format::Json => {}
     }
+
     let mut messages = run_query().await?;
     let mut response = v1::QueryHistoryResponse::default();
     let mut rows = 0;
@@ -79,6 +80,7 @@ pub(crate) async fn get(
         }
         response.tags.extend(message.tags);
     }
+
     Ok(Json(response).into_response())
 }
 
@@ -113,11 +115,13 @@ async fn csv_response<QueryFuture: Future<Output = Result<QueryStream, ApiError>
             buffered.push(Ok(message));
         }
     }
+
     let messages = if rows <= BUFFERED_ROWS_MAX {
         stream::iter(buffered).left_stream()
     } else {
         ReceiverStream::new(run_query().await?).right_stream()
     };
+
     let mut formatter = csv::Formatter::new(is_aggregated);
     let lines = messages.map_ok(move |message| {
         let lines = message
@@ -127,6 +131,7 @@ async fn csv_response<QueryFuture: Future<Output = Result<QueryStream, ApiError>
             .collect::<String>();
         Bytes::from(lines)
     });
+
     let header_row = stream::once(async { Ok(Bytes::from_static(csv::HEADER.as_bytes())) });
     let headers = [
         (CONTENT_TYPE, "text/csv; charset=utf-8"),
@@ -145,6 +150,7 @@ async fn wide_response(
     let to_api_error = |error: WideError| {
         ApiError::new(error.code, format!("{}; {}", error.message, error.remedy))
     };
+
     let now_ms = clock::now().as_millis();
     let to_unix_ms = if request.to_unix_ms == 0 {
         now_ms
@@ -153,6 +159,7 @@ async fn wide_response(
     };
     let mut table = WideTable::new(request.from_unix_ms..to_unix_ms, every_ms, WIDE_CELLS_MAX)
         .map_err(to_api_error)?;
+
     for selectors in wide::queries(&request.selectors) {
         let part = v1::QueryHistoryRequest {
             selectors,
@@ -165,6 +172,7 @@ async fn wide_response(
                 .map_err(to_api_error)?;
         }
     }
+
     let mut chunks = table.into_csv();
     let chunks = std::iter::from_fn(move || run_blocking(|| chunks.next()))
         .map(|chunk| Ok::<Bytes, ApiError>(Bytes::from(chunk)));
@@ -239,6 +247,7 @@ pub(crate) async fn ingest(
         source,
     } = query(parameters)?;
     let _slot = state.services.history.acquire_query_slot()?;
+
     let zone =
         if zone.is_empty() {
             None
@@ -269,6 +278,7 @@ pub(crate) async fn ingest(
         time: time.into_iter().collect(),
         ..SamplesFormat::new(OptionHints::HTTP)
     };
+
     let to_api_error = |error: ConfigError| {
         let errors: Vec<String> = error
             .findings
@@ -278,6 +288,7 @@ pub(crate) async fn ingest(
             .collect();
         ApiError::new(error.code, errors.join("\n"))
     };
+
     let mut bytes = body_bytes(body)?;
     if let Some(name) = encoding {
         let encoding = name.parse::<Encoding>().map_err(|reason| {
@@ -287,6 +298,7 @@ pub(crate) async fn ingest(
     }
     let parsed = parse_samples(&bytes, "body", &format, tag_lookup(&site)).map_err(to_api_error)?;
     drop(bytes);
+
     let tags: Vec<(String, SampleRun)> = parsed
         .tags
         .into_iter()
@@ -302,6 +314,7 @@ pub(crate) async fn ingest(
         source,
         ..Default::default()
     };
+
     let mut total = v1::IngestHistoryResponse::default();
     let mut import = labkeeper_api::history::ingest::Import::new(
         state.services.history.clone(),
@@ -325,6 +338,7 @@ pub(crate) async fn ingest(
             ..imported
         };
     }
+
     total.warnings = parsed.warnings.iter().map(ToString::to_string).collect();
     Ok(Json(total))
 }
@@ -341,6 +355,7 @@ fn parse_query(
     };
     let mut format_name = "json".to_owned();
     let mut every_ms = None::<i64>;
+
     for (key, value) in parameters {
         let time = || match value.parse::<i64>() {
             Ok(offset_ms) if offset_ms < 0 => Ok(now_ms.saturating_add(offset_ms)),
@@ -371,12 +386,14 @@ fn parse_query(
             }
         }
     }
+
     if request.selectors.is_empty() {
         return Err(invalid(
             "selector is missing; name a tag, like selector=cryo/chiller-1/outlet_temperature"
                 .to_owned(),
         ));
     }
+
     let format = match (format_name.as_str(), every_ms) {
         ("json", None) => Format::Json,
         ("csv", None) => Format::Csv,
@@ -397,6 +414,7 @@ fn parse_query(
             )));
         }
     };
+
     Ok((request, format))
 }
 

@@ -32,6 +32,7 @@ impl Listener for HttpListener {
                 // accumulate until the port is full.
                 let _ = rustix::net::sockopt::set_socket_keepalive(tcp, true);
             }
+
             if let Some(accepted) = self.auth.accept_connection(
                 connection,
                 matches!(self.kind, HttpPortKind::ReadOnly { .. }),

@@ -156,6 +156,7 @@ impl LiveConnection {
         let mut raft_status = self.api.raft_status_changes();
         let mut last_tick = Instant::now();
         let mut due = last_tick;
+
         loop {
             tokio::select! {
                 biased;
@@ -210,6 +211,7 @@ impl LiveConnection {
                 self.auth.authorize(Some(&token), &mut self.socket).await?
             }
         }
+
         self.auth.authorize(None, &mut self.socket).await
     }
 
@@ -227,6 +229,7 @@ impl LiveConnection {
         if also.len() >= FILTERS_MAX {
             return Err(Disconnected);
         }
+
         let keeps_unchanged = !also.is_empty() || audit_from.is_some();
         let requested = once(v1::LiveChoice {
             name: String::new(),
@@ -241,6 +244,7 @@ impl LiveConnection {
         let by_name: BTreeMap<_, _> = requested
             .map(|filter| (filter.name.clone(), filter))
             .collect();
+
         let mut previous = std::mem::take(&mut self.filters);
         for filter in by_name.into_values() {
             let unchanged = previous
@@ -254,6 +258,7 @@ impl LiveConnection {
             );
         }
         self.filters.sort_by_key(|filter| filter.interval);
+
         self.accepts_parts = parts;
         self.wants_alarms = alarms;
         self.audit_from = next_audit_position(audit_from, self.audit_from);
@@ -271,6 +276,7 @@ impl LiveConnection {
             .welcome(self.wants_relay, self.auth.context.node_urls());
         let sends_data = welcome.is_leader || welcome.relays;
         let term = welcome.term;
+
         if self.last_welcome.as_ref().is_none_or(|last| {
             last != &v1::LiveWelcome {
                 time_unix_ms: last.time_unix_ms,
@@ -279,6 +285,7 @@ impl LiveConnection {
         }) {
             self.send_welcome(welcome).await?;
         }
+
         if self
             .subscribe_deadline
             .take_if(|until| *until <= Instant::now())
@@ -292,9 +299,11 @@ impl LiveConnection {
             }));
             self.auth.authorize(None, &mut self.socket).await?;
         }
+
         if !sends_data {
             self.commands.clear();
         }
+
         // Only the first round fetches new data. The loop therefore ends, and requests are still
         // read from a client that never catches up.
         let mut is_first_round = true;
@@ -311,6 +320,7 @@ impl LiveConnection {
             }
             is_first_round = false;
         }
+
         self.socket.send_heartbeat_if_due(term).await
     }
 
@@ -324,6 +334,7 @@ impl LiveConnection {
         self.filters.iter_mut().for_each(TagFilter::reset);
         self.alarms = None;
         self.cluster_sent = None;
+
         self.last_welcome = Some(welcome.clone());
         self.events
             .push_back(encode_response(Kind::Welcome(welcome)));
@@ -342,6 +353,7 @@ impl LiveConnection {
             self.add_commands(&mut events);
             self.add_audit(&mut events, reader);
         }
+
         let interval = if self.cluster_changed {
             STATUS_INTERVAL_MIN
         } else {
@@ -352,6 +364,7 @@ impl LiveConnection {
             self.cluster_changed = false;
             events.push(encode_response(Kind::Cluster(self.api.cluster())));
         }
+
         events
     }
 
@@ -359,6 +372,7 @@ impl LiveConnection {
         if !self.wants_alarms {
             return;
         }
+
         let alarms = self.alarms.get_or_insert_with(|| {
             let (out, updates) = mpsc::channel(ALARMS_QUEUE_LEN);
             AlarmSubscription {
@@ -366,6 +380,7 @@ impl LiveConnection {
                 _task: self.api.watch_alarms(out),
             }
         });
+
         while let Ok(Ok(message)) = alarms.updates.try_recv() {
             events.push(encode_response(
                 self.api.redact_message(Kind::Alarms(message)),

@@ -65,6 +65,7 @@ impl HttpAuthContext {
                 ..policy
             },
         };
+
         self.auth
             .authorize_call(self.credentials.clone(), policy)
             .await
@@ -84,6 +85,7 @@ impl HttpAuthContext {
         if self.port_kind != HttpPortKind::Full {
             return vec![];
         }
+
         let is_tls = self.credentials.connection.arrival.transport != Transport::Plaintext;
         let requires_auth = self.auth.requires_auth();
         let client_url = |url: &String| {
@@ -93,6 +95,7 @@ impl HttpAuthContext {
                 url.clone()
             }
         };
+
         self.auth.cluster().read(|machine| {
             machine
                 .nodes()
@@ -115,6 +118,7 @@ impl HttpAuthContext {
                 "the URL contains a token, but proxies and browsers store URLs",
             ));
         }
+
         // Without authentication, scripts may use any host name. The web UI learns of a wrong name
         // from its first request.
         let is_from_browser =
@@ -143,6 +147,7 @@ impl HttpAuthContext {
         let is_page = !PUBLIC_PATHS.contains(&path)
             && !path.starts_with("/api/")
             && !path.starts_with("/metrics");
+
         // If only the hop from the proxy lacks TLS, a redirect would loop.
         let has_https = request
             .headers()
@@ -157,6 +162,7 @@ impl HttpAuthContext {
             matches!(*request.method(), Method::GET | Method::HEAD)
                 && self.auth.cluster().keyring().ca().is_some()
         };
+
         let host = host_names::request_authority(request)?;
         let path_and_query = request.uri().path_and_query()?;
         // The redirect is temporary, because authentication may be turned off again.
@@ -181,6 +187,7 @@ pub(super) async fn check_request(
         Ok(active) => Arc::new(active),
         Err(error) => return HttpError(error).into_response(),
     };
+
     let mut context = HttpAuthContext {
         credentials: auth.read_credentials(connection, request.headers()),
         auth,
@@ -191,6 +198,7 @@ pub(super) async fn check_request(
     if is_lite && let Some(token) = basic_auth_token(&request) {
         context.credentials.token = Some(digest(&token));
     }
+
     if let Err(error) = context.check_url_and_host(&request) {
         context.auth.record_denial(
             Caller::unauthenticated(&context.credentials).denial("HTTP", error.code),
@@ -200,6 +208,7 @@ pub(super) async fn check_request(
     if let Some(redirect) = context.https_redirect(&request) {
         return redirect.into_response();
     }
+
     request.extensions_mut().insert(context.clone());
     let mut response = next.run(request).await;
     if response.status() == StatusCode::UNAUTHORIZED {
@@ -213,6 +222,7 @@ pub(super) async fn check_request(
             HeaderValue::from_static(challenge),
         );
     }
+
     if let Some(policy) = response
         .headers_mut()
         .get_mut(header::CONTENT_SECURITY_POLICY)
@@ -226,6 +236,7 @@ pub(super) async fn check_request(
                 .collect::<String>(),
         );
     }
+
     if response.body().size_hint().exact().is_some() {
         return response;
     }

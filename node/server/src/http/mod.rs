@@ -91,6 +91,7 @@ pub fn serve(
         listener,
         router(state, kind).into_make_service_with_connect_info::<HttpConnection>(),
     );
+
     Box::pin(async {
         serving
             .with_graceful_shutdown(stop.cancelled_owned())
@@ -103,6 +104,7 @@ fn router(state: HttpState, kind: HttpPortKind) -> Router {
     let auth = state.services.cluster.auth().clone();
     let origin_check = from_fn_with_state(auth.clone(), cors::check_cors);
     let ui_files = Extension(state.find_ui_file);
+
     let router = match kind {
         HttpPortKind::Full => table_router(|path| (!path.starts_with(API_PREFIX)).then_some(path))
             .nest(
@@ -125,6 +127,7 @@ fn router(state: HttpState, kind: HttpPortKind) -> Router {
             table_router(|path| path.starts_with("/metrics").then_some(path)).with_state(state)
         }
     };
+
     // Compression shrinks the web UI to a third, and the metadata of 10,000 tags to a tenth. That
     // saves seconds on a slow link. The fonts are already compressed.
     let compression = CompressionLayer::new()

@@ -48,6 +48,7 @@ pub(crate) fn command(
             ));
         }
     };
+
     Ok(v1::GetCommandRequest {
         id,
         wait: wait.into(),
@@ -244,6 +245,7 @@ pub(crate) fn runs(
             flag.map_or(serde_json::Value::String(text), serde_json::Value::Bool),
         )
     };
+
     let request: v1::ListRunsRequest =
         serde_json::from_value(fields.into_iter().map(to_json).collect())
             .map_err(|error| ApiError::new(ErrorCode::BadRequest, format!("query: {error}")))?;

@@ -76,6 +76,7 @@ pub(crate) fn large_body<T: DeserializeOwned>(received: Body) -> Result<T, ApiEr
             format!("body: larger than the limit of {REQUEST_BYTES_MAX} bytes"),
         ));
     }
+
     run_blocking(|| body(received))
 }
 
@@ -93,6 +94,7 @@ pub(super) fn body_bytes(body: Body) -> Result<Bytes, ApiError> {
                 format!("body: {}", error.body_text()),
             );
         }
+
         let reason = BODY_BYTES_MAX
             .try_with(|bytes_max| format!("larger than the limit of {bytes_max} bytes"));
         ApiError::new(
@@ -111,6 +113,7 @@ fn without_nulls(body: &[u8]) -> Option<Value> {
                 let count = fields.len();
                 fields.retain(|_, value| !value.is_null());
                 let found = fields.len() < count;
+                // Unlike `any`, this visits the remaining values after it has found a null.
                 fields
                     .values_mut()
                     .fold(found, |found, value| remove_nulls(value) | found)
@@ -121,6 +124,7 @@ fn without_nulls(body: &[u8]) -> Option<Value> {
             _ => false,
         }
     }
+
     let mut value = serde_json::from_slice(body).ok()?;
     remove_nulls(&mut value).then_some(value)
 }

@@ -74,6 +74,7 @@ pub(super) fn table_router(select: fn(&str) -> Option<&str>) -> Router<HttpState
             );
         }
     }
+
     router
 }
 
@@ -95,6 +96,7 @@ async fn authorize_request(
     let authorized = context
         .authorize_call(call, request.method() == Method::POST)
         .await?;
+
     let bytes_max = authorized
         .request_bytes_max()
         .unwrap_or(super::REQUEST_BYTES_MAX);
@@ -103,6 +105,7 @@ async fn authorize_request(
         .caller
         .scope(BODY_BYTES_MAX.scope(bytes_max, next.run(request)))
         .await;
+
     let is_buffered = response.body().size_hint().exact().is_some();
     Ok(if is_buffered {
         response

@@ -23,12 +23,14 @@ pub(crate) async fn get(
         ("parquet", "application/vnd.apache.parquet")
     };
     let disposition = format!("attachment; filename=\"run-{}.{extension}\"", request.run);
+
     let mut parts = download::start(&state.services, request)
         .await?
         .map_ok(|message| message.data);
     // An error in the first page still gets its status and its message.
     let first = parts.try_next().await?;
     let body = Body::from_stream(stream::iter(first.map(Ok)).chain(parts));
+
     Ok((
         [
             (CONTENT_TYPE, content_type.to_owned()),

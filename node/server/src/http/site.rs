@@ -73,6 +73,7 @@ impl<'a> ResponseJson<'a> {
         };
         let mut other_fields = v1::Site::from(&shown);
         let devices = std::mem::take(&mut other_fields.devices);
+
         let with_tags = site.devices.iter().filter_map(|(name, device)| {
             Some((
                 name.as_str(),
@@ -87,6 +88,7 @@ impl<'a> ResponseJson<'a> {
             other_fields,
             devices: with_tags.collect(),
         });
+
         Self {
             site,
             other_fields: v1::GetSiteResponse {
@@ -109,6 +111,7 @@ fn without_tags(site: &SiteSpec) -> SiteSpec {
             },
         )
     });
+
     SiteSpec {
         name: site.name.clone(),
         failback: site.failback,

@@ -22,6 +22,7 @@ pub(super) fn encode_owned_tags(tags: &Tags) -> String {
             .map(|(path, device, tag)| (readings.sample(&path, device), tag.unit.clone(), path))
             .collect()
     });
+
     encode(&owned)
 }
 
@@ -33,6 +34,7 @@ fn encode(tags: &[(Sample, String, TagPath)]) -> String {
         "Latest value in the tag's unit; absent while it is bad.",
     );
     let mut qualities = family("labkeeper_tag_quality", "0 good, 1 uncertain, 2 bad.");
+
     for (sample, unit, path) in tags {
         // Names never need escaping, but a unit can be any text.
         let labels = format!(
@@ -46,6 +48,7 @@ fn encode(tags: &[(Sample, String, TagPath)]) -> String {
             Quality::Uncertain(_) => (1, sample.value.as_ref()),
             Quality::Bad(_) => (2, None),
         };
+
         // Writing to a `String` cannot fail.
         let _ = writeln!(qualities, "labkeeper_tag_quality{{{labels}}} {quality}");
         if let Some(number) = value.and_then(number) {
@@ -59,6 +62,7 @@ fn encode(tags: &[(Sample, String, TagPath)]) -> String {
             );
         }
     }
+
     values + &qualities + "# EOF\n"
 }
 

@@ -69,6 +69,7 @@ pub(super) async fn certificate(State(api): State<ReadOnlyApi>) -> Response {
             "the site has no certificate",
         ))
     };
+
     match api.certificate() {
         Some(pem) => (
             [
@@ -99,6 +100,7 @@ pub(crate) async fn tags(
             }
         }
     }
+
     Ok(Json(api.tags(request).await?))
 }
 

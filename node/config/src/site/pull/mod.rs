@@ -29,6 +29,7 @@ pub fn pull(
     let merged = merge(Some(&base), Some(&active), Some(&own))
         .and_then(|merged| toml::to_string(&merged).ok())
         .unwrap_or_default();
+
     let target = SiteFile::parse(&merged, &format!("{file} with the site's changes")).map_err(
         |mut error| {
             // The lines are those of a text that the user never sees.
@@ -39,6 +40,7 @@ pub fn pull(
             error
         },
     )?;
+
     let text = rewrite::rewrite(text, &before, &target.site).ok_or_else(|| {
         ConfigError::unreadable(
             ErrorCode::SiteInvalid,
@@ -60,6 +62,7 @@ fn merge(base: Option<&Value>, active: Option<&Value>, own: Option<&Value>) -> O
         let [base, active, own] = [base, active, own].map(|parent| child(parent?, key));
         merge(base, active, own)
     };
+
     match (active, own) {
         _ if base == active => own.cloned(),
         (Some(Value::Table(active)), Some(Value::Table(own))) => {

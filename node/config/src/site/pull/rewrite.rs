@@ -22,6 +22,7 @@ pub(super) fn rewrite(text: &str, before: &SiteSpec, target: &SiteSpec) -> Optio
     if before == target {
         return Some(text.to_owned());
     }
+
     let mut document: DocumentMut = text.parse().ok()?;
     let print = |document: &DocumentMut| {
         let printed = document.to_string();
@@ -36,12 +37,14 @@ pub(super) fn rewrite(text: &str, before: &SiteSpec, target: &SiteSpec) -> Optio
             .ok()
             .map(|file| file.site)
     };
+
     let [old, new] = [before, target].map(|site| in_file_numbering(site, &document));
     update(
         document.as_item_mut(),
         tree_of(&old).as_ref(),
         (&tree_of(&new)?, new.as_item()),
     );
+
     let mut result = read(&document);
     if result.as_ref() != Some(target) {
         write_out_tags(
@@ -52,6 +55,7 @@ pub(super) fn rewrite(text: &str, before: &SiteSpec, target: &SiteSpec) -> Optio
         )?;
         result = read(&document);
     }
+
     if result.as_ref() != Some(target) {
         let wrong = result.as_ref().unwrap_or(before);
         let new = to_document(target);
@@ -65,6 +69,7 @@ pub(super) fn rewrite(text: &str, before: &SiteSpec, target: &SiteSpec) -> Optio
         }
         result = read(&document);
     }
+
     (result.as_ref() == Some(target)).then(|| print(&document))
 }
 
@@ -90,6 +95,7 @@ fn in_file_numbering(site: &SiteSpec, file: &DocumentMut) -> DocumentMut {
             subtract_base(&mut written["devices"][name.as_str()]["tags"], base);
         }
     }
+
     written
 }
 
@@ -128,6 +134,7 @@ fn write_out_tags(
         let Some(wrong) = wrong.devices.get(name) else {
             continue;
         };
+
         for tag in wrong.tags.keys().chain(
             device
                 .tags
@@ -137,6 +144,7 @@ fn write_out_tags(
             if wrong.tags.get(tag) == device.tags.get(tag) {
                 continue;
             }
+
             let inherited = profile(document, document.get("devices")?.get(name.as_str())?)
                 .and_then(|profile| profile.get("tags"));
             if inherited.is_some_and(|tags| tags.get(tag.as_str()).is_some()) {
@@ -152,6 +160,7 @@ fn write_out_tags(
                     without.push(tag.as_str());
                 }
             }
+
             write_out(
                 document,
                 &trees,
@@ -160,6 +169,7 @@ fn write_out_tags(
             );
         }
     }
+
     Some(())
 }
 
@@ -175,12 +185,14 @@ fn write_out(
         .each_ref()
         .map(|tree| path.iter().try_fold(tree, |tree, key| tree.get(*key)));
     let new_tree = new_tree?;
+
     let mut source = new.as_item();
     let mut item = document.as_item_mut();
     for key in path {
         source = source.get(*key)?;
         item = table_at(item, key, source)?;
     }
+
     update(item, old_tree, (new_tree, source));
     Some(())
 }
@@ -197,6 +209,7 @@ fn update(table: &mut Item, old: Option<&Tree>, (new, source): (&Tree, &Item)) -
     {
         table.as_table_like_mut()?.remove(key);
     }
+
     for (key, source) in source.as_table_like()?.iter() {
         let (old, Some(new)) = (old.and_then(|old| old.get(key)), new.get(key)) else {
             continue;
@@ -204,6 +217,7 @@ fn update(table: &mut Item, old: Option<&Tree>, (new, source): (&Tree, &Item)) -
         if old == Some(new) {
             continue;
         }
+
         let existing = table.get(key);
         if new.is_table() && existing.map_or(old.is_some(), Item::is_table_like) {
             update(table_at(table, key, source)?, old, (new, source));
@@ -213,12 +227,14 @@ fn update(table: &mut Item, old: Option<&Tree>, (new, source): (&Tree, &Item)) -
             put(table, key, source.clone());
         }
     }
+
     if let Some(inline) = table
         .as_inline_table_mut()
         .filter(|inline| key_names(&**inline) != keys_before)
     {
         respace(inline);
     }
+
     Some(())
 }
 
@@ -251,6 +267,7 @@ fn update_alarms(
     {
         document::remove_alarm(tag, name);
     }
+
     for (new, source) in new.as_array()?.iter().zip(source.as_array()?) {
         let name = item_name(new)?;
         let old = old.and_then(|old| child(old, name));
@@ -261,6 +278,7 @@ fn update_alarms(
         if old == Some(new) {
             continue;
         }
+
         let source = Item::Value(source.clone());
         match tag.get_mut("alarms")? {
             Item::ArrayOfTables(list) => {
@@ -276,6 +294,7 @@ fn update_alarms(
             }
         }
     }
+
     Some(())
 }
 
@@ -295,6 +314,7 @@ fn table_at<'t>(parent: &'t mut Item, key: &str, source: &Item) -> Option<&'t mu
             },
         );
     }
+
     parent.as_table_like_mut()?.get_mut(key)
 }
 
@@ -305,6 +325,7 @@ fn put(parent: &mut Item, key: &str, item: Item) -> Option<()> {
     let table = parent.as_table_like_mut()?;
     let is_inline = is_parent_inline
         || !table.is_empty() && table.iter().all(|(_, sibling)| sibling.is_inline_table());
+
     if let Some(old) = table.get_mut(key).and_then(Item::as_value_mut) {
         let mut value: Value = item.into_value().ok()?;
         *value.decor_mut() = old.decor().clone();
@@ -319,5 +340,6 @@ fn put(parent: &mut Item, key: &str, item: Item) -> Option<()> {
             },
         );
     }
+
     Some(())
 }

@@ -20,6 +20,7 @@ pub(crate) fn read(table: Table<'_>, name: &Name) -> Option<DeviceSpec> {
         .filter_map(|(name, tag)| Some((name, tag::read(tag, &case)?)))
         .collect();
     table.finish();
+
     let driver = case.driver.filter(|_| is_complete)?;
     let has_fence = *DEVICE.keys.find("fence", &settings) != Setting::Absent;
     // Only Python and computed devices can keep this address.
@@ -36,12 +37,14 @@ pub(crate) fn read(table: Table<'_>, name: &Name) -> Option<DeviceSpec> {
         },
         settings,
     );
+
     if !has_fence {
         device.fencing = default_fencing(&device);
     }
     if device.server.fingerprint.is_some() && device.server.certificate.is_none() {
         device.server.certificate = Name::new(ServerOptions::CERTIFICATE_DEFAULT).ok();
     }
+
     Some(DeviceSpec { tags, ..device })
 }
 

@@ -16,6 +16,7 @@ pub(super) fn bool_labels(value: &DeValue<'_>) -> Result<Setting, InvalidValue> 
         .as_table()
         .filter(|table| table.len() == 2)
         .ok_or_else(invalid)?;
+
     let label = |word: &str, code: &str| -> Result<(String, Setting), InvalidValue> {
         let label = values::text(
             table
@@ -26,6 +27,7 @@ pub(super) fn bool_labels(value: &DeValue<'_>) -> Result<Setting, InvalidValue> 
         )?;
         Ok((word.to_owned(), Setting::Text(label)))
     };
+
     Ok(Setting::Map(vec![
         label("false", "0")?,
         label("true", "1")?,
@@ -40,6 +42,7 @@ pub(super) fn timezone(value: &DeValue<'_>) -> Result<String, InvalidValue> {
     if database.is_definitively_empty() || database.get(&name).is_ok() {
         return Ok(name);
     }
+
     let remedy =
         "write an IANA name like \"Europe/Berlin\"; `timedatectl list-timezones` lists them";
     Err(InvalidValue::new(

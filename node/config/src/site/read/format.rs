@@ -136,6 +136,7 @@ fn keyword(value: &DeValue<'_>, noun: &str, keywords: &[&str]) -> Parsed {
     if keywords.contains(&text.as_str()) {
         return Ok(Setting::Word(text));
     }
+
     let known: Vec<String> = keywords
         .iter()
         .map(|keyword| format!("{keyword:?}"))
@@ -214,6 +215,7 @@ fn address(value: &DeValue<'_>) -> Parsed {
             remedy,
         ));
     }
+
     Ok(Setting::Text(text))
 }
 
@@ -248,6 +250,7 @@ fn former_name(table: &DeTable<'_>, keys: &Keys) -> Parsed {
             remedy,
         ));
     }
+
     let settings = keys.list.iter().map(|key| match table.get(key.name) {
         Some(value) => parse(&key.format, value.get_ref(), &Case::default()),
         None => Ok(Setting::Absent),
@@ -276,6 +279,7 @@ fn labels(value: &DeValue<'_>) -> Parsed {
     let table = value
         .as_table()
         .ok_or_else(|| InvalidValue::wrong_type("a table", value).with_remedy(REMEDY))?;
+
     let mut labels = vec![];
     let mut codes = BTreeSet::new();
     for (key, label) in table {
@@ -293,6 +297,7 @@ fn labels(value: &DeValue<'_>) -> Parsed {
             ));
         }
     }
+
     Ok(Setting::Map(labels))
 }
 

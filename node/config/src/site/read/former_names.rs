@@ -20,6 +20,7 @@ pub(super) fn check(site: &SiteSpec) -> Vec<Problem> {
                 .filter(|former| **former != path),
         );
     }
+
     let mut problems = vec![];
     for (path, _, tag) in site.tags() {
         let Some(former) = tag
@@ -30,6 +31,7 @@ pub(super) fn check(site: &SiteSpec) -> Vec<Problem> {
         else {
             continue;
         };
+
         let (severity, message, remedy) = if former_names.contains(&path) {
             let message = format!(
                 "tags cannot exchange names: the history of {path} would begin with another tag's samples, not with those of {former}"
@@ -49,6 +51,7 @@ pub(super) fn check(site: &SiteSpec) -> Vec<Problem> {
                 "give that tag an unused name if it measures something else",
             )
         };
+
         let path = ["devices", path.device(), "tags", path.tag(), "was"]
             .map(str::to_owned)
             .to_vec();
@@ -59,5 +62,6 @@ pub(super) fn check(site: &SiteSpec) -> Vec<Problem> {
             remedy: remedy.into(),
         });
     }
+
     problems
 }

@@ -80,12 +80,14 @@ impl SiteFile {
                 findings: source.into_findings(),
             });
         }
+
         if !profile::expand(&mut source) {
             return Err(ConfigError {
                 code: ErrorCode::SiteInvalid,
                 findings: source.into_findings(),
             });
         }
+
         let mut site = read_site(&source);
         site.devices.extend(other_devices);
         check_whole_site(&source, &site, extra_checks(&site));
@@ -96,6 +98,7 @@ impl SiteFile {
                 findings,
             });
         }
+
         Ok(Self {
             site,
             warnings: findings,
@@ -128,6 +131,7 @@ fn check_whole_site(source: &TomlSource<'_>, site: &SiteSpec, extra_problems: Ve
                 &path[..2]
             })
     };
+
     // An expression would treat an unparsable tag as missing, so expressions are checked only if
     // there are no parse errors.
     let expressions = if invalid_keys.is_empty() {
@@ -135,6 +139,7 @@ fn check_whole_site(source: &TomlSource<'_>, site: &SiteSpec, extra_problems: Ve
     } else {
         vec![]
     };
+
     for problem in check(site)
         .into_iter()
         .chain(expressions)
@@ -160,6 +165,7 @@ fn check_whole_site(source: &TomlSource<'_>, site: &SiteSpec, extra_problems: Ve
             .split(' ')
             .filter_map(|word| TagPath::parse(word).ok())
             .any(is_omitted);
+
         if !is_follow_on && !names_omitted_tag {
             // The remedy cannot depend on the unit without changing what older feature levels
             // store, so the hint is added here.
@@ -195,6 +201,7 @@ fn read_site(source: &TomlSource<'_>) -> SiteSpec {
             ),
         );
     }
+
     site.segments = read_named(&root, "segments", &keys::SEGMENT);
     site.devices = root
         .tables("devices")
@@ -216,6 +223,7 @@ fn read_site(source: &TomlSource<'_>) -> SiteSpec {
         .into_iter()
         .filter_map(|(name, table)| Some((name, read_publish(table)?)))
         .collect();
+
     root.mark_known(&["profiles"]);
     root.finish();
     site
@@ -239,6 +247,7 @@ fn read_publish(table: Table<'_>) -> Option<PublishSpec> {
         },
     );
     table.finish();
+
     let prefix = if is_epics {
         EpicsPublish::PREFIX_DEFAULT
     } else {

@@ -41,11 +41,13 @@ pub(crate) fn expand(source: &mut TomlSource<'_>) -> bool {
         source.add_at_path(Severity::Error, &["devices".to_owned()], invalid);
         return false;
     }
+
     let root = source.entries_mut();
     let mut profiles = table_mut(root, "profiles").cloned().unwrap_or_default();
     let Some(devices) = table_mut(root, "devices") else {
         return true;
     };
+
     for ProfileUse {
         device,
         profile,
@@ -59,6 +61,7 @@ pub(crate) fn expand(source: &mut TomlSource<'_>) -> bool {
             devices.remove(device.as_str());
             continue;
         };
+
         if let Some(tags) = table_mut(&mut profile, "tags") {
             for tag in &without {
                 tags.remove(tag.as_str());
@@ -73,6 +76,7 @@ pub(crate) fn expand(source: &mut TomlSource<'_>) -> bool {
             merge(device, profile);
         }
     }
+
     true
 }
 
@@ -88,6 +92,7 @@ fn profile_uses(source: &TomlSource<'_>) -> Vec<ProfileUse> {
         .into_iter()
         .filter_map(|(name, device)| profile_use(name, &device, &profiles))
         .collect();
+
     let used: BTreeSet<&Name> = uses
         .iter()
         .filter_map(|usage| usage.profile.as_ref())
@@ -111,6 +116,7 @@ fn profile_uses(source: &TomlSource<'_>) -> Vec<ProfileUse> {
             );
         }
     }
+
     uses
 }
 
@@ -131,11 +137,13 @@ fn profile_use(
         }
         return None;
     }
+
     let profile = device.get("profile", |value| {
         let name = values::name(value)?;
         let remedy = format!("define [profiles.{name}], or copy one from `labkeeper profile list` with `labkeeper profile add`");
         profiles.get_key_value(&name).ok_or_else(|| InvalidValue::new(format!("the file has no profile \"{name}\""), remedy))
     });
+
     let without = device
         .get("without", values::list(values::name))
         .unwrap_or_default();
@@ -154,6 +162,7 @@ fn profile_use(
             );
         }
     }
+
     let tag_count = profile
         .and_then(|(_, profile)| profile.peek("tags"))
         .map_or(0, |tags| tags.key_count().saturating_sub(without.len()));
@@ -199,5 +208,6 @@ pub(crate) fn dedup_findings(mut findings: Vec<Finding>) -> Vec<Finding> {
             seen.insert((finding.line, subkey.to_owned(), finding.message.clone()))
         })
     });
+
     findings
 }

@@ -45,6 +45,7 @@ pub(crate) fn bits(text: &str) -> Result<Bits, InvalidValue> {
             "write a bit like \"holding:12.3\", or a range like \"holding:12.8-15\"",
         )
     };
+
     let (a, b) = bit(a).zip(bit(b)).ok_or_else(invalid)?;
     Ok(Bits {
         first: a.min(b),

@@ -36,6 +36,7 @@ fn whole_table(table: Table<'_>, keys: &Keys, case: &Case) -> Option<Vec<Setting
 pub(super) fn read_keys(table: &Table<'_>, keys: &Keys, case: &mut Case) -> (Vec<Setting>, bool) {
     let mut settings = Vec::with_capacity(keys.list.len());
     let mut is_complete = true;
+
     for key in &keys.list {
         let setting = match &key.format {
             _ if !key.is_known(case) => Some(Setting::Absent),
@@ -50,12 +51,14 @@ pub(super) fn read_keys(table: &Table<'_>, keys: &Keys, case: &mut Case) -> (Vec
             format => read_value(table, key, format, case)
                 .or(key.example.is_none().then_some(Setting::Absent)),
         };
+
         is_complete &= setting.is_some();
         let setting = setting.unwrap_or(Setting::Absent);
         case.note(key, &setting);
         check_limits(table, key, &setting);
         settings.push(setting);
     }
+
     check_combinations(table, keys, &settings);
     (settings, is_complete)
 }

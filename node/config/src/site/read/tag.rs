@@ -17,6 +17,7 @@ pub(super) fn read(table: Table<'_>, device: &Case) -> Option<TagSpec> {
             && !table.has("type"),
         ..device.clone()
     };
+
     let (settings, is_complete) = read_keys(&table, &TAG.keys, &mut case);
     let mut tag = TAG.set(
         TagSpec {
@@ -25,6 +26,7 @@ pub(super) fn read(table: Table<'_>, device: &Case) -> Option<TagSpec> {
         },
         settings,
     );
+
     if let Some(verify) = tag.verify.as_mut().filter(|_| {
         table
             .peek("verify")
@@ -32,6 +34,7 @@ pub(super) fn read(table: Table<'_>, device: &Case) -> Option<TagSpec> {
     }) {
         verify.timeout = TagSpec::default_verify_timeout(table.has("done"));
     }
+
     table.finish();
     resolve_labels(&mut tag);
     is_complete.then_some(tag)
@@ -45,6 +48,7 @@ fn guess_driver(tag: &Table<'_>) -> DriverKind {
         (&["ask", "write"], DriverKind::Line),
         (&["topic", "publish"], DriverKind::Mqtt),
     ];
+
     signs
         .into_iter()
         .find(|(keys, _)| keys.iter().any(|key| tag.has(key)))
@@ -61,6 +65,7 @@ fn resolve_labels(tag: &mut TagSpec) {
             None
         }
     });
+
     for value in alarms.chain(&mut tag.safe) {
         if let Value::Text(label) = value
             && let Some(resolved) = tag

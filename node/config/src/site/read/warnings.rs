@@ -31,6 +31,7 @@ pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
             remedy: remedy.into(),
         });
     };
+
     let default_within = format!(
         "`within` is missing, so an action that is not counted after {:?} is reported as not executed",
         ActionSpec::WITHIN_DEFAULT
@@ -47,6 +48,7 @@ pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
                 "add the longest time that the device needs to count the action, like within = \"5s\"",
             );
         }
+
         if let Some(sent) = tag
             .safe
             .as_ref()
@@ -60,6 +62,7 @@ pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
             );
         }
     }
+
     for (path, _, tag) in site.computed_tags() {
         if let Some((message, remedy)) = Formula::new(tag, site)
             .ok()
@@ -73,6 +76,7 @@ pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
             );
         }
     }
+
     let mut by_address: BTreeMap<&str, Vec<(&str, &DeviceSpec)>> = BTreeMap::new();
     for (name, device) in site
         .devices
@@ -91,6 +95,7 @@ pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
             warn(&[name.as_str(), "tags", tag.as_str(), key], message, remedy);
         }
     }
+
     for name in by_address
         .values()
         .filter_map(|devices| device_with_short_timeout(devices))
@@ -102,6 +107,7 @@ pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
             "choose a timeout above the gateway's own, or set modbus.after_timeout to the gateway's timeout",
         );
     }
+
     for (name, interlock) in &site.interlocks {
         for (device, gap) in gaps_at_takeover(site, interlock)
             .into_iter()
@@ -121,6 +127,7 @@ pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
             );
         }
     }
+
     problems
 }
 
@@ -144,6 +151,7 @@ fn powers(site: &SiteSpec) -> Vec<Problem> {
             });
         }
     };
+
     for (name, condition) in &site.conditions {
         check(&["conditions", name.as_str(), "expr"], &condition.expr);
     }
@@ -153,6 +161,7 @@ fn powers(site: &SiteSpec) -> Vec<Problem> {
             &interlock.require,
         );
     }
+
     for (path, _, tag) in site.tags() {
         check(
             &["devices", path.device(), "tags", path.tag(), "expr"],
@@ -173,6 +182,7 @@ fn powers(site: &SiteSpec) -> Vec<Problem> {
                     source,
                 );
             }
+
             if let Some(source) = &alarm.suppress_when {
                 check(
                     &[
@@ -189,6 +199,7 @@ fn powers(site: &SiteSpec) -> Vec<Problem> {
             }
         }
     }
+
     problems
 }
 
@@ -200,6 +211,7 @@ fn gaps_at_takeover(site: &SiteSpec, interlock: &InterlockSpec) -> BTreeMap<Stri
         .unwrap_or_default();
     let mut seen = BTreeSet::new();
     let mut gaps = BTreeMap::new();
+
     while let Some(input) = open.pop() {
         let Some((device, tag)) = site.tag(&input).filter(|_| seen.insert(input.clone())) else {
             continue;
@@ -211,6 +223,7 @@ fn gaps_at_takeover(site: &SiteSpec, interlock: &InterlockSpec) -> BTreeMap<Stri
         {
             open.extend_from_slice(formula.tags());
         }
+
         if let Some(within) = device
             .alive
             .as_ref()
@@ -231,6 +244,7 @@ fn gaps_at_takeover(site: &SiteSpec, interlock: &InterlockSpec) -> BTreeMap<Stri
             );
         }
     }
+
     gaps
 }
 
@@ -281,6 +295,7 @@ fn device_with_short_timeout<'s>(devices: &[(&'s str, &DeviceSpec)]) -> Option<&
             matches!(&device.fencing, Fencing::Gate { address } if *address == device.address);
         is_serial_gate || device.simulate.is_some() || device.modbus.after_timeout.is_some()
     };
+
     let has_gateway = devices.iter().any(|(_, device)| device.unit_id != unit)
         && !devices.iter().any(|(_, device)| is_exempt(device));
     devices

@@ -87,6 +87,7 @@ fn first_gap(site: &SiteSpec, interlock: &InterlockSpec) -> Option<Gap> {
             );
         }
     }
+
     None
 }
 
@@ -109,6 +110,7 @@ fn age_gap(path: &TagPath, age: Duration, is_local: bool, max_age: Duration) -> 
             remedy: "lengthen the interlock's max_age, or move the device to the interlock's segment",
         });
     }
+
     None
 }
 
@@ -136,6 +138,7 @@ fn start_gap(
     if missing <= max_age {
         return None;
     }
+
     Some(Gap {
         cause: format!(
             "{path} can be missing for {missing:?} while a new owner starts its driver, and max_age is {max_age:?}"

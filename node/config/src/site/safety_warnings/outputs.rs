@@ -36,6 +36,7 @@ pub(super) fn ignored_ramps(site: &SiteSpec) -> Vec<Problem> {
             warnings.push(warning(&key, &message, &remedy));
         }
     }
+
     warnings
 }
 
@@ -59,6 +60,7 @@ pub(super) fn ramps_outside_limits(site: &SiteSpec) -> Vec<Problem> {
             ));
         }
     }
+
     warnings
 }
 

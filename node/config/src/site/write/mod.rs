@@ -74,18 +74,21 @@ fn device_table(device: &DeviceSpec) -> Table {
         ..DeviceSpec::default()
     };
     defaults.server.certificate = Name::new(ServerOptions::CERTIFICATE_DEFAULT).ok();
+
     let mut table = write_keys(
         &keys::DEVICE.keys,
         &keys::DEVICE.get(device),
         Some(&keys::DEVICE.get(&defaults)),
         Case::default(),
     );
+
     if device.is_computed() && device.unit_id == defaults.unit_id {
         table.remove("unit_id");
     }
     if device.is_computed() && device.timeout == defaults.timeout {
         table.remove("timeout");
     }
+
     table["tags"] = named_tables(&device.tags, tag_table);
     table
 }
@@ -96,6 +99,7 @@ pub(crate) fn tag_table(tag: &TagSpec) -> Table {
         .source
         .register()
         .is_some_and(|source| source.exponent.is_some());
+
     write_keys(
         &keys::TAG.keys,
         &keys::TAG.get(tag),

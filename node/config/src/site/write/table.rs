@@ -53,6 +53,7 @@ pub(super) fn write_keys(
 ) -> Table {
     let mut items = vec![];
     collect(keys, settings, defaults, &mut case, &mut items);
+
     let order = ORDERS
         .iter()
         .find(|(name, _)| *name == keys.name)
@@ -68,6 +69,7 @@ pub(super) fn write_keys(
             .position(|listed| listed == name)
             .unwrap_or(usize::MAX)
     });
+
     items.into_iter().collect()
 }
 
@@ -82,6 +84,7 @@ fn collect(
         if !key.is_known(case) || key.is_refused {
             continue;
         }
+
         case.note(key, setting);
         let default = defaults.map_or(&key.default, |defaults| &defaults[index]);
         match (&key.format, setting) {

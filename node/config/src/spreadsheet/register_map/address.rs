@@ -30,6 +30,7 @@ pub(super) fn read(
     if text.contains(':') {
         return parse_location(&text);
     }
+
     let invalid =
         |message: &str, remedy: &str| InvalidValue::new(format!("{cell:?} {message}"), remedy);
     let (number, bits) = match text.split_once('.') {
@@ -42,6 +43,7 @@ pub(super) fn read(
         Some((number, bit_range)) => (number, Some(bits(bit_range)?)),
         None => (text.split('-').next().unwrap_or_default().trim(), None),
     };
+
     let prefixed = parse_modicon(number).filter(|(prefix_table, _)| {
         numbering.table.is_none() && table.is_none_or(|table| table == *prefix_table)
     });
@@ -73,12 +75,14 @@ pub(super) fn read(
             )
         }
     };
+
     let address = number
         .checked_sub(base.into())
         .ok_or_else(|| invalid("is before the first register", "use --base 0"))?;
     let address = address
         .try_into()
         .map_err(|_| invalid("is beyond the last register", "correct it"))?;
+
     Ok(RegisterSource {
         bits,
         ..RegisterSource::at(Register { table, address })
@@ -95,6 +99,7 @@ pub(crate) fn parse_modicon(text: &str) -> Option<(Table, u32)> {
         "4" => Table::Holding,
         _ => return None,
     };
+
     // `0x` starts a hexadecimal number far more often than a coil address.
     let digits = rest
         .strip_prefix('x')

@@ -71,6 +71,7 @@ impl FromStr for ColumnMapping {
                 key => Ok((header.trim().to_owned(), key)),
             }
         };
+
         text.split(',')
             .map(pair)
             .collect::<Result<_, _>>()
@@ -99,6 +100,7 @@ impl ColumnMapping {
                 *key
             };
         }
+
         let header = normalize(header);
         let (key, _) = KEYS.into_iter().find(|(key, aliases)| {
             normalize(key) == header || aliases.contains(&header.as_str())
@@ -120,6 +122,7 @@ impl ColumnMapping {
         let keys: Vec<_> = headers.iter().map(|header| self.key(header)).collect();
         let remedy =
             |header: &str, key: &str| format!("map the column, like --columns \"{header}={key}\"");
+
         let mut errors = vec![];
         for (index, (header, key)) in headers.iter().map(str::trim).zip(&keys).enumerate() {
             match key {
@@ -151,6 +154,7 @@ impl ColumnMapping {
                 _ => {}
             }
         }
+
         for (mapped_header, _) in self.0.iter().filter(|(mapped_header, _)| {
             headers
                 .iter()
@@ -161,6 +165,7 @@ impl ColumnMapping {
                 InvalidValue::new("is not a header of the table", "correct --columns"),
             ));
         }
+
         for (key, fallback) in [("register", "register"), ("name", "description")] {
             if !keys.contains(&Some(key)) && !keys.contains(&Some(fallback)) {
                 let unknown = headers
@@ -176,6 +181,7 @@ impl ColumnMapping {
                 ));
             }
         }
+
         let keys = errors.is_empty().then_some(keys);
         for (header, invalid) in errors {
             diagnostics.error(number, header, invalid);

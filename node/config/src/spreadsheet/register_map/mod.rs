@@ -68,6 +68,7 @@ pub fn import_registers(
         device,
         base: inherited::base(&document, &options.device),
     };
+
     let mut diagnostics = Diagnostics::new(table_file);
     let (rows, headers) = decode_csv(bytes, &mut diagnostics)
         .and_then(|text| reader.rows(&text, &mut diagnostics))
@@ -79,6 +80,7 @@ pub fn import_registers(
         &rows,
         (diagnostics, table_file),
     );
+
     let findings = match &mut result {
         Ok(imported) => &mut imported.after.warnings,
         Err(error) => &mut error.findings,
@@ -91,6 +93,7 @@ pub fn import_registers(
             finding.key.clone_from(header);
         }
     }
+
     result
 }
 
@@ -122,6 +125,7 @@ fn table_headers(headers: &csv::StringRecord, keys: &[Option<&'static str>]) -> 
             }
         }
     }
+
     found
 }
 
@@ -200,6 +204,7 @@ impl RowCells {
             .chain(divisor)
             .filter(|scale| scale.as_str() != "1");
         let scale = factors.next().unwrap_or_default();
+
         if factors.next().is_some() {
             return Err((
                 "divisor",
@@ -264,17 +269,20 @@ impl RegisterMapReader<'_> {
             }
         });
         let grid = diagnostics.record(grid)?;
+
         let mut records = grid.rows();
         let (header_row, headers) = records
             .next()
             .unwrap_or_else(|| (1, csv::StringRecord::new()));
         let keys = columns.keys(header_row, &headers, diagnostics)?;
+
         let inferred = self.infer_text_length(
             grid.rows()
                 .skip(1)
                 .map(|(number, record)| (number, RowCells::new(&keys, &record))),
             diagnostics,
         );
+
         let mut rows = vec![];
         let mut seen = BTreeMap::new();
         // A table that spans several pages repeats its header on each page.
@@ -283,6 +291,7 @@ impl RegisterMapReader<'_> {
             if cells.0.is_empty() {
                 continue;
             }
+
             if record.len() > headers.len()
                 && (grid.separator == b','
                     || record
@@ -339,6 +348,7 @@ impl RegisterMapReader<'_> {
                 ),
             );
         }
+
         Some((rows, table_headers(&headers, &keys)))
     }
 
@@ -351,6 +361,7 @@ impl RegisterMapReader<'_> {
     ) -> TextLength {
         let mut addresses = BTreeSet::new();
         let mut texts = vec![];
+
         for (row, cells) in rows {
             let Ok(RegisterSource { first, .. }) = self.location(&cells) else {
                 continue;
@@ -373,6 +384,7 @@ impl RegisterMapReader<'_> {
                 });
             }
         }
+
         let inferred = TextLength::infer(&texts, &addresses);
         if let Some(text) = texts.first().filter(|_| self.options.text_length.is_none()) {
             let (unit, other) = if inferred == TextLength::Registers {
@@ -390,6 +402,7 @@ impl RegisterMapReader<'_> {
                 ),
             );
         }
+
         inferred
     }
 
@@ -399,6 +412,7 @@ impl RegisterMapReader<'_> {
         let name = vocabulary::name(cells.name().ok_or_else(|| missing("name"))?)
             .map_err(|invalid| ("name", invalid))?;
         let (location, value_type) = self.location_and_type(cells)?;
+
         let text_length = self
             .options
             .text_length
@@ -409,6 +423,7 @@ impl RegisterMapReader<'_> {
             }
             _ => value_type,
         };
+
         let stored = location.stored_type(value_type);
         let access = cells.access()?;
         let is_writable = access.is_some_and(|access| !access.is_empty());
@@ -428,6 +443,7 @@ impl RegisterMapReader<'_> {
             .options
             .word_order
             .filter(|_| stored.is_number() && stored.cells() > 1);
+
         let tag_cells = [
             ("description", cells.text("description").map(escape_cell)),
             ("register", Some(location.to_string())),
@@ -463,6 +479,7 @@ impl RegisterMapReader<'_> {
                     .filter(|_| value_type.is_number()),
             ),
         ];
+
         let cells = tag_cells
             .into_iter()
             .filter_map(|(header, cell)| Some((header, cell?)))
@@ -499,6 +516,7 @@ impl RegisterMapReader<'_> {
             .read("bit", |cell| source::bits(&cell.replace("..", "-")))?
             .or(location.bits);
         let declared_type = cells.read("type", vocabulary::value_type)?;
+
         // Some programs append ".0" to every integer.
         if let Some(cell) = cells.text("register").filter(|cell| {
             cell.ends_with(".0") && declared_type.is_some_and(|kind| kind != ValueType::Bool)
@@ -511,6 +529,7 @@ impl RegisterMapReader<'_> {
                 ),
             ));
         }
+
         let Some(bits) = &mut location.bits else {
             return Ok((
                 location,
@@ -519,6 +538,7 @@ impl RegisterMapReader<'_> {
                     .ok_or_else(|| missing("type"))?,
             ));
         };
+
         bits.of = declared_type
             .filter(|declared_type| declared_type.cells() > 1)
             .unwrap_or(ValueType::U16);

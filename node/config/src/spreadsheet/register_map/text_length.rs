@@ -38,6 +38,7 @@ impl TextLength {
             text.length <= ValueType::TEXT_LEN_MAX / 2
                 && next.is_none_or(|next| next.address - text.first.address >= text.length)
         };
+
         if texts.iter().all(|text| !text.is_writable && has_room(text)) {
             Self::Registers
         } else {

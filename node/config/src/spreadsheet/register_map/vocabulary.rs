@@ -54,6 +54,7 @@ pub(super) fn value_type(cell: &str) -> Result<ValueType, InvalidValue> {
             ValueType::parse(other).or_else(|| ValueType::parse(&format!("string({})", length?)))
         }
     };
+
     known.ok_or_else(|| {
         InvalidValue::new(
             format!("{cell:?} is not a known type"),
@@ -124,6 +125,7 @@ pub(super) fn unit(cell: &str) -> Result<String, InvalidValue> {
             "move the factor to a column \"scale\", and keep only the unit here",
         ));
     }
+
     Ok(cell
         .replace("°C", "degC")
         .replace('℃', "degC")
@@ -154,6 +156,7 @@ pub(super) fn divisor(cell: &str) -> Result<String, InvalidValue> {
     } else {
         DecimalSeparator::Comma
     };
+
     let scale = number(cell, decimals)
         .ok()
         .map(f64::recip)
@@ -164,6 +167,7 @@ pub(super) fn divisor(cell: &str) -> Result<String, InvalidValue> {
             "write it like 1000 or 0.1",
         )
     })?;
+
     // A number with an exponent cannot be mistaken for one with a thousands separator.
     Ok(if scale == 1.0 {
         "1".to_owned()
@@ -195,5 +199,6 @@ pub(super) fn labels(cell: &str) -> Result<String, InvalidValue> {
             ));
         }
     }
+
     Ok(labels.to_string())
 }

@@ -68,6 +68,7 @@ pub(super) fn section(data: &PageData, params: &LiteParams) -> String {
     let shown = shown(&data.alarms, params);
     let list: String = shown.iter().map(|alarm| item(alarm, data)).collect();
     let hidden_count = data.alarms.len() - shown.len();
+
     let more_link = if hidden_count == 0 {
         String::new()
     } else {
@@ -80,6 +81,7 @@ pub(super) fn section(data: &PageData, params: &LiteParams) -> String {
             all.link()
         )
     };
+
     let empty_text = match (&data.not_ready_reason, shown.is_empty()) {
         (_, false) => "",
         (None, _) => "<p>No alarms need attention.</p>\n",
@@ -97,6 +99,7 @@ fn item(alarm: &v1::AlarmStatus, data: &PageData) -> String {
     });
     let tag_title = reading.and_then(value::title).unwrap_or_default();
     let (title, location) = title_and_location(&alarm.alarm, tag_title);
+
     let value = reading.map(|reading| {
         let value::FormattedReading {
             value,
@@ -140,6 +143,7 @@ fn state(alarm: &v1::AlarmStatus, data: &PageData) -> String {
         data.now,
         &site_zone(&data.cluster.timezone),
     );
+
     let activity = if alarm.active {
         format!("Since {raised}")
     } else {
@@ -151,6 +155,7 @@ fn state(alarm: &v1::AlarmStatus, data: &PageData) -> String {
         (true, by) => format!("acknowledged by {}", HtmlEscaped(by)),
     };
     let latched = if alarm.latched { ", needs reset" } else { "" };
+
     format!("{activity}, {acknowledgement}{latched}")
 }
 

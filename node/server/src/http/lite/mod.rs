@@ -43,6 +43,7 @@ pub(crate) async fn show(
         Err(error) => return HttpError(error).into_response(),
     };
     let data = gather_page_data(&api, &params).await;
+
     // Use `no-store`, so that a cached page is never mistaken for the current state.
     let mut response = assets::browser_response(
         data.html(&params).into(),
@@ -72,6 +73,7 @@ async fn gather_page_data(api: &ReadOnlyApi, params: &LiteParams) -> PageData {
         .iter()
         .filter_map(|alarm| Selector::parse(alarms::tag_of(alarm)?).ok())
         .collect();
+
     let request = v1::GetTagsRequest {
         selectors: Some(params.selector.trim().to_owned())
             .filter(|text| !text.is_empty())
@@ -81,6 +83,7 @@ async fn gather_page_data(api: &ReadOnlyApi, params: &LiteParams) -> PageData {
         page_token: params.after.clone(),
         ..Default::default()
     };
+
     PageData {
         not_ready_reason,
         cluster: api.cluster(),

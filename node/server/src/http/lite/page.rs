@@ -63,6 +63,7 @@ impl PageData {
             leader,
             ..
         } = &self.cluster;
+
         let name = if site_name.is_empty() {
             "Labkeeper"
         } else {
@@ -79,6 +80,7 @@ impl PageData {
                 HtmlEscaped(reason)
             )
         });
+
         format!(
             "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
              <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<meta name=\"color-scheme\" content=\"light dark\">\n\
@@ -115,6 +117,7 @@ impl PageData {
         } else {
             format!("Refreshed every {REFRESH_S} s: <a href=\"{toggle_link}\">pause</a>.")
         };
+
         format!("As of <b>{time_of_day}</b> {zone}, {day}. {refresh_html}")
     }
 }

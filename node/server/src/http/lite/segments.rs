@@ -32,6 +32,7 @@ fn row(segment: &v1::SegmentStatus, cluster: &v1::GetClusterStatusResponse) -> S
         ..LiteParams::default()
     }
     .link();
+
     let cells = match controlling_node(segment, cluster) {
         Ok(controller) if *devices_online == 0 && *devices > 0 => {
             format!(
@@ -48,6 +49,7 @@ fn row(segment: &v1::SegmentStatus, cluster: &v1::GetClusterStatusResponse) -> S
             HtmlEscaped(&problem)
         ),
     };
+
     format!(
         "<tr><td><a href=\"{link}\">{}</a>{cells}\n",
         HtmlEscaped(name)
@@ -66,6 +68,7 @@ fn controlling_node(
         epoch,
         ..
     } = segment;
+
     let is_alive = cluster
         .nodes
         .iter()
@@ -73,6 +76,7 @@ fn controlling_node(
     if !is_alive || segment.lease_remaining_ms.unwrap_or(0) == 0 {
         return Err("Not controlled".to_owned());
     }
+
     let is_current = |takeover: &&v1::TakeoverStatus| {
         takeover.segment == *name && takeover.epoch == *epoch && takeover.to == *owner
     };
@@ -84,6 +88,7 @@ fn controlling_node(
     {
         return Err(format!("{owner} is taking over"));
     }
+
     Ok(if home.is_empty() || home == owner {
         owner.clone()
     } else {

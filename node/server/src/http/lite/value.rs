@@ -52,6 +52,7 @@ pub(super) fn format_reading(reading: &v1::TagReading, now: Timestamp) -> Format
         .map(|kind| format_value(&apply_display(apply_label(kind, reading), reading)));
     let unit = HtmlEscaped(unit_symbol(&reading.unit)).to_string();
     let age = format_age(now.saturating_since(Timestamp(sample.time_unix_ns)));
+
     let (value, quality_note) = match value {
         Some(value) if label.is_empty() => (value, String::new()),
         Some(value) if shows_value => (format!("~ {value}"), format!("{label}, {age} old")),
@@ -62,6 +63,7 @@ pub(super) fn format_reading(reading: &v1::TagReading, now: Timestamp) -> Format
         None if label.is_empty() => ("—".to_owned(), "No value".to_owned()),
         None => ("—".to_owned(), label.to_owned()),
     };
+
     FormattedReading {
         value,
         unit,

@@ -20,6 +20,7 @@ pub(super) fn section(data: &PageData, params: &LiteParams) -> String {
             );
         }
     };
+
     let devices = values.chunk_by(|a, b| device_of(&a.tag) == device_of(&b.tag));
     let rows: String = devices.map(|device| group(device, data)).collect();
     let table = if rows.is_empty() {
@@ -27,6 +28,7 @@ pub(super) fn section(data: &PageData, params: &LiteParams) -> String {
     } else {
         format!("<table class=\"values\">\n{rows}</table>\n")
     };
+
     let link = |text: &str, after: &str| {
         let target = LiteParams {
             after: after.to_owned(),
@@ -47,6 +49,7 @@ pub(super) fn section(data: &PageData, params: &LiteParams) -> String {
             next_token,
         )
     };
+
     format!("{}{first_link}{table}{next_link}", form(params))
 }
 
@@ -73,6 +76,7 @@ fn group(readings: &[v1::TagReading], data: &PageData) -> String {
         row(name, value::format_reading(reading, data.now))
     };
     let rows: String = readings.iter().map(tag_row).collect();
+
     // Show only the first error text. Usually all tags of a device have the same one, and the page
     // is meant for slow links.
     let failed = readings.iter().find(|reading| !reading.why.is_empty());
@@ -84,6 +88,7 @@ fn group(readings: &[v1::TagReading], data: &PageData) -> String {
             )
         })
         .unwrap_or_default();
+
     format!(
         "<tr><th colspan=\"3\">{}\n{error_row}{rows}",
         HtmlEscaped(device)

@@ -64,6 +64,7 @@ impl LiveSocket {
                 break;
             }
         }
+
         self.send_heartbeat_if_due(term).await
     }
 
@@ -72,6 +73,7 @@ impl LiveSocket {
         if self.last_heartbeat.elapsed() < HEARTBEAT_INTERVAL {
             return Ok(());
         }
+
         self.last_heartbeat = Instant::now();
         self.send(encode_response(Kind::Heartbeat(v1::LiveHeartbeat {
             term,

@@ -34,6 +34,7 @@ impl SocketAuth {
             authorized: None,
             _viewer_slot: None,
         };
+
         if auth.context.requires_token() {
             let has_token = auth.context.credentials.token.is_some();
             let token = if has_token {
@@ -45,6 +46,7 @@ impl SocketAuth {
             };
             auth.authorize(token.as_deref(), socket).await?;
         }
+
         Ok(Self {
             _viewer_slot: close_on_error(api.acquire_viewer_slot(), socket).await?,
             ..auth

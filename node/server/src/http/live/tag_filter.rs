@@ -115,6 +115,7 @@ impl TagFilter {
                 _ => {}
             }
         }
+
         let watcher = match self.feed.take() {
             Some(feed) => Ok(feed.watcher),
             None => api.watch_tags(&self.request),
@@ -123,6 +124,7 @@ impl TagFilter {
         let Ok(mut watcher) = watcher else {
             return vec![];
         };
+
         let (position, tags) = watcher.snapshot();
         *generation += 1;
         self.generation = *generation;
@@ -131,6 +133,7 @@ impl TagFilter {
             position,
             metadata_sent: Instant::now(),
         });
+
         let header = v1::LiveSnapshot {
             term,
             generation: self.generation,
@@ -148,6 +151,7 @@ impl TagFilter {
         let Some(WatchUpdate { messages, skipped }) = feed.watcher.columns(&feed.position) else {
             return vec![];
         };
+
         let per_client = v1::LiveFrame {
             term,
             generation: self.generation,
@@ -166,6 +170,7 @@ impl TagFilter {
 fn encode_frame(per_client: &v1::LiveFrame, columns: &Bytes) -> Bytes {
     let per_client = per_client.encode_to_vec();
     let length = per_client.len() + columns.len();
+
     // The key and the length take eleven bytes at most.
     let mut message = BytesMut::with_capacity(length + 11);
     encode_key(FRAME_FIELD, WireType::LengthDelimited, &mut message);

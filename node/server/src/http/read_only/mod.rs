@@ -121,12 +121,14 @@ impl ReadOnlyApi {
         if !self.is_redacted() {
             return self.services.tags.get(request).await;
         }
+
         if request.linearizable {
             return Err(ApiError::new(
                 ErrorCode::BadRequest,
                 "linearizable: the read-only view supports only local reads",
             ));
         }
+
         let response = self.services.tags.get_local(&request).await?;
         Ok(v1::GetTagsResponse {
             tags: redact::readings(response.tags),
@@ -217,6 +219,7 @@ impl ReadOnlyApi {
             && !is_leader
             && services.status.is_caught_up();
         let exposed = !self.is_redacted() && services.cluster.auth().is_exposed();
+
         services.cluster.read(|machine| v1::LiveWelcome {
             node: services.membership.me.name.to_string(),
             is_leader,

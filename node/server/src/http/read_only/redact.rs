@@ -68,6 +68,7 @@ pub(super) fn alarms(alarms: Vec<v1::AlarmStatus>) -> Vec<v1::AlarmStatus> {
         ..only!(full as AlarmStatus: alarm, state, letter, priority, occurrence, active, acknowledged, acknowledged_unix_ns, latched, severity,
             raised_unix_ns, since_unix_ns, value, label, unit, suppressed, chattering, segments)
     };
+
     alarms
         .into_iter()
         .filter(|status| is_visible(&status.alarm))

@@ -17,6 +17,7 @@ impl ReadOnlyApi {
             if self.is_redacted() { 0 } else { min_version },
         )
         .await?;
+
         let mut response = screens::list(&store, unless_version);
         self.redact_authors(
             response
@@ -40,6 +41,7 @@ impl ReadOnlyApi {
         } else {
             (revision, min_version)
         };
+
         let store = screens::read_at_least(&self.services.cluster, min_version).await?;
         let mut response = screens::get(&self.services.cluster, &store, name, revision)?;
         self.redact_authors(response.revisions.iter_mut());

@@ -30,6 +30,7 @@ pub(super) fn check(
     ] {
         findings.check_text_len(key, "", text);
     }
+
     if tag.access == Access::Write {
         findings.error(
             &["type"],
@@ -37,6 +38,7 @@ pub(super) fn check(
             msg!(put_alarm_on_readable_tag),
         );
     }
+
     check_kind(findings, site, device, tag, &alarm.kind);
     check_deadband(findings, alarm);
     if guidance.response_time.is_some_and(|time| time.is_zero()) {
@@ -46,6 +48,7 @@ pub(super) fn check(
             msg!(give_time_or_remove),
         );
     }
+
     for (key, delay) in [("on_delay", alarm.on_delay), ("off_delay", alarm.off_delay)] {
         if delay > DELAY_MAX {
             findings.error(
@@ -65,6 +68,7 @@ pub(super) fn check(
             msg!(choose_time_in_range),
         );
     }
+
     if let Some(class) = alarm
         .class
         .as_ref()
@@ -98,6 +102,7 @@ fn check_kind(
             msg!(put_alarm_on_number),
         );
     }
+
     match kind {
         AlarmKind::Levels(levels) => check_levels(findings, tag, levels),
         AlarmKind::Deviation { from, limit } => {
@@ -170,6 +175,7 @@ fn check_reference(
         }
         return;
     };
+
     match site.tag(path) {
         None => findings.error(&["from"], msg!(unknown_tag, path), msg!(name_tag_of_site)),
         Some((_, other)) if std::ptr::eq(other, tag) => {
@@ -204,6 +210,7 @@ fn check_deadband(findings: &mut Findings, alarm: &AlarmSpec) {
     if deadband == 0.0 {
         return;
     }
+
     let limit = match &alarm.kind {
         AlarmKind::Levels(levels) => return check_clearing_range(findings, levels, deadband),
         AlarmKind::Deviation { limit, .. } => *limit,
@@ -220,6 +227,7 @@ fn check_deadband(findings: &mut Findings, alarm: &AlarmSpec) {
             return findings.warning(&["deadband"], message, msg!(remove_deadband));
         }
     };
+
     if deadband >= limit {
         let message = msg!(deadband_not_below_limit, deadband);
         findings.warning(&["deadband"], message, msg!(choose_deadband_below_limit));
@@ -247,6 +255,7 @@ fn check_levels(findings: &mut Findings, tag: &TagSpec, levels: &Levels) {
     if configured.is_empty() {
         findings.error(&["type"], msg!(no_limit_is_declared), msg!(give_a_level));
     }
+
     for limit in &configured {
         let outside = tag.limits.is_some_and(|l| *limit < l.min || *limit > l.max);
         if !limit.is_finite() || outside {
@@ -257,6 +266,7 @@ fn check_levels(findings: &mut Findings, tag: &TagSpec, levels: &Levels) {
             );
         }
     }
+
     let below = levels.lo.or(levels.lolo);
     let above = levels.hi.or(levels.hihi);
     let is_always_active = matches!((below, above), (Some(below), Some(above)) if below >= above);
@@ -295,6 +305,7 @@ pub(super) fn check_class(findings: &mut Findings, class: &AlarmClass) {
             msg!(give_shelving_time),
         );
     }
+
     if class.max_shelve > AlarmClass::MAX_SHELVE_CAP {
         let message = msg!(longer_than, class.max_shelve, AlarmClass::MAX_SHELVE_CAP);
         findings.error(&["max_shelve"], message, msg!(choose_shorter_shelving_time));

@@ -13,6 +13,7 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
         let message = msg!(cannot_be_read_on_request);
         findings.error(&["poll"], message, msg!(remove_poll_false));
     }
+
     if tag
         .verify
         .as_ref()
@@ -25,11 +26,13 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
             msg!(name_polled_tag),
         );
     }
+
     let Some(array) = &tag.array else { return };
     if is_pushed || tag.source.register().is_some() || tag.value_type != ArraySpec::SUMMARY_TYPE {
         let message = msg!(source_cannot_return_array);
         return findings.error(&["type"], message, msg!(choose_another_type));
     }
+
     if tag.access != Access::Read {
         findings.error(
             &["access"],
@@ -44,6 +47,7 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
     {
         findings.error(&["x"], msg!(not_an_array_tag), msg!(name_x_array));
     }
+
     let Some(line) = tag.source.line() else {
         if array.block.is_some() {
             findings.error(
@@ -54,6 +58,7 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
         }
         return;
     };
+
     if array.element.is_none() {
         findings.error(
             &["type"],
@@ -68,6 +73,7 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
             msg!(use_python_driver),
         );
     }
+
     for (key, is_given) in [
         ("field", line.field.is_some()),
         ("parse", line.parse.is_some()),

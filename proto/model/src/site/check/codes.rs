@@ -16,6 +16,7 @@ pub(super) fn check(findings: &mut Findings, tag: &TagSpec) {
     if !tag.labels.is_empty() {
         check_labels(findings, tag);
     }
+
     if let Some(valid) = tag.valid {
         if !(valid.min.is_finite() && valid.max.is_finite() && valid.min <= valid.max) {
             findings.error(
@@ -32,6 +33,7 @@ pub(super) fn check(findings: &mut Findings, tag: &TagSpec) {
             );
         }
     }
+
     if tag.invalid != NoValueCodes::Never {
         check_invalid(
             findings,
@@ -55,8 +57,10 @@ pub(super) fn check(findings: &mut Findings, tag: &TagSpec) {
             msg!(give_code_of_bits),
         );
     }
+
     super::words::check(findings, "invalid", tag, &tag.invalid_words);
     super::range_bound::check(findings, tag);
+
     for (key, is_given) in [
         ("valid", tag.valid.is_some()),
         (
@@ -91,6 +95,7 @@ fn check_labels(findings: &mut Findings, tag: &TagSpec) {
             msg!(keep_only_labels_that_occur),
         );
     }
+
     let (min, max) = tag.engineering_range();
     let mut seen = BTreeSet::new();
     for (code, label) in &tag.labels.0 {
@@ -103,6 +108,7 @@ fn check_labels(findings: &mut Findings, tag: &TagSpec) {
                 msg!(correct_code_or_type),
             );
         }
+
         if label.is_empty()
             || label.len() > LABEL_LEN_MAX
             || label.trim() != label
@@ -124,9 +130,11 @@ fn check_labels(findings: &mut Findings, tag: &TagSpec) {
             );
         }
     }
+
     if tag.ramp_per_s.is_some() {
         error(msg!(ramp_with_labels), msg!(remove_ramp));
     }
+
     let alarms = tag.alarms.iter().filter_map(|alarm| {
         if let AlarmKind::Equals { value } = &alarm.kind {
             Some(value)
@@ -160,6 +168,7 @@ fn check_invalid(findings: &mut Findings, invalid: &NoValueCodes, stored: ValueT
             msg!(remove_invalid),
         );
     }
+
     let NoValueCodes::Codes(codes) = invalid else {
         return;
     };
@@ -170,6 +179,7 @@ fn check_invalid(findings: &mut Findings, invalid: &NoValueCodes, stored: ValueT
             msg!(example_invalid_codes),
         );
     }
+
     if let Some(code) = codes.iter().find(|code| !is_possible_code(stored, **code)) {
         findings.error(
             &["invalid"],

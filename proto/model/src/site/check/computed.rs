@@ -37,6 +37,7 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec) {
             msg!(remove_type_or_write_bool),
         );
     }
+
     for (key, is_given) in [
         ("scale", tag.scale != 1.0),
         ("offset", tag.offset != 0.0),

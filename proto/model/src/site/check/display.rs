@@ -34,10 +34,12 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec) {
         log,
         bool_labels,
     } = &*tag.display;
+
     if !title.is_empty() && !is_short_name(title) {
         let message = msg!(invalid_title, NAME_LEN_MAX);
         findings.error(&["title"], message, msg!(shorten_title));
     }
+
     let has_scale = min.is_some() || max.is_some() || *log;
     for (key, is_given) in [
         ("digits", digits.is_some()),
@@ -48,6 +50,7 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec) {
             findings.error(&[key], msg!(applies_only_to_number), msg!(remove_it));
         }
     }
+
     for (key, count, least) in [("digits", digits, 1), ("decimals", decimals, 0)] {
         if let Some(count) = count.filter(|count| !(least..=TagDisplay::DIGITS_MAX).contains(count))
         {
@@ -65,6 +68,7 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec) {
             msg!(keep_one_of_them),
         );
     }
+
     let ends = || min.iter().chain(max);
     if ends().any(|end| !end.is_finite()) || min.zip(*max).is_some_and(|(min, max)| min >= max) {
         findings.error(
@@ -79,6 +83,7 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec) {
             msg!(give_positive_range),
         );
     }
+
     if let Some(labels) = bool_labels {
         check_bool_labels(findings, tag, labels);
     }
@@ -100,6 +105,7 @@ fn check_bool_labels(
             None
         }
     });
+
     let message = if tag.value_type != ValueType::Bool {
         msg!(labels_need_bool)
     } else if !is_short_name(when_false)
@@ -121,6 +127,7 @@ fn check_bool_labels(
     } else {
         return;
     };
+
     findings.error(&["labels"], message, msg!(example_bool_labels));
 }
 

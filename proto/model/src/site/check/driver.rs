@@ -34,6 +34,7 @@ pub(super) fn check_device(
         DriverKind::Computed => computed::check_device(findings, name, device),
         DriverKind::Epics | DriverKind::OpcUa | DriverKind::Secop => {}
     }
+
     variable::check_device(findings, device);
     for (key, is_inapplicable) in [
         (
@@ -67,6 +68,7 @@ pub(super) fn check_device(
             );
         }
     }
+
     findings.check_duration(&["max_age"], device.max_age, POLL_MIN..=AGE_MAX);
     findings.check_text_len("quirk", "", &device.quirks.join(" "));
     check_effect(findings, site, device);
@@ -104,6 +106,7 @@ pub(super) fn check_source(findings: &mut Findings, device: &DeviceSpec, tag: &T
             );
         }
     }
+
     if matches!(tag.value_type, ValueType::Bcd16 | ValueType::Bcd32) {
         findings.error(
             &["type"],
@@ -126,6 +129,7 @@ fn check_effect(findings: &mut Findings, site: &SiteSpec, device: &DeviceSpec) {
             other.address == device.address && other.on_lease_loss == OnLeaseLoss::Safe
         })
     };
+
     match device.effect {
         Some(effect) if effect > longest && !matches!(device.fencing, Fencing::Gate { .. }) => {
             let message = msg!(effect_outlasts_lease, effect, longest);
@@ -168,6 +172,7 @@ fn check_heartbeat(
             msg!(shorten_heartbeat_interval),
         );
     }
+
     let can_count = |tag: &&TagSpec| {
         let is_discrete = tag.value_type == ValueType::Bool || tag.value_type.is_integer();
         is_discrete && tag.access.is_writable() && tag.is_unscaled() && tag.limits.is_none()
@@ -179,6 +184,7 @@ fn check_heartbeat(
         );
         return findings.error(&["heartbeat", "tag"], message, msg!(name_heartbeat_tag));
     };
+
     let path = TagPath::new(&device.segment, name, &heartbeat.tag);
     let is_interlocked = site
         .interlocks
@@ -198,6 +204,7 @@ pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing:
     let mut connections = BTreeMap::new();
     let mut lines = BTreeMap::new();
     let mut links = BTreeMap::new();
+
     for (name, device) in &site.devices {
         findings.within(&["devices", name.as_str()], |findings| {
             let (first_name, first) = *links.entry(&device.address).or_insert((name, device));
@@ -211,6 +218,7 @@ pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing:
                     .entry((&device.address, &device.segment))
                     .or_insert((name, device)),
             );
+
             if device.driver == DriverKind::ModbusRtu || device.driver.is_line() {
                 let (other, segment) = *lines
                     .entry(&device.address)
@@ -220,6 +228,7 @@ pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing:
                     findings.error(&["segment"], message, msg!(put_both_into_one_segment));
                 }
             }
+
             if !device.driver.serves_many_segments() {
                 let unit = units.entry((&device.address, device.unit_id)).or_default();
                 if let Some(other) = unit.last() {
@@ -229,6 +238,7 @@ pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing:
             }
         });
     }
+
     if sharing == UnitSharing::Shared {
         for unit in units.values() {
             modbus::check_writers(findings, unit);
@@ -246,6 +256,7 @@ fn check_connection(
         let message = msg!(select_differs, name);
         findings.error(&["address"], message, msg!(declare_select_for_both));
     }
+
     for (key, differs) in [
         ("driver", other.driver != device.driver),
         ("user", other.mqtt.login.user != device.mqtt.login.user),

@@ -46,6 +46,7 @@ fn check_table(findings: &mut Findings, publish: &PublishSpec, epics: &EpicsPubl
             msg!(use_one_table_for_each),
         );
     }
+
     findings.check_text_len("prefix", "", &publish.prefix);
     if !publish
         .prefix
@@ -58,6 +59,7 @@ fn check_table(findings: &mut Findings, publish: &PublishSpec, epics: &EpicsPubl
             msg!(example_pv_prefix),
         );
     }
+
     if epics.clients.is_empty() {
         findings.error(
             &["clients"],
@@ -77,6 +79,7 @@ fn check_table(findings: &mut Findings, publish: &PublishSpec, epics: &EpicsPubl
             );
         }
     }
+
     findings.check_unique(
         "clients",
         &epics
@@ -99,6 +102,7 @@ fn check_names(findings: &mut Findings, site: &SiteSpec, publish: &PublishSpec) 
     let published = site.tags().filter(|(path, ..)| {
         publish.tags.is_empty() || globs.iter().any(|glob| glob.matches(path))
     });
+
     let mut dotted = vec![];
     let mut long = vec![];
     let mut is_empty = true;
@@ -109,6 +113,7 @@ fn check_names(findings: &mut Findings, site: &SiteSpec, publish: &PublishSpec) 
         } else {
             ""
         };
+
         let name = || {
             format!(
                 "{}{}{suffix}",
@@ -121,6 +126,7 @@ fn check_names(findings: &mut Findings, site: &SiteSpec, publish: &PublishSpec) 
             (publish.prefix.len() + path.as_str().len() + suffix.len() > NAME_LEN_MAX).then(name),
         );
     }
+
     let too_long = msg!(pv_name_too_long, NAME_LEN_MAX);
     for (names, problem) in [(dotted, msg!(pv_name_has_dot)), (long, too_long)] {
         if let Some(first) = names.first() {
@@ -128,6 +134,7 @@ fn check_names(findings: &mut Findings, site: &SiteSpec, publish: &PublishSpec) 
             findings.warning(&["tags"], message, msg!(rename_or_leave_out_tag));
         }
     }
+
     if is_empty {
         findings.warning(
             &["tags"],

@@ -28,6 +28,7 @@ pub(super) fn check(findings: &mut Findings, device: &DeviceSpec) {
         Fencing::DeviceToken { register } => check_register(findings, device, *register),
         Fencing::Gate { address } => check_gate(findings, device, address),
     }
+
     check_watchdog(findings, device);
     check_dangerous_tags(findings, device);
     if device.on_lease_loss == OnLeaseLoss::Safe
@@ -41,6 +42,7 @@ pub(super) fn check(findings: &mut Findings, device: &DeviceSpec) {
             msg!(add_safe_or_choose_hold),
         );
     }
+
     if device.on_lease_loss == OnLeaseLoss::StopPolling && device.watchdog.is_none() {
         let message = msg!(device_has_no_watchdog);
         findings.warning(
@@ -73,6 +75,7 @@ fn check_register(findings: &mut Findings, device: &DeviceSpec, register: Regist
             msg!(add_gate),
         );
     }
+
     if register.table != Table::Holding {
         let message = msg!(fence_not_writable, register);
         findings.error(
@@ -82,6 +85,7 @@ fn check_register(findings: &mut Findings, device: &DeviceSpec, register: Regist
         );
         return;
     }
+
     let from = u32::from(register.address);
     let to = from + u32::from(FENCE_REGISTERS);
     if to > u32::from(u16::MAX) + 1 {
@@ -91,6 +95,7 @@ fn check_register(findings: &mut Findings, device: &DeviceSpec, register: Regist
             msg!(correct_address),
         );
     }
+
     for (name, tag, source) in
         modbus::registers(device).filter(|(_, _, source)| source.first.table == Table::Holding)
     {
@@ -135,11 +140,13 @@ fn check_watchdog(findings: &mut Findings, device: &DeviceSpec) {
     let Some(watchdog) = device.watchdog else {
         return;
     };
+
     if watchdog.is_zero() || watchdog > INTERVAL_MAX {
         let message = msg!(not_between_1ms_and, watchdog, INTERVAL_MAX);
         findings.error(&["watchdog"], message, msg!(choose_time_in_range_or_omit));
         return;
     }
+
     let takeover = TakeoverTime::for_device(device, &LeaseTerms::default(), ELECTION_DEFAULT);
     if watchdog < takeover.total() {
         let message = msg!(watchdog_too_short, watchdog, takeover);
@@ -157,6 +164,7 @@ fn check_dangerous_tags(findings: &mut Findings, device: &DeviceSpec) {
     if dangerous.is_empty() {
         return;
     }
+
     let names = dangerous.join(", ");
     if device.fencing.level() == FencingLevel::F1 {
         let message = msg!(dangerous_without_fence, names);
@@ -181,6 +189,7 @@ pub(super) fn check_shared(findings: &mut Findings, site: &SiteSpec) {
         let (other, first) = *connections
             .entry((&device.address, segment))
             .or_insert((name, device));
+
         if connection_fencing(&first.fencing) != connection_fencing(&device.fencing) {
             let message = msg!(
                 connection_fencing_differs,
@@ -194,6 +203,7 @@ pub(super) fn check_shared(findings: &mut Findings, site: &SiteSpec) {
                 msg!(declare_same_for_connection),
             );
         }
+
         if let Fencing::Gate { address } = &device.fencing {
             let (other, first) = *gates.entry(address).or_insert((name, device));
             if first.address != device.address {

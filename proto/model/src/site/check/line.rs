@@ -39,12 +39,14 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
                 msg!(remove_or_clear_ends),
             );
         }
+
         findings.check_duration(
             &["silence"],
             options.silence,
             Duration::from_millis(1)..=device.timeout,
         );
         findings.check_duration(&["pause"], Some(options.pause), Duration::ZERO..=PAUSE_MAX);
+
         if let Some(checksum) = &options.checksum {
             findings.check_text_len("checksum", "algorithm", &checksum.algorithm);
             findings.check_text_len("checksum", "separator", &checksum.separator);
@@ -59,12 +61,14 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
                 findings.check_text_len(key, "", &exchange.expect);
             }
         }
+
         findings.check_text_len("reply", "", options.reply.as_deref().unwrap_or_default());
         findings.check_duration(
             &["settle"],
             Some(options.settle),
             Duration::ZERO..=SETTLE_MAX,
         );
+
         if options.start.len() > START_MAX {
             findings.error(
                 &["start"],
@@ -105,6 +109,7 @@ pub(super) fn check_tag(
         reply,
         example,
     } = source;
+
     let reading = [
         ("ask", ask.is_some()),
         ("field", field.is_some()),
@@ -120,6 +125,7 @@ pub(super) fn check_tag(
         &reading,
         "\"MEAS:VOLT?\"",
     );
+
     findings.check_access_keys(
         ("written", tag.access.is_writable()),
         &[
@@ -130,6 +136,7 @@ pub(super) fn check_tag(
         ],
         "\"VOLT {value}\"",
     );
+
     for (key, line) in [("ask", ask), ("write", write), ("then", then)] {
         if let Some(line) = line {
             check_line(findings, device, key, line);
@@ -138,6 +145,7 @@ pub(super) fn check_tag(
     for (key, text) in [("parse", parse), ("reply", reply), ("example", example)] {
         findings.check_text_len(key, "", text.as_deref().unwrap_or_default());
     }
+
     if let Some(status) = status {
         findings.check_text_len("status", "ok", &status.ok);
         if status.field == 0 {
@@ -148,6 +156,7 @@ pub(super) fn check_tag(
             );
         }
     }
+
     let has_label = *writes_label && write.as_ref().is_some_and(|line| line.contains("{label}"));
     if has_label && tag.labels.is_empty() {
         findings.error(
@@ -166,6 +175,7 @@ pub(super) fn check_tag(
             msg!(add_value_placeholder),
         );
     }
+
     let options = &device.line;
     let is_confirmed = reply.is_some()
         || options.reply.is_some()
@@ -184,6 +194,7 @@ pub(super) fn check_tag(
             msg!(add_confirmation),
         );
     }
+
     if *field == Some(0) {
         findings.error(
             &["field"],
@@ -194,6 +205,7 @@ pub(super) fn check_tag(
     if field.is_some() && parse.is_some() {
         findings.error(&["parse"], msg!(parse_with_field), msg!(keep_one_of_them));
     }
+
     if let Some(require) = require {
         check_line(findings, device, "require", &require.ask);
         findings.check_text_len("require", "expect", &require.expect);
@@ -207,6 +219,7 @@ pub(super) fn check_tag(
             msg!(add_verify),
         );
     }
+
     check_separator(findings, source);
     check_number_format(findings, tag, source);
 }

@@ -14,6 +14,7 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
             findings.error(&key, msg!(max_age_does_not_apply), msg!(remove_it));
         }
     }
+
     if let Some(alive) = &device.alive {
         findings.within(&["alive"], |findings| check_alive(findings, device, alive));
 
@@ -45,6 +46,7 @@ fn check_alive(
             msg!(name_alive_tag),
         );
     };
+
     if device
         .heartbeat
         .as_ref()
@@ -56,6 +58,7 @@ fn check_alive(
             msg!(name_tag_that_device_itself_sets),
         );
     }
+
     findings.check_duration(&["changes_within"], *changes_within, POLL_MIN..=AGE_MAX);
     match (equals, changes_within) {
         (Some(_), Some(_)) => findings.error(

@@ -26,6 +26,7 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
             msg!(remove_transaction),
         );
     }
+
     for (key, given, range) in [
         (
             "registers_max",
@@ -40,6 +41,7 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
             findings.error(&["modbus", key], message, msg!(choose_number_in_that_range));
         }
     }
+
     for (key, time) in [
         ("pause", options.pause),
         ("after_connect", Some(options.after_connect)),
@@ -47,6 +49,7 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
     ] {
         findings.check_duration(&["modbus", key], time, Duration::ZERO..=PAUSE_MAX);
     }
+
     check_overlaps(findings, device);
 }
 
@@ -59,6 +62,7 @@ pub(super) fn check_tag(
 ) {
     let table = source.first.table;
     let register_count = source.stored_type(tag.value_type).cells();
+
     if table.is_bits() && tag.value_type != ValueType::Bool {
         findings.error(
             &["type"],
@@ -73,6 +77,7 @@ pub(super) fn check_tag(
             msg!(use_valid_string_length),
         );
     }
+
     if source
         .first
         .address
@@ -85,6 +90,7 @@ pub(super) fn check_tag(
             msg!(correct_address_or_type),
         );
     }
+
     if tag.access.is_writable() && !table.is_writable() {
         let writable = if table == Table::Discrete {
             "coil"
@@ -105,6 +111,7 @@ pub(super) fn check_tag(
         );
         findings.error(&["type"], message, msg!(split_or_correct_registers_max));
     }
+
     if table.is_bits() && source.byte_order != WordOrder::Big {
         findings.error(
             &["byte_order"],
@@ -124,6 +131,7 @@ pub(super) fn check_tag(
             findings.error(&[key], msg!(applies_only_to_strings), msg!(remove_it));
         }
     }
+
     if let Some(bits) = source.bits {
         check_bits(findings, tag, table, bits);
     }
@@ -153,6 +161,7 @@ fn check_bits(
             msg!(give_only_its_address),
         );
     }
+
     match bit_width(of) {
         None => findings.error(&["of"], msg!(type_has_no_bits, of), msg!(name_number_type)),
         Some(width) if count == 0 || u16::from(first) + u16::from(count) > width => {
@@ -161,6 +170,7 @@ fn check_bits(
         }
         Some(_) => {}
     }
+
     let capacity = match tag.value_type {
         ValueType::Bool => 1,
         unsigned @ (ValueType::U16 | ValueType::U32 | ValueType::U64) => unsigned.cells() * 16,
@@ -174,6 +184,7 @@ fn check_bits(
             remedy,
         );
     }
+
     if tag.access.is_writable() && of != ValueType::U16 {
         findings.error(
             &["access"],
@@ -205,6 +216,7 @@ fn check_exponent(
         );
         findings.error(&["scale", "exponent"], message, msg!(name_nearby_register));
     }
+
     if tag.scale != 1.0 {
         findings.error(
             &["scale"],
@@ -248,6 +260,7 @@ fn check_overlaps(findings: &mut Findings, device: &DeviceSpec) {
         })
         .collect();
     spans.sort_unstable();
+
     // The span with the highest end so far. A long span may overlap several later ones.
     let mut farthest: Option<(Table, u32, u32, &Name)> = None;
     for span in spans {
@@ -311,6 +324,7 @@ pub(super) fn check_writers(findings: &mut Findings, unit: &[(&Name, &DeviceSpec
             };
             let table = source.first.table;
             let (from, to) = span(tag, source);
+
             for address in from..to {
                 let writers = writers_by_address.entry((table, address)).or_default();
                 let Some(other) = writers
@@ -324,6 +338,7 @@ pub(super) fn check_writers(findings: &mut Findings, unit: &[(&Name, &DeviceSpec
                     });
                     continue;
                 };
+
                 if other.device != device || other.mask.or(mask).is_some() {
                     let message = msg!(
                         register_written_by_other_device,

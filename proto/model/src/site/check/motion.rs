@@ -15,6 +15,7 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
             );
         }
     }
+
     if let Some(stop) = tag.stop.as_ref().filter(|stop| {
         device
             .tags
@@ -39,6 +40,7 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
             remedy,
         );
     }
+
     if let Some(done) = &tag.done {
         check_done(findings, device, tag, done);
     }
@@ -48,6 +50,7 @@ fn check_done(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, done:
     if !tag.access.is_readable() && tag.verify.is_none() {
         findings.error(&["done"], msg!(tag_has_no_readback), msg!(add_readback));
     }
+
     let is_usable = |other: &&TagSpec| {
         other.access.is_readable()
             && !other.on_request
@@ -62,6 +65,7 @@ fn check_done(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, done:
             msg!(name_another_polled_tag_of_same_device),
         );
     };
+
     if done.equals.is_empty() && matches!(other.value_type, ValueType::Text(_)) {
         findings.error(
             &["done"],
@@ -76,6 +80,7 @@ fn check_done(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, done:
             msg!(example_done),
         );
     }
+
     for value in &done.equals {
         if let Err(error) = other.coerce(value) {
             findings.error(

@@ -25,6 +25,7 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
             .map(|online| &online.topic)
             .collect::<Vec<_>>(),
     );
+
     if let Some(request) = &device.mqtt.request {
         check_topic(findings, "request", &request.topic);
         findings.check_text_len("request", "payload", &request.payload);
@@ -43,6 +44,7 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec, source: &MqttSou
         payload,
         reply,
     } = source;
+
     let reading = [
         ("topic", topic.is_some()),
         ("json", json.is_some()),
@@ -54,6 +56,7 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec, source: &MqttSou
         &reading,
         "\"weather/state\"",
     );
+
     let writing = [
         ("publish", publish.is_some()),
         ("payload", payload.is_some()),
@@ -64,6 +67,7 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec, source: &MqttSou
         &writing,
         "\"weather/vent/set\"",
     );
+
     for (key, topic) in [
         ("topic", topic.as_ref()),
         ("publish", publish.as_ref()),
@@ -73,6 +77,7 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec, source: &MqttSou
             check_topic(findings, key, topic);
         }
     }
+
     for (key, pointer) in [
         ("json", json),
         ("time", time),
@@ -83,6 +88,7 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec, source: &MqttSou
         }
     }
     check_required_fields(findings, source);
+
     let payload = payload.as_deref().unwrap_or("{value}");
     findings.check_text_len("payload", "", payload);
     placeholders::check(findings, "payload", payload, placeholders::MQTT_PAYLOAD);
@@ -107,6 +113,7 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec, source: &MqttSou
             msg!(put_id_into_payload),
         );
     }
+
     let is_read_back = tag.action.is_none() && (tag.access.is_readable() || tag.verify.is_some());
     if tag.access.is_writable() && reply.is_none() && !is_read_back {
         let message = msg!(only_broker_would_confirm_command);
@@ -116,6 +123,7 @@ pub(super) fn check_tag(findings: &mut Findings, tag: &TagSpec, source: &MqttSou
         let message = msg!(takeover_needs_time);
         findings.error(&["takeover"], message, msg!(retain_time_or_remove_takeover));
     }
+
     if tag.poll.is_some() {
         findings.error(&["poll"], msg!(topic_cannot_be_polled), msg!(remove_poll));
     }
@@ -139,6 +147,7 @@ fn check_required_fields(findings: &mut Findings, source: &MqttSource) {
         check_pointer(findings, "require", &field.json);
         findings.check_text_len("require", "is", &field.is);
     }
+
     let pointers: Vec<&String> = source.require.iter().map(|field| &field.json).collect();
     findings.check_unique("require", &pointers);
 }
@@ -164,6 +173,7 @@ pub(super) fn check_site(findings: &mut Findings, site: &SiteSpec) {
             })
         })
     };
+
     let mut subscribers = BTreeMap::new();
     for (device, tag, broker, source) in topics() {
         let reply = source.reply.as_ref().map(|reply| &reply.topic);
@@ -175,6 +185,7 @@ pub(super) fn check_site(findings: &mut Findings, site: &SiteSpec) {
                 .map(|topic| ((broker, topic), (device, tag))),
         );
     }
+
     let mut commands = BTreeMap::new();
     for (device, tag, broker, source) in topics() {
         let payload = source
@@ -194,6 +205,7 @@ pub(super) fn check_site(findings: &mut Findings, site: &SiteSpec) {
                 msg!(give_each_its_own_topic),
             );
         }
+
         if let Some((other, listener)) = source
             .publish
             .as_ref()
@@ -207,6 +219,7 @@ pub(super) fn check_site(findings: &mut Findings, site: &SiteSpec) {
             );
         }
     }
+
     let mut prefixes = BTreeMap::new();
     for (name, publish) in site
         .publish
@@ -221,6 +234,7 @@ pub(super) fn check_site(findings: &mut Findings, site: &SiteSpec) {
                     msg!(example_broker),
                 );
             }
+
             check_topic(findings, "prefix", &publish.prefix);
             if publish.prefix.starts_with('$') || publish.prefix.ends_with('/') {
                 findings.error(
@@ -236,6 +250,7 @@ pub(super) fn check_site(findings: &mut Findings, site: &SiteSpec) {
                     msg!(give_each_own_topic_prefix),
                 );
             }
+
             check_login(findings, &publish.login);
             sink::check_globs(findings, &publish.tags);
         });
@@ -262,6 +277,7 @@ fn check_login(findings: &mut Findings, login: &BrokerLogin) {
             msg!(add_user_or_leave_out),
         );
     }
+
     findings.check_text_len("user", "", login.user.as_deref().unwrap_or_default());
     if login
         .user

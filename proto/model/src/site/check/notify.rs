@@ -47,6 +47,7 @@ fn check_mail(findings: &mut Findings, mail: &MailSpec) {
             msg!(example_sender),
         );
     }
+
     if mail.password.is_some() && mail.user.is_none() {
         findings.error(
             &["password"],
@@ -81,6 +82,7 @@ fn check_route(findings: &mut Findings, site: &SiteSpec, route: &RouteSpec) {
             msg!(add_recipient),
         );
     }
+
     if let Some(Webhook::Url(url)) = &route.webhook {
         findings.check_text_len("webhook", "", url);
         if url.ends_with(REDACTION_MARK) {
@@ -98,6 +100,7 @@ fn check_route(findings: &mut Findings, site: &SiteSpec, route: &RouteSpec) {
         }
     }
     check_webhook_options(findings, route);
+
     if let Some(address) = route
         .email
         .iter()
@@ -117,6 +120,7 @@ fn check_route(findings: &mut Findings, site: &SiteSpec, route: &RouteSpec) {
         );
     }
     findings.check_unique("email", &route.email);
+
     findings.check_unique("segments", &route.segments);
     for segment in route
         .segments
@@ -129,6 +133,7 @@ fn check_route(findings: &mut Findings, site: &SiteSpec, route: &RouteSpec) {
             msg!(name_segments_of_site),
         );
     }
+
     check_times(findings, route);
 }
 
@@ -157,6 +162,7 @@ fn check_webhook_options(findings: &mut Findings, route: &RouteSpec) {
             findings.error(&["template"], reason, msg!(example_template));
         }
     }
+
     check_headers(findings, route);
     if let Some(success) = &route.success {
         findings.check_text_len("success", "", success);
@@ -164,6 +170,7 @@ fn check_webhook_options(findings: &mut Findings, route: &RouteSpec) {
             findings.error(&["success"], msg!(is_empty), msg!(write_success_body));
         }
     }
+
     for (key, is_set) in [
         ("template", route.template.is_some()),
         ("together", route.together),
@@ -185,6 +192,7 @@ fn check_headers(findings: &mut Findings, route: &RouteSpec) {
             msg!(remove_some_headers),
         );
     }
+
     let mut seen = BTreeSet::new();
     for (name, source) in &route.headers {
         let lowercase = name.to_ascii_lowercase();
@@ -212,6 +220,7 @@ fn check_headers(findings: &mut Findings, route: &RouteSpec) {
                 msg!(remove_one_of_them),
             );
         }
+
         let HeaderSource::Text(text) = source else {
             continue;
         };

@@ -21,6 +21,7 @@ pub(super) fn check_device(findings: &mut Findings, name: &Name, device: &Device
     let Some(python) = &device.python else {
         return findings.error(&["code"], msg!(is_missing), msg!(generate_with_driver_tags));
     };
+
     findings.check_text_len("code", "", &python.code);
     if !PythonOptions::is_digest(&python.digest) {
         findings.error(
@@ -32,6 +33,7 @@ pub(super) fn check_device(findings: &mut Findings, name: &Name, device: &Device
     if !is_identifier(&python.class) {
         findings.error(&["class"], msg!(invalid_class_name), msg!(example_class));
     }
+
     if matches!(python.link, PythonLink::Own | PythonLink::None)
         && device.address != PythonOptions::placeholder_address(name)
     {
@@ -44,6 +46,7 @@ pub(super) fn check_device(findings: &mut Findings, name: &Name, device: &Device
             msg!(apply_site_from_file),
         );
     }
+
     match python.link {
         PythonLink::Host
             if device.fencing
@@ -62,6 +65,7 @@ pub(super) fn check_device(findings: &mut Findings, name: &Name, device: &Device
         }
         _ => {}
     }
+
     findings.check_duration(
         &["open_timeout"],
         python.open_timeout,
@@ -89,6 +93,7 @@ fn check_link(findings: &mut Findings, address: &str, python: &PythonOptions) {
             msg!(example_link),
         );
     }
+
     let mut names = BTreeSet::new();
     let mut is_valid = |option: &str| {
         option.split_once('=').is_some_and(|(name, value)| {
@@ -114,6 +119,7 @@ fn is_link_option(link: PythonLink, name: &str, value: &str) -> bool {
         .parse::<u32>()
         .ok()
         .filter(|number| number.to_string() == value);
+
     match name {
         "baud" => link.is_opened_by_runtime() && number.is_some_and(|baud| baud > 0),
         "format" => {
@@ -148,6 +154,7 @@ pub(super) fn check_shared_link(
         .as_ref()
         .filter(can_share)
         .zip(first.python.as_ref().filter(can_share));
+
     let Some((python, other)) = both.filter(|_| findings.allows_shared_links) else {
         return findings.error(
             &[],
@@ -155,6 +162,7 @@ pub(super) fn check_shared_link(
             msg!(merge_python_classes),
         );
     };
+
     let line_options = |python: &PythonOptions| -> BTreeSet<String> {
         python
             .link_options
@@ -163,6 +171,7 @@ pub(super) fn check_shared_link(
             .map(str::to_owned)
             .collect()
     };
+
     if first.segment != device.segment {
         findings.error(
             &["segment"],
@@ -193,6 +202,7 @@ fn check_settings(findings: &mut Findings, python: &PythonOptions) {
             msg!(keep_tables_in_driver_code),
         );
     }
+
     for (key, value) in &python.settings {
         match value {
             _ if !is_identifier(key) => findings.error(

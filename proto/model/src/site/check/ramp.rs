@@ -54,6 +54,7 @@ fn check_safe_ramp(
             msg!(hold_or_ramp_in_device),
         );
     }
+
     check_position(findings, device, tag);
 }
 
@@ -82,6 +83,7 @@ fn check_position(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec) {
             .as_ref()
             .and_then(|verify| device.tags.get(&verify.readback))
     };
+
     let Some(position) = position.filter(|position| position.value_type.is_number()) else {
         return findings.error(
             &[],

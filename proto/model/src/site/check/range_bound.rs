@@ -24,6 +24,7 @@ pub(super) fn check(findings: &mut Findings, tag: &TagSpec) {
                     msg!(use_invalid_for_codes),
                 );
             }
+
             if bound.codes.is_empty() && bound.words.is_empty() && bound.status.is_none() {
                 findings.error(&[], msg!(bound_has_no_report), msg!(example_bound));
             }
@@ -97,6 +98,7 @@ fn check_value(findings: &mut Findings, tag: &TagSpec, side: RangeSide, bound: &
     let Some(value) = bound.value else {
         return;
     };
+
     if tag.bound_value(side).is_none() {
         let message = msg!(code_does_not_fit_type, tag.value_type, value);
         return findings.error(&["value"], message, msg!(give_worst_value));

@@ -50,6 +50,7 @@ fn check_group(findings: &mut Findings, site: &SiteSpec, devices: &[Name]) {
             msg!(name_devices_or_remove),
         );
     }
+
     findings.check_unique("devices", devices);
     for device in devices
         .iter()
@@ -70,6 +71,7 @@ fn check_interlock(
     has_stops: bool,
 ) {
     findings.check_text_len("description", "", &interlock.description);
+
     if interlock.tags.is_empty() {
         findings.error(
             &["tags"],
@@ -78,6 +80,7 @@ fn check_interlock(
         );
     }
     findings.check_unique("tags", &interlock.tags);
+
     let segments: BTreeSet<&str> = interlock.tags.iter().map(TagPath::segment).collect();
     if segments.len() > 1 {
         let names = segments.into_iter().collect::<Vec<_>>().join(", ");
@@ -87,6 +90,7 @@ fn check_interlock(
             msg!(declare_interlock_for_each_segment),
         );
     }
+
     for path in &interlock.tags {
         match site.tag(path) {
             None => findings.error(&["tags"], msg!(unknown_tag, path), msg!(name_site_tags)),
@@ -107,6 +111,7 @@ fn check_interlock(
             Some(_) => {}
         }
     }
+
     if interlock.max_age.is_zero() || interlock.max_age > AGE_MAX {
         findings.error(
             &["max_age"],
@@ -119,6 +124,7 @@ fn check_interlock(
 /// Validates a tag's command settings: action, selection, two-person rule and ramp.
 pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag: &TagSpec) {
     let has_commands = tag.access.is_writable();
+
     if let Some(action) = &tag.action {
         if !has_commands {
             findings.error(
@@ -134,6 +140,7 @@ pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag
                 msg!(remove_verify_and_ramp),
             );
         }
+
         let is_counter = |probe: &Name| {
             let counter = device
                 .tags
@@ -147,6 +154,7 @@ pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag
             let message = msg!(invalid_probe, format!("{:?}", probe.as_str()));
             findings.error(&["action", "probe"], message, msg!(name_probe_tag));
         }
+
         if action.within.is_some() && action.probe.is_none() {
             findings.error(
                 &["action", "within"],
@@ -161,12 +169,14 @@ pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag
                 msg!(choose_shorter_time),
             );
         }
+
         check_method(findings, device, tag, action);
         check_signature(findings, device, action);
         if action.safe {
             check_safe_action(findings, tag);
         }
     }
+
     if tag.is_duration && !matches!(tag.value_type, crate::site::ValueType::Text(_)) {
         findings.error(&["duration"], msg!(duration_needs_text), msg!(remove_it));
     }
@@ -177,6 +187,7 @@ pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag
             msg!(add_select_2m),
         );
     }
+
     if let Some(select) = tag.select {
         if !has_commands {
             findings.error(&["select"], msg!(tag_is_never_written), msg!(remove_select));
@@ -189,6 +200,7 @@ pub(super) fn check_tag(findings: &mut Findings, device: &super::DeviceSpec, tag
             );
         }
     }
+
     if let Some(ramp) = tag.ramp_per_s {
         if !has_commands || !tag.value_type.is_number() {
             findings.error(&["ramp"], msg!(ramp_needs_number), msg!(remove_ramp));
@@ -284,6 +296,7 @@ fn check_method(
             msg!(remove_these_keys),
         );
     }
+
     if let Some(timeout) = action
         .timeout
         .filter(|timeout| timeout.is_zero() || *timeout > ACTION_TIMEOUT_MAX)
@@ -294,6 +307,7 @@ fn check_method(
             msg!(choose_time_in_range),
         );
     }
+
     let valid: BTreeSet<&String> = action
         .parameters
         .iter()

@@ -74,6 +74,7 @@ fn check_sink(findings: &mut Findings, name: &str, sink: &SinkSpec) {
             check_stream(findings, name, sink);
         }
     }
+
     check_globs(findings, &sink.tags);
 }
 
@@ -88,11 +89,13 @@ pub(super) fn check_globs(findings: &mut Findings, globs: &[String]) {
             );
         }
     }
+
     findings.check_unique("tags", globs);
 }
 
 fn check_url(findings: &mut Findings, kind: &ServerKind, url: &str) {
     findings.check_text_len(kind.key, "", url);
+
     let rest = kind
         .schemes
         .iter()
@@ -107,6 +110,7 @@ fn check_url(findings: &mut Findings, kind: &ServerKind, url: &str) {
         );
         return;
     };
+
     let user = rest
         .split('/')
         .next()
@@ -136,6 +140,7 @@ fn check_stream(findings: &mut Findings, name: &str, sink: &SinkSpec) {
         );
         return;
     }
+
     let subject = sink.subject(name);
     let is_token = |token: &str| {
         !token.is_empty()
@@ -150,6 +155,7 @@ fn check_stream(findings: &mut Findings, name: &str, sink: &SinkSpec) {
             msg!(example_subject),
         );
     }
+
     findings.check_text_len("subject", "", subject);
 }
 

@@ -25,6 +25,7 @@ pub(super) fn check(
 ) {
     findings.check_text_len("description", "", &tag.description);
     findings.check_text_len("unit", "", &tag.unit);
+
     driver::check_source(findings, device, tag);
     check_numbers(findings, tag);
     codes::check(findings, tag);
@@ -36,6 +37,7 @@ pub(super) fn check(
     }
     check_safe(findings, tag);
     motion::check_tag(findings, device, tag);
+
     let mut names = BTreeSet::new();
     for (i, spec) in tag.alarms.iter().enumerate() {
         findings.within(&["alarms", &i.to_string()], |f| {
@@ -53,6 +55,7 @@ pub(super) fn check(
             );
         }
     }
+
     safeguards::check_tag(findings, device, tag);
     ramp::check_tag(findings, device, tag);
 }
@@ -65,6 +68,7 @@ fn check_verify(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, ver
             msg!(remove_verify_or_set_access),
         );
     }
+
     match device.tags.get(&verify.readback) {
         None => findings.error(
             &["verify", "readback"],
@@ -83,6 +87,7 @@ fn check_verify(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec, ver
         }
         Some(_) => {}
     }
+
     if !(verify.tolerance.is_finite() && verify.tolerance >= 0.0) {
         findings.error(
             &["verify", "tolerance"],
@@ -146,6 +151,7 @@ fn check_safe(findings: &mut Findings, tag: &TagSpec) {
             }
         }
     }
+
     if tag.dangerous && !tag.access.is_writable() {
         findings.warning(
             &["dangerous"],
@@ -170,6 +176,7 @@ fn check_numbers(findings: &mut Findings, tag: &TagSpec) {
             msg!(give_finite_number),
         );
     }
+
     if !tag.value_type.is_number() && !tag.is_unscaled() {
         findings.error(
             &["scale"],
@@ -184,6 +191,7 @@ fn check_numbers(findings: &mut Findings, tag: &TagSpec) {
             msg!(give_non_negative_number),
         );
     }
+
     for former in &tag.was {
         if former
             .factor
@@ -199,6 +207,7 @@ fn check_numbers(findings: &mut Findings, tag: &TagSpec) {
             );
         }
     }
+
     if let Some(record) = tag.record {
         if !(record.deadband.is_finite() && record.deadband >= 0.0) {
             findings.error(
@@ -216,6 +225,7 @@ fn check_numbers(findings: &mut Findings, tag: &TagSpec) {
             );
         }
     }
+
     if let Some(limits) = tag.limits {
         if !(limits.min.is_finite() && limits.max.is_finite() && limits.min <= limits.max) {
             findings.error(

@@ -21,6 +21,7 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
         password,
         equipment_id,
     } = &*device.server;
+
     let is_opcua = device.driver == DriverKind::OpcUa;
     let is_secop = device.driver == DriverKind::Secop;
     let given = [
@@ -32,12 +33,14 @@ pub(super) fn check_device(findings: &mut Findings, device: &DeviceSpec) {
         ("equipment_id", equipment_id.is_some(), is_secop),
     ];
     refuse_foreign_keys(findings, device, given);
+
     findings.check_text_len("user", "", user.as_deref().unwrap_or_default());
     findings.check_text_len(
         "equipment_id",
         "",
         equipment_id.as_deref().unwrap_or_default(),
     );
+
     if is_secop && equipment_id.is_none() {
         findings.error(&["equipment_id"], msg!(is_missing), msg!(add_equipment_id));
     }
@@ -62,6 +65,7 @@ fn check_security(findings: &mut Findings, options: &ServerOptions) {
         }
         _ => {}
     }
+
     if options.certificate.is_some() != options.fingerprint.is_some() {
         findings.error(
             &["certificate"],
@@ -118,6 +122,7 @@ pub(super) fn check_tag(
         bit,
         monitor,
     } = source;
+
     let [is_epics, is_opcua, is_secop] = [DriverKind::Epics, DriverKind::OpcUa, DriverKind::Secop]
         .map(|driver| device.driver == driver);
     let given = [
@@ -131,10 +136,12 @@ pub(super) fn check_tag(
         ("monitor", *monitor, !is_secop),
     ];
     refuse_foreign_keys(findings, device, given);
+
     for (key, text) in source.texts() {
         findings.check_text_len(key, "", text.as_deref().unwrap_or_default());
     }
     check_names(findings, device.driver, source);
+
     for (key, is_given) in [("method", method.is_some()), ("command", command.is_some())] {
         if is_given && (tag.action.is_none() || tag.access != Access::Write) {
             findings.error(
@@ -157,6 +164,7 @@ pub(super) fn check_tag(
             );
         }
     }
+
     if bit.is_some_and(|bit| bit >= u64::BITS || tag.value_type != ValueType::Bool) {
         findings.error(&["bit"], msg!(invalid_bit), msg!(example_bit));
     }
@@ -170,6 +178,7 @@ pub(super) fn check_tag(
             msg!(example_variable_pointer),
         );
     }
+
     if tag.array.is_some() && index.is_some() {
         findings.error(
             &["index"],
@@ -188,6 +197,7 @@ pub(super) fn check_tag(
             msg!(example_array_type),
         );
     }
+
     if *monitor && (!tag.access.is_readable() || tag.on_request || tag.array.is_some()) {
         findings.error(&["monitor"], msg!(monitor_does_not_apply), msg!(remove_it));
     }
@@ -207,6 +217,7 @@ fn check_names(findings: &mut Findings, driver: DriverKind, source: &VariableSou
         text.split_once(':')
             .is_some_and(|(module, name)| is_word(module) && is_word(name))
     };
+
     let mut require = |key: &str,
                        text: &Option<String>,
                        is_valid: &dyn Fn(&str) -> bool,
@@ -223,6 +234,7 @@ fn check_names(findings: &mut Findings, driver: DriverKind, source: &VariableSou
         ),
         Some(_) => {}
     };
+
     match driver {
         DriverKind::Epics => require("pv", &source.pv, &is_pv, "BL:E.RBV"),
         DriverKind::OpcUa => {
@@ -246,6 +258,7 @@ fn check_names(findings: &mut Findings, driver: DriverKind, source: &VariableSou
         }
         _ => require("command", &source.command, &is_accessible, "T:stop"),
     }
+
     if source.command.is_some() && source.parameter.is_some() {
         findings.error(
             &["command"],
@@ -269,6 +282,7 @@ fn is_node_id(text: &str) -> bool {
         }
         _ => text,
     };
+
     match identifier.split_once('=') {
         Some(("i", number)) => number.parse::<u32>().is_ok(),
         Some(("s" | "g" | "b", rest)) => !rest.is_empty(),
@@ -292,6 +306,7 @@ pub(super) fn check_site(findings: &mut Findings, site: &SiteSpec) {
             let Some(source) = tag.source.variable() else {
                 continue;
             };
+
             let path = ["devices", name.as_str(), "tags", tag_name.as_str()];
             let variable = without_default_field(source.name());
             if let Some((other, other_tag)) =
@@ -300,6 +315,7 @@ pub(super) fn check_site(findings: &mut Findings, site: &SiteSpec) {
                 let message = msg!(variable_written_twice, other, other_tag, variable);
                 findings.error(&path, message, msg!(make_one_of_them_read_only));
             }
+
             let readback = tag
                 .verify
                 .as_ref()
