@@ -282,11 +282,12 @@ pub(crate) fn replace_file(path: &Path, text: &str) -> io::Result<()> {
     let temp_path = path.with_file_name(temp_path);
 
     let mut file = File::create(&temp_path)?;
-    file.write_all(text.as_bytes())?;
+    // The text may contain secrets, so the permissions come first.
     if let Ok(old) = fs::metadata(&path) {
         file.set_permissions(old.permissions())?;
     }
 
+    file.write_all(text.as_bytes())?;
     file.sync_all()?;
     fs::rename(&temp_path, &path)
 }
