@@ -53,6 +53,7 @@ pub(super) async fn run(args: JournalArgs) -> Result<(), CliError> {
         Some(text) => super::name::resolve(&client, text).await?,
         None => String::new(),
     };
+
     let request = v1::ListAlarmJournalRequest {
         limit: args.limit,
         alarm,
@@ -66,17 +67,20 @@ pub(super) async fn run(args: JournalArgs) -> Result<(), CliError> {
                 .map(Response::into_inner)
         })
         .await?;
+
     let entries = response
         .entries
         .into_iter()
         .map(EntryJson::try_from)
         .collect::<Result<Vec<_>, _>>()?;
+
     let output = Output {
         json: args.client.json,
     };
     if output.json {
         return output.json(&entries, JsonLayout::Document);
     }
+
     let header = row([
         "NUMBER",
         "TIME",

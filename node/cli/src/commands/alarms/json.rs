@@ -111,6 +111,7 @@ impl TryFrom<v1::AlarmStatus> for AlarmJson {
             Some(other) => format!("{} {}", value::to_text(Some(other)), wire.unit),
         };
         let shown = value::label_or(&wire.label, &shown);
+
         let non_empty = |text: String| (!text.is_empty()).then_some(text);
         let out_of_service = |out_of_service: v1::AlarmOutOfService| OutOfServiceJson {
             since: time(out_of_service.since_unix_ns),
@@ -123,6 +124,7 @@ impl TryFrom<v1::AlarmStatus> for AlarmJson {
             by: wire_comment.by,
             text: wire_comment.text,
         };
+
         Ok(Self {
             alarm: wire.alarm,
             occurrence: wire.occurrence,

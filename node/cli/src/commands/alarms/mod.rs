@@ -108,6 +108,7 @@ async fn list(args: &ListArgs) -> Result<(), CliError> {
         },
     )
     .await?;
+
     let output = Output {
         json: args.client.json,
     };
@@ -115,6 +116,7 @@ async fn list(args: &ListArgs) -> Result<(), CliError> {
     if output.json {
         return output.json(&list, JsonLayout::Document);
     }
+
     for flood in list.floods.iter().filter(|flood| flood.ended.is_none()) {
         output.line(flood.describe())?;
     }
@@ -141,6 +143,7 @@ pub(crate) async fn fetch(
         };
         let mut response = client.call(Retry::Idempotent, call).await?;
         alarms.append(&mut response.alarms);
+
         if response.next_page_token.is_empty() {
             alarms.sort_by_cached_key(urgency);
             return Ok(v1::ListAlarmsResponse { alarms, ..response });

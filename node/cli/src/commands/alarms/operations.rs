@@ -87,6 +87,7 @@ pub(super) async fn shelve(args: ShelveArgs) -> Result<(), CliError> {
                 .map(Response::into_inner)
         })
         .await?;
+
     if let Some(shelf) = replaced {
         note(format!(
             "note: this replaces the shelving by {}: {}",
@@ -106,6 +107,7 @@ pub(super) async fn run_simple(op: SimpleAlarmOp, args: SimpleOpArgs) -> Result<
         reason: args.reason,
         id: new_id(),
     };
+
     let response = client
         .call(Retry::Idempotent, async |channel, _| {
             let mut service = service(channel);
@@ -120,6 +122,7 @@ pub(super) async fn run_simple(op: SimpleAlarmOp, args: SimpleOpArgs) -> Result<
             response.map(Response::into_inner)
         })
         .await?;
+
     print(args.client.json, response)
 }
 
@@ -133,6 +136,7 @@ pub(super) fn print(json: bool, response: v1::AlarmDeedResponse) -> Result<(), C
             output.line("done; the alarm was cleared")
         };
     };
+
     let alarm = AlarmJson::try_from(alarm)?;
     if output.json {
         return output.json(&alarm, JsonLayout::Document);

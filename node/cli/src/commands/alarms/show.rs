@@ -26,6 +26,7 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), CliError> {
         ..Default::default()
     };
     let list = ListJson::try_from(super::fetch(&client, request).await?)?;
+
     let missing = || {
         CliError::failed(
             ErrorCode::UnknownAlarm,
@@ -33,6 +34,7 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), CliError> {
         )
     };
     let alarm = list.alarms.first().ok_or_else(missing)?;
+
     let output = Output {
         json: args.client.json,
     };
@@ -40,6 +42,7 @@ pub(super) async fn run(args: ShowArgs) -> Result<(), CliError> {
     if output.json {
         return output.json(&AlarmDetailsJson { alarm, why }, JsonLayout::Document);
     }
+
     lines(alarm)
         .into_iter()
         .chain(why.iter().map(|why| format!("  read error: {why}")))
@@ -62,6 +65,7 @@ async fn read_errors(client: &Client, alarm: &str) -> Vec<String> {
         [segment, device, tag, _] => format!("{segment}/{device}/{tag}"),
         _ => return vec![],
     };
+
     // Show the alarm even if its tags cannot be fetched. A device may have no tags.
     crate::commands::tags::get::fetch(client, &[selector], false)
         .await
@@ -139,6 +143,7 @@ fn remark(alarm: &AlarmJson) -> String {
     });
     let text = Some(alarm.text.clone()).filter(|text| !text.is_empty());
     let action = Some(alarm.action.clone()).filter(|action| !action.is_empty() && alarm.active);
+
     [bad, out, shelf, requested, text, action]
         .into_iter()
         .flatten()
@@ -156,6 +161,7 @@ fn lines(alarm: &AlarmJson) -> Vec<String> {
         state(alarm),
         alarm.priority
     )];
+
     let mut add = |name: &str, text: &str| {
         if !text.is_empty() {
             lines.push(format!("  {name}: {text}"));
@@ -183,6 +189,7 @@ fn lines(alarm: &AlarmJson) -> Vec<String> {
             .map_or(String::new(), |ms| format!("{} s", ms / 1_000)),
     );
     add("see", &alarm.link);
+
     if alarm.latched {
         add("latched", "until it is reset");
     }
@@ -195,6 +202,7 @@ fn lines(alarm: &AlarmJson) -> Vec<String> {
             ),
         );
     }
+
     for comment in &alarm.comments {
         lines.push(format!(
             "  {} {} (#{}): {}",

@@ -29,6 +29,7 @@ pub(super) async fn run(args: WatchArgs) -> Result<(), CliError> {
     let output = Output {
         json: args.client.json,
     };
+
     let mut known = BTreeMap::new();
     let mut stream = open(&client).await?;
     let mut messages_left = args.count.unwrap_or(u64::MAX);
@@ -51,6 +52,7 @@ pub(super) async fn run(args: WatchArgs) -> Result<(), CliError> {
             }
         }
     }
+
     Ok(())
 }
 
@@ -97,6 +99,7 @@ fn merge(
         .into_iter()
         .map(AlarmJson::try_from)
         .collect::<Result<Vec<_>, _>>()?;
+
     if message.snapshot {
         let in_snapshot: BTreeSet<&str> = alarms.iter().map(|alarm| alarm.alarm.as_str()).collect();
         cleared.extend(
@@ -106,6 +109,7 @@ fn merge(
                 .cloned(),
         );
     }
+
     for alarm in alarms {
         let has_changed = known.get(&alarm.alarm) != Some(&alarm);
         if has_changed {
@@ -113,12 +117,14 @@ fn merge(
             changes.push(AlarmChange::Alarm(Box::new(alarm)));
         }
     }
+
     changes.extend(
         cleared
             .into_iter()
             .filter(|alarm| known.remove(alarm).is_some())
             .map(AlarmChange::Cleared),
     );
+
     Ok(changes)
 }
 

@@ -55,6 +55,7 @@ pub(super) fn write_file(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
     if std::fs::read(path).is_ok_and(|old| old == bytes) {
         return Ok(());
     }
+
     let temporary = path.with_extension("labkeeper-tmp");
     let created = path.parent().map_or(Ok(()), std::fs::create_dir_all);
     let written = created
@@ -76,6 +77,7 @@ impl Folder {
         if create {
             std::fs::create_dir_all(dir).map_err(|error| io_error(dir, &error))?;
         }
+
         let mut folder = Self {
             kind,
             dir: dir.to_owned(),
@@ -97,6 +99,7 @@ impl Folder {
                 folder.documents.insert(name.to_owned(), document);
             }
         }
+
         let lock = folder.lock_path();
         if lock.exists() {
             folder.bases = toml::from_str(&read_text(&lock, ErrorCode::DocumentInvalid)?).map_err(
@@ -110,6 +113,7 @@ impl Folder {
                 },
             )?;
         }
+
         Ok(folder)
     }
 
@@ -126,6 +130,7 @@ impl Folder {
         let file = path.display().to_string();
         let invalid =
             |code: ErrorCode, message: &str| ConfigError::unreadable(code, &file, message);
+
         check_name(self.kind, name)
             .map_err(|rejection| invalid(rejection.code, &rejection.message))?;
         let checked = labkeeper_config::documents::check(
@@ -133,6 +138,7 @@ impl Folder {
             &file,
             &read_text(&path, ErrorCode::DocumentInvalid)?,
         )?;
+
         let mut content = Content {
             text: checked.text.into(),
             images: BTreeMap::new(),
@@ -160,6 +166,7 @@ impl Folder {
             content.images.insert(image, image_hash);
             image_paths.push(image_path);
         }
+
         let change = DocumentChange {
             kind: self.kind,
             name: name.to_owned(),
@@ -170,6 +177,7 @@ impl Folder {
         change
             .check()
             .map_err(|rejection| invalid(rejection.code, &rejection.message))?;
+
         Ok(LocalDocument {
             content,
             images: change.new_images,

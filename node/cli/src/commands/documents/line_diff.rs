@@ -19,6 +19,7 @@ pub(super) fn changed_lines(old: &str, new: &str) -> Vec<String> {
         .iter()
         .flat_map(|operation| operation.iter_changes(&old, &new))
         .collect();
+
     let mut shown: Vec<String> = vec![];
     for (at, line) in lines.iter().enumerate() {
         if lines[at.saturating_sub(CONTEXT)..lines.len().min(at + CONTEXT + 1)]

@@ -141,6 +141,7 @@ fn print_revisions(
     if revisions.is_empty() {
         return output.line(if_empty);
     }
+
     let header = row(["NAME", "REVISION", "AUTHOR", "SAVED"]);
     output.table(
         &std::iter::once(header)
@@ -157,6 +158,7 @@ async fn list(kind: DocumentKind, args: &ClientArgs) -> Result<(), CliError> {
     }
     .list()
     .await?;
+
     let revisions: Vec<RevisionJson> = documents
         .into_iter()
         .map(|(name, saved)| RevisionJson::new(&name, saved))
@@ -173,6 +175,7 @@ pub(crate) async fn history(kind: DocumentKind, args: &NameArgs) -> Result<(), C
     }
     .get(&args.name, 0)
     .await?;
+
     let revisions: Vec<RevisionJson> = document
         .revisions
         .into_iter()
@@ -193,6 +196,7 @@ pub(crate) async fn remove(kind: DocumentKind, args: &RemoveArgs) -> Result<(), 
     }
     .delete(&args.name, &args.client.actor(), &args.reason)
     .await?;
+
     let output = Output {
         json: args.client.json,
     };
@@ -225,6 +229,7 @@ pub(crate) async fn revert(kind: DocumentKind, args: &RevertArgs) -> Result<(), 
         client: &client,
         kind,
     };
+
     let earlier = remote.get(&args.name, args.revision).await?;
     if earlier.revision.as_ref().is_some_and(|saved| saved.deleted) {
         let message = format!("revision {} deleted {kind} {}", args.revision, args.name);
@@ -234,10 +239,12 @@ pub(crate) async fn revert(kind: DocumentKind, args: &RevertArgs) -> Result<(), 
             "choose the revision before it",
         ));
     }
+
     let mut images = BTreeMap::new();
     for (file, hash) in &earlier.images {
         images.insert(file.clone(), remote.image(hash).await?);
     }
+
     let request = v1::SaveDocumentRequest {
         name: args.name.clone(),
         expected_revision: earlier
@@ -254,6 +261,7 @@ pub(crate) async fn revert(kind: DocumentKind, args: &RevertArgs) -> Result<(), 
         },
         ..Default::default()
     };
+
     let revision = remote.save(request).await?.revision;
     for undone in &earlier.revisions {
         if undone.revision > args.revision {

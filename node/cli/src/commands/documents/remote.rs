@@ -30,6 +30,7 @@ impl Remote<'_> {
                 .list_documents(request.clone())
                 .await
         };
+
         Ok(self
             .client
             .call(Retry::Idempotent, call)
@@ -55,6 +56,7 @@ impl Remote<'_> {
                 .get_document(request.clone())
                 .await
         };
+
         Ok(self
             .client
             .call(Retry::Idempotent, call)
@@ -71,6 +73,7 @@ impl Remote<'_> {
                 .get_image(request.clone())
                 .await
         };
+
         Ok(self
             .client
             .call(Retry::Idempotent, call)
@@ -94,6 +97,7 @@ impl Remote<'_> {
                 .save_document(request.clone())
                 .await
         };
+
         // The images travel to a node, to the leader, and to the followers.
         let deadline =
             Instant::now() + self.client.timeout() + max_transfer_time(request.encoded_len()) * 3;
@@ -123,6 +127,7 @@ impl Remote<'_> {
                 .delete_document(request.clone())
                 .await
         };
+
         self.client.call(Retry::Idempotent, call).await?;
         Ok(())
     }

@@ -124,6 +124,7 @@ async fn compare(remote: Remote<'_>, folder: &Folder) -> Result<Vec<Comparison>,
                 "the node returned an invalid file name for {name:?}"
             )));
         }
+
         in_site.extend(revision.filter(|saved| !saved.deleted).map(|saved| {
             (
                 name,
@@ -137,6 +138,7 @@ async fn compare(remote: Remote<'_>, folder: &Folder) -> Result<Vec<Comparison>,
             )
         }));
     }
+
     let names: BTreeSet<String> = in_site
         .keys()
         .chain(folder.documents.keys())
@@ -179,6 +181,7 @@ fn report(kind: DocumentKind, output: Output, results: &[ResultJson]) -> Result<
     if output.json {
         return output.json(&results, JsonLayout::Document);
     }
+
     for ResultJson {
         name,
         result,
@@ -194,6 +197,7 @@ fn report(kind: DocumentKind, output: Output, results: &[ResultJson]) -> Result<
             .iter()
             .for_each(|warning| note(format!("warning: {name}: {warning}")));
     }
+
     output.line(format!(
         "{} of {} {kind}s unchanged",
         results
@@ -216,6 +220,7 @@ pub(crate) async fn pull(kind: DocumentKind, args: &PullArgs) -> Result<(), CliE
     };
     let mut folder = Folder::open(kind, &args.dir, true)?;
     let documents = compare(remote, &folder).await?;
+
     let conflicts: Vec<String> = documents
         .iter()
         .filter(|entry| entry.has_file && entry.changed == Changed::Both)
@@ -232,6 +237,7 @@ pub(crate) async fn pull(kind: DocumentKind, args: &PullArgs) -> Result<(), CliE
             "commit your files, pull with --force, and merge in git",
         ));
     }
+
     // A file that was never pushed is kept even with `--force`, because the site has no other
     // version of it.
     let is_taken = |entry: &&Comparison| match entry.changed {
@@ -258,6 +264,7 @@ pub(crate) async fn pull(kind: DocumentKind, args: &PullArgs) -> Result<(), CliE
             });
         }
     }
+
     folder.write_lock()?;
     report(
         kind,
@@ -285,6 +292,7 @@ async fn write_documents(
     for hash in hashes {
         images.insert(hash, remote.image(hash).await?);
     }
+
     let image_paths = |documents: &[&Comparison]| -> BTreeSet<PathBuf> {
         documents
             .iter()
@@ -295,6 +303,7 @@ async fn write_documents(
     for path in image_paths(taken).difference(&image_paths(kept)) {
         remove_file(path)?;
     }
+
     for document in taken {
         let path = folder.path(&document.name);
         let Some((_, content)) = &document.site else {
@@ -319,12 +328,14 @@ pub(crate) async fn push(kind: DocumentKind, args: &PushArgs) -> Result<(), CliE
     if let Some(error) = folder.errors() {
         return Err(error.into());
     }
+
     let client = Client::new(&args.client)?;
     let remote = Remote {
         client: &client,
         kind,
     };
     let documents = compare(remote, &folder).await?;
+
     let is_conflict = |entry: &&Comparison| {
         entry.has_file && matches!(entry.changed, Changed::Site | Changed::Both)
     };
@@ -348,6 +359,7 @@ pub(crate) async fn push(kind: DocumentKind, args: &PushArgs) -> Result<(), CliE
             &remedy,
         ));
     }
+
     // The lock file is written after each document, and a directory that cannot be written fails
     // before the first one.
     for document in documents
@@ -357,6 +369,7 @@ pub(crate) async fn push(kind: DocumentKind, args: &PushArgs) -> Result<(), CliE
         set_base(&mut folder, document);
     }
     folder.write_lock()?;
+
     let mut results: Vec<ResultJson> = vec![];
     for Comparison {
         name,
@@ -384,6 +397,7 @@ pub(crate) async fn push(kind: DocumentKind, args: &PushArgs) -> Result<(), CliE
                     reason: args.reason.clone(),
                     ..Default::default()
                 };
+
                 let images = local.content.images.clone();
                 let before = results.len();
                 let saved = remote.save(request).await.inspect_err(|_| {
@@ -400,12 +414,14 @@ pub(crate) async fn push(kind: DocumentKind, args: &PushArgs) -> Result<(), CliE
                 ("saved", saved.warnings)
             }
         };
+
         results.push(ResultJson {
             name,
             result,
             warnings,
         });
     }
+
     // This runs after all saves, because a screen may link to another screen of the same push.
     for entry in results.iter_mut().filter(|entry| entry.result == "saved") {
         if let Some(local) = folder.valid(&entry.name) {
@@ -413,6 +429,7 @@ pub(crate) async fn push(kind: DocumentKind, args: &PushArgs) -> Result<(), CliE
             entry.warnings.extend(found);
         }
     }
+
     report(
         kind,
         Output {
@@ -428,6 +445,7 @@ pub(crate) async fn diff(kind: DocumentKind, args: &DirArgs) -> Result<(), CliEr
     if let Some(error) = folder.errors() {
         return Err(error.into());
     }
+
     let client = Client::new(&args.client)?;
     let documents = compare(
         Remote {
@@ -437,6 +455,7 @@ pub(crate) async fn diff(kind: DocumentKind, args: &DirArgs) -> Result<(), CliEr
         &folder,
     )
     .await?;
+
     let with_images = |content: &Content| {
         let images = content
             .images
@@ -449,6 +468,7 @@ pub(crate) async fn diff(kind: DocumentKind, args: &DirArgs) -> Result<(), CliEr
     let output = Output {
         json: args.client.json,
     };
+
     let mut differences = vec![];
     for document in documents
         .iter()
@@ -464,6 +484,7 @@ pub(crate) async fn diff(kind: DocumentKind, args: &DirArgs) -> Result<(), CliEr
             .map(|local| with_images(&local.content))
             .unwrap_or_default();
         let lines = changed_lines(&old, &new);
+
         if !output.json {
             let side = match document.changed {
                 Changed::File => "the file has changed",
@@ -481,9 +502,11 @@ pub(crate) async fn diff(kind: DocumentKind, args: &DirArgs) -> Result<(), CliEr
                 lines.join("\n")
             ))?;
         }
+
         differences
             .push(json!({ "name": document.name, "changed": document.changed, "lines": lines }));
     }
+
     if output.json {
         return output.json(&differences, JsonLayout::Document);
     }
@@ -505,11 +528,13 @@ pub(crate) fn check(kind: DocumentKind, args: &DirArgs) -> Result<(), CliError> 
             "give the directory that contains the TOML files",
         ));
     }
+
     if kind == DocumentKind::Preset {
         note(
             "units and limits are not checked without a node; `labkeeper preset push` warns of them",
         );
     }
+
     let output = Output {
         json: args.client.json,
     };
@@ -521,6 +546,7 @@ pub(crate) fn check(kind: DocumentKind, args: &DirArgs) -> Result<(), CliError> 
         });
         output.json(&files.collect::<Vec<_>>(), JsonLayout::Document)?;
     }
+
     match folder.errors() {
         Some(error) => Err(error.into()),
         None if output.json => Ok(()),

@@ -41,6 +41,7 @@ async fn unknown_documents(
         .flat_map(|card| &card.items)
         .map(|item| item.screen.as_str())
         .collect();
+
     let mut warnings = Vec::new();
     for (kind, mut targets) in [
         (DocumentKind::Preset, presets),
@@ -62,6 +63,7 @@ async fn unknown_documents(
             );
         }
     }
+
     Ok(warnings)
 }
 
@@ -82,6 +84,7 @@ async fn refused_values(remote: Remote<'_>, name: &str) -> Result<Vec<String>, C
         .await?
         .into_inner()
         .rows;
+
     let codes = VALUE_ERRORS.map(|code| code.to_string());
     let refusals = rows.into_iter().flat_map(|row| row.refusals);
     Ok(refusals

@@ -67,6 +67,7 @@ impl NodeJson {
     fn new(node: String, response: Option<v1::CheckHistoryResponse>) -> Self {
         let responded = response.is_some();
         let response = response.unwrap_or_default();
+
         let sink = |sink: v1::HistorySink| SinkJson {
             name: sink.name,
             until: (sink.until_unix_ms > 0).then(|| time(sink.until_unix_ms)),
@@ -82,6 +83,7 @@ impl NodeJson {
             from: time(period.from_unix_ms),
             to: time(period.to_unix_ms),
         };
+
         Self {
             node,
             asked: responded,
@@ -109,6 +111,7 @@ impl NodeJson {
 pub(super) async fn run(args: &ClientArgs, read: bool) -> Result<(), CliError> {
     let client = Client::new(args)?;
     let output = Output { json: args.json };
+
     let mut nodes = vec![];
     for node in status::fetch(&client).await?.nodes {
         let response = match Client::with_endpoints(vec![node.grpc], client.timeout()) {
@@ -120,6 +123,7 @@ pub(super) async fn run(args: &ClientArgs, read: bool) -> Result<(), CliError> {
             response => nodes.push(NodeJson::new(node.name, response.ok())),
         }
     }
+
     if output.json {
         return output.json(&nodes, JsonLayout::Document);
     }
@@ -148,6 +152,7 @@ async fn check_node(
             .map(tonic::Response::into_inner)
     };
     let mut messages = client.call(Retry::Idempotent, call).await?;
+
     let mut last = v1::CheckHistoryResponse::default();
     while let Some(message) = messages.message().await.map_err(stream_error)? {
         if last.files > 0 {
@@ -182,6 +187,7 @@ fn verify_lines(status: &NodeJson) -> Vec<String> {
         }
     };
     let mut lines = vec![files];
+
     if *silences > 0 {
         lines.push(format!(
             "{node}: samples are missing in {silences} intervals that have no recorded gap. This is a Labkeeper bug; please report it:"
@@ -209,6 +215,7 @@ fn print_table(nodes: &[NodeJson], output: Output) -> Result<(), CliError> {
         if !node.asked {
             return row([&node.node, "unreachable"]);
         }
+
         let days_left = node
             .bytes_max
             .saturating_sub(node.samples_bytes + node.hours_bytes)
@@ -230,6 +237,7 @@ fn print_table(nodes: &[NodeJson], output: Output) -> Result<(), CliError> {
             &node.behind.to_string(),
         ])
     };
+
     let header = row([
         "NODE", "FROM", "KEEP", "SAMPLES", "ROLLUPS", "LIMIT", "PER DAY", "FULL IN", "BEHIND",
     ]);
@@ -238,6 +246,7 @@ fn print_table(nodes: &[NodeJson], output: Output) -> Result<(), CliError> {
             .chain(nodes.iter().map(node_row))
             .collect::<Vec<_>>(),
     )?;
+
     for node in nodes {
         if let Some(segments) = &node.segments {
             let kept = if segments.is_empty() {
@@ -248,6 +257,7 @@ fn print_table(nodes: &[NodeJson], output: Output) -> Result<(), CliError> {
             output.line(format!("{} keeps {kept}", node.node))?;
         }
     }
+
     nodes
         .iter()
         .flat_map(|node| node.sinks.iter().map(move |sink| (node, sink)))

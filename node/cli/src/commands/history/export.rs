@@ -69,6 +69,7 @@ pub(crate) async fn run(args: ExportArgs) -> Result<(), CliError> {
         to_unix_ms: range.to_ms,
         ..Default::default()
     };
+
     let client = Client::new(&args.client)?;
     fs::create_dir_all(&args.out).map_err(|error| file_error(&args.out, &error))?;
     let mut chunks = client
@@ -79,6 +80,7 @@ pub(crate) async fn run(args: ExportArgs) -> Result<(), CliError> {
                 .map(tonic::Response::into_inner)
         })
         .await?;
+
     let output = Output {
         json: args.client.json,
     };
@@ -93,6 +95,7 @@ pub(crate) async fn run(args: ExportArgs) -> Result<(), CliError> {
         }) {
             files.push(complete.finish(&args.out, output)?);
         }
+
         let Some(chunk) = chunk else { break };
         if !chunk.warning.is_empty() {
             note(format!("warning: {}", chunk.warning));
@@ -103,6 +106,7 @@ pub(crate) async fn run(args: ExportArgs) -> Result<(), CliError> {
         };
         file.add(&chunk.data)?;
     }
+
     if output.json {
         return output.json(&ExportJson { files }, JsonLayout::Document);
     }
@@ -131,6 +135,7 @@ impl PartialFile {
             .to_owned();
         let target = dir.join(&name);
         let path = dir.join(format!("{name}.part"));
+
         if target.exists() {
             let message = format!("{} already exists", target.display());
             return Err(CliError::usage(
@@ -139,6 +144,7 @@ impl PartialFile {
                 "remove it, or choose another directory",
             ));
         }
+
         let file = File::create(&path).map_err(|error| file_error(&path, &error))?;
         Ok(Self {
             name,

@@ -25,6 +25,7 @@ pub(super) async fn run(
     if !output.json {
         output.text(csv::HEADER)?;
     }
+
     let mut positions = Positions::default();
     let request = v1::QueryHistoryRequest {
         positions: true,
@@ -38,6 +39,7 @@ pub(super) async fn run(
             .try_for_each(|message| print(message, output))
     })
     .await?;
+
     let mut stream = follow(client, &request.selectors, &positions).await?;
     // Buffer samples until their position arrives. Samples without a position are sent again after
     // a reconnect.
@@ -90,6 +92,7 @@ async fn follow(
         everything: true,
         ..Default::default()
     };
+
     client
         .call(Retry::Idempotent, async |channel, _| {
             let mut service =
@@ -108,6 +111,7 @@ fn print(message: v1::TagHistory, output: Output) -> Result<(), CliError> {
             &csv::lines(&message).ok_or_else(|| bad_response(&"inconsistent column lengths"))?,
         );
     }
+
     let gaps = message.gaps.clone();
     if message.quality.is_empty() && gaps.is_empty() {
         return Ok(());

@@ -203,6 +203,7 @@ pub(crate) async fn run(args: ImportArgs) -> Result<(), CliError> {
         .iter()
         .any(|file| import_parquet::is_parquet(file));
     let mut sender = Sender::new(&args)?;
+
     let summary = if has_parquet {
         import_parquet_files(&args, &mut sender).await
     } else {
@@ -228,6 +229,7 @@ async fn import_csv(args: &ImportArgs, sender: &mut Sender<'_>) -> Result<Summar
         .map(|path| read_csv(path, args.encoding))
         .collect::<Result<Vec<_>, _>>()?;
     let site = fetch_config(&args.client).await?.1.unwrap_or_default();
+
     let dates = args.dates.map(|first| match first {
         DateOrder::Day => DayMonthOrder::DayFirst,
         DateOrder::Month => DayMonthOrder::MonthFirst,
@@ -248,6 +250,7 @@ async fn import_csv(args: &ImportArgs, sender: &mut Sender<'_>) -> Result<Summar
         skip_invalid: args.skip,
         ..SamplesFormat::new(OptionHints::COMMAND_LINE)
     };
+
     let mut files = vec![];
     let mut periods = Periods::default();
     for (path, bytes) in args.files.iter().zip(contents) {
@@ -261,6 +264,7 @@ async fn import_csv(args: &ImportArgs, sender: &mut Sender<'_>) -> Result<Summar
             .warnings
             .iter()
             .for_each(|warning| note(format!("warning: {warning}")));
+
         let tags: Vec<(String, SampleRun)> = parsed
             .tags
             .into_iter()
@@ -279,8 +283,10 @@ async fn import_csv(args: &ImportArgs, sender: &mut Sender<'_>) -> Result<Summar
                 ));
             }
         }
+
         files.push((path, tags, u64::try_from(parsed.hold_ms).unwrap_or(0)));
     }
+
     let kept_from = send(&sender.client, &v1::IngestHistoryRequest::default())
         .await?
         .kept_from_unix_ms;
@@ -296,6 +302,7 @@ async fn import_csv(args: &ImportArgs, sender: &mut Sender<'_>) -> Result<Summar
         }
     }
     summary.check(&site, args.undeclared, kept_from)?;
+
     for (path, tags, hold_ms) in files {
         for tags in batches(&tags) {
             sender
@@ -353,6 +360,7 @@ async fn import_parquet_files(
             "omit them for Parquet files, and import CSV files in a separate command",
         ));
     }
+
     let sources = import_parquet::find(&args.files)?;
     let site = fetch_config(&args.client).await?.1.unwrap_or_default();
     let probe = v1::IngestHistoryRequest {
@@ -360,6 +368,7 @@ async fn import_parquet_files(
         ..Default::default()
     };
     let kept_from = send(&sender.client, &probe).await?.kept_from_unix_ms;
+
     let mut summary = Summary::default();
     for source in &sources {
         for (tag, history) in source.read()?.tags {
@@ -374,6 +383,7 @@ async fn import_parquet_files(
         }
     }
     summary.check(&site, args.undeclared, kept_from)?;
+
     let mut restore = Restore::default();
     for source in &sources {
         let mut contents = source.read()?;
@@ -399,6 +409,7 @@ fn check_not_in_future(file: &Path, sample_run: &SampleRun, remedy: &str) -> Res
     else {
         return Ok(());
     };
+
     let message = format!(
         "{}: its latest sample, at {}, is in the future",
         file.display(),
@@ -413,6 +424,7 @@ impl Summary {
         let (Some(&from_ms), Some(&to_ms)) = (rows.time_ms.first(), rows.time_ms.last()) else {
             return;
         };
+
         let expired = rows.time_ms.partition_point(|time| *time < kept_from);
         self.beyond_retention += expired - rows.rollups.range(..expired).count();
         let index = *self
@@ -427,6 +439,7 @@ impl Summary {
                 to_ms,
             });
         }
+
         let count = &mut self.tags[index];
         count.rows += rows.len();
         count.from_ms = count.from_ms.min(from_ms);
@@ -452,6 +465,7 @@ impl Summary {
             .iter()
             .map(parse)
             .collect::<Result<BTreeSet<TagPath>, _>>()?;
+
         let is_known = |path: &TagPath| {
             site.tag(path).is_some()
                 || site
@@ -471,6 +485,7 @@ impl Summary {
                 "correct the names, or pass --undeclared to import them anyway",
             ));
         }
+
         if let Some(tag) = paths
             .iter()
             .find(|tag| !site.segments.contains_key(tag.segment()))
@@ -482,6 +497,7 @@ impl Summary {
                 "import it under an existing segment",
             ));
         }
+
         if self.beyond_retention > 0 {
             let message = format!(
                 "{} samples are from before {} and exceed the retention (`keep` in node.toml)",
@@ -533,6 +549,7 @@ impl<'a> Sender<'a> {
         } else {
             "were"
         };
+
         match self.replaced {
             Some(0) => {}
             Some(count) => note(format!(
@@ -542,6 +559,7 @@ impl<'a> Sender<'a> {
                 "warning: a node before version 0.4 cannot count the measured samples that an import replaces",
             ),
         }
+
         if self.skipped > 0 {
             note(format!(
                 "{} samples {verb} left out, because the history has no gap at their times",
@@ -575,6 +593,7 @@ impl<'a> Sender<'a> {
             source,
             ..request
         };
+
         let response = send(&self.client, &request).await?;
         self.sent += response.samples + response.skipped;
         self.skipped += response.skipped;
@@ -585,6 +604,7 @@ impl<'a> Sender<'a> {
             .replaced
             .filter(|_| response.compares_existing)
             .map(|count| count + response.replaced);
+
         if self.reported_at.elapsed() > PROGRESS_INTERVAL {
             note(format!(
                 "{} of {} samples",
@@ -605,6 +625,7 @@ async fn send(
     let call = async |channel, _| -> Result<v1::IngestHistoryResponse, Status> {
         let mut service = HistoryServiceClient::new(channel);
         let unconfirmed = || Status::unavailable("the node did not confirm the import");
+
         // An older node would ignore these options, and store all samples. Each attempt can reach
         // another node.
         if request.dry_run || request.keep_existing {
@@ -623,6 +644,7 @@ async fn send(
                 return Ok(response);
             }
         }
+
         service
             .ingest_history(stream::iter([request.clone()]))
             .await?
@@ -631,6 +653,7 @@ async fn send(
             .await?
             .ok_or_else(unconfirmed)
     };
+
     let response = client.call(Retry::Idempotent, call).await?;
     if request.keep_existing && !response.compares_existing {
         let remedy = "specify a node of version 0.4 or later with --endpoint";
@@ -640,6 +663,7 @@ async fn send(
             remedy,
         ));
     }
+
     if request.coverage.is_some() && !response.coverage_applied {
         let remedy = "specify a node of version 0.3 or later with --endpoint";
         return Err(CliError::failed_with(
@@ -660,6 +684,7 @@ fn show(tags: &[TagCount], sender: &Sender<'_>, output: Output) -> Result<(), Cl
             .rows
             .saturating_sub(sender.skipped_by_tag.get(&count.tag).copied().unwrap_or(0))
     };
+
     if output.json {
         let tag = |count: &TagCount| TagJson {
             tag: count.tag.clone(),
@@ -677,6 +702,7 @@ fn show(tags: &[TagCount], sender: &Sender<'_>, output: Output) -> Result<(), Cl
             JsonLayout::Document,
         );
     }
+
     let line = |count: &TagCount| {
         row([
             &count.tag,
@@ -690,6 +716,7 @@ fn show(tags: &[TagCount], sender: &Sender<'_>, output: Output) -> Result<(), Cl
             .chain(tags.iter().map(line))
             .collect::<Vec<_>>(),
     )?;
+
     if kept {
         Ok(())
     } else {

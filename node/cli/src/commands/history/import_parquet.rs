@@ -57,6 +57,7 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<Source>, CliError> {
                 .push((file.is_hourly(), path, spans));
         }
     }
+
     let mut sources = vec![];
     for mut files in segments.into_values() {
         // A chunk that is in several files is read only once. A file with its raw samples is
@@ -68,6 +69,7 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<Source>, CliError> {
                 .map(|(.., spans)| spans.iter().collect())
                 .collect::<Vec<_>>(),
         );
+
         for ((_, path, spans), chosen_copies) in files.into_iter().zip(chosen_copies) {
             // An export has one chunk without records. Its key is the same in every export.
             let selected: Vec<bool> = spans
@@ -83,6 +85,7 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<Source>, CliError> {
             sources.extend(first.map(|first| (first, Source { path, selected })));
         }
     }
+
     sources.sort_by_key(|(first, _)| *first);
     Ok(sources.into_iter().map(|(_, source)| source).collect())
 }
@@ -102,6 +105,7 @@ fn files_in(path: &Path) -> io::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
+
     let mut files = vec![];
     for dir in [path.to_owned(), path.join("samples"), path.join("hours")]
         .iter()
@@ -111,6 +115,7 @@ fn files_in(path: &Path) -> io::Result<Vec<PathBuf>> {
             files.push(entry?.path());
         }
     }
+
     files.retain(|file| {
         file.extension()
             .is_some_and(|extension| extension == "parquet")

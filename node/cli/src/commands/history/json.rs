@@ -68,6 +68,7 @@ pub(super) fn tag(result: &TagResult) -> Result<HistoryJson, CliError> {
             }),
         }
     }
+
     Ok(HistoryJson {
         tag: result.tag.clone(),
         stretches,
@@ -88,6 +89,7 @@ fn row(row: Row<'_>, value_type: &str) -> RowJson {
         }
         None => number(row.value),
     };
+
     RowJson {
         time: crate::output::value::time(Timestamp::from_millis(row.time_ms)),
         value,

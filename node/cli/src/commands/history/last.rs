@@ -33,6 +33,7 @@ pub(super) async fn values(
             .or_default()
             .push(result.tag.clone());
     }
+
     let mut values = BTreeMap::new();
     for (end, names) in tags_by_end {
         // Usually all tags end at the same time. One query is then enough, however many tags there
@@ -43,6 +44,7 @@ pub(super) async fn values(
         } else {
             batches.collect()
         };
+
         for selectors in queries {
             let last_ms_query = v1::QueryHistoryRequest {
                 selectors,
@@ -68,6 +70,7 @@ pub(super) async fn values(
             .await?;
         }
     }
+
     Ok(values)
 }
 

@@ -137,14 +137,17 @@ pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
         Some(HistoryCommand::Verify(args)) => return check::run(&args, true).await,
         None => {}
     }
+
     check_names(&args.tags)?;
     let needs_zone =
         args.from.is_local() || args.to.is_local() || args.every.is_some_and(wide::is_whole_days);
     let zone = args.zone.select(&args.client, needs_zone).await?;
     let times = [Some(args.from), Some(args.to)];
     let range = TimeRange::new(args.zone.unix_ms_with(&args.client, times, &zone).await?)?;
+
     let client = Client::new(&args.client)?;
     args.tags = complete_names(&client, &args.tags).await?;
+
     let is_text = !args.csv && !args.client.json;
     let points_max = args
         .points
@@ -159,6 +162,7 @@ pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
     let output = Output {
         json: args.client.json,
     };
+
     if args.follow {
         return follow::run(
             &client,
@@ -174,6 +178,7 @@ pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
     if let (true, Some(every_ms)) = (args.wide, args.every) {
         return wide::run(&client, &request, every_ms, &zone, output).await;
     }
+
     if args.csv {
         let mut tags = BTreeSet::new();
         let mut formatter = csv::Formatter::new(points_max > 0);
@@ -191,6 +196,7 @@ pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
             tags.insert(message.tag);
             Ok(())
         };
+
         query(&client, &request, |response| {
             response.tags.into_iter().try_for_each(&mut print)
         })
@@ -200,6 +206,7 @@ pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
             &tags.iter().map(String::as_str).collect::<Vec<_>>(),
         );
     }
+
     let mut results: Vec<TagResult> = vec![];
     let mut gather = |message: v1::TagHistory| {
         if results.last().is_none_or(|last| last.tag != message.tag) {
@@ -214,6 +221,7 @@ pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
         }
         Ok(())
     };
+
     query(&client, &request, |response| {
         response.tags.into_iter().try_for_each(&mut gather)
     })
@@ -225,6 +233,7 @@ pub(crate) async fn run(mut args: HistoryArgs) -> Result<(), CliError> {
             .map(|result| result.tag.as_str())
             .collect::<Vec<_>>(),
     )?;
+
     match results.as_slice() {
         [one] if output.json && Series::parse(&args.tags[0]).is_ok() => {
             output.json(&json::tag(one)?, JsonLayout::Document)
@@ -256,6 +265,7 @@ fn check_all_matched(texts: &[String], tags: &[&str]) -> Result<(), CliError> {
         Selector::parse(split_setpoint_suffix(text).0)
             .is_ok_and(|glob| !tags.iter().any(|tag| glob.matches(tag)))
     };
+
     let Some(text) = texts.iter().find(matches_nothing) else {
         return Ok(());
     };
@@ -294,6 +304,7 @@ async fn query(
                 .map(tonic::Response::into_inner)
         })
         .await?;
+
     let mut incomplete = BTreeSet::new();
     while let Some(message) = messages.message().await.map_err(stream_error)? {
         // CSV has no place for the reason of a gap.
@@ -309,6 +320,7 @@ async fn query(
                 ));
             }
         }
+
         on_message(message)?;
     }
     Ok(())

@@ -24,6 +24,7 @@ pub(super) fn one(result: &TagResult, range: TimeRange, output: Output) -> Resul
         range,
         SINGLE_TAG_WIDTH,
     ))?;
+
     let value_type = latest_type(result);
     if !rows.is_empty() {
         let (lowest, highest) = extent(&rows);
@@ -48,12 +49,14 @@ pub(super) fn one(result: &TagResult, range: TimeRange, output: Output) -> Resul
                 .chain([quality])
                 .collect()
         });
+
         output.table(
             &std::iter::once(header)
                 .chain(lines)
                 .collect::<Vec<Vec<String>>>(),
         )?;
     }
+
     result.gaps.iter().try_for_each(|gap| {
         output.line(format!(
             "gap  {} to {} ({}): {}",
@@ -97,6 +100,7 @@ pub(super) fn several(
             },
         ]);
     }
+
     output.table(&lines)
 }
 

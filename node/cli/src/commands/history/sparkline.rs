@@ -18,6 +18,7 @@ pub(super) fn line(
 ) -> String {
     let length = range.to_ms.saturating_sub(range.from_ms);
     let parts = i64::try_from(width).unwrap_or(1).max(1);
+
     let value_at = |part: i64| {
         let begin = range.from_ms + length / parts * part;
         let end = range.from_ms + length / parts * (part + 1);
@@ -27,11 +28,13 @@ pub(super) fn line(
         {
             return None;
         }
+
         let row = rows
             .partition_point(|row| row.time_ms < end)
             .checked_sub(1)?;
         Some(rows[row].value).filter(|value| value.is_finite())
     };
+
     let values: Vec<Option<f64>> = (0..parts).map(value_at).collect();
     let known = || values.iter().flatten().copied();
     let min = known().fold(f64::INFINITY, f64::min);

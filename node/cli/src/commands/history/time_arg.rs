@@ -86,6 +86,7 @@ impl FromStr for TimeArg {
                 .filter(|local| (1678..2262).contains(&local.year()))
                 .map(Self::Local)
         };
+
         let parsed = match text.strip_prefix('-') {
             Some(since) => ago(since),
             None if text == "now" => Some(Self::Ago(Duration::ZERO)),

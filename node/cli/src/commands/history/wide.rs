@@ -51,6 +51,7 @@ fn midnights(period_ms: Range<i64>, every_ms: i64, zone: &TimeZone) -> Vec<i64> 
             .ok()
             .map(jiff::Timestamp::as_millisecond)
     };
+
     let rows = period_ms.start / every_ms..=period_ms.end / every_ms + 1;
     rows.filter_map(midnight)
         .filter(|time_ms| period_ms.contains(time_ms))
@@ -78,6 +79,7 @@ pub(super) async fn run(
     } else {
         WideTable::new(period_ms, every_ms, CELLS_MAX).map_err(to_error)?
     };
+
     for selectors in wide::queries(&request.selectors) {
         let request = v1::QueryHistoryRequest {
             selectors,
@@ -93,6 +95,7 @@ pub(super) async fn run(
         })
         .await?;
     }
+
     check_all_matched(
         &request.selectors,
         &table
@@ -101,9 +104,11 @@ pub(super) async fn run(
             .map(|column| column.tag.as_str())
             .collect::<Vec<_>>(),
     )?;
+
     if !output.json {
         return table.into_csv().try_for_each(|chunk| output.text(&chunk));
     }
+
     for time_ms in table.times() {
         let values = table
             .columns()

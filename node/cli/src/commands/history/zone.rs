@@ -37,6 +37,7 @@ impl ZoneChoice {
         if let Self::Named(zone) = self {
             return Ok(zone.clone());
         }
+
         let name = site_zone(client).await?;
         name.parse().map_err(|_| {
             let message = format!("this computer does not know the site's time zone {name}");
@@ -76,6 +77,7 @@ impl ZoneArgs {
         if let Some(choice) = &self.zone {
             return Ok(choice.resolve(client).await?.0);
         }
+
         // The command's own request reports a node that does not respond.
         if let Some(name) = site_zone(client)
             .await
@@ -183,6 +185,7 @@ async fn site_zone(client: &ClientArgs) -> Result<String, CliError> {
             .await
             .map(tonic::Response::into_inner)
     };
+
     let name = Client::new(client)?
         .call(Retry::Idempotent, call)
         .await?

@@ -43,6 +43,7 @@ pub(crate) struct GateArgs {
 pub(crate) async fn run(args: GateArgs) -> Result<(), CliError> {
     parent::exit_with_parent(&args.parent)?;
     labkeeper_host::init_logging();
+
     let options = options(&args)?;
     let device = options.device.to_string();
     let gate = Gate::open(options, &args.state).map_err(|error| state_file_error(&error))?;
@@ -60,6 +61,7 @@ pub(crate) async fn run(args: GateArgs) -> Result<(), CliError> {
             ));
         }
     }
+
     let listener = TcpListener::bind(args.listen)
         .await
         .map_err(|error| listen_error(args.listen, &error))?;
@@ -67,6 +69,7 @@ pub(crate) async fn run(args: GateArgs) -> Result<(), CliError> {
         .local_addr()
         .map_err(|error| listen_error(args.listen, &error))?;
     announce(Output { json: args.json }, listen, &device)?;
+
     tokio::select! {
         () = Arc::new(gate).serve(listener) => {}
         () = labkeeper_host::shutdown_signal() => {}
@@ -78,6 +81,7 @@ fn options(args: &GateArgs) -> Result<GateOptions, CliError> {
     if let Some((path, settings)) = args.serial.as_ref().zip(args.line) {
         return Ok(GateOptions::serial(path, settings));
     }
+
     let device = args.device.as_deref().unwrap_or_default();
     if !is_host_port(device) {
         let message = format!("--device: {device:?} is not host:port");

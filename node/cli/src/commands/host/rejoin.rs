@@ -64,6 +64,7 @@ pub(crate) async fn run(
         .code
         .map(|code| keys::parse_code("--code", &code))
         .transpose()?;
+
     // Opening the data directory proves that the node is stopped, and keeps it from starting.
     let data = open(&config)?;
     crate::commands::cluster::recovery::refuse_rehearsal(&*data, &config)?;
@@ -71,6 +72,7 @@ pub(crate) async fn run(
         let message = format!("{} belongs to no cluster", config.name);
         return Err(CliError::failed(ErrorCode::NotInitialised, message));
     };
+
     let (to, state) =
         find_site_node(&config, &site, args.to.or_else(|| data.successor_address())).await?;
     // A site that uses TLS reveals only its id to an unauthenticated client.
@@ -82,6 +84,7 @@ pub(crate) async fn run(
             remedy,
         ));
     }
+
     if code.is_some() && needs_login(&to).await? {
         note(format!(
             "you are not logged in: {0} will join after an admin runs `labkeeper cluster leave {0}`",
@@ -93,6 +96,7 @@ pub(crate) async fn run(
         check_not_running_elsewhere(&to, &config).await?;
         leave(&to, &config).await?;
     }
+
     let old_data = data.prepare_rejoin(&to, code.as_ref())?;
     let output = Output { json: args.json };
     if output.json {
@@ -116,6 +120,7 @@ async fn find_site_node(
 ) -> Result<(String, v1::GetNodeStateResponse), CliError> {
     let any_site = to.is_some();
     let addresses = to.map_or_else(|| config.seeds.clone(), |to| vec![to]);
+
     for address in addresses
         .iter()
         .filter(|address| **address != config.advertise_grpc)
@@ -134,6 +139,7 @@ async fn find_site_node(
             return Ok((address.clone(), state));
         }
     }
+
     let message = format!(
         "no node of a site responds at {}",
         if addresses.is_empty() {
@@ -163,6 +169,7 @@ async fn needs_login(to: &str) -> Result<bool, CliError> {
 async fn check_not_running_elsewhere(to: &str, config: &NodeConfig) -> Result<(), CliError> {
     let client = Client::with_endpoints(vec![to.to_owned()], RESPONSE_TIMEOUT)?;
     let deadline = Instant::now() + UNREACHABLE_WITHIN;
+
     loop {
         let nodes = status::fetch(&client).await?.nodes;
         let Some(other) = nodes.iter().find(|node| {
@@ -191,6 +198,7 @@ async fn leave(to: &str, config: &NodeConfig) -> Result<(), CliError> {
         force: true,
         accept_loss: Some(true),
     };
+
     match ClusterServiceClient::new(channel)
         .leave_cluster(request)
         .await

@@ -76,11 +76,13 @@ pub(crate) async fn run(args: RestartArgs) -> Result<(), CliError> {
         )?,
         name,
     };
+
     let before = restart.wait_until_allowed().await?;
     let was_drained = node_status(&before, name).is_some_and(|node| node.draining);
     announce_interruptions(&restart.client, name).await?;
     restart.drain().await?;
     let restarted = restart.restart_drained_node().await;
+
     if was_drained {
         note(format!(
             "{name} was already drained, and stays drained until you run `labkeeper cluster undrain {name}`"
@@ -92,6 +94,7 @@ pub(crate) async fn run(args: RestartArgs) -> Result<(), CliError> {
         restarted.as_ref().map_or(Ok(()), |_| undrained)?;
     }
     let version = restarted?;
+
     let output = Output {
         json: args.client.json,
     };
@@ -121,6 +124,7 @@ fn check_can_restart(status: &Status, name: &str) -> Result<(), CliError> {
         _ if is_voter(node) && !is_caught_up(node) => Some(format!("{} is not ready", node.name)),
         _ => node.draining.then(|| format!("{} is drained", node.name)),
     };
+
     let blockers: Vec<String> = status
         .nodes
         .iter()
@@ -155,6 +159,7 @@ impl Restart<'_> {
     async fn restart_drained_node(&self) -> Result<String, CliError> {
         let name = self.name;
         check_can_restart(&status::fetch(&self.client).await?, name)?;
+
         let is_leaving =
             |segment: &v1::SegmentStatus| segment.owner == name && !segment.successor.is_empty();
         let drained = self
@@ -163,6 +168,7 @@ impl Restart<'_> {
             })
             .await?;
         check_can_restart(&drained, name)?;
+
         for segment in drained
             .segments
             .iter()
@@ -173,6 +179,7 @@ impl Restart<'_> {
                 segment.name
             ));
         }
+
         // A two-node site has only one voter. If that is this node, transfer the vote to the other
         // node for the restart.
         let temporary_voter = drained.nodes.iter().find(|node| {
@@ -184,6 +191,7 @@ impl Restart<'_> {
         if let Some(temporary_voter) = temporary_voter {
             self.transfer(&temporary_voter.name).await?;
         }
+
         self.restart_process()?;
         let session =
             |status: &Status| node_status(status, name)?.session.map(|session| session.id);
@@ -197,6 +205,7 @@ impl Restart<'_> {
                     && node_status(status, name).is_some_and(is_back)
             })
             .await?;
+
         if temporary_voter.is_some() {
             self.transfer(name).await?;
         }
@@ -212,6 +221,7 @@ impl Restart<'_> {
             .args(["-c", with])
             .stdout(std::io::stderr())
             .status();
+
         let failed = |reason: String| {
             CliError::failed(ErrorCode::RestartFailed, format!("`{with}`: {reason}"))
         };
@@ -245,6 +255,7 @@ impl Restart<'_> {
                 sleep(POLL_INTERVAL).await;
             }
         };
+
         let limit = self.args.client.timeout;
         let timed_out = |_| {
             CliError::failed(
@@ -270,6 +281,7 @@ impl Restart<'_> {
             partly: true,
             follow_entry: 0,
         };
+
         let call = self.client.call(Retry::Idempotent, async |channel, _| {
             let first = ClusterServiceClient::new(channel)
                 .drain_node(request.clone())

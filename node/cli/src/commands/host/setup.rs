@@ -104,6 +104,7 @@ impl NodeSettings<'_> {
                     .unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
             ),
         };
+
         let quoted = |text: &str| toml::Value::from(text);
         let reach = toml::Value::from(
             self.reach
@@ -111,6 +112,7 @@ impl NodeSettings<'_> {
                 .filter(|segment| !["", "none"].contains(segment))
                 .collect::<Vec<_>>(),
         );
+
         [
             format!(
                 "[node]\nname = {}\ndata_dir = {}\nreach = {reach}\nclosed = {closed}\n",
@@ -159,6 +161,7 @@ pub(crate) async fn run(args: SetupArgs) -> Result<(), CliError> {
             "run `labkeeper cluster invite` at the site to get a code",
         ));
     }
+
     let path = &args.config;
     if !path.exists() {
         configure(&args)?;
@@ -173,11 +176,13 @@ pub(crate) async fn run(args: SetupArgs) -> Result<(), CliError> {
             "edit the file, or omit the flag",
         ));
     }
+
     if !start_and_wait(&args, &config).await?.initialised {
         run_step(
             local_node::command(&config, &join_or_init_args(&args)?).stdout(Stdio::inherit()),
         )?;
     }
+
     let join_flag = if config.closed {
         let invite = run_step(&mut local_node::command(
             &config,
@@ -189,6 +194,7 @@ pub(crate) async fn run(args: SetupArgs) -> Result<(), CliError> {
     } else {
         "--open".to_owned()
     };
+
     let (scheme, within) = if config.closed {
         ("https://", ", within an hour")
     } else {
@@ -240,6 +246,7 @@ fn configure(args: &SetupArgs) -> Result<(), CliError> {
         "Segments whose devices this node can reach (names, * or none)?",
         Some("*".into()),
     )?;
+
     let path = &args.config;
     let text = args.settings(&name, &address, &reach).to_toml();
     OUTPUT.lines(format!("# {}\n{text}", path.display()))?;
@@ -247,6 +254,7 @@ fn configure(args: &SetupArgs) -> Result<(), CliError> {
         OUTPUT,
         &doctor::before_setup(&NodeConfig::parse_at(&text, path)?),
     )?;
+
     let write = || {
         path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
         let mut file = std::fs::File::create_new(path)?;
@@ -273,6 +281,7 @@ fn conflicting_flag(
     let [name, address, reach] =
         [&args.name, &args.address, &args.reach].map(|given| given.as_deref().unwrap_or("any"));
     let wanted = NodeConfig::parse(&args.settings(name, address, reach).to_toml(), "the flags")?;
+
     let flags = [
         (
             "--name",
@@ -308,6 +317,7 @@ fn flag_or_prompt(
     if given.is_some() || !can_prompt() {
         return given.cloned().ok_or_else(missing);
     }
+
     let typed = prompt::ask_line(&format!(
         "{question} [{}]",
         default_value.as_deref().unwrap_or_default()
@@ -339,6 +349,7 @@ async fn start_and_wait(
     } else {
         run_step(Command::new("systemctl").args(["enable", "--now", "labkeeper.service"]))?;
     }
+
     let started = Instant::now();
     loop {
         match status::fetch(&local_node::client(config)?).await {
@@ -359,6 +370,7 @@ fn join_or_init_args(args: &SetupArgs) -> Result<Vec<&str>, CliError> {
             .chain(args.join.iter().flat_map(|code| ["--code", code]))
             .collect());
     }
+
     if !(args.found
         || can_prompt() && ask_yes_no("Initialize a new site with this host as its first node?")?)
     {
@@ -367,6 +379,7 @@ fn join_or_init_args(args: &SetupArgs) -> Result<Vec<&str>, CliError> {
             "run this again with --found to initialize a site, or run the command that the previous host printed",
         ));
     }
+
     let admin = args.admin.iter().flat_map(|name| ["--admin", name]);
     Ok(["cluster", "init"]
         .into_iter()
@@ -381,6 +394,7 @@ fn run_step(command: &mut Command) -> Result<Vec<u8>, CliError> {
     let output = output.map_err(|error| {
         CliError::internal(format!("{}: {error}", command.get_program().display()))
     })?;
+
     let unfinished = || {
         CliError::failed_with(
             ErrorCode::NotInitialised,

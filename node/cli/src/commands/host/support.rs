@@ -35,6 +35,7 @@ pub(crate) async fn run(args: &SupportArgs) -> Result<(), CliError> {
     let config = args.node.load()?;
     let output = Output { json: false };
     let labkeeper = |argv: &[&str]| combined_output(&mut local_node::command(&config, argv));
+
     note("collecting diagnostics ...");
     let parts = [
         ("version", labkeeper(&["--version", "--json"])),
@@ -66,6 +67,7 @@ pub(crate) async fn run(args: &SupportArgs) -> Result<(), CliError> {
             text.unwrap_or_else(|error| format!("not available: {error}\n")),
         )
     });
+
     output.table(&parts.each_ref().map(|(name, text)| {
         vec![
             (*name).to_owned(),
@@ -78,6 +80,7 @@ pub(crate) async fn run(args: &SupportArgs) -> Result<(), CliError> {
     if !args.yes && can_prompt() && !ask_yes_no(&format!("write {}?", args.file.display()))? {
         return Ok(());
     }
+
     let file = std::fs::File::options()
         .write(true)
         .create_new(true)

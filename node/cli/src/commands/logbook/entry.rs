@@ -136,6 +136,7 @@ impl EntryJson {
             .filter(|part| !part.is_empty())
             .collect::<Vec<_>>()
             .join("  ");
+
         // A change is listed even without a reason.
         if self.current.text.is_empty() {
             return printable(&heading).into_owned();
@@ -149,6 +150,7 @@ impl EntryJson {
         if !self.current.trend.is_empty() {
             lines.push(format!("trend: {}", printable(&self.current.trend)));
         }
+
         for (index, version) in self.earlier.iter().enumerate().rev() {
             let heading = format!(
                 "revision {}, written by {} at {}",
@@ -184,6 +186,7 @@ impl EntryJson {
                 escape_cell(&version.trend),
             ]
         };
+
         self.earlier
             .iter()
             .chain([&self.current])

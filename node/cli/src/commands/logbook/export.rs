@@ -83,6 +83,7 @@ pub(super) async fn prune(args: PruneArgs) -> Result<(), CliError> {
         .unix_ms(&args.client, [Some(args.before)])
         .await?
         .map(Option::unwrap_or_default);
+
     let query = v1::ListLogbookRequest {
         kinds: vec!["note".to_owned()],
         to_unix_ms: Some(before_unix_ms),
@@ -96,6 +97,7 @@ pub(super) async fn prune(args: PruneArgs) -> Result<(), CliError> {
             .and_then(|content| content.end_unix_ms)
     };
     entries.retain(|entry| !entry.pinned && end_ms(entry).is_none_or(|end| end < before_unix_ms));
+
     let count = entries.len();
     if count == 0 {
         let remedy = "choose a later time; pinned notes are never deleted";
@@ -105,11 +107,13 @@ pub(super) async fn prune(args: PruneArgs) -> Result<(), CliError> {
             remedy,
         ));
     }
+
     let file = args.out.display().to_string();
     note(format!(
         "notes to write to {file} and to delete from the site: {count}"
     ));
     args.consent.require()?;
+
     write_durably(&args.out, &encode(entries, args.format)?).map_err(|error| {
         CliError::usage(
             ErrorCode::BadRequest,
@@ -117,6 +121,7 @@ pub(super) async fn prune(args: PruneArgs) -> Result<(), CliError> {
             "give a new file in a writable directory",
         )
     })?;
+
     let request = v1::PruneLogbookRequest {
         id: new_id(),
         before_unix_ms,
@@ -134,6 +139,7 @@ pub(super) async fn prune(args: PruneArgs) -> Result<(), CliError> {
         remaining,
         used_bytes,
     } = client.call(Retry::Idempotent, call).await?;
+
     if output.json {
         let result = serde_json::json!({ "file": file, "exported": count, "remaining": remaining, "used_bytes": used_bytes });
         return output.json(&result, JsonLayout::Document);
@@ -157,6 +163,7 @@ async fn fetch_all(
     let mut entries = Vec::new();
     let mut log_index = u64::MAX;
     let mut has_audit_gap = false;
+
     loop {
         let page = fetch_page(client, &request).await?;
         log_index = log_index.min(page.log_index);
@@ -167,6 +174,7 @@ async fn fetch_all(
             entries.reverse();
             return Ok((entries, log_index));
         }
+
         note(format!("{} entries read", entries.len()));
         request.page_token = page.next_page_token;
     }
@@ -191,6 +199,7 @@ fn encode(entries: Vec<v1::LogbookEntry>, format: ExportFormat) -> Result<String
         }
         Ok(bytes)
     };
+
     let bytes =
         encode_all().map_err(|error| CliError::internal(format!("writing the export: {error}")))?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
@@ -201,6 +210,7 @@ fn write_durably(path: &Path, text: &str) -> io::Result<()> {
     let mut file = File::create_new(path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
+
     let directory = path
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty())

@@ -132,6 +132,7 @@ async fn list(args: ListArgs, search: String) -> Result<(), CliError> {
     };
     let client = Client::new(&args.client)?;
     let mut response = fetch_page(&client, &request).await?;
+
     // A node ends a page early after a long search of the audit archive.
     while !response.next_page_token.is_empty() && response.entries.len() < request.limit as usize {
         let limit = request.limit - response.entries.len() as u32;
@@ -145,11 +146,13 @@ async fn list(args: ListArgs, search: String) -> Result<(), CliError> {
         response.next_page_token = page.next_page_token;
         response.has_audit_gap |= page.has_audit_gap;
     }
+
     warn_of_audit_gap(response.has_audit_gap);
     warn_of_unknown_names(&client, &request.about).await;
     if !response.next_page_token.is_empty() {
         note("older entries are not shown; raise --limit, or use `labkeeper logbook export`");
     }
+
     let entries: Vec<EntryJson> = response
         .entries
         .into_iter()
@@ -162,6 +165,7 @@ async fn list(args: ListArgs, search: String) -> Result<(), CliError> {
     if output.json {
         return output.json(&entries, JsonLayout::Document);
     }
+
     if entries.is_empty() {
         note("no entries were found");
     }
@@ -198,6 +202,7 @@ pub(crate) async fn print_pinned_notes(client: &Client, tags: &[&str]) {
         limit: u32::MAX,
         ..Default::default()
     };
+
     let device = |path: &str| path.split('/').nth(1).map(str::to_owned);
     let devices: BTreeSet<String> = tags.iter().copied().filter_map(device).collect();
     let is_relevant = |entry: &v1::LogbookEntry| {
@@ -207,6 +212,7 @@ pub(crate) async fn print_pinned_notes(client: &Client, tags: &[&str]) {
             .flat_map(|content| &content.about)
             .any(|path| device(path).is_some_and(|name| devices.contains(&name)))
     };
+
     let call = async |channel, _| match LogbookServiceClient::new(channel)
         .list_logbook(request.clone())
         .await
@@ -215,6 +221,7 @@ pub(crate) async fn print_pinned_notes(client: &Client, tags: &[&str]) {
         Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Vec::new()),
         response => response.map(|response| response.into_inner().entries),
     };
+
     match client.call(Retry::Idempotent, call).await {
         Ok(entries) => entries
             .into_iter()
@@ -247,6 +254,7 @@ async fn warn_of_unknown_names(client: &Client, names: &[String]) {
                 .await
                 .map(Response::into_inner)
         };
+
         if client
             .call(Retry::Idempotent, call)
             .await

@@ -119,6 +119,7 @@ pub(crate) async fn add(args: NoteArgs) -> Result<(), CliError> {
             "read notes with `labkeeper logbook` or `labkeeper logbook search`",
         ));
     }
+
     let content = args
         .options
         .apply(
@@ -129,6 +130,7 @@ pub(crate) async fn add(args: NoteArgs) -> Result<(), CliError> {
             },
         )
         .await?;
+
     let id = args.options.id.unwrap_or_else(new_id);
     let request = v1::AddNoteRequest {
         id,
@@ -145,6 +147,7 @@ pub(crate) async fn add(args: NoteArgs) -> Result<(), CliError> {
     let response = Client::new(&args.client)?
         .call(Retry::Idempotent, call)
         .await?;
+
     print_result(response, &args.client, "saved")
 }
 
@@ -162,6 +165,7 @@ pub(super) async fn edit(args: EditArgs) -> Result<(), CliError> {
             "give a new text, --about, --at, --until or --trend",
         ));
     }
+
     let client = Client::new(&args.client)?;
     let stored = fetch_note(&client, args.number).await?;
     let previous = stored.content.clone().unwrap_or_default();
@@ -169,6 +173,7 @@ pub(super) async fn edit(args: EditArgs) -> Result<(), CliError> {
     if let Some(text) = args.text {
         content.text = text;
     }
+
     // A repeated command finds its own change. Sending it again would be another request, because
     // it is based on another revision.
     if content == previous {
@@ -178,6 +183,7 @@ pub(super) async fn edit(args: EditArgs) -> Result<(), CliError> {
             "is unchanged",
         );
     }
+
     let request = v1::EditNoteRequest {
         id: options.id.clone().unwrap_or_else(new_id),
         number: args.number,

@@ -187,6 +187,7 @@ async fn save(args: SaveArgs) -> Result<(), CliError> {
     let output = Output {
         json: args.client.json,
     };
+
     let [at] = args.zone.unix_ms(&args.client, [args.at]).await?;
     // The time 0 would mean the current values.
     let at_unix_ms = at.map_or(0, |at| at.max(1));
@@ -207,12 +208,14 @@ async fn save(args: SaveArgs) -> Result<(), CliError> {
         revision: previous,
         differences,
     } = client.call(Retry::Idempotent, capture).await?;
+
     for tag in &omitted {
         note(format!("omitted {}: {}", tag.tag, tag.reason));
     }
     for (tag, difference) in &differences {
         note(format!("warning: {tag}: {difference}"));
     }
+
     let mut preset = preset.unwrap_or_default();
     if preset.rows.is_empty() {
         return Err(CliError::failed_with(
@@ -221,6 +224,7 @@ async fn save(args: SaveArgs) -> Result<(), CliError> {
             "select other tags",
         ));
     }
+
     preset.description = args.description.unwrap_or(preset.description);
     let request = v1::SavePresetRequest {
         name: args.name.clone(),
@@ -237,6 +241,7 @@ async fn save(args: SaveArgs) -> Result<(), CliError> {
             .into_inner())
     };
     let revision = client.call(Retry::Idempotent, send).await?.revision;
+
     if previous > 0 && previous != revision {
         let remote = documents::remote::Remote {
             client: &client,
@@ -258,6 +263,7 @@ async fn save(args: SaveArgs) -> Result<(), CliError> {
             .collect();
         return output.json(&document, JsonLayout::Document);
     }
+
     print_rows(&client, output, &args.name, &preset).await?;
     let replaced = if previous > 0 && previous != revision {
         format!(", which replaces revision {previous}")
@@ -281,6 +287,7 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
             .into_inner())
     };
     let presets = client.call(Retry::Idempotent, send).await?.presets;
+
     let mut table = vec![row(["NAME", "ROWS", "SAVED", "BY", "DESCRIPTION"])];
     let mut documents = Vec::new();
     for preset in presets {
@@ -303,6 +310,7 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
             preset.description,
         ]);
     }
+
     if output.json {
         output.json(&documents, JsonLayout::Document)
     } else if documents.is_empty() {
@@ -325,12 +333,14 @@ async fn show(name: String, args: &ClientArgs) -> Result<(), CliError> {
     let response = client.call(Retry::Idempotent, send).await?;
     let preset = response.preset.unwrap_or_default();
     let saved = response.revision.unwrap_or_default();
+
     if output.json {
         return output.json(
             &preset_json(&request.name, saved.revision, &preset),
             JsonLayout::Document,
         );
     }
+
     let age = value::age(Timestamp(saved.time_unix_ns), clock::now());
     output.line(format!(
         "preset {}, revision {}, saved {age} ago by {}",
@@ -355,6 +365,7 @@ async fn diff(args: DiffArgs) -> Result<(), CliError> {
         actor,
         ..Default::default()
     };
+
     let v1::ComparePresetResponse { name, mut rows } = match compare(&client, &query).await {
         Err(error)
             if error.has_code(ErrorCode::UnknownDocument)
@@ -367,9 +378,11 @@ async fn diff(args: DiffArgs) -> Result<(), CliError> {
         }
         response => response?,
     };
+
     if output.json {
         return output.json(&review::json(&name, &rows), JsonLayout::Document);
     }
+
     review::warn(rows.iter());
     let total = rows.len();
     let equal = rows.iter().filter(|compared| compared.equal).count();
@@ -384,6 +397,7 @@ async fn diff(args: DiffArgs) -> Result<(), CliError> {
             .iter()
             .try_for_each(|line| output.line(line))?;
     }
+
     output.line(format!("{equal} of {} equal", value::count(total, "row")))
 }
 
@@ -419,6 +433,7 @@ async fn print_rows(
         ..Default::default()
     };
     let compared = compare(client, &query).await.unwrap_or_default().rows;
+
     let code = |saved: &v1::PresetRow| review::quantity(saved.value.as_ref(), "", "");
     let cells = |saved: &v1::PresetRow| {
         let is_same = |other: &v1::PresetRow| other.tag == saved.tag && code(other) == code(saved);
@@ -432,6 +447,7 @@ async fn print_rows(
             if saved.no_wait { "no" } else { "yes" },
         ])
     };
+
     output.table(
         &std::iter::once(row(["TAG", "VALUE", "WAIT"]))
             .chain(preset.rows.iter().map(cells))

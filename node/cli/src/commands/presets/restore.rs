@@ -81,6 +81,7 @@ pub(super) async fn undo(
     let undone = found.ok_or_else(|| {
         CliError::failed(ErrorCode::UnknownRestore, "there is no restore to undo")
     })?;
+
     let age = value::age(
         Timestamp::from_millis(undone.started_unix_ms),
         labkeeper_host::clock::now(),
@@ -90,6 +91,7 @@ pub(super) async fn undo(
         title(&undone),
         undone.actor
     ));
+
     review_and_run(
         &client,
         v1::ComparePresetRequest {
@@ -118,6 +120,7 @@ async fn review_and_run(
     {
         return follow(client, earlier, options).await;
     }
+
     let query = v1::ComparePresetRequest {
         actor: options.client.actor(),
         ..query
@@ -128,6 +131,7 @@ async fn review_and_run(
     } = compare(client, &query).await?;
     let rows = select_rows(&all_rows, options)?;
     let refusal = rows.iter().flat_map(|compared| &compared.refusals).next();
+
     if !output.json {
         print_review(output, &rows, all_rows.len())?;
         let tags: Vec<&str> = rows
@@ -139,12 +143,14 @@ async fn review_and_run(
     } else if options.dry_run || rows.is_empty() || refusal.is_some() {
         output.json(&review::json(&name, &rows), JsonLayout::Document)?;
     }
+
     // An equal row has a warning only if it is never restored.
     review::warn(
         all_rows
             .iter()
             .filter(|compared| compared.equal || rows.contains(compared)),
     );
+
     if let Some(refusal) = refusal {
         let message = format!("nothing was written: {}", refusal.message);
         let remedy = "remove the cause, or leave the row out with --skip TAG".to_owned();
@@ -157,6 +163,7 @@ async fn review_and_run(
     if options.dry_run || rows.is_empty() {
         return Ok(());
     }
+
     options.consent.require()?;
     let rows = rows
         .into_iter()
@@ -177,6 +184,7 @@ async fn review_and_run(
             .into_inner())
     };
     let response = client.call(Retry::Idempotent, start).await?;
+
     let unknown = || v1::PresetRestore {
         id: request.id.clone(),
         name: request.name.clone(),
@@ -199,6 +207,7 @@ fn select_rows(
             .and_then(|saved| TagPath::parse(&saved.tag).ok())
             .is_some_and(|tag| glob.matches(&tag))
     };
+
     for (flag, globs) in [("--skip", &options.skip), ("--only", &options.only)] {
         if let Some(index) = globs
             .iter()
@@ -212,6 +221,7 @@ fn select_rows(
             ));
         }
     }
+
     let is_selected = |compared: &&v1::ComparedRow| {
         let is_in = |globs: &[Selector]| globs.iter().any(|glob| is_match(glob, compared));
         (options.all || !compared.equal)
@@ -225,6 +235,7 @@ fn print_review(output: Output, rows: &[v1::ComparedRow], total: usize) -> Resul
     if rows.is_empty() {
         return output.line("nothing to write: every selected row is already equal");
     }
+
     review::lines(rows, "CURRENT")
         .iter()
         .try_for_each(|line| output.line(line))?;
@@ -251,6 +262,7 @@ async fn follow(
         json: options.client.json,
     };
     let id = restore.id.clone();
+
     if restore.state == "running" {
         let subject = if output.is_interactive() {
             "the restore".to_owned()
@@ -262,6 +274,7 @@ async fn follow(
             restore.name
         ));
     }
+
     let mut printed: Vec<(String, Instant)> = Vec::new();
     loop {
         printed.resize(restore.rows.len(), (String::new(), Instant::now()));
@@ -283,9 +296,11 @@ async fn follow(
                 *at = Instant::now();
             }
         }
+
         if restore.state != "running" || options.detach {
             return finish(output, &restore);
         }
+
         sleep(POLL_INTERVAL).await;
         let latest = fetch_until(
             client,
@@ -304,6 +319,7 @@ fn finish(output: Output, restore: &v1::PresetRestore) -> Result<(), CliError> {
     if output.json {
         output.json(&restore_json(restore), JsonLayout::Document)?;
     }
+
     // Without an id, `undo` takes the latest restore, and names it before it asks.
     let undo = if output.is_interactive() {
         "undo it with `labkeeper preset undo`".to_owned()
@@ -318,6 +334,7 @@ fn finish(output: Output, restore: &v1::PresetRestore) -> Result<(), CliError> {
             remedy: format!("restore again to continue, or {undo}"),
         }));
     }
+
     if output.json || restore.state == "running" {
         Ok(())
     } else {
@@ -337,6 +354,7 @@ pub(crate) async fn stop(
         Some(id) if labkeeper_model::CommandId::parse(&id).is_some() => id,
         name => only_active(fetch(&client, "").await?, name.as_deref())?,
     };
+
     let request = v1::CancelRestoreRequest {
         id,
         actor: args.actor(),
@@ -353,9 +371,11 @@ pub(crate) async fn stop(
         .await?
         .restore
         .unwrap_or_default();
+
     if output.json {
         return output.json(&restore_json(&restore), JsonLayout::Document);
     }
+
     restore
         .rows
         .iter()
@@ -408,6 +428,7 @@ pub(super) async fn list(client: &Client, output: Output) -> Result<(), CliError
             JsonLayout::Document,
         );
     }
+
     let mut table = vec![row([
         "ID", "PRESET", "STATE", "ROWS", "STARTED", "BY", "ERROR",
     ])];
@@ -437,6 +458,7 @@ pub(super) async fn list(client: &Client, output: Output) -> Result<(), CliError
             restore.error.map(|error| error.message).unwrap_or_default(),
         ]);
     }
+
     output.table(&table)
 }
 
@@ -530,6 +552,7 @@ fn restore_json(restore: &v1::PresetRestore) -> serde_json::Value {
         json["error"] = json!(restored.error.as_ref().map(review::error_json));
         json
     };
+
     let time = |unix_ms: i64| (unix_ms != 0).then(|| value::time(Timestamp::from_millis(unix_ms)));
     json!({
         "id": restore.id,

@@ -54,6 +54,7 @@ pub(super) fn json(name: &str, rows: &[v1::ComparedRow]) -> serde_json::Value {
         json["warnings"] = json!(compared.warnings);
         json
     };
+
     json!({ "name": name, "rows": rows.iter().map(compared_json).collect::<Vec<_>>() })
 }
 
@@ -81,6 +82,7 @@ pub(super) fn lines(rows: &[v1::ComparedRow], other: &str) -> Vec<String> {
                 value::to_text(Some(&Value::F64(number)))
             )
         };
+
         table.push(vec![
             saved.tag.clone(),
             quantity(saved.value.as_ref(), &compared.saved_label, &saved.unit),
@@ -97,6 +99,7 @@ pub(super) fn lines(rows: &[v1::ComparedRow], other: &str) -> Vec<String> {
             notes.into_iter().flatten().collect::<Vec<_>>().join(", "),
         ]);
     }
+
     let refusals = rows
         .iter()
         .flat_map(|compared| &compared.refusals)
@@ -126,6 +129,7 @@ pub(super) fn ramp_time(rows: &[v1::ComparedRow]) -> Duration {
             start_ms = row_end_ms;
         }
     }
+
     Duration::from_millis(end_ms)
 }
 

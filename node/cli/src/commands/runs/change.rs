@@ -140,6 +140,7 @@ pub(super) async fn stop(args: StopArgs) -> Result<(), CliError> {
         .await?
         .run
         .unwrap_or_default();
+
     if run.ended_unix_ns.is_none() && !args.client.json {
         return Output { json: false }.line(format!(
             "run {0} is stopping ({1}/{2}); `labkeeper runs wait {0}` waits for its cleanup",
@@ -158,6 +159,7 @@ pub(super) async fn edit(args: EditArgs) -> Result<(), CliError> {
             .pop()
             .unwrap_or_default();
     }
+
     let request = v1::EditRunRequest {
         id: args.id,
         label: args.label,
@@ -175,6 +177,7 @@ pub(super) async fn edit(args: EditArgs) -> Result<(), CliError> {
             .await
             .map(Response::into_inner)
     };
+
     super::list::show(
         &args.client,
         &client
@@ -203,6 +206,7 @@ pub(super) async fn set_paused(args: PauseArgs, paused: bool) -> Result<(), CliE
         .call(Retry::Idempotent, call)
         .await?
         .pause_cause;
+
     if !paused && !cause.is_empty() {
         return Err(CliError::failed_with(
             ErrorCode::RunStateConflict,
@@ -210,6 +214,7 @@ pub(super) async fn set_paused(args: PauseArgs, paused: bool) -> Result<(), CliE
             "remove the cause, or edit or cancel that run",
         ));
     }
+
     let output = Output {
         json: args.client.json,
     };
@@ -232,10 +237,12 @@ pub(super) async fn delete(args: DeleteArgs) -> Result<(), CliError> {
     for id in &args.ids {
         fetch(&client, *id).await?;
     }
+
     note(format!(
         "this permanently deletes {count}, with all rows, settings and steps"
     ));
     args.consent.require()?;
+
     for ids in args.ids.chunks(DELETED_RUNS_MAX) {
         let request = v1::DeleteRunsRequest {
             ids: ids.to_vec(),
@@ -251,6 +258,7 @@ pub(super) async fn delete(args: DeleteArgs) -> Result<(), CliError> {
             })
             .await?;
     }
+
     let output = Output {
         json: args.client.json,
     };

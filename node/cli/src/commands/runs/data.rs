@@ -67,6 +67,7 @@ pub(super) async fn follow(args: FollowArgs) -> Result<(), CliError> {
         without_arrays: !args.arrays,
         ..Default::default()
     };
+
     let mut printed_header = vec![];
     loop {
         let call = async |channel, _| {
@@ -78,6 +79,7 @@ pub(super) async fn follow(args: FollowArgs) -> Result<(), CliError> {
         let mut page = client.call(Retry::Idempotent, call).await?;
         page.columns.retain(|column| args.arrays || !column.array);
         let table = Table::new(page.columns).map_err(CliError::internal)?;
+
         if output.json {
             print_json(output, &table, request.first_row)?;
         } else {
@@ -94,6 +96,7 @@ pub(super) async fn follow(args: FollowArgs) -> Result<(), CliError> {
             output.text(&String::from_utf8_lossy(&lines))?;
             printed_header = header;
         }
+
         request.first_row += u64::from(page.page_rows);
         if request.first_row >= page.row_count {
             if page.ended {
@@ -110,6 +113,7 @@ fn print_json(output: Output, table: &Table, first_row: u64) -> Result<(), CliEr
         .iter()
         .map(|column| (column, cells(column)))
         .collect();
+
     for row in (first_row..).take(table.rows()) {
         let values = columns.iter_mut().filter_map(|(column, cells)| {
             Some((column.name.clone(), to_json(column, cells.next()??)))
@@ -141,6 +145,7 @@ pub(super) async fn download(args: DownloadArgs) -> Result<(), CliError> {
         }
         Some(file) => file,
     };
+
     let format = path
         .extension()
         .unwrap_or_default()
@@ -152,6 +157,7 @@ pub(super) async fn download(args: DownloadArgs) -> Result<(), CliError> {
     if path.exists() {
         return Err(file_error(&path, &"the file already exists"));
     }
+
     let client = Client::new(&args.client)?;
     let output = Output {
         json: args.client.json,
@@ -169,10 +175,12 @@ pub(super) async fn download(args: DownloadArgs) -> Result<(), CliError> {
             .map(Response::into_inner)
     };
     let chunks = client.call(Retry::Idempotent, call).await?;
+
     let rows = save(chunks, &partial)
         .await
         .inspect_err(|_| drop(fs::remove_file(&partial)))?;
     fs::rename(&partial, &path).map_err(|error| file_error(&path, &error))?;
+
     let file = path.display().to_string();
     if output.json {
         output.json(&json!({ "file": file, "rows": rows }), JsonLayout::Document)
@@ -202,6 +210,7 @@ async fn save(
     let mut file = File::create(path).map_err(|error| file_error(path, &error))?;
     let mut rows = 0;
     let mut noted_at = Instant::now();
+
     while let Some(chunk) = chunks.message().await.map_err(stream_error)? {
         file.write_all(&chunk.data)
             .map_err(|error| file_error(path, &error))?;
@@ -211,6 +220,7 @@ async fn save(
             noted_at = Instant::now();
         }
     }
+
     Ok(rows)
 }
 

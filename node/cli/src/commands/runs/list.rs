@@ -72,6 +72,7 @@ pub(super) async fn list(args: ListArgs, text: String) -> Result<(), CliError> {
         limit: args.limit,
         linearizable: true,
     };
+
     let client = Client::new(&args.client)?;
     let mut runs = Vec::new();
     loop {
@@ -87,6 +88,7 @@ pub(super) async fn list(args: ListArgs, text: String) -> Result<(), CliError> {
             .saturating_sub(u32::try_from(page.runs.len()).unwrap_or(u32::MAX));
         request.before_id = page.next_before_id;
         runs.extend(page.runs);
+
         if !page.warning.is_empty() {
             note(format!("warning: {}", page.warning));
         }
@@ -94,6 +96,7 @@ pub(super) async fn list(args: ListArgs, text: String) -> Result<(), CliError> {
             break;
         }
     }
+
     let output = Output {
         json: args.client.json,
     };
@@ -104,6 +107,7 @@ pub(super) async fn list(args: ListArgs, text: String) -> Result<(), CliError> {
             JsonLayout::Document,
         );
     }
+
     if runs.is_empty() {
         return output.line("no runs were found");
     }
@@ -300,6 +304,7 @@ pub(super) fn show(args: &ClientArgs, run: &v1::RunRecord) -> Result<(), CliErro
         ),
         ("rows", run.rows.to_string()),
     ];
+
     let changes = run.changes.iter();
     output.table(
         &fields
@@ -317,6 +322,7 @@ pub(super) async fn queues(args: QueueArgs) -> Result<(), CliError> {
         args.program.unwrap_or_default(),
     )
     .await?;
+
     let output = Output {
         json: args.client.json,
     };
@@ -329,6 +335,7 @@ pub(super) async fn queues(args: QueueArgs) -> Result<(), CliError> {
     if programs.is_empty() {
         return output.line("the site has no programs");
     }
+
     for info in programs {
         output.line(format!("{}/{}", info.segment, info.program))?;
         for parameter in &info.parameters {
@@ -356,12 +363,14 @@ pub(super) async fn queues(args: QueueArgs) -> Result<(), CliError> {
                     .join(" ")
             ))?;
         }
+
         if !info.problem.is_empty() {
             output.line(format!("  {}", info.problem))?;
         }
         if !info.pause_cause.is_empty() {
             output.line(format!("  the queue is paused: {}", info.pause_cause))?;
         }
+
         let runs: Vec<v1::RunRecord> = info.current.into_iter().chain(info.queue).collect();
         if runs.is_empty() {
             output.line("  no run is in progress or queued")?
@@ -369,6 +378,7 @@ pub(super) async fn queues(args: QueueArgs) -> Result<(), CliError> {
             output.table(&table(&runs))?
         }
     }
+
     Ok(())
 }
 
@@ -386,6 +396,7 @@ fn program_to_json(info: &v1::ProgramInfo) -> serde_json::Value {
             "description": parameter.description,
         })
     };
+
     json!({
         "program": info.program,
         "segment": info.segment,

@@ -60,6 +60,7 @@ pub(super) fn parse_parameters(
             )
         };
         let (name, text) = argument.split_once('=').ok_or_else(malformed)?;
+
         let value = match program.parameters.iter().find(|known| known.name == name) {
             Some(known)
                 if known.r#type.starts_with("string")
@@ -78,6 +79,7 @@ pub(super) fn parse_parameters(
             unit: String::new(),
         })
     };
+
     arguments.iter().map(parse).collect()
 }
 
@@ -97,6 +99,7 @@ pub(super) async fn start(args: StartArgs) -> Result<(), CliError> {
         reason: args.reason,
         ..Default::default()
     };
+
     let tag = format!("{}/{}/running", program.segment, program.program);
     let target = SelectTarget {
         id: &request.request_id,
@@ -107,6 +110,7 @@ pub(super) async fn start(args: StartArgs) -> Result<(), CliError> {
     if !args.selection.select_and_confirm(&client, target).await? {
         return Ok(());
     }
+
     let call = async |channel, _| {
         service(channel)
             .start_run(request.clone())
@@ -118,6 +122,7 @@ pub(super) async fn start(args: StartArgs) -> Result<(), CliError> {
         .await?
         .run
         .unwrap_or_default();
+
     if args.wait {
         wait(&args.client, run.id).await
     } else {
@@ -144,6 +149,7 @@ fn describe_state(run: &v1::RunRecord) -> String {
     if run.pause_cause.is_empty() {
         return state;
     }
+
     format!(
         "{state}: {}; continue with `labkeeper runs resume {}/{}`",
         run.pause_cause, run.segment, run.program
@@ -153,11 +159,13 @@ fn describe_state(run: &v1::RunRecord) -> String {
 pub(super) async fn wait(args: &ClientArgs, id: u64) -> Result<(), CliError> {
     let client = Client::new(args)?;
     let mut shown = String::new();
+
     let run = loop {
         let run = fetch(&client, id).await?;
         if run.ended_unix_ns.is_some() {
             break run;
         }
+
         let state = describe_state(&run);
         if state != shown {
             note(&state);
@@ -165,10 +173,12 @@ pub(super) async fn wait(args: &ClientArgs, id: u64) -> Result<(), CliError> {
         }
         tokio::time::sleep(POLL_EVERY).await;
     };
+
     print_state(args, &run)?;
     if run.state == "done" {
         return Ok(());
     }
+
     let cause = if run.message.is_empty() {
         String::new()
     } else {

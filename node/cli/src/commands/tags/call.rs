@@ -80,6 +80,7 @@ pub(crate) async fn run(args: RunArgs) -> Result<(), CliError> {
             ..v1::Messaging::default()
         }),
     };
+
     let target = SelectTarget {
         id: &request.id,
         tag: &request.tag,
@@ -114,6 +115,7 @@ pub(crate) async fn run(args: RunArgs) -> Result<(), CliError> {
                 return Ok(response.into_inner().command);
             }
         }
+
         let command = service
             .run_action(v1::RunActionRequest {
                 wait_ms_max,
@@ -125,6 +127,7 @@ pub(crate) async fn run(args: RunArgs) -> Result<(), CliError> {
         is_committed.store(true, Ordering::Relaxed);
         Ok(command)
     };
+
     outcome::send(&client, &requested, level, call)
         .await?
         .with_retry_advice(&client)

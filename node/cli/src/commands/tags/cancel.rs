@@ -33,6 +33,7 @@ pub(crate) async fn run(args: CancelArgs) -> Result<(), CliError> {
         actor: args.client.actor(),
         reason: args.reason,
     };
+
     // Cancelling is idempotent.
     let response = Client::new(&args.client)?
         .call(Retry::Idempotent, async |channel, _| {
@@ -47,6 +48,7 @@ pub(crate) async fn run(args: CancelArgs) -> Result<(), CliError> {
             .command
             .ok_or_else(|| bad_response(&"missing command"))?,
     )?;
+
     let output = Output {
         json: args.client.json,
     };

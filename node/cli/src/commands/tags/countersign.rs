@@ -67,6 +67,7 @@ pub(crate) async fn run(
         .await?
         .selection
         .ok_or_else(not_selected)?;
+
     let approved = super::typed_value::parse_optional(&client, &tag, value, text).await;
     let request = v1::CountersignSelectionRequest {
         id: selection.id.clone(),
@@ -80,6 +81,7 @@ pub(crate) async fn run(
             .map(Response::into_inner)
     };
     client.call(Retry::Idempotent, call).await?;
+
     let selected = value_opt(selection.value).map_err(|error| bad_response(&error))?;
     if output.json {
         let value = value::to_json(selected.as_ref());
@@ -110,6 +112,7 @@ pub(crate) async fn wait_for_countersignature(
     note(format!(
         "waiting for a second user to run: labkeeper countersign {tag} {value}"
     ));
+
     while let Some(selection) = explain(client, tag)
         .await?
         .selection
@@ -121,6 +124,7 @@ pub(crate) async fn wait_for_countersignature(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     Err(CliError::failed(
         ErrorCode::CountersignatureNeeded,
         format!("the selection of {tag} ended before it was countersigned; nothing was sent"),

@@ -70,6 +70,7 @@ pub(crate) async fn run(args: GetArgs) -> Result<(), CliError> {
     if output.is_interactive() && !args.all {
         hidden = program_tags::hide(&mut readings, &args.tags, |reading| reading.tag.as_str());
     }
+
     match (output.json, readings.as_slice()) {
         (true, [one]) if is_one_tag(&args.tags) => output.json(&one.json(), JsonLayout::Document),
         (true, several) => output.json(
@@ -122,6 +123,7 @@ fn completions(name: &str) -> Vec<String> {
     if omitted == 0 || name.contains(['*', '?', '@']) {
         return vec![];
     }
+
     (0..=omitted)
         .map(|count| "*/".repeat(count) + name)
         .collect()
@@ -165,6 +167,7 @@ async fn measure(client: &Client, tags: &[String]) -> Result<Vec<Reading>, CliEr
                 .map(Response::into_inner)
         })
         .await?;
+
     if response.tags.is_empty() {
         return Err(CliError::failed(
             ErrorCode::UnknownTag,
@@ -199,6 +202,7 @@ pub(crate) async fn fetch_wire(
         page_size: PAGE_SIZE,
         ..Default::default()
     };
+
     let mut readings = vec![];
     loop {
         let response = client
@@ -217,6 +221,7 @@ pub(crate) async fn fetch_wire(
             break;
         }
     }
+
     if readings.is_empty() {
         return Err(CliError::failed(
             ErrorCode::UnknownTag,

@@ -210,6 +210,7 @@ async fn list(args: &LsArgs) -> Result<(), CliError> {
         .call(Retry::Idempotent, call)
         .await?;
     let interlocks: Vec<InterlockJson> = response.interlocks.into_iter().map(Into::into).collect();
+
     let output = Output {
         json: args.client.json,
     };
@@ -222,6 +223,7 @@ async fn list(args: &LsArgs) -> Result<(), CliError> {
     if interlocks.is_empty() {
         return output.line("the site has no interlocks");
     }
+
     let header = row([
         "INTERLOCK",
         "STAGE",
@@ -250,6 +252,7 @@ async fn run_operation(
             .interlock
             .ok_or_else(|| bad_response(&"missing interlock"))?,
     );
+
     let output = Output { json: args.json };
     if output.json {
         output.json(&interlock, JsonLayout::Document)

@@ -158,6 +158,7 @@ impl TryFrom<v1::Command> for CommandJson {
         };
         let steps = wire.steps.into_iter().map(step).collect::<Result<_, _>>()?;
         let value = value_opt(wire.value).map_err(|error| bad_response(&error))?;
+
         Ok(Self {
             id: wire.id,
             tag: wire.tag,
@@ -222,6 +223,7 @@ impl CommandJson {
                 error.message.clone()
             }
         });
+
         row([
             &self.log_index.to_string(),
             time,

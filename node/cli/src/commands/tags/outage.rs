@@ -95,6 +95,7 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
     if work.is_empty() {
         return output.line("no work is waiting after an outage");
     }
+
     for item in &work {
         output.line(&item.name)?;
         output.line(format!("  {}", item.description))?;
@@ -121,6 +122,7 @@ async fn list(args: &ClientArgs) -> Result<(), CliError> {
         }
         output.line("")?;
     }
+
     let count = value::count(total as usize, "item");
     output.line(format!("{count} waiting; check the devices, then run `labkeeper outage resume NAME` or `labkeeper outage stop NAME`"))
 }
@@ -153,6 +155,7 @@ async fn resolve(args: ResolveArgs, resume: bool) -> Result<(), CliError> {
         actor: args.client.actor(),
         reason: args.reason,
     };
+
     let call = async |channel, _| {
         let mut service = service(channel);
         let response = if resume {
@@ -165,6 +168,7 @@ async fn resolve(args: ResolveArgs, resume: bool) -> Result<(), CliError> {
     Client::new(&args.client)?
         .call(Retry::Idempotent, call)
         .await?;
+
     let output = Output {
         json: args.client.json,
     };

@@ -103,6 +103,7 @@ impl std::fmt::Display for CommandOutcome {
             id,
             ..
         } = &self.json;
+
         let value = value::label_or(label, value);
         write!(
             f,
@@ -159,6 +160,7 @@ impl CommandOutcome {
     pub(crate) async fn with_retry_advice(mut self, client: &Client) -> Self {
         let [timed_out, no_leader] =
             [ErrorCode::CommitTimedOut, ErrorCode::NoLeader].map(|code| code.to_string());
+
         if let Some(error) = self
             .wait_error
             .as_mut()
@@ -192,6 +194,7 @@ impl CommandOutcome {
         } else if self.wait_error.is_none() {
             output.lines(self.to_string())?;
         }
+
         self.wait_error
             .map_or(Ok(()), |error| Err(CliError::from_wire(&error)))
     }
@@ -216,6 +219,7 @@ pub(crate) async fn send(
     let mut deadline = Instant::now() + client.timeout();
     let mut is_long_action_running = false;
     let mut progress = String::new();
+
     loop {
         let response = client
             .call_until(deadline, Retry::Idempotent, async |channel, time_left| {
@@ -229,6 +233,7 @@ pub(crate) async fn send(
             Ok(command) => command.ok_or_else(|| bad_response(&"missing command"))?,
             Err(failure) => return Ok(outcome_from_failure(requested, &failure)),
         };
+
         if command.state() == v1::CommandState::Dispatched
             && command.action_timeout_ms > 0
             && level != WaitLevel::Committed
@@ -250,6 +255,7 @@ pub(crate) async fn send(
                 note(&progress);
             }
         }
+
         if level == WaitLevel::Verified && has_finished_unverified(&command) {
             note(format!(
                 "{} has no readback, so the write cannot be verified",
@@ -281,6 +287,7 @@ fn outcome_from_command(
     let state =
         command_state("command.state", command.state).map_err(|error| bad_response(&error))?;
     let value = value_opt(command.value).map_err(|error| bad_response(&error))?;
+
     // A command that was later superseded or failed has still been committed. Its steps record
     // that.
     let steps = command
@@ -302,6 +309,7 @@ fn outcome_from_command(
         )),
         some => some,
     };
+
     let json = OutcomeJson {
         id: command.id,
         tag: command.tag,
@@ -339,6 +347,7 @@ fn outcome_from_failure(requested: &RequestedCommand, failure: &Failure) -> Comm
         }
         _ => failure.error.clone(),
     };
+
     let json = OutcomeJson {
         id: requested.id.clone(),
         tag: requested.tag.clone(),

@@ -137,6 +137,7 @@ pub(crate) fn position_text(position: &Value, rate_per_s: f64) -> String {
     let Value::F64(number) = position else {
         return value::to_text(Some(position));
     };
+
     let resolves_step = |decimals: &i32| 10f64.powi(-decimals) <= rate_per_s / 99.0;
     let rounded = (0..15).find(resolves_step).map(|decimals| {
         let factor = 10f64.powi(decimals);
@@ -176,6 +177,7 @@ pub(crate) async fn run(command: RampCommand) -> Result<(), CliError> {
         RampCommand::Resume(args) => (v1::RampSteer::Resume, args),
         RampCommand::Stop(args) => (v1::RampSteer::Stop, args),
     };
+
     let tag = args.tag;
     let actor = args.client.actor();
     let reason = args.reason;
@@ -187,12 +189,14 @@ pub(crate) async fn run(command: RampCommand) -> Result<(), CliError> {
         wait_ms_max: 0,
         id: new_id(),
     };
+
     let client = Client::new(&args.client)?;
     let command = crate::commands::stop::tag::steer(&client, &request)
         .await?
         .command
         .ok_or_else(|| bad_response(&"missing command"))?;
     let ramp = Ramp::try_from(command.ramp.ok_or_else(|| bad_response(&"missing ramp"))?)?;
+
     let output = Output {
         json: args.client.json,
     };
@@ -206,6 +210,7 @@ pub(crate) async fn run(command: RampCommand) -> Result<(), CliError> {
             JsonLayout::Document,
         );
     }
+
     let reading = typed_value::reading(&client, &command.tag).await;
     let unit = reading.map(|reading| reading.unit).unwrap_or_default();
     output.line(format!(

@@ -78,6 +78,7 @@ pub(crate) async fn run(args: SelectArgs) -> Result<(), CliError> {
         json: args.client.json,
     };
     let actor = args.client.actor();
+
     if let Some(id) = args.drop {
         deselect(
             &client,
@@ -94,6 +95,7 @@ pub(crate) async fn run(args: SelectArgs) -> Result<(), CliError> {
             output.line("selection cancelled")
         };
     }
+
     let requested =
         super::typed_value::parse_optional(&client, &args.tag, args.value, args.text).await;
     let id = args.id.unwrap_or_else(new_id);
@@ -106,6 +108,7 @@ pub(crate) async fn run(args: SelectArgs) -> Result<(), CliError> {
         client: client_name(),
     };
     let selection = select(&client, &request).await?;
+
     if output.json {
         let value = value::to_json(selection.value.as_ref());
         let until = value::time(selection.until);
@@ -119,6 +122,7 @@ pub(crate) async fn run(args: SelectArgs) -> Result<(), CliError> {
             JsonLayout::Document,
         );
     }
+
     let value = value::to_text(selection.value.as_ref());
     let until = value::time(selection.until);
     if selection.needs_countersignature {
@@ -162,6 +166,7 @@ impl SelectOptions {
                 "pass --yes to confirm",
             ));
         }
+
         let SelectTarget {
             id,
             tag,
@@ -179,6 +184,7 @@ impl SelectOptions {
             client: client_name(),
         };
         let selection = select(client, &request).await?;
+
         let current = match current_reading(client, &request.tag).await {
             Ok(current) => current,
             Err(error) => {
@@ -186,12 +192,14 @@ impl SelectOptions {
                 return Err(error);
             }
         };
+
         note(format!(
             "{current}; about to write {}, selected until {}",
             value::to_text(selection.value.as_ref()),
             value::time(selection.until)
         ));
         crate::commands::logbook::print_pinned_notes(client, &[request.tag.as_str()]).await;
+
         if self.yes || prompt::ask_yes_no("continue?")? {
             if selection.needs_countersignature {
                 countersign::wait_for_countersignature(
@@ -204,6 +212,7 @@ impl SelectOptions {
             }
             return Ok(true);
         }
+
         deselect(client, deselect_request(&request)).await?;
         note("nothing was sent");
         Ok(false)
@@ -236,6 +245,7 @@ async fn select(client: &Client, request: &v1::SelectTagRequest) -> Result<Selec
                 .map(Response::into_inner)
         })
         .await?;
+
     let value = value_opt(response.value).map_err(|error| bad_response(&error))?;
     Ok(Selection {
         value,
@@ -269,6 +279,7 @@ async fn current_reading(client: &Client, tag: &str) -> Result<String, CliError>
             .map(Response::into_inner)
     };
     let tags = client.call(Retry::Idempotent, call).await?.tags;
+
     let first = tags
         .into_iter()
         .next()

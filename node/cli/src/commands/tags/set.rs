@@ -83,11 +83,13 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
     } else {
         args.wait.into()
     };
+
     if let Some(rate) = args.ramp.as_ref().filter(|rate| !rate.unit.is_empty()) {
         for reading in fetch_wire(&client, std::slice::from_ref(&args.tag), false).await? {
             rate.check_unit(&reading.tag, &reading.unit)?;
         }
     }
+
     let value = typed_value::parse(&client, &args.tag, args.value, args.text).await;
     let mut request = v1::SetSetpointRequest {
         id: args.id.unwrap_or_else(new_id),
@@ -102,6 +104,7 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
         ramp_per_s: args.ramp.map(|rate| rate.per_s),
         unit: String::new(),
     };
+
     let target = SelectTarget {
         id: &request.id,
         tag: &request.tag,
@@ -123,6 +126,7 @@ pub(crate) async fn run(args: SetArgs) -> Result<(), CliError> {
     if args.is_timeout_default && !args.is_wait_default {
         outcome = slow_setpoint::follow(&args.client, &client, &request, level, outcome).await?;
     }
+
     if waits_for_device && is_under_way(&client, &request.tag, &outcome).await {
         let ramp = describe_ramp(&client, &request.tag).await;
         let ramp = ramp.map_or_else(String::new, |ramp| format!(" ({ramp})"));
@@ -153,12 +157,14 @@ async fn is_under_way(client: &Client, tag: &str, outcome: &CommandOutcome) -> b
     let Some((device, _)) = tag.rsplit_once('/') else {
         return false;
     };
+
     let readings = fetch_wire(client, &[format!("{device}/*")], false)
         .await
         .unwrap_or_default();
     let Some(own) = readings.iter().find(|reading| reading.tag == tag) else {
         return false;
     };
+
     let is_good = |reading: &v1::TagReading| {
         reading
             .sample
@@ -170,6 +176,7 @@ async fn is_under_way(client: &Client, tag: &str, outcome: &CommandOutcome) -> b
     } else {
         is_good(own)
     };
+
     responds
         && (outcome.json.state == Some(CommandState::Written.as_str())
             || own.ramp.as_ref().is_some_and(is_moving))
@@ -186,6 +193,7 @@ pub(crate) async fn send(
         tag: request.tag.clone(),
         value: request.value.clone(),
     };
+
     let wear_note = Once::new();
     let call = async |channel, wait_ms_max| {
         let attempt = v1::SetSetpointRequest {

@@ -35,6 +35,7 @@ impl NamedTags {
             let is_call = matches!(name, "call" | "run");
             return Self::of(command).map(|named| Self { is_call, ..named });
         }
+
         let tags = ["tag", "tags", "selectors"]
             .into_iter()
             .find_map(|id| matches.try_get_many::<String>(id).ok().flatten())?
@@ -57,6 +58,7 @@ impl NamedTags {
         else {
             return error;
         };
+
         let known: Vec<&str> = readings
             .iter()
             .map(|reading| reading.tag.as_str())

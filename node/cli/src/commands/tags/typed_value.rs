@@ -13,6 +13,7 @@ pub(crate) async fn parse(client: &Client, tag: &str, text: String, is_text: boo
     if is_text {
         return Value::Text(text);
     }
+
     if let Some(state) = switch_state(&text)
         && reading(client, tag)
             .await
@@ -20,6 +21,7 @@ pub(crate) async fn parse(client: &Client, tag: &str, text: String, is_text: boo
     {
         return Value::Bool(state);
     }
+
     value::parse(&text)
 }
 

@@ -52,12 +52,14 @@ pub(crate) async fn run(args: WatchArgs) -> Result<(), CliError> {
     };
     let mut view = WatchView::new(output);
     view.typed = (!args.all).then(|| args.selectors.clone());
+
     let request = v1::WatchTagsRequest {
         selectors: complete_names(&client, &args.selectors).await?,
         rate_hz_max: args.rate,
         ..Default::default()
     };
     let mut stream = open(&client, &request).await?;
+
     let mut messages_left = args.count.unwrap_or(u64::MAX);
     while messages_left > 0 {
         match next_message(&client, &mut stream).await {
@@ -122,6 +124,7 @@ impl WatchView {
                 false => self.output.line(reading.line())?,
             }
         }
+
         if self.is_interactive {
             screen::draw(self.output, &self.lines())
         } else {
@@ -135,6 +138,7 @@ impl WatchView {
         for removed in message.removed {
             self.readings.remove(&removed);
         }
+
         for wire in message.readings {
             let reading = Reading::try_from(wire)?;
             // After a reconnect, all readings arrive again. Only those that differ count as
@@ -144,6 +148,7 @@ impl WatchView {
                 self.readings.insert(reading.tag.clone(), reading);
             }
         }
+
         for sample in message.samples {
             let Some(reading) = self.readings.get_mut(&sample.tag) else {
                 return Err(CliError::failed(
@@ -159,6 +164,7 @@ impl WatchView {
                 changed.push(sample.tag);
             }
         }
+
         Ok(changed)
     }
 

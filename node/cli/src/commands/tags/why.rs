@@ -120,6 +120,7 @@ pub(crate) async fn run(args: WhyArgs) -> Result<(), CliError> {
     };
     let client = Client::new(&args.client)?;
     let response = client.call(Retry::Idempotent, call).await?;
+
     let unknown = ErrorCode::UnknownTag.to_string();
     if let Some(reason) = response
         .reasons
@@ -133,6 +134,7 @@ pub(crate) async fn run(args: WhyArgs) -> Result<(), CliError> {
             remedy: reason.remedy,
         }));
     }
+
     let no_quorum = quorum_reason(&client).await;
     let refused = response.refused || no_quorum.is_some();
     let reasons: Vec<ReasonJson> = no_quorum
@@ -142,6 +144,7 @@ pub(crate) async fn run(args: WhyArgs) -> Result<(), CliError> {
     let actor = authenticated_name(&client)
         .await
         .unwrap_or_else(|| args.client.actor());
+
     let output = Output {
         json: args.client.json,
     };
@@ -156,6 +159,7 @@ pub(crate) async fn run(args: WhyArgs) -> Result<(), CliError> {
             JsonLayout::Document,
         );
     }
+
     if !refused {
         output.line(format!(
             "nothing prevents {actor} from setting {}",

@@ -34,6 +34,7 @@ pub(super) fn findings(config: &NodeConfig, is_stalled: bool) -> Vec<Finding> {
         .ancestors()
         .find_map(|dir| dir.canonicalize().ok())
         .unwrap_or_else(|| PathBuf::from("."));
+
     let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let speed = (!is_stalled).then(|| check_disk_speed(config, &dir));
     [check_address(&config.advertise_grpc), check_time_service()]
@@ -66,6 +67,7 @@ pub(super) fn seeds(config: &NodeConfig) -> Vec<Finding> {
                 connected.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT))
             })
     };
+
     let check = |seed: &String| match connect(seed) {
         Ok(_) => Finding::ok("members", format!("{seed} is reachable")),
         Err(error) => {
@@ -128,6 +130,7 @@ fn check_disk_speed(config: &NodeConfig, dir: &Path) -> Finding {
     let (sender, result) = mpsc::channel();
     let test_dir = dir.to_owned();
     std::thread::spawn(move || sender.send(labkeeper_host::slowest_sync(&test_dir)));
+
     let Ok(slowest) = result.recv_timeout(DISK_TEST_TIMEOUT) else {
         let text = format!(
             "writes to {} have not completed within {DISK_TEST_TIMEOUT:?}",
@@ -140,6 +143,7 @@ fn check_disk_speed(config: &NodeConfig, dir: &Path) -> Finding {
             "the disk is hung or overloaded; check `dmesg`",
         );
     };
+
     match slowest.map(|slowest| (slowest, config.timing.slow_disk_warning(slowest))) {
         Ok((slowest, None)) => Finding::ok(
             "disk",
@@ -167,6 +171,7 @@ fn check_file_system(mounts: &str, dir: &Path) -> Option<Finding> {
     let [device, _, kind] = mounts
         .filter(|[_, mount_point, _]| dir.starts_with(mount_point.replace("\\040", " ")))
         .max_by_key(|[_, mount_point, _]| mount_point.len())?;
+
     let location = format!("{} is on {device} ({kind})", dir.display());
     let problem = match kind {
         "tmpfs" | "ramfs" | "overlay" => "which is lost on a reboot or with its container",

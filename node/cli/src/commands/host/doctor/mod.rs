@@ -99,11 +99,13 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), CliError> {
             .concat(),
         );
     }
+
     let config = NodeConfig::load(path)?;
     let mut findings = vec![Finding::ok(
         "configuration",
         format!("{} configures node {}", path.display(), config.name),
     )];
+
     let client = local_node::client(&config)?;
     let status = status::fetch(&client).await;
     findings.extend(host::findings(
@@ -112,6 +114,7 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), CliError> {
             !health::own_stall(status).is_empty() || health::is_starved(status)
         }),
     ));
+
     match status {
         Ok(status) if status.answered_by == config.name.as_str() => {
             // A node without a site may list no alarms. The status shows that problem.
@@ -151,6 +154,7 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), CliError> {
             findings.extend(host::ports(&config));
         }
     }
+
     print_findings(output, &findings)
 }
 
@@ -177,6 +181,7 @@ pub(crate) fn print_findings(output: Output, findings: &[Finding]) -> Result<(),
         });
         output.table(&rows.filter(|row| !row[2].is_empty()).collect::<Vec<_>>())?;
     }
+
     findings
         .iter()
         .find_map(|finding| {

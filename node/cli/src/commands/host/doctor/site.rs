@@ -41,6 +41,7 @@ pub(super) fn findings(status: &Status, now_ms: i64) -> Vec<Finding> {
             ErrorCode::Rehearsal.remedy(),
         )];
     }
+
     let for_each_node = |check_node: &dyn Fn(&NodeStatus) -> Option<Finding>| {
         status
             .nodes
@@ -104,6 +105,7 @@ pub(super) fn findings(status: &Status, now_ms: i64) -> Vec<Finding> {
             "all devices respond to their owners".to_owned(),
         ),
     ];
+
     checks
         .into_iter()
         .flat_map(|(check, problems, ok_text)| {
@@ -131,6 +133,7 @@ pub(super) fn other_sites(status: &Status, alarms: &[v1::AlarmStatus]) -> Vec<Fi
         ))
     });
     let reports: BTreeMap<&str, &str> = raised.chain(local_report).collect();
+
     let remedy = "two sites must not control the same devices: stop one of them, and then check the values of the devices";
     reports
         .into_iter()
@@ -181,6 +184,7 @@ fn members(status: &Status) -> Vec<Finding> {
             .filter(|other| other.unreached.contains(&node.name))
             .map(|other| other.name.as_str())
             .collect();
+
         let remedy = if reachable().count() == 1 && status.nodes.len() > 2 {
             "this node reaches no other node, so check its own network and outbound firewall first; then run `labkeeper doctor` there"
         } else if cut_off.len() < reachable().count() {
@@ -188,6 +192,7 @@ fn members(status: &Status) -> Vec<Finding> {
         } else {
             "run `labkeeper doctor` on that host; if the node is running, open that port in its firewall"
         };
+
         let text = format!(
             "{} at {} is unreachable from {}",
             node.name,
@@ -202,6 +207,7 @@ fn members(status: &Status) -> Vec<Finding> {
         (!cut_off.is_empty())
             .then(|| Finding::fault("members", ErrorCode::NodeUnreachable, text, remedy))
     };
+
     status.nodes.iter().filter_map(check).collect()
 }
 
@@ -234,6 +240,7 @@ fn quorum(status: &Status) -> Option<Finding> {
         );
         return Some(Finding::fault("votes", ErrorCode::NoLeader, text, remedy));
     }
+
     let remedy = if status.voters.len() < 3 && !status.allowed_voters.is_empty() {
         "allow at least three running nodes to vote with `labkeeper cluster voters set`"
     } else if status.voters.len() < 3 {
@@ -344,6 +351,7 @@ fn timing(status: &Status) -> Option<Finding> {
                 .push(&node.name);
         }
     }
+
     let wait = |terms: &LeaseTerms| {
         format!(
             "{:.2} s (renew {:?}, lease {:?}, guard {:?})",
@@ -363,6 +371,7 @@ fn timing(status: &Status) -> Option<Finding> {
             ),
         ));
     }
+
     let groups: Vec<String> = nodes_by_terms
         .iter()
         .map(|(terms, nodes)| format!("{} for {}", wait(terms), nodes.join(", ")))
@@ -388,6 +397,7 @@ fn backup(node: &NodeStatus, now_ms: i64) -> Option<Finding> {
         None if node.uptime_ms > HOUR_MS.unsigned_abs() => format!("{} has no backup", node.name),
         _ => return None,
     };
+
     Some(Finding::warning(
         "backups",
         text,
@@ -410,6 +420,7 @@ fn devices(segment: &v1::SegmentStatus) -> Option<Finding> {
             "`labkeeper cluster status --why` shows why no node can own it",
         ));
     }
+
     let text = format!("{devices_online} of {devices} devices in {name} respond to {owner}");
     (devices_online < devices).then(|| {
         Finding::warning(

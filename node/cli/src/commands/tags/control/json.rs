@@ -67,6 +67,7 @@ impl ControlJson {
                 request.actor, request.yields_at
             )
         });
+
         format!("{holder} has control of {scope} until {until}{reason_text}{request}")
     }
 }

@@ -120,12 +120,14 @@ async fn list(args: &LsArgs) -> Result<(), CliError> {
             .call(Retry::Idempotent, call)
             .await?,
     );
+
     let output = Output {
         json: args.client.json,
     };
     if output.json {
         return output.json(&list, JsonLayout::Document);
     }
+
     if list.held.is_empty() {
         output.line("no control locks are held")?;
     } else {
@@ -160,6 +162,7 @@ async fn take(args: &TakeArgs) -> Result<(), CliError> {
     let output = Output {
         json: args.client.json,
     };
+
     let duration = args.hold.unwrap_or(if args.keep {
         DURATION_WITH_RENEWAL
     } else {
@@ -179,6 +182,7 @@ async fn take(args: &TakeArgs) -> Result<(), CliError> {
         hold_ms: u32::try_from(duration.as_millis()).unwrap_or(u32::MAX),
         id: new_id(),
     };
+
     let call = async |channel, _| {
         service(channel)
             .take_control(request.clone())
@@ -186,6 +190,7 @@ async fn take(args: &TakeArgs) -> Result<(), CliError> {
             .map(Response::into_inner)
     };
     let held = client.call(Retry::Idempotent, call).await?.held;
+
     print_result(output, held, &format!("took control of {}", args.scope))?;
     if args.keep {
         renewal::renew_until_interrupted(&client, output, &request, duration).await
@@ -208,6 +213,7 @@ async fn run_operation(
         reason: args.reason.clone(),
         id: new_id(),
     };
+
     let call = async |channel, _| {
         call(service(channel), request.clone())
             .await
@@ -217,6 +223,7 @@ async fn run_operation(
         .call(Retry::Idempotent, call)
         .await?
         .held;
+
     print_result(
         Output {
             json: args.client.json,
@@ -232,6 +239,7 @@ fn print_result(output: Output, held: Vec<v1::Control>, summary: &str) -> Result
     if output.json {
         return output.json(&serde_json::json!({ "held": held }), JsonLayout::Line);
     }
+
     output.line(summary)?;
     let rows: Vec<Vec<String>> = held
         .iter()

@@ -38,6 +38,7 @@ pub(super) async fn renew_until_interrupted(
             () = &mut interrupted => return release(client, output, take_request).await,
             () = sleep(duration / RENEWALS_PER_DURATION) => {}
         }
+
         let held = renew(client, take_request, Instant::now() + duration)
             .await?
             .held;
@@ -62,6 +63,7 @@ async fn renew(
         actor: take_request.actor.clone(),
         client: take_request.client.clone(),
     };
+
     let call = async |channel, _| {
         service(channel)
             .renew_control(request.clone())
@@ -82,6 +84,7 @@ async fn release(
         reason: String::new(),
         id: new_id(),
     };
+
     let call = async |channel, _| {
         service(channel)
             .give_control(request.clone())
