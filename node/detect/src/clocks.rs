@@ -44,6 +44,7 @@ impl RoundTrips {
         let ahead_ms = remote.map(|remote| {
             ms(remote.saturating_since(middle)) - ms(middle.saturating_since(remote))
         });
+
         self.0.truncate(ROUND_TRIPS_MAX - 1);
         self.0.push_front((
             took,
@@ -78,6 +79,7 @@ pub fn clock_skew_ms(others: &[Option<ClockOffset>], previous: Option<f64>) -> O
     };
     let mut ahead: Vec<f64> = others.iter().flatten().map(lower_bound).collect();
     ahead.sort_by(f64::total_cmp);
+
     let half = others.len() / 2;
     let offset_beyond = |bound: f64, rank: usize| {
         let behind = ahead.get(rank).filter(|ms| **ms <= -bound);
@@ -85,10 +87,12 @@ pub fn clock_skew_ms(others: &[Option<ClockOffset>], previous: Option<f64>) -> O
             .or_else(|| ahead.iter().rev().nth(rank).filter(|ms| **ms >= bound))
             .copied()
     };
+
     let unresponsive = others.len() - ahead.len();
     let may_be_skewed = half
         .checked_sub(unresponsive)
         .is_none_or(|rank| offset_beyond(SKEW_CLEAR_MS, rank).is_some());
+
     offset_beyond(SKEW_ALARM_MS, half).or(previous.filter(|_| may_be_skewed))
 }
 

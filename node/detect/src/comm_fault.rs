@@ -62,6 +62,7 @@ impl CommFault {
             }
             Responding::No | Responding::Unknown => {}
         }
+
         self.reports.queue_changes(now);
     }
 

@@ -29,11 +29,13 @@ impl Debounce {
                 .filter(|(before, _)| *before == is_present)
                 .unwrap_or((is_present, now))
         });
+
         if let Some((is_present, since)) = self.latest
             && now.saturating_since(since) >= if is_present { raise_after } else { CLEAR_AFTER }
         {
             self.settled = Some(is_present);
         }
+
         self.settled
     }
 }

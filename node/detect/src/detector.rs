@@ -55,6 +55,7 @@ impl Detector {
             AlarmKind::Expression { source } => parse(source),
             _ => None,
         };
+
         let verify = device.tags.get(tag).and_then(|tag| tag.verify.as_ref());
         let readback = verify
             .filter(|_| matches!(spec.kind, AlarmKind::Discrepancy { .. }))
@@ -64,6 +65,7 @@ impl Detector {
             .tags
             .get(readback.unwrap_or(tag))
             .map_or(device.poll, |source| device.poll_interval(source));
+
         Self {
             tag: path(tag),
             source: path(readback.unwrap_or(tag)),
@@ -126,6 +128,7 @@ impl Detector {
                 inputs,
             );
         }
+
         self.handle_time(now, inputs);
     }
 
@@ -166,9 +169,11 @@ impl Detector {
         if self.evaluator.is_expression() {
             return self.handle_time(at, inputs);
         }
+
         if matches!(self.freshness.state(now.moment), Freshness::Bad(_)) {
             self.evaluator.reset_after_gap();
         }
+
         if let Some(side) = RangeSide::of_quality(sample.quality)
             && let AlarmEvaluator::Levels(levels) = &mut self.evaluator
             && let Some(level) = levels.feed_bound(side)
@@ -178,6 +183,7 @@ impl Detector {
             self.apply_finding(Finding::Level(level), Some(&shown), at);
             return self.queue_reports(at);
         }
+
         let is_live = !matches!(
             sample.quality,
             Quality::Uncertain(UncertainReason::Stale | UncertainReason::Source)
@@ -189,6 +195,7 @@ impl Detector {
                 .evaluate(&self.tag, value, now.moment, inputs),
             (_, None) => Finding::Unusable("it has no value".into()),
         };
+
         // A value that is not live can raise the alarm, but it cannot show that the condition is
         // absent.
         let is_usable = is_live
@@ -223,6 +230,7 @@ impl Detector {
                 other => self.apply_finding(other, None, now),
             }
         }
+
         if let Some(is_suppressed) = self.suppression.is_suppressed(now.moment, inputs) {
             self.reports.set_suppressed(is_suppressed);
         }

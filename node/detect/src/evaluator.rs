@@ -208,10 +208,12 @@ fn deviation(
             }
         }
     };
+
     // Without a setpoint there is nothing to deviate from.
     let Some(reference) = reference else {
         return Finding::Level(level(trigger.feed(0.0)));
     };
+
     distance(value, &reference).map_or_else(Finding::Unusable, |distance| {
         Finding::Level(level(trigger.feed(distance)))
     })
@@ -232,6 +234,7 @@ fn discrepancy(
     let Some(written) = inputs.last_write(tag) else {
         return Finding::Inconclusive;
     };
+
     match distance(value, &written.value) {
         Ok(distance) if written.age < settle && trigger.would_set(distance) => {
             Finding::Inconclusive
@@ -245,6 +248,7 @@ fn evaluate_expression(condition: Option<&Expression>, inputs: &dyn Inputs) -> F
     let Some(evaluated) = condition.map(|condition| condition.eval(inputs)) else {
         return Finding::Unusable("the expression is invalid".into());
     };
+
     match evaluated.as_bool() {
         Some(holds) => Finding::Level(level(holds)),
         None => Finding::Unusable(

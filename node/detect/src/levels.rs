@@ -34,6 +34,7 @@ impl Levels {
                 trigger,
             })
         };
+
         let limits = [
             limit(configured.hihi, 1.0, SEVERITY_OUTER),
             limit(configured.hi, 1.0, SEVERITY_INNER),

@@ -60,6 +60,7 @@ impl ClockMonitor {
         } else {
             -site_time.saturating_since(now.time).as_secs_f64()
         };
+
         if self
             .offsets
             .back()
@@ -67,6 +68,7 @@ impl ClockMonitor {
         {
             self.offsets.push_back((now.moment, ahead));
         }
+
         let outdated = self
             .offsets
             .iter()
@@ -74,8 +76,10 @@ impl ClockMonitor {
             .count();
         self.offsets
             .drain(..outdated.min(self.offsets.len().saturating_sub(COMPARISONS_MIN)));
+
         let since = *self.since.get_or_insert(now.moment);
         (now.moment.saturating_since(since) >= COMPARISON_WINDOW).then_some(())?;
+
         // Use the smallest deviation that all entries confirm.
         let offset_min = self
             .offsets
@@ -92,6 +96,7 @@ impl ClockMonitor {
         } else {
             offset_max.min(0.0)
         };
+
         Some((self.trigger.feed(ahead.abs()), ahead))
     }
 }

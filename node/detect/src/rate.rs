@@ -53,11 +53,13 @@ impl Rate {
         {
             self.window.pop_front();
         }
+
         let reference = self
             .window
             .front()
             .copied()
             .filter(|(at, _)| now.saturating_since(*at) >= self.over);
+
         if self
             .window
             .back()
@@ -65,6 +67,7 @@ impl Rate {
         {
             self.window.push_back((now, value));
         }
+
         let (at, previous) = reference.filter(|(at, _)| *at < now)?;
         let per_s = (value - previous).abs() / now.saturating_since(at).as_secs_f64();
         Some(if self.trigger.feed(per_s) {

@@ -29,6 +29,7 @@ pub fn other_inputs(spec: &AlarmSpec, scope: &dyn Scope) -> Vec<TagPath> {
             .map(|condition| condition.tags())
             .unwrap_or_default()
     };
+
     let mut inputs = spec.suppress_when.as_deref().map(tags).unwrap_or_default();
     match &spec.kind {
         AlarmKind::Expression { source } => inputs.extend(tags(source)),
@@ -64,6 +65,7 @@ impl Replay {
             self.inputs
                 .insert(alarm.clone(), inputs.keys().cloned().collect());
         }
+
         for (tag, window) in inputs {
             let slot = self.slots.entry(tag.clone()).or_default();
             slot.same_poll_window = *window;
@@ -91,6 +93,7 @@ impl Replay {
         let Some(slot) = self.slots.get(tag) else {
             return;
         };
+
         let is_change = slot
             .last
             .as_ref()
@@ -100,6 +103,7 @@ impl Replay {
                 && other.device() == tag.device()
                 && Duration::from_nanos(sample.time.0.abs_diff(time.0)) < slot.same_poll_window
         };
+
         for (alarm, _) in slot.alarms.iter().filter(|_| is_change) {
             if self
                 .deferred
@@ -113,9 +117,11 @@ impl Replay {
                 evaluate(self, alarm, time);
             }
         }
+
         if let Some(slot) = self.slots.get_mut(tag) {
             slot.last = Some((sample.clone(), now));
         }
+
         let Some(slot) = self.slots.get(tag).filter(|_| is_change) else {
             return;
         };
@@ -139,6 +145,7 @@ impl Replay {
             inputs,
             deferred,
         } = self;
+
         deferred.retain(|alarm, changes| {
             let Some((tag, time)) = changes.first() else {
                 return false;
@@ -151,6 +158,7 @@ impl Replay {
             else {
                 return false;
             };
+
             let is_awaited = |other: &TagPath| {
                 let last = slots.get(other).and_then(|slot| slot.last.as_ref());
                 other.device() == tag.device()
@@ -158,6 +166,7 @@ impl Replay {
                         time.saturating_since(last.time) >= *same_poll_window
                     })
             };
+
             let is_recent = sample.time == *time
                 && now.saturating_since(*at) < POLL_WAIT_MAX.min(*same_poll_window);
             is_recent
@@ -194,12 +203,14 @@ impl labkeeper_expression::Inputs for ReplayedInputs<'_> {
     fn input(&self, tag: &TagPath) -> Option<Input> {
         use BadReason::{NotOwned, NotYetRead, OwnerUnreachable, Quarantined};
         let current = self.current.input(tag)?;
+
         // These qualities result from the absence of readings, so no reading announces them.
         let is_silent = matches!(
             current.quality,
             Quality::Uncertain(UncertainReason::Stale)
                 | Quality::Bad(NotOwned | NotYetRead | OwnerUnreachable | Quarantined)
         );
+
         Some(match self.replay.last(tag) {
             Some((sample, _)) if !is_silent => Input {
                 value: sample.value.clone(),

@@ -128,6 +128,7 @@ impl ReportQueue {
         {
             return;
         }
+
         self.quality = Some(quality.map_err(str::to_owned));
         self.quality_since = now.moment;
         if let Some(episode) = &mut self.episode {
@@ -402,6 +403,7 @@ impl ReportQueue {
             severity: episode.peak.severity(),
             value: self.value.clone(),
         };
+
         self.reported.level = episode.peak;
         episode.mark_reported(self.delays.output());
 

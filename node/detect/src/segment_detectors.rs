@@ -55,6 +55,7 @@ impl SegmentDetectors {
             replay: Replay::default(),
             with_pending: BTreeSet::new(),
         };
+
         for (name, device) in site
             .devices
             .iter()
@@ -63,6 +64,7 @@ impl SegmentDetectors {
             let id = AlarmId::comm_fault(segment, name);
             let fault = recorded(&id);
             detectors.faults.insert(id, CommFault::new(fault, now));
+
             for (tag, spec) in device
                 .tags
                 .iter()
@@ -74,6 +76,7 @@ impl SegmentDetectors {
                 if fault.level.is_active() {
                     detector.skip_takeover_grace();
                 }
+
                 let with_window = |input: TagPath| {
                     site.tag(&input)
                         .map(|(device, tag)| same_poll_window(device, tag))
@@ -85,6 +88,7 @@ impl SegmentDetectors {
                 detectors
                     .replay
                     .add(&id, &replayed.filter_map(with_window).collect());
+
                 for source in detector
                     .sources()
                     .into_iter()
@@ -96,9 +100,11 @@ impl SegmentDetectors {
                         .or_default()
                         .push(id.clone());
                 }
+
                 detectors.detectors.insert(id, detector);
             }
         }
+
         detectors
     }
 
@@ -122,6 +128,7 @@ impl SegmentDetectors {
                     .faults
                     .remove_entry(&AlarmId::comm_fault(&self.segment, name)),
             );
+
             for (tag, alarm) in device
                 .tags
                 .iter()
@@ -141,6 +148,7 @@ impl SegmentDetectors {
                 }
             }
         }
+
         self.replay.inherit(previous.replay, |tag| {
             tag.segment() == self.segment.as_str()
                 && Name::new(tag.device()).is_ok_and(|device| continues(&device))
@@ -195,6 +203,7 @@ impl SegmentDetectors {
                 let Some(detector) = self.detectors.get_mut(id) else {
                     return;
                 };
+
                 // The clock of another node may have given the time, and a report must not be from
                 // the future.
                 detector.handle_replayed(
@@ -211,6 +220,7 @@ impl SegmentDetectors {
                     self.with_pending.insert(id.clone());
                 }
             });
+
         for id in self.listeners.get(tag).into_iter().flatten() {
             let Some(detector) = self.detectors.get_mut(id) else {
                 continue;
@@ -235,6 +245,7 @@ impl SegmentDetectors {
         let Some(fault) = self.faults.get_mut(&id) else {
             return;
         };
+
         fault.handle(responding, last_error, now);
         if !fault.pending().is_empty() {
             self.with_pending.insert(id);
@@ -248,6 +259,7 @@ impl SegmentDetectors {
             replay: &self.replay,
             current: inputs,
         };
+
         for (id, detector) in &mut self.detectors {
             if self.replay.is_deferred(id) {
                 continue;
@@ -266,9 +278,11 @@ impl SegmentDetectors {
                 .map(|(at, report)| (at, id.clone(), report))
                 .collect::<Vec<_>>()
         };
+
         let mut pending: Vec<_> = self.with_pending.iter().flat_map(reports_of).collect();
         pending.sort_by_key(|(at, ..)| *at);
         pending.truncate(limit);
+
         pending
             .into_iter()
             .map(|(at, alarm, report)| PendingReport { alarm, at, report })

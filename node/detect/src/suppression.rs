@@ -39,6 +39,7 @@ impl Suppression {
                 Freshness::Bad(_) => Some(false),
             };
         };
+
         self.freshness.record_usable(now);
         self.holds = holds;
         Some(holds)

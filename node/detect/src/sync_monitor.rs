@@ -39,6 +39,7 @@ impl SyncMonitor {
         self.checks += 1;
         self.syncs += syncs.len();
         self.slow_syncs += syncs.iter().filter(|took| **took > self.limit).count();
+
         if self.checks >= CHECKS_PER_WINDOW && self.syncs > 0 {
             let contradicting_windows = if (self.slow_syncs * 100 > self.syncs) == self.is_slow {
                 0
@@ -53,6 +54,7 @@ impl SyncMonitor {
                 )
             };
         }
+
         self.is_slow
     }
 }

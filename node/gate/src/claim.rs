@@ -37,6 +37,7 @@ impl Claim {
     pub(super) fn parse_fields(text: &str) -> Result<Self, &'static str> {
         let mut fields = text.split(' ');
         let mut field = |key: &str| fields.next()?.strip_prefix(key)?.strip_prefix('=');
+
         let segment = field("segment")
             .and_then(|text| Name::new(text).ok())
             .ok_or("no segment")?;
@@ -50,6 +51,7 @@ impl Claim {
         if fields.next().is_some() {
             return Err("more than a claim");
         }
+
         Ok(Self {
             segment,
             epoch,

@@ -83,12 +83,14 @@ impl EpochTable {
         if lines.next() != Some(HEADER) {
             return Err(format!("line 1 is not {HEADER:?}"));
         }
+
         let mut epochs = Self::default();
         for (n, line) in lines.enumerate() {
             let claim =
                 Claim::parse_fields(line).map_err(|reason| format!("line {}: {reason}", n + 2))?;
             epochs.newest.insert(claim.segment.clone(), claim);
         }
+
         Ok(epochs)
     }
 }

@@ -69,6 +69,7 @@ async fn to_device(
         if length == 0 {
             return Ok(CloseReason::ByNode);
         }
+
         let mut rest = &chunk[..length];
         while !rest.is_empty() {
             device.wait_writable().await?;
@@ -89,6 +90,7 @@ async fn to_node(device: &impl ByteStream, node: &TcpStream) -> Result<CloseReas
         if length == 0 {
             return Ok(CloseReason::ByDevice);
         }
+
         let mut rest = &chunk[..length];
         while !rest.is_empty() {
             node.writable().await?;

@@ -122,16 +122,19 @@ impl SerialPort {
             Mode::empty(),
         )?;
         let mut modes = tcgetattr(&file)?;
+
         // Lock before changing any setting, which would disturb another user of the port. `flock`
         // also applies to root, and `TIOCEXCL` also stops programs that take no lock.
         flock(&file, FlockOperation::NonBlockingLockExclusive)?;
         ioctl_tiocexcl(&file)?;
+
         modes.make_raw();
         modes.control_modes = settings.control | ControlModes::CREAD | ControlModes::CLOCAL;
         modes.input_modes = settings.input;
         modes.set_speed(settings.baud)?;
         tcflush(&file, QueueSelector::IOFlush)?;
         tcsetattr(&file, OptionalActions::Now, &modes)?;
+
         // `tcsetattr` succeeds if it has applied any of the settings. A virtual port works without
         // them, so a difference is no error.
         let applied = tcgetattr(&file)?;
@@ -142,6 +145,7 @@ impl SerialPort {
             let remedy = "check that the adapter supports the settings in --line";
             tracing::warn!(port = %path.display(), ignored, remedy, "the serial port did not apply all settings");
         }
+
         Ok(Self {
             file: register(file)?,
             gap: settings.gap(),
@@ -159,6 +163,7 @@ impl SerialPort {
                 LineActivity::Sent(at) => idle_at.max(at + RESPONSE_START_TIMEOUT),
                 LineActivity::Received(_) => idle_at,
             };
+
             if !matches!(
                 timeout_at(until.min(deadline), self.receive(&mut [0; 256])).await,
                 Ok(Ok(1..))

@@ -137,6 +137,7 @@ impl Gate {
         for claim in epochs.claims() {
             tracing::info!("loaded claim: {claim}");
         }
+
         let claims = Mutex::new(ClaimState {
             epochs,
             state_file: Arc::new(state_file),
@@ -169,15 +170,18 @@ impl Gate {
         {
             resolver::refresh(name);
         }
+
         let waiting = Arc::new(Semaphore::new(WAITING_MAX));
         let mut connections = JoinSet::new();
         loop {
             // Reap finished tasks. The loop is bounded by the number of accepted connections.
             while connections.try_join_next().is_some() {}
+
             // The semaphore is never closed.
             let Ok(permit) = waiting.clone().acquire_owned().await else {
                 return;
             };
+
             match listener.accept().await {
                 Ok((node, peer)) => {
                     let gate = self.clone();
@@ -202,8 +206,10 @@ impl Gate {
             Ok(Err(reason)) => return reject(node, format!("BAD {reason}\n")).await,
             Err(_) => return reject(node, "BAD no claim in time\n".into()).await,
         };
+
         let decision = self.decide(&claim).await;
         on_decided();
+
         match decision {
             Ok(admission) => {
                 tracing::info!("admitted: {claim}");
@@ -238,6 +244,7 @@ impl Gate {
                 let saved =
                     tokio::task::spawn_blocking(move || state_file.save(&epochs).map(|()| epochs))
                         .await;
+
                 let save_failed = |reason: String| {
                     Refusal::Bad(
                         format!("this gate cannot save its state: {reason}").replace('\n', " "),
@@ -248,6 +255,7 @@ impl Gate {
                     .map_err(|error| save_failed(error.to_string()))?;
             }
         }
+
         let turn = self.turns.next();
         if let Some(earlier) = claims.admitted.take() {
             earlier.cancel.cancel();
@@ -255,12 +263,14 @@ impl Gate {
             // are closed.
             let _ = earlier.closed.await;
         }
+
         let (closed, is_closed) = oneshot::channel();
         let cancel = CancellationToken::new();
         claims.admitted = Some(ConnectionHandle {
             cancel: cancel.clone(),
             closed: is_closed,
         });
+
         Ok(Admission {
             turn,
             cancel,
@@ -280,6 +290,7 @@ impl Gate {
             ended = self.connect_and_forward(&node, turn) => ended,
             () = cancel.cancelled() => Ok(CloseReason::Superseded),
         };
+
         match ended {
             Ok(CloseReason::Superseded) => {
                 // Reset the connection, so that the node notices at once and no queued data reaches
@@ -318,11 +329,13 @@ impl Gate {
     ) -> io::Result<CloseReason> {
         let mut check = self.address_check.lock().await;
         check.begin(address).await;
+
         let device = timeout(
             self.options.connect_timeout,
             connect(address, self.options.connect_timeout),
         )
         .await??;
+
         tokio::select! {
             ended = self.forward(node, &device, turn) => ended,
             () = check.wait_until_outdated() => Ok(CloseReason::Broken(io::Error::other("the device's host name has a new address"))),
@@ -350,6 +363,7 @@ impl Gate {
                 return Err(io::Error::other(error));
             }
         };
+
         if matches!(ended, CloseReason::ByDevice) {
             // Close the port. If it stayed open, the kernel would give the adapter a different
             // number when it is plugged in again.
@@ -369,6 +383,7 @@ impl Gate {
         if !self.turns.is_current(turn) {
             return Ok(CloseReason::Superseded);
         }
+
         node.set_nodelay(true)?;
         send_all(node, b"OK\n").await?;
         Ok(pipe::forward(node, device, &self.turns, turn).await)
@@ -394,6 +409,7 @@ async fn connect(address: &str, connect_timeout: Duration) -> io::Result<TcpStre
         io::ErrorKind::InvalidInput,
         "the host name resolves to no address",
     );
+
     for address in resolver::resolve(address, connect_timeout).await? {
         let socket = if address.is_ipv4() {
             TcpSocket::new_v4()?
@@ -402,11 +418,13 @@ async fn connect(address: &str, connect_timeout: Duration) -> io::Result<TcpStre
         };
         socket.set_zero_linger()?;
         socket.set_nodelay(true)?;
+
         match socket.connect(address).await {
             Ok(stream) => return Ok(stream),
             Err(error) => last_error = error,
         }
     }
+
     Err(last_error)
 }
 

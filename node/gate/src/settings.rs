@@ -59,12 +59,14 @@ impl FromStr for LineSettings {
             |problem: &str| format!("{problem}; write it like 9600,8E1 or 115200,8N1,rtscts");
         let text = text.trim().to_ascii_lowercase();
         let mut parts = text.split([',', ' ', '-', '/']);
+
         let baud = parts
             .next()
             .and_then(|baud| baud.parse().ok())
             .filter(|baud| BAUD.contains(baud));
         let baud =
             baud.ok_or_else(|| error("the baud rate must be a number from 50 to 12000000"))?;
+
         let mut rest = parts.flat_map(str::chars);
         let (data_bits, data) = match rest.next() {
             Some('7') => (7, ControlModes::CS7),
@@ -86,12 +88,14 @@ impl FromStr for LineSettings {
             Some('2') => (2, ControlModes::CSTOPB),
             _ => return Err(error("stop bits must be 1 or 2")),
         };
+
         let (hardware_flow, software_flow) = match rest.collect::<String>().as_str() {
             "" => (ControlModes::empty(), InputModes::empty()),
             "rtscts" => (ControlModes::CRTSCTS, InputModes::empty()),
             "xonxoff" => (ControlModes::empty(), InputModes::IXON | InputModes::IXOFF),
             _ => return Err(error("the handshake must be rtscts, xonxoff or omitted")),
         };
+
         Ok(Self {
             baud,
             bits: 1 + data_bits + parity_bits + stop_bits,

@@ -63,6 +63,7 @@ impl StateFile {
                 });
             }
         }
+
         let epochs = match std::fs::read_to_string(path) {
             Ok(text) => EpochTable::parse(&text).map_err(|what| StateFileError::Corrupt {
                 path: path.to_owned(),
@@ -76,6 +77,7 @@ impl StateFile {
                 });
             }
         };
+
         Ok((
             Self {
                 path: path.to_owned(),
@@ -103,6 +105,7 @@ impl StateFile {
         file.write_all(bytes)?;
         file.sync_all()?;
         std::fs::rename(&temp_path, &self.path)?;
+
         // A path without a directory is relative to the working directory.
         let dir = self
             .path

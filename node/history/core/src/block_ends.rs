@@ -43,6 +43,7 @@ impl BlockEnds {
         for (tags, ends) in &self.0 {
             groups.entry(ends.as_slice()).or_default().push(tags);
         }
+
         for (ends, tags) in groups {
             let ends: Vec<String> = ends
                 .iter()

@@ -39,6 +39,7 @@ impl Lead {
                 initial = initial.max(lead);
             }
         }
+
         Self {
             since: now,
             initial,
@@ -104,6 +105,7 @@ impl RecorderClock {
         } else {
             -nanos(self.at, at)
         };
+
         let corrected = since.saturating_add(since / 1_000_000 * self.slew_ppm);
         let lead = self.lead.map_or(Duration::ZERO, |lead| lead.at(at));
         Timestamp(self.time.0.saturating_add(corrected)).saturating_add(lead)
@@ -120,6 +122,7 @@ impl RecorderClock {
                 to: wall,
             });
         }
+
         // Correct the offset within the next second, if the maximum slew rate allows it.
         *self = Self {
             at,

@@ -55,6 +55,7 @@ impl Formatter {
                 ..Self::new(self.is_aggregated)
             };
         }
+
         let shows_gaps = self.is_aggregated || message.interval_ms > 0;
         let mut lines = Writer::from_writer(vec![]);
         for Row {
@@ -81,6 +82,7 @@ impl Formatter {
                 );
             }
             self.end_ms = Some(time_ms.saturating_add_unsigned(message.interval_ms.max(1)));
+
             let format_number = |number: f64| {
                 if number.is_nan() {
                     String::new()
@@ -92,6 +94,7 @@ impl Formatter {
             let (min, max) = min_max.map_or_else(Default::default, |(min, max)| {
                 (format_number(min), format_number(max))
             });
+
             write_row(
                 &mut lines,
                 [
@@ -105,6 +108,7 @@ impl Formatter {
                 ],
             );
         }
+
         Some(into_text(lines))
     }
 

@@ -36,6 +36,7 @@ pub fn day_digests(files: &[StoredFile]) -> Vec<DayDigest> {
             &file.chunks,
         );
     }
+
     let crc32 = |chunks: &ChunkEnds| {
         let mut hasher = crc32fast::Hasher::new();
         chunks
@@ -44,6 +45,7 @@ pub fn day_digests(files: &[StoredFile]) -> Vec<DayDigest> {
             .for_each(|number| hasher.update(&number.to_le_bytes()));
         hasher.finalize()
     };
+
     all.into_iter()
         .map(|((segment, day), chunks)| DayDigest {
             segment: segment.to_owned(),
@@ -64,6 +66,7 @@ pub fn differing_files(local: Vec<StoredFile>, peer_digests: &[DayDigest]) -> Ve
             .iter()
             .any(|day| day.segment == file.name.segment && day.day == file.name.day)
     };
+
     let mut files: Vec<StoredFile> = local.into_iter().filter(is_on_differing_day).collect();
     files.sort_by_key(|file| std::cmp::Reverse(file.name.day));
     files

@@ -48,6 +48,7 @@ pub fn missing_parts(period: &Period, stored: &StoredDays, oldest_day: i64) -> V
             }),
         }
     }
+
     missing
 }
 

@@ -88,6 +88,7 @@ impl FileName {
         let (segment, day) = rest.rsplit_once('.')?;
         let time = humantime::parse_rfc3339(&format!("{day}T00:00:00Z")).ok()?;
         let day = i64::try_from(time.duration_since(UNIX_EPOCH).ok()?.as_secs() / 86_400).ok()?;
+
         let name = Self {
             segment: segment.to_owned(),
             day,
@@ -134,6 +135,7 @@ pub fn groups_to_merge(
     days.into_iter().filter_map(move |((segment, day), small)| {
         let is_closed = is_day_closed(day + tier.days() - 1, now_ms)
             && !importing.contains(&(segment.to_owned(), day));
+
         let mut bytes = 0;
         let mut fits = |(_, size): &(&FileName, u64)| {
             let fits = bytes < FULL_BYTES;
@@ -145,6 +147,7 @@ pub fn groups_to_merge(
             .take_while(&mut fits)
             .map(|(name, _)| name.clone())
             .collect();
+
         (group.len() > 1 && (is_closed || bytes >= FULL_BYTES)).then_some(group)
     })
 }
@@ -167,6 +170,7 @@ pub fn files_to_delete(
     let mut by_day: Vec<(&FileName, u64)> =
         files.iter().map(|(name, bytes)| (name, *bytes)).collect();
     by_day.sort_by_key(|(name, _)| (name.day, name.number));
+
     let should_delete = |(name, size): &(&FileName, u64)| {
         let should_delete = name.day < oldest_day || bytes > bytes_max;
         bytes -= if should_delete { *size } else { 0 };

@@ -56,6 +56,7 @@ pub fn is_held_back(
         || Value::F64(old.number).within(&Value::F64(new.number), config.deadband);
     let is_unchanged =
         old.quality_byte == new.quality_byte && old.text == new.text && is_within_deadband;
+
     // Stored times are rounded, so a time that equals a limit may have been below it.
     let elapsed = |time_ms: i64| Duration::from_millis(time_ms.abs_diff(*previous_ms));
     is_unchanged
@@ -121,11 +122,13 @@ impl RecordingFilter {
             .latest_with_blocks
             .as_deref_mut()
             .map(|latest| std::mem::replace(latest, reading.clone()));
+
         // A row that repeats the value at the present time would be in the way of the next block.
         let is_repetition = previous.is_some_and(|previous| !differs(&previous, &reading, 0.0));
         if is_repetition {
             reading.at = reading.at.saturating_sub(BLOCK_AGE_MAX);
         }
+
         let is_new = !is_repetition
             || reading.at
                 > self
@@ -145,6 +148,7 @@ impl RecordingFilter {
             .last_recorded
             .as_ref()
             .is_some_and(|recorded| reading.at.saturating_since(recorded.at) >= self.config.every);
+
         let (before_step, current) = if has_changed || is_due {
             self.last_recorded = Some(reading.clone());
             self.after_loss = false;
@@ -156,6 +160,7 @@ impl RecordingFilter {
             self.last_skipped = Some(reading);
             (None, None)
         };
+
         before_step.into_iter().chain(current)
     }
 
@@ -171,11 +176,13 @@ impl RecordingFilter {
             None => self.latest_with_blocks = Some(Box::new(reading.clone())),
         }
         self.read_at = self.read_at.max(reading.at);
+
         let recorded_at = self.recorded_at().unwrap_or_default();
         if recorded_at.saturating_since(reading.at) > BLOCK_SHIFT_MAX {
             self.mark_lost();
             return None;
         }
+
         let at = reading.at.max(recorded_at);
         // A poll repeats the last value between two blocks. That does not show how long the value
         // has held.
@@ -188,6 +195,7 @@ impl RecordingFilter {
                 at: held_until,
                 ..skipped
             });
+
         Some(self.select(Reading { at, ..reading }))
     }
 
@@ -215,6 +223,7 @@ impl RecordingFilter {
         } else {
             at
         };
+
         let since = self.last_recorded.as_ref().map_or_else(
             || *self.first_check.get_or_insert(at),
             |recorded| recorded.at,
@@ -222,6 +231,7 @@ impl RecordingFilter {
         if at.saturating_since(since) < max_sample_interval(&self.config, self.poll) {
             return None;
         }
+
         let latest = self.last_skipped.take();
         let is_marked = |recorded: &Reading| {
             matches!(
@@ -232,6 +242,7 @@ impl RecordingFilter {
         if self.is_on_request && self.last_recorded.as_ref().is_none_or(is_marked) {
             return None;
         }
+
         let reading = latest
             .filter(|_| at.saturating_since(self.read_at) < 2 * self.poll)
             .unwrap_or_else(|| self.stale_reading(at));
@@ -254,6 +265,7 @@ impl RecordingFilter {
                 quality: Quality::Bad(BadReason::NotYetRead),
             };
         };
+
         let quality = if matches!(recorded.quality, Quality::Bad(_)) {
             recorded.quality
         } else {

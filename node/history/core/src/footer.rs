@@ -115,6 +115,7 @@ impl FileFooter {
         } else {
             String::new()
         };
+
         // Writing into a String cannot fail.
         let _ = writeln!(
             self.tags,
@@ -141,6 +142,7 @@ impl FileFooter {
             let count: usize = fields.next()?.parse().ok()?;
             let rows = from..from + count;
             from = rows.end;
+
             let tables = fields.next()?;
             let kind = fields.next()?;
             let tag = fields.next()?;
@@ -149,6 +151,7 @@ impl FileFooter {
                 .next()
                 .and_then(|every| every.parse().ok())
                 .unwrap_or(0);
+
             Some(TagRows {
                 tag,
                 unit: unescape(unit),
@@ -170,9 +173,11 @@ impl FileFooter {
         if let Some((from, bytes)) = self.origins {
             let _ = writeln!(text, "origins\t{from}\t{bytes}");
         }
+
         for FooterTable { node, cause } in &self.tables {
             let _ = writeln!(text, "table\t{}\t{}", escape(node), escape(cause));
         }
+
         for (
             table,
             ChunkSpan {
@@ -190,6 +195,7 @@ impl FileFooter {
                 text,
                 "chunk\t{table}\t{epoch}\t{first}\t{next}\t{from_ms}\t{to_ms}"
             );
+
             for Loss {
                 from_ms,
                 to_ms,
@@ -209,6 +215,7 @@ impl FileFooter {
             }
             block_ends.write_lines(&mut text);
         }
+
         text + &self.tags
     }
 
@@ -216,6 +223,7 @@ impl FileFooter {
     pub fn from_text(text: &str) -> Option<Self> {
         let mut footer = Self::default();
         let tags = text.find("\ntag\t").map_or(text.len(), |end| end + 1);
+
         for line in text[..tags].lines() {
             let fields: Vec<&str> = line.split('\t').collect();
             match fields[..] {
@@ -266,6 +274,7 @@ impl FileFooter {
                 _ => {}
             }
         }
+
         text[tags..].clone_into(&mut footer.tags);
         let is_valid = !footer.chunks.is_empty()
             && footer
@@ -288,6 +297,7 @@ fn unescape(text: &str) -> Cow<'_, str> {
     if !text.contains('\\') {
         return text.into();
     }
+
     let mut result = String::with_capacity(text.len());
     let mut rest = text.chars();
     while let Some(c) = rest.next() {
@@ -300,6 +310,7 @@ fn unescape(text: &str) -> Cow<'_, str> {
             None => c,
         });
     }
+
     result.into()
 }
 

@@ -174,6 +174,7 @@ impl fmt::Display for Gap {
 /// detail.
 pub fn normalize_gaps(mut gaps: Vec<Gap>, from_ms: i64, to_ms: i64) -> Vec<Gap> {
     gaps.sort_by_key(|gap| (gap.from_ms, gap.to_ms));
+
     let mut joined: Vec<Gap> = vec![];
     for gap in gaps {
         let gap = Gap {
@@ -193,6 +194,7 @@ pub fn normalize_gaps(mut gaps: Vec<Gap>, from_ms: i64, to_ms: i64) -> Vec<Gap> 
             _ => joined.push(gap),
         }
     }
+
     joined
 }
 

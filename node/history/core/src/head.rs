@@ -214,12 +214,14 @@ impl Head {
             .get(&stream.segment)
             .and_then(|chunks| chunks.range(..(stream.epoch, *number)).next_back());
         let after_ms = previous.map(|(_, chunk)| chunk.span.to_ms);
+
         let missing = expected.unwrap_or(0)..*number;
         if !missing.is_empty() {
             self.holes
                 .add(stream.clone(), missing, after_ms, self.now_ms);
             return true;
         }
+
         // All chunks of this abandoned segment were evicted, so the head cannot show what has
         // happened since.
         if self
@@ -229,6 +231,7 @@ impl Head {
         {
             return true;
         }
+
         // Whole streams, or the end of the previous stream, may have been missed in the meantime.
         let is_late = after_ms.is_some_and(|after_ms| until_ms - after_ms > TAKEOVER_MS_MAX);
         expected.is_none() && is_late && base_segment(&stream.segment) == stream.segment
@@ -257,10 +260,12 @@ impl Head {
         if order != RecordOrder::Next {
             return order;
         }
+
         let stream = stream.clone();
         let number = *number;
         let until_ms = *until_ms;
         self.file = location.file;
+
         let chunks = self.segments.entry(stream.segment.clone()).or_default();
         if let RecordBody::Chunk(header) = &record.body {
             let previous = chunks
@@ -275,6 +280,7 @@ impl Head {
                     .for_each(|rows| rows.shrink_to_fit());
                 (chunk.table.header == *header).then(|| chunk.table.clone())
             });
+
             let chunk = Chunk {
                 table: table.unwrap_or_else(|| Arc::new(TagTable::new(header.clone()))),
                 span: ChunkSpan {
@@ -293,10 +299,12 @@ impl Head {
             };
             chunks.insert((stream.epoch, number), Arc::new(chunk));
         }
+
         if let RecordBody::Loss(loss) = &record.body {
             self.holes.remove_explained(&stream, number, loss);
         }
         self.expected.insert(stream.clone(), number + 1);
+
         // If the stream's last chunk was evicted, the record is dropped. It is older than the data
         // that stays in memory.
         let open = chunks
@@ -308,6 +316,7 @@ impl Head {
             chunk.appended_ms = self.now_ms;
             self.weight += chunk.append(record, location);
         }
+
         order
     }
 
@@ -358,6 +367,7 @@ impl Head {
                     )
                 })
             };
+
             let candidate =
                 |chunks: &Chunks| chunks.values().rev().enumerate().filter_map(priority).min();
             let next_to_evict = self
@@ -370,6 +380,7 @@ impl Head {
             let Some((_, segment, key)) = next_to_evict else {
                 return;
             };
+
             let evicted = self
                 .segments
                 .get_mut(&segment)
@@ -390,6 +401,7 @@ impl Head {
                 || is_idle_import(&chunk.span, chunk.appended_ms, now_ms)
                 || self.is_abandoned(chunk, now_ms)
         };
+
         self.segments.iter().flat_map(move |(segment, chunks)| {
             let due = chunks
                 .values()
@@ -430,6 +442,7 @@ impl Head {
         {
             Arc::make_mut(chunk).flushed_until = span.next;
         }
+
         if chunk.is_none_or(|chunk| chunk.span.next < span.next) {
             self.mark_file_only(segment, span.key());
         }
@@ -456,6 +469,7 @@ impl Head {
             .get(segment)?
             .range((newest, Bound::Unbounded))
             .next()?;
+
         // The value in effect at the start of this chunk is in the previous chunk.
         let every_ms = first
             .table
@@ -513,6 +527,7 @@ impl Head {
                     .is_some()
             })
         };
+
         self.expected
             .iter()
             .filter(move |(stream, _)| has_chunk(stream))
@@ -546,6 +561,7 @@ impl Chunk {
         self.span.next = record.number + 1;
         self.span.to_ms = self.span.to_ms.max(record.until_ms);
         self.locations.push(location);
+
         let added = match record.body {
             RecordBody::Chunk(_) => 0,
             RecordBody::Samples(samples) => {
@@ -558,6 +574,7 @@ impl Chunk {
                         rows.push(sample.time_ms, &sample.value);
                     }
                 }
+
                 self.note_block_ends(record.number);
                 count + (self.columns.len() - before) * TAG_WEIGHT
             }
@@ -566,6 +583,7 @@ impl Chunk {
                 0
             }
         };
+
         self.weight += added + RECORD_WEIGHT;
         added + RECORD_WEIGHT
     }

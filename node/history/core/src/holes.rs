@@ -109,11 +109,13 @@ impl Holes {
         } in &self.0
         {
             let Some(after_ms) = *after_ms else { continue };
+
             // Import streams are not ordered by time, so later ones are kept.
             let is_recorded = base_segment(&stream.segment) == stream.segment;
             known.retain(|other, _| {
                 !is_recorded || other.segment != stream.segment || other.epoch <= stream.epoch
             });
+
             if let Some(known) = known
                 .get_mut(stream)
                 .filter(|(next, _)| *next > missing.start)

@@ -146,6 +146,7 @@ impl OpenChunk {
                 })
                 .collect();
         }
+
         header
     }
 
@@ -180,6 +181,7 @@ impl OpenChunk {
             self.latest_ms[tag] = sample.time_ms;
             self.to_ms = self.to_ms.max(sample.time_ms);
         }
+
         self.samples += run.len();
     }
 }
@@ -199,6 +201,7 @@ fn split_into_runs(samples: Vec<TagSample>, hold_ms: i64) -> Vec<(i64, Vec<TagSa
         .map(|run| (run[0].time_ms, run[run.len() - 1].time_ms))
         .collect();
     spans.sort_unstable();
+
     let mut starts = vec![];
     let mut latest_ms = None;
     for (from_ms, to_ms) in spans {
@@ -208,15 +211,18 @@ fn split_into_runs(samples: Vec<TagSample>, hold_ms: i64) -> Vec<(i64, Vec<TagSa
         }
         latest_ms = latest_ms.max(Some(to_ms));
     }
+
     if let [start] = starts[..] {
         return vec![(start, samples)];
     }
+
     let mut runs: Vec<(i64, Vec<TagSample>)> =
         starts.iter().map(|start| (*start, vec![])).collect();
     for sample in samples {
         let run = starts.partition_point(|start| *start <= sample.time_ms) - 1;
         runs[run].1.push(sample);
     }
+
     runs
 }
 
@@ -238,6 +244,7 @@ fn merge_headers(mut merged: ChunkHeader, header: &ChunkHeader) -> Option<ChunkH
     if !merged.cause.split("; ").any(|cause| cause == header.cause) {
         merged.cause = format!("{}; {}", merged.cause, header.cause);
     }
+
     let known: BTreeMap<&str, &TagHeader> = merged
         .tags
         .iter()
@@ -253,12 +260,14 @@ fn merge_headers(mut merged: ChunkHeader, header: &ChunkHeader) -> Option<ChunkH
             None => new_tags.push(tag.clone()),
         }
     }
+
     (u32::try_from(merged.tags.len()).ok()?..)
         .zip(&mut new_tags)
         .for_each(|(number, tag)| tag.number = number);
     if !new_tags.is_empty() {
         merged.tags = merged.tags.iter().cloned().chain(new_tags).collect();
     }
+
     (merged.node == header.node && merged.cause.len() <= CAUSE_BYTES_MAX).then_some(merged)
 }
 
@@ -268,6 +277,7 @@ fn renumber(run: &mut [TagSample], header: &ChunkHeader, merged: &ChunkHeader) {
     if merged.tags.starts_with(&header.tags) {
         return;
     }
+
     let names: BTreeMap<&str, u32> = merged
         .tags
         .iter()
@@ -278,6 +288,7 @@ fn renumber(run: &mut [TagSample], header: &ChunkHeader, merged: &ChunkHeader) {
         .iter()
         .filter_map(|tag| Some((tag.number, *names.get(tag.tag.as_str())?)))
         .collect();
+
     run.iter_mut()
         .for_each(|sample| sample.tag = numbers.get(&sample.tag).copied().unwrap_or(sample.tag));
 }
@@ -339,6 +350,7 @@ impl ImportWriter {
             .cloned();
         let epoch = self.stream.epoch;
         let records = self.write(batch, arrived_ms);
+
         if let Some(appended) = appended.filter(|_| {
             records
                 .first()
@@ -346,6 +358,7 @@ impl ImportWriter {
         }) {
             self.conflicts.remember(appended, epoch, arrived_ms);
         }
+
         records
     }
 
@@ -365,11 +378,13 @@ impl ImportWriter {
             tags: tags.into(),
             ..ChunkHeader::default()
         };
+
         // Column order is the fastest to compress and to append to the head.
         let order = |sample: &TagSample| (sample.tag, sample.time_ms);
         if !samples.is_sorted_by_key(order) {
             samples.sort_by_key(order);
         }
+
         let mut records = vec![];
         // A batch opens at most one new stream.
         let mut needs_new_stream =
@@ -380,6 +395,7 @@ impl ImportWriter {
             }
             return self.write_restored(header, samples, coverage.span());
         }
+
         for (first_ms, mut run) in split_into_runs(samples, hold_ms) {
             let previous = self
                 .open
@@ -390,11 +406,13 @@ impl ImportWriter {
                 .and_then(|open| merge_headers(open.header_to_extend(arrived_ms), &header))
                 .unwrap_or_else(|| header.clone());
             renumber(&mut run, &header, &merged);
+
             needs_new_stream |= self.is_old(arrived_ms)
                 && self.next > 0
                 && !previous
                     .as_ref()
                     .is_some_and(|open| open.is_continued_by(&run, arrived_ms));
+
             let mut open = match previous {
                 Some(open)
                     if !self.has_ended
@@ -420,12 +438,14 @@ impl ImportWriter {
                     }
                 }
             };
+
             for part in split_for_records(run) {
                 open.track(&part);
                 records.push(self.record(open.to_ms, RecordBody::Samples(part)));
             }
             self.open = Some(open);
         }
+
         records
     }
 
@@ -438,6 +458,7 @@ impl ImportWriter {
         span: ChunkSpan,
     ) -> Vec<Record> {
         self.open = None;
+
         let mut records = vec![self.record(span.from_ms, RecordBody::Chunk(header))];
         records.extend(
             span.losses
@@ -448,6 +469,7 @@ impl ImportWriter {
             split_for_records(samples)
                 .map(|part| self.record(span.to_ms, RecordBody::Samples(part))),
         );
+
         records
     }
 

@@ -51,6 +51,7 @@ impl AppendedBatch {
         if from >= to {
             return false;
         }
+
         let mut later = chunks
             .range((Bound::Excluded(from), Bound::Excluded(to)))
             .peekable();
@@ -58,6 +59,7 @@ impl AppendedBatch {
         if later.peek().is_none() {
             return false;
         }
+
         let mut times_by_tag: BTreeMap<u32, BTreeSet<i64>> = BTreeMap::new();
         for sample in &self.batch.samples {
             times_by_tag
@@ -65,6 +67,7 @@ impl AppendedBatch {
                 .or_default()
                 .insert(sample.time_ms);
         }
+
         later.any(|(_, chunk)| {
             self.batch.tags.iter().any(|tag| {
                 times_by_tag
@@ -83,6 +86,7 @@ impl ConflictTracker {
             arrived_ms,
             epoch,
         });
+
         let mut samples = 0;
         let remembered = self.appended.iter().rev().take_while(|appended| {
             samples += appended.batch.samples.len();
@@ -111,6 +115,7 @@ impl ConflictTracker {
             self.last_rewrite = Some(import.stream().epoch);
             records.extend(import.append(batch, arrived_ms));
         }
+
         records
     }
 }

@@ -49,6 +49,7 @@ pub fn is_vacant(measured: &QueryResult, all: &QueryResult, period_ms: Range<i64
     {
         return false;
     }
+
     match all.gaps[..all
         .gaps
         .partition_point(|gap| gap.from_ms <= period_ms.start)]

@@ -27,6 +27,7 @@ impl LagMonitor {
         self.awaited.retain(|stream, next| {
             newest.contains_key(stream) && local.get(stream).is_none_or(|local| *local < *next)
         });
+
         let waited = self
             .since
             .map_or(Duration::ZERO, |since| now.saturating_since(since));
@@ -43,6 +44,7 @@ impl LagMonitor {
                 .next()
                 .map(|stream| stream.segment.clone());
         }
+
         self.lagging.as_deref()
     }
 }

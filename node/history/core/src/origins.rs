@@ -53,6 +53,7 @@ impl Origins {
                 // later chunk's start time belongs to the previous chunk.
                 false => (span.from_ms + i64::from(span.first > 0), span.to_ms + 1),
             };
+
             // A former owner has no rows after the start of its successor.
             let following = changes
                 .range(..=until_ms)
@@ -71,6 +72,7 @@ impl Origins {
                 .for_each(drop);
             changes.extend([(from_ms, Some(index)), (until_ms, following)]);
         }
+
         let next = |time: i64| changes.range(time..).find_map(|(_, origin)| *origin);
         Self(
             changes
@@ -89,6 +91,7 @@ impl Origins {
             let length = self.0.get(next).map_or(times.len() - from, |(until, _)| {
                 times[from..].partition_point(|time| time < until)
             });
+
             let run = from..from + length.max(1);
             from = run.end;
             Some((run, self.0.get(next - 1).and_then(|(_, origin)| *origin)))

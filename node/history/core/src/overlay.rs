@@ -29,6 +29,7 @@ pub(crate) fn apply(
             .filter(|chunk| chunk.is_recorded)
             .map(|chunk| chunk.span);
         *gaps = spans.fold(std::mem::take(gaps), fill_gaps);
+
         // If a part ends before the range starts, only its last value can still be in effect.
         let ends_before_range = part.chunks.iter().all(|chunk| chunk.span.to_ms < from_ms);
         for TagPiece { unit, kind, rows } in &part.pieces {
@@ -36,6 +37,7 @@ pub(crate) fn apply(
             if until == 0 {
                 continue;
             }
+
             let matching_run = runs
                 .iter()
                 .rposition(|run| run.unit == *unit && run.kind == *kind);
@@ -47,6 +49,7 @@ pub(crate) fn apply(
                 });
                 runs.len() - 1
             });
+
             overlay_rows(
                 &mut runs[index].rows,
                 rows,
@@ -85,6 +88,7 @@ fn fill_gaps(gaps: Vec<Gap>, span: &ChunkSpan) -> Vec<Gap> {
             }
         }
     }
+
     open.extend(subtract_range(gaps, (span.from_ms, span.to_ms)));
     open
 }
@@ -95,6 +99,7 @@ pub(crate) fn subtract_range(gaps: Vec<Gap>, (from_ms, to_ms): (i64, i64)) -> Ve
         if gap.to_ms <= from_ms || to_ms <= gap.from_ms {
             return [Some(gap), None];
         }
+
         let before = Gap {
             to_ms: from_ms,
             ..gap.clone()
@@ -108,6 +113,7 @@ pub(crate) fn subtract_range(gaps: Vec<Gap>, (from_ms, to_ms): (i64, i64)) -> Ve
         ]
         .map(|gap| Some(gap).filter(|gap| gap.from_ms < gap.to_ms))
     };
+
     gaps.into_iter().flat_map(cut).flatten().collect()
 }
 
@@ -117,18 +123,21 @@ pub(crate) fn overlay_rows(base: &mut Rows, overlay: &Rows, rows: Range<usize>) 
     if base.rollups.is_empty() {
         return base.extend(overlay, rows);
     }
+
     let hour = |time: i64| time.div_euclid(HOUR_MS);
     let rollup_rows: BTreeMap<i64, usize> = base
         .rollups
         .keys()
         .map(|row| (hour(base.time_ms[*row]), *row))
         .collect();
+
     let mut from = rows.start;
     while from < rows.end {
         let current_hour = hour(overlay.time_ms[from]);
         let until = (from..rows.end)
             .find(|row| hour(overlay.time_ms[*row]) != current_hour)
             .unwrap_or(rows.end);
+
         let mut part = Rows::default();
         part.extend(overlay, from..until);
         let next = overlay
@@ -138,6 +147,7 @@ pub(crate) fn overlay_rows(base: &mut Rows, overlay: &Rows, rows: Range<usize>) 
                 (*next).min((current_hour + 1) * HOUR_MS)
             });
         let imported = roll_up(&part, &[], overlay.time_ms[from], next, HOUR_MS);
+
         match (rollup_rows.get(&current_hour), imported.rollups.get(&0)) {
             (Some(base_row), Some(rollup)) if imported.value[0].is_finite() => merge_rollup(
                 base,
@@ -168,12 +178,14 @@ fn merge_rollup(
     let Some(recorded) = base.rollups.get_mut(&row) else {
         return;
     };
+
     let rest_ms = if base.value[row].is_finite() {
         (HOUR_MS as f64 - imported.held_ms).clamp(0.0, recorded.held_ms)
     } else {
         0.0
     };
     let held_ms = imported.held_ms + rest_ms;
+
     // A remainder of less than a second is a rounding error.
     if rest_ms < 1_000.0 || held_ms <= 0.0 {
         base.value[row] = mean;
@@ -181,6 +193,7 @@ fn merge_rollup(
         *recorded = imported;
         return;
     }
+
     base.value[row] = (mean * imported.held_ms + base.value[row] * rest_ms) / held_ms;
     base.quality_byte[row] = if quality_byte.quality_code() > base.quality_byte[row].quality_code()
     {

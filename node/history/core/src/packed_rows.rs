@@ -34,6 +34,7 @@ impl PackedRows {
         let bits = stored.number.to_bits();
         let changed = bits ^ self.last_bits;
         let shift = u8::try_from(changed.trailing_zeros() % u64::BITS).unwrap_or(0);
+
         // A negative difference takes ten bytes. It occurs only after a clock was set back.
         push_varint(
             &mut self.bytes,
@@ -50,6 +51,7 @@ impl PackedRows {
             push_varint(&mut self.bytes, text.len() as u64);
             self.bytes.extend_from_slice(text.as_bytes());
         }
+
         let (from_ms, to_ms) = if self.count == 0 {
             (time_ms, time_ms)
         } else {
@@ -67,6 +69,7 @@ impl PackedRows {
         rows.time_ms.reserve_exact(self.count);
         rows.value.reserve_exact(self.count);
         rows.quality_byte.reserve_exact(self.count);
+
         let mut reader = Reader {
             bytes: &self.bytes,
             position: 0,
@@ -83,6 +86,7 @@ impl PackedRows {
             } else {
                 Some(reader.text())
             };
+
             rows.push(
                 time_ms,
                 StoredValue {
@@ -92,6 +96,7 @@ impl PackedRows {
                 },
             );
         }
+
         rows
     }
 

@@ -72,6 +72,7 @@ impl From<v1::KeptHistory> for KeptHistory {
             .cloned()
             .chain(wire.incomplete)
             .collect();
+
         Self {
             scope,
             copies: wire.copies,
@@ -99,6 +100,7 @@ pub fn assign(segment: &str, candidates: &[Candidate], copies: u32) -> Vec<NodeI
         .filter(|node| node.scope != HistoryScope::Nothing);
     let (fixed, mut spare): (Vec<&Candidate>, Vec<&Candidate>) =
         usable.partition(|node| node.scope == HistoryScope::All || node.own.contains(segment));
+
     let hash = u64::from(crc32fast::hash(segment.as_bytes()));
     spare.sort_by_key(|node| mix((hash << 32) ^ node.id.0));
     spare.truncate((copies as usize).saturating_sub(fixed.len()));
@@ -160,6 +162,7 @@ impl Placement {
                 *source,
             )
         });
+
         nodes.into_iter().map(|(source, _)| source).collect()
     }
 
@@ -179,6 +182,7 @@ impl Placement {
         if nodes().all(|(id, kept)| id != leader || kept.keeps_all()) {
             return Some(leader);
         }
+
         nodes()
             .filter(|(id, kept)| kept.keeps_all() && has_session(*id))
             .map(|(id, _)| id)

@@ -105,6 +105,7 @@ impl<'c> TagPart<'c> {
         let tag = chunk
             .tag_header(tag)
             .map_or("", |header| header.tag.as_str());
+
         let info = ChunkInfo {
             span: &chunk.span,
             node,
@@ -117,6 +118,7 @@ impl<'c> TagPart<'c> {
             kind: Cow::Borrowed(&header.kind),
             rows: Cow::Owned(rows),
         });
+
         Self {
             chunks: vec![info],
             pieces: piece.into_iter().collect(),
@@ -159,12 +161,14 @@ fn assemble(
             .first()
             .is_some_and(|chunk| chunk.span.is_imported())
     }));
+
     let mut chunks: Vec<ChunkInfo<'_>> = parts
         .iter()
         .flat_map(|part| &part.chunks)
         .copied()
         .collect();
     chunks.sort_by_key(|chunk| chunk.span.key());
+
     // The time of each owner's first record. There are few owners but thousands of chunks.
     let mut owners: Vec<(Epoch, i64)> = chunks
         .chunk_by(|a, b| a.span.epoch == b.span.epoch)
@@ -176,12 +180,14 @@ fn assemble(
     for index in (1..owners.len()).rev() {
         owners[index - 1].1 = owners[index - 1].1.min(owners[index].1);
     }
+
     let successor_start_ms = |epoch: Epoch| {
         owners
             .get(owners.partition_point(|(owner_epoch, _)| *owner_epoch <= epoch))
             .map_or(i64::MAX, |(_, from_ms)| *from_ms)
     };
     let end_ms = |span: &ChunkSpan| span.to_ms.min(successor_start_ms(span.epoch));
+
     let mut runs: Vec<SampleRun> = vec![];
     let mut gaps: Vec<Gap> = vec![];
     for (index, chunk) in chunks.iter().enumerate() {
@@ -198,12 +204,14 @@ fn assemble(
             from_ms: end_of_blocks(&chunks[..index], gap.from_ms),
             ..gap
         };
+
         gaps.extend(
             gap_before(previous.map(|span| (span, end_ms(span))), chunk, context)
                 .filter(is_missing)
                 .map(widen)
                 .map(clip),
         );
+
         if chunk.is_recorded {
             let losses = chunk
                 .span
@@ -224,10 +232,12 @@ fn assemble(
             });
         }
     }
+
     gaps.extend(trailing_gap(
         chunks.last().map(|last| (last.span, end_ms(last.span))),
         context,
     ));
+
     for part in &parts {
         let Some(last) = part.chunks.last() else {
             continue;
@@ -246,6 +256,7 @@ fn assemble(
                     ..SampleRun::default()
                 });
             }
+
             let until = rows.time_ms.partition_point(|time| *time < until_ms);
             if let (Some(run), true) = (runs.last_mut(), until > 0) {
                 if ends_before_range {
@@ -256,6 +267,7 @@ fn assemble(
             }
         }
     }
+
     if is_setpoint {
         // The first chunk also holds setpoints that were committed before it began.
         let since_ms = runs
@@ -268,6 +280,7 @@ fn assemble(
             .filter(|gap| gap.reason == GapReason::Expired)
             .for_each(|gap| gap.to_ms = gap.to_ms.min(since_ms));
     }
+
     overlay::apply(&imported, (from_ms, to_ms), &mut runs, &mut gaps);
     runs.iter_mut()
         .for_each(|run| trim_start(&mut run.rows, from_ms, &gaps));
@@ -279,6 +292,7 @@ fn assemble(
     if !imported.is_empty() {
         runs.sort_by_key(|run| run.rows.time_ms.first().copied());
     }
+
     QueryResult {
         runs,
         gaps: normalize_gaps(gaps, from_ms, to_ms),
@@ -310,6 +324,7 @@ fn gap_from_loss(loss: &Loss, cause: &str) -> Gap {
         }
         _ => GapDetail::None,
     };
+
     Gap {
         from_ms: loss.from_ms,
         to_ms: loss.to_ms,
@@ -336,6 +351,7 @@ fn gap_before(
     let Some((previous, end_ms)) = previous else {
         return gap(i64::MIN, (GapReason::Expired, GapDetail::None));
     };
+
     // The missing records are attributed to the node that recorded the next chunk.
     let missing = || {
         if context.peers_may_have_more {
@@ -350,6 +366,7 @@ fn gap_before(
         .losses
         .iter()
         .any(|loss| loss.explains_records_after(end_ms));
+
     if previous.epoch == chunk.span.epoch {
         return if previous.next == chunk.span.first || is_explained {
             None
@@ -357,6 +374,7 @@ fn gap_before(
             gap(end_ms, missing())
         };
     }
+
     let begins_with_a_loss = chunk
         .span
         .losses
@@ -394,6 +412,7 @@ fn trailing_gap(last: Option<(&ChunkSpan, i64)>, context: &QueryContext) -> Opti
             detail: GapDetail::None,
         });
     };
+
     let gap = |reason, detail| {
         Some(Gap {
             from_ms: end_ms,
@@ -402,6 +421,7 @@ fn trailing_gap(last: Option<(&ChunkSpan, i64)>, context: &QueryContext) -> Opti
             detail,
         })
     };
+
     let peer_ahead = context.peers_ahead.range(last.epoch..).next();
     match peer_ahead {
         None if context.owner.is_empty() => gap(GapReason::NoOwner, GapDetail::None),
@@ -426,6 +446,7 @@ fn trim_start(rows: &mut Rows, from_ms: i64, gaps: &[Gap]) {
     let Some(last) = first.checked_sub(1) else {
         return;
     };
+
     let is_known = gaps
         .iter()
         .all(|gap| gap.to_ms <= rows.time_ms[last].max(gap.from_ms) || gap.from_ms > from_ms);

@@ -126,6 +126,7 @@ impl Record {
             RecordBody::Loss(loss) => Kind::Loss(loss.clone().into()),
         };
         let body = v1::HistoryBody { kind: Some(kind) }.encode_to_vec();
+
         let record = v1::HistoryRecord {
             segment: self.stream.segment.clone(),
             epoch: self.stream.epoch.0,
@@ -136,10 +137,12 @@ impl Record {
             // well.
             body: zstd::bulk::compress(&body, 1).unwrap_or_default(),
         };
+
         let start = to.len();
         to.extend_from_slice(&[0; HEADER_BYTES]);
         // Encoding into a `Vec` cannot fail.
         let _ = record.encode(to);
+
         let length = to.len() - start - HEADER_BYTES;
         let crc = crc32fast::hash(&to[start + HEADER_BYTES..]);
         to[start..start + 4]
@@ -171,11 +174,13 @@ impl Record {
             .ok_or(RecordError::End)?;
         let [l0, l1, l2, l3, c0, c1, c2, c3] = *header;
         let length = usize::try_from(u32::from_le_bytes([l0, l1, l2, l3])).unwrap_or(usize::MAX);
+
         // A valid record is never empty, because it contains at least its segment name.
         let message = rest
             .get(..length)
             .filter(|message| !message.is_empty())
             .ok_or(RecordError::End)?;
+
         let end = HEADER_BYTES + length;
         let intact = crc32fast::hash(message) == u32::from_le_bytes([c0, c1, c2, c3]);
         let record = Some(message)
@@ -197,6 +202,7 @@ fn decode(message: &[u8]) -> Result<Option<Record>, prost::DecodeError> {
         body_bytes,
         body,
     } = v1::HistoryRecord::decode(message)?;
+
     let size = usize::try_from(body_bytes).unwrap_or(usize::MAX);
     let Some(body) = Some(body)
         .filter(|_| size <= BODY_BYTES_MAX)
@@ -204,6 +210,7 @@ fn decode(message: &[u8]) -> Result<Option<Record>, prost::DecodeError> {
     else {
         return Ok(None);
     };
+
     let decoded = match v1::HistoryBody::decode(&body[..])?.kind {
         Some(Kind::Chunk(header)) => Some(RecordBody::Chunk(header.into())),
         Some(Kind::Samples(columns)) => {
@@ -212,6 +219,7 @@ fn decode(message: &[u8]) -> Result<Option<Record>, prost::DecodeError> {
         Some(Kind::Loss(loss)) => Some(RecordBody::Loss(loss.into())),
         None => None,
     };
+
     Ok(decoded.map(|decoded| Record {
         stream: StreamId {
             segment,
@@ -231,6 +239,7 @@ fn encode_samples(samples: &[TagSample], until_ms: i64) -> v1::HistorySamplesRec
     const BLOCK: usize = 512;
     // The plane length must not be zero, even without samples.
     let count = samples.len().max(1);
+
     let mut previous_tag = 0;
     let tag_delta = |sample: &TagSample| {
         sample
@@ -243,6 +252,7 @@ fn encode_samples(samples: &[TagSample], until_ms: i64) -> v1::HistorySamplesRec
             .unwrap_or(0)
             .to_le_bytes()
     };
+
     let mut planes = vec![0; 8 * samples.len()];
     for (block, samples) in samples.chunks(BLOCK).enumerate() {
         let mut numbers = [[0; 8]; BLOCK];
@@ -257,6 +267,7 @@ fn encode_samples(samples: &[TagSample], until_ms: i64) -> v1::HistorySamplesRec
                 .for_each(|(to, number)| *to = number[byte]);
         }
     }
+
     v1::HistorySamplesRecord {
         tag: samples
             .iter()
@@ -286,6 +297,7 @@ fn decode_samples(columns: v1::HistorySamplesRecord, until_ms: i64) -> Option<Ve
     let is_consistent = columns.tag.len() == 4 * count
         && columns.before_ms.len() == 4 * count
         && columns.value.len() == 8 * count;
+
     let mut texts = columns.text.into_iter();
     let tags = columns.tag.as_chunks::<4>().0;
     let times = columns.before_ms.as_chunks::<4>().0;
@@ -302,6 +314,7 @@ fn decode_samples(columns: v1::HistorySamplesRecord, until_ms: i64) -> Option<Ve
             None
         };
         let time_ms = until_ms.saturating_sub(u32::from_le_bytes(times[index]).into());
+
         Some(TagSample {
             tag,
             time_ms,
@@ -312,6 +325,7 @@ fn decode_samples(columns: v1::HistorySamplesRecord, until_ms: i64) -> Option<Ve
             },
         })
     };
+
     if is_consistent {
         columns.mark.iter().enumerate().map(sample).collect()
     } else {
@@ -337,6 +351,7 @@ impl From<&ChunkHeader> for v1::HistoryChunkRecord {
                 every_ms,
             }
         };
+
         Self {
             node: header.node.clone(),
             why: header.cause.clone(),
@@ -361,6 +376,7 @@ impl From<v1::HistoryChunkRecord> for ChunkHeader {
             kind: r#type,
             every_ms,
         };
+
         Self {
             node: wire.node,
             cause: wire.why,

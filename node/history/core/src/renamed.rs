@@ -42,6 +42,7 @@ impl QueryResult {
                 .iter_mut()
                 .for_each(|run| convert(run, factor, unit, kind));
         }
+
         let first_ms = self
             .first_sample_ms()
             .unwrap_or(at_ms)
@@ -60,15 +61,18 @@ impl QueryResult {
                 None => runs.push(run),
             }
         }
+
         if first_ms < at_ms {
             runs.iter_mut().for_each(|run| sort_from(run, from_ms));
             runs.sort_by_key(|run| run.rows.time_ms.first().copied());
         }
+
         let mut gaps = normalize_gaps(former.gaps.clone(), from_ms, first_ms);
         for Gap { from_ms, to_ms, .. } in normalize_gaps(self.gaps.clone(), first_ms, at_ms) {
             gaps.extend(normalize_gaps(former.gaps.clone(), from_ms, to_ms));
         }
         gaps.extend(normalize_gaps(self.gaps, at_ms, to_ms));
+
         Self { runs, gaps }
     }
 }
@@ -94,6 +98,7 @@ fn convert(run: &mut SampleRun, factor: f64, unit: &str, kind: &str) {
         rollup.min = ends[0].min(ends[1]);
         rollup.max = ends[0].max(ends[1]);
     }
+
     run.unit = unit.to_owned();
     run.kind = kind.to_owned();
 }

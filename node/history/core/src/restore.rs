@@ -51,6 +51,7 @@ impl Coverage {
         if wire.gaps.len() > GAPS_MAX {
             return Err(format!("more than {GAPS_MAX} gaps; split the period"));
         }
+
         let loss = |gap: &v1::HistoryGap| Loss {
             from_ms: gap.from_unix_ms,
             to_ms: gap.to_unix_ms,
@@ -69,6 +70,7 @@ impl Coverage {
                 "the gaps must lie within the period, in order and without overlap".to_owned(),
             );
         }
+
         Ok(Self { period, gaps })
     }
 
@@ -85,6 +87,7 @@ impl Coverage {
                 ..gap
             })
             .collect();
+
         ChunkSpan {
             from_ms: moved(self.period.start),
             to_ms: moved(self.period.end),
@@ -127,6 +130,7 @@ impl Restore {
                 self.carry_setpoint(tag, result, &period);
             }
         }
+
         let midnights = (day_of(period.start) + 1..=day_of(period.end - 1)).map(|day| day * DAY_MS);
         let gap_limit_cuts = tags
             .iter()
@@ -139,6 +143,7 @@ impl Restore {
             .collect();
         cuts.sort_unstable();
         cuts.dedup();
+
         cuts.windows(2)
             .flat_map(|cut| requests_of(&tags, cut[0]..cut[1]))
             .collect()
@@ -164,6 +169,7 @@ impl Restore {
             rows.sort_and_dedup();
             first.rows = rows;
         }
+
         let Some(rows) = result.runs.last().map(|run| &run.rows) else {
             return;
         };
@@ -205,6 +211,7 @@ fn gaps_of_tag(result: &QueryResult, is_setpoint: bool) -> Vec<Gap> {
         } else {
             gap.reason
         };
+
         let filled = result
             .runs
             .iter()
@@ -219,12 +226,14 @@ fn gaps_of_tag(result: &QueryResult, is_setpoint: bool) -> Vec<Gap> {
             subtract_range,
         ));
     }
+
     gaps.sort_by_key(|gap| gap.from_ms);
     let mut end_ms = i64::MIN;
     for gap in &mut gaps {
         gap.from_ms = gap.from_ms.max(end_ms);
         end_ms = end_ms.max(gap.to_ms);
     }
+
     normalize_gaps(gaps, i64::MIN, i64::MAX)
 }
 
@@ -253,6 +262,7 @@ fn requests_of(
         let gaps = normalize_gaps(result.gaps.clone(), period.start, period.end);
         let is_all_gap = gaps.iter().map(|gap| gap.to_ms - gap.from_ms).sum::<i64>()
             == period.end - period.start;
+
         let key: Vec<_> = gaps
             .iter()
             .map(|gap| (gap.from_ms, gap.to_ms, gap.reason.as_str()))
@@ -262,6 +272,7 @@ fn requests_of(
             to_unix_ms: period.end,
             gaps: gaps.iter().map(wire::encode_gap).collect(),
         };
+
         for (index, run) in result.runs.iter().enumerate() {
             let mut messages = messages_of(run, &period);
             if messages.is_empty() && index == 0 && !is_all_gap {
@@ -273,6 +284,7 @@ fn requests_of(
                     tag: tag.clone(),
                     ..message
                 };
+
                 let requests = groups
                     .entry((key.clone(), message.interval_ms > 0, index))
                     .or_default();
@@ -288,6 +300,7 @@ fn requests_of(
                         },
                     ));
                 }
+
                 if let Some((bytes, request)) = requests.last_mut() {
                     *bytes += message.encoded_len();
                     request.tags.push(message);
@@ -295,6 +308,7 @@ fn requests_of(
             }
         }
     }
+
     groups
         .into_values()
         .flatten()
@@ -313,6 +327,7 @@ fn messages_of(sample_run: &SampleRun, period: &Range<i64>) -> Vec<v1::TagHistor
     } else {
         TEXT_ROWS_MAX
     };
+
     let message = |piece: &[usize]| {
         let mut rows = Rows::default();
         rows.extend(all, piece[0]..piece[0] + piece.len());
@@ -327,6 +342,7 @@ fn messages_of(sample_run: &SampleRun, period: &Range<i64>) -> Vec<v1::TagHistor
         } else {
             HOUR_MS.unsigned_abs()
         };
+
         let samples = wire::sample_messages(&SampleRun {
             unit: sample_run.unit.clone(),
             kind: sample_run.kind.clone(),
@@ -341,6 +357,7 @@ fn messages_of(sample_run: &SampleRun, period: &Range<i64>) -> Vec<v1::TagHistor
             ..samples
         })
     };
+
     let runs = rows.chunk_by(|a, b| all.rollups.contains_key(a) == all.rollups.contains_key(b));
     runs.flat_map(|run| run.chunks(rows_max))
         .filter_map(message)

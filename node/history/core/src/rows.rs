@@ -48,6 +48,7 @@ impl Rows {
             self.text.remove(&self.len());
             self.rollups.remove(&self.len());
         }
+
         self.text.extend(stored.text.map(|text| (self.len(), text)));
         self.time_ms.push(time_ms);
         self.value.push(stored.number);
@@ -122,6 +123,7 @@ impl Rows {
                 .range(rows.clone())
                 .map(|(row, rollup)| (target_start + row - source_start, *rollup)),
         );
+
         self.time_ms.extend_from_slice(&other.time_ms[rows.clone()]);
         self.value.extend_from_slice(&other.value[rows.clone()]);
         self.quality_byte
@@ -134,6 +136,7 @@ impl Rows {
         if self.time_ms.is_sorted_by(|earlier, later| earlier < later) {
             return;
         }
+
         let mut order: Vec<usize> = (0..self.len()).collect();
         order.sort_by_key(|row| self.time_ms[*row]);
         let mut original = std::mem::take(self);
@@ -162,6 +165,7 @@ impl Rows {
         if ranges.is_empty() || !self.time_ms.iter().any(|time| is_removed(*time)) {
             return;
         }
+
         let original = std::mem::take(self);
         let mut row = 0;
         while row < original.len() {

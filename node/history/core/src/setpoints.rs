@@ -34,6 +34,7 @@ impl SetpointBuffer {
             .retain(|number, _| current.contains_key(number));
         self.pending
             .retain(|sample| current.contains_key(&sample.tag));
+
         for (number, stored) in current {
             if let (Some(stored), false) = (stored, self.last_recorded.contains_key(&number)) {
                 self.last_recorded.insert(number, (None, stored));
@@ -77,6 +78,7 @@ impl SetpointBuffer {
                 );
             }
         }
+
         self.take_pending(until_ms, &mut rows);
         rows
     }
@@ -94,6 +96,7 @@ impl SetpointBuffer {
             if time_ms > until_ms {
                 return;
             }
+
             let Some(first) = self.pending.pop_front() else {
                 return;
             };
@@ -122,6 +125,7 @@ pub(crate) fn remove_repetitions(rows: &mut Rows, gaps: &[Gap]) {
         };
         is_same_value && !is_rollup && !has_gap_between()
     };
+
     let distinct_rows: Vec<usize> = (0..rows.len())
         .filter(|row| *row == 0 || !is_same(*row))
         .collect();

@@ -54,6 +54,7 @@ pub fn effective_spans<'s>(spans: impl IntoIterator<Item = &'s ChunkSpan>) -> Ve
         .cloned()
         .collect();
     spans.sort_by_key(ChunkSpan::key);
+
     let mut epoch = Epoch::MAX;
     let mut from_ms = i64::MAX;
     let mut until_ms = i64::MAX;
@@ -65,6 +66,7 @@ pub fn effective_spans<'s>(spans: impl IntoIterator<Item = &'s ChunkSpan>) -> Ve
         from_ms = span.from_ms;
         span.to_ms = span.to_ms.min(until_ms);
     }
+
     spans
 }
 
@@ -80,6 +82,7 @@ pub fn find_silences<'s>(
         .flat_map(without_losses)
         .collect();
     covered.sort_by_key(|part| part.from_ms);
+
     let mut joined: Vec<RecordedPeriod> = vec![];
     for part in covered {
         match joined
@@ -90,6 +93,7 @@ pub fn find_silences<'s>(
             None => joined.push(part),
         }
     }
+
     let silent = |RecordedPeriod {
                       from_ms,
                       to_ms,
@@ -103,6 +107,7 @@ pub fn find_silences<'s>(
             .zip(ends)
             .filter(move |(from, to)| to - from > every_ms + TOLERANCE_MS)
     };
+
     joined.into_iter().flat_map(silent).collect()
 }
 
@@ -115,6 +120,7 @@ fn without_losses((span, every_ms): (&ChunkSpan, i64)) -> Vec<RecordedPeriod> {
         .map(|loss| (loss.from_ms, loss.to_ms))
         .collect();
     losses.sort_unstable();
+
     let mut parts = vec![];
     let mut from_ms = span.from_ms;
     for (lost_ms, resumed_ms) in losses.into_iter().chain([(span.to_ms, span.to_ms)]) {
@@ -128,6 +134,7 @@ fn without_losses((span, every_ms): (&ChunkSpan, i64)) -> Vec<RecordedPeriod> {
         }
         from_ms = from_ms.max(resumed_ms);
     }
+
     parts
 }
 
@@ -135,6 +142,7 @@ fn without_losses((span, every_ms): (&ChunkSpan, i64)) -> Vec<RecordedPeriod> {
 pub fn silences_in_chunks(chunks: &Chunks) -> Vec<Silence> {
     let mut result = vec![];
     let spans = effective_spans(chunks.values().map(|chunk| &chunk.span));
+
     // A tag that is in several chunks is checked once.
     let mut tags: Vec<&str> = chunks
         .values()
@@ -143,6 +151,7 @@ pub fn silences_in_chunks(chunks: &Chunks) -> Vec<Silence> {
         .collect();
     tags.sort_unstable();
     tags.dedup();
+
     for tag in tags {
         let mut tag_spans = vec![];
         let mut times = vec![];
@@ -158,6 +167,7 @@ pub fn silences_in_chunks(chunks: &Chunks) -> Vec<Silence> {
             }
             times.extend(rows.time_ms.iter().filter(|time| **time <= span.to_ms));
         }
+
         times.sort_unstable();
         result.extend(
             find_silences(tag_spans, &times)
@@ -169,6 +179,7 @@ pub fn silences_in_chunks(chunks: &Chunks) -> Vec<Silence> {
                 }),
         );
     }
+
     result
 }
 

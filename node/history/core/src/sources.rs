@@ -24,6 +24,7 @@ pub fn choose_sources(
             .filter(|(epoch, _)| *epoch == stream.epoch)
             .map(|(_, node)| *node)
     };
+
     for (segment, (epoch, node)) in recording {
         // A live stream is always requested, even if it has no records yet.
         if *node != me && others.contains_key(node) {
@@ -33,6 +34,7 @@ pub fn choose_sources(
             });
         }
     }
+
     let mut longest: BTreeMap<&StreamId, (u64, NodeId)> = BTreeMap::new();
     for (node, positions) in others {
         for (stream, next) in positions {
@@ -42,6 +44,7 @@ pub fn choose_sources(
             }
         }
     }
+
     for (stream, (next, node)) in longest {
         let is_followed =
             writer(stream).is_some_and(|writer| writer == me || others.contains_key(&writer));
@@ -53,6 +56,7 @@ pub fn choose_sources(
             wanted.entry(node).or_default().insert(stream.clone());
         }
     }
+
     wanted
 }
 

@@ -58,6 +58,7 @@ impl SampleSpacing {
         for (position, sample) in self.waiting.iter().enumerate() {
             *entry(&mut positions, sample.tag, None) = Some(position);
         }
+
         let mut kept = self.waiting.len();
         if kept == 0 {
             // This reuses the memory of the caller's vector. The samples are then spaced in place,
@@ -66,6 +67,7 @@ impl SampleSpacing {
         } else {
             self.waiting.extend(samples);
         }
+
         let added = kept..self.waiting.len();
         for index in added {
             let TagSample {
@@ -90,6 +92,7 @@ impl SampleSpacing {
                 );
                 continue;
             }
+
             let time_ms = arrived_ms.max(last_ms.saturating_add(1));
             self.shift_ms = self.shift_ms.max(time_ms.abs_diff(arrived_ms));
             *position = Some(kept);
@@ -98,6 +101,7 @@ impl SampleSpacing {
             self.waiting.swap(kept, index);
             kept += 1;
         }
+
         self.waiting.truncate(kept);
     }
 
@@ -111,6 +115,7 @@ impl SampleSpacing {
             to_ms,
             ..loss
         };
+
         self.losses
             .entry(tag)
             .and_modify(|known| *known = known.join(loss))
@@ -125,6 +130,7 @@ impl SampleSpacing {
             .extract_if(.., |sample| sample.time_ms > end_ms)
             .map(|sample| sample.tag)
             .collect();
+
         for tag in tags {
             self.add_loss(
                 tag,
@@ -164,6 +170,7 @@ impl SampleSpacing {
         if self.last_ms.is_empty() {
             return;
         }
+
         let by_name: BTreeMap<&str, u32> = new
             .tags
             .iter()
@@ -174,11 +181,13 @@ impl SampleSpacing {
             .iter()
             .filter_map(|tag| Some((tag.number, *by_name.get(tag.tag.as_str())?)))
             .collect();
+
         for (tag, time_ms) in (0_u32..).zip(std::mem::take(&mut self.last_ms)) {
             if let Some(number) = numbers.get(&tag) {
                 *entry(&mut self.last_ms, *number, i64::MIN) = time_ms;
             }
         }
+
         let renumbered = |sample: TagSample| {
             Some(TagSample {
                 tag: *numbers.get(&sample.tag)?,

@@ -55,6 +55,7 @@ impl ChunkSpan {
             last.samples = last.samples.saturating_add(loss.samples);
             return;
         }
+
         self.losses.push(loss);
     }
 }
@@ -71,6 +72,7 @@ pub fn select_copies(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<bool>> {
             }
         }
     }
+
     let is_selected = |source: usize, span: &ChunkSpan| {
         best.get(&span.key())
             .is_some_and(|(_, best)| *best == source)
@@ -97,6 +99,7 @@ pub fn split_into_layers(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<Vec<bool>>> {
         );
     }
     chunks.sort();
+
     let mut layers = vec![vec![]; sources.len()];
     for layer in chunks.chunk_by(|(_, _, one, _), (_, _, other, _)| one == other) {
         let (_, _, source, _) = layer[0];
@@ -104,6 +107,7 @@ pub fn split_into_layers(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<Vec<bool>>> {
         layer.iter().for_each(|(.., index)| selected[*index] = true);
         layers[source].push(selected);
     }
+
     layers
 }
 

@@ -89,6 +89,7 @@ impl StoredValue {
             quality_byte: QualityByte(quality | flags),
             text,
         };
+
         match value {
             None => build(f64::NAN, NO_VALUE, None),
             Some(Value::Bool(flag)) => build(f64::from(u8::from(*flag)), 0, None),

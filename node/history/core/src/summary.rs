@@ -33,6 +33,7 @@ pub fn summarize(result: QueryResult, from_ms: i64, to_ms: i64) -> Vec<Summary> 
         else {
             continue;
         };
+
         for value in &mut run.rows.value {
             *value = (*value - mean).powi(2);
         }
@@ -42,6 +43,7 @@ pub fn summarize(result: QueryResult, from_ms: i64, to_ms: i64) -> Vec<Summary> 
         }
         let variance = weighted_mean(&run.rows, &result.gaps, from_ms, until_ms)
             .map_or(f64::NAN, |(_, variance)| variance);
+
         let has_rollups = run
             .rows
             .rollups
@@ -58,6 +60,7 @@ pub fn summarize(result: QueryResult, from_ms: i64, to_ms: i64) -> Vec<Summary> 
             },
         );
     }
+
     summaries
 }
 
@@ -83,6 +86,7 @@ pub fn append(summaries: &mut Vec<Summary>, next: Summary) {
         summaries.push(next);
         return;
     };
+
     last.held_ms += next.held_ms;
     let share = next.held_ms / last.held_ms;
     let step = next.mean - last.mean;
@@ -101,6 +105,7 @@ pub fn messages(tag: &str, summaries: Vec<Summary>) -> Vec<v1::TagHistory> {
     if summaries.is_empty() {
         return vec![empty];
     }
+
     let encode = |Summary {
                       unit,
                       held_ms,
@@ -120,6 +125,7 @@ pub fn messages(tag: &str, summaries: Vec<Summary>) -> Vec<v1::TagHistory> {
             ..empty.clone()
         }
     };
+
     summaries.into_iter().map(encode).collect()
 }
 

@@ -69,6 +69,7 @@ pub fn trend(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms: i
     let mut open: Option<Interval> = None;
     let mut gaps = gaps.iter().peekable();
     let mut rollups = rows.rollups.iter().peekable();
+
     for (row, (time, quality_byte)) in rows.time_ms.iter().zip(&rows.quality_byte).enumerate() {
         if let Some((_, rollup)) = rollups.next_if(|(at, _)| **at == row) {
             // Only a sample carries its value into the range. A rollup that ends before the range
@@ -87,6 +88,7 @@ pub fn trend(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms: i
             );
             continue;
         }
+
         let next = rows
             .time_ms
             .get(row + 1)
@@ -96,11 +98,13 @@ pub fn trend(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms: i
         if next <= from_ms {
             continue;
         }
+
         while gaps.next_if(|gap| gap.to_ms <= *time).is_some() {}
         // A sample inside a gap is valid, but its value does not hold beyond its own timestamp.
         let end = gaps
             .peek()
             .map_or(next, |gap| next.min(gap.from_ms.max(time + 1)));
+
         let mut at = (*time).max(from_ms);
         loop {
             let start_ms = match &open {
@@ -124,6 +128,7 @@ pub fn trend(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms: i
             }
         }
     }
+
     trend.close(open);
     trend
 }
@@ -143,6 +148,7 @@ pub fn roll_up(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms:
             .for_each(|row| result.extend(rows, row..row + 1));
         return result;
     }
+
     let trend = trend(rows, gaps, from_ms, to_ms, interval_ms);
     for (row, time) in trend.time_ms.iter().enumerate() {
         let mean = Some(trend.mean[row]).filter(|mean| !mean.is_nan());
@@ -159,6 +165,7 @@ pub fn roll_up(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms:
             rollup,
         );
     }
+
     result
 }
 
@@ -197,6 +204,7 @@ impl Interval {
         if !quality_byte.is_usable_number() || !value.is_finite() {
             return;
         }
+
         // A value that lasted less than a millisecond still gets a small weight.
         let held = held_ms.max(0) as f64 + 1e-3;
         self.held_ms += held;

@@ -52,6 +52,7 @@ impl Column {
             .partition_point(|(sample_ms, _)| *sample_ms <= time_ms)]
             .last()?;
         let latest_gap = self.gaps[..self.gaps.partition_point(|gap| gap.start <= time_ms)].last();
+
         // The gap after an import starts at its last sample.
         let starts_gap =
             *sample_ms == time_ms && latest_gap.is_some_and(|gap| gap.start == time_ms);
@@ -115,6 +116,7 @@ impl WideTable {
                 remedy: "choose at least one millisecond",
             });
         }
+
         let grid = Grid::Every(every_ms);
         let first = grid.row_from(period_ms.start.max(0));
         let table = Self {
@@ -142,6 +144,7 @@ impl WideTable {
         if rows.saturating_mul(tags as u64) <= self.cells_max {
             return Ok(());
         }
+
         let message = format!(
             "{rows} rows for each tag are more than the limit of {} cells",
             self.cells_max
@@ -169,6 +172,7 @@ impl WideTable {
             remedy: "report this as a bug",
         };
         let rows = wire::rows(message).ok_or_else(malformed)?;
+
         if self
             .columns
             .last()
@@ -187,6 +191,7 @@ impl WideTable {
                 gaps,
             });
         }
+
         let grid = &self.grid;
         let first_row = self.rows.start;
         let Some(column) = self.columns.last_mut().filter(|_| !rows.is_empty()) else {
@@ -204,6 +209,7 @@ impl WideTable {
                 remedy: "export the periods separately",
             });
         }
+
         let first_row_showing = |time_ms: i64| grid.row_from(time_ms).max(first_row);
         for row in rows {
             let cell = match (row.quality, row.text) {
@@ -218,6 +224,7 @@ impl WideTable {
             }
             column.samples.push((row.time_ms, cell));
         }
+
         Ok(())
     }
 
@@ -243,6 +250,7 @@ impl WideTable {
             &mut header,
             once("time".to_owned()).chain(self.columns.iter().map(name)),
         );
+
         let mut times = self.times();
         once(into_text(header)).chain(from_fn(move || {
             let mut chunk = Writer::from_writer(vec![]);
@@ -274,6 +282,7 @@ pub fn queries(selectors: &[String]) -> Vec<Vec<String>> {
     if selectors.len() > NAMES_MAX || selectors.iter().any(|text| Series::parse(text).is_err()) {
         return vec![selectors.to_vec()];
     }
+
     let first_mentions = selectors
         .iter()
         .enumerate()

@@ -33,6 +33,7 @@ pub fn messages(
                 .max(rows.max_rollup_interval_ms());
             return interval_messages(run, &result.gaps, from_ms, to_ms, interval);
         }
+
         // A text tag has rollups without a mean for a period in which it was always bad. Sending
         // intervals would drop the earlier texts.
         let has_only_texts =
@@ -40,6 +41,7 @@ pub fn messages(
         if rollups_end == 0 || has_only_texts {
             return sample_messages(run);
         }
+
         let part = |range| {
             let mut part = Rows::default();
             part.extend(rows, range);
@@ -63,6 +65,7 @@ pub fn messages(
         ]
         .concat()
     };
+
     let mut messages: Vec<v1::TagHistory> = result.runs.iter().flat_map(encode_run).collect();
     if messages.is_empty() {
         messages.push(v1::TagHistory::default());
@@ -71,6 +74,7 @@ pub fn messages(
     messages
         .iter_mut()
         .for_each(|message| tag.clone_into(&mut message.tag));
+
     messages
 }
 
@@ -100,6 +104,7 @@ pub(crate) fn sample_messages(run: &SampleRun) -> Vec<v1::TagHistory> {
             ..empty_message(run)
         }
     };
+
     (0..rows.len()).step_by(ROWS_MAX).map(message).collect()
 }
 
@@ -123,6 +128,7 @@ fn interval_messages(
             ..empty_message(run)
         }
     };
+
     (0..trend.time_ms.len())
         .step_by(ROWS_MAX)
         .map(message)
@@ -165,6 +171,7 @@ pub fn batches(tags: &[(String, SampleRun)]) -> impl Iterator<Item = Vec<v1::Tag
     for time in tags.iter().flat_map(|(_, run)| &run.rows.time_ms) {
         *rows_of_day.entry(day_of(*time)).or_default() += 1;
     }
+
     // Days with few rows share a batch.
     let mut spans: Vec<(std::ops::RangeInclusive<i64>, usize)> = vec![];
     for (day, count) in rows_of_day {
@@ -176,6 +183,7 @@ pub fn batches(tags: &[(String, SampleRun)]) -> impl Iterator<Item = Vec<v1::Tag
             _ => spans.push((day..=day, count)),
         }
     }
+
     spans.into_iter().flat_map(move |(days, _)| {
         let mut batches: Vec<(usize, Vec<v1::TagHistory>)> = vec![];
         for (tag, run) in tags {
@@ -186,6 +194,7 @@ pub fn batches(tags: &[(String, SampleRun)]) -> impl Iterator<Item = Vec<v1::Tag
                 &run.rows,
                 first_row_of(*days.start())..first_row_of(days.end() + 1),
             );
+
             for message in sample_messages(&SampleRun {
                 unit: run.unit.clone(),
                 kind: run.kind.clone(),
@@ -205,6 +214,7 @@ pub fn batches(tags: &[(String, SampleRun)]) -> impl Iterator<Item = Vec<v1::Tag
                 }
             }
         }
+
         batches.into_iter().map(|(_, batch)| batch)
     })
 }
@@ -235,6 +245,7 @@ pub fn rows(message: &v1::TagHistory) -> Option<Vec<Row<'_>>> {
     } else {
         None
     };
+
     let row = |row: usize| Row {
         time_ms: i64::from_le_bytes(times[row]),
         value: f64::from_le_bytes(values[row]),

@@ -23,6 +23,7 @@ impl HistoryFile {
         let (Some(segment), Some(from_ms), Some(to_ms)) = (self.segment(), from_ms, to_ms) else {
             return Ok(FileContents::default());
         };
+
         // The file is queried as of its own end, so that the time after it is not a gap.
         let epoch = spans().map(|span| span.epoch).max().unwrap_or(Epoch(0));
         let context = QueryContext {
@@ -31,6 +32,7 @@ impl HistoryFile {
             owner: "the last owner".to_owned(),
             ..QueryContext::default()
         };
+
         let mut names: Vec<&str> = self.footer().tags().map(|tag| tag.tag).collect();
         names.dedup();
         let mut scanner = self.scanner(selected, false);
@@ -38,6 +40,7 @@ impl HistoryFile {
             period: from_ms..to_ms,
             tags: vec![],
         };
+
         for name in names {
             let TagPart { chunks, pieces } = scanner.read_tag(name, i64::MIN, i64::MAX)?;
             let gaps = build_result(
@@ -50,6 +53,7 @@ impl HistoryFile {
                 &context,
             )
             .gaps;
+
             let mut runs = vec![];
             for piece in pieces {
                 let mut rows = piece.rows.into_owned();
@@ -66,10 +70,12 @@ impl HistoryFile {
                     rows,
                 });
             }
+
             contents
                 .tags
                 .push((format!("{segment}/{name}"), QueryResult { runs, gaps }));
         }
+
         Ok(contents)
     }
 }

@@ -51,6 +51,7 @@ impl ExportWriter {
                 self.span.losses.push(loss);
             }
         }
+
         for mut run in result.runs {
             run.rows
                 .remove_ranges(&[(i64::MIN, since_ms.saturating_sub(1))]);
@@ -59,6 +60,7 @@ impl ExportWriter {
                 .add(tag, (&run.unit, &run.kind, 0), &[0], run.rows)
                 .map_err(invalid_data)?;
         }
+
         Ok(())
     }
 

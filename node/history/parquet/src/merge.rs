@@ -30,6 +30,7 @@ pub fn merge<'f>(
         .iter()
         .map(|file| file.footer().chunks.iter().map(|(_, span)| span).collect())
         .collect();
+
     let layers = files
         .iter()
         .zip(split_into_layers(&spans))
@@ -40,12 +41,14 @@ pub fn merge<'f>(
         });
     let mut sources = layers.collect::<io::Result<Vec<MergeInput<'_>>>>()?;
     sources.sort_by_key(|source| source.chunks.first().map(|(_, span)| span.key()));
+
     let mut footer = FileFooter::default();
     let mut signatures = vec![];
     for source in &mut sources {
         source.add_chunks_and_tables(&mut footer, &mut signatures);
     }
     footer.chunks.sort_by_key(|(_, span)| span.key());
+
     for source in &mut sources {
         // Where two owners recorded the same period, the later owner takes precedence from its
         // first record on.
@@ -58,6 +61,7 @@ pub fn merge<'f>(
             .iter()
             .find(|(_, span)| span.epoch > last && !span.is_imported());
         source.until_ms = successor.map_or(i64::MAX, |(_, span)| span.from_ms);
+
         let index_of = |chunks: &[(usize, ChunkSpan)], span: &ChunkSpan| {
             chunks
                 .binary_search_by_key(&span.key(), |(_, span)| span.key())
@@ -71,6 +75,7 @@ pub fn merge<'f>(
             .map(|(_, span)| index_of(&source.chunks, span).and(index_of(&footer.chunks, span)))
             .collect();
     }
+
     let mut tags: BTreeMap<&str, Vec<(usize, TagRows<'_>)>> = BTreeMap::new();
     for (number, source) in sources.iter().enumerate() {
         source
@@ -79,6 +84,7 @@ pub fn merge<'f>(
             .tags()
             .for_each(|rows| tags.entry(rows.tag).or_default().push((number, rows)));
     }
+
     let mut merged = MergedFile::new(segment, files.iter().any(|file| file.is_hourly()))?;
     for (tag, parts) in tags {
         let mut open: Option<TagRun> = None;
@@ -105,6 +111,7 @@ pub fn merge<'f>(
         }
         merged.add(tag, open, &footer)?;
     }
+
     merged.finish(footer)
 }
 
@@ -127,6 +134,7 @@ impl MergedFile {
                 .transpose()
                 .map_err(invalid_data)
         };
+
         Ok(Self {
             writer,
             rollups: embedded(true)?,
@@ -147,6 +155,7 @@ impl MergedFile {
         else {
             return Ok(());
         };
+
         rows.sort_and_dedup();
         if let Some(writer) = &mut self.origins {
             writer
@@ -158,6 +167,7 @@ impl MergedFile {
                 )
                 .map_err(invalid_data)?;
         }
+
         if let Some(rollups) = self.rollups.as_mut().filter(|_| is_worth_rolling_up(&rows)) {
             let piece = TagPiece {
                 unit: Cow::Borrowed(&unit),
@@ -176,6 +186,7 @@ impl MergedFile {
                 .map_err(invalid_data)?;
             self.has_rollups = true;
         }
+
         self.writer
             .add(tag, (&unit, &kind, every_ms), &tables, rows)
             .map_err(invalid_data)
@@ -194,6 +205,7 @@ impl MergedFile {
             .map(|origins| origins.finish(embedded_footer()))
             .transpose()
             .map_err(invalid_data)?;
+
         self.writer
             .finish_with_embedded(footer, origins, rollups)
             .map_err(invalid_data)
@@ -248,6 +260,7 @@ impl<'f> MergeInput<'f> {
             .collect();
         let cursor = Cursor::new(file);
         let origins = OriginsReader::new(file)?;
+
         Ok(Self {
             file,
             cursor,
@@ -264,6 +277,7 @@ impl<'f> MergeInput<'f> {
         let rows = self
             .cursor
             .rows(part.rows.clone(), i64::MIN, self.until_ms)?;
+
         for (range, origin) in self.origins.for_rows(&part.rows)?.runs(&rows.time_ms) {
             let output_index = origin.and_then(|origin| *self.output_indices.get(origin)?);
             if origin.is_none() || output_index.is_some() {
@@ -275,6 +289,7 @@ impl<'f> MergeInput<'f> {
                 run.rows.extend(&rows, range);
             }
         }
+
         run.tables
             .extend(part.tables().filter_map(|table| self.tables.get(&table)));
         run.tables.sort_unstable();

@@ -64,6 +64,7 @@ impl HistoryFile {
         let text = entries
             .filter(|entry| entry.key == FOOTER_KEY)
             .find_map(|entry| entry.value.as_deref());
+
         let foreign_file = || {
             io::Error::new(
                 io::ErrorKind::InvalidData,
@@ -73,6 +74,7 @@ impl HistoryFile {
         let footer = text
             .and_then(FileFooter::from_text)
             .ok_or_else(foreign_file)?;
+
         Ok(Self {
             file,
             source,
@@ -101,6 +103,7 @@ impl HistoryFile {
         let Some((from, bytes)) = location else {
             return Ok(None);
         };
+
         if cache.get().is_none() {
             let source = FileRange {
                 file: self.source.file.clone(),
@@ -110,6 +113,7 @@ impl HistoryFile {
             // If another thread set it first, that thread opened the same file.
             let _ = cache.set(Box::new(Self::open_range(source, FINE_ROLLUP_MS)?));
         }
+
         Ok(cache.get().map(Box::as_ref))
     }
 
@@ -135,6 +139,7 @@ impl HistoryFile {
                     .map_err(invalid_data)?;
                 hasher.update(&block);
             }
+
             let is_intact = hasher.finalize() == crc32;
             return if is_intact {
                 Ok(())
@@ -145,6 +150,8 @@ impl HistoryFile {
                 ))
             };
         }
+
+        // Without a checksum, only decoding every row can show corruption.
         let mut cursor = Cursor::new(self);
         self.footer
             .tags()
@@ -163,6 +170,7 @@ impl HistoryFile {
             .iter()
             .map(|(table, span)| (span.key(), *table))
             .collect();
+
         for tag in self.footer.tags().filter(|tag| tag.every_ms > 0) {
             let tag_spans = spans.iter().filter(|span| {
                 tables
@@ -180,6 +188,7 @@ impl HistoryFile {
                 to_ms,
             }));
         }
+
         Ok(result)
     }
 
@@ -264,6 +273,7 @@ impl<'r> Cursor<'r> {
                 .map_err(invalid_data)?;
             row = until;
         }
+
         Ok(result)
     }
 
@@ -277,6 +287,7 @@ impl<'r> Cursor<'r> {
             result.extend(group.time.read(row..until).map_err(invalid_data)?.values);
             row = until;
         }
+
         Ok(result)
     }
 
@@ -299,6 +310,7 @@ impl<'r> Cursor<'r> {
             });
             let number = position
                 .ok_or_else(|| ParquetError::General(format!("the file has no row {row}")))?;
+
             let group = self.reader.file.get_row_group(number)?;
             self.group = Some(RowGroup::open(
                 group.as_ref(),
@@ -306,6 +318,7 @@ impl<'r> Cursor<'r> {
                 self.reader.interval_ms,
             )?);
         }
+
         self.group
             .as_mut()
             .ok_or_else(|| ParquetError::General("no row group".to_owned()))
@@ -329,6 +342,7 @@ impl RowGroup {
         let ColumnReader::ByteArrayColumnReader(quality) = group.get_column_reader(4)? else {
             return Err(wrong_type("quality"));
         };
+
         let rollup_column = |column| match group.get_column_reader(column)? {
             ColumnReader::DoubleColumnReader(reader) => Ok(ColumnCursor {
                 reader,
@@ -341,6 +355,7 @@ impl RowGroup {
         } else {
             None
         };
+
         let time = ColumnCursor {
             reader: time,
             next_row: from,
@@ -349,6 +364,7 @@ impl RowGroup {
             reader: value,
             next_row: from,
         };
+
         // Most samples are good numbers. Skipping the text and quality columns cuts the time to
         // read a day to a fifth.
         let statistics = |column: usize| group.metadata().column(column).statistics();
@@ -359,6 +375,7 @@ impl RowGroup {
             reader: text,
             next_row: from,
         });
+
         let bounds = statistics(4)
             .filter(|statistics| statistics.min_is_exact() && statistics.max_is_exact());
         let bounds = bounds
@@ -366,6 +383,7 @@ impl RowGroup {
         let uniform_quality = bounds
             .filter(|(min, max)| min == max)
             .map(|(keyword, _)| quality_code(keyword));
+
         Ok(Self {
             rows,
             time,
@@ -396,6 +414,7 @@ impl RowGroup {
         if from == until {
             return Ok(());
         }
+
         let times = &times[from..until];
         let wanted = rows.start + from..rows.start + until;
         let values = self.value.read(wanted.clone())?;
@@ -408,6 +427,7 @@ impl RowGroup {
             Some(code) => vec![code; wanted.len()],
             None => quality_codes(&self.quality.read(wanted.clone())?.values),
         };
+
         let rollups = match &mut self.rollups {
             Some([min, max, held_ms]) => Some([
                 min.read(wanted.clone())?,
@@ -416,10 +436,12 @@ impl RowGroup {
             ]),
             None => None,
         };
+
         if texts.is_none() && rollups.is_none() && values.values.len() == times.len() {
             into.extend_numbers(times, &values.values, &qualities);
             return Ok(());
         }
+
         let mut texts = texts.into_iter().flat_map(ColumnValues::rows);
         let mut rollups = rollups.map(|rollups| rollups.map(ColumnValues::rows));
         for ((time, value), quality) in times.iter().zip(values.rows()).zip(qualities) {
@@ -445,6 +467,7 @@ impl RowGroup {
                 _ => into.push(*time, stored),
             }
         }
+
         Ok(())
     }
 }
@@ -484,18 +507,21 @@ impl<T: DataType> ColumnCursor<T> {
     /// Reads `rows`, which must not start before the next unread row.
     fn read(&mut self, rows: Range<usize>) -> Result<ColumnValues<T::T>> {
         self.reader.skip_records(rows.start - self.next_row)?;
+
         let mut values = Vec::with_capacity(rows.len());
         let mut levels = vec![];
         let (count, ..) =
             self.reader
                 .read_records(rows.len(), Some(&mut levels), None, &mut values)?;
         self.next_row = rows.end;
+
         if count != rows.len() {
             return Err(ParquetError::General(format!(
                 "the column ends after {count} of {} rows",
                 rows.len()
             )));
         }
+
         Ok(ColumnValues { values, levels })
     }
 }
@@ -512,6 +538,8 @@ fn quality_codes(keywords: &[ByteArray]) -> Vec<u8> {
 /// treated as bad.
 fn quality_code(keyword: &[u8]) -> u8 {
     static CODES: LazyLock<BTreeMap<&'static [u8], u8>> = LazyLock::new(|| {
+        // All unknown codes share the keyword of a known one. In reverse order, the lowest code of
+        // a keyword is inserted last and wins.
         (1..64)
             .rev()
             .map(|number| (QualityByte(number).quality().as_str().as_bytes(), number))
@@ -561,6 +589,7 @@ impl ChunkReader for FileRange {
                 self.bytes
             )));
         }
+
         let mut bytes = vec![0; length];
         self.file.read(&mut bytes, self.from + start)?;
         Ok(bytes.into())

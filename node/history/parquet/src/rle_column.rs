@@ -73,6 +73,7 @@ pub(crate) fn write(
         .set_data_page_offset(data.offset.try_into()?)
         .set_statistics(Statistics::byte_array(min, max, None, Some(0), false))
         .build()?;
+
     let closed = ColumnCloseResult {
         bytes_written,
         rows_written: rows.into(),
@@ -113,6 +114,7 @@ fn data_page(strings: &[&str], runs: &[StringRun<'_>]) -> Result<Vec<u8>> {
                 .to_le_bytes()[..bits.div_ceil(8).into()],
         );
     }
+
     Ok(page)
 }
 

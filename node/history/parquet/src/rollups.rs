@@ -26,6 +26,7 @@ pub fn build_hourly_rollups(segment: &str, file: &HistoryFile) -> io::Result<Vec
     let footer = file.footer();
     let mut writer = FileWriter::new(segment, true).map_err(invalid_data)?;
     let mut cursor = Cursor::new(file);
+
     for tag in footer.tags() {
         let rows = cursor.rows(tag.rows.clone(), i64::MIN, i64::MAX)?;
         let tables = tag.tables().collect::<Vec<_>>();
@@ -43,6 +44,7 @@ pub fn build_hourly_rollups(segment: &str, file: &HistoryFile) -> io::Result<Vec
             )
             .map_err(invalid_data)?;
     }
+
     writer.finish(footer.derived()).map_err(invalid_data)
 }
 
@@ -54,12 +56,14 @@ pub fn write_hourly_rollups(
 ) -> io::Result<Vec<u8>> {
     let mut writer = FileWriter::new(segment, true).map_err(invalid_data)?;
     tags.sort_by(|(a, _), (b, _)| a.tag.cmp(&b.tag));
+
     for (tag, mut rows) in tags {
         rows.sort_and_dedup();
         writer
             .add(&tag.tag, (&tag.unit, &tag.kind, 0), &[0], rows)
             .map_err(invalid_data)?;
     }
+
     writer.finish(footer).map_err(invalid_data)
 }
 
@@ -88,6 +92,7 @@ pub(crate) fn roll_up_tag(
         .chunks
         .last()
         .map_or(Epoch(0), |(_, span)| span.epoch);
+
     // Query as of the file's end, so that the time after it is not a gap. Add 1 ms, because the
     // last sample may be in the last millisecond.
     let context = QueryContext {
@@ -96,6 +101,7 @@ pub(crate) fn roll_up_tag(
         owner: "the last one".to_owned(),
         ..QueryContext::default()
     };
+
     let chunks = footer
         .chunks
         .iter()
@@ -116,6 +122,7 @@ pub(crate) fn roll_up_tag(
         i64::MAX,
         &context,
     );
+
     result
         .runs
         .first()

@@ -48,6 +48,7 @@ impl RunWriter {
                 }
             }
         }
+
         let properties = WriterProperties::builder()
             .set_created_by("labkeeper".to_owned())
             .set_compression(Compression::ZSTD(
@@ -58,6 +59,7 @@ impl RunWriter {
             .set_offset_index_disabled(true)
             .set_key_value_metadata(Some(footer))
             .build();
+
         let fields = header
             .columns()
             .iter()
@@ -68,6 +70,7 @@ impl RunWriter {
             .with_fields(fields)
             .build()
             .map_err(invalid_data)?;
+
         SerializedFileWriter::new(vec![], Arc::new(schema), Arc::new(properties))
             .map(Self)
             .map_err(invalid_data)
@@ -90,6 +93,7 @@ impl RunWriter {
             }
             group.close().map_err(invalid_data)?;
         }
+
         // The writer counts its bytes itself, so the offsets in the footer stay right.
         self.0.flush()?;
         Ok(std::mem::take(self.0.inner_mut()))
@@ -127,6 +131,7 @@ impl RunReader {
         let footer: BTreeMap<&str, &str> = entries
             .filter_map(|entry| Some((entry.key.as_str(), entry.value.as_deref()?)))
             .collect();
+
         let columns: Option<Vec<Column>> = metadata
             .schema_descr()
             .columns()
@@ -142,6 +147,7 @@ impl RunReader {
             .copied()
             .unwrap_or_default()
             .to_owned();
+
         Ok(Self {
             file,
             header,
@@ -172,6 +178,7 @@ impl RunReader {
                 columns.push(column);
             }
         }
+
         Table::new(columns).map_err(io::Error::other)
     }
 }
@@ -183,6 +190,7 @@ fn parquet_type(element: &str) -> (Physical, Option<LogicalType>) {
             Some(LogicalType::integer(bits, element.starts_with('i'))),
         )
     };
+
     match element {
         "f64" => (Physical::DOUBLE, None),
         "f32" => (Physical::FLOAT, None),
@@ -207,6 +215,7 @@ fn field(column: &Column) -> Result<Type> {
             .with_repetition(Repetition::OPTIONAL)
             .build();
     }
+
     let element = Type::primitive_type_builder("element", physical)
         .with_logical_type(logical)
         .with_repetition(Repetition::REQUIRED)
@@ -228,6 +237,7 @@ fn describe(column: &ColumnDescriptor, footer: &BTreeMap<&str, &str>) -> Option<
         .into_iter()
         .find(|element| parquet_type(element) == stored)?
         .to_owned();
+
     let entry = |key: &str| {
         footer
             .get(format!("{key}:{name}").as_str())
@@ -238,6 +248,7 @@ fn describe(column: &ColumnDescriptor, footer: &BTreeMap<&str, &str>) -> Option<
         .split_terminator(',')
         .map(|length| length.parse().ok())
         .collect::<Option<_>>()?;
+
     Some(Column {
         unit: entry("unit").to_owned(),
         name,
@@ -302,6 +313,7 @@ fn write_values<T: DataType>(
 ) -> Result<()> {
     let mut definitions = Vec::<i16>::new();
     let mut repetitions = Vec::<i16>::new();
+
     for length in &column.lengths {
         let count = if column.array {
             usize::try_from(*length).unwrap_or(0)
@@ -316,6 +328,7 @@ fn write_values<T: DataType>(
         repetitions.push(0);
         repetitions.resize(definitions.len(), 1);
     }
+
     writer
         .write_batch(
             values,
@@ -364,6 +377,7 @@ fn read_values<T: DataType>(
         Some(&mut repetitions),
         &mut values,
     )?;
+
     let size = element_bytes(&column.element).unwrap_or(1);
     let value_level = 1 + i16::from(column.array);
     let mut values = values.iter();
@@ -375,6 +389,7 @@ fn read_values<T: DataType>(
             .iter()
             .take_while(|level| **level > 0)
             .count();
+
         let before = column.data.len();
         if definitions[start] == value_level {
             values
@@ -382,6 +397,7 @@ fn read_values<T: DataType>(
                 .take(1 + further)
                 .for_each(|value| append(value, &mut column.data));
         }
+
         let length = i32::try_from((column.data.len() - before) / size).unwrap_or(i32::MAX);
         column.lengths.push(if definitions[start] == 0 {
             ABSENT
@@ -390,6 +406,7 @@ fn read_values<T: DataType>(
         });
         start += 1 + further;
     }
+
     Ok(())
 }
 

@@ -40,6 +40,7 @@ impl HistoryFile {
         } else {
             None
         };
+
         let chunks = self
             .footer()
             .chunks
@@ -50,6 +51,7 @@ impl HistoryFile {
         let rollups = rollups.map(|rollups| Box::new(rollups.scanner(selected, false)));
         let chunks = chunks.collect();
         let selected = selected.to_vec();
+
         TagScanner {
             reader: self,
             cursor: Cursor::new(self),
@@ -79,12 +81,14 @@ impl<'r> TagScanner<'r> {
                 return Ok(part);
             }
         }
+
         let mut is_recorded = vec![false; footer.tables.len()];
         for table in lines.iter().flat_map(TagRows::tables) {
             if let Some(is_recorded) = is_recorded.get_mut(table) {
                 *is_recorded = true;
             }
         }
+
         let tag = lines.first().map_or("", |line| line.tag);
         let chunk_info = |(table, span): &(usize, &'r ChunkSpan)| {
             let FooterTable { node, cause } = &footer.tables[*table];
@@ -97,6 +101,7 @@ impl<'r> TagScanner<'r> {
             }
         };
         let chunks = self.chunks.iter().map(chunk_info).collect();
+
         let mut pieces = vec![];
         for TagRows {
             unit, kind, rows, ..
@@ -120,6 +125,7 @@ impl<'r> TagScanner<'r> {
                 rows: Cow::Owned(samples),
             });
         }
+
         Ok(TagPart { chunks, pieces })
     }
 

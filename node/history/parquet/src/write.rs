@@ -47,6 +47,7 @@ pub fn write_chunk(segment: &str, chunk: &Chunk) -> io::Result<Vec<u8>> {
             .add(&tag.tag, (&tag.unit, &tag.kind, tag.every_ms), &[0], rows)
             .map_err(invalid_data)?;
     }
+
     let tables = vec![FooterTable {
         node: header.node.clone(),
         cause: header.cause.clone(),
@@ -74,6 +75,7 @@ impl FileWriter {
             descending: false,
             nulls_first: false,
         };
+
         let properties = WriterProperties::builder()
             .set_created_by("labkeeper".to_owned())
             .set_compression(Compression::ZSTD(ZstdLevel::try_new(1)?))
@@ -90,6 +92,7 @@ impl FileWriter {
             .set_write_batch_size(PAGE_ROWS_MAX)
             .set_data_page_row_count_limit(1)
             .build();
+
         let schema = format!(
             "message samples {{ {COLUMNS} {} }}",
             if is_hourly { ROLLUP_COLUMNS } else { "" }
@@ -99,6 +102,7 @@ impl FileWriter {
             Arc::new(parse_message_type(&schema)?),
             Arc::new(properties),
         )?;
+
         Ok(Self {
             segment: base_segment(segment).to_owned(),
             file,
@@ -123,6 +127,7 @@ impl FileWriter {
         if !rows.is_empty() {
             self.group.push((format!("{}/{tag}", self.segment), rows));
         }
+
         if self.group_rows >= GROUP_ROWS {
             self.end_group()
         } else {
@@ -146,6 +151,7 @@ impl FileWriter {
             self.end_group()?;
         }
         self.file.flush()?;
+
         for (location, embedded) in [
             (&mut footer.origins, origins),
             (&mut footer.rollups, rollups),
@@ -155,6 +161,7 @@ impl FileWriter {
             self.file.write_all(&embedded)?;
             self.file.flush()?;
         }
+
         let data = self.file.inner();
         footer.data = Some((data.len() as u64, crc32fast::hash(data)));
         let text = self.footer.with_metadata_of(footer).to_text();
@@ -169,6 +176,7 @@ impl FileWriter {
         let [tag, quality] = [0, 4].map(|column| self.file.schema_descr().column(column));
         let mut group = self.file.next_row_group()?;
         let pages = split_into_pages(&tags);
+
         rle_column::write(
             &mut group,
             tag,
@@ -177,6 +185,7 @@ impl FileWriter {
                 .map(|(tag, rows)| (tag.as_str(), rows.len()))
                 .collect::<Vec<_>>(),
         )?;
+
         write_column::<Int64Type>(&mut group, &pages, |rows, row| Some(rows.time_ms[row]))?;
         write_column::<DoubleType>(&mut group, &pages, |rows, row| {
             let quality_byte = rows.quality_byte[row];
@@ -195,6 +204,7 @@ impl FileWriter {
                 .filter(|_| !rows.quality_byte[row].is_bad())
                 .map(|text| text.as_str().into())
         })?;
+
         rle_column::write(
             &mut group,
             quality,
@@ -203,6 +213,7 @@ impl FileWriter {
                 .flat_map(|(_, rows)| quality_runs(rows))
                 .collect::<Vec<_>>(),
         )?;
+
         if self.is_hourly {
             let rollup = |field: fn(&Rollup) -> f64| {
                 move |rows: &Rows, row: usize| rows.rollups.get(&row).map(field)
@@ -211,6 +222,7 @@ impl FileWriter {
             write_column::<DoubleType>(&mut group, &pages, rollup(|rollup| rollup.max))?;
             write_column::<DoubleType>(&mut group, &pages, rollup(|rollup| rollup.held_ms))?;
         }
+
         group.close()?;
         Ok(())
     }
@@ -240,11 +252,13 @@ fn split_into_pages(tags: &[(String, Rows)]) -> Vec<Page<'_>> {
             page_rows += range.len();
             page.push((rows, range));
         }
+
         if page_rows >= PAGE_ROWS_MIN {
             pages.push(std::mem::take(&mut page));
             page_rows = 0;
         }
     }
+
     pages.extend(Some(page).filter(|page| !page.is_empty()));
     pages
 }
@@ -258,10 +272,12 @@ fn write_column<T: DataType>(
     let Some(mut column): Option<SerializedColumnWriter<'_>> = group.next_column()? else {
         return Ok(());
     };
+
     let writer = column.typed::<T>();
     let is_optional = writer.get_descriptor().max_def_level() > 0;
     let mut levels = vec![];
     let mut values = vec![];
+
     for page in pages {
         levels.clear();
         values.clear();
@@ -274,5 +290,6 @@ fn write_column<T: DataType>(
         }
         writer.write_batch(&values, is_optional.then_some(&levels[..]), None)?;
     }
+
     column.close()
 }

@@ -24,10 +24,12 @@ impl Recorder {
             let Some(store) = self.store(tier) else {
                 return Ok(false);
             };
+
             let dir = dir.join(folder);
             if !dir.is_dir() {
                 files::create_dir(&dir)?;
             }
+
             let mut copies: BTreeSet<FileName> = BTreeSet::new();
             for entry in fs::read_dir(&dir)? {
                 let entry = entry?;
@@ -35,6 +37,7 @@ impl Recorder {
                     copies.extend(entry.file_name().to_str().and_then(FileName::parse));
                 }
             }
+
             for file in self.stored_files(tier, i64::MIN..i64::MAX)? {
                 if copies.contains(&copy_name(&file.name, &file.chunks)) {
                     continue;
@@ -47,6 +50,7 @@ impl Recorder {
                 })?;
             }
         }
+
         self.runs().map_or(Ok(true), |runs| {
             runs.copy_files(&dir.join("runs"), should_pause)
         })
@@ -67,6 +71,7 @@ fn copy(
     let checked = HistoryFile::from_bytes(bytes.clone())
         .and_then(|file| file.verify().map(|()| chunks_of(&file)));
     let chunks = checked.inspect_err(|error| store.quarantine(name, error))?;
+
     let new = copy_name(name, &chunks);
     let is_same = |written: &[u8]| {
         if *written == *bytes {
@@ -76,6 +81,7 @@ fn copy(
         }
     };
     files::write_checked(&dir.join(new.to_string()), &bytes, is_same)?;
+
     if chunks.len() > 1 {
         let same_day = FileName {
             number: 0,
@@ -94,6 +100,7 @@ fn copy(
             copies.remove(&old);
         }
     }
+
     copies.insert(new);
     Ok(())
 }
@@ -128,6 +135,7 @@ fn copy_name(source: &FileName, chunks: &ChunkEnds) -> FileName {
     let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     });
+
     FileName {
         number: hash >> 16,
         ..source.clone()

@@ -40,6 +40,7 @@ impl Recorder {
         };
         let samples = files(Tier::Samples);
         let hours = files(Tier::Hours);
+
         let from_day = samples.keys().map(|name| name.day).min();
         let days = from_day.map_or(1, |from| (today - from).clamp(1, AVERAGE_DAYS));
         let recent_bytes: u64 = samples
@@ -47,6 +48,7 @@ impl Recorder {
             .filter(|(name, _)| (today - days..today).contains(&name.day))
             .map(|(_, bytes)| bytes)
             .sum();
+
         StorageUsage {
             samples_bytes: samples.values().sum(),
             hours_bytes: hours.values().sum(),
@@ -103,6 +105,7 @@ impl Recorder {
                 }
             }
         }
+
         Ok(days)
     }
 
@@ -112,11 +115,13 @@ impl Recorder {
         let Some(store) = self.store(tier) else {
             return Ok(true);
         };
+
         // The file has been merged into another one, or it was quarantined because even its footer
         // is unreadable.
         let Some(file) = store.read(name)? else {
             return Ok(!store.is_quarantined(name)?);
         };
+
         match file.verify() {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 store.quarantine(name, &error);
@@ -150,6 +155,7 @@ impl Recorder {
             .segments()
             .map(|(segment, chunks)| (segment.to_owned(), chunks.clone()))
             .collect();
+
         let mut silences = vec![];
         for (segment, chunks) in &segments {
             silences.extend(

@@ -53,6 +53,7 @@ impl Compactor {
         let samples = recorder.open_store(Tier::Samples, samples)?;
         let hours = recorder.open_store(Tier::Hours, hours)?;
         *recorder.stores.write() = Some([samples.clone(), hours.clone()]);
+
         let in_memory: BTreeMap<String, i64> = {
             let head = recorder.head.read();
             let first_day =
@@ -61,6 +62,7 @@ impl Compactor {
                 .filter_map(|(segment, chunks)| Some((segment.to_owned(), first_day(chunks)?)))
                 .collect()
         };
+
         // After a power cut, the input files of a merge may still exist. Also, the head (the chunks
         // in memory) does not know which chunks are already flushed or exist only in files.
         for store in [&samples, &hours] {
@@ -111,10 +113,12 @@ impl Compactor {
             .saturating_sub(self.hours.files().values().sum());
         let mut expired =
             files_to_delete(&self.samples.files(), now_ms, retention.period, bytes_max);
+
         // Keep the days that are still being imported. Their rollups are built when they are
         // complete.
         let importing = self.recorder.head.read().days_being_imported();
         expired.retain(|name| !importing.contains(&(name.segment.clone(), name.day)));
+
         // Other nodes may retain more, so prevent deleted days from being fetched again.
         let oldest = expired
             .iter()
@@ -124,6 +128,7 @@ impl Compactor {
         self.samples
             .oldest_day
             .fetch_max(oldest.unwrap_or(i64::MIN), Ordering::Relaxed);
+
         self.samples.delete(&expired)
     }
 
@@ -197,6 +202,7 @@ impl Compactor {
         let Some((segment, chunk)) = next else {
             return Ok(false);
         };
+
         let day = day_of(chunk.span.to_ms);
         self.samples
             .put(&segment, day, &write_chunk(&segment, &chunk)?, &[])?;
@@ -204,6 +210,7 @@ impl Compactor {
             // More records arrived after the first flush, so the earlier file is redundant.
             self.recorder.reconcile_day(&self.samples, &segment, day)?;
         }
+
         let span = chunk.span.clone();
         // Drop this reference first, or the head would have to copy the chunk to update it.
         drop(chunk);
@@ -253,6 +260,7 @@ impl Compactor {
         for name in &names {
             files.extend(store.read(name)?.map(|file| (name, file)));
         }
+
         match merge(segment, files.iter().map(|(_, file)| file.as_ref())) {
             Ok(bytes) => store.put(segment, *day, &bytes, &names)?,
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
@@ -270,6 +278,7 @@ impl Compactor {
             }
             Err(error) => return Err(error),
         }
+
         Ok(())
     }
 
@@ -328,6 +337,7 @@ impl Compactor {
         if outdated.is_empty() {
             return self.hours.put(&day.segment, day.day, &rollups, &[]);
         }
+
         let mut files = vec![Arc::new(HistoryFile::from_bytes(rollups.into())?)];
         for name in outdated {
             files.extend(self.hours.read(name)?);

@@ -64,6 +64,7 @@ impl Recorder {
     /// Returns the oldest day with data of a segment, or `i64::MAX` if there is none.
     pub fn first_day(&self, segment: &str) -> i64 {
         let storage_names = [segment.to_owned(), import_segment(segment)];
+
         let head = self.head.read();
         let in_memory = storage_names.iter().filter_map(|name| {
             head.chunks(name)?
@@ -80,6 +81,7 @@ impl Recorder {
                     .filter_map(|name| store.first_day(name))
                     .min()
             });
+
         in_files.chain(in_memory).min().unwrap_or(i64::MAX)
     }
 
@@ -111,6 +113,7 @@ impl Recorder {
             .map(|(key, chunk)| (*key, chunk.span.next))
             .collect();
         merge_longest(&mut local, &in_memory);
+
         Ok(has_new_records(file, &local))
     }
 
@@ -142,6 +145,7 @@ impl Recorder {
         let Some(store) = self.store(tier) else {
             return Err(io::Error::other("the history is not open yet"));
         };
+
         // Reject a file that was corrupted in transit.
         HistoryFile::from_bytes(bytes.clone())?.verify()?;
         store.put(segment, day, &bytes, &[])?;

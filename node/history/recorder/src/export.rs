@@ -32,11 +32,13 @@ impl Recorder {
             .first()
             .map(|tag| tag.series.tag.segment())
             .unwrap_or_default();
+
         // An import treats the file's whole period as recorded, so that period must not extend into
         // the future.
         let mut file = ExportWriter::new(segment, from_ms, to_ms.min(context.now_ms))?;
         let mut tag_count = 0;
         let mut lacks_records = false;
+
         for tag in tags {
             let series = &tag.series;
             let options = QueryOptions {
@@ -56,6 +58,7 @@ impl Recorder {
                     format!("{series} has more than {TAG_ROWS_MAX} samples a day"),
                 )
             };
+
             let since_ms = if with_value_before { i64::MIN } else { from_ms };
             for result in results.map_err(too_many_rows)? {
                 lacks_records |= result
@@ -64,11 +67,13 @@ impl Recorder {
                     .any(|gap| gap.reason == GapReason::NotHere);
                 file.add(&series.name(), result, since_ms)?;
             }
+
             tag_count += 1;
             if file.rows() >= ROWS_MAX {
                 break;
             }
         }
+
         let is_empty = file.rows() == 0;
         Ok((
             if is_empty { None } else { Some(file.finish()?) },

@@ -169,18 +169,22 @@ impl FileStore {
         {
             let mut open = self.open.lock();
             if let Some(index) = open.iter().position(|(cached, _)| cached == name) {
+                // Move the file to the front, because the cache drops files from the back.
                 open.make_contiguous()[..=index].rotate_right(1);
                 return Ok(Some(open[0].1.clone()));
             }
         }
+
         if !self.files.read().contains_key(name) {
             return Ok(None);
         }
+
         let file = self.folder.find(&name.to_string())?;
         // A file that was removed in the meantime is not lost.
         if !self.files.read().contains_key(name) {
             return Ok(None);
         }
+
         match file.map_or_else(|| Err(io::ErrorKind::NotFound.into()), HistoryFile::open) {
             Ok(file) => {
                 let file = Arc::new(file);
@@ -210,6 +214,7 @@ impl FileStore {
         let Some(file) = self.read(name)? else {
             return Ok(None);
         };
+
         let spans = Arc::new(
             file.footer()
                 .chunks
@@ -235,6 +240,7 @@ impl FileStore {
         let Some(file) = self.folder.find(&name.to_string())? else {
             return Ok(None);
         };
+
         let mut bytes = vec![
             0;
             usize::try_from(size.saturating_sub(offset))
@@ -253,6 +259,7 @@ impl FileStore {
         self.open.lock().retain(|(other, _)| other != name);
         self.has_lost_file.store(true, Ordering::Relaxed);
         self.missing.report();
+
         if let Err(error) = self
             .folder
             .rename(&name.to_string(), &format!("{name}{CORRUPT_SUFFIX}"))
@@ -291,6 +298,7 @@ impl FileStore {
         while self.is_quarantined(&name)? {
             name.number += 1;
         }
+
         let temp_name = format!("{name}{TEMP_SUFFIX}");
         if let Err(error) = self
             .write_throttled(&temp_name, bytes)
@@ -311,6 +319,7 @@ impl FileStore {
             }
             files.insert(name, bytes.len() as u64);
         }
+
         self.remove(replaced)
     }
 
@@ -326,6 +335,7 @@ impl FileStore {
             file.write(block, offset)?;
             file.sync()?;
         }
+
         Ok(())
     }
 
@@ -365,6 +375,7 @@ impl FileStore {
                 files.push((name, spans));
             }
         }
+
         // Among equal copies, the file with the most chunks wins.
         files.sort_by_key(|(_, spans)| std::cmp::Reverse(spans.len()));
         let selected = select_copies(
@@ -373,6 +384,7 @@ impl FileStore {
                 .map(|(_, spans)| spans.iter().collect())
                 .collect::<Vec<_>>(),
         );
+
         let mut retained = vec![];
         let mut redundant = vec![];
         for ((name, spans), selected) in files.into_iter().zip(selected) {
@@ -382,6 +394,7 @@ impl FileStore {
                 redundant.push(name)
             }
         }
+
         self.delete(&redundant)?;
         Ok(retained)
     }

@@ -28,6 +28,7 @@ pub fn open(path: &Path, site: &str) -> io::Result<[Directory; 3]> {
     files::create_dir(path)?;
     let format = path.join("FORMAT");
     let expected = format!("{FORMAT} {site}\n");
+
     match std::fs::read_to_string(&format) {
         Ok(found) if found == expected => {}
         // A damaged file system can leave the file empty or zeroed. It is then written again, like
@@ -48,6 +49,7 @@ pub fn open(path: &Path, site: &str) -> io::Result<[Directory; 3]> {
                 );
                 return Err(io::Error::new(io::ErrorKind::Unsupported, message));
             }
+
             let moved_to = unused_sibling_path(path, other);
             std::fs::rename(path, &moved_to)?;
             tracing::warn!(kept = %moved_to.display(), "the history directory belonged to another site; it was moved aside and a new history starts");
@@ -61,6 +63,7 @@ pub fn open(path: &Path, site: &str) -> io::Result<[Directory; 3]> {
         }
         Err(error) => return Err(error),
     }
+
     let folder = |name: &str| Directory::open(path.join(name));
     Ok([folder("journal")?, folder("samples")?, folder("hours")?])
 }
@@ -78,6 +81,7 @@ fn unused_sibling_path(path: &Path, site: &str) -> PathBuf {
             format!("history-of-{site}-{n}")
         })
     };
+
     (0..)
         .map(named)
         .find(|path| !path.exists())

@@ -96,6 +96,7 @@ impl Recorder {
                 .chain(in_files)
                 .collect()
         };
+
         let mut batches = vec![];
         for segment in segments
             .into_iter()
@@ -103,6 +104,7 @@ impl Recorder {
         {
             batches.extend(self.next_batch(&segment, positions)?);
         }
+
         Ok(batches)
     }
 
@@ -119,6 +121,7 @@ impl Recorder {
                 .next_back()
                 .map(|(_, chunk)| chunk.span.to_ms)
         };
+
         let mut known = head
             .expected()
             .iter()
@@ -129,6 +132,7 @@ impl Recorder {
                 )
             })
             .collect();
+
         head.holes().limit_positions(&mut known);
         known
     }
@@ -159,12 +163,14 @@ impl Recorder {
             {
                 samples.retain(|(time, _)| piece.rows.time_ms.binary_search(time).is_err());
             }
+
             if samples.is_empty() {
                 Ok(())
             } else {
                 consume(info, samples)
             }
         });
+
         if let (Err(error), BatchSource::File { name, .. }) = (&read, &batch.source)
             && error.kind() == io::ErrorKind::InvalidData
         {
@@ -223,6 +229,7 @@ fn consecutive_prefix(bytes: &[u8]) -> Option<(usize, Record)> {
         end += length;
         last = Some(record);
     }
+
     last.map(|last| (end, last))
 }
 
@@ -260,6 +267,7 @@ impl FollowBatch {
                         .collect::<BTreeMap<_, _>>()
                 };
                 let mut tags = wanted(&table.header);
+
                 for record in records(bytes) {
                     let mut by_tag: BTreeMap<u32, Rows> = BTreeMap::new();
                     match record.body {
@@ -277,6 +285,7 @@ impl FollowBatch {
                         }
                         RecordBody::Loss(_) => {}
                     }
+
                     for (tag, rows) in by_tag {
                         tags.get(&tag).map_or(Ok(()), |(tag, unit, kind)| {
                             consume(SeriesInfo { tag, unit, kind }, samples_of(&rows))
@@ -289,6 +298,7 @@ impl FollowBatch {
                 let names: BTreeSet<String> =
                     file.footer().tags().map(|tag| tag.tag.to_owned()).collect();
                 let mut scanner = file.scanner(selected, false);
+
                 for tag in names.into_iter().filter(|tag| is_wanted(&path(tag))) {
                     for piece in scanner
                         .read_tag(&tag, i64::MIN, self.to_ms)?

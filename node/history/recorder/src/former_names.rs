@@ -63,6 +63,7 @@ impl Recorder {
                     .map(|result| reduce(queried, result)),
             )
         };
+
         self.query_many(&series, from_ms, to_ms, context, options, complete)?
             .into_iter()
             .flatten()
@@ -84,6 +85,7 @@ impl Recorder {
         let mut next_context = current_context;
         let mut at_ms = to_ms;
         let mut next_start_ms = result.first_sample_ms();
+
         for previous in &queried.former_names {
             let PreviousName {
                 series,
@@ -108,6 +110,7 @@ impl Recorder {
                 // the other tag.
                 break;
             }
+
             if has_imports {
                 let measured =
                     self.query_measured(next_name, (from_ms, at_ms), next_context, options)?;
@@ -128,16 +131,19 @@ impl Recorder {
                     next_start_ms = measured.first_sample_ms();
                 }
             }
+
             at_ms = next_start_ms.unwrap_or(at_ms).min(at_ms);
             if at_ms <= from_ms {
                 break;
             }
+
             let rows = result.runs.iter().map(|run| run.rows.len()).sum::<usize>();
             let remaining = QueryOptions {
                 rows_max: options.rows_max.saturating_sub(rows),
                 ..options
             };
             let former = self.query(series, from_ms, at_ms, context, remaining)?;
+
             // Rollups would still include the samples that an import corrects.
             if options.interval_ms >= FINE_ROLLUP_MS
                 && result.first_sample_ms() < Some(at_ms)
@@ -157,6 +163,7 @@ impl Recorder {
                     exact,
                 );
             }
+
             next_name = series;
             next_context = &**context;
             next_start_ms = former.first_sample_ms();
@@ -168,6 +175,7 @@ impl Recorder {
                 &queried.kind,
             );
         }
+
         Ok(result)
     }
 
@@ -206,6 +214,7 @@ impl Recorder {
         else {
             return false;
         };
+
         let series = &queried.series;
         let recorded_ms = self.first_recorded_ms(&queried.series);
         if recorded_ms.is_some_and(|recorded_ms| {
@@ -213,6 +222,7 @@ impl Recorder {
         }) {
             return false;
         }
+
         let mut rename_ms = recorded_ms.unwrap_or(context.now_ms);
         if let Some(chunk_ms) =
             self.first_chunk_ms(&import_segment(series.tag.segment()), Some(&series.name()))
@@ -226,6 +236,7 @@ impl Recorder {
                 });
             }
         }
+
         let is_hidden = |time_ms: &i64| from_ms < *time_ms && *time_ms < rename_ms;
         let imports = import_segment(former.series.tag.segment());
         from_ms < rename_ms
@@ -259,12 +270,14 @@ impl Recorder {
         if measured_ms <= imported_ms.max(from_ms) {
             return Ok(false);
         }
+
         let Some(first_ms) = self
             .query_measured(series, (from_ms, measured_ms), context, options)?
             .first_sample_ms()
         else {
             return Ok(false);
         };
+
         let imported_ms = imported_ms.max(from_ms);
         if first_ms <= imported_ms
             || next.gaps.iter().any(|gap| {
@@ -275,6 +288,7 @@ impl Recorder {
         {
             return Ok(true);
         }
+
         // The next name's segment is newer, or has only started later. Restored samples of the
         // former name could be those of the other tag.
         Ok(first_ms + START_SKEW_MS_MAX < measured_ms

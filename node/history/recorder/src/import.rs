@@ -66,6 +66,7 @@ impl ImportWriters {
         if import_epochs(head, segment).next_back() > Some(writer.stream().epoch) {
             writer.end();
         }
+
         writer.append(batch, arrived_ms)
     }
 
@@ -110,14 +111,17 @@ impl Recorder {
             if backlog > BACKLOG_FLUSH_THRESHOLD {
                 self.flush_needed.notify_one();
             }
+
             if backlog <= BACKLOG_MAX {
                 break;
             }
             if started.elapsed() > WAIT_MAX {
                 return false;
             }
+
             sleep(POLL_INTERVAL).await;
         }
+
         let is_urgent = batch.samples.len() >= URGENT_SAMPLES;
         let reply = self.queue_import(batch, clock::now().as_millis());
         if is_urgent {
@@ -151,6 +155,7 @@ impl Recorder {
         if self.is_write_failing() {
             return Err(io::ErrorKind::StorageFull.into());
         }
+
         let mut rows: BTreeMap<u32, Rows> = BTreeMap::new();
         for (sample, rollup) in samples.into_iter().zip(rollups) {
             rows.entry(sample.tag)
@@ -162,6 +167,7 @@ impl Recorder {
             .map(|tag| (rows.remove(&tag.number).unwrap_or_default(), tag))
             .map(|(rows, tag)| (tag, rows))
             .collect();
+
         let epoch = ImportWriter::epoch(
             id,
             arrival_time_ms(
@@ -176,6 +182,7 @@ impl Recorder {
             next: first + 1,
             ..coverage.span()
         };
+
         let day = day_of(span.to_ms);
         let file = write_hourly_rollups(
             &segment,

@@ -42,6 +42,7 @@ impl Recorder {
         for (index, sample) in import.samples.iter().enumerate() {
             days.entry(day_of(sample.time_ms)).or_default().push(index);
         }
+
         let mut periods: Vec<Vec<usize>> = days.into_values().collect();
         let mut overlap = Overlap::default();
         while let Some(mut indexes) = periods.pop() {
@@ -49,6 +50,7 @@ impl Recorder {
             if self.compare_period(import, &indexes, &mut overlap).is_ok() {
                 continue;
             }
+
             if indexes.len() == 1 {
                 return Err(TooManyRows);
             }
@@ -56,6 +58,7 @@ impl Recorder {
             let later = indexes.split_off(indexes.len() / 2);
             periods.extend([indexes, later]);
         }
+
         Ok(overlap)
     }
 
@@ -81,6 +84,7 @@ impl Recorder {
                     self.would_hide_imports(tag, from_ms, &import.context, options)
                 })
         };
+
         (0..)
             .zip(import.tags)
             .filter(|(_, tag)| tag.former_names.iter().any(|former| former.is_reused))
@@ -109,6 +113,7 @@ impl Recorder {
         else {
             return Ok(());
         };
+
         let end_of = |time_ms: i64| (time_ms / interval_ms + 1) * interval_ms;
         let to_ms = end_of(last_ms);
         // The clock of the import's source may be slightly ahead.
@@ -118,6 +123,7 @@ impl Recorder {
         };
         let sources = self.find_sources(first.series.tag.segment(), (from_ms, to_ms), 0, &|_| true);
         let mut scan = sources.scan(false);
+
         for same_tag in indexes.chunk_by(|a, b| samples[*a].tag == samples[*b].tag) {
             let number = samples[same_tag[0]].tag;
             let tag = &tags[number as usize];
@@ -130,6 +136,7 @@ impl Recorder {
             } else {
                 build_result
             }(parts, from_ms, to_ms, &context);
+
             let options = QueryOptions {
                 rows_max,
                 interval_ms: 0,
@@ -152,12 +159,14 @@ impl Recorder {
                     );
                 }
             }
+
             if !keep_existing {
                 overlap.replaced.extend(same_tag.iter().filter_map(|index| {
                     Some((replaced_time(&measured, &samples[*index])?, number))
                 }));
                 continue;
             }
+
             for all in self.query_with_former_names(
                 std::slice::from_ref(tag),
                 (from_ms, to_ms),
@@ -177,6 +186,7 @@ impl Recorder {
                     .extend(same_tag.iter().copied().filter(is_taken));
             }
         }
+
         Ok(())
     }
 }

@@ -111,6 +111,7 @@ impl Recording {
             ..self.buffer.header.lock().clone()
         };
         let total_buffered = self.buffer.total_buffered.clone();
+
         Self::with_inputs(
             self.stream().clone(),
             header,
@@ -147,6 +148,7 @@ impl Recording {
             has_monitors: AtomicBool::new(false),
             total_buffered,
         });
+
         let mut numbers = 0..;
         let segment_tags = || site.tags().filter(|(path, ..)| path.segment() == segment);
         let input = |(number, (path, device, tag)): (u32, (TagPath, &DeviceSpec, &TagSpec))| {
@@ -160,6 +162,7 @@ impl Recording {
                     }),
                 );
             };
+
             *input.target.lock() = target;
             if input
                 .filter
@@ -171,6 +174,7 @@ impl Recording {
             }
             (path, input)
         };
+
         let inputs = Arc::new(
             numbers
                 .by_ref()
@@ -180,11 +184,13 @@ impl Recording {
         );
         // Setting it cannot fail, because the buffer is new.
         let _ = buffer.inputs.set(Arc::downgrade(&inputs));
+
         let setpoints = segment_tags()
             .filter(|(.., tag)| has_setpoint(tag))
             .map(|(path, ..)| path)
             .zip(numbers)
             .collect();
+
         let recording = Self {
             inputs,
             setpoints,
@@ -217,6 +223,7 @@ impl Recording {
         if Arc::ptr_eq(&current, site) {
             return;
         }
+
         self.update_filters(&current, site);
         self.update_header(site);
         *current = site.clone();
@@ -235,6 +242,7 @@ impl Recording {
                 tag.value_type,
             ))
         };
+
         for (path, input) in self
             .inputs
             .iter()
@@ -279,6 +287,7 @@ impl Recording {
         self.buffer
             .has_monitors
             .store(sources.any(|source| source.monitor), Ordering::Relaxed);
+
         let tag_header = |number: u32, series: Series| {
             let (device, tag) = site.tag(&series.tag)?;
             let every = max_sample_interval(&tag.record?, device.poll_interval(tag)).as_millis();
@@ -297,6 +306,7 @@ impl Recording {
                 every_ms,
             })
         };
+
         let readings = self
             .inputs
             .iter()
@@ -306,6 +316,7 @@ impl Recording {
             .iter()
             .map(|(path, number)| tag_header(*number, Series::setpoints(path.clone())));
         let tags: Arc<[TagHeader]> = readings.chain(setpoints).flatten().collect();
+
         if self.buffer.header.lock().tags != tags {
             self.buffer.header.lock().tags = tags;
             self.buffer.pending.lock().has_new_header = true;
@@ -346,6 +357,7 @@ impl TagInput {
         let Some(filter) = filter.as_mut() else {
             return;
         };
+
         for reading in filter.push(Reading {
             at,
             value: sample.value.clone(),
@@ -361,11 +373,13 @@ impl TagInput {
         let Some(filter) = filter.as_mut() else {
             return;
         };
+
         if !filter.has_blocks() {
             let (buffer, number) = &*self.target.lock();
             buffer.header.lock().block_tags.insert(*number);
             buffer.pending.lock().has_new_header = true;
         }
+
         match filter.push_from_block(Reading {
             at,
             value: sample.value.clone(),
@@ -390,6 +404,7 @@ impl TagInput {
             self.offer(change, now);
             return true;
         };
+
         let Some(records_all) = self
             .filter
             .lock()
@@ -398,11 +413,13 @@ impl TagInput {
         else {
             return false;
         };
+
         // With a deadband, the polled value stands for the steps towards it, and the poll need not
         // have a row.
         if !records_all && !is_reported {
             return false;
         }
+
         let (buffer, number) = self.target.lock().clone();
         let [stored, later] = [change.value.as_ref(), Some(polled)]
             .map(|value| StoredValue::new(value, change.quality));
@@ -471,6 +488,7 @@ impl StreamBuffer {
             }
             header.tags = tags.into();
         }
+
         header
     }
 
@@ -479,12 +497,14 @@ impl StreamBuffer {
         if pending.has_ended {
             return;
         }
+
         if self.total_buffered.fetch_add(1, Ordering::Relaxed) >= BUFFERED_MAX {
             self.total_buffered.fetch_sub(1, Ordering::Relaxed);
             pending.dropped += 1;
             pending.dropped_tags.insert(tag);
             return;
         }
+
         pending.samples.push((tag, at, stored));
     }
 
@@ -502,6 +522,7 @@ impl StreamBuffer {
         else {
             return false;
         };
+
         let at = pending.samples[position].1;
         pending.samples.insert(position, (tag, at, stored));
         self.total_buffered.fetch_add(1, Ordering::Relaxed);
@@ -557,12 +578,14 @@ impl StreamBuffer {
                 ..PendingSamples::default()
             },
         );
+
         taken.held_after = hold_after.filter(|_| !has_ended && taken.dropped == 0);
         if let Some(after) = taken.held_after {
             pending
                 .samples
                 .extend(taken.samples.extract_if(.., |(_, at, _)| *at > after));
         }
+
         self.total_buffered
             .fetch_sub(taken.samples.len(), Ordering::Relaxed);
         taken

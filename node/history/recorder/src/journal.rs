@@ -48,6 +48,7 @@ impl HistoryJournal {
             .filter_map(|name| number_of(name))
             .collect();
         numbers.sort_unstable();
+
         for number in &numbers {
             let file = HISTORY_DISK.call(|| folder.open(&name_of(*number)))?;
             let mut bytes = vec![0; usize::try_from(file.size()?).unwrap_or(usize::MAX)];
@@ -62,6 +63,7 @@ impl HistoryJournal {
             }
             files.write().insert(*number, file);
         }
+
         Ok(Self {
             folder,
             files,
@@ -81,6 +83,7 @@ impl HistoryJournal {
             Some(tail) => tail,
             None => self.create_file()?,
         };
+
         let offset = u32::try_from(file.end()).map_err(io::Error::other)?;
         file.append(bytes)?;
         self.tail = Some((number, file));
@@ -107,6 +110,7 @@ impl HistoryJournal {
             .range(..before)
             .map(|(number, _)| *number)
             .collect();
+
         for number in old {
             self.folder.remove(&name_of(number))?;
             self.files.write().remove(&number);
@@ -131,6 +135,7 @@ fn replay(bytes: &[u8], file: u64, on_record: &mut impl FnMut(Record, RecordLoca
     let mut offset = 0;
     let mut corrupt = 0;
     let mut unconfirmed = 0;
+
     loop {
         match Record::read(&bytes[offset..]) {
             Ok((record, length)) => {

@@ -15,6 +15,7 @@ impl Recorder {
         let mut add = |storage_name: &str, tag: &str| {
             _ = names.insert(format!("{}/{tag}", base_segment(storage_name)))
         };
+
         let in_memory: Vec<_> = self
             .head
             .read()
@@ -29,6 +30,7 @@ impl Recorder {
                 .flat_map(|chunk| chunk.table.header.tags.iter())
                 .for_each(|tag| add(segment, &tag.tag));
         }
+
         for store in [Tier::Samples, Tier::Hours]
             .into_iter()
             .filter_map(|tier| self.store(tier))
@@ -45,6 +47,7 @@ impl Recorder {
                 if files.is_empty() {
                     break;
                 }
+
                 for name in files
                     .iter()
                     .filter(|name| name.day >= store.tier.period_start(first_day))
@@ -66,6 +69,7 @@ impl Recorder {
                 }
             }
         }
+
         Ok(names)
     }
 
@@ -78,6 +82,7 @@ impl Recorder {
                 .filter(|chunk| tag.is_none_or(|tag| chunk.tag_header(tag).is_some()));
             listing.map(|chunk| chunk.span.from_ms).min()
         });
+
         let mut first_ms = in_memory;
         for store in [Tier::Hours, Tier::Samples]
             .into_iter()
@@ -91,6 +96,7 @@ impl Recorder {
                 let Ok(Some(file)) = store.read(&name) else {
                     continue;
                 };
+
                 let lines: Vec<_> = file
                     .footer()
                     .tags()
@@ -102,6 +108,7 @@ impl Recorder {
                 first_ms = listing.map(|(_, span)| span.from_ms).chain(first_ms).min();
             }
         }
+
         first_ms
     }
 }

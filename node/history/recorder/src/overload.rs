@@ -58,6 +58,7 @@ impl LatestLosses {
         if numbers.is_empty() {
             return;
         }
+
         for TagHeader { tag, .. } in header
             .tags
             .iter()
@@ -163,6 +164,7 @@ fn count_changes(chunks: &[Arc<Chunk>], tag: &str, since_ms: i64) -> usize {
             previous = value;
         }
     }
+
     count
 }
 
@@ -180,6 +182,7 @@ pub(crate) fn loss_records(header: &ChunkHeader, losses: &BTreeMap<u32, TagLoss>
         samples,
         tag,
     };
+
     match losses.values().copied().reduce(TagLoss::join) {
         None => vec![],
         Some(all) if losses.len() > TAG_GAPS_MAX => vec![record(all, None)],

@@ -19,6 +19,7 @@ impl Recorder {
         self.fetched
             .lock()
             .retain(|segment| new.local.keeps(segment));
+
         if new
             .local
             .segments

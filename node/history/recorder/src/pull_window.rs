@@ -41,6 +41,7 @@ impl PullWindow {
         if !self.remove_stored().await {
             return false;
         }
+
         let mut ends = Positions::new();
         let mut rest = &records[..];
         while let Some((stream, number, after)) = Record::peek(rest) {
@@ -48,6 +49,7 @@ impl PullWindow {
             rest = after;
         }
         let is_readable = rest.is_empty();
+
         if !ends.is_empty() {
             self.0.push_back(QueuedPiece {
                 bytes: records.len(),
@@ -55,6 +57,7 @@ impl PullWindow {
                 stored: recorder.queue_records(records),
             });
         }
+
         self.remove_stored().await && is_readable
     }
 
@@ -64,6 +67,7 @@ impl PullWindow {
             let Some(oldest) = self.0.front_mut() else {
                 return true;
             };
+
             let is_stored = match oldest.stored.try_recv() {
                 Err(TryRecvError::Empty) if is_full => (&mut oldest.stored).await.unwrap_or(false),
                 Err(TryRecvError::Empty) => return true,
@@ -73,6 +77,7 @@ impl PullWindow {
                 self.0.clear();
                 return false;
             }
+
             self.0.pop_front();
         }
     }

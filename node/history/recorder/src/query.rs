@@ -143,6 +143,7 @@ impl<'f> SourceScan<'f> {
             .iter()
             .map(|chunk| TagPart::from_chunk(chunk, name))
             .collect();
+
         let mut corrupt = vec![];
         for (number, (tier, file_name, file)) in self.files.iter_mut().enumerate() {
             match file.read_tag(name, from_ms, to_ms) {
@@ -165,6 +166,8 @@ impl<'f> SourceScan<'f> {
                 },
             }
         }
+
+        // Remove the last file first, so that the other numbers stay valid.
         corrupt
             .into_iter()
             .rev()
@@ -216,6 +219,7 @@ impl Recorder {
         let Some(segment) = series.first().map(|series| series.tag.segment()) else {
             return Ok(vec![]);
         };
+
         let allow_rollups = options.interval_ms >= FINE_ROLLUP_MS;
         let preferred =
             self.find_imported_and_recorded(segment, from_ms, to_ms, options.interval_ms);
@@ -231,10 +235,12 @@ impl Recorder {
                     .get_or_init(|| self.find_imported_and_recorded(segment, from_ms, to_ms, 0))
             }
         };
+
         let mut exact_scans = None;
         let mut preferred_scans = preferred
             .each_ref()
             .map(|sources| sources.scan(allow_rollups));
+
         let mut results = Vec::with_capacity(series.len());
         for series in series {
             let name = series.name();
@@ -253,12 +259,14 @@ impl Recorder {
                 parts_by_kind =
                     self.parts(exact_scans, &name, (from_ms, to_ms), options.rows_max)?;
             }
+
             let parts = parts_by_kind.into_iter().flatten().collect();
             let mut result = if series.is_setpoint {
                 build_setpoint_result
             } else {
                 build_result
             }(parts, from_ms, to_ms, context);
+
             // Data that this node recorded and then lost will come from some other node, so the gap
             // must not name this node as the source.
             for gap in &mut result.gaps {
@@ -274,6 +282,7 @@ impl Recorder {
             }
             results.push(reduce(result));
         }
+
         Ok(results)
     }
 
@@ -307,6 +316,7 @@ impl Recorder {
         let parts = scan
             .parts(self, &series.name(), from_ms, to_ms, &mut rows_left)
             .ok_or(TooManyRows)?;
+
         let build = if series.is_setpoint {
             build_setpoint_result
         } else {
@@ -392,8 +402,10 @@ impl Recorder {
         if complete_since.is_none_or(|since| since > from_ms) {
             sources.extend(self.files_of(segment, from_ms, to_ms)?);
         }
+
         sources.sort_by_key(|source| source.priority(interval_ms));
         let layers = split_into_layers(&sources.iter().map(ChunkSource::spans).collect::<Vec<_>>());
+
         let mut source_set = SourceSet::default();
         for (source, mut layers) in sources.into_iter().zip(layers) {
             for selected in &mut layers {
@@ -406,6 +418,7 @@ impl Recorder {
             if layers.is_empty() {
                 continue;
             }
+
             match source {
                 ChunkSource::Memory(chunk) => source_set.chunks.push(chunk),
                 ChunkSource::File(tier, file, _) => match self.open(tier, &file) {
@@ -421,6 +434,7 @@ impl Recorder {
                 },
             }
         }
+
         Ok(source_set)
     }
 
@@ -430,6 +444,7 @@ impl Recorder {
         let segment = series.tag.segment();
         let name = series.name();
         let has_series = |file: Arc<HistoryFile>| file.footer().tags().any(|line| line.tag == name);
+
         let is_stored_under = |segment: &str| {
             let is_in_memory = self.head.read().chunks(segment).is_some_and(|chunks| {
                 chunks
@@ -450,6 +465,7 @@ impl Recorder {
             };
             is_in_memory || is_in_files(Tier::Samples) || is_in_files(Tier::Hours)
         };
+
         is_stored_under(segment) || is_stored_under(&import_segment(segment))
     }
 
@@ -465,6 +481,7 @@ impl Recorder {
             let Some(store) = self.store(tier) else {
                 continue;
             };
+
             // A file may contain the last second of the previous day.
             for name in
                 store.files_for_days(segment, day_of(from_ms), day_of(to_ms).saturating_add(1))
@@ -479,6 +496,7 @@ impl Recorder {
                 }
             }
         }
+
         Ok(sources)
     }
 

@@ -118,6 +118,7 @@ impl Recorder {
             self.total_buffered.clone(),
         );
         *recording.buffer().lead.lock() = lead;
+
         self.register(recording)
     }
 
@@ -140,6 +141,7 @@ impl Recorder {
             .iter()
             .filter(|buffer| buffer.stream == recording.buffer().stream)
             .for_each(|buffer| buffer.end());
+
         buffers.push(recording.buffer().clone());
         recording
     }
@@ -207,6 +209,7 @@ impl Recorder {
         self.arrivals
             .lock()
             .push(ReplicatedRecords { records, reply });
+
         if is_urgent {
             self.urgent.notify_one();
         }
@@ -228,6 +231,7 @@ impl Recorder {
             .locations(stream, from)
             .take_while(|location| fits(location))
             .collect();
+
         let mut records = BytesMut::new();
         for location in locations {
             let Some(bytes) = journal::read(&self.files, location)? else {
@@ -235,6 +239,7 @@ impl Recorder {
             };
             records.extend_from_slice(&bytes);
         }
+
         Ok(records.freeze())
     }
 
@@ -251,6 +256,7 @@ impl Recorder {
         let Some(record) = first.filter(|location| location.length > skip_bytes) else {
             return Ok((Bytes::new(), 0));
         };
+
         let length = (record.length - skip_bytes).min(bytes_max);
         let part = journal::read(
             &self.files,
@@ -260,6 +266,7 @@ impl Recorder {
                 ..record
             },
         )?;
+
         Ok((
             part.unwrap_or_default(),
             record.length - skip_bytes - length,

@@ -53,6 +53,7 @@ impl RetentionState {
         let [trusted_ms, candidate_ms] = [self.trusted_ms, self.candidate_ms]
             .map(|time_ms| time_ms.saturating_add(ran_ms).min(clock_ms));
         let waited_ms = self.waited_ms.saturating_add(ran_ms);
+
         if waited_ms >= TRUST_AFTER_MS || candidate_ms <= trusted_ms {
             return Self {
                 trusted_ms: trusted_ms.max(candidate_ms),
@@ -60,6 +61,7 @@ impl RetentionState {
                 waited_ms: 0,
             };
         }
+
         Self {
             trusted_ms,
             candidate_ms,
@@ -85,6 +87,7 @@ impl RetentionClock {
         let stored = std::fs::read_to_string(&path)
             .ok()
             .and_then(|text| RetentionState::parse(&text));
+
         Self {
             path,
             state: stored.unwrap_or(RetentionState {
@@ -127,6 +130,7 @@ impl RetentionClock {
             )?;
             self.saved = Some(self.at);
         }
+
         Ok(())
     }
 }

@@ -80,6 +80,7 @@ pub async fn run(
             sleep(OPEN_RETRY_INTERVAL).await;
         }
     };
+
     let Some((writer, files)) = stop.run_until_cancelled(open).await else {
         return Ok(());
     };
@@ -89,9 +90,11 @@ pub async fn run(
     let _compactor_task =
         AbortOnDropHandle::new(spawn(run_compactor(recorder.clone(), files, config)));
     let _stall_task = AbortOnDropHandle::new(spawn(run_stall_detector(recorder.clone())));
+
     let mut unwritten_age = writer.unwritten_age();
     let (rounds, requests) = mpsc::channel(1);
     let writer_thread = spawn_blocking(move || write_rounds(writer, requests));
+
     let mut was_full = false;
     loop {
         let started = Instant::now();
@@ -105,6 +108,7 @@ pub async fn run(
             () = recorder.urgent.notified() => false,
             () = recorder.urgent_import.notified() => false,
         };
+
         let dir = path.clone();
         let has_space = spawn_blocking(move || HISTORY_DISK.call(|| has_free_space(&dir))).await?;
         if !has_space && !was_full {
@@ -114,6 +118,7 @@ pub async fn run(
             );
         }
         was_full = !has_space;
+
         // Detect a stall before writing any sample that was taken after it.
         recorder.stall_detector.tick(clock::boot());
         let (done, result) = oneshot::channel();
@@ -123,9 +128,11 @@ pub async fn run(
             Ok(age) if !is_stopping => unwritten_age = age,
             _ => break,
         }
+
         if recorder.is_first_copy_unfinished() && recorder.has_fetched_all() {
             finish_first_copy(&recorder, path.clone()).await?;
         }
+
         if timeout(ROUND_PAUSE, recorder.urgent_import.notified())
             .await
             .is_ok()
@@ -134,6 +141,7 @@ pub async fn run(
             recorder.urgent_import.notify_one();
         }
     }
+
     drop(rounds);
     writer_thread.await
 }
@@ -236,6 +244,7 @@ async fn run_compactor(recorder: Arc<Recorder>, files: [Directory; 2], config: R
         let files = files.clone();
         let config = config.clone();
         let compactor = open.clone();
+
         let round = move || {
             let compactor = match compactor {
                 Some(compactor) => compactor,
@@ -257,9 +266,11 @@ async fn run_compactor(recorder: Arc<Recorder>, files: [Directory; 2], config: R
                     ))
                 }
             };
+
             let result = compact_once(&recorder, &compactor.0, &mut compactor.1.lock(), &config);
             Ok((compactor, result))
         };
+
         let result = match spawn_blocking(round).await {
             Ok(Ok((compactor, result))) => {
                 open = Some(compactor);
@@ -271,6 +282,7 @@ async fn run_compactor(recorder: Arc<Recorder>, files: [Directory; 2], config: R
         if let Err(error) = result {
             tracing::warn!(%error, "cannot write history files; will retry");
         }
+
         // Run again after the interval, or earlier if the flush backlog is large.
         let _ = timeout(COMPACT_INTERVAL, shared.flush_needed.notified()).await;
     }
@@ -288,6 +300,7 @@ fn compact_once(
     let before_ms = retention.trusted_ms();
     // Either the site's time or this host's clock may be ahead, so the earlier one is used.
     let trusted_ms = retention.advance(clock::boot(), now_ms.min(clock::host_time().as_millis()));
+
     if let Some(store) = recorder
         .store(Tier::Samples)
         .filter(|_| day_of(trusted_ms) < day_of(before_ms))
@@ -296,6 +309,7 @@ fn compact_once(
         // imports.
         store.oldest_day.store(i64::MIN, Ordering::Relaxed);
     }
+
     let period = config
         .retention
         .saturating_add(Duration::from_millis(now_ms.abs_diff(trusted_ms)));
@@ -305,6 +319,7 @@ fn compact_once(
             .bytes_max
             .unwrap_or_else(|| half_of_the_disk(&config.path)),
     };
+
     let has_space = has_free_space(&config.path);
     compactor.round(now_ms, limits, has_space)?;
     if has_space { retention.save() } else { Ok(()) }

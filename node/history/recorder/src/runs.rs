@@ -51,6 +51,7 @@ impl Index {
         let Some(place) = files.iter().position(|other| other == file) else {
             return false;
         };
+
         files.swap_remove(place);
         if files.is_empty() {
             self.changes.remove(change);
@@ -74,6 +75,7 @@ impl RunStore {
     /// an earlier process.
     pub fn open(path: PathBuf, first_change: u64) -> io::Result<Self> {
         files::create_dir(&path)?;
+
         let mut index = Index {
             last_change: first_change,
             ..Index::default()
@@ -90,6 +92,7 @@ impl RunStore {
                 fs::remove_file(entry.path())?;
             }
         }
+
         Ok(Self {
             path,
             index: Mutex::new(index),
@@ -146,6 +149,7 @@ impl RunStore {
                 format!("less than 2 GiB are free under {}", self.path.display()),
             ));
         }
+
         let _writing =
             self.writing[usize::from(file.run.id.to_le_bytes()[0]) % self.writing.len()].lock();
         let path = self.path_of(file);
@@ -175,6 +179,7 @@ impl RunStore {
             table.bytes(),
             &bytes,
         );
+
         self.put(&file, &bytes).map(|()| file)
     }
 
@@ -190,6 +195,7 @@ impl RunStore {
             Err(error) if error.kind() == io::ErrorKind::NotFound => error,
             Err(error) => return Err(error),
         };
+
         if self.index.lock().remove(file) {
             tracing::warn!(%file, %error, "a file of a run is damaged or missing; other nodes may have intact copies");
             self.losses.fetch_add(1, Ordering::Relaxed);
@@ -209,6 +215,7 @@ impl RunStore {
         if offset == 0 {
             self.read(file)?;
         }
+
         let opened = File::open(self.path_of(file))?;
         let size = opened.metadata()?.len();
         let mut part = vec![
@@ -227,9 +234,11 @@ impl RunStore {
     pub fn compact(&self, run: RunKey, has_ended: bool) -> io::Result<bool> {
         let files = self.files(run);
         let kept = essential(&files);
+
         for file in files.iter().filter(|file| !kept.contains(file)) {
             self.remove(file, None)?;
         }
+
         let groups = if self.has_free_space() {
             merges(&files, has_ended)
         } else {
@@ -238,6 +247,7 @@ impl RunStore {
         for group in &groups {
             self.merge(group)?;
         }
+
         Ok(!groups.is_empty())
     }
 
@@ -245,6 +255,7 @@ impl RunStore {
         let (Some(first), Some(last)) = (group.first(), group.last()) else {
             return Ok(());
         };
+
         let RunReader {
             header: mut table,
             position,
@@ -254,6 +265,7 @@ impl RunStore {
             let rows = RunReader::open(self.read(&piece.file)?)?.read(&table)?;
             table.extend(&rows, piece.places());
         }
+
         self.put_rows(
             last.file.run,
             last.file.attempt().unwrap_or_default(),
@@ -276,6 +288,7 @@ impl RunStore {
         let marker = self.path.join(CLUSTER_FILE);
         let unlisted = self.path.join(UNLISTED_FOLDER);
         let is_same_cluster = fs::read_to_string(&marker).is_ok_and(|found| found == cluster);
+
         for (runs, keep_in) in [
             (deleted, (!is_same_cluster).then_some(unlisted.as_path())),
             (taken, Some(unlisted.as_path())),
@@ -284,6 +297,7 @@ impl RunStore {
                 .flat_map(|run| self.files(*run))
                 .try_for_each(|file| self.remove(&file, keep_in))?;
         }
+
         if is_same_cluster {
             Ok(())
         } else {
@@ -302,6 +316,7 @@ impl RunStore {
         if runs.is_empty() {
             return Ok(true);
         }
+
         files::create_dir(dir)?;
         let mut all_copies: BTreeMap<RunKey, Vec<RunFile>> = BTreeMap::new();
         for entry in fs::read_dir(dir)? {
@@ -309,6 +324,7 @@ impl RunStore {
                 all_copies.entry(copy.run).or_default().push(copy);
             }
         }
+
         for run in runs {
             let mut copies = all_copies.remove(&run).unwrap_or_default();
             for file in essential(&self.files(run)) {
@@ -323,6 +339,7 @@ impl RunStore {
                 if should_pause() {
                     return Ok(false);
                 }
+
                 let bytes = match self.read(&file) {
                     // The file has just been merged or deleted.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -338,12 +355,14 @@ impl RunStore {
                 files::write_checked(&dir.join(file.to_string()), bytes, check)?;
                 copies = with_file;
             }
+
             let kept = essential(&copies);
             copies
                 .iter()
                 .filter(|copy| !kept.contains(copy))
                 .try_for_each(|copy| fs::remove_file(dir.join(copy.to_string())))?;
         }
+
         Ok(true)
     }
 
@@ -354,6 +373,7 @@ impl RunStore {
                 .and_then(|()| fs::rename(self.path_of(file), folder.join(file.to_string()))),
             None => fs::remove_file(self.path_of(file)),
         };
+
         result.or_else(|error| {
             if error.kind() == io::ErrorKind::NotFound {
                 Ok(())

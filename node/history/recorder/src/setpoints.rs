@@ -57,6 +57,7 @@ impl Recorder {
         if !self.is_open.load(Ordering::Relaxed) {
             return None;
         }
+
         let head = self.head.read();
         let earlier_ends = head
             .chunks(segment)
@@ -67,6 +68,7 @@ impl Recorder {
         let until_ms = earlier_ends
             .max()
             .map_or(i64::MIN, |until_ms| until_ms - OVERLAP_MS);
+
         Some(SetpointCursor {
             entry: 0,
             time: Timestamp::from_millis(until_ms.max(now.as_millis() - BACKFILL_MS_MAX)),
@@ -112,6 +114,7 @@ impl Recording {
                 .get(path)
                 .map(|value| StoredValue::new(Some(value), Quality::Good))
         };
+
         self.buffer().setpoints.lock().set_current(
             recorded
                 .map(|(path, number)| (*number, stored(path)))

@@ -130,6 +130,7 @@ impl JournalWriter {
             })?
         };
         recorder.is_open.store(true, Ordering::Relaxed);
+
         Ok(Self {
             recorder,
             journal,
@@ -148,6 +149,7 @@ impl JournalWriter {
         let replies = self.write_replicated(arrivals, &mut write_batch);
         let imports = std::mem::take(&mut *self.recorder.imports.lock());
         let import_replies = self.write_imports(imports, &mut write_batch);
+
         let is_idle = write_batch.records.is_empty();
         let is_stored = is_idle || (has_space && self.commit(write_batch, wall.as_millis()));
         if !is_idle {
@@ -155,6 +157,7 @@ impl JournalWriter {
                 .is_write_failing
                 .store(!is_stored, Ordering::Relaxed);
         }
+
         for (arrival, is_in_order) in replies {
             // The sender may have stopped waiting.
             let _ = arrival.reply.send(is_stored && is_in_order);
@@ -163,6 +166,7 @@ impl JournalWriter {
             // The importer may have stopped waiting.
             let _ = reply.send(is_stored);
         }
+
         if !is_stored {
             self.streams
                 .values_mut()
@@ -187,6 +191,7 @@ impl JournalWriter {
             };
             held_for + self.shift(&buffer.stream)
         };
+
         self.recorder
             .buffers
             .lock()
@@ -203,10 +208,13 @@ impl JournalWriter {
     }
 
     fn write_local_streams(&mut self, at: Moment, wall: Timestamp, write_batch: &mut WriteBatch) {
+        // Keep the clock from before the synchronization. If the wall clock has jumped, this
+        // round's samples still get the old time, and the step is recorded after them.
         let clock = self.clock;
         let step = self.clock.sync(at, wall);
         let last_stall = self.recorder.stall_detector.take();
         let buffers: Vec<Arc<StreamBuffer>> = self.recorder.buffers.lock().clone();
+
         for buffer in &buffers {
             let lead = match self.streams.get(&buffer.stream) {
                 Some(local) => local.lead,
@@ -224,6 +232,7 @@ impl JournalWriter {
             };
             let until_ms = clock.time(at).as_millis();
             buffer.check_overdue(at);
+
             let next = buffers
                 .iter()
                 .find(|next| next.stream == buffer.stream && next.opened > buffer.opened);
@@ -231,11 +240,13 @@ impl JournalWriter {
                 .streams
                 .get(&buffer.stream)
                 .map_or(i64::MIN, |local| local.recorded_until_ms);
+
             // Samples that have moved far cannot also wait for a monitor, because they must be
             // written within a second.
             let may_hold =
                 step.is_none() && next.is_none() && self.shift(&buffer.stream) <= MONITOR_DELAY_MAX;
             let pending = buffer.drain(buffer.hold_after(at).filter(|_| may_hold));
+
             // A chunk's setpoints are a millisecond after its start, and the record must cover
             // them.
             let earliest_ms = recorded_ms.max(clock.time(buffer.opened).as_millis()) + 1;
@@ -253,6 +264,7 @@ impl JournalWriter {
             let until_ms = next.map_or(until_ms, |next| {
                 until_ms.min(clock.time(next.opened).as_millis().max(recorded_ms))
             });
+
             // The buffer may hold samples that arrived after the round began. A record must not
             // contain samples later than its own time.
             let until_ms = pending
@@ -260,12 +272,14 @@ impl JournalWriter {
                 .iter()
                 .map(|(_, at, _)| clock.time(*at).as_millis())
                 .fold(until_ms, i64::max);
+
             if pending.has_ended {
                 self.recorder
                     .buffers
                     .lock()
                     .retain(|other| !Arc::ptr_eq(other, buffer));
             }
+
             let local = match self.streams.remove(&buffer.stream) {
                 Some(local) => local,
                 None => {
@@ -277,12 +291,14 @@ impl JournalWriter {
             };
             let local = self.streams.entry(buffer.stream.clone()).or_insert(local);
             local.check_previous_owner(&buffer.stream, &self.recorder, at);
+
             if pending.has_new_header {
                 let header = buffer.chunk_header();
                 local.spacing.renumber(&local.header, &header);
                 local.header = header;
                 local.chunk_start_ms = None;
             }
+
             if let Some(stall) = &last_stall {
                 // No node controlled the segment during the stall.
                 let [from_ms, to_ms] = stalled_period(stall, buffer.opened, &pending.samples)
@@ -295,6 +311,7 @@ impl JournalWriter {
                     tag: None,
                 });
             }
+
             if local.opened != buffer.opened {
                 // A new recording continues the stream.
                 local.missed = pause_loss(
@@ -304,6 +321,7 @@ impl JournalWriter {
                 .or(local.missed.take());
                 local.opened = buffer.opened;
             }
+
             // A sample that has moved beyond this round waits for the next one, unless its
             // recording or its clock ends here.
             let taken_until_ms = if pending.has_ended || step.is_some() {
@@ -318,6 +336,7 @@ impl JournalWriter {
                 .map(|sample| sample.time_ms)
                 .fold(until_ms, i64::max);
             local.write(buffer, samples, losses, until_ms, write_batch);
+
             if let Some(step) = step {
                 let from_ms = step.from.as_millis();
                 let to_ms = step.to.as_millis();
@@ -355,6 +374,7 @@ impl JournalWriter {
             (next.saturating_add(NUMBERS_SKIPPED), clock.synced_at())
         });
         let header = buffer.chunk_header();
+
         LocalStream {
             next,
             header,
@@ -381,6 +401,7 @@ impl JournalWriter {
             .resolve_conflicts(&head)
             .into_iter()
             .for_each(|record| write_batch.add(record, Record::write));
+
         let mut write = |PendingImport {
                              batch,
                              arrived_ms,
@@ -392,6 +413,7 @@ impl JournalWriter {
                 .for_each(|record| write_batch.add(record, Record::write));
             reply
         };
+
         imports.into_iter().map(&mut write).collect()
     }
 
@@ -404,6 +426,7 @@ impl JournalWriter {
     ) -> Vec<(ReplicatedRecords, bool)> {
         let head = self.recorder.head.read();
         let mut next_in_batch: BTreeMap<StreamId, u64> = BTreeMap::new();
+
         let mut write = |arrival: ReplicatedRecords| {
             let mut rest = &arrival.records[..];
             let mut is_in_order = true;
@@ -414,6 +437,7 @@ impl JournalWriter {
                 };
                 let (bytes, after) = rest.split_at(length);
                 rest = after;
+
                 let expected = next_in_batch
                     .get(&record.stream)
                     .or_else(|| head.expected().get(&record.stream))
@@ -427,8 +451,10 @@ impl JournalWriter {
                     RecordOrder::OutOfOrder => is_in_order = false,
                 }
             }
+
             (arrival, is_in_order)
         };
+
         arrivals.into_iter().map(&mut write).collect()
     }
 
@@ -442,6 +468,7 @@ impl JournalWriter {
                 return false;
             }
         };
+
         let oldest = {
             let mut head = self.recorder.head.write();
             head.set_time(now_ms);
@@ -461,6 +488,7 @@ impl JournalWriter {
             evict_excess(&mut head);
             head.oldest_file()
         };
+
         self.recorder.notify_changed();
         if let Err(error) = self.journal.remove_before(oldest) {
             tracing::warn!(%error, "cannot remove an old history journal file");
@@ -490,6 +518,7 @@ fn split_by_time(mut samples: Vec<TagSample>, samples_max: usize) -> Vec<(Vec<Ta
     if samples.len() <= samples_max {
         return vec![(samples, i64::MAX)];
     }
+
     samples.sort_by_key(|sample| sample.time_ms);
     let mut parts = vec![];
     let mut rest = samples.as_slice();
@@ -504,6 +533,7 @@ fn split_by_time(mut samples: Vec<TagSample>, samples_max: usize) -> Vec<(Vec<Ta
         parts.push((part, complete_ms));
         rest = later;
     }
+
     parts
 }
 
@@ -518,6 +548,7 @@ impl LocalStream {
         else {
             return;
         };
+
         let end = (chunk.span.epoch, chunk.span.next);
         if self.checked_previous.replace(end) != Some(end) {
             recorder.losses.record_last_of(chunk, now);
@@ -541,6 +572,7 @@ impl LocalStream {
             stopped_at,
             ..
         } = pending;
+
         let time_ms = |at: Moment| clock.time(at).as_millis();
         self.spacing
             .extend(samples.into_iter().map(|(tag, at, value)| TagSample {
@@ -548,6 +580,7 @@ impl LocalStream {
                 time_ms: time_ms(at),
                 value,
             }));
+
         for (tag, (period, samples)) in driver_losses {
             self.spacing.add_loss(
                 tag,
@@ -561,6 +594,7 @@ impl LocalStream {
         if let Some(at) = stopped_at {
             self.spacing.discard_after(time_ms(at));
         }
+
         let tag_losses = self.spacing.take_losses();
         dropped_tags.extend(tag_losses.keys());
         latest.record(&self.header, &dropped_tags, now);
@@ -575,6 +609,7 @@ impl LocalStream {
                 tag: None,
             });
         }
+
         losses
     }
 
@@ -589,6 +624,7 @@ impl LocalStream {
         if losses.iter().any(|loss| loss.tag.is_none()) {
             buffer.mark_lost();
         }
+
         let stream = &buffer.stream;
         let mut setpoints = buffer.setpoints.lock();
         self.lost_on_failure = None;
@@ -602,12 +638,14 @@ impl LocalStream {
         {
             return;
         }
+
         let (since_ms, lost) = self.lost.unwrap_or((self.recorded_until_ms, 0));
         let at_risk = losses
             .iter()
             .map(|loss| loss.samples)
             .fold(samples.len() as u64, u64::saturating_add);
         self.lost_on_failure = Some((since_ms, lost.saturating_add(at_risk)));
+
         let is_expired = |start_ms: i64| {
             until_ms - start_ms >= CHUNK_MS_MAX || day_of(until_ms) > day_of(self.recorded_until_ms)
         };
@@ -626,6 +664,7 @@ impl LocalStream {
             self.chunk_start_ms = Some(start_ms);
             self.chunk_samples = 0;
         }
+
         if let Some((from_ms, samples)) = self.lost.take() {
             let loss = Loss {
                 from_ms,
@@ -644,6 +683,7 @@ impl LocalStream {
         if let Some(missed) = self.missed.take() {
             self.add_record(stream, RecordBody::Loss(missed), until_ms, write_batch);
         }
+
         for loss in losses {
             // A consumer can stop after this record, and then lacks the samples of this round.
             self.add_record(
@@ -653,6 +693,7 @@ impl LocalStream {
                 write_batch,
             );
         }
+
         self.chunk_samples += samples.len();
         samples.splice(..0, setpoints.take_samples(chunk_start_ms, until_ms));
         for (part, complete_ms) in split_by_time(samples, SAMPLES_MAX) {

@@ -75,6 +75,7 @@ pub fn rows(table: &Table, parameters: &[ParameterColumn]) -> Vec<u8> {
         let constants = parameters.iter().map(|parameter| parameter.cell.clone());
         write_row(&mut lines, row.chain(constants));
     }
+
     lines.into_inner().unwrap_or_default()
 }
 
@@ -86,6 +87,7 @@ pub fn format_cell(column: &Column, cell: &[u8]) -> String {
     if !column.array {
         return format_element(&column.element, cell);
     }
+
     let size = element_bytes(&column.element).unwrap_or(1);
     let mut items: Vec<String> = cell
         .chunks(size)
@@ -97,6 +99,7 @@ pub fn format_cell(column: &Column, cell: &[u8]) -> String {
             .map(|inner| format!("[{}]", inner.join(",")))
             .collect();
     }
+
     format!("[{}]", items.join(","))
 }
 
@@ -105,6 +108,7 @@ fn format_element(element: &str, bytes: &[u8]) -> String {
     wide[..bytes.len()].copy_from_slice(bytes);
     let unused_bits = 64 - 8 * bytes.len();
     let signed = (i64::from_le_bytes(wide) << unused_bits) >> unused_bits;
+
     match element {
         "f64" => format!("{:?}", f64::from_le_bytes(wide)),
         "f32" => format!(

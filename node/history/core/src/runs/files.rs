@@ -85,6 +85,7 @@ impl RunFile {
         let [id, nonce, content @ .., bytes, crc32] = parts.as_slice() else {
             return None;
         };
+
         let content = match (extension, content) {
             ("parquet", ["rows", attempt, first, end]) => {
                 let first: u64 = first.parse().ok()?;
@@ -104,6 +105,7 @@ impl RunFile {
             },
             _ => return None,
         };
+
         let run = RunKey {
             id: id.parse().ok()?,
             nonce: u32::from_str_radix(nonce, 16).ok()?,
@@ -222,6 +224,7 @@ pub fn pieces(files: &[RunFile]) -> Vec<Piece> {
     let row_count = last_rows(files).map_or(0, |last| last.rows().end);
     let mut gaps = Vec::from_iter(Some(0..row_count));
     let mut pieces = vec![];
+
     for attempt in attempts(files).into_iter().rev() {
         let available = cover(files, attempt);
         for gap in std::mem::take(&mut gaps) {
@@ -241,6 +244,7 @@ pub fn pieces(files: &[RunFile]) -> Vec<Piece> {
         }
         gaps.retain(|gap| !gap.is_empty());
     }
+
     pieces.sort_by_key(|piece| piece.rows.start);
     pieces
 }
@@ -251,6 +255,7 @@ pub fn essential(files: &[RunFile]) -> BTreeSet<RunFile> {
         .iter()
         .filter_map(|file| newest_document(files, file.document()?).cloned())
         .collect();
+
     for attempt in attempts(files) {
         let pieces = cover(files, attempt);
         if pieces.is_empty() {
@@ -264,6 +269,7 @@ pub fn essential(files: &[RunFile]) -> BTreeSet<RunFile> {
         }
         kept.extend(pieces.into_iter().map(|piece| piece.file));
     }
+
     kept
 }
 
@@ -272,12 +278,14 @@ pub fn covers(files: &[RunFile], wanted: &RunFile) -> bool {
     if let Some(name) = wanted.document() {
         return newest_document(files, name).is_some_and(|newest| newest >= wanted);
     }
+
     let mut ranges: Vec<Range<u64>> = files
         .iter()
         .filter(|file| file.attempt() == wanted.attempt())
         .map(RunFile::rows)
         .collect();
     ranges.sort_by_key(|rows| rows.start);
+
     let reached = ranges.iter().fold(wanted.rows().start, |next, rows| {
         if rows.start <= next {
             next.max(rows.end)
@@ -306,6 +314,7 @@ pub fn merges(files: &[RunFile], has_ended: bool) -> Vec<Vec<Piece>> {
                 && bytes <= MERGED_BYTES_MAX
                 && piece.rows.end - group[0].rows.start <= ROWS_MAX as u64
         };
+
         match groups.last_mut() {
             Some(group) if fits(group) => group.push(piece),
             _ => {
@@ -314,6 +323,7 @@ pub fn merges(files: &[RunFile], has_ended: bool) -> Vec<Vec<Piece>> {
             }
         }
     }
+
     if !has_ended {
         // A large file is not written again for a few new rows.
         for group in &mut groups {
@@ -325,6 +335,7 @@ pub fn merges(files: &[RunFile], has_ended: bool) -> Vec<Vec<Piece>> {
             group.drain(..small.unwrap_or(0));
         }
     }
+
     groups.retain(|group| group.len() >= if has_ended { 2 } else { MERGE_FILES_MIN });
     groups
 }
@@ -346,6 +357,7 @@ fn cover(files: &[RunFile], attempt: u32) -> Vec<Piece> {
         .filter(|file| file.attempt() == Some(attempt) && !file.rows().is_empty())
         .collect();
     sorted.sort();
+
     let mut pieces = vec![];
     let mut next = 0;
     let mut rest = sorted.as_slice();
@@ -365,6 +377,7 @@ fn cover(files: &[RunFile], attempt: u32) -> Vec<Piece> {
         }
         rest = later;
     }
+
     pieces
 }
 

@@ -56,6 +56,7 @@ impl Table {
     pub fn new(columns: Vec<Column>) -> Result<Self, String> {
         let table = Self { columns };
         check_size(table.columns.len(), table.rows())?;
+
         let mut names = BTreeSet::new();
         for column in &table.columns {
             if column.name.is_empty()
@@ -72,6 +73,7 @@ impl Table {
             check_column(column, table.rows())
                 .map_err(|problem| format!("the column {:?} {problem}", column.name))?;
         }
+
         Ok(table)
     }
 
@@ -121,11 +123,13 @@ impl Table {
             .enumerate()
             .map(|(place, column)| (column.name.as_str(), place))
             .collect();
+
         for new in &next.columns {
             let Some(place) = places.get(new.name.as_str()) else {
                 joined.columns.push(without_rows(new));
                 continue;
             };
+
             let known = &mut joined.columns[*place];
             if known.unit != new.unit || !is_compatible(known, new) {
                 return Err(format!(
@@ -139,6 +143,7 @@ impl Table {
                 known.element.clone_from(&new.element);
             }
         }
+
         check_size(joined.columns.len(), rows.len())?;
         joined.extend(next, rows);
         Ok(joined)
@@ -152,6 +157,7 @@ impl Table {
             .iter()
             .map(|column| (column.name.as_str(), column))
             .collect();
+
         for column in &mut self.columns {
             let total = column.lengths.len() + rows.len();
             if let Some(source) = sources
@@ -191,6 +197,7 @@ fn check_column(column: &Column, rows: usize) -> Result<(), String> {
     if column.array && (is_text || column.element == "time") {
         return Err("is an array of texts or times".to_owned());
     }
+
     let inner = column
         .inner_shape
         .iter()
@@ -201,6 +208,7 @@ fn check_column(column: &Column, rows: usize) -> Result<(), String> {
     let inner = inner
         .filter(|inner| *inner > 0 && column.inner_shape.len() < dimensions_max)
         .ok_or("has an invalid shape")?;
+
     let is_valid = |length: i32| {
         length == ABSENT
             || if column.array || is_text {
@@ -212,6 +220,7 @@ fn check_column(column: &Column, rows: usize) -> Result<(), String> {
     if let Some(row) = column.lengths.iter().position(|length| !is_valid(*length)) {
         return Err(format!("has an invalid length in row {row}"));
     }
+
     let bytes = element_count(&column.lengths).saturating_mul(size);
     if bytes != column.data.len() {
         return Err(format!(
@@ -226,6 +235,7 @@ fn check_column(column: &Column, rows: usize) -> Result<(), String> {
     {
         return Err("has a text that is not UTF-8".to_owned());
     }
+
     Ok(())
 }
 
@@ -274,6 +284,7 @@ fn describe(column: &Column) -> String {
         .iter()
         .map(|length| format!(", {length}"))
         .collect();
+
     if column.array {
         format!("arrays of {}[n{}] {unit}", column.element, inner.concat())
     } else {
@@ -287,9 +298,11 @@ fn copy_rows(source: &Column, rows: Range<usize>, target: &mut Column) {
     let Some(lengths) = source.lengths.get(rows.clone()) else {
         return;
     };
+
     let start = element_count(&source.lengths[..rows.start]) * size;
     let data = &source.data[start..start + element_count(lengths) * size];
     target.lengths.extend_from_slice(lengths);
+
     let numbers = data.as_chunks::<8>().0.iter();
     match (source.element.as_str(), target.element.as_str()) {
         ("i64", "f64") => target

@@ -81,6 +81,7 @@ impl Recorder {
         if backlog.must_wait(epoch, backlog.position(epoch), first) {
             return Ok(None);
         }
+
         // A partitioned owner keeps recording for a while, but its successor takes precedence.
         let successor_ms = backlog
             .start_times
@@ -92,6 +93,7 @@ impl Recorder {
         } else {
             successor_ms
         };
+
         match location {
             ChunkLocation::Memory => self.batch_from_memory(&backlog, (epoch, first), to_ms),
             ChunkLocation::File(name) => {
@@ -114,12 +116,14 @@ impl Recorder {
                 .get(&stream(epoch))
                 .is_some_and(|position| *position >= next)
         };
+
         let mut unsent = UnsentChunks::new();
         let mut start_times: BTreeMap<Epoch, i64> = BTreeMap::new();
         let mut note_start = |span: &ChunkSpan| {
             let first_ms = start_times.entry(span.epoch).or_insert(span.from_ms);
             *first_ms = span.from_ms.min(*first_ms);
         };
+
         // Read memory first. A chunk that is evicted in the meantime is in a file by then.
         let (holes, tables) = {
             let head = self.head.read();
@@ -137,6 +141,7 @@ impl Recorder {
             }
             (head.holes().clone(), tables)
         };
+
         if let Some(store) = self.store(Tier::Samples) {
             let names = store.files_of(segment, ALL_DAYS).into_keys();
             // If a file was merged after the listing, give up for this call, because sending later
@@ -151,6 +156,7 @@ impl Recorder {
             };
             unsent.extend(in_files);
         }
+
         let is_imported = base_segment(segment) != segment;
         // A node that has just returned may not know a later stream that the consumer already has.
         // It then cannot decide which samples of the earlier streams are superseded.
@@ -170,6 +176,7 @@ impl Recorder {
                 later.next().is_none_or(is_known)
             }
         });
+
         Ok(Some(Backlog {
             segment,
             is_imported,
@@ -196,6 +203,7 @@ impl Recorder {
         } else {
             bytes
         };
+
         // If there is no record, the chunk was evicted in the meantime and is now in a file.
         let (Some((table, _)), Some((end, last))) = (
             backlog.tables.get(&(epoch, first)),
@@ -203,6 +211,7 @@ impl Recorder {
         ) else {
             return Ok(None);
         };
+
         let time = enclosing_range(
             backlog
                 .tables
@@ -215,6 +224,7 @@ impl Recorder {
             bytes: bytes.slice(..end),
         };
         let positions = [(backlog.stream(epoch), last.number + 1)].into();
+
         Ok(Some(FollowBatch {
             segment: backlog.segment.to_owned(),
             positions,
@@ -251,6 +261,7 @@ impl Recorder {
             .take_while(follows)
             .map(|(key, (next, _))| (*key, *next))
             .collect();
+
         let Some(file) = self
             .store(Tier::Samples)
             .map_or(Ok(None), |store| store.read(name))?
@@ -258,6 +269,7 @@ impl Recorder {
             return Ok(None);
         };
         let spans = || file.footer().chunks.iter().map(|(_, span)| span);
+
         // Send recorded streams one at a time, so that an interrupted consumer can find its
         // position by timestamp. Imports may have any timestamp. They are sent together, up to the
         // next stream that the consumer has started.
@@ -269,12 +281,14 @@ impl Recorder {
         // sample of the next chunk.
         let is_started = !backlog.is_imported && backlog.position(epoch) > first;
         taken.retain(|key, _| !is_started || key.1 == first);
+
         let started = spans()
             .position(|span| is_started && span.key() == (epoch, first))
             .map(|index| (index, backlog.position(epoch)));
         let selected = spans()
             .map(|span| taken.get(&span.key()) == Some(&span.next))
             .collect();
+
         let (from_ms, until_ms) = enclosing_range(
             spans()
                 .filter(|span| taken.contains_key(&span.key()))
@@ -290,6 +304,7 @@ impl Recorder {
         } else {
             to_ms.min(until_ms.saturating_add(1))
         };
+
         let positions = taken
             .into_iter()
             .map(|((epoch, _), next)| (backlog.stream(epoch), next))
@@ -323,6 +338,7 @@ impl Recorder {
                 && span.from_ms <= to_ms
                 && from_ms <= span.to_ms
         };
+
         if sent.is_empty() {
             SourceSet::default()
         } else {
@@ -370,5 +386,6 @@ pub(super) fn unsent_in_files(
                 .map(|span| (span.key(), (span.next, ChunkLocation::File(name.clone())))),
         );
     }
+
     Ok(Some(unsent))
 }

@@ -36,6 +36,7 @@ impl Recorder {
         else {
             return self.read_batch(batch, is_wanted, |info, samples| consume(info, samples, 0));
         };
+
         let chunk = &file.footer().chunks[*index].1;
         let from_ms = position_ms.saturating_sub(longest_sample_interval_ms(site));
         let is_earlier = |span: &ChunkSpan| {
@@ -44,6 +45,7 @@ impl Recorder {
         let earlier_chunks =
             self.find_sources(&batch.segment, (from_ms, position_ms), 0, &is_earlier);
         let mut earlier_chunks = earlier_chunks.scan(false);
+
         let mut last_earlier_row = |name: &str| {
             let mut unbounded = usize::MAX;
             let parts = earlier_chunks.parts(self, name, from_ms, i64::MAX, &mut unbounded)?;
@@ -55,6 +57,7 @@ impl Recorder {
                 .filter_map(|piece| samples_of(&piece.rows).pop())
                 .max_by_key(|(time_ms, _)| *time_ms)
         };
+
         self.read_batch(batch, is_wanted, |info, samples| {
             let name = info.tag.split_once('/').map_or(info.tag, |(_, name)| name);
             let block_end_ms = chunk.block_ends.last_before(name, *next);
@@ -62,6 +65,7 @@ impl Recorder {
             // is repeated instead of lost.
             let sent_until_ms = block_end_ms.unwrap_or(position_ms.saturating_sub(1));
             let mut sent = samples.partition_point(|(time_ms, _)| *time_ms <= sent_until_ms);
+
             if block_end_ms.is_none()
                 && let Some((row, rows_before)) = samples[..sent].split_last()
                 && let Some((config, poll)) = recording_of(site, info.tag)
@@ -73,6 +77,7 @@ impl Recorder {
             {
                 sent -= 1;
             }
+
             consume(info, samples, sent)
         })
     }
