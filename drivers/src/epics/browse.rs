@@ -32,7 +32,9 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
             .map(|variable| variable.name.as_str())
             .collect::<Vec<_>>(),
     );
+
     super::readback::find(request, &mut catalog).await;
+
     let mut texts = BTreeMap::new();
     for variable in &mut catalog.variables {
         let name = variable.name.clone();
@@ -50,6 +52,7 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
             );
         }
     }
+
     // An IOC cuts a STRING to 39 bytes, and serves the whole field under the name with `$`. Other
     // servers may not know that name.
     let names: Vec<String> = texts.keys().cloned().collect();
@@ -58,6 +61,7 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
     } else {
         describe(request, &names).await
     };
+
     if let Err(error) = &whole {
         let warning = format!(
             "the text may be cut to 39 bytes, because this name could not be read ({error}); set it as pv, with string(250)"
@@ -66,6 +70,7 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
             .warnings
             .extend(names.into_iter().map(|name| (name, warning.clone())));
     }
+
     for Variable { name, tag, reading } in whole.unwrap_or_default().variables {
         if let Some(variable) = texts.get_mut(&name).filter(
             |_| matches!(tag.value_type, ValueType::Text(len) if usize::from(len) >= STRING_BYTES),
@@ -74,6 +79,7 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
             variable.reading = reading;
         }
     }
+
     super::readback::pair(&mut catalog, prefix);
     super::motor::complete(request, &mut catalog, prefix).await?;
     Ok(catalog)
@@ -90,6 +96,7 @@ pub(super) async fn describe(
 ) -> Result<Catalog, DriverError> {
     let link = &request.link;
     let wait = request.wait;
+
     let mut pvs = names.to_vec();
     for field in ["DESC", "RTYP", "FTVL"] {
         pvs.extend(
@@ -98,6 +105,7 @@ pub(super) async fn describe(
                 .map(|name| format!("{}.{field}", name.split('.').next().unwrap_or_default())),
         );
     }
+
     // A broadcast finds the server only if it has one of the names, and it may have no readback at
     // all.
     pvs.extend(
@@ -108,6 +116,7 @@ pub(super) async fn describe(
             .filter(|name| !names.contains(name))
             .cloned(),
     );
+
     let mut circuit = Circuit::open(
         link,
         0,
@@ -117,6 +126,7 @@ pub(super) async fn describe(
         wait,
     )
     .await?;
+
     let mut catalog = Catalog::default();
     for batch in (0..names.len()).collect::<Vec<_>>().chunks(BATCH_MAX) {
         (request.progress)(catalog.variables.len());
@@ -126,11 +136,13 @@ pub(super) async fn describe(
                 .map(|index| index + number * names.len())
                 .collect::<Vec<_>>()
         };
+
         let properties = circuit.read(batch, Form::Control, wait).await?;
         let values = circuit.read(batch, Form::Time, wait).await?;
         let descriptions = circuit.read(&field(1), Form::Plain, wait).await?;
         let records = circuit.read(&field(2), Form::Plain, wait).await?;
         let elements = circuit.read(&field(3), Form::Control, wait).await?;
+
         for (at, properties) in properties.into_iter().enumerate() {
             let channel = &circuit.channels[batch[at]];
             let of_value = |response: &Response| {
@@ -142,6 +154,7 @@ pub(super) async fn describe(
                 record: of_value(&records[at]),
                 element: of_value(&elements[at]),
             };
+
             match typed_tag(channel, properties, &stored) {
                 Ok((mut tag, warning)) => {
                     tag.description = field_text(&descriptions[at]).unwrap_or_default();
@@ -159,6 +172,7 @@ pub(super) async fn describe(
             }
         }
     }
+
     Ok(catalog)
 }
 
@@ -187,12 +201,14 @@ fn typed_tag(
     let (header, payload) = properties.map_err(|(_, reason)| reason)?;
     let received = Received::parse(header, &payload).ok_or("its properties are malformed")?;
     let connected = channel.connected.ok_or("it has disconnected")?;
+
     let has_bytes = connected.native == Native::Char && connected.count > 1;
     let (is_text, guess) = if has_bytes {
         stored.is_text(&channel.name, connected.count, received.elements)
     } else {
         (false, None)
     };
+
     let mut tag = tag(channel, connected, received.properties(), is_text)?;
     let loss = stored.correct(&mut tag);
     Ok((tag, guess.or(loss)))
@@ -232,6 +248,7 @@ fn tag(
         unit: site_unit(&meta.unit).to_owned(),
         ..TagSpec::default()
     };
+
     let (value_type, element) = match native {
         Native::Char if is_text => {
             return Ok(TagSpec {
@@ -255,6 +272,7 @@ fn tag(
         Native::Float => (ValueType::F32, ElementType::F32),
         Native::Double => (ValueType::F64, ElementType::F64),
     };
+
     if count > 1 {
         let array = Some(ArraySpec {
             element: Some(element),
@@ -267,6 +285,7 @@ fn tag(
             ..tag
         });
     }
+
     tag.value_type = value_type;
     tag.labels = variable::labels((0..).zip(meta.states));
     let codes = tag.labels.0.keys().next_back().map(|last| Limits {
@@ -274,11 +293,13 @@ fn tag(
         max: *last as f64,
     });
     variable::set_range(&mut tag, codes.or(meta.control));
+
     (tag.display.min, tag.display.max) = meta
         .display
         .or(meta.control)
         .map(|range| (range.min, range.max))
         .unzip();
+
     // PREC is 0 unless a database sets it, and would then hide every fraction.
     tag.display.decimals =
         Some(meta.precision).filter(|decimals| (1..=TagDisplay::DIGITS_MAX).contains(decimals));

@@ -150,10 +150,12 @@ impl Circuit {
                 .await?
                 .to_string();
         }
+
         let mut stream = BufferedStream::new(link.open().await?);
         Header::version().put(&mut stream.output);
         Header::new(command::CLIENT_NAME, 0, 0).put_text(USER, &mut stream.output);
         Header::new(command::HOST_NAME, 0, 0).put_text(&driver_host_name(site), &mut stream.output);
+
         let events = VecDeque::new();
         let retry_at = Instant::now();
         let mut circuit = Self {
@@ -175,6 +177,7 @@ impl Circuit {
             retry_at,
             retry_pause: RETRY_PAUSE_MIN,
         };
+
         circuit.create_channels(wait).await?;
         Ok(circuit)
     }
@@ -183,6 +186,7 @@ impl Circuit {
     pub(super) async fn create_channels(&mut self, wait: Duration) -> Result<(), DriverError> {
         let requested_earlier = self.pending_channels;
         self.request_missing_channels();
+
         let until = Instant::now() + wait;
         while self.pending_channels > requested_earlier || self.version.is_none() {
             match timeout_at(until, self.step()).await {
@@ -192,6 +196,7 @@ impl Circuit {
                 Err(_) => return Err(no_response(wait)),
             }
         }
+
         Ok(())
     }
 
@@ -216,11 +221,13 @@ impl Circuit {
                     .put(&mut self.stream.output);
             }
         }
+
         self.pending_channels = self
             .channels
             .iter()
             .filter(|channel| channel.is_pending)
             .count();
+
         self.unanswered = self
             .unanswered
             .iter()
@@ -241,6 +248,7 @@ impl Circuit {
             .iter()
             .filter_map(|(from, reason)| Some((*kept.get(from)?, reason.clone())))
             .collect();
+
         self.retry_pause = RETRY_PAUSE_MIN;
     }
 
@@ -260,6 +268,7 @@ impl Circuit {
         } else {
             RETRY_PAUSE_MAX.min(2 * self.retry_pause)
         };
+
         for (position, channel) in self
             .channels
             .iter_mut()
@@ -288,10 +297,12 @@ impl Circuit {
                 }
                 self.request_missing_channels();
             }
+
             timeout_at(self.retry_at, self.step())
                 .await
                 .unwrap_or(Ok(None))?;
         }
+
         Ok(())
     }
 
@@ -327,6 +338,7 @@ impl Circuit {
         let mut answered = self
             .collect(first, &mut responses, requested, wait / 2)
             .await?;
+
         let is_silent = answered == 0
             && (requested > 0
                 || channels
@@ -349,6 +361,7 @@ impl Circuit {
                 responses.push(None);
             }
         }
+
         let (count, rest) = if requested == 0 {
             (usize::from(is_silent), wait)
         } else {
@@ -364,6 +377,7 @@ impl Circuit {
         if is_silent && answered == 0 {
             return Err(no_response(wait));
         }
+
         let finish = |(offset, (position, response)): (u32, (&usize, Option<Response>))| {
             response.unwrap_or_else(|| {
                 self.unanswered
@@ -383,12 +397,14 @@ impl Circuit {
         let id = self.next_request;
         let channel = &self.channels[position];
         self.next_request = id.wrapping_add(1);
+
         let Some(connected) = channel.connected else {
             return Some(Err((BadReason::Configuration, channel.missing())));
         };
         if channel.rights & MAY_READ == 0 {
             return Some(Err(failure(status::NO_READ_ACCESS, "")));
         }
+
         if self
             .unanswered
             .get(&position)
@@ -400,6 +416,7 @@ impl Circuit {
                 .entry(position)
                 .and_modify(|request| *request = (id, Instant::now()));
         }
+
         self.unanswered
             .contains_key(&position)
             .then(|| unanswered(wait))
@@ -426,6 +443,7 @@ impl Circuit {
             }
             Ok::<_, DriverError>(())
         };
+
         timeout(wait, collect).await.unwrap_or(Ok(()))?;
         Ok(arrived)
     }
@@ -438,6 +456,7 @@ impl Circuit {
         } else {
             channel.count
         };
+
         Header {
             command,
             data_type: Dbr {
@@ -464,6 +483,7 @@ impl Circuit {
         let id = self.next_request;
         let mut frame = vec![];
         self.next_request = id.wrapping_add(1);
+
         let write = Header {
             count: (elements.len() / channel.native.size()) as u32,
             ..self.request(command::WRITE, channel, Form::Plain, id)
@@ -476,6 +496,7 @@ impl Circuit {
             ..self.request(command::READ_NOTIFY, channel, Form::Time, id)
         }
         .put(&mut frame);
+
         self.stream.send_guarded(&frame, permit).await?;
         loop {
             match self.step().await.map_err(WriteError::MayHaveReached)? {
@@ -498,9 +519,11 @@ impl Circuit {
                 "the server does not follow Channel Access: {reason}; check address"
             ))
         };
+
         let skipped = self.bytes_to_skip.min(self.stream.input.len());
         self.stream.input.advance(skipped);
         self.bytes_to_skip -= skipped;
+
         if let Some((header, start, size)) = Header::parse(&self.stream.input)
             && header.command == command::READ_NOTIFY
             && size > VALUE_BYTES_MAX
@@ -512,11 +535,13 @@ impl Circuit {
                 Err((BadReason::Protocol, message)),
             )));
         }
+
         let Some(message) = Message::parse(&self.stream.input, VALUE_BYTES_MAX)
             .map_err(|malformed| invalid(malformed.0))?
         else {
             return self.stream.transfer().await.map(|()| None);
         };
+
         let header = message.header;
         let size = message.payload.len();
         let length = message.length;
@@ -529,6 +554,7 @@ impl Circuit {
                 Err(failure(header.first, ""))
             }
         };
+
         match header.command {
             command::VERSION => self.version = Some(header.count),
             command::READ_NOTIFY => {
@@ -556,6 +582,7 @@ impl Circuit {
             command::ECHO | command::EVENT_CANCEL | command::CLEAR_CHANNEL => {}
             _ => return Err(invalid("a message has an unknown command")),
         }
+
         Ok(None)
     }
 
@@ -575,6 +602,7 @@ impl Circuit {
             {
                 *self.dropped_events.entry(oldest).or_default() += 1;
             }
+
             // A payload keeps its whole receive buffer in memory, so a queued one is copied.
             self.events.push_back((
                 channel,
@@ -616,14 +644,17 @@ impl Circuit {
         let Some(&position) = self.positions.get(&header.first) else {
             return Some(());
         };
+
         let channel = &mut self.channels[position];
         if header.command == command::ACCESS_RIGHTS {
             channel.rights = header.second;
             return Some(());
         }
+
         self.pending_channels -= usize::from(std::mem::take(&mut channel.is_pending));
         channel.connected = None;
         self.unanswered.remove(&position);
+
         if header.command == command::CREATE_CHANNEL {
             let connected = Connected {
                 server_id: header.second,
@@ -646,6 +677,7 @@ impl Circuit {
         } else {
             self.positions.remove(&header.first);
         }
+
         Some(())
     }
 }
@@ -668,6 +700,7 @@ fn failure(status: u32, text: &str) -> (BadReason, String) {
         }
         _ => format!("the server reports the Channel Access status {status}"),
     };
+
     (
         BadReason::DeviceError,
         if text.is_empty() {

@@ -69,6 +69,7 @@ impl Driver for EpicsDriver {
             self.tags.timeout_max(),
         )
         .await?;
+
         circuit.undelivered = self.undelivered.clone();
         self.circuit = Some(circuit);
         Ok(())
@@ -94,6 +95,7 @@ impl Driver for EpicsDriver {
             .iter()
             .map(|tag| self.tags.position(device, *tag))
             .collect();
+
         let responses = circuit
             .read_of_device(
                 &positions,
@@ -102,6 +104,7 @@ impl Driver for EpicsDriver {
                 self.tags.timeouts[device],
             )
             .await?;
+
         let mut readings = Vec::with_capacity(positions.len());
         for (position, response) in positions.into_iter().zip(responses) {
             let count = circuit.channels[position].count();
@@ -112,6 +115,7 @@ impl Driver for EpicsDriver {
                 .await,
             );
         }
+
         self.circuit = Some(circuit);
         Ok(readings)
     }
@@ -128,6 +132,7 @@ impl Driver for EpicsDriver {
                 message,
             })
         };
+
         let not_connected = || WriteError::NotSent(DriverError::not_connected().into());
         let channel = &self.circuit.as_ref().ok_or_else(not_connected)?.channels[position];
         let connected = channel
@@ -139,9 +144,11 @@ impl Driver for EpicsDriver {
                 channel.name
             )));
         }
+
         let elements = value::elements(&self.tags.all[position].0, &request.value, connected)?;
         let mut circuit = self.circuit.take().ok_or_else(not_connected)?;
         let wait = self.tags.timeouts[request.device];
+
         // An IOC stores any code in an enum. A safe value is never delayed or refused for that.
         let code = elements
             .first_chunk::<2>()
@@ -163,6 +170,7 @@ impl Driver for EpicsDriver {
                 ));
             }
         }
+
         let outcome = timeout(wait, circuit.write(connected, &elements, permit)).await;
         let outcome =
             outcome.unwrap_or_else(|_| Err(WriteError::interrupted(no_response(wait), permit)));
@@ -171,6 +179,7 @@ impl Driver for EpicsDriver {
             .err()
             .is_none_or(WriteError::keeps_connection)
             .then_some(circuit);
+
         let tag = &self.tags.all[position].0;
         let response = outcome?;
         // The alarm may be from before the put, so a readback decides if there is one.
@@ -179,6 +188,7 @@ impl Driver for EpicsDriver {
         let Some(status) = value::put_failure(&response).filter(|_| !is_read_back) else {
             return Ok(Delivery::Confirmed);
         };
+
         let message = format!("{} has the alarm status {status} after the put", tag.source);
         Err(WriteError::MayHaveReached(DriverError::Refused {
             narrower_may_work: false,
@@ -192,6 +202,7 @@ impl Driver for EpicsDriver {
             .as_mut()
             .ok_or_else(DriverError::not_connected)?;
         circuit.wait_for_events().await?;
+
         let change = |(position, response): (usize, Response)| {
             self.tags.change(
                 position,
@@ -202,6 +213,7 @@ impl Driver for EpicsDriver {
                 ),
             )
         };
+
         let mut updates = self
             .tags
             .dropped(std::mem::take(&mut circuit.dropped_events));
@@ -211,6 +223,7 @@ impl Driver for EpicsDriver {
         if std::mem::take(&mut circuit.have_refusals_changed) {
             updates.extend(self.tags.unmonitored(&circuit.refused_monitors));
         }
+
         Ok(updates)
     }
 
@@ -226,12 +239,14 @@ impl Driver for EpicsDriver {
         let Some(mut circuit) = old.circuit.take() else {
             return Ok(());
         };
+
         circuit.replace_channels(
             self.channels(),
             &self.tags.kept_positions(&old.tags, unchanged),
         );
         circuit.undelivered = self.undelivered.clone();
         circuit.create_channels(self.tags.timeout_max()).await?;
+
         self.circuit = Some(circuit);
         Ok(())
     }

@@ -41,11 +41,13 @@ impl Searcher {
                 .find(SocketAddr::is_ipv4)
                 .ok_or(io::Error::other("it has no IPv4 address"))?;
             let local = (source.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), 0);
+
             // Linux refuses a broadcast address as the peer of a socket that may not broadcast.
             // Nothing is sent by this test.
             let is_broadcast = std::net::UdpSocket::bind(local)?
                 .connect(to)
                 .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
+
             let socket = UdpSocket::bind(local).await?;
             socket.set_broadcast(is_broadcast)?;
             socket.writable().await?;
@@ -55,6 +57,7 @@ impl Searcher {
                 is_broadcast,
             })
         };
+
         let opened = timeout(CONNECT_TIMEOUT, open)
             .await
             .unwrap_or_else(|elapsed| Err(elapsed.into()));
@@ -76,6 +79,7 @@ impl Searcher {
     pub(super) async fn locate(&self, names: &[&str]) -> Result<SocketAddr, DriverError> {
         let mut servers: BTreeMap<SocketAddrV4, &str> = BTreeMap::new();
         let mut datagram = vec![0; usize::from(u16::MAX)];
+
         for _ in 0..ROUNDS {
             self.send((0..).zip(names.iter().copied()));
             let until = Instant::now() + ROUND;
@@ -91,6 +95,7 @@ impl Searcher {
                         .filter_map(|(id, server)| Some((server, *names.get(id as usize)?))),
                 );
             }
+
             match servers.iter().take(2).collect::<Vec<_>>()[..] {
                 [] => {}
                 [(server, _)] => return Ok((*server).into()),
@@ -102,6 +107,7 @@ impl Searcher {
                 }
             }
         }
+
         if self.is_broadcast {
             return Err(DriverError::unreachable(format!(
                 "no server at {} answers the search; check the IOC and the PV names",

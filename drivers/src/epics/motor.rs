@@ -31,6 +31,7 @@ pub(super) async fn complete(
     if flags.is_empty() {
         return Ok(());
     }
+
     let flags = describe(request, &flags).await?.variables;
     let motors: Vec<&str> = flags
         .iter()
@@ -39,6 +40,7 @@ pub(super) async fn complete(
     if motors.is_empty() {
         return Ok(());
     }
+
     let names: Vec<String> = motors
         .iter()
         .flat_map(|motor| {
@@ -49,6 +51,7 @@ pub(super) async fn complete(
         })
         .collect();
     let mut fields = describe(request, &names).await?.variables;
+
     for motor in motors {
         link(catalog, motor, &motor[prefix..], &mut fields);
     }
@@ -70,12 +73,14 @@ fn link(catalog: &mut Catalog, motor: &str, stem: &str, fields: &mut Vec<Variabl
         let position = fields.iter().position(|found| found.name == name)?;
         Some(fields.swap_remove(position))
     };
+
     let tolerances = TOLERANCE_FIELDS.map(|field| match take(field)?.reading? {
         Reading::Value(value) | Reading::Timestamped(value, _) => value.as_f64().map(f64::abs),
         _ => None,
     });
     let tolerance = tolerances.into_iter().flatten().fold(0.0, f64::max);
     let [readback, done, stop] = FIELDS.map(|field| add(catalog, take(field)?, stem, field));
+
     let Some(target) = catalog
         .variables
         .iter_mut()
@@ -83,6 +88,7 @@ fn link(catalog: &mut Catalog, motor: &str, stem: &str, fields: &mut Vec<Variabl
     else {
         return;
     };
+
     let timeout = TagSpec::MOVE_TIMEOUT_DEFAULT;
     target.tag.verify = readback.map(|readback| Verify {
         readback,
@@ -109,6 +115,7 @@ pub(super) fn add(
     if is_stop && !variable.tag.access.is_writable() {
         return None;
     }
+
     let tag = &mut variable.tag;
     tag.access = if is_stop { Access::Write } else { Access::Read };
     tag.action = is_stop.then(ActionSpec::default);
@@ -117,9 +124,11 @@ pub(super) fn add(
     if field != "RBV" {
         tag.labels.0.clear();
     }
+
     catalog
         .variables
         .retain(|other| other.tag.source != variable.tag.source);
+
     // The import drops the underscores at the end, and keeps the end of a long name.
     let mut suggestion = name_from_text(&format!("{stem}_{field}"), "_");
     let name = loop {
@@ -133,6 +142,7 @@ pub(super) fn add(
         }
         suggestion.push('_');
     };
+
     catalog.variables.push(Variable {
         name: name.to_string(),
         ..variable

@@ -35,6 +35,7 @@ pub(super) async fn find(request: &BrowseRequest, catalog: &mut Catalog) {
         .iter()
         .filter_map(|name| record(name.trim_end_matches(['$', '.'])))
         .collect();
+
     let names: Vec<String> = catalog
         .variables
         .iter()
@@ -44,6 +45,7 @@ pub(super) async fn find(request: &BrowseRequest, catalog: &mut Catalog) {
     if names.is_empty() {
         return;
     }
+
     match describe(request, &names).await {
         Ok(found) => {
             catalog.warnings.extend(found.warnings);
@@ -69,6 +71,7 @@ pub(super) fn pair(catalog: &mut Catalog, prefix: usize) {
             .iter()
             .position(|variable| record_of(variable) == Some(name))
     };
+
     let records: BTreeSet<&str> = catalog.variables.iter().filter_map(record_of).collect();
     let names: Vec<String> = catalog
         .variables
@@ -76,12 +79,14 @@ pub(super) fn pair(catalog: &mut Catalog, prefix: usize) {
         .filter_map(readback_name)
         .filter(|name| records.contains(name.as_str()))
         .collect();
+
     for name in names {
         let target = &name[..name.len() - SUFFIX.len()];
         let Some((setpoint, readback)) = position(catalog, target).zip(position(catalog, &name))
         else {
             continue;
         };
+
         let Some(relative) = relative_tolerance(
             &catalog.variables[setpoint].tag,
             &catalog.variables[readback].tag,
@@ -92,6 +97,7 @@ pub(super) fn pair(catalog: &mut Catalog, prefix: usize) {
             ));
             continue;
         };
+
         let variable = catalog.variables.remove(readback);
         let readback = add(
             catalog,

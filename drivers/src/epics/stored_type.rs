@@ -28,17 +28,20 @@ impl StoredType {
         if pv.ends_with('$') {
             return (true, None);
         }
+
         if count > TEXT_BYTES_MAX || text.iter().any(u8::is_ascii_control) {
             let warning =
                 "the server does not say whether its bytes are signed; if they are, use array(i8)";
             return (false, self.element.is_empty().then_some(warning));
         }
+
         if self.element == "UCHAR" && text.is_empty() {
             return (
                 false,
                 Some("it is taken for numbers; if it holds a text, use string(250)"),
             );
         }
+
         let is_certain = self.element == "CHAR" && !text.is_empty() && text.is_ascii();
         (
             true,

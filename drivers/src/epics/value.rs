@@ -69,9 +69,11 @@ pub(super) fn reading(tag: &TagSpec, count: u32, response: &Response) -> Reading
         }
         Err((reason, message)) => return Reading::Bad(*reason, message.clone()),
     };
+
     let Some(received) = Received::parse(*header, payload) else {
         return variable::misfit(tag, "a malformed value");
     };
+
     let (status, severity) = received.alarm();
     let status_name = STATUSES.get(usize::from(status)).unwrap_or(&"unknown");
     match (status, severity >= Severity::Invalid as u16) {
@@ -106,10 +108,12 @@ fn value(tag: &TagSpec, count: u32, received: &Received<'_>) -> Reading {
         .source
         .variable()
         .is_some_and(|source| source.index.is_some());
+
     let is_text = matches!(tag.value_type, ValueType::Text(_)) && tag.array.is_none();
     if is_text && received.native() == Native::Char && !has_index {
         return variable::reading(tag, &Value::Text(text(received.elements)), received.time());
     }
+
     if count > 1 || has_index || tag.array.is_some() {
         let shape = vec![(received.elements.len() / received.native().size()) as u32];
         // Channel Access sends signed bytes as unsigned ones.
@@ -127,6 +131,7 @@ fn value(tag: &TagSpec, count: u32, received: &Received<'_>) -> Reading {
         }
         return variable::array_reading(tag, received.values(), shape, received.time());
     }
+
     received.values().next().map_or_else(
         || variable::misfit(tag, "empty"),
         |value| variable::reading(tag, &value, received.time()),
@@ -159,6 +164,7 @@ pub(super) fn elements(
         (Native::Float, _) => ValueType::F32,
         (Native::Double, _) => ValueType::F64,
     };
+
     let mut elements = vec![];
     match variable::raw_value(tag, value, server_type)? {
         Value::Text(text) if text.contains('\0') => {
@@ -178,5 +184,6 @@ pub(super) fn elements(
             .native
             .put_number(number.as_f64().unwrap_or_default(), &mut elements),
     }
+
     Ok(elements)
 }

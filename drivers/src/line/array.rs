@@ -35,6 +35,7 @@ pub(super) fn block_range(response: &[u8], end: &[u8]) -> Option<Range<usize>> {
     {
         return None;
     }
+
     let digit_count = char::from(*response.get(hash + 1)?)
         .to_digit(10)
         .filter(|count| *count > 0)? as usize;
@@ -43,6 +44,7 @@ pub(super) fn block_range(response: &[u8], end: &[u8]) -> Option<Range<usize>> {
     let length = digits.iter().try_fold(0_usize, |length, digit| {
         Some(length * 10 + char::from(*digit).to_digit(10)? as usize)
     })?;
+
     Some(start..start + length)
 }
 
@@ -82,6 +84,7 @@ fn to_array(spec: &ArraySpec, response: &[u8]) -> Result<Array, String> {
         }
         (None, None) => parse_list(element, response)?,
     };
+
     Array::new(
         element,
         vec![u32::try_from(data.len() / element.size()).unwrap_or(u32::MAX)],
@@ -128,11 +131,13 @@ pub(super) fn parse_list(element: ElementType, line: &[u8]) -> Result<Vec<u8>, S
                 "{problem}; correct `type`, or turn off the instrument's response headers"
             ));
         };
+
         if data.len() >= ARRAY_BYTES_MAX {
             return Err(too_large());
         }
         data.extend_from_slice(&bytes[..element.size()]);
     }
+
     Ok(data)
 }
 
@@ -150,6 +155,7 @@ fn parse_element(element: ElementType, text: &str) -> Option<[u8; 16]> {
             -(1_i128 << (bits - 1))..(1_i128 << (bits - 1))
         }
     };
+
     // Instruments also send integers in the form `+1.00000E+01`.
     let whole = text.parse::<i128>().ok().or_else(|| {
         real()

@@ -83,6 +83,7 @@ impl Checksum {
             skip,
             ..
         } = &self.spec;
+
         let covered = data.get(*skip as usize..).unwrap_or_default();
         match (self.algorithm, *is_decimal) {
             (Algorithm::Bits8(compute), false) => format!("{separator}{:02X}", compute(covered)),

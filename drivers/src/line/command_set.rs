@@ -85,12 +85,14 @@ impl CommandSet {
             "line.reply",
             line.reply.as_deref().or(line.enquiry.then_some(ACK)),
         );
+
         let checksum = line.checksum.as_ref().map(Checksum::new);
         let checksum = checksum.and_then(|checksum| {
             checksum
                 .map_err(|reason| compiler.report("line.checksum.algorithm", reason))
                 .ok()
         });
+
         Self {
             unit_id: device.unit_id,
             framing: LineFraming {
@@ -165,6 +167,7 @@ impl Compiler {
             .as_ref()
             .rsplit_once("; ")
             .unwrap_or((message.as_ref(), "correct it"));
+
         self.problems.push(Problem {
             severity: Severity::Error,
             path,
@@ -182,6 +185,7 @@ impl Compiler {
         let compiled = RegexBuilder::new(&text)
             .size_limit(PATTERN_BYTES_MAX)
             .build();
+
         if let Err(error) = &compiled {
             // Use only the last line of the error. The lines before it show the pattern.
             let error = error.to_string();
@@ -195,6 +199,7 @@ impl Compiler {
                 format!("`{text}` is not a valid regular expression ({reason}); escape literal special characters with a backslash"),
             );
         }
+
         compiled.ok()
     }
 
@@ -236,6 +241,7 @@ impl Compiler {
                 .pattern(&format!("{key}.reply"), query.reply.as_deref())
                 .or_else(|| reply.cloned()),
         };
+
         if lines
             .parse
             .as_ref()
@@ -246,6 +252,7 @@ impl Compiler {
                 r"the pattern has no capture group; put the value in parentheses, as in 'A=(\S+)'",
             );
         }
+
         let example = query
             .example
             .filter(|_| self.problems.len() == problems_before);
@@ -263,6 +270,7 @@ impl Compiler {
         {
             self.report(format!("{key}.example"), reason);
         }
+
         lines
     }
 }

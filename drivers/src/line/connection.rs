@@ -81,6 +81,7 @@ impl LineConnection {
         self.check_no_pending_input()?;
         let deadline = self.send_query(framing, query).await?;
         let response = self.read_line(framing, query, deadline).await?;
+
         if framing.first_step(query).is_some() && [ACK, NAK].contains(&response.as_str()) {
             return Err(DriverError::protocol(format!(
                 "{} sent ACK or NAK instead of the data for {}",
@@ -88,10 +89,12 @@ impl LineConnection {
                 quoted(query)
             )));
         }
+
         self.is_free_of_echo |= response != query.trim();
         if self.is_free_of_echo {
             return Ok(response);
         }
+
         let remedy = "turn off the echo of the instrument or of its RS-485 adapter";
         Err(DriverError::protocol(format!(
             "{} echoes {} instead of responding to it; {remedy}",
@@ -110,6 +113,7 @@ impl LineConnection {
         self.await_gap(framing).await;
         self.check_no_pending_input()?;
         let deadline = self.send_query(framing, query).await?;
+
         let end = framing.receive_end.as_bytes();
         while block_range(&self.received, end).is_none() {
             // Without a terminator, the response is a list if it pauses before a block's length has
@@ -127,6 +131,7 @@ impl LineConnection {
                 result?;
                 continue;
             }
+
             return match framing.silence {
                 Some(silence) => {
                     self.read_until_silence(framing, query, deadline, silence, ARRAY_BYTES_MAX)
@@ -138,6 +143,7 @@ impl LineConnection {
                 }
             };
         }
+
         self.read_block(framing, query, deadline).await
     }
 
@@ -161,6 +167,7 @@ impl LineConnection {
                 too_large()
             )));
         }
+
         while self.received.len() < range.end {
             let late = || {
                 DriverError::protocol(format!(
@@ -172,6 +179,7 @@ impl LineConnection {
                 .await
                 .map_err(|_| late())??;
         }
+
         let response = self.take_received(range.end);
         if framing.silence.is_none() {
             let rest = self
@@ -184,6 +192,7 @@ impl LineConnection {
                 )));
             }
         }
+
         Ok(response)
     }
 
@@ -265,12 +274,14 @@ impl LineConnection {
         self.await_gap(framing).await;
         self.check_no_pending_input()
             .map_err(|error| WriteError::NotSent(error.into()))?;
+
         let frame = framing.frame(line, &framing.send_end);
         let sent = timeout(
             framing.timeout,
             socket::send(&self.stream, frame.as_bytes(), permit),
         )
         .await;
+
         self.active_at = Instant::now();
         sent.unwrap_or_else(|_| Err(WriteError::NotSent(self.send_timeout_error(framing).into())))
     }
@@ -300,6 +311,7 @@ impl LineConnection {
                     .await?
             }
         };
+
         let Some(data) = framing.strip_checksum(&line) else {
             let problem = format!(
                 "{} responded to {} with {}",
@@ -311,6 +323,7 @@ impl LineConnection {
                 "{problem}, whose checksum is wrong; check `checksum` and the wiring"
             )));
         };
+
         Ok(decode_text(data).trim().to_owned())
     }
 
@@ -331,10 +344,12 @@ impl LineConnection {
                 line.truncate(at);
                 return Ok(line);
             }
+
             searched = self.received.len().saturating_sub(end.len());
             if self.received.len() > bytes_max {
                 return Err(self.unterminated_error(framing, request));
             }
+
             match timeout_at(deadline, self.receive()).await {
                 Ok(result) => result?,
                 Err(_) if self.received.trim_ascii().is_empty() => {
@@ -358,11 +373,13 @@ impl LineConnection {
                 .await
                 .map_err(|_| self.no_response_error(framing, request))??;
         }
+
         loop {
             let Ok(result) = timeout(silence, self.receive()).await else {
                 return Ok(std::mem::take(&mut self.received));
             };
             result?;
+
             if self.received.len() > bytes_max || Instant::now() > deadline {
                 let problem = format!(
                     "the response of {} to {} did not end within {:?}",
@@ -393,6 +410,7 @@ impl LineConnection {
                 return Ok(was_silent);
             };
             result?;
+
             if Instant::now() > deadline {
                 return Err(self.unsolicited_error());
             }
@@ -419,9 +437,11 @@ impl LineConnection {
             Ok((length @ 1.., _)) => self.received.extend(&buffer[..length]),
             _ => return Err(self.closed_error()),
         }
+
         if !self.received.trim_ascii().is_empty() {
             return Err(self.unsolicited_error());
         }
+
         self.received.clear();
         Ok(())
     }

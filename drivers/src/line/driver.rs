@@ -141,6 +141,7 @@ impl LineDriver {
                 )
             })
             .unzip();
+
         let query_count = |device: &CommandSet| {
             device
                 .tags
@@ -150,6 +151,7 @@ impl LineDriver {
                 .len()
         };
         let has_several_queries = command_sets.iter().map(query_count).sum::<usize>() > 1;
+
         Self {
             link,
             is_scpi: spec.driver == DriverKind::Scpi,
@@ -171,6 +173,7 @@ impl LineDriver {
                 .iter_mut()
                 .for_each(|state| state.is_in_step = false);
             self.close();
+
             // A late response in place of the identity looks like a wrong instrument, which is a
             // configuration error.
             self.is_response_outstanding |= matches!(
@@ -193,11 +196,13 @@ impl LineDriver {
         let is_target = |command_set: &CommandSet| {
             command_set.unit_id == unit_id && command_set.problems.is_empty()
         };
+
         if !self.command_sets.iter().any(is_target) {
             return Err(refusal(format!(
                 "no instrument is configured as unit {unit_id} at this address"
             )));
         }
+
         if clears_on_read(query) {
             let problem = format!(
                 "{} is not sent, because it clears the events or the data that it reads",
@@ -205,6 +210,7 @@ impl LineDriver {
             );
             return Err(refusal(format!("{problem}; read it through a tag")));
         }
+
         let is_allowed = |command_set: &CommandSet| {
             let mut configured = command_set
                 .tags
@@ -220,6 +226,7 @@ impl LineDriver {
                 quoted(query)
             )
         };
+
         self.command_sets
             .iter()
             .position(is_allowed)
@@ -235,6 +242,7 @@ impl LineDriver {
         if state.is_started {
             return Ok(());
         }
+
         // Some instruments respond again only on a new connection, so the error for a query may be
         // found here.
         let errors = session.drain_old_errors(command_set).await?;
@@ -246,11 +254,13 @@ impl LineDriver {
                 command_set.framing.timeout,
             );
         }
+
         // A late identity in the error queue means that the handshake has accepted the response to
         // an earlier one.
         session.select_and_sync(command_set).await?;
         session.start(command_set, permit).await?;
         state.is_started = true;
+
         Ok(())
     }
 
@@ -265,6 +275,7 @@ impl LineDriver {
         if let Some(failure) = state.failed.suspended(query, Instant::now()) {
             return failed_read(failure, tags.len());
         }
+
         session.select_and_sync(command_set).await?;
         let is_array = tags
             .iter()
@@ -275,10 +286,12 @@ impl LineDriver {
             } else {
                 session.query_tag(command_set, query, is_array).await
             };
+
         state.is_in_step = response
             .as_ref()
             .err()
             .is_none_or(|error| state.is_in_step && error.device_responded());
+
         let response = match response {
             Err(timeout) if timeout.reason() == BadReason::Timeout => {
                 self.failed_at = Some(Instant::now());
@@ -292,6 +305,7 @@ impl LineDriver {
                     Instant::now(),
                     command_set.framing.timeout,
                 );
+
                 // An instrument that responds to none of its tags' queries does not work, even if
                 // it responds to `identify`.
                 let queries = command_set.tags.iter().flat_map(|tag| &tag.ask);
@@ -306,16 +320,19 @@ impl LineDriver {
                         DriverError::timeout(failure.message)
                     });
                 }
+
                 return failed_read(&failure, tags.len());
             }
             response => response?,
         };
+
         state.failed.record_response(query);
         let response = Arc::new(response);
         let mut readings = Vec::with_capacity(tags.len());
         for tag in tags {
             readings.push(decode(&command_set.tags[*tag], query, &response).await);
         }
+
         for (tag, reading) in tags.iter().zip(&readings) {
             if !matches!(reading, Reading::Bad(BadReason::Protocol, _)) {
                 state.undecodable.remove(tag);
@@ -325,6 +342,7 @@ impl LineDriver {
                 session.is_in_sync = false;
             }
         }
+
         Ok(readings)
     }
 }
@@ -340,6 +358,7 @@ impl Driver for LineDriver {
         {
             by_query.entry(ask).or_default().push(tag);
         }
+
         by_query
             .into_iter()
             .map(|(query, tags)| ReadRequest {
@@ -357,12 +376,14 @@ impl Driver for LineDriver {
             let extra = device.tags.iter().map(extra_steps).max().unwrap_or(0);
             u32::try_from(device.start.len() + 2 + extra).unwrap_or(u32::MAX)
         };
+
         // Any query may have two steps.
         let line_time = |device: &CommandSet| (device.framing.timeout + device.framing.gap()) * 2;
         let longest = |device: &CommandSet| {
             (line_time(device) * WRITE_TIMEOUTS_MAX + device.settle)
                 .saturating_mul(write_count(device))
         };
+
         self.command_sets
             .iter()
             .map(longest)
@@ -385,6 +406,7 @@ impl Driver for LineDriver {
         let connection = LineConnection::open(&self.link)
             .await
             .inspect_err(|_| self.states.fill(InstrumentState::default()))?;
+
         // Behind a gate, a stalled instrument may still respond to the previous owner. Without
         // `identify`, only silence can rule that out.
         let may_respond_to_others = self.link.gate.is_some()
@@ -396,6 +418,7 @@ impl Driver for LineDriver {
             connection,
             self.is_response_outstanding || may_respond_to_others,
         ));
+
         for state in &mut self.states {
             state.is_started = false;
             state.undecodable.clear();
@@ -421,12 +444,14 @@ impl Driver for LineDriver {
         if let Some(problem) = self.command_sets[device].problems.first() {
             return Err(DriverError::permanent(problem.to_string()));
         }
+
         let mut result = require_session(&mut self.session)?
             .handshake(&self.command_sets[device])
             .await;
         if result.is_ok() && !self.needs_claim(device) {
             result = self.start(device, permit).await;
         }
+
         self.states[device].is_one_behind = self
             .session
             .as_ref()
@@ -452,6 +477,7 @@ impl Driver for LineDriver {
                 .await
                 .inspect_err(|error| self.on_write_error(error))?;
         }
+
         self.start(device, permit)
             .await
             .inspect_err(|error| self.on_error(error))
@@ -515,6 +541,7 @@ impl Driver for LineDriver {
             .write
             .as_ref()
             .ok_or_else(|| unencodable("the tag has no `write` template".into()))?;
+
         let label = tag
             .spec
             .labels
@@ -526,6 +553,7 @@ impl Driver for LineDriver {
                 request.value
             )));
         }
+
         let text = if let Value::Text(text) = &request.value {
             Some(text.as_str())
         } else {
@@ -540,6 +568,7 @@ impl Driver for LineDriver {
                 "{end:?} in a string value would end the command and start another; remove it"
             )));
         }
+
         // No step of a ramp is rounded beyond its rounded target, so only the target counts.
         if !tag.spec.is_safe(request.target())
             && let Some(sent) = template.rounded_outside_limits(&tag.spec, request.target())
@@ -554,6 +583,7 @@ impl Driver for LineDriver {
                 request.value
             )));
         }
+
         let line = template.fill(&tag.spec, &request.value, command_set.unit_id, &request.id);
         if self.can_write_unconfirmed(request.device) {
             let connection = LineConnection::open(&self.link)
@@ -563,6 +593,7 @@ impl Driver for LineDriver {
                 .write_unconfirmed(command_set, &line, tag.then.as_deref(), permit)
                 .await;
         }
+
         let session = require_session(&mut self.session)
             .map_err(|error| WriteError::NotSent(error.into()))?;
         self.states[request.device]

@@ -37,11 +37,13 @@ pub(super) async fn explore(request: &Exploration) -> Result<Catalog, DriverErro
         }
         query => query,
     };
+
     tokio::time::sleep(REQUEST_PAUSE).await;
     let line = match request.owner_bus()? {
         Some(bus) => bus.probe(request.device.unit_id, query).await?,
         None => ask_directly(request, query).await?,
     };
+
     Ok(Catalog {
         variables: suggestions(query, &line),
         ..Catalog::default()
@@ -52,6 +54,7 @@ async fn ask_directly(request: &Exploration, query: &str) -> Result<String, Driv
     let framing =
         CommandSet::compile(&Name::new("probe").expect("a name"), &request.device).framing;
     let mut connection = LineConnection::open(&request.link()).await?;
+
     // Discard any greeting, so that it is not taken for the response.
     connection
         .await_silence(&LineFraming {
@@ -59,6 +62,7 @@ async fn ask_directly(request: &Exploration, query: &str) -> Result<String, Driv
             ..framing.clone()
         })
         .await?;
+
     let line = connection.query(&framing, query).await;
     connection.shut_down().await;
     line
@@ -69,6 +73,7 @@ fn suggestions(query: &str, line: &str) -> Vec<Variable> {
     let fields = (1..=FIELDS_MAX)
         .filter(|_| line.contains([',', ';']))
         .map(Some);
+
     let mut variables = vec![];
     for field in std::iter::once(None).chain(fields) {
         for value_type in [
@@ -86,6 +91,7 @@ fn suggestions(query: &str, line: &str) -> Vec<Variable> {
                 value_type,
                 ..TagSpec::default()
             };
+
             let reading = response::decode(&tag, None, None, line);
             if matches!(reading, Reading::Value(_)) {
                 let name = field.map_or_else(
@@ -100,6 +106,7 @@ fn suggestions(query: &str, line: &str) -> Vec<Variable> {
             }
         }
     }
+
     variables
 }
 

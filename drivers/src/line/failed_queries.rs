@@ -69,12 +69,14 @@ impl FailedQueries {
         let is_command_error = error
             .and_then(error_number)
             .is_some_and(|number| COMMAND_ERRORS.contains(&number));
+
         // The first failure may be a short stall, and its error may be an old one.
         let retry_delay = if previous.is_some() {
             timeout * RETRY_AFTER_TIMEOUTS
         } else {
             Duration::ZERO
         };
+
         let (reason, message, delay) = match error.map(quoted) {
             None => (
                 BadReason::Timeout,
@@ -110,6 +112,7 @@ impl FailedQueries {
                 },
             ),
         };
+
         let failure = QueryFailure {
             reason,
             message,

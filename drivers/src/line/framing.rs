@@ -67,6 +67,7 @@ impl LineFraming {
         let Some(checksum) = self.checksum.as_ref().filter(|_| !is_control) else {
             return Some(line);
         };
+
         // The rest of the previous line's terminator may precede the line. Leading spaces count
         // towards the checksum.
         let start = line

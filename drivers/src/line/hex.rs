@@ -36,6 +36,7 @@ pub(super) fn parse(kind: ValueType, text: &str) -> Option<i128> {
     {
         return Some(number - modulus(width));
     }
+
     Some(number)
 }
 

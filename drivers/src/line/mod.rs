@@ -50,6 +50,7 @@ fn quoted(text: &str) -> String {
             c.to_string()
         }
     };
+
     let mut chars = text.chars();
     let shown: String = chars.by_ref().take(QUOTED_CHARS_MAX).map(visible).collect();
     format!(

@@ -29,10 +29,12 @@ fn single_query_clears(query: &str) -> bool {
     let Some(path) = header.strip_suffix('?') else {
         return false;
     };
+
     let keywords: Vec<&str> = path.trim_start_matches(':').split(':').collect();
     let starts_with_any = |keyword: &str, prefixes: &[&str]| {
         prefixes.iter().any(|prefix| keyword.starts_with(prefix))
     };
+
     match keywords[..] {
         ["*ESR" | "R"] => true,
         // The keyword `EVENt` is optional, so every query for a status register reads its events
@@ -55,6 +57,7 @@ pub(super) fn is_read_only(line: &str) -> bool {
                 .iter()
                 .any(|prefix| word.starts_with(prefix))
     };
+
     is_query(line)
         && !header(line)
             .to_ascii_uppercase()

@@ -114,6 +114,7 @@ fn extract_field<'a>(
             )
         });
     }
+
     let Some(field) = tag.source.line().and_then(|query| query.field) else {
         return Ok(line);
     };
@@ -126,6 +127,7 @@ fn nth_field<'a>(tag: &TagSpec, line: &'a str, field: u32) -> Result<&'a str, Li
         .source
         .line()
         .and_then(|source| source.separator.as_deref());
+
     let fields = fields::split(line, separator);
     let found = (field as usize)
         .checked_sub(1)
@@ -150,6 +152,7 @@ fn parse_value(tag: &TagSpec, text: &str) -> Result<Value, LineValueError> {
             ),
         )
     };
+
     let unquoted = text
         .strip_prefix('"')
         .and_then(|text| text.strip_suffix('"'));
@@ -176,6 +179,7 @@ fn parse_value(tag: &TagSpec, text: &str) -> Result<Value, LineValueError> {
                 None if is_hex => return Err(wrong_type()),
                 None => text.parse().map_err(|_| wrong_type())?,
             };
+
             if let Some(side) = tag.side_of_code(kind, real) {
                 return beyond_range(tag, side);
             }
@@ -185,6 +189,7 @@ fn parse_value(tag: &TagSpec, text: &str) -> Result<Value, LineValueError> {
             {
                 return Err(no_value());
             }
+
             let raw = if kind.is_integer() {
                 to_integer(kind, exact, real).ok_or_else(wrong_type)?
             } else {
@@ -217,6 +222,7 @@ fn to_integer(kind: ValueType, exact: Option<i128>, real: f64) -> Option<Value> 
     let (min, _) = kind
         .raw_range()
         .filter(|(min, max)| (*min..=*max).contains(&real) && real.fract() == 0.0)?;
+
     let whole = exact.unwrap_or(real as i128);
     if min < 0.0 {
         whole.try_into().ok().map(Value::I64)

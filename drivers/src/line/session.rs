@@ -118,6 +118,7 @@ impl LineSession {
             self.connection.send_line(&device.framing, select).await?;
             self.selected = Some(select.clone());
         }
+
         match &device.identify {
             _ if self.is_in_sync => {}
             Some(identify) => {
@@ -132,6 +133,7 @@ impl LineSession {
                 self.connection.await_silence(&device.framing).await?;
             }
         }
+
         self.is_in_sync = true;
         Ok(())
     }
@@ -146,6 +148,7 @@ impl LineSession {
             .connection
             .read_line(&device.framing, ask, deadline)
             .await?;
+
         self.identity_preamble.clear();
         while !expect.is_match(&response) {
             if self.identity_preamble.len() < IDENTITY_LINES_MAX {
@@ -161,6 +164,7 @@ impl LineSession {
                 _ => return Err(self.diagnose_mismatch(device, ask, expect, &response).await),
             }
         }
+
         self.identity = Some(response);
         Ok(())
     }
@@ -187,6 +191,7 @@ impl LineSession {
                 "the instrument answers each query with the previous query's response: {problem}; {remedy}"
             ));
         }
+
         let remedy = "it is not used until `address` or `identify` is corrected";
         DriverError::permanent(format!(
             "wrong instrument: {problem}, which does not match `{expect}`; {remedy}"
@@ -200,6 +205,7 @@ impl LineSession {
             sleep(surplus_wait(self.response_time, device.framing.timeout)).await;
             return self.connection.check_no_pending_input();
         };
+
         let mut response = self.connection.query(&device.framing, ask).await?;
         for line in &self.identity_preamble {
             if response == *line {
@@ -213,10 +219,12 @@ impl LineSession {
                     .await?;
             }
         }
+
         self.is_in_sync = expect.is_match(&response);
         if self.is_in_sync {
             return Ok(());
         }
+
         let problem = format!(
             "the responses are out of step with the queries: the response to `{ask}` is {}",
             quoted(&response)
@@ -245,10 +253,12 @@ impl LineSession {
         self.connection
             .send_command(&device.framing, ask, permit)
             .await?;
+
         let response = self.read_reply(device, ask, expect).await?;
         if expect.is_match(&response) {
             return Ok(());
         }
+
         let problem = format!(
             "another client holds the instrument's lock: the response to `{ask}` is {}",
             quoted(&response)
@@ -279,6 +289,7 @@ impl LineSession {
                     )),
                 })?;
         }
+
         Ok(())
     }
 
@@ -299,6 +310,7 @@ impl LineSession {
         query: &str,
     ) -> Result<String, DriverError> {
         let response = self.connection.query(&device.framing, query).await?;
+
         // A second response to `identify` means that the first one was late. It may have been meant
         // for the previous owner.
         self.may_respond_late |= !device.is_identify(query)
@@ -306,12 +318,14 @@ impl LineSession {
                 .identity
                 .take()
                 .is_some_and(|identity| identity == response);
+
         // Without a terminator, a late response and the right one may have arrived as one line.
         if !self.may_respond_late
             || (self.confirm_response(device).await? && device.framing.silence.is_none())
         {
             return Ok(response);
         }
+
         let response = self.connection.query(&device.framing, query).await?;
         self.has_repeated = self.confirm_response(device).await?;
         if self.has_repeated {
@@ -335,6 +349,7 @@ impl LineSession {
         } else {
             self.query_selected(device, query).await?.into_bytes()
         };
+
         if !awaits_silence {
             self.response_time = self.response_time.max(started.elapsed());
         }
@@ -388,6 +403,7 @@ impl LineSession {
         if device.identify.is_none() && device.errors.is_none() {
             return None;
         }
+
         // Only one response is outstanding. If it differs from the response to `identify`, there is
         // no need to wait for silence.
         self.is_in_sync = device.identify.is_none();
@@ -468,10 +484,12 @@ impl LineSession {
                 "{problem}; if that means no error, correct `errors.none`"
             ))));
         }
+
         self.select_and_sync(device).await.map_err(not_sent)?;
         self.connection
             .send_command(&device.framing, line, permit)
             .await?;
+
         let mut failures = vec![];
         if let Some(confirmation) = reply {
             failures.extend(
@@ -480,14 +498,17 @@ impl LineSession {
             );
             self.is_in_sync = failures.is_empty();
         }
+
         if !device.settle.is_zero() {
             sleep(device.settle).await;
         }
+
         failures.extend(
             self.read_errors(device, reply.is_none())
                 .await
                 .map_err(WriteError::MayHaveReached)?,
         );
+
         if reply.is_some() && failures == [""] {
             let problem = format!(
                 "the instrument answered {} with an empty line, which does not match `reply`",
@@ -504,6 +525,7 @@ impl LineSession {
                 quoted(&failures.join("; "))
             ))));
         }
+
         match &device.identify {
             _ if reply.is_some() || device.errors.is_some() => {}
             // A response to the next line proves that the instrument has processed this one.
@@ -513,6 +535,7 @@ impl LineSession {
                 .map_err(WriteError::MayHaveReached)?,
             None => return Ok(Delivery::Forwarded),
         }
+
         Ok(Delivery::Confirmed)
     }
 
@@ -530,6 +553,7 @@ impl LineSession {
             Err(error) => return Err(not_sent(error)),
             Ok(()) => DriverError::protocol("the instrument was one response behind"),
         };
+
         self.connection
             .send_command(&device.framing, line, permit)
             .await?;
@@ -540,6 +564,7 @@ impl LineSession {
                 .send_command(&device.framing, then, permit)
                 .await;
         }
+
         self.connection.shut_down().await;
         Err(WriteError::MayHaveReached(error))
     }
@@ -557,6 +582,7 @@ impl LineSession {
             .read_line(&device.framing, line, deadline)
             .await
             .map_err(WriteError::MayHaveReached)?;
+
         if self.has_echo && reply == line.trim() {
             reply = self
                 .connection
@@ -564,6 +590,7 @@ impl LineSession {
                 .await
                 .map_err(WriteError::MayHaveReached)?;
         }
+
         if self.may_respond_late
             && !self
                 .confirm_response(device)
@@ -572,6 +599,7 @@ impl LineSession {
         {
             return Err(WriteError::MayHaveReached(ambiguous_response_error(line)));
         }
+
         // If commands and responses have different terminators, the echo and the reply arrive as
         // one line.
         let after_echo = reply
@@ -625,11 +653,13 @@ impl LineSession {
                     )
                     .await?;
             }
+
             if expect.is_match(&response) {
                 break;
             }
             errors.push(response);
         }
+
         // A line that does not look like an error may be an extra line.
         self.is_in_sync &= errors.iter().all(|error| error_number(error).is_some());
         Ok(errors)

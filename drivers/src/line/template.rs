@@ -46,6 +46,7 @@ impl Template {
         let mut parts = vec![TemplatePart::Text(
             pieces.next().unwrap_or_default().to_owned(),
         )];
+
         for piece in pieces {
             let (placeholder, rest) = match piece.split_once('}') {
                 Some(("unit", rest)) => (TemplatePart::Unit, rest),
@@ -72,6 +73,7 @@ impl Template {
             };
             parts.extend([placeholder, TemplatePart::Text(rest.to_owned())]);
         }
+
         Ok(Self(parts))
     }
 
@@ -98,6 +100,7 @@ impl Template {
                 ));
             }
         }
+
         Ok(())
     }
 
@@ -125,6 +128,7 @@ impl Template {
             | TemplatePart::Hex { .. }
             | TemplatePart::Label => None,
         });
+
         before_value
             .flat_map(str::chars)
             .fold(None, |open: Option<char>, c| match open {
@@ -143,6 +147,7 @@ impl Template {
                 |quote| text.replace(quote, &format!("{quote}{quote}")),
             )
         };
+
         let part = |part: &TemplatePart| match part {
             TemplatePart::Text(text) => text.clone(),
             TemplatePart::Label => tag
@@ -173,6 +178,7 @@ impl Template {
                 decimals.map(usize::from),
             )),
         };
+
         self.0.iter().map(part).collect()
     }
 
@@ -191,10 +197,12 @@ impl Template {
             TemplatePart::Hex { .. } => Some(raw_integer(tag, value).to_string()),
             _ => None,
         });
+
         // Scaling and unscaling may change the last digits.
         let is_outside = |sent: &f64| {
             (limits.min - sent).max(sent - limits.max) > 1e-12 * sent.abs().max(tag.offset.abs())
         };
+
         formatted
             .filter_map(|text| Some(scale.value(text.parse().ok()?)))
             .find(is_outside)
@@ -213,6 +221,7 @@ fn parse_value_format(spec: &str) -> Option<TemplatePart> {
             is_lowercase: spec.ends_with('x'),
         });
     }
+
     let (width, decimals) = match spec.split_once('.') {
         Some((width, decimals)) => (width, Some(decimals.parse().ok()?)),
         None => (spec, None),
@@ -266,6 +275,7 @@ fn format_value(tag: &TagSpec, value: &Value, width: usize, decimals: Option<usi
         Value::Bool(flag) => f64::from(*flag),
         number => Scale::of(tag).raw(number.as_f64().unwrap_or_default()),
     };
+
     // Rounding to fifteen digits removes the error of scaling: 0.3 / 0.1 is 2.9999999999999996.
     // Adding zero turns -0 into 0.
     let raw = 0.0
@@ -274,6 +284,7 @@ fn format_value(tag: &TagSpec, value: &Value, width: usize, decimals: Option<usi
         } else {
             format!("{raw:.14e}").parse().unwrap_or(raw)
         };
+
     match decimals {
         Some(decimals) => format!("{raw:0width$.decimals$}"),
         None if raw == 0.0 || FIXED_NOTATION_RANGE.contains(&raw.abs()) => format!("{raw:0width$}"),

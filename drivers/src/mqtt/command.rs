@@ -22,12 +22,14 @@ pub(super) fn payload(
         .labels
         .label(&request.value)
         .map_or_else(|| value.clone(), Json::from);
+
     let fields = [
         ("{value}", value),
         ("{label}", label),
         ("{unit}", unit_id.into()),
         ("{id}", request.id.as_str().into()),
     ];
+
     let blank = fields.iter().fold(template.to_owned(), |text, (name, _)| {
         text.replace(name, "1")
     });
@@ -53,6 +55,7 @@ pub(super) fn payload(
             rest = &rest[character.len_utf8()..];
         }
     }
+
     message
 }
 

@@ -96,10 +96,12 @@ impl MqttDriver {
                 "no device is configured for this broker",
             ));
         };
+
         let mut session =
             BrokerSession::open(&self.link, &first.mqtt.login, &self.options.protocols.mqtt)
                 .await?;
         let is_read_only = !self.may_control();
+
         // Include the address, because a segment that reaches one broker under two names has two
         // connections to it.
         let role = format!("{}@{}", first.segment, self.link.address);
@@ -113,6 +115,7 @@ impl MqttDriver {
                 None,
             )
             .await?;
+
         Ok((session, is_read_only))
     }
 
@@ -133,10 +136,12 @@ impl MqttDriver {
             let (session, is_read_only) = self.log_in().await?;
             (session, is_read_only, vec![])
         };
+
         for batch in obsolete.chunks(SUBSCRIBE_TOPICS_MAX) {
             let frame = packet::unsubscribe(session.next_id(), batch);
             session.send(&frame).await?;
         }
+
         let clock = Arc::clone(&self.clock);
         for batch in topics.subscriptions().chunks(SUBSCRIBE_TOPICS_MAX) {
             for (topic, reason) in session
@@ -148,11 +153,13 @@ impl MqttDriver {
                 topics.handle_refusal(&topic, &reason);
             }
         }
+
         // After a reconnect, the bus still has the earlier values, and shows them as stale.
         if !self.has_connected {
             topics.for_changed(unchanged, TopicRouter::report_missing);
         }
         topics.undelivered = self.undelivered.clone();
+
         let mut connection = Connection {
             session,
             topics,
@@ -161,6 +168,7 @@ impl MqttDriver {
         };
         connection.follow_clock();
         connection.request_state(&self.options.lease_check).await?;
+
         self.connection = Some(connection);
         self.has_connected = true;
         Ok(())
@@ -223,6 +231,7 @@ impl Driver for MqttDriver {
         });
         let (tag, source, topic) = configured
             .ok_or_else(|| not_sent(DriverError::permanent("the tag has no `publish` topic")))?;
+
         let payload = command::payload(
             source.payload.as_deref().unwrap_or("{value}"),
             tag,
@@ -242,12 +251,15 @@ impl Driver for MqttDriver {
             &payload,
             MessageLifetime::Expires(device.effect.unwrap_or(self.link.write_timeout)),
         );
+
+        // Send the queued frames first, so that the command does not wait after the permit's check.
         connection.session.send(&[]).await.map_err(not_sent)?;
         let outcome = if permit.check() && !connection.is_read_only {
             let send_result = connection.session.send_now(&frame);
             permit.mark_sent();
             send_result.map_err(WriteError::MayHaveReached)?;
             connection.topics.handle_write(request);
+
             let sent = SentCommand {
                 topic,
                 id: &request.id,
@@ -273,6 +285,7 @@ impl Driver for MqttDriver {
                     .to_owned(),
             )))
         };
+
         self.connection = Some(connection);
         outcome
     }
@@ -283,6 +296,7 @@ impl Driver for MqttDriver {
             if let Some(updates) = connection.topics.take() {
                 return Ok(updates);
             }
+
             // A ping response arrives every second, so retries need no timer.
             connection.request_state(&self.options.lease_check).await?;
             if let Packet::Publish(packet) = connection.session.next().await? {
@@ -349,6 +363,7 @@ impl Connection {
         if self.is_read_only || !self.topics.has_pending_requests() || lease_check().is_err() {
             return Ok(());
         }
+
         let mut frames: Vec<u8> = vec![];
         for request in self.topics.take_due_requests(self.clock.now()) {
             frames.extend_from_slice(&packet::publish(
@@ -358,6 +373,7 @@ impl Connection {
                 MessageLifetime::Expires(REQUEST_LIFETIME),
             ));
         }
+
         self.session.send(&frames).await
     }
 
@@ -386,6 +402,7 @@ impl Connection {
                             message,
                         });
                     }
+
                     self.session
                         .puback_error(sent.topic, ack)
                         .map_or(Ok(()), Err)?;
@@ -394,6 +411,7 @@ impl Connection {
                 _ => {}
             }
         }
+
         Ok(Delivery::Forwarded)
     }
 }

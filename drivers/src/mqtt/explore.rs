@@ -26,6 +26,7 @@ pub(super) async fn explore(request: &Exploration) -> Result<Catalog, DriverErro
     } else {
         &request.query
     };
+
     let mut messages: BTreeMap<String, String> = BTreeMap::new();
     let on_message = |topic: &str, payload: &[u8], _: bool| {
         if payload.len() <= PAYLOAD_BYTES_MAX
@@ -37,6 +38,7 @@ pub(super) async fn explore(request: &Exploration) -> Result<Catalog, DriverErro
             );
         }
     };
+
     let link = request.link();
     let listening = listen(
         &link,
@@ -48,6 +50,7 @@ pub(super) async fn explore(request: &Exploration) -> Result<Catalog, DriverErro
     if let Ok(error) = tokio::time::timeout(LISTEN_FOR, listening).await {
         return Err(error);
     }
+
     let mut catalog = Catalog::default();
     if messages.len() == TOPICS_MAX {
         catalog.warnings.push((
@@ -55,6 +58,7 @@ pub(super) async fn explore(request: &Exploration) -> Result<Catalog, DriverErro
             format!("only {TOPICS_MAX} topics are shown; narrow the filter"),
         ));
     }
+
     for (topic, payload) in messages {
         let mut found = vec![];
         suggest(
@@ -65,6 +69,7 @@ pub(super) async fn explore(request: &Exploration) -> Result<Catalog, DriverErro
         );
         catalog.variables.append(&mut found);
     }
+
     Ok(catalog)
 }
 
@@ -78,6 +83,7 @@ fn suggest(topic: &str, pointer: &str, json: &Json, found: &mut Vec<Variable>) {
             found,
         )
     };
+
     let (value_type, value) = match json {
         Json::Null => return,
         Json::Object(members) => return members.iter().for_each(|(key, json)| child(key, json)),
@@ -97,6 +103,7 @@ fn suggest(topic: &str, pointer: &str, json: &Json, found: &mut Vec<Variable>) {
             Value::Text(text.clone()),
         ),
     };
+
     if found.len() < VALUES_MAX {
         let json = (!pointer.is_empty()).then(|| pointer.to_owned());
         let source = MqttSource {

@@ -23,6 +23,7 @@ pub async fn listen(
             "{filter:?} is not a valid topic filter; use a form such as weather/# or +/state"
         ));
     }
+
     let mut deliver =
         |message: Publish| on_message(&message.topic, &message.payload, message.retain);
     let listening = async {
@@ -37,12 +38,14 @@ pub async fn listen(
         {
             return Err::<Infallible, _>(DriverError::permanent(refusal));
         }
+
         loop {
             if let Packet::Publish(message) = session.next().await? {
                 deliver(message);
             }
         }
     };
+
     let Err(error) = listening.await;
     error
 }

@@ -39,6 +39,7 @@ pub(super) fn take(incoming: &mut BytesMut) -> Result<Option<Packet>, StreamEnd>
             describe_reason(code, detail)
         ))
     };
+
     match incoming[..] {
         [0xE0, 0, ..] => return Err(disconnected(0, None)),
         [0xE0, 1, code, ..] => return Err(disconnected(code, None)),
@@ -49,6 +50,7 @@ pub(super) fn take(incoming: &mut BytesMut) -> Result<Option<Packet>, StreamEnd>
         }
         _ => {}
     }
+
     // Check for an incomplete packet separately. `read` returns the same error for a complete
     // packet with truncated properties, and has consumed the packet by then.
     if let Err(Error::InsufficientBytes(_)) =
@@ -56,6 +58,7 @@ pub(super) fn take(incoming: &mut BytesMut) -> Result<Option<Packet>, StreamEnd>
     {
         return Ok(None);
     }
+
     match v5::read(incoming, PACKET_BYTES_MAX as usize).map_err(invalid)? {
         Packet::Disconnect(disconnect) => Err(disconnected(
             disconnect.reason_code as u8,
@@ -97,6 +100,7 @@ pub(super) fn describe_reason(code: u8, detail: Option<String>) -> String {
         0x9C | 0x9D => "use another server",
         _ => "see the broker's log",
     };
+
     format!(
         "{meaning} (reason {code:#04x}{})",
         detail.map_or_else(String::new, |detail| format!(", {detail:?}"))
@@ -120,6 +124,7 @@ pub(super) fn connect(
         authentication_method: None,
         authentication_data: None,
     });
+
     let connect = v5::Connect {
         keep_alive: KEEP_ALIVE_S,
         clean_session: true,
@@ -185,6 +190,7 @@ pub(super) fn publish(
     } else {
         QoS::AtMostOnce
     };
+
     let mut message = v5::Publish {
         pkid: id.unwrap_or(0),
         ..v5::Publish::new(topic, qos, payload)
@@ -208,6 +214,7 @@ pub(super) fn publish(
             });
         }
     }
+
     frame(|out| message.write(out))
 }
 

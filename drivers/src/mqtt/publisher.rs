@@ -57,18 +57,21 @@ impl RetainedPublisher {
             gate: None,
         };
         let mut session = BrokerSession::open(&link, &spec.login, access).await?;
+
         if !has_role() {
             return Err(DriverError::Fenced {
                 newest: None,
                 message: "another node has taken over publishing".into(),
             });
         }
+
         session
             .log_in(
                 access.client_id(role),
                 Some(LastWill::new(&status, "offline", QoS::AtLeastOnce, true)),
             )
             .await?;
+
         Ok(Self {
             session,
             broker: link.address,
@@ -96,6 +99,7 @@ impl RetainedPublisher {
                 first_messages.push((topic.clone(), payload.clone()));
                 continue;
             }
+
             frames.push(packet::publish(
                 None,
                 topic,
@@ -103,10 +107,12 @@ impl RetainedPublisher {
                 MessageLifetime::Retained,
             ));
         }
+
         self.publish_acknowledged(&first_messages).await?;
         for (topic, _) in first_messages {
             self.accepted.insert(topic);
         }
+
         for batch in frames.chunks(BATCH_MAX) {
             self.session.send(&batch.concat()).await?;
             self.session.wait_for_broker(drop).await?;
@@ -125,6 +131,7 @@ impl RetainedPublisher {
         let window = usize::from(session.receive_max).clamp(1, BATCH_MAX);
         let mut unsent = messages.iter();
         let mut unacknowledged = BTreeMap::new();
+
         loop {
             let mut frames: Vec<u8> = vec![];
             for (topic, payload) in unsent.by_ref().take(window - unacknowledged.len()) {
@@ -137,9 +144,11 @@ impl RetainedPublisher {
                     MessageLifetime::Retained,
                 ));
             }
+
             if unacknowledged.is_empty() {
                 return Ok(());
             }
+
             session.send(&frames).await?;
             let next_ack = async {
                 loop {
@@ -149,6 +158,7 @@ impl RetainedPublisher {
                 }
             };
             let ack = with_timeout(broker, next_ack).await?;
+
             if let Some(topic) = unacknowledged.remove(&ack.pkid) {
                 session.puback_error(topic, ack).map_or(Ok(()), Err)?;
             }
@@ -176,6 +186,7 @@ impl RetainedPublisher {
         {
             self.publish_online().await?;
         }
+
         let keep_alive = async {
             loop {
                 self.session.next().await?;

@@ -71,6 +71,7 @@ impl BrokerSession {
                 )),
                 None => None,
             };
+
             let socket = link.open().await?;
             let stream: Box<dyn Stream> = if login.tls {
                 Box::new(tls::connect(&broker, socket, access.certificates.clone()).await?)
@@ -80,6 +81,7 @@ impl BrokerSession {
             Ok((stream, user))
         })
         .await?;
+
         Ok(Self::from_stream(stream, broker, login))
     }
 
@@ -114,6 +116,7 @@ impl BrokerSession {
     ) -> Result<(), DriverError> {
         let connect = packet::connect(client_id, self.login.take(), will);
         self.send_now(&connect)?;
+
         let Packet::ConnAck(ack) = self.next().await? else {
             return Err(DriverError::protocol(format!(
                 "{} did not respond like an MQTT broker; check the port",
@@ -125,6 +128,7 @@ impl BrokerSession {
             .as_ref()
             .and_then(|properties| properties.receive_max)
             .unwrap_or(u16::MAX);
+
         let reason = packet::describe_reason(
             ack.code as u8,
             ack.properties
@@ -134,6 +138,7 @@ impl BrokerSession {
             "the broker {} refused the connection: {reason}",
             self.broker
         );
+
         match ack.code {
             ConnectReturnCode::Success => Ok(()),
             ConnectReturnCode::BadUserNamePassword | ConnectReturnCode::NotAuthorized => {
@@ -169,6 +174,7 @@ impl BrokerSession {
             };
             self.wait_for_broker(on_message).await.map(|()| codes)
         });
+
         let refused = topics
             .iter()
             .zip(codes.await?)
@@ -199,6 +205,7 @@ impl BrokerSession {
                 _ => {}
             }
         }
+
         Ok(())
     }
 
@@ -238,6 +245,7 @@ impl BrokerSession {
             self.ping();
         }
         self.send(&[]).await?;
+
         self.incoming.reserve(READ_BYTES);
         let Ok(read) = timeout_at(self.ping_at, self.stream.read_buf(&mut self.incoming)).await
         else {
@@ -249,6 +257,7 @@ impl BrokerSession {
                 self.broker
             )));
         }
+
         // If this whole process was stalled, the data that waited in the socket is outdated.
         self.check_liveness()?;
         self.last_received_at = Instant::now();
@@ -263,6 +272,7 @@ impl BrokerSession {
             );
             return Err(DriverError::timeout(reason));
         }
+
         if self.last_received_at.elapsed() < SILENCE_MAX {
             Ok(())
         } else {
@@ -327,6 +337,7 @@ impl BrokerSession {
             "the broker {} refused the message on {topic}: {reason}; check its access list",
             self.broker
         );
+
         Some(DriverError::Refused {
             narrower_may_work: false,
             message,

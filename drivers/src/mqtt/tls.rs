@@ -26,6 +26,7 @@ pub(super) async fn connect(
              of this host or of node.mqtt_ca_file"
         ))
     };
+
     let host = broker
         .rsplit_once(':')
         .map_or(broker, |(host, _)| host)
@@ -35,6 +36,7 @@ pub(super) async fn connect(
         .await
         .map_err(|cause| tls_error(&cause))?
         .map_err(|cause| tls_error(&cause))?;
+
     TlsConnector::from(Arc::new(verifier.into_config())).connect(name, stream).await.map_err(|cause| {
         if !needs_new_certificate(&cause) {
             return tls_error(&cause);
@@ -69,6 +71,7 @@ fn load_verifier(file: Option<PathBuf>) -> Result<Verifier, String> {
         None => host_certificates(),
     };
     let verifier = Verifier::new(Verification::IssuerAndHost, loaded.certs, is_tolerated);
+
     if !verifier.has_roots() {
         return Err(loaded.errors.first().map_or_else(
             || "no trusted certificate was found".to_owned(),

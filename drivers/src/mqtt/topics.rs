@@ -94,6 +94,7 @@ impl TopicRouter {
                     .or_default()
                     .push(Listener::Availability { device, index });
             }
+
             for (tag, tag_spec) in spec.tags.values().enumerate() {
                 let Some(source) = tag_spec.source.mqtt() else {
                     continue;
@@ -108,10 +109,12 @@ impl TopicRouter {
                     listeners.entry(reply.topic.clone()).or_default();
                 }
             }
+
             if spec.mqtt.request.is_some() {
                 requests.insert(device, PendingRequest::default());
             }
         }
+
         let devices = devices
             .iter()
             .map(|(name, spec)| DeviceState::new(name.clone(), spec.clone()))
@@ -139,6 +142,7 @@ impl TopicRouter {
                 }
             }
         }
+
         now
     }
 
@@ -160,6 +164,7 @@ impl TopicRouter {
                 continue;
             };
             let old = &previous.devices[found];
+
             if old.spec.mqtt.online == new.spec.mqtt.online {
                 new.availability.clone_from(&old.availability);
                 new.availability
@@ -172,6 +177,7 @@ impl TopicRouter {
                         error: error.clone(),
                     }));
             }
+
             for (tag, state) in new.tags.iter_mut().enumerate() {
                 let Some(former) = old.position(&state.name).map(|index| &old.tags[index]) else {
                     continue;
@@ -193,6 +199,7 @@ impl TopicRouter {
                 }
             }
         }
+
         previous
             .listeners
             .keys()
@@ -210,6 +217,7 @@ impl TopicRouter {
     ) -> T {
         let known = self.updates.len();
         let result = report(self);
+
         let mut added = self.updates.split_off(known);
         added.retain(|update| match update {
             Pushed::Reading { device, .. } | Pushed::Offline { device, .. } => {
@@ -217,6 +225,7 @@ impl TopicRouter {
             }
             _ => true,
         });
+
         self.updates.append(&mut added);
         result
     }
@@ -240,6 +249,7 @@ impl TopicRouter {
                     if message.is_retained && state.availability[index].is_some() {
                         continue;
                     }
+
                     let text = message.text();
                     let online = &state.spec.mqtt.online[index].is;
                     let report = if text == online {
@@ -252,6 +262,7 @@ impl TopicRouter {
                         );
                         Err(DriverError::unreachable(reason))
                     };
+
                     // The first report counts as a change, because the device may have started
                     // after the requests were sent.
                     let is_change = state.availability[index]
@@ -260,11 +271,13 @@ impl TopicRouter {
                     if is_change && report.is_ok() && state.spec.mqtt.request.is_some() {
                         self.requests.insert(device, PendingRequest::default());
                     }
+
                     self.updates
                         .push(state.set_availability(device, index, report));
                 }
             }
         }
+
         if self.updates.len() > 2 * self.listeners_count + BACKLOG_MAX {
             self.keep_latest();
         }
@@ -301,6 +314,7 @@ impl TopicRouter {
             .verify
             .as_ref()
             .and_then(|verify| device.position(&verify.readback));
+
         let received = &mut device.tags[readback.unwrap_or(request.tag)].received;
         if !matches!(&received.last, Some(Reading::Timestamped(value, _)) if value.within(&request.value, 0.0))
         {
@@ -347,6 +361,7 @@ impl TopicRouter {
             {
                 return true;
             }
+
             let device = &self.devices[device];
             if device.offline_reason().is_some()
                 || device
@@ -356,6 +371,7 @@ impl TopicRouter {
             {
                 return false;
             }
+
             due.extend(device.spec.mqtt.request.clone());
             *pending = PendingRequest {
                 sent: pending.sent + 1,
@@ -363,6 +379,7 @@ impl TopicRouter {
             };
             pending.sent < REQUESTS_MAX
         });
+
         due
     }
 
@@ -375,6 +392,8 @@ impl TopicRouter {
         let mut read = BTreeSet::new();
         let mut offline = BTreeSet::new();
         let mut online = BTreeSet::new();
+
+        // `retain` below keeps the first update that it sees, so the newest must come first.
         self.updates.reverse();
         let mut dropped: BTreeMap<(usize, usize), u64> = BTreeMap::new();
         self.updates.retain(|update| match *update {
@@ -394,6 +413,7 @@ impl TopicRouter {
             | Pushed::Changes(_)
             | Pushed::Unmonitored { .. } => true,
         });
+
         self.updates.extend(
             dropped
                 .into_iter()
@@ -484,6 +504,7 @@ impl TagState {
         if message.is_retained && received.last.is_some() {
             return None;
         }
+
         // Without `partial`, a message may omit a value only if `max_age` makes it stale. Otherwise
         // a missing sensor would stay good.
         let max_age = self.spec.max_age.or(device.max_age);
@@ -491,6 +512,7 @@ impl TagState {
         // In a partial message, `null` in place of the enclosing object means that the value is
         // gone, not that it is unchanged.
         let is_gone = |pointer: &str| device.mqtt.is_partial && message.has_null_parent(pointer);
+
         let reading = if message.contradicts(source) {
             // Several sensors may share a topic. The message of another one never renews the age.
             if max_age.is_some() && received.has_had_value {
@@ -515,6 +537,7 @@ impl TagState {
         } else {
             message.reading(&self.spec, source, now)
         };
+
         received.has_had_value |= !matches!(reading, Reading::Bad(..));
         received.is_live |= !message.is_retained;
         received.last = Some(match reading.clone() {

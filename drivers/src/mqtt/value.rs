@@ -78,6 +78,7 @@ impl<'m> Message<'m> {
                 .unwrap_or(self.text())
                 .into());
         };
+
         match self.json().map(|json| json.pointer(pointer)) {
             None if self.text().is_empty() => Err(self.bad_reading(
                 BadReason::NoValue,
@@ -144,6 +145,7 @@ impl<'m> Message<'m> {
                 .as_deref()
                 .map(|pointer| self.time(pointer))
                 .transpose()?;
+
             Ok(
                 match time.filter(|time| time.saturating_since(now) <= CLOCK_AHEAD_MAX) {
                     Some(time) => Reading::Timestamped(value, time.min(now)),
@@ -152,6 +154,7 @@ impl<'m> Message<'m> {
                 },
             )
         };
+
         read().unwrap_or_else(|bad| bad)
     }
 
@@ -184,6 +187,7 @@ impl<'m> Message<'m> {
         if tag.is_invalid_word(text.trim()) {
             return Err(no_value());
         }
+
         if let ValueType::Text(bytes_max) = tag.value_type {
             return if text.len() <= usize::from(bytes_max) {
                 Ok(Value::Text(text.to_owned()))
@@ -191,6 +195,7 @@ impl<'m> Message<'m> {
                 Err(wrong_type())
             };
         }
+
         let normalized = tag
             .labels
             .code(text.trim())
@@ -206,6 +211,7 @@ impl<'m> Message<'m> {
                 .or_else(|_| normalized.parse().map(Value::U64))
                 .or_else(|_| normalized.parse().map(Value::F64)),
         };
+
         let type_only = TagSpec {
             value_type: tag.value_type,
             ..TagSpec::default()
@@ -214,6 +220,7 @@ impl<'m> Message<'m> {
             .ok()
             .and_then(|raw| type_only.coerce(&raw).ok())
             .ok_or_else(wrong_type)?;
+
         if let Some(number) = raw.as_f64()
             && let Some(side) = tag.side_of_code(tag.value_type, number)
         {
@@ -225,6 +232,7 @@ impl<'m> Message<'m> {
         {
             return Err(no_value());
         }
+
         Scale::of(tag).apply(raw).ok_or_else(no_value)
     }
 
@@ -250,6 +258,7 @@ pub(crate) fn parse_json(text: &str) -> Option<Json> {
     static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r#""(?:[^"\\]|\\.)*"|[^\s"{}\[\],:]+"#).expect("the pattern is valid")
     });
+
     match serde_json::from_str(text) {
         Ok(json) => Some(json),
         Err(_) if text.starts_with(['{', '[']) => {

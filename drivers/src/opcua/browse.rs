@@ -38,6 +38,7 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
     if login.certificate.is_none() && !login.options.is_unencrypted {
         login.certificate = Some(certificate::generate()?.0);
     }
+
     let mut connection = Connection::open(&request.link, login, request.wait).await?;
     let catalog = Walk {
         connection: &mut connection,
@@ -46,6 +47,7 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
     }
     .run(request)
     .await;
+
     connection.close().await;
     catalog
 }
@@ -67,6 +69,7 @@ impl Walk<'_> {
                     ("fingerprint", digest)
                 }),
         );
+
         let objects = [NodeId::from(ObjectId::ObjectsFolder).to_string()];
         let mut queue = VecDeque::new();
         for text in if request.names.is_empty() {
@@ -76,6 +79,7 @@ impl Walk<'_> {
         } {
             queue.push_back(self.start(text).await?);
         }
+
         let mut seen: HashSet<NodeId> = queue
             .iter()
             .map(|found| found.id.clone())
@@ -92,6 +96,7 @@ impl Walk<'_> {
                     continue;
                 }
             };
+
             self.describe(&found, &children).await?;
             for child in children.into_iter().filter(|child| {
                 is_content(child, found.class) && seen.insert(child.node_id.node_id.clone())
@@ -104,6 +109,7 @@ impl Walk<'_> {
                     path,
                 });
             }
+
             if seen.len() > NODES_MAX + 1 {
                 return Err(DriverError::permanent(format!(
                     "more than {NODES_MAX} nodes are below this one; name a node further down"
@@ -111,6 +117,7 @@ impl Walk<'_> {
             }
             (request.progress)(self.catalog.variables.len());
         }
+
         Ok(self.catalog)
     }
 
@@ -120,6 +127,7 @@ impl Walk<'_> {
             .namespaces
             .resolve(text)
             .map_err(DriverError::permanent)?;
+
         let read = self
             .connection
             .read(
@@ -127,6 +135,7 @@ impl Walk<'_> {
                     .map(|name| attribute(id.clone(), name)),
             )
             .await?;
+
         let (class, path) = match (&read[0].value, &read[1].value) {
             (Some(Variant::Int32(class)), Some(Variant::QualifiedName(name)))
                 if *class == NodeClass::Variable as i32 =>
@@ -141,6 +150,7 @@ impl Walk<'_> {
                 )));
             }
         };
+
         Ok(Found {
             parent: id.clone(),
             id,
@@ -162,6 +172,7 @@ impl Walk<'_> {
             },
             _ => return Ok(()),
         };
+
         match described {
             Ok(variable) => self.catalog.variables.push(variable),
             Err(reason) => self
@@ -181,6 +192,7 @@ impl Walk<'_> {
             Some(input) => self.states_of_type(input.builtin, &input.data_type).await?,
             None => vec![],
         };
+
         let [node, method] =
             [&found.parent, &found.id].map(|id| Some(self.connection.namespaces.text(id)));
         let tag = TagSpec {
@@ -201,6 +213,7 @@ impl Walk<'_> {
             }),
             ..TagSpec::default()
         };
+
         Ok(Variable {
             name: found.path.clone(),
             tag,
@@ -224,6 +237,7 @@ impl Walk<'_> {
             .connection
             .read(&names.map(|name| attribute(found.id.clone(), name)))
             .await?;
+
         let [rank, access, description] =
             [2, 3, 4].map(|index| read[index].value.as_ref().and_then(scalar));
         let (value, Some(Variant::NodeId(data_type))) = (read[0].value.as_ref(), &read[1].value)
@@ -233,6 +247,7 @@ impl Walk<'_> {
         let Some(builtin) = Builtin::of(data_type, value) else {
             return Ok(Err("no tag has its type".into()));
         };
+
         let source = VariableSource {
             node: Some(self.connection.namespaces.text(&found.id)),
             ..VariableSource::default()
@@ -242,6 +257,7 @@ impl Walk<'_> {
             value_type: builtin.tag_types().0,
             ..TagSpec::default()
         };
+
         if matches!(value, Some(Variant::Array(_))) || matches!(rank, Some(Value::I64(0..))) {
             let Some(element) = builtin.tag_types().1 else {
                 return Ok(Err(
@@ -258,9 +274,11 @@ impl Walk<'_> {
         {
             tag.access = Access::ReadWrite;
         }
+
         if let Some(Value::Text(text)) = description {
             tag.description = text;
         }
+
         let properties = properties(self.connection, children).await?;
         tag.unit = structures::<EUInformation>(properties.get("EngineeringUnits"))
             .map(|unit| unit.display_name.text.as_ref())
@@ -272,6 +290,7 @@ impl Walk<'_> {
                 max: range.high,
             });
         variable::set_range(&mut tag, range);
+
         if tag.value_type.is_integer() {
             let own = states(&properties);
             tag.labels = variable::labels(if own.is_empty() {
@@ -280,6 +299,7 @@ impl Walk<'_> {
                 own
             });
         }
+
         Ok(Ok(Variable {
             name: found.path.clone(),
             reading: Some(value::reading(&tag, &read[0])),

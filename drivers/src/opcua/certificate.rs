@@ -48,6 +48,7 @@ pub(crate) fn generate() -> Result<(String, Vec<u8>), DriverError> {
         ),
         certificate_duration_days: VALID_DAYS,
     };
+
     let failed =
         |reason: String| DriverError::permanent(format!("cannot generate a certificate: {reason}"));
     let (certificate, key) = X509::cert_and_pkey(&data).map_err(failed)?;
@@ -55,6 +56,7 @@ pub(crate) fn generate() -> Result<(String, Vec<u8>), DriverError> {
         .to_der()
         .map_err(|error| failed(error.to_string()))?;
     let key = key.to_der().map_err(|error| failed(error.to_string()))?;
+
     Ok((
         pem::encode_many(&[
             Pem::new("CERTIFICATE", der.clone()),
@@ -86,6 +88,7 @@ impl IdentityFiles {
                 "cannot create a temporary file: {error}; check /dev/shm"
             ))
         };
+
         let directory = tempfile::tempdir_in("/dev/shm")
             .or_else(|_| tempfile::tempdir())
             .map_err(failed)?;
@@ -96,6 +99,7 @@ impl IdentityFiles {
             key: key.into(),
             application_uri: ANONYMOUS_URI.to_owned(),
         };
+
         if let Some(bundle) = bundle {
             let remedy = "create one with `labkeeper device certificate`";
             let unusable = || {
@@ -103,12 +107,14 @@ impl IdentityFiles {
                     "the client certificate must be PEM, with a URI and an unencrypted RSA key; {remedy}"
                 ))
             };
+
             let (certificate, key, uri) = parse_bundle(bundle).ok_or_else(unusable)?;
             std::fs::write(files.directory.path().join(Self::CERTIFICATE), certificate)
                 .map_err(failed)?;
             files.key.write_all(key.as_bytes()).map_err(failed)?;
             files.application_uri = uri;
         }
+
         Ok(files)
     }
 
@@ -128,6 +134,7 @@ fn parse_bundle(bundle: &str) -> Option<(Vec<u8>, String, String)> {
         .iter()
         .map(pem::encode)
         .find(|block| PrivateKey::from_pem(block.as_bytes()).is_ok())?;
+
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let names = &parsed.subject_alternative_name().ok()??.value.general_names;
     let uri = names.iter().find_map(|name| {
@@ -137,6 +144,7 @@ fn parse_bundle(bundle: &str) -> Option<(Vec<u8>, String, String)> {
             None
         }
     })?;
+
     Some((certificate.to_vec(), key, uri))
 }
 

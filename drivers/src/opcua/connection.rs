@@ -94,6 +94,7 @@ impl Connection {
         let created = spawn_blocking(move || create_client(bundle.as_deref(), call)).await;
         let (client, _files) =
             created.map_err(|error| DriverError::permanent(error.to_string()))??;
+
         let url = format!("opc.tcp://{}/", link.address);
         let endpoints = timeout(
             patience,
@@ -103,9 +104,11 @@ impl Connection {
         let endpoints = endpoints
             .map_err(|_| no_response(patience))?
             .map_err(|error| failure(error.status()))?;
+
         let mut endpoint = choose_endpoint(endpoints, &login)?;
         let fingerprint = (endpoint.security_mode != MessageSecurityMode::None)
             .then(|| fingerprint(endpoint.server_certificate.as_ref()));
+
         // The path may select a server. The host is often one that only the server itself can
         // resolve.
         endpoint.endpoint_url = format!(
@@ -118,6 +121,7 @@ impl Connection {
                 .unwrap_or_default()
         )
         .into();
+
         let stream = OpenStream::new(link.open().await?, endpoint.endpoint_url.to_string());
         let identity = login
             .options
@@ -126,6 +130,7 @@ impl Connection {
             .map_or(IdentityToken::Anonymous, |user| {
                 IdentityToken::UserName(user, login.password.clone().into())
             });
+
         let builder = client
             .session_builder()
             .with_connector(stream.clone())
@@ -137,12 +142,14 @@ impl Connection {
         });
         let (session, events) = built.map_err(|error| failure(error.status()))?;
         session.disable_reconnects();
+
         let mut events: BoxFuture<'static, StatusCode> = Box::pin(events.run().fuse());
         tokio::select! {
             biased;
             status = &mut events => return Err(refusal(status, fingerprint.as_deref())),
             connected = timeout(patience, session.wait_for_connection()) => connected.map_err(|_| no_response(patience))?,
         };
+
         let namespaces = Namespaces::default();
         let mut connection = Self {
             session,
@@ -153,6 +160,7 @@ impl Connection {
             nodes_per_request: 1,
             wait: patience,
         };
+
         connection.read_limits().await?;
         connection.read_namespaces().await?;
         Ok(Self { wait, ..connection })
@@ -167,6 +175,7 @@ impl Connection {
         let limits = self
             .read(&limits.map(|limit| attribute(limit.into(), AttributeId::Value)))
             .await?;
+
         let stated = limits
             .iter()
             .filter_map(|limit| Some(scalar(limit.value.as_ref()?)?.as_f64()? as usize))
@@ -184,6 +193,7 @@ impl Connection {
             .await?
             .pop()
             .and_then(|read| read.value);
+
         let text = |uri| {
             if let Some(Value::Text(uri)) = scalar(uri) {
                 uri
@@ -214,6 +224,7 @@ impl Connection {
         } else {
             self.wait
         };
+
         tokio::select! {
             biased;
             response = timeout(wait, request) => Ok(response.map_err(|_| no_response(wait))?.map_err(|error| error.status())),
@@ -229,6 +240,7 @@ impl Connection {
         permit: &Arc<SendPermit>,
     ) -> Result<T, WriteError> {
         *self.stream.permit.lock() = Some(Arc::clone(permit));
+
         // The library reports its own failures like a server's refusals, so no such error proves
         // that the write had no effect.
         let response = self
@@ -236,6 +248,7 @@ impl Connection {
             .await
             .and_then(|response| response.map_err(failure));
         let response = response.map_err(|error| WriteError::interrupted(error, permit))?;
+
         *self.stream.permit.lock() = None;
         Ok(response)
     }
@@ -249,6 +262,7 @@ impl Connection {
         let session = Arc::clone(&self.session);
         let mut values = Vec::with_capacity(attributes.len());
         let mut batches: Vec<_> = attributes.chunks(self.nodes_per_request).rev().collect();
+
         while let Some(batch) = batches.pop() {
             let (first, second) = batch.split_at(batch.len() / 2);
             match self
@@ -274,6 +288,7 @@ impl Connection {
                 }),
             }
         }
+
         Ok(values)
     }
 
@@ -322,16 +337,19 @@ impl Connection {
             node_class_mask: 0,
             result_mask: BrowseResultMask::All as u32,
         };
+
         let session = Arc::clone(&self.session);
         let mut children = vec![];
         let mut results = self
             .request(session.browse(&[description], 0, None))
             .await?
             .map_err(failure)?;
+
         while let Some(result) = results.pop() {
             if result.status_code.is_bad() {
                 return Ok(Err(result.status_code));
             }
+
             let page = result.references.unwrap_or_default();
             let has_more = !page.is_empty()
                 && !result.continuation_point.is_null_or_empty()
@@ -340,6 +358,7 @@ impl Connection {
                 page.into_iter()
                     .filter(|child| child.node_id.server_index == 0),
             );
+
             if has_more {
                 results = self
                     .request(session.browse_next(false, &[result.continuation_point]))
@@ -347,6 +366,7 @@ impl Connection {
                     .map_err(failure)?;
             }
         }
+
         Ok(Ok(children))
     }
 }
@@ -390,6 +410,7 @@ fn create_client(
         .max_byte_string_length(ARRAY_BYTES_MAX)
         .max_message_size(ARRAY_BYTES_MAX + (1 << 20))
         .max_chunk_count(ARRAY_BYTES_MAX / 8_000);
+
     Ok((
         builder
             .client()
@@ -407,6 +428,7 @@ fn choose_endpoint(
             .iter()
             .filter(|endpoint| endpoint.endpoint_url.as_ref().starts_with("opc.tcp:"))
     };
+
     let plain = endpoints().find(|endpoint| endpoint.security_mode == MessageSecurityMode::None);
     let encrypted = POLICIES.iter().flat_map(|policy| {
         endpoints().filter(move |endpoint| endpoint.security_policy_uri.as_ref().ends_with(policy))
@@ -414,6 +436,7 @@ fn choose_endpoint(
     let encrypted: Vec<_> = encrypted
         .filter(|endpoint| endpoint.security_mode == MessageSecurityMode::SignAndEncrypt)
         .collect();
+
     let of = |endpoint: &EndpointDescription| fingerprint(endpoint.server_certificate.as_ref());
     let too_weak = "the server offers no endpoint that signs and encrypts with Basic256Sha256 or newer; enable one at the server";
     let chosen = match (&login.options.fingerprint, encrypted.first()) {
@@ -424,6 +447,7 @@ fn choose_endpoint(
             format!("the server's certificate has the fingerprint {}, which is not trusted; if it was replaced on purpose, update fingerprint", of(best))
         }),
     };
+
     chosen.cloned().map_err(DriverError::permanent)
 }
 
@@ -435,6 +459,7 @@ fn refusal(status: StatusCode, fingerprint: Option<&str>) -> DriverError {
     );
     let name = status.sub_code().to_string();
     let refused = |remedy: &str| format!("{server} refused the session with {name}; {remedy}");
+
     match status {
         StatusCode::BadTooManySessions => {
             DriverError::unreachable(refused("the sessions of previous owners end within 10 s"))

@@ -33,6 +33,7 @@ pub(super) fn response(mut body: Vec<u8>, context: &Context<'_>) -> Result<Respo
     // channel needs that.
     let unshifted = context.with_zero_offset();
     let context: &Context<'_> = &unshifted;
+
     let mut repeated = 0;
     loop {
         let mut reader = TrackedReader {
@@ -44,6 +45,7 @@ pub(super) fn response(mut body: Vec<u8>, context: &Context<'_>) -> Result<Respo
             .map_err(|_| Error::decoding("the type of message is unknown"))?;
         let decoded = ResponseMessage::decode_by_object_id(&mut reader, kind, context);
         let last = reader.last;
+
         let is_about_text = decoded
             .as_ref()
             .is_err_and(|error| error.to_string().contains("UTF-8"));
@@ -53,6 +55,7 @@ pub(super) fn response(mut body: Vec<u8>, context: &Context<'_>) -> Result<Respo
         {
             return decoded;
         }
+
         repeated += body.len();
     }
 }

@@ -101,6 +101,7 @@ impl OpenSession {
         self.subscription
             .complete(&mut self.connection, &self.nodes)
             .await?;
+
         nodes.push(VariableId::Server_ServerStatus_State.into());
         let attributes: Vec<_> = nodes
             .into_iter()
@@ -108,6 +109,7 @@ impl OpenSession {
             .collect();
         let mut values = self.connection.read(&attributes).await?;
         let state = values.pop().unwrap_or_default();
+
         if state.status() == StatusCode::BadInternalError {
             return Err(DriverError::unreachable(
                 "the server reports BadInternalError for its own state; check the server",
@@ -148,10 +150,12 @@ impl OpenSession {
                 write_type.map_err(|reason| variable::unencodable(tag, &reason))?,
             );
         }
+
         let Some(input) = &self.write_types[&position] else {
             return Ok(None);
         };
         let variant = input.builtin.variant(tag, &request.value)?;
+
         // Many servers store any number in an enumeration. A safe value is never delayed or refused
         // for that.
         if let Some(Value::I64(code)) =
@@ -170,6 +174,7 @@ impl OpenSession {
                 ));
             }
         }
+
         Ok(Some(variant))
     }
 
@@ -183,6 +188,7 @@ impl OpenSession {
                 &[AttributeId::DataType, AttributeId::Value].map(|id| attribute(node.clone(), id)),
             )
             .await?;
+
         Ok(match &read[0].value {
             Some(Variant::NodeId(data_type)) => Builtin::of(data_type, read[1].value.as_ref())
                 .map(|builtin| InputType {
@@ -215,15 +221,18 @@ impl OpenSession {
             .map(|method| self.connection.namespaces.resolve(method))
             .transpose()
             .map_err(unknown)?;
+
         let variant = self
             .encode(position, tag, method.as_ref().unwrap_or(&node_id), request)
             .await?;
+
         // A later refusal costs the connection, so one that is already certain is found here.
         if !permit.check() {
             return Err(WriteError::NotSent(NotSentReason::Guard(
                 permit.refusal().unwrap_or_default().to_owned(),
             )));
         }
+
         let session = Arc::clone(&self.connection.session);
         if let Some(method_id) = method {
             let request = CallMethodRequest {
@@ -236,6 +245,7 @@ impl OpenSession {
                 output_names: self.output_names[&position].clone(),
                 name: tag.source.to_string(),
             };
+
             return Ok(
                 match tag.action.as_ref().and_then(|action| action.timeout) {
                     Some(timeout) => self.start_long_call(call, timeout, permit).await,
@@ -246,6 +256,7 @@ impl OpenSession {
                 },
             );
         }
+
         // Many PLCs refuse a write that has a time or a status.
         let value = DataValue {
             value: variant,
@@ -261,6 +272,7 @@ impl OpenSession {
             .connection
             .guarded(session.write(&write), permit)
             .await?;
+
         let status = statuses.first().ok_or_else(|| {
             WriteError::MayHaveReached(DriverError::protocol("the response has no result"))
         })?;
@@ -313,6 +325,7 @@ impl Driver for OpcUaDriver {
 
     async fn connect(&mut self) -> Result<(), DriverError> {
         self.close();
+
         let certificate = self
             .protocols
             .secret(self.options.certificate.as_ref())
@@ -327,6 +340,7 @@ impl Driver for OpcUaDriver {
             certificate,
             password,
         };
+
         let connection =
             Connection::open(&self.link, login.clone(), self.tags.timeout_max()).await?;
         let subscription = Subscription::new(&self.tags, self.undelivered.clone());
@@ -340,6 +354,7 @@ impl Driver for OpcUaDriver {
             subscription,
             abnormal_state: None,
         };
+
         session.resolve_nodes(&self.tags);
         session.read_values(vec![]).await?;
         self.session = Some(session);
@@ -365,6 +380,7 @@ impl Driver for OpcUaDriver {
             .iter()
             .map(|tag| self.tags.position(device, *tag))
             .collect();
+
         // A server that is starting may add a namespace after it has accepted the session.
         if positions
             .iter()
@@ -373,11 +389,13 @@ impl Driver for OpcUaDriver {
             session.connection.read_namespaces().await?;
             session.resolve_nodes(&self.tags);
         }
+
         let nodes = positions
             .iter()
             .filter_map(|position| session.nodes[*position].clone().ok())
             .collect();
         let mut values = session.read_values(nodes).await?.into_iter();
+
         let mut readings = Vec::with_capacity(positions.len());
         for position in positions {
             readings.push(match &session.nodes[position] {
@@ -392,6 +410,7 @@ impl Driver for OpcUaDriver {
                 }
             });
         }
+
         self.session = Some(session);
         Ok(readings)
     }
@@ -404,6 +423,7 @@ impl Driver for OpcUaDriver {
         let mut session = self
             .take_session(request.device)
             .map_err(|error| WriteError::NotSent(error.into()))?;
+
         let position = self.tags.position(request.device, request.tag);
         let tag = &self.tags.all[position].0;
         let outcome = session.write(position, tag, request, permit).await;
@@ -412,6 +432,7 @@ impl Driver for OpcUaDriver {
             session.write_types.remove(&position);
             session.codes.remove(&position);
         }
+
         self.session = outcome
             .as_ref()
             .err()
@@ -431,6 +452,7 @@ impl Driver for OpcUaDriver {
             .as_mut()
             .ok_or_else(DriverError::not_connected)?;
         let changes = subscription.next_changes(connection).await?;
+
         let change = |(position, value): (usize, DataValue)| {
             self.tags.change(
                 position,
@@ -440,6 +462,7 @@ impl Driver for OpcUaDriver {
                 ),
             )
         };
+
         let mut updates = subscription.take_reports(&self.tags);
         updates.push(Pushed::Changes(changes.into_iter().map(change).collect()));
         Ok(updates)
@@ -457,11 +480,13 @@ impl Driver for OpcUaDriver {
         let Some(mut session) = old.session.take() else {
             return Ok(());
         };
+
         session.connection.wait = self.tags.timeout_max();
         session.write_types.clear();
         session.codes.clear();
         session.output_names.clear();
         session.resolve_nodes(&self.tags);
+
         let kept = self.tags.kept_positions(&old.tags, unchanged);
         session
             .subscription
@@ -472,6 +497,7 @@ impl Driver for OpcUaDriver {
                 self.undelivered.clone(),
             )
             .await?;
+
         session.read_values(vec![]).await?;
         self.session = Some(session);
         Ok(())

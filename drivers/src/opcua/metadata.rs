@@ -42,6 +42,7 @@ pub(super) async fn properties(
                 .find(|child| child.browse_name.name.as_ref() == *name)?,
         ))
     };
+
     let (names, nodes): (Vec<_>, Vec<_>) = PROPERTIES
         .iter()
         .filter_map(find)
@@ -52,6 +53,7 @@ pub(super) async fn properties(
             )
         })
         .unzip();
+
     Ok(names
         .into_iter()
         .zip(connection.read(&nodes).await?)
@@ -109,9 +111,11 @@ pub(super) async fn input_type(
         Ok(children) => children,
         Err(status) => return Ok(Err(format!("the server reports {}", status.sub_code()))),
     };
+
     let properties = properties(connection, &children).await?;
     let unsupported = || "an action can pass only one number, flag or text to a method".to_owned();
     let arguments: Vec<&Argument> = structures(properties.get("InputArguments")).collect();
+
     Ok(match arguments[..] {
         [] => Ok(None),
         [argument] if argument.value_rank < 0 => {
@@ -153,6 +157,7 @@ async fn base_type(
         {
             return Ok(Some(builtin));
         }
+
         let Some(supertype) = connection.supertype(&data_type).await? else {
             break;
         };
@@ -179,11 +184,13 @@ pub(super) async fn states_of_type(
     if !builtin.tag_types().0.is_integer() || Builtin::of(data_type, None).is_some() {
         return Ok(vec![]);
     }
+
     let listed = listed_states(connection, data_type).await?;
     // The definition of an unsigned type names its bits.
     if !listed.is_empty() || builtin != Builtin::Int32 {
         return Ok(listed);
     }
+
     let read = connection
         .read(&[attribute(
             data_type.clone(),
@@ -192,6 +199,7 @@ pub(super) async fn states_of_type(
         .await?;
     let fields = structures::<EnumDefinition>(read[0].value.as_ref())
         .flat_map(|definition| definition.fields.iter().flatten());
+
     let state = |field: &EnumField| {
         let name = if field.display_name.text.as_ref().is_empty() {
             &field.name

@@ -32,6 +32,7 @@ impl MethodCall {
         let result = connection
             .guarded(session.call_one(self.request), permit)
             .await?;
+
         let status = result.status_code;
         let values = result.output_arguments.unwrap_or_default();
         if let Some(failure) =
@@ -43,6 +44,7 @@ impl MethodCall {
                 message,
             })));
         }
+
         Ok(
             check_status(&self.name, status)
                 .map(|()| outputs::to_json(&self.output_names, &values)),
@@ -68,6 +70,7 @@ impl MethodCall {
             }
             result
         };
+
         let mut call = call.boxed();
         tokio::select! {
             biased;
@@ -75,6 +78,7 @@ impl MethodCall {
             () = stream.call_sent.notified() => {}
             () = sleep(HANDSHAKE_TIMEOUT) => return Err(WriteError::interrupted(no_response(HANDSHAKE_TIMEOUT), permit)),
         }
+
         // Only keep-alives and the end of the session follow. They change nothing, and outlast the
         // permit.
         *stream.permit.lock() = None;

@@ -18,6 +18,7 @@ impl Namespaces {
         else {
             return text.parse().map_err(invalid);
         };
+
         let index = self
             .0
             .iter()
@@ -25,6 +26,7 @@ impl Namespaces {
             .and_then(|index| u16::try_from(index).ok());
         let index =
             index.ok_or_else(|| format!("the server has no namespace {uri}; check node"))?;
+
         Ok(NodeId::new(
             index,
             identifier.parse::<NodeId>().map_err(invalid)?.identifier,

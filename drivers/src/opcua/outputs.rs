@@ -43,6 +43,7 @@ pub(super) fn failure(names: &[String], outputs: &[Variant]) -> Option<String> {
                 .filter_map(|prefix| plain.strip_prefix(*prefix))
                 .any(|rest| known.contains(&rest))
         };
+
         let value = match output {
             Variant::StatusCode(status) => status.is_bad().then(|| status.to_string()),
             Variant::Boolean(flag) if is_among(&FAILURE_NAMES) => flag.then(|| "true".to_owned()),
@@ -56,6 +57,7 @@ pub(super) fn failure(names: &[String], outputs: &[Variant]) -> Option<String> {
                 .filter(|code| *code != 0.0 && is_among(&FAILURE_NAMES))
                 .map(|code| code.to_string()),
         }?;
+
         Some(if name.is_empty() {
             value
         } else {

@@ -122,11 +122,13 @@ impl<T> TolerantTransport<T> {
         } else {
             message.callback.take()
         };
+
         self.queued.push_back(callback.map(|callback| Pending {
             callback,
             deadline: message.deadline,
             body: vec![],
         }));
+
         // Ignore the error: there is room, so the connection has ended, which the next poll
         // reports.
         let _ = self.to_inner.try_send(message);
@@ -164,6 +166,7 @@ impl<T> TolerantTransport<T> {
             TransportPollResult::OutgoingMessageSent => {}
             TransportPollResult::Closed(status) => return Err(*status),
         }
+
         // The session's keep-alive causes a step every few seconds, so this needs no timer.
         let now = Instant::now();
         self.sent
@@ -189,12 +192,14 @@ impl<T> TolerantTransport<T> {
         if chunk.is_open_secure_channel(&options) {
             return Ok(());
         }
+
         let chunk = channel.verify_and_remove_security(chunk.data)?;
         let info = chunk.chunk_info(&channel)?;
         let id = info.sequence_header.request_id;
         let Some(mut pending) = self.sent.remove(&id) else {
             return Ok(());
         };
+
         pending.body.extend_from_slice(
             chunk
                 .data
@@ -215,12 +220,14 @@ impl<T> TolerantTransport<T> {
                     .send(decode::response(pending.body, &channel.context().context())),
             ),
         }
+
         Ok(())
     }
 
     fn close(&mut self, status: StatusCode) -> TransportPollResult {
         self.requests.close();
         while self.requests.try_recv().is_ok() {}
+
         let failure = if status.is_good() {
             StatusCode::BadConnectionClosed
         } else {

@@ -49,6 +49,7 @@ impl AsyncWrite for GuardedWriter {
             if permit.as_ref().is_some_and(|permit| !permit.check()) {
                 return Poll::Ready(Err(io::Error::other("the write may not be sent")));
             }
+
             match socket.try_write(bytes) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 written => {
@@ -139,11 +140,13 @@ impl Connector for OpenStream {
                 Error::new(StatusCode::BadConnectionClosed, "the connection has ended")
             }))
         };
+
         // Requests are passed on one at a time.
         let (to_inner, forwarded) = mpsc::channel(1);
         let inner = StreamConnector::new(take, self.url.clone())
             .connect(Arc::clone(&channel), forwarded, config)
             .await?;
+
         Ok(TolerantTransport::new(
             inner,
             channel,

@@ -133,10 +133,12 @@ impl Subscription {
             abandoned: self.abandoned,
             ..Self::new(tags, undelivered)
         };
+
         let Some(active) = &mut self.active else {
             return Ok(());
         };
         active.undelivered = self.undelivered.clone();
+
         let mut obsolete = vec![];
         for (handle, (from, id)) in std::mem::take(&mut active.monitors) {
             if let Some(to) = kept.get(&from) {
@@ -146,6 +148,7 @@ impl Subscription {
                 obsolete.push(id);
             }
         }
+
         let session = Arc::clone(&connection.session);
         for batch in obsolete.chunks(connection.nodes_per_request) {
             // Ignore a refusal: the changes of an unknown handle are discarded.
@@ -153,6 +156,7 @@ impl Subscription {
                 .request(session.delete_monitored_items(active.id, batch))
                 .await?;
         }
+
         Ok(())
     }
 
@@ -167,9 +171,11 @@ impl Subscription {
             // Ignore a refusal: the server may have deleted it already.
             let _ = connection.request(session.delete_subscription(id)).await?;
         }
+
         if self.missing.is_empty() || Instant::now() < self.retry_at {
             return Ok(());
         }
+
         self.retry_at = Instant::now() + RETRY_PAUSE;
         self.is_missing_reported = false;
         if self.active.is_none() {
@@ -178,6 +184,7 @@ impl Subscription {
         let Some(active) = &mut self.active else {
             return Ok(());
         };
+
         let mut wanted = vec![];
         for (position, cause) in &mut self.missing {
             match &nodes[*position] {
@@ -189,6 +196,7 @@ impl Subscription {
                 Err(reason) => cause.clone_from(reason),
             }
         }
+
         for batch in wanted.chunks(connection.nodes_per_request) {
             let items = batch
                 .iter()
@@ -201,6 +209,7 @@ impl Subscription {
                     items,
                 ))
                 .await?;
+
             let statuses = created.map_or_else(
                 |status| vec![(status, 0); batch.len()],
                 |items| {
@@ -222,6 +231,7 @@ impl Subscription {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -237,6 +247,7 @@ impl Subscription {
             true,
             Inbox(sender),
         );
+
         match connection.request(create).await? {
             Ok(id) => {
                 let state = session.subscription_state().lock();
@@ -264,6 +275,7 @@ impl Subscription {
                 status.sub_code()
             )),
         }
+
         Ok(())
     }
 
@@ -288,12 +300,14 @@ impl Subscription {
         let Some(active) = &mut self.active else {
             return Err(connection.run().await);
         };
+
         let message = tokio::select! {
             biased;
             message = active.messages.recv() => message,
             ended = connection.run() => return Err(ended),
             () = sleep_until(active.received_at + active.silence_max) => active.messages.try_recv().ok(),
         };
+
         let Some(NotificationMessage {
             sequence_number,
             notification_data,
@@ -304,6 +318,7 @@ impl Subscription {
             self.fail("the subscription has stopped");
             return Ok(vec![]);
         };
+
         active.received_at = Instant::now();
         // A keep-alive has the number of the next message. After the largest number comes 1 (Part
         // 4, Subscription model).
@@ -319,6 +334,7 @@ impl Subscription {
         {
             self.dropped.clone_from(&self.monitored);
         }
+
         let changes = active.changes(notifications);
         self.dropped.extend(
             changes
@@ -326,6 +342,7 @@ impl Subscription {
                 .filter(|(_, value)| value.status().overflow())
                 .map(|(position, _)| *position),
         );
+
         // Some servers do not mark an overflow, so a full queue counts as one.
         let mut counts: BTreeMap<usize, u32> = BTreeMap::new();
         changes
@@ -337,6 +354,7 @@ impl Subscription {
                 .filter(|(_, count)| *count == SERVER_QUEUE_LEN)
                 .map(|(position, _)| position),
         );
+
         Ok(changes)
     }
 

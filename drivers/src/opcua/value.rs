@@ -149,6 +149,7 @@ pub(super) fn abnormal_state(state: &DataValue) -> Option<&'static str> {
     let Value::I64(code @ 1..) = scalar(state.value.as_ref()?)? else {
         return None;
     };
+
     let names = [
         "Failed",
         "NoConfiguration",
@@ -179,6 +180,7 @@ pub(super) fn reading(tag: &TagSpec, value: &DataValue) -> Reading {
             tag.source
         )
     };
+
     if status.is_bad() {
         return match status.sub_code() {
             SubStatusCode::BadNodeIdUnknown
@@ -193,6 +195,7 @@ pub(super) fn reading(tag: &TagSpec, value: &DataValue) -> Reading {
             _ => Reading::Bad(BadReason::DeviceError, reported("")),
         };
     }
+
     let has_elements = tag.array.is_some()
         || tag
             .source
@@ -231,6 +234,7 @@ pub(super) fn reading(tag: &TagSpec, value: &DataValue) -> Reading {
             None => variable::misfit(tag, "a structure or another type that no tag has"),
         },
     };
+
     if status.is_uncertain() {
         variable::uncertain(reading, reported(""))
     } else {

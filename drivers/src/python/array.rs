@@ -31,6 +31,7 @@ pub(super) async fn reading(spec: Option<&ArraySpec>, received: Option<ArrayPart
         );
         Reading::Bad(BadReason::Configuration, message)
     };
+
     let Some(ArrayPart {
         element: element_name,
         shape,
@@ -39,12 +40,14 @@ pub(super) async fn reading(spec: Option<&ArraySpec>, received: Option<ArrayPart
     else {
         return mismatch("a single value");
     };
+
     let is_configured = |element: &ElementType| {
         spec.is_some_and(|spec| spec.element.is_none_or(|expected| expected == *element))
     };
     let Some(element) = ElementType::parse(&element_name).filter(is_configured) else {
         return mismatch(&format!("an array of {element_name:.8}"));
     };
+
     let array = spawn_blocking(move || Array::new(element, shape, data)).await;
     match array.unwrap_or_else(|error| Err(error.to_string())) {
         Ok(array) => Reading::Array(Arc::new(array)),

@@ -54,6 +54,7 @@ impl PendingCall<'_> {
                 }
                 message = self.port.next() => message?,
             };
+
             let outcome = match message {
                 None => continue,
                 Some(FromDriverKind::Ask(ask)) => {
@@ -79,6 +80,7 @@ impl PendingCall<'_> {
                 },
                 Some(response) => return Ok(response),
             };
+
             self.port.send(
                 outcome.map_or_else(
                     |error| ToDriverKind::Failure((&error).into()),
@@ -95,6 +97,7 @@ impl PendingCall<'_> {
             (0..STALE_CHUNKS_MAX)
                 .find(|_| !matches!(stream.try_read(&mut [0; CHUNK_BYTES]), Ok(1..)));
         }
+
         let error =
             match timeout_at(self.deadline, socket::send(stream, &send.data, self.permit)).await {
                 Ok(Ok(())) => return Ok(()),
@@ -109,6 +112,7 @@ impl PendingCall<'_> {
         let until = Instant::now()
             .checked_add(wait)
             .map_or(self.deadline, |until| until.min(self.deadline));
+
         let mut bytes = Vec::with_capacity(CHUNK_BYTES);
         match timeout_at(
             until,

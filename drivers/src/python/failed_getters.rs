@@ -42,6 +42,7 @@ impl FailedGetters {
                 format!("the instrument responds, but not to this getter: {error}"),
             )
         });
+
         self.0
             .values_mut()
             .for_each(|failure| failure.is_suspected = false);

@@ -67,12 +67,14 @@ pub(super) async fn connect(
         .gate
         .as_ref()
         .ok_or_else(|| DriverError::permanent("the device's fence is not its driver host"))?;
+
     let stream = Link {
         gate: None,
         ..link.clone()
     }
     .open()
     .await?;
+
     let response = timeout(CONNECT_TIMEOUT, present(claim, login, stream))
         .await
         .map_err(|_| silent(&link.address, CONNECT_TIMEOUT))?;
@@ -98,6 +100,7 @@ async fn present(
         "LABKEEPER-HOST/1 site={} level={} segment={segment} epoch={epoch} node={node}\n",
         login.site, login.level
     );
+
     let Some(keys) = &login.keys else {
         stream
             .write_all(line.as_bytes())
@@ -109,6 +112,7 @@ async fn present(
         claim.read_response(&mut stream, PEER).await?;
         return Ok(Some((stream, None)));
     };
+
     let mut stream = start_tls(address, keys, stream).await?;
     stream
         .write_all(line.as_bytes())
@@ -116,6 +120,7 @@ async fn present(
         .map_err(|error| lost(address, error))?;
     stream.flush().await.map_err(|error| lost(address, error))?;
     claim.read_response(&mut stream, PEER).await?;
+
     let (stream, tls) = stream.into_inner();
     Ok(Some((stream, Some(tls))))
 }
@@ -131,6 +136,7 @@ async fn start_tls(
              `labkeeper driver unpair` ({cause})"
         ))
     };
+
     let config = tls_config(keys).map_err(|cause| failed(&cause))?;
     // The name is not checked, because only one certificate is trusted.
     let name = ServerName::try_from("host.labkeeper.internal").map_err(|cause| failed(&cause))?;
@@ -145,6 +151,7 @@ fn tls_config(keys: &str) -> Result<ClientConfig, Box<dyn Error + Send + Sync>> 
         CertificateDer::pem_slice_iter(keys.as_bytes()).collect::<Result<Vec<_>, _>>()?;
     let [host, site] = <[_; 2]>::try_from(certificates)
         .map_err(|_| "the site's secret for this host is not a pairing")?;
+
     let mut config = Verifier::new(Verification::Issuer, vec![host], |_| false).into_config();
     let identity = CertifiedKey::from_der(
         vec![site],
@@ -212,6 +219,7 @@ impl HostDeployment {
         .await?;
         let started = timeout(CONNECT_TIMEOUT, start_tls(&address, keys, stream)).await;
         let mut stream = started.map_err(|_| silent(&address, CONNECT_TIMEOUT))??;
+
         let HostPackage {
             digest,
             class,
@@ -220,12 +228,14 @@ impl HostDeployment {
         } = package;
         let header = serde_json::json!({ "digest": digest, "class": class, "again": again, "bytes": archive.len() });
         let line = format!("LABKEEPER-DEPLOY/1 {header}\n");
+
         let send = async {
             stream.write_all(line.as_bytes()).await?;
             stream.write_all(&archive).await?;
             stream.flush().await
         };
         send.await.map_err(|error| lost(&address, error))?;
+
         Ok(Self {
             address,
             stream: BufReader::new(stream),
@@ -244,6 +254,7 @@ impl HostDeployment {
         let read = timeout(DEPLOY_SILENCE_MAX, limited.read_line(&mut line)).await;
         read.map_err(|_| silent(address, DEPLOY_SILENCE_MAX))?
             .map_err(|error| lost(address, error))?;
+
         match line
             .strip_suffix('\n')
             .and_then(|line| line.split_once(' '))

@@ -48,6 +48,7 @@ impl Permissions {
             .as_ref()
             .filter(|_| ask.is_assignment)
             .map_or(Ok(()), |write| self.check_assignment(write));
+
         ToDriverKind::Permission(
             match validity
                 .and_then(|()| self.decide(ask.write, permit.filter(|_| !ask.is_background)))
@@ -97,9 +98,11 @@ impl Permissions {
         if let Some(permit) = permit.filter(|_| !is_requested) {
             permit.mark_started();
         }
+
         let is_safe = write.map_or(Ok(false), |write| {
             self.check_tag(write, permit.and(self.making_safe.as_ref()))
         })?;
+
         match permit {
             None => self.options.check_control()?,
             // A method can still switch its output off after its own command was refused.
@@ -115,6 +118,7 @@ impl Permissions {
                 return Ok(self.start_within().min(time_left));
             }
         }
+
         Ok(self.start_within())
     }
 
@@ -130,6 +134,7 @@ impl Permissions {
             .clone()
             .and_then(wire::model_value)
             .ok_or("the value is not a finite number")?;
+
         spec.accept(&value)
             .map(drop)
             .map_err(|error| error.to_string())
@@ -145,11 +150,13 @@ impl Permissions {
         let Some((tag, spec)) = self.device.tags.get_key_value(write.tag.as_str()) else {
             return Ok(false);
         };
+
         // A safe value or a stop may need other settings, such as a manual mode. It must not undo
         // another safe value. A stop may also set its own setpoint to the current position.
         if making_safe.is_some() && (spec.safe.is_none() || spec.stop.as_ref() == making_safe) {
             return Ok(false);
         }
+
         // NaN equals no safe value.
         let value = write
             .value

@@ -58,6 +58,7 @@ impl PortShared {
                 SendFlags::DONTWAIT | SendFlags::NOSIGNAL,
             ) == Ok(bytes.len())
         };
+
         let is_sent = match &self.tls {
             None => send_whole(&frame),
             Some(tls) => {
@@ -67,6 +68,7 @@ impl PortShared {
                 encrypt(&mut tls, &frame).is_ok_and(|records| send_whole(&records))
             }
         };
+
         if !is_sent {
             self.close();
         }
@@ -83,6 +85,7 @@ impl PortShared {
         let credit = owed.min(CREDIT_RETURNED_MAX);
         self.credit_to_return
             .fetch_add(owed - credit, Ordering::Relaxed);
+
         self.send(
             ToDriverKind::Lease(pb::to_driver::Lease {
                 until: (self.kill_deadline)(),
@@ -115,6 +118,7 @@ fn decrypt(
         if tls.read_tls(&mut records)? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+
         let count = tls
             .process_new_packets()
             .map_err(io::Error::other)?
@@ -123,6 +127,7 @@ fn decrypt(
         incoming.resize(start + count, 0);
         tls.reader().read_exact(&mut incoming[start..])?;
     }
+
     Ok(())
 }
 
@@ -177,6 +182,7 @@ impl Port {
             kill_deadline: Box::new(kill_deadline),
         });
         shared.send_lease(pb::to_driver::Lease::default());
+
         let weak_shared = Arc::downgrade(&shared);
         spawn(async move {
             loop {
@@ -187,6 +193,7 @@ impl Port {
                 shared.send_lease(pb::to_driver::Lease::default());
             }
         });
+
         Ok(Self {
             shared,
             incoming: BytesMut::new(),
@@ -251,6 +258,7 @@ impl Port {
             if let Some(message) = wire::take(&mut self.incoming).map_err(PortLost::Ended)? {
                 break message;
             }
+
             let receive = |socket: &OwnedFd| {
                 let mut bytes = [0; 4096];
                 let (count, _) = rustix::net::recv(socket, &mut bytes, RecvFlags::DONTWAIT)?;
@@ -268,6 +276,7 @@ impl Port {
                 .filter(|count| *count > 0)
                 .ok_or(PortLost::Closed)?;
         };
+
         self.last_received_at = Instant::now();
         match message {
             FromDriverKind::Ended(reason) => Err(PortLost::Ended(reason)),

@@ -89,6 +89,7 @@ impl InstalledDrivers {
                 self.0.display()
             )
         };
+
         let mut command = Command::new(
             self.python(digest)
                 .ok_or_else(|| io::Error::other(missing()))?,
@@ -123,6 +124,7 @@ pub async fn run_driver_process(installed: InstalledDrivers, digest: String, por
             (&DriverError::permanent(format!("cannot start the driver process: {error}"))).into(),
         ),
     };
+
     // Ignore errors: the peer may be gone.
     let _ = rustix::net::send(
         &port,
@@ -141,6 +143,7 @@ pub async fn run_driver_process(installed: InstalledDrivers, digest: String, por
 async fn run(installed: &InstalledDrivers, digest: &str, port: &OwnedFd) -> io::Result<String> {
     // This socket never carries priority data, so this task wakes only when the socket is closed.
     let watched = AsyncFd::with_interest(port.try_clone()?, Interest::PRIORITY)?;
+
     let installed = installed.clone();
     let code = digest.to_owned();
     let stdin = port.try_clone()?;
@@ -153,17 +156,21 @@ async fn run(installed: &InstalledDrivers, digest: &str, port: &OwnedFd) -> io::
             .process_group(0)
             .spawn()
     });
+
     let mut child = tokio::select! {
         child = start => child?,
         _ = watched.ready(Interest::PRIORITY) => return Err(io::Error::other("the node has closed the connection")),
     };
+
     let group = KillGroupOnDrop(child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)));
     tracing::info!(pid = child.id(), digest, "driver process started");
     let tail = spawn(log_output(child.stderr.take(), child.id()));
+
     tokio::select! {
         _ = child.wait() => {}
         _ = watched.ready(Interest::PRIORITY) => {}
     }
+
     drop(group);
     let status = child.wait().await?;
     let tail = timeout(TAIL_WAIT, tail)
@@ -171,6 +178,7 @@ async fn run(installed: &InstalledDrivers, digest: &str, port: &OwnedFd) -> io::
         .ok()
         .and_then(Result::ok)
         .unwrap_or_default();
+
     Ok(format!("the driver process ended with {status}\n{tail}")
         .trim_end()
         .to_owned())
@@ -181,6 +189,7 @@ async fn log_output(output: Option<ChildStderr>, pid: Option<u32>) -> String {
     let Some(mut output) = output.map(BufReader::new) else {
         return String::new();
     };
+
     let mut tail = VecDeque::new();
     let mut bytes = vec![];
     let mut window_start = Instant::now();
@@ -194,6 +203,7 @@ async fn log_output(output: Option<ChildStderr>, pid: Option<u32>) -> String {
         let line = String::from_utf8_lossy(&std::mem::take(&mut bytes))
             .trim_end()
             .to_owned();
+
         if window_start.elapsed() >= Duration::from_secs(1) {
             window_start = Instant::now();
             lines_in_window = 0;
@@ -207,8 +217,10 @@ async fn log_output(output: Option<ChildStderr>, pid: Option<u32>) -> String {
                 "a driver exceeded the output rate limit; its output is not logged for the rest of this second"
             );
         }
+
         tail.push_back(line);
         tail.drain(..tail.len().saturating_sub(TAIL_LINES));
     }
+
     Vec::from(tail).join("\n")
 }

@@ -48,11 +48,13 @@ impl PushQueue {
         if !push.blocks.iter().all(is_valid) {
             return Err("the driver process pushed a block whose columns differ in length".into());
         }
+
         let count = sample_count(&push);
         // A message without samples takes no credit, so the number of messages has its own limit.
         if (self.samples + count).max(self.messages.len() / 2) > CREDIT as usize {
             return Err("the driver process pushed more samples than its credit allows".into());
         }
+
         let sent_at = self
             .latest_send_time(push.sent_s)
             .map_or(received_at, |latest| latest.min(received_at));
@@ -61,6 +63,7 @@ impl PushQueue {
             self.samples += count;
             self.messages.push_back((push, sent_at));
         }
+
         Ok(())
     }
 
@@ -91,6 +94,7 @@ impl PushQueue {
         {
             count += sample_count(&push);
             updates.extend(dropped(&push, tags).into_iter().map(report_dropped));
+
             for sample in push.samples {
                 let Some(tag) = position(tags, &sample.tag) else {
                     continue;
@@ -119,10 +123,12 @@ impl PushQueue {
                     },
                 );
             }
+
             for block in &push.blocks {
                 updates.push(Pushed::Block(readings(block, (push.sent_s, sent_at), tags)));
             }
         }
+
         self.samples -= count;
         (updates, count)
     }
@@ -138,6 +144,7 @@ impl PushQueue {
                 *total = total.saturating_add(count);
             }
         }
+
         totals.into_iter().map(report_dropped).collect()
     }
 }
@@ -177,6 +184,7 @@ fn dropped(push: &Push, tags: &Tags) -> Vec<(usize, u64)> {
             .map(|tag| (tag, 0))
             .collect();
     }
+
     push.dropped_by_tag
         .iter()
         .filter_map(|(name, count)| Some((position(tags, name)?, *count)))
@@ -203,6 +211,7 @@ fn readings(
         .iter()
         .filter_map(|column| Some((position(tags, &column.tag)?, column)))
         .collect();
+
     let mut readings = Vec::with_capacity(block.times_s.len() * columns.len());
     for (row, time_s) in block.times_s.iter().enumerate() {
         // A time in the future counts as the time of sending.
@@ -210,6 +219,7 @@ fn readings(
             .ok()
             .and_then(|age| sent_at.checked_sub(age))
             .unwrap_or(sent_at);
+
         for &(tag, column) in &columns {
             let number = || pb::Value {
                 kind: column
@@ -232,6 +242,7 @@ fn readings(
             ));
         }
     }
+
     readings
 }
 

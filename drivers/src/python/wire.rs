@@ -39,6 +39,7 @@ pub(super) fn take(incoming: &mut BytesMut) -> Result<Option<FromDriverKind>, St
     else {
         return Ok(None);
     };
+
     if length > MESSAGE_BYTES_MAX {
         return Err(format!(
             "the driver process announced a frame of {length} bytes; only the runtime may write to descriptor 3"
@@ -47,6 +48,7 @@ pub(super) fn take(incoming: &mut BytesMut) -> Result<Option<FromDriverKind>, St
     if incoming.len() < 4 + length {
         return Ok(None);
     }
+
     incoming.advance(4);
     let kind = pb::FromDriver::decode(incoming.split_to(length))
         .ok()
@@ -82,6 +84,7 @@ pub(super) fn reading(returned: pb::Value, value_type: ValueType) -> Reading {
     let Some(value) = model_value(returned) else {
         return Reading::Bad(BadReason::NoValue, "the driver returned no value".into());
     };
+
     let wrong_type = |reason| {
         Reading::Bad(
             BadReason::Protocol,
@@ -108,6 +111,7 @@ pub(super) fn action_request(write: pb::to_driver::Write, step: &ActionStep) -> 
         ActionStep::Resume => (Step::Resume, String::new(), None),
         ActionStep::Stop => (Step::Stop, String::new(), None),
     };
+
     ToDriverKind::Action(pb::to_driver::ActionRequest {
         write: Some(write),
         arguments,

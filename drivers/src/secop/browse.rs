@@ -32,11 +32,13 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
             "the node has no module {unknown}; probe it without names to see its modules"
         )));
     }
+
     let mut catalog = Catalog::default();
     catalog.keys.push((
         "equipment_id",
         text(&parameters.description["equipment_id"]),
     ));
+
     for (module, description) in members(modules)
         .filter(|(module, _)| request.names.is_empty() || request.names.contains(module))
     {
@@ -54,6 +56,7 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
                 &mut catalog,
             );
         }
+
         if let Some(limit) = silence_max(&parameters, module, Duration::ZERO)
             && parameters.has_reported(module, "value")
             && parameters
@@ -66,6 +69,7 @@ pub(crate) async fn browse(request: &BrowseRequest) -> Result<Catalog, DriverErr
             catalog.warnings.push((format!("{module}:value"), warning));
         }
     }
+
     Ok(catalog)
 }
 
@@ -106,6 +110,7 @@ impl Accessible<'_> {
             Json::Object(members) if info.kind() == "struct" => members.keys().cloned().collect(),
             _ => vec![],
         };
+
         if !keys.is_empty() {
             let members = keys.iter().filter_map(|key| {
                 Some((info.member(key)?, key.replace('~', "~0").replace('/', "~1")))
@@ -114,6 +119,7 @@ impl Accessible<'_> {
                 self.describe(member, format!("{pointer}/{key}"), catalog)
             });
         }
+
         let name = match (self.name, pointer.as_str()) {
             ("status", "/0") => format!("{}_status", self.module),
             ("status", "/1") => format!("{}_status_text", self.module),
@@ -125,6 +131,7 @@ impl Accessible<'_> {
         } else {
             self.parameter(info, &specifier, &pointer)
         };
+
         match tag {
             Some(tag) => catalog.variables.push(Variable {
                 name,
@@ -161,6 +168,7 @@ impl Accessible<'_> {
             ),
             ..TagSpec::default()
         };
+
         variable::set_range(&mut tag, info.range());
         Some(tag)
     }
@@ -180,6 +188,7 @@ impl Accessible<'_> {
             source,
             Access::Write,
         )?;
+
         Some(TagSpec {
             action: Some(ActionSpec {
                 needs_value: !argument.0.is_null(),
@@ -197,6 +206,7 @@ impl Accessible<'_> {
             json,
             ..VariableSource::default()
         };
+
         if info.kind() == "array" {
             let TagSpec {
                 description,
@@ -210,6 +220,7 @@ impl Accessible<'_> {
                 ValueType::F64 => ElementType::F64,
                 _ => ElementType::I64,
             };
+
             let array = Some(ArraySpec {
                 element: Some(element),
                 ..ArraySpec::default()
@@ -223,6 +234,7 @@ impl Accessible<'_> {
                 ..TagSpec::default()
             });
         }
+
         let mut tag = self.scalar(
             info,
             source,
@@ -232,6 +244,7 @@ impl Accessible<'_> {
                 Access::Read
             },
         )?;
+
         let is_driven =
             is_writable && self.name == "target" && self.parameters.is_drivable(self.module);
         if is_driven || (is_writable && tag.value_type == ValueType::F64) {
@@ -246,6 +259,7 @@ impl Accessible<'_> {
                 timeout,
             });
         }
+
         if is_driven {
             let stop = DataInfo(&self.description["accessibles"]["stop"]["datainfo"]);
             tag.stop = self
@@ -253,6 +267,7 @@ impl Accessible<'_> {
                 .filter(|_| stop.kind() == "command" && stop.0["argument"].is_null());
             tag.done = self.done();
         }
+
         Some(tag)
     }
 
@@ -269,6 +284,7 @@ impl Accessible<'_> {
             .filter(|code| is_at_rest(*code))
             .collect();
         codes.sort_unstable();
+
         let tag = self.tag_name("status").filter(|_| !codes.is_empty())?;
         Some(Done {
             tag,

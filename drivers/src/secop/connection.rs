@@ -52,6 +52,7 @@ impl Connection {
             updated: BTreeSet::new(),
             ping: (Instant::now(), false),
         };
+
         timeout(wait, connection.handshake(equipment_id))
             .await
             .map_err(|_| no_response(wait))??;
@@ -73,12 +74,14 @@ impl Connection {
                 format!("{identity:.80}")
             )));
         }
+
         let description = parse_json(&self.exchange("describe", "describing").await?.data)
             .filter(|json| json["modules"].is_object());
         self.parameters = Parameters::new(
             description
                 .ok_or_else(|| DriverError::protocol("the node's description is malformed"))?,
         );
+
         let found = self.parameters.description["equipment_id"]
             .as_str()
             .unwrap_or_default();
@@ -87,6 +90,7 @@ impl Connection {
                 "the node has the equipment_id {found:.80}; check address and equipment_id"
             )));
         }
+
         let pong = self.exchange("ping 1", "pong").await?;
         self.parameters.store_clock(&pong.data);
         self.exchange("activate", "active").await.map(drop)
@@ -96,6 +100,7 @@ impl Connection {
         self.stream
             .output
             .extend_from_slice(format!("{request}\n").as_bytes());
+
         loop {
             let message = self.next().await?;
             if message.action == reply {
@@ -124,6 +129,7 @@ impl Connection {
                 let message = Message::parse(&line).ok_or_else(|| {
                     DriverError::protocol("the device does not send text; check address")
                 })?;
+
                 if self.parameters.store(&message) {
                     self.reported.insert(message.specifier.clone());
                     self.updated.insert(message.specifier.clone());
@@ -132,12 +138,14 @@ impl Connection {
                 }
                 return Ok(message);
             }
+
             if self.stream.input.len() > LINE_BYTES_MAX && self.stream.input.starts_with(b"update ")
             {
                 // JSON cannot contain a zero byte, so only this parameter becomes bad.
                 self.stream.input.truncate(UPDATE_START_BYTES);
                 self.stream.input.extend_from_slice(b"\0");
             }
+
             self.scanned = self.stream.input.len();
             if self.scanned > LINE_BYTES_MAX {
                 return Err(DriverError::protocol(format!(
@@ -145,6 +153,7 @@ impl Connection {
                     LINE_BYTES_MAX >> 20
                 )));
             }
+
             self.stream.transfer().await?;
         }
     }
@@ -163,6 +172,7 @@ impl Connection {
                 self.ping = (Instant::now(), true);
                 continue;
             }
+
             match timeout_at(
                 since + if is_awaited { wait } else { interval },
                 self.next(),
@@ -175,6 +185,7 @@ impl Connection {
                 Err(_) => {}
             }
         }
+
         Ok(false)
     }
 
@@ -189,6 +200,7 @@ impl Connection {
         mut on_update: impl FnMut(&Parameters, &str),
     ) -> Result<Result<String, (String, String)>, WriteError> {
         self.stream.send_guarded(line.as_bytes(), permit).await?;
+
         loop {
             let reply = self.next().await.map_err(WriteError::MayHaveReached)?;
             if reply.action.ends_with("update") {

@@ -126,6 +126,7 @@ impl<'j> DataInfo<'j> {
             return (!is_defined)
                 .then(|| format!("the node defines no state {number}; use one of its states"));
         }
+
         let Limits { min, max } = self.range()?;
         let number = self.scale(number);
         if number < min {

@@ -81,6 +81,7 @@ impl SecopDriver {
                 .chain([source.name().to_owned()])
                 .for_each(|parameter| readers.entry(parameter).or_default().push(position));
         }
+
         let equipment_id = spec
             .devices
             .values()
@@ -90,6 +91,7 @@ impl SecopDriver {
             .values()
             .map(|device| device.poll)
             .fold(PING_INTERVAL_MAX, Duration::min);
+
         let mut polling = BTreeMap::<String, Polling>::new();
         let mut watched = BTreeMap::new();
         let mut unstarted = BTreeSet::new();
@@ -108,6 +110,7 @@ impl SecopDriver {
                 }
             }
         }
+
         Self {
             link,
             equipment_id,
@@ -129,6 +132,7 @@ impl SecopDriver {
         if self.unstarted.contains(source.name()) {
             return Some(polling::stale(reading, NOT_STARTED));
         }
+
         let state = self
             .watched
             .get(&position)
@@ -153,6 +157,7 @@ impl SecopDriver {
         let is_answered = connection
             .wait_for_reports(self.ping_interval, self.tags.timeout_max())
             .await?;
+
         let reported = std::mem::take(&mut connection.reported);
         let updated = std::mem::take(&mut connection.updated);
         let mut positions: BTreeSet<usize> = reported
@@ -161,6 +166,7 @@ impl SecopDriver {
             .flatten()
             .copied()
             .collect();
+
         let parameters = &connection.parameters;
         let now = Instant::now();
         let mut changed = BTreeSet::new();
@@ -176,12 +182,14 @@ impl SecopDriver {
                 changed.insert(module);
             }
         }
+
         // The answer to a ping shows that no older update is still on its way.
         for (module, state) in self.polling.iter_mut().filter(|_| is_answered) {
             if state.check(parameters, module, now) {
                 changed.insert(module);
             }
         }
+
         for module in changed {
             let of_module = self
                 .watched
@@ -193,6 +201,7 @@ impl SecopDriver {
                     .filter(|position| parameters.is_measured(self.tags.all[*position].1.name())),
             );
         }
+
         Ok(positions)
     }
 
@@ -210,6 +219,7 @@ impl SecopDriver {
         // A change may wait for slow hardware. Pings keep the device's timeout, so that a dead node
         // is noticed early.
         let wait = self.tags.timeouts[device].max(connection.parameters.reply_timeout());
+
         let on_update = |parameters: &Parameters, updated: &str| {
             for &position in self.readers.get(updated).into_iter().flatten() {
                 let (spec, source) = &self.tags.all[position];
@@ -229,6 +239,7 @@ impl SecopDriver {
                 }
             }
         };
+
         let outcome = timeout(
             wait,
             connection.write((action, line), specifier, permit, on_update),
@@ -241,6 +252,7 @@ impl SecopDriver {
             .err()
             .is_none_or(WriteError::keeps_connection)
             .then_some(connection);
+
         let refusal = |message| DriverError::Refused {
             narrower_may_work: false,
             message,
@@ -256,6 +268,7 @@ impl SecopDriver {
             Ok(_) => return Ok(()),
             Err(error) => error,
         };
+
         let message = format!("the node refused {specifier} with {class}: {text}");
         Err(match class.as_str() {
             "IsBusy" | "CommandRunning" => WriteError::Refused(DriverError::Transient {
@@ -294,10 +307,12 @@ impl Driver for SecopDriver {
             self.tags.timeout_max(),
         )
         .await?;
+
         // Constants and unknown parameters get their reading although the node reports nothing.
         connection.reported.extend(self.readers.keys().cloned());
         self.unstarted
             .retain(|target| connection.parameters.go_command(target).is_some());
+
         // A module without tags is followed too, because an edit can add some on this connection.
         let parameters = &connection.parameters;
         let mut earlier = std::mem::take(&mut self.polling);
@@ -306,6 +321,7 @@ impl Driver for SecopDriver {
             state.record_connection(parameters, module, Instant::now());
             self.polling.insert(module.to_owned(), state);
         }
+
         self.connection = Some(connection);
         Ok(())
     }
@@ -374,18 +390,21 @@ impl Driver for SecopDriver {
             .parameters;
         let specifier = source.name().to_owned();
         let (action, line) = parameters.request(tag, request)?;
+
         let Some(go) = parameters.go_command(&specifier) else {
             return self
                 .send(request.device, (action, &line), &specifier, permit, report)
                 .await
                 .map(|()| Delivery::Confirmed);
         };
+
         // A step of a ramp gets no mark, because the next step needs a good reading and sends its
         // own `go`.
         let is_safe = tag.is_safe(&request.value);
         let is_stored = matches!(parameters.reading(tag), Some(Reading::Value(value) | Reading::Timestamped(value, _)) if tag.is_safe(&value));
         // The bus may drop this future at any await, so the mark precedes the change.
         let is_first_attempt = is_safe && self.unstarted.insert(specifier.clone());
+
         // A repeated attempt skips a change that has arrived. Otherwise, two slow targets could
         // interrupt each other forever.
         if (!is_safe || is_first_attempt || !is_stored)
@@ -398,6 +417,7 @@ impl Driver for SecopDriver {
             }
             return Err(error);
         }
+
         match self
             .send(
                 request.device,
@@ -443,6 +463,7 @@ impl Driver for SecopDriver {
             .connection
             .as_ref()
             .ok_or_else(DriverError::not_connected)?;
+
         let push = |position: usize| {
             let (device, tag) = self.tags.locate(position);
             Some(Pushed::Reading {
@@ -462,6 +483,7 @@ impl Driver for SecopDriver {
         self.connection = old.connection.take();
         self.polling.append(&mut old.polling);
         self.unstarted.append(&mut old.unstarted);
+
         if let Some(connection) = &mut self.connection {
             // The connection knows all parameters, so the changed devices get their first readings
             // from it.
@@ -478,6 +500,7 @@ impl Driver for SecopDriver {
                 .reported
                 .extend(needed.map(|(parameter, _)| parameter.clone()));
         }
+
         Ok(())
     }
 

@@ -166,6 +166,7 @@ impl Parameters {
             }
             _ => return false,
         };
+
         self.reports.insert(message.specifier.clone(), report);
         true
     }
@@ -218,6 +219,7 @@ impl Parameters {
         let Some((module, name @ ("target" | "value"))) = specifier.split_once(':') else {
             return None;
         };
+
         let (code, text) = self
             .status(module)
             .filter(|(code, _)| !BUSY.contains(code))?;
@@ -226,11 +228,13 @@ impl Parameters {
                 "{module} has the status {code}: {text:.300}"
             )));
         }
+
         let target = self
             .scalar(module, "target")
             .filter(|_| name == "target" && self.is_drivable(module))?;
         // A `value` that is not a scalar cannot be compared.
         self.info(module, "value").value_type()?;
+
         match self.scalar(module, "value") {
             Some(value)
                 if value.within(
@@ -267,6 +271,7 @@ impl Parameters {
             Some(ValueType::F64) => NEAR_FRACTION * target.abs(),
             _ => 0.0,
         };
+
         let own = ["tolerance", "_tolerance"]
             .into_iter()
             .find_map(|name| self.scalar(module, name)?.as_f64());
@@ -313,6 +318,7 @@ impl Parameters {
         let specifier = source.name();
         let pointer = source.json.as_deref().unwrap_or_default();
         let mismatch = |problem: String| Some(Reading::Bad(BadReason::Configuration, problem));
+
         let Some(accessible) = self.accessible(specifier) else {
             return mismatch(format!(
                 "the node has no parameter {specifier}; check parameter"
@@ -321,6 +327,7 @@ impl Parameters {
         let Some(info) = DataInfo(&accessible["datainfo"]).at(pointer) else {
             return mismatch(format!("{specifier} has no part {pointer}; check json"));
         };
+
         let element = if tag.array.is_some() {
             info.member("0").filter(|_| info.kind() == "array")
         } else {
@@ -338,6 +345,7 @@ impl Parameters {
                 info.kind()
             ));
         };
+
         if let Some((module, "value")) = specifier.split_once(':')
             && let Some((code @ ERROR_MIN.., text)) = self.status(module)
         {
@@ -346,6 +354,7 @@ impl Parameters {
                 format!("{module} has the status {code}: {text:.300}"),
             ));
         }
+
         let (value, time) = match (
             self.reports.get(specifier),
             accessible
@@ -361,6 +370,7 @@ impl Parameters {
             }
             (None, constant) => (constant?, None),
         };
+
         let reading = match value.pointer(pointer).unwrap_or(&Json::Null) {
             Json::Array(values) => variable::array_reading(
                 tag,
@@ -376,6 +386,7 @@ impl Parameters {
                     |value| variable::reading(tag, &value, time),
                 ),
         };
+
         Some(match self.doubt(specifier) {
             Some(doubt) => variable::uncertain(reading, doubt),
             None => reading,
@@ -393,6 +404,7 @@ impl Parameters {
             .accessible(&specifier)
             .ok_or_else(|| variable::unencodable(tag, "the node does not have it"))?;
         let info = DataInfo(&accessible["datainfo"]);
+
         let is_command = tag
             .source
             .variable()
@@ -403,6 +415,7 @@ impl Parameters {
                 "check whether it is a parameter or a command",
             ));
         }
+
         let (action, info) = if is_command {
             ("do", DataInfo(&info.0["argument"]))
         } else {
@@ -411,6 +424,7 @@ impl Parameters {
         if is_command && info.0.is_null() {
             return Ok((action, format!("{action} {specifier}\n")));
         }
+
         let value_type = info.value_type().ok_or_else(|| {
             variable::unencodable(tag, &format!("it takes a {:.40}", info.kind()))
         })?;
@@ -422,6 +436,7 @@ impl Parameters {
         {
             return Err(variable::unencodable(tag, &reason));
         }
+
         Ok((
             action,
             format!("{action} {specifier} {}\n", ascii_json(&encoded)),

@@ -60,6 +60,7 @@ impl Polling {
         self.has_stopped &=
             obtained_at("value").is_none() && parameters.poll_interval(module).is_some();
         self.value_at = obtained_at("value").or(self.value_at).or(first_seen_at);
+
         let others = parameters.names(module).filter(|name| *name != "value");
         self.recent
             .extend(others.filter_map(|name| Some((name.to_owned(), obtained_at(name)?))));
@@ -77,6 +78,7 @@ impl Polling {
             self.recent.insert(name.to_owned(), now);
             return false;
         }
+
         let had_stopped = std::mem::take(&mut self.has_stopped);
         let pause = self
             .value_at
@@ -98,6 +100,7 @@ impl Polling {
         let Some(limit) = silence_max(parameters, module, self.longest_pause) else {
             return false;
         };
+
         let before = (self.has_stopped, self.recent.len());
         self.has_stopped |= self
             .value_at

@@ -131,6 +131,7 @@ impl StatusCell {
             is_quarantine_automatic: false,
             mailbox: None,
         });
+
         let (generation, ready, progress, poll_started, wakes) = Default::default();
         Self {
             id,
@@ -202,6 +203,7 @@ impl StatusCell {
         lifecycle.exits.insert(0, Arc::new(exit));
         lifecycle.gave_up = std::mem::take(&mut lifecycle.is_giving_up);
         drop(lifecycle);
+
         // Dropping the gauge may release the last handle to a value and run the child's code, so
         // the lock is released first.
         drop(gauge);
@@ -308,6 +310,7 @@ impl StatusCell {
         else {
             return (0, 0);
         };
+
         let count = if self.has_own_window {
             self.lifecycle
                 .lock()

@@ -58,6 +58,7 @@ impl SupervisorSpec {
                 fault: SpecFault::Zero("period"),
             });
         }
+
         let mut ids = BTreeSet::new();
         for child in &self.children {
             let unique = if ids.insert(Arc::clone(&child.id)) {
@@ -67,6 +68,7 @@ impl SupervisorSpec {
             };
             unique.and_then(|()| self.check_child(child))?;
         }
+
         Ok(())
     }
 
@@ -75,6 +77,7 @@ impl SupervisorSpec {
         if child.id.is_empty() || child.id.contains('/') {
             return Err(child.fault(SpecFault::BadId));
         }
+
         let durations = [
             ("start_timeout", Some(child.start_timeout)),
             ("hang_after", child.hang_after),
@@ -87,10 +90,12 @@ impl SupervisorSpec {
         {
             return Err(child.fault(SpecFault::Zero(name)));
         }
+
         if let Some(backoff) = &child.backoff {
             self.check_backoff(backoff, child.on_give_up)
                 .map_err(|fault| child.fault(fault))?;
         }
+
         match &child.role {
             Role::Supervisor(_) if child.hang_after.is_some() => {
                 Err(child.fault(SpecFault::HangOfSupervisor))
@@ -106,6 +111,7 @@ impl SupervisorSpec {
         if backoff.min > backoff.max {
             return Err(SpecFault::BackoffReversed);
         }
+
         // Counting to one above the limit is enough to know that it is exceeded.
         let count_limit = self.intensity.saturating_add(1);
         let fewest = backoff.failures_within(self.period, 1.0, count_limit);
@@ -113,6 +119,7 @@ impl SupervisorSpec {
         if on_give_up == OnGiveUp::Quarantine && fewest <= self.intensity {
             return Err(SpecFault::NeverQuarantined { failures: fewest });
         }
+
         let intensity_min = backoff.failures_until_max();
         if most > self.intensity && self.intensity < intensity_min {
             return Err(SpecFault::MaxNeverReached { intensity_min });
@@ -148,6 +155,7 @@ impl fmt::Display for SpecError {
         } else {
             &self.path
         };
+
         match &self.fault {
             SpecFault::BadId => write!(f, "{subject:?}: an id must not be empty or contain `/`"),
             SpecFault::DuplicateId => write!(f, "{subject}: another child has the same id"),

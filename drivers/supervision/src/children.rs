@@ -95,11 +95,13 @@ impl Children {
     async fn send_command(&self, kind: CommandKind) -> Result<(), CommandError> {
         let no_supervisor = || CommandError::NoSuchSupervisor(self.path.to_string());
         let commands = self.system.commands(&self.path).ok_or_else(no_supervisor)?;
+
         let (reply, response) = oneshot::channel();
         commands
             .send(Command { kind, reply })
             .await
             .map_err(|_| no_supervisor())?;
+
         // A supervisor that exits drops its pending commands.
         response.await.map_err(|_| no_supervisor())?
     }

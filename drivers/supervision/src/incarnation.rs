@@ -63,6 +63,7 @@ impl Drop for ExitReporter {
             events,
             ..
         } = self.context.inner();
+
         // If the supervisor has exited, the report is not needed.
         let _ = events.send(Event::Ended {
             key: *key,
@@ -118,9 +119,11 @@ impl Future for Incarnation {
     fn poll(self: Pin<&mut Self>, cx: &mut std::task::Context<'_>) -> Poll<()> {
         let this = self.get_mut();
         let ContextInner { system, cell, .. } = this.reporter.context.inner();
+
         cell.set_poll_started(Some(system.nanos(now())));
         let polled = panic::catch(|| this.poll_child(cx));
         this.reporter.context.inner().cell.set_poll_started(None);
+
         let reason = match polled {
             Ok(Poll::Pending) => return Poll::Pending,
             Ok(Poll::Ready(reason)) => reason,

@@ -51,6 +51,7 @@ fn capture(info: &PanicHookInfo<'_>) -> bool {
     {
         return false;
     }
+
     let location = info.location().map(ToString::to_string);
     // Capturing the frames takes microseconds with GCC's unwinder, and milliseconds in a large
     // program with LLVM's. Symbols are resolved only when the backtrace is displayed.
@@ -59,6 +60,7 @@ fn capture(info: &PanicHookInfo<'_>) -> bool {
         location,
         backtrace: Some(Backtrace::force_capture()),
     };
+
     match CATCH_STATE.replace(CatchState::Inside(Some(captured))) {
         CatchState::Outside | CatchState::Inside(None) => true,
         CatchState::Inside(Some(_)) => false,
@@ -76,6 +78,7 @@ pub(crate) fn catch<T>(f: impl FnOnce() -> T) -> Result<T, Panic> {
         CatchState::Inside(captured) => captured,
         CatchState::Outside => None,
     };
+
     match outcome {
         Ok(value) => {
             if let Some(panic) = captured {

@@ -50,6 +50,7 @@ impl Root {
         let _stopped = RootStopGuard {
             system: system.clone(),
         };
+
         let notifier = system.clone();
         let ready = move || {
             root.set_state(State::Running, now());
@@ -63,6 +64,7 @@ impl Root {
             ready,
         )
         .await;
+
         let reason = outcome
             .as_ref()
             .map_or_else(|gave_up| Reason::failed(gave_up), |()| Reason::Stopped);
@@ -96,6 +98,7 @@ impl System {
         spec.check()?;
         panic::install_hook();
         let root = Arc::new(StatusCell::root(name.into(), &spec, now()));
+
         let system = Self(Arc::new(Shared {
             root,
             epoch: now(),
@@ -203,6 +206,7 @@ impl System {
         let root = Some(&self.0.root)
             .filter(|root| ids.next() == Some(&**root.id()))
             .map(Arc::clone)?;
+
         ids.try_fold(root, |cell, id| {
             cell.supervisor()?
                 .children
@@ -222,6 +226,7 @@ impl System {
             .iter()
             .map(|child| (child, format!("{path}/{}", child.id())))
             .collect();
+
         rows.push(cell.status(path, self.0.epoch, now()));
         child_paths
             .into_iter()

@@ -57,6 +57,7 @@ pub(crate) async fn supervise(
     let mut timer = DeadlineTimer::new();
     let stopped = stop.cancelled();
     tokio::pin!(stopped);
+
     loop {
         supervisor.apply_effects();
         if supervisor.group.is_settled()
@@ -67,6 +68,7 @@ pub(crate) async fn supervise(
         if let Some(reason) = supervisor.group.completed_shutdown() {
             return supervisor.outcome(reason);
         }
+
         tokio::select! {
             biased;
             () = &mut stopped, if !supervisor.group.is_shutting_down() => supervisor.group.shutdown(now()),
@@ -98,10 +100,12 @@ impl DeadlineTimer {
         let Some(due) = due else {
             return std::future::pending().await;
         };
+
         if self.armed_deadline.is_none_or(|deadline| deadline > due) {
             self.sleep.as_mut().reset(due.into());
             self.armed_deadline = Some(due);
         }
+
         self.sleep.as_mut().await;
         self.armed_deadline = None;
     }
@@ -153,6 +157,7 @@ impl Supervisor {
             .iter()
             .map(|child| Arc::new(StatusCell::child(child, &cell, now())))
             .collect();
+
         // A collected map is densely packed, unlike one built by insertion. That saves a third of
         // the memory for 10,000 children.
         let children = cells
@@ -170,11 +175,13 @@ impl Supervisor {
             .map(|child| Arc::clone(&child.id))
             .zip(0..)
             .collect();
+
         if let Some(shared) = cell.supervisor() {
             *shared.children.lock() = cells.into_iter().zip(0..).map(swap).collect();
             *shared.window.lock() = RestartWindow::default();
             *shared.commands.lock() = Some(command_sender);
         }
+
         Self {
             spec,
             cell,
@@ -259,9 +266,11 @@ impl Supervisor {
             changed = true;
             self.apply_effect(effect, &mut replies);
         }
+
         if changed {
             self.system.changed();
         }
+
         // Reply only after all statuses are published, so that a caller sees a tree that is
         // consistent with the reply.
         for (reply, result) in replies {
@@ -325,6 +334,7 @@ impl Supervisor {
         else {
             return;
         };
+
         child.cell.begin(member.generation, now());
         let token = CancellationToken::new();
         let system = self.system.clone();
@@ -338,6 +348,7 @@ impl Supervisor {
             token: token.clone(),
             events,
         });
+
         let start = match &member.spec.role {
             Role::Worker(start) => Arc::clone(start),
             Role::Supervisor(spec) => start_supervisor(Arc::clone(spec)),
@@ -353,6 +364,7 @@ impl Supervisor {
         let (Some(state), Some(child)) = (self.group.state(key), self.children.get(&key)) else {
             return;
         };
+
         if let State::Quarantined { reason } = &state {
             tracing::error!(actor = child.cell.path(), %reason, "quarantined");
             let member = self.group.member(key);
@@ -360,6 +372,7 @@ impl Supervisor {
                 member.is_some_and(|member| member.is_quarantine_automatic),
             );
         }
+
         child.cell.set_state(state, now());
     }
 
@@ -384,6 +397,7 @@ impl Supervisor {
         let Some(child) = self.children.get_mut(&key) else {
             return;
         };
+
         child.task = None;
         if reason.is_abnormal() {
             let location = reason.location();
@@ -398,6 +412,7 @@ impl Supervisor {
         } else {
             tracing::debug!(actor = child.cell.path(), generation, "{reason}");
         }
+
         child.cell.record_exit(Exit {
             at: now(),
             generation,
@@ -448,6 +463,7 @@ impl Supervisor {
                 .map(|key| self.group.restart(key, now())),
             CommandKind::Release(id) => self.active_key(&id).and_then(|key| self.release(key, &id)),
         };
+
         self.apply_effects();
         let _ = reply.send(result);
     }
@@ -459,6 +475,7 @@ impl Supervisor {
         if self.keys.contains_key(&spec.id) {
             return Err(CommandError::AlreadyThere(self.path_of(&spec.id)));
         }
+
         self.register(&spec, self.group.next_key());
         self.group.add(SharedSpec::Added(Arc::new(spec)), now());
         Ok(())
@@ -510,6 +527,7 @@ impl Supervisor {
         if !self.group.member(key).is_some_and(is_quarantined) {
             return Err(CommandError::NotQuarantined(self.path_of(id)));
         }
+
         self.group.restart(key, now());
         Ok(())
     }

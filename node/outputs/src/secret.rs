@@ -29,6 +29,7 @@ pub(crate) fn decrypt(cluster: &Cluster, name: &Name) -> Result<String, String> 
     let unusable = |reason: &str| {
         format!("the secret {name}: {reason}; set it with `labkeeper secret set {name}`")
     };
+
     let secret = cluster
         .read(|machine| machine.access().secrets.get(name).cloned())
         .ok_or_else(|| unusable("it does not exist"))?;
@@ -83,6 +84,7 @@ pub fn read_password(path: &Path, credentials_dir: Option<&Path>) -> Result<Stri
         .as_deref()
         .map(|text| text.strip_suffix('\n').unwrap_or(text))
         .map(|text| text.strip_suffix('\r').unwrap_or(text));
+
     match line {
         Some(line) if !line.is_empty() && !line.contains(char::is_control) => Ok(line.to_owned()),
         _ => Err(format!(
@@ -110,6 +112,7 @@ pub(crate) fn read_private_file(
     if !std::fs::metadata(path).map_err(unreadable)?.is_file() {
         return Err("it is not a regular file; write the password into a file".to_owned());
     }
+
     let file = File::open(path).map_err(unreadable)?;
     let mode = file.metadata().map_err(unreadable)?.permissions().mode();
     let forbidden = if credentials_dir.is_some() && path.parent() == credentials_dir {
@@ -123,6 +126,7 @@ pub(crate) fn read_private_file(
             "it is accessible to other users (mode {mode:03o}); restrict it to its owner (chmod 600)"
         ));
     }
+
     let mut bytes = Vec::new();
     file.take(bytes_max + 1)
         .read_to_end(&mut bytes)

@@ -135,6 +135,7 @@ impl PythonDriver {
         let python = device.python.take().unwrap_or_default();
         let tags = std::mem::take(&mut device.tags).into_iter().collect();
         let (class, unsupported_pushed, port, stream, fault) = Default::default();
+
         Self {
             path,
             device,
@@ -228,6 +229,7 @@ impl PythonDriver {
         let Some(permit) = self.step_permit() else {
             return Ok(());
         };
+
         self.port
             .as_ref()
             .ok_or_else(not_running_error)?
@@ -251,6 +253,7 @@ impl PythonDriver {
         else {
             return self.device.timeout;
         };
+
         match request.step {
             None | Some(ActionStep::Start(_)) => {
                 self.action_started_at = Instant::now();
@@ -269,6 +272,7 @@ impl PythonDriver {
             .as_ref()
             .ok_or_else(not_running_error)?
             .send_lease();
+
         let pending_credentials = (self.options.protocols.python.credentials)();
         let ProgramCredentials {
             endpoint,
@@ -282,6 +286,7 @@ impl PythonDriver {
             self.register_token(&token);
             token
         };
+
         let credentials = pb::to_driver::Hello {
             endpoint,
             token,
@@ -317,12 +322,14 @@ impl PythonDriver {
             ));
             return Ok(node_end.into());
         };
+
         let launcher_error = |error| {
             io::Error::other(format!(
                 "{}: {error}; is labkeeper-drivers.socket running?",
                 launcher.display()
             ))
         };
+
         let mut socket = UnixStream::connect(launcher)
             .await
             .map_err(launcher_error)?;
@@ -334,6 +341,7 @@ impl PythonDriver {
         let socket = self.launch().await;
         let link = self.python.link;
         let lease = Arc::clone(&self.options.protocols.python.lease_remaining);
+
         // The description, which arrives later, shows whether the class subscribes to tags.
         let needs_timer = self.needs_kill_timer();
         let subscribes = Arc::clone(&self.subscribes);
@@ -344,6 +352,7 @@ impl PythonDriver {
                 0
             }
         };
+
         socket
             .and_then(|socket| Port::open(socket, None, kill_deadline))
             .map_err(|error| cannot_start_error(&error))
@@ -359,6 +368,7 @@ impl PythonDriver {
             .into_std()
             .and_then(|socket| Port::open(socket.into(), tls, || 0))
             .map_err(|error| cannot_start_error(&error))?;
+
         if let Some(has_changed) = login.has_changed {
             port.close_when(has_changed);
         }
@@ -375,6 +385,7 @@ impl PythonDriver {
             settings,
             ..
         } = self.python.clone();
+
         let ProgramCredentials {
             endpoint,
             token,
@@ -386,6 +397,7 @@ impl PythonDriver {
         } else {
             ProgramCredentials::default()
         };
+
         let port = if link == PythonLink::Host {
             self.connect_to_host().await?
         } else {
@@ -427,6 +439,7 @@ impl PythonDriver {
                 .try_into()
                 .unwrap_or(u64::MAX),
         };
+
         let wrong_protocol = || {
             DriverError::permanent(
                 "the driver's runtime uses an incompatible protocol; reinstall the driver with this version's package",
@@ -439,6 +452,7 @@ impl PythonDriver {
             FromDriverKind::Hello(version) if (PROTOCOL - 1..=PROTOCOL).contains(&version) => {}
             _ => return Err(wrong_protocol()),
         }
+
         let FromDriverKind::Description(class) = self
             .request("driver startup", ToDriverKind::Describe(true), OPEN_MAX)
             .await?
@@ -449,6 +463,7 @@ impl PythonDriver {
         if needs_link_support && !class.opens_links {
             return Err(wrong_protocol());
         }
+
         self.class = class;
         if !self.class.is_guarded && link != PythonLink::None {
             let remedy =
@@ -459,9 +474,11 @@ impl PythonDriver {
                 "the driver's runtime is older than 0.4, and does not check its own writes"
             );
         }
+
         if self.class.subscribes {
             self.subscribe().await?;
         }
+
         let unsupported = self
             .tags
             .iter()
@@ -535,11 +552,13 @@ impl PythonDriver {
                 timeout + GRACE
             ))
         };
+
         let error = match response.unwrap_or_else(|| Err(hung())) {
             Ok(FromDriverKind::Failure(failure)) => failure.into(),
             Ok(message) => return Ok(message),
             Err(lost) => self.on_port_lost(lost),
         };
+
         if error.reason() == BadReason::Timeout {
             self.timeouts.fetch_add(1, Ordering::Relaxed);
         }
@@ -567,6 +586,7 @@ impl PythonDriver {
             ),
             PortLost::TimedOut(reason) => (DriverError::timeout, reason),
         };
+
         let error = error(reason.lines().next().unwrap_or_default().to_owned());
         self.fault = is_fault.then_some(reason);
         error
@@ -589,6 +609,7 @@ impl PythonDriver {
             Err(error) if error.device_responded() => return Err(error),
             Err(error) => error,
         };
+
         self.set_may_be_shifted(true);
         self.errors += 1;
         let errors_max = match self.python.link {
@@ -597,6 +618,7 @@ impl PythonDriver {
             PythonLink::Tcp | PythonLink::Visa | PythonLink::Serial => 1,
             PythonLink::Own | PythonLink::Host => ERRORS_MAX,
         };
+
         if self.errors >= errors_max {
             self.close();
         }
@@ -663,6 +685,7 @@ impl Driver for PythonDriver {
     async fn connect(&mut self) -> Result<(), DriverError> {
         self.close();
         let timeout = OPEN_MAX + self.device.timeout;
+
         // A program that failed to open may need a new token, which only a new process receives.
         if self.port.is_some() && self.python.link != PythonLink::None {
             self.request("close()", ToDriverKind::Close(false), timeout)
@@ -670,11 +693,13 @@ impl Driver for PythonDriver {
         } else {
             self.start().await.inspect_err(|_| self.port = None)?;
         }
+
         (self.options.lease_check)().map_err(DriverError::unreachable)?;
         if self.python.link == PythonLink::Tcp && self.stream.is_none() {
             self.stream = Some(self.link.open().await?);
         }
         self.open().await.inspect_err(|_| self.close())?;
+
         self.is_open = true;
         self.errors = 0;
         self.running_action = None;
@@ -711,6 +736,7 @@ impl Driver for PythonDriver {
             tag: name.to_string(),
             value: Some(wire::value(&request.value)),
         };
+
         let (message, missing) = match (&tag.action, &request.step) {
             (Some(_), Some(step)) if self.class.runs_steps => (
                 wire::action_request(write, step),
@@ -732,6 +758,7 @@ impl Driver for PythonDriver {
         missing.map_or(Ok(()), |reason| {
             Err(WriteError::NotSent(NotSentReason::Unencodable(reason)))
         })?;
+
         if !self.class.is_guarded
             && request.step == Some(ActionStep::Resume)
             && matches!(
@@ -743,6 +770,7 @@ impl Driver for PythonDriver {
                 UNGUARDED.to_owned(),
             )));
         }
+
         let port = self
             .port
             .as_ref()
@@ -756,11 +784,13 @@ impl Driver for PythonDriver {
         if !permit.check() {
             return Err(refused());
         }
+
         let written_at = Instant::now().into_std();
         port.send(message, begin_by);
         self.port
             .iter_mut()
             .for_each(|port| port.pushed.mark_overtaken(written_at));
+
         let is_stop = tag.stop_value().as_ref() == Some(&request.value)
             && self
                 .tags
@@ -778,6 +808,7 @@ impl Driver for PythonDriver {
             self.action_began = self.options.rules.applied();
         }
         self.permissions.action_began = request.step.is_some().then_some(self.action_began);
+
         // A runtime that asks first changes nothing until it has its permission.
         let asks_first = self.class.is_guarded && self.python.link != PythonLink::Tcp;
         if self.python.link == PythonLink::Tcp {
@@ -785,6 +816,7 @@ impl Driver for PythonDriver {
         } else if !asks_first {
             permit.mark_sent();
         }
+
         let (response, delivery) = match self.await_response(name.as_str(), timeout, permit).await {
             Ok(FromDriverKind::Action(reply)) => (
                 Ok(FromDriverKind::Done(pb::Value::default())),
@@ -796,6 +828,7 @@ impl Driver for PythonDriver {
             self.running_action =
                 matches!(delivery, Delivery::Step(ActionReply::Yielded(_))).then_some(name);
         }
+
         // A refusal by the guard takes precedence over the result of the method.
         match (self.finish_call(response), permit.refusal()) {
             (_, Some(_)) if !permit.was_sent() => Err(refused()),
@@ -827,6 +860,7 @@ impl Driver for PythonDriver {
                     "a driver pushes samples too fast; older samples were dropped"
                 );
             }
+
             // A backlog can consist of tags that are not configured. The bus must not wait for
             // further samples then.
             let had_backlog = !port.pushed.is_empty();
@@ -836,6 +870,7 @@ impl Driver for PythonDriver {
             if !updates.is_empty() || port.has_event || port.has_due_setter || had_backlog {
                 return Ok(updates);
             }
+
             match timeout_at(port.last_received_at + SILENCE_MAX, port.next()).await {
                 Ok(Ok(None)) => {}
                 Ok(Ok(Some(FromDriverKind::Ask(ask)))) => {
@@ -852,6 +887,7 @@ impl Driver for PythonDriver {
                 }
             }
         };
+
         Err(self.on_port_lost(lost))
     }
 
@@ -882,9 +918,11 @@ impl Driver for PythonDriver {
         if self.is_setter_due {
             self.resume_setter().await?;
         }
+
         if !self.is_change_waiting {
             return Ok(());
         }
+
         let restriction = self.permissions.restriction();
         let is_unguarded =
             !self.class.is_guarded && matches!(restriction, Some(Restriction::Protected(_)));
@@ -895,6 +933,7 @@ impl Driver for PythonDriver {
             .as_mut()
             .ok_or_else(not_running_error)?
             .has_refused_send &= is_unguarded;
+
         let message = match restriction {
             None => ToDriverKind::HandleEvent(true),
             Some(Restriction::Protected(reason)) if self.class.is_guarded => {
@@ -906,6 +945,7 @@ impl Driver for PythonDriver {
             // The change keeps waiting, and the process announces it again with each heartbeat.
             Some(_) => return Ok(()),
         };
+
         let Some(permit) = self.step_permit() else {
             return Ok(());
         };
@@ -913,6 +953,7 @@ impl Driver for PythonDriver {
             .as_ref()
             .ok_or_else(not_running_error)?
             .send(message, self.begin_by());
+
         self.permissions.refuses_sends = is_unguarded;
         let response = self
             .await_response("an @on method", self.device.timeout, &permit)
@@ -941,6 +982,7 @@ impl Driver for PythonDriver {
                     ),
                 )
             });
+
         for (operation, message) in cleanup
             .into_iter()
             .chain([("close()", ToDriverKind::Close(true))])
@@ -948,6 +990,7 @@ impl Driver for PythonDriver {
             let Some(port) = self.port.as_ref().filter(|_| permit.check()) else {
                 return;
             };
+
             port.send(message, self.begin_by());
             if !matches!(self.python.link, PythonLink::Tcp | PythonLink::None) {
                 permit.mark_sent();

@@ -35,12 +35,14 @@ impl PythonDriver {
         if let Some(reading) = self.reading_without_call(tag) {
             return Ok(reading);
         }
+
         self.resynchronize(Some(tag)).await?;
         let mut result = self.call_getter(tag).await;
         if matches!(result, Ok(Reading::Value(_) | Reading::Array(_))) && self.may_be_shifted() {
             self.resynchronize(Some(tag)).await?;
             result = self.call_getter(tag).await;
         }
+
         match result {
             Ok(reading) => {
                 self.failed_getters.record_return(tag);
@@ -61,6 +63,7 @@ impl PythonDriver {
         if let Some(reason) = self.missing_member(name, "getter", &self.class.read) {
             return Some(Reading::Bad(BadReason::Configuration, reason));
         }
+
         let is_refused =
             self.are_events_paused || self.port.as_ref().is_some_and(|port| port.has_refused_send);
         match name.as_str() {
@@ -90,9 +93,11 @@ impl PythonDriver {
                 self.device.timeout,
             )
             .await;
+
         let received = self.port.as_mut().and_then(|port| port.array.take());
         let value = self.finish_call(response)?;
         self.slowest_getter = self.slowest_getter.max(started.elapsed());
+
         let spec = &self.tags[tag].1;
         if received.is_some() || (spec.array.is_some() && value.kind.is_some()) {
             return Ok(array::reading(spec.array.as_ref(), received).await);
@@ -106,6 +111,7 @@ impl PythonDriver {
         self.failed_getters.record_return(tag);
         let count = self.refusing_getters.entry(tag).or_default();
         *count = count.saturating_add(1);
+
         let polled = self.polled_getters();
         let do_all_refuse = polled.contains(&tag)
             && polled
@@ -114,6 +120,7 @@ impl PythonDriver {
         if !do_all_refuse || self.refusing_getters.values().sum::<usize>() < super::ERRORS_MAX {
             return error;
         }
+
         self.refusing_getters.clear();
         self.close();
         // The bus backs off only if the device did not respond.
@@ -144,6 +151,7 @@ impl PythonDriver {
         if !self.may_be_shifted() {
             return Ok(());
         }
+
         let (has_responded, can_discard) = self.probe_getters(wanted).await?;
         let timeouts = self.timeouts.load(Ordering::Relaxed);
         // Instruments on one line do not respond in order, so this instrument's response says
@@ -159,6 +167,7 @@ impl PythonDriver {
             self.device.timeout.min(usual)
         })
         .await;
+
         if !can_discard
             || (timeouts > 0 && matches!(self.python.link, PythonLink::Own | PythonLink::Host))
         {
@@ -169,6 +178,7 @@ impl PythonDriver {
                 self.connect().await?;
             }
         }
+
         self.timeouts.store(0, Ordering::Relaxed);
         self.set_may_be_shifted(false);
         Ok(())
@@ -188,6 +198,7 @@ impl PythonDriver {
                 Some(*tag) != wanted,
             )
         });
+
         let until = Instant::now() + self.device.timeout;
         let mut has_responded = false;
         for tag in getters {
@@ -196,6 +207,7 @@ impl PythonDriver {
             if Instant::now() >= until || (has_responded && is_last_resort) {
                 break;
             }
+
             self.set_may_be_shifted(false);
             let is_answered = self.probe_getter(tag).await;
             let can_discard = !self.set_may_be_shifted(true);
@@ -207,6 +219,7 @@ impl PythonDriver {
                 }
             }
         }
+
         Ok((has_responded, false))
     }
 
@@ -218,8 +231,10 @@ impl PythonDriver {
         } else {
             ToDriverKind::Read(name.clone())
         };
+
         let response = self.request(&name, message, self.device.timeout).await;
         drop(self.port.as_mut().and_then(|port| port.array.take()));
+
         match self.finish_call(response) {
             Err(error) if !error.device_responded() => {
                 self.failed_getters

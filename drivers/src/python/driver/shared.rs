@@ -58,6 +58,7 @@ impl PythonBus {
             ..PythonDriver::new(device, link.clone(), options.clone(), Arc::clone(timeouts))
         };
         let members = spec.devices.iter().map(member).collect();
+
         Self {
             members,
             current: 0,
@@ -82,6 +83,7 @@ impl PythonBus {
                 .port
                 .as_ref()
                 .is_some_and(|port| port.may_be_shifted);
+
             let next = &mut self.members[device];
             next.stream = stream;
             if let Some(port) = &mut next.port {
@@ -90,6 +92,7 @@ impl PythonBus {
             }
             self.current = device;
         }
+
         &mut self.members[device]
     }
 
@@ -109,6 +112,7 @@ impl PythonBus {
         if !self.is_shared() {
             return;
         }
+
         for member in &mut self.members {
             if let Some(fault) = member.fault.take() {
                 tracing::warn!(
@@ -120,6 +124,7 @@ impl PythonBus {
                 member.timeouts.fetch_add(1, Ordering::Relaxed);
             }
         }
+
         if self.members.iter().all(|member| !member.is_open) {
             self.close();
         }
@@ -185,12 +190,14 @@ impl Driver for PythonBus {
         if !self.is_shared() {
             return self.members[0].connect().await;
         }
+
         self.close();
         let member = &mut self.members[self.current];
         if member.python.link == PythonLink::Tcp {
             (member.options.lease_check)().map_err(DriverError::unreachable)?;
             member.stream = Some(member.link.open().await?);
         }
+
         self.is_linked = true;
         Ok(())
     }
@@ -212,10 +219,12 @@ impl Driver for PythonBus {
         if !self.needs_handshake(device) {
             return Ok(());
         }
+
         self.take_turn(device);
         self.opening = Some(device);
         let outcome = self.members[device].connect().await;
         self.opening = None;
+
         self.end_turn();
         outcome
     }
@@ -263,6 +272,7 @@ impl Driver for PythonBus {
         if !self.is_shared() {
             return self.members[0].next_pushed().await;
         }
+
         self.end_dropped_handshake();
         let (device, outcome) = {
             let last = self.pushed_device;
@@ -275,6 +285,9 @@ impl Driver for PythonBus {
             if running.is_empty() {
                 return std::future::pending().await;
             }
+
+            // `select_all` prefers the first ready future. Start after the device that was served
+            // last, so that a busy device cannot delay the others forever.
             running.sort_by_key(|(device, _)| *device <= last);
             select_all(
                 running
@@ -286,6 +299,7 @@ impl Driver for PythonBus {
             .await
             .0
         };
+
         self.pushed_device = device;
         if outcome.is_err() {
             self.end_turn();
@@ -348,6 +362,7 @@ impl Driver for PythonBus {
         let permit = Arc::new(self.members[0].options.lease_permit(Arc::new(SystemClock)));
         old.shut_down_members(&permit, |device| !unchanged.contains_key(&device))
             .await;
+
         let Some((&first_old, &first)) = unchanged.first_key_value() else {
             return Ok(());
         };
@@ -355,6 +370,7 @@ impl Driver for PythonBus {
         self.members[0].timeouts.store(timeouts, Ordering::Relaxed);
         self.current = first;
         self.is_linked = old.is_connected();
+
         for (&from, &to) in unchanged {
             let kept = &mut self.members[to];
             let unused = &mut old.members[from];
@@ -366,6 +382,7 @@ impl Driver for PythonBus {
             kept.timeouts = Arc::clone(&unused.timeouts);
             kept.interrupter = Arc::clone(&unused.interrupter);
         }
+
         Ok(())
     }
 

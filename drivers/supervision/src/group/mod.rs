@@ -123,6 +123,7 @@ impl Group {
         let next_key = members.len() as Key;
         let stop_from = None;
         let shutdown_reason = None;
+
         let mut group = Self {
             strategy,
             intensity,
@@ -138,6 +139,7 @@ impl Group {
             window,
             effects,
         };
+
         group.advance(now);
         group
     }
@@ -160,6 +162,7 @@ impl Group {
         if member.generation != generation || !matches!(member.phase, Phase::Starting) {
             return;
         }
+
         let due = member
             .spec
             .hang_after
@@ -185,6 +188,7 @@ impl Group {
         if member.generation != generation || !member.phase.is_alive() {
             return;
         }
+
         let after_stop = member.after_stop.take();
         let reason = match &mut member.phase {
             // The supervisor stopped the child because of this failure, so the failure is reported
@@ -195,12 +199,14 @@ impl Group {
             } => failure.clone(),
             _ => reason,
         };
+
         self.alive.remove(&key);
         if self.strategy == Strategy::OneForOne {
             self.blockers.remove(&key);
         }
         self.effects
             .push_back(Effect::Ended(key, generation, reason.clone()));
+
         match after_stop {
             Some(AfterStop::Remove) => self.apply_after_stop(key, AfterStop::Remove, now),
             _ if self.shutdown_reason.is_some() => {
@@ -209,6 +215,7 @@ impl Group {
             Some(after_stop) => self.apply_after_stop(key, after_stop, now),
             None => self.apply_restart_policy(key, reason, now, jitter),
         }
+
         self.advance(now);
     }
 
@@ -258,6 +265,7 @@ impl Group {
         else {
             return false;
         };
+
         let due = now.checked_add(member.spec.shutdown);
         self.block(key);
         self.set_phase(
@@ -290,6 +298,7 @@ impl Group {
         let Some(member) = self.members.get_mut(&key) else {
             return;
         };
+
         let alive = member.phase.is_alive();
         let stopping = matches!(member.phase, Phase::Stopping { .. });
         if alive {
@@ -297,6 +306,7 @@ impl Group {
         } else {
             self.apply_after_stop(key, after_stop, now);
         }
+
         match scope {
             Scope::One if alive && !stopping => self.request_stop(key, now),
             scope => self.stop_group(key, scope),
@@ -304,6 +314,7 @@ impl Group {
         if alive && !self.alive.contains(&key) {
             self.mark_stuck(key);
         }
+
         self.advance(now);
     }
 }

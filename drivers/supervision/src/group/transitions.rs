@@ -21,11 +21,13 @@ impl Group {
         let Some(member) = self.members.get_mut(&key) else {
             return;
         };
+
         let spec = member.spec.clone();
         let window = match spec.on_give_up {
             OnGiveUp::Escalate => &mut self.window,
             OnGiveUp::Quarantine => &mut member.window,
         };
+
         let intensity = usize::try_from(self.intensity).unwrap_or(usize::MAX);
         let mut restarts = 0;
         let verdict = decide(
@@ -41,6 +43,7 @@ impl Group {
         if restarts > 0 {
             self.effects.push_back(Effect::RestartCountChanged(key));
         }
+
         match verdict {
             Verdict::Leave => self.apply_after_stop(key, AfterStop::StayStopped, now),
             Verdict::Forget => self.apply_after_stop(key, AfterStop::Remove, now),
@@ -77,6 +80,7 @@ impl Group {
         if delay.is_zero() {
             return self.apply_after_stop(key, AfterStop::Start, now);
         }
+
         // A delay that overflows `Instant` never expires.
         let until = now.checked_add(delay);
         self.set_phase(key, Phase::BackingOff(until.unwrap_or(now)), until);
@@ -125,6 +129,7 @@ impl Group {
         let Some(member) = self.members.get_mut(&key) else {
             return;
         };
+
         member.record_start(now);
         let due = now.checked_add(member.spec.start_timeout);
         self.queue.remove(&key);
@@ -142,6 +147,7 @@ impl Group {
             Scope::All => Key::MIN,
         };
         self.stop_from = Some(self.stop_from.map_or(from, |current| current.min(from)));
+
         let mut finished = Vec::new();
         for (key, member) in self.members.range_mut(from..) {
             if member.phase.is_alive() && member.after_stop.is_none() {
@@ -150,6 +156,7 @@ impl Group {
                 finished.push(*key);
             }
         }
+
         finished.into_iter().for_each(|key| self.enqueue(key));
     }
 
@@ -170,6 +177,7 @@ impl Group {
             }
             self.stop_from = None;
         }
+
         while self.shutdown_reason.is_none()
             && let Some(first) = self.queue.first().copied()
             && !self.is_blocked(first)
@@ -193,6 +201,7 @@ impl Group {
         let Some(member) = self.members.get(&key) else {
             return;
         };
+
         if !matches!(member.phase, Phase::Stopping { .. }) {
             let due = now.checked_add(member.spec.shutdown);
             self.set_phase(
@@ -211,6 +220,7 @@ impl Group {
         if failure.is_some() {
             self.block(key);
         }
+
         self.set_phase(
             key,
             Phase::Stopping {
@@ -227,6 +237,7 @@ impl Group {
         let Some(member) = self.members.get_mut(&key) else {
             return;
         };
+
         member.due = None;
         let spec = member.spec.clone();
         match &member.phase {

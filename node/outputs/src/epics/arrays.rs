@@ -60,6 +60,7 @@ impl ArrayCopy {
         if self.is_fetching || (self.summary == summary && matches!(self.elements, Some(Ok(_)))) {
             return;
         }
+
         self.is_fetching = true;
         self.summary = summary;
         let hub = Arc::clone(hub);
@@ -76,6 +77,7 @@ impl ArrayCopy {
                     .iter_mut()
                     .for_each(|copy| copy.elements = Some(elements.clone()));
             });
+
             if has_failed {
                 sleep(RETRY_DELAY).await;
             }
@@ -97,6 +99,7 @@ async fn fetch(hub: &Hub, path: &TagPath) -> Result<Arc<Elements>, String> {
     let mut parts = labkeeper_api::arrays::get(&hub.services, request)
         .await
         .map_err(|error| error.message)?;
+
     let mut element = None;
     let mut bytes = vec![];
     while let Some(part) = parts.next().await {
@@ -104,6 +107,7 @@ async fn fetch(hub: &Hub, path: &TagPath) -> Result<Arc<Elements>, String> {
         element = element.or(ElementType::parse(&part.element));
         bytes.extend_from_slice(&part.data);
     }
+
     Ok(Arc::new(Elements {
         element: element.ok_or("the owner has not read the array")?,
         bytes,

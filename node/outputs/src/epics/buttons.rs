@@ -61,6 +61,7 @@ impl Buttons {
         if role != Role::Stop && !tag.is_trigger() {
             return Meaning::Command;
         }
+
         self.puts
             .retain(|_, last| now.duration_since(last.at) < PRESS_MAX);
         let number = if let Value::Bool(flag) = value {
@@ -68,6 +69,7 @@ impl Buttons {
         } else {
             value.as_f64()
         };
+
         let none = LastPut {
             at: now - PRESS_MAX,
             is_press: false,
@@ -79,6 +81,7 @@ impl Buttons {
             .or_insert(none);
         let since = std::mem::replace(&mut last.at, now);
         let was_pressed = std::mem::replace(&mut last.is_press, number == Some(1.0));
+
         let is_flag = role == Role::Stop || tag.value_type == ValueType::Bool;
         match (number == Some(0.0), was_pressed, is_flag) {
             (false, ..) => Meaning::Command,
@@ -159,6 +162,7 @@ pub(super) fn logged_failure(machine: &Machine, segment: &str, me: NodeId) -> Op
         .sessions()
         .values()
         .filter_map(|session| session.ended);
+
     ends.chain(takeover.map(|takeover| takeover.assigned))
         .chain(own_start)
         .max()

@@ -103,6 +103,7 @@ impl Client {
                     .map_err(|reason| ApiError::new(ErrorCode::UnknownSecret, reason))?,
             ),
         };
+
         cluster
             .auth()
             .delegate(token.as_deref().map(str::trim), self.address.into())
@@ -116,12 +117,14 @@ impl Client {
                 format!("{} is read-only{reason}", pv.name),
             )
         };
+
         let resolved = self
             .resolve(&pv.name)
             .filter(|_| pv.accepts_puts)
             .map(|(name, writes)| (name, writes.clone()));
         let (name, writes) = resolved
             .ok_or_else(|| read_only("; only names that end in :SP or :STOP can be written"))?;
+
         let needs_session = self
             .publications
             .site
@@ -132,6 +135,7 @@ impl Client {
                 " over EPICS, because its tag has select or its device is exclusive",
             ));
         }
+
         let cached = self
             .identity
             .take()
@@ -139,12 +143,14 @@ impl Client {
             .map(|(_, identity)| identity);
         let identity = cached.unwrap_or_else(|| self.authenticate(&writes));
         let caller = self.identity.insert((writes, identity)).1.clone()?;
+
         let device = Name::new(name.tag.device())
             .ok()
             .filter(|_| name.role == Role::Setpoint);
         caller.require_operate(&device.map_or(AccessTarget::Anywhere, |device| {
             AccessTarget::Scope(Scope::Device(device))
         }))?;
+
         Ok((name, caller))
     }
 }
@@ -171,6 +177,7 @@ impl Backend for Client {
         else {
             return Rights::Read;
         };
+
         let actor = caller.name(&self.anonymous_name());
         let is_blocked = name.role == Role::Setpoint
             && self
@@ -196,11 +203,13 @@ impl Backend for Client {
         let Some(completions) = self.completions.clone() else {
             return;
         };
+
         // A put must not rely on the configuration or the token of the last review.
         let reviewed = std::mem::replace(&mut self.publications, self.hub.publications());
         self.identity = None;
         let authorized = self.authorize(&put.pv);
         self.publications = reviewed;
+
         let outcome = authorized
             .as_ref()
             .map(|(_, caller)| caller)
@@ -210,6 +219,7 @@ impl Backend for Client {
             .cluster
             .auth()
             .record_delegated(outcome, self.address.into());
+
         match authorized {
             Err(error) => drop(completions.send((
                 put.ticket,

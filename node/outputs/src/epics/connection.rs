@@ -35,6 +35,7 @@ impl Connection {
         let mut reviews = *steps.borrow();
         let mut is_posted = true;
         self.session.greet(&mut output);
+
         loop {
             if self.hub.stalls.count() != stalls {
                 stream.set_zero_linger()?;
@@ -42,6 +43,7 @@ impl Connection {
                     "the node stood still, so the client's unread requests are too old",
                 ));
             }
+
             let handled = self.handle_input(&mut input, &mut output);
             if std::mem::replace(&mut reviews, *steps.borrow()) != reviews {
                 if !self.client.begin_review() {
@@ -51,14 +53,17 @@ impl Connection {
                 }
                 self.session.review(&mut self.client, &mut output);
             }
+
             is_posted = is_posted || self.session.post(&mut output);
             let is_full = output.len() >= OUTPUT_BYTES_HIGH;
             stream.write_all(&output).await?;
             handled
                 .map_err(|Malformed(reason)| io::Error::new(io::ErrorKind::InvalidData, reason))?;
+
             output.clear();
             output.shrink_to(2 * OUTPUT_BYTES_HIGH);
             input.reserve(READ_BYTES);
+
             tokio::select! {
                 read = stream.read_buf(&mut input), if input.len() < OUTPUT_BYTES_HIGH => {
                     if read? == 0 && !is_full {
@@ -91,6 +96,7 @@ impl Connection {
                 length => consumed += length,
             }
         }
+
         input.drain(..consumed);
         Ok(())
     }

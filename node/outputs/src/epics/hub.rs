@@ -169,10 +169,12 @@ impl Hub {
         let mut effects = self.services.cluster.effects();
         let mut reviewed_at = Instant::now();
         let mut started = (Instant::now(), 0);
+
         loop {
             if started.1 != self.stalls.count() {
                 started = (Instant::now(), self.stalls.count());
             }
+
             let mut pending = Pending {
                 needs_review: reviewed_at.elapsed() >= REVIEW_INTERVAL,
                 ..Pending::default()
@@ -182,6 +184,7 @@ impl Hub {
             if pending.needs_review {
                 reviewed_at = Instant::now();
             }
+
             self.take_samples(&mut cursor, &mut pending);
             for tags in pending.tags.chunks(TAGS_PER_LOCK) {
                 self.with_table(|table, readings| {
@@ -190,6 +193,7 @@ impl Hub {
                 });
                 tokio::task::yield_now().await;
             }
+
             let (has_changed, has_closed) = self.with_table(|table, _| {
                 (
                     std::mem::take(&mut table.has_changed),
@@ -201,6 +205,7 @@ impl Hub {
                     *reviews += u64::from(has_closed || pending.needs_review)
                 });
             }
+
             sleep(STEP_INTERVAL).await;
         }
     }
@@ -239,6 +244,7 @@ impl Hub {
         } else {
             cursor.read(&self.services.tags.latest).0
         };
+
         let table = &mut *self.table.lock();
         if !pending.needs_review {
             return pending.tags.extend(
@@ -247,6 +253,7 @@ impl Hub {
                     .filter_map(|(id, _)| table.by_id.get(id).cloned()),
             );
         }
+
         table.remove_unused();
         let (served, unserved): (Vec<_>, Vec<_>) = table
             .tags
@@ -277,6 +284,7 @@ impl Hub {
                     ),
                 )
             };
+
             let servers = view
                 .listening
                 .iter()
@@ -293,9 +301,11 @@ impl Hub {
                 servers,
             )
         });
+
         self.buttons
             .lock()
             .observe(servers, self.stalls.count(), now);
+
         let changes = || {
             roles
                 .iter()
@@ -305,6 +315,7 @@ impl Hub {
             changes().any(|(old, new)| old.serves_channels != new.serves_channels);
         let has_taken_over =
             changes().any(|(old, new)| new.answers_searches && !old.answers_searches);
+
         *self.segments.write() = roles;
         if !Arc::ptr_eq(&site, &self.publications().site) {
             *self.publications.write() = Arc::new(Publications::of(site));
@@ -330,6 +341,7 @@ impl Hub {
         let nodes = || machine.nodes().keys().copied();
         let has_majority =
             2 * nodes().filter(|id| (readings.is_reachable)(*id)).count() > machine.nodes().len();
+
         SiteView {
             me,
             listening: nodes()

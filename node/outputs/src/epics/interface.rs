@@ -42,6 +42,7 @@ fn broadcast(address: Ipv4Addr, routes: &str) -> Option<Ipv4Addr> {
             && (2..32).contains(&mask.to_bits().count_zeros()))
         .then_some(mask)
     });
+
     let mask = if address.is_loopback() {
         Ipv4Addr::new(255, 0, 0, 0)
     } else {

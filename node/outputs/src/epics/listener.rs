@@ -59,6 +59,7 @@ impl Listener {
         };
         let tcp = bind_tcp(listen.address, tcp_port).or_else(|_| bind_tcp(listen.address, 0))?;
         let server = SocketAddrV4::new(listen.address, tcp.local_addr()?.port());
+
         // Some clients search at the limited broadcast address instead of the network's.
         let everyone = Some(Ipv4Addr::BROADCAST).filter(|_| !listen.address.is_loopback());
         let addresses = [Some(listen.address), interface.broadcast, everyone]
@@ -67,6 +68,7 @@ impl Listener {
         let udp = addresses
             .map(|address| bind_udp(SocketAddrV4::new(address, udp_port)))
             .collect::<io::Result<_>>()?;
+
         let [guid @ .., _, _, _, _] = uuid::Uuid::new_v4().into_bytes();
         tracing::info!(protocol = protocol.as_str(), address = %server, search_port = udp_port, "listening for EPICS clients");
         Ok(Self {
@@ -100,13 +102,16 @@ impl Listener {
                 sleep(ERROR_PAUSE).await;
                 continue;
             };
+
             while let Some(ended) = tasks.try_join_next_with_id() {
                 addresses.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
             }
+
             let (sender, completions) = mpsc::unbounded_channel();
             let Some(client) = Client::admit(hub, self.protocol, *peer.ip(), Some(sender)) else {
                 continue;
             };
+
             let protocol = self.protocol.as_str();
             if tasks.len() >= CONNECTIONS_MAX
                 || addresses
@@ -119,6 +124,7 @@ impl Listener {
                 sleep(ERROR_PAUSE).await;
                 continue;
             }
+
             let session: Box<dyn Session> = match self.protocol {
                 Protocol::Ca => Box::new(CaSession::new(self.server.port())),
                 Protocol::Pva => Box::new(PvaSession::new(self.guid, self.server.port())),
@@ -130,6 +136,7 @@ impl Listener {
                 completions,
             }
             .serve(stream);
+
             let task = tasks.spawn(async move {
                 let is_own_decision = |error: &io::Error| error.raw_os_error().is_none();
                 if let Some(reason) = serving.await.err().filter(is_own_decision) {
@@ -150,6 +157,7 @@ impl Listener {
             let Some(mut client) = Client::admit(hub, self.protocol, *peer.ip(), None) else {
                 continue;
             };
+
             let searches = &datagram[..length];
             let port = self.server.port();
             let replies = match self.protocol {
@@ -159,6 +167,7 @@ impl Listener {
                     .collect(),
                 Protocol::Pva => pva::search::answer(searches, self.guid, port, &mut client),
             };
+
             for (port, reply) in replies {
                 // Ignore the error: the client searches again.
                 let _ = self.udp[0].send_to(&reply, (*peer.ip(), port)).await;
@@ -178,6 +187,7 @@ impl Listener {
                     pva::search::beacon(self.guid, self.server.port(), number, *takeovers.borrow())
                 }
             };
+
             for address in hub
                 .publications()
                 .beacon_addresses(self.protocol, self.interface.broadcast)
@@ -187,6 +197,7 @@ impl Listener {
                     .send_to(&beacon, (address, self.beacon_port))
                     .await;
             }
+
             let has_taken_over = timeout(interval, takeovers.changed()).await.is_ok();
             interval = if has_taken_over {
                 BEACON_INTERVAL_MIN
@@ -214,6 +225,7 @@ fn bind_udp(address: SocketAddrV4) -> io::Result<UdpSocket> {
         SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
         None,
     )?;
+
     sockopt::set_socket_reuseaddr(&socket, true)?;
     sockopt::set_socket_broadcast(&socket, true)?;
     rustix::net::bind(&socket, &address)?;

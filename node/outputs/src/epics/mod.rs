@@ -65,6 +65,7 @@ impl Server {
             .map(|protocol| Listener::bind(listen, interface, *protocol))
             .collect::<io::Result<_>>()?;
         let hub = Arc::new(Hub::new(services.clone())?);
+
         let mut tasks = JoinSet::new();
         for listener in listeners {
             tasks.spawn(listener.serve(Arc::clone(&hub)));
@@ -101,11 +102,13 @@ pub async fn run(
                 .iter()
                 .any(|peer| peer.serves_epics)
         };
+
         if protocols.is_empty() || server.is_some() || is_served_elsewhere() {
             served_at = Instant::now();
         }
         let is_unserved = served_at.elapsed() > UNSERVED_MAX;
         let mut error = None;
+
         match wanted.map(|listen| (listen, Interface::with_address(listen.address))) {
             Some((_, Some(_)))
                 if server
@@ -139,6 +142,7 @@ pub async fn run(
                 });
             }
         }
+
         services
             .status
             .serves_epics
@@ -148,6 +152,7 @@ pub async fn run(
         {
             tracing::warn!("{error}");
         }
+
         if let Some(ended) = server
             .as_mut()
             .and_then(|server| server.tasks.try_join_next())

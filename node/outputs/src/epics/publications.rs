@@ -73,6 +73,7 @@ impl Publications {
                 epics: publish.epics.clone()?,
             })
         });
+
         Self {
             tables: tables.collect(),
             site,
@@ -104,6 +105,7 @@ impl Publications {
                 table.epics.beacons.clone()
             }
         };
+
         let mut addresses: Vec<_> = self.tables(protocol).flat_map(of_table).collect();
         addresses.sort_unstable();
         addresses.dedup();
@@ -132,6 +134,7 @@ impl Publications {
                     .is_some_and(|(_, spec)| has_role(spec.access))
                     && table.globs.iter().any(|glob| glob.matches(tag))
             };
+
             Some((
                 name::parse(name.strip_prefix(&table.prefix)?, exists)?,
                 &table.epics.client(address)?.writes,

@@ -85,6 +85,7 @@ impl Lanes {
             Meaning::Ignored => return put.ignore(),
             Meaning::Release => return put.complete(Ok(())),
         }
+
         let is_action = hub
             .publications()
             .site
@@ -96,6 +97,7 @@ impl Lanes {
             spawn(run_lane(Arc::clone(hub), put));
             return;
         };
+
         if let Some(replaced) = waiting.pop_back_if(|last| {
             !is_action && (last.name.role, put.name.role) == (Role::Setpoint, Role::Setpoint)
         }) {
@@ -105,6 +107,7 @@ impl Lanes {
                 "a newer put took its place",
             )));
         }
+
         if waiting.len() < WAITING_MAX {
             waiting.push_back(put);
         } else {
@@ -192,12 +195,14 @@ impl QueuedPut {
     async fn follows_press(&self, hub: &Hub, since: Instant) -> Result<bool, ApiError> {
         let cluster = &hub.services.cluster;
         let are_servers_alive = wait_for_servers(hub, since).await;
+
         // After a failover, this node may not have applied the press yet.
         let barrier = cluster
             .read_barrier(Instant::now() + CATCH_UP_TIMEOUT)
             .await;
         barrier
             .map_err(|_| ApiError::new(ErrorCode::NoLeader, "this node cannot reach a leader"))?;
+
         let now = clock::now();
         let tag = &self.name.tag;
         let (press, failure) = cluster.read(|machine| {
@@ -206,6 +211,7 @@ impl QueuedPut {
                 logged_failure(machine, tag.segment(), hub.me(machine)),
             )
         });
+
         let is_new = hub
             .buttons
             .lock()
@@ -213,6 +219,7 @@ impl QueuedPut {
         if press.is_some() && is_new {
             return Ok(true);
         }
+
         if !are_servers_alive
             || failure.is_some_and(|at| now.saturating_since(at) < since.elapsed())
         {
@@ -228,12 +235,14 @@ impl QueuedPut {
         {
             return Ok(Committed::Nothing);
         }
+
         if hub.stalls.count() != self.stalls {
             return Err(ApiError::new(
                 ErrorCode::Expired,
                 "the node stood still after it had received the put",
             ));
         }
+
         let site = Arc::clone(&hub.publications().site);
         let is_action = site
             .tag(&self.name.tag)
@@ -245,6 +254,7 @@ impl QueuedPut {
                 "this value triggers nothing; put 1",
             ));
         }
+
         if self.name.role == Role::Stop {
             let tag = self.name.tag.to_string();
             let actor = self.actor.clone();
@@ -261,6 +271,7 @@ impl QueuedPut {
             .await?;
             return Ok(Committed::Stop(Box::new(stop)));
         }
+
         let id = uuid::Uuid::now_v7().to_string();
         let tag = self.name.tag.to_string();
         let value = Some((&value).into());
@@ -290,6 +301,7 @@ impl QueuedPut {
                 })
                 .await
         };
+
         Ok(Committed::Command(Box::new(command?)))
     }
 
@@ -308,6 +320,7 @@ impl QueuedPut {
             );
             table.refresh(tag, readings);
         });
+
         self.complete(Err(text));
     }
 
@@ -337,10 +350,12 @@ impl QueuedPut {
             (true, None) => v1::WaitLevel::Written,
             (true, Some(_)) => v1::WaitLevel::Verified,
         };
+
         let outcome = tokio::select! {
             outcome = self.wait_for(&hub, &command, wait) => outcome,
             () = self.completions.closed() => return,
         };
+
         if outcome.is_ok() {
             post_fresh_samples(
                 &hub,
@@ -363,6 +378,7 @@ impl QueuedPut {
         let failed = |error: ApiError| describe("unknown", error.code, &error.message);
         let id = request::id(&command.id).map_err(failed)?;
         let level = labkeeper_api::wire::wait_level(wait.into()).map_err(failed)?;
+
         let _ = timeout(
             APPLY_TIMEOUT,
             hub.services
@@ -378,6 +394,7 @@ impl QueuedPut {
         {
             return outcome;
         }
+
         loop {
             let request = v1::GetCommandRequest {
                 id: command.id.clone(),
@@ -406,6 +423,7 @@ impl QueuedPut {
                 .machine
                 .command(id)
                 .filter(|command| level.is_reached_by(command.state()))?;
+
             let is_accepted = level == WaitLevel::Committed && command.accepted.is_some();
             let has_succeeded = is_accepted
                 || matches!(
@@ -433,6 +451,7 @@ async fn wait_for_servers(hub: &Hub, since: Instant) -> bool {
                 .collect::<Vec<_>>()
         })
     };
+
     let before = sessions();
     let renew_max = before
         .iter()
@@ -441,6 +460,7 @@ async fn wait_for_servers(hub: &Hub, since: Instant) -> bool {
         .max()
         .unwrap_or_default();
     let deadline = Instant::now() + renew_max + CATCH_UP_TIMEOUT;
+
     loop {
         let have_renewed = sessions()
             .iter()
@@ -488,6 +508,7 @@ async fn post_fresh_samples(hub: &Hub, mut tags: Vec<TagPath>) {
             .await
             .ok()
             .and_then(|mut response| response.tags.pop());
+
         let sample = reading
             .and_then(|reading| Sample::try_from(reading.sample?).ok())
             .filter(|sample| sample.quality == Quality::Good);

@@ -50,6 +50,7 @@ impl SegmentRole {
         let is_responsible = view.is_current && !is_owner_lost && responder == Some(view.me);
         let responsible_since = is_responsible.then(|| self.responsible_since.unwrap_or(now));
         let owner_lost_since = is_owner_lost.then(|| self.owner_lost_since.unwrap_or(now));
+
         Self {
             responsible_since,
             owner_lost_since,

@@ -83,6 +83,7 @@ impl Table {
                 Outcome::of_setpoint(readings.machine, path).map(|outcome| (path.clone(), outcome)),
             );
         }
+
         self.entry(path, readings);
         self.refresh(path, readings);
         let entry = self.tags.get_mut(path)?;
@@ -93,6 +94,7 @@ impl Table {
         {
             return Some(Arc::clone(&served.pv));
         }
+
         let array = entry
             .array
             .as_ref()
@@ -114,6 +116,7 @@ impl Table {
             array,
             outcome: self.outcomes.get(path),
         };
+
         let accepts_puts =
             name.field == Field::Value && matches!(name.role, Role::Setpoint | Role::Stop);
         let pv = Arc::new(Pv::new(
@@ -121,6 +124,7 @@ impl Table {
             accepts_puts,
             view.snapshot(&name, Arc::clone(&meta), constant.as_ref()),
         ));
+
         entry.served.push(Served {
             name,
             pv: Arc::clone(&pv),
@@ -138,6 +142,7 @@ impl Table {
         let Some(entry) = self.tags.get_mut(path) else {
             return;
         };
+
         let is_outdated =
             entry.derived_from.replace(readings.machine.site_version()) != entry.derived_from;
         let array = entry
@@ -153,6 +158,7 @@ impl Table {
             array,
             outcome: self.outcomes.get(path),
         };
+
         let mut layout = tag
             .array
             .as_ref()
@@ -162,6 +168,7 @@ impl Table {
             self.layouts.insert(path.clone(), next);
             layout = Some(next);
         }
+
         entry.served.retain_mut(|served| {
             if is_outdated {
                 let (meta, constant) = properties(
@@ -174,6 +181,7 @@ impl Table {
                 served.meta = Arc::new(meta);
                 served.constant = constant;
             }
+
             self.has_changed |= served.pv.update(view.snapshot(
                 &served.name,
                 Arc::clone(&served.meta),
@@ -205,6 +213,7 @@ impl Table {
                     .iter()
                     .any(|served| Arc::strong_count(&served.pv) > 1)
         });
+
         if self.by_id.len() > self.tags.len() {
             self.by_id.retain(|_, path| self.tags.contains_key(path));
         }

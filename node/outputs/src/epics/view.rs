@@ -80,6 +80,7 @@ pub(super) fn obstacle(
         .site()
         .tag(path)
         .is_some_and(|(_, tag)| tag.safe.is_some());
+
     let refusals = machine
         .explain(path, actor)
         .into_iter()
@@ -103,12 +104,14 @@ pub(super) fn properties(
         Role::Result => Meta::plain(Kind::Text),
         Role::Stop => Meta::plain(Kind::Integer(ValueType::I32)),
     };
+
     if let (Kind::Array(..), Some((element, capacity))) = (record.kind, layout) {
         record.kind = Kind::Array(element, capacity);
     }
     if name.role != Role::Reading {
         record.alarm_limits = [None; 4];
     }
+
     let text = |text: &str| (Meta::plain(Kind::Text), Some(Value::Text(text.to_owned())));
     let (mut meta, constant) = match name.field {
         Field::Value => (record, None),
@@ -143,6 +146,7 @@ pub(super) fn properties(
             Some(Value::I64(record.precision.into())),
         ),
     };
+
     if name.is_long_text && meta.kind == Kind::Text {
         meta.kind = Kind::LongText(LONG_TEXT_BYTES);
     }
@@ -200,6 +204,7 @@ impl TagView<'_> {
             (None, Role::Result) => (Some(Value::Text(self.result())), Alarm::default(), now),
             (None, Role::Stop) => (None, Alarm::default(), now),
         };
+
         let data = match (meta.kind, self.array) {
             (Kind::Array(..), Some(Ok(elements))) => Data::Array(Arc::clone(elements)),
             (Kind::Array(element, _), missing) => {
@@ -217,6 +222,7 @@ impl TagView<'_> {
             _ if name.field == Field::Severity => Data::Scalar(Value::I64(alarm.severity as i64)),
             _ => Data::Scalar(value.unwrap_or_else(|| meta.zero())),
         };
+
         Snapshot {
             meta,
             data,
@@ -231,6 +237,7 @@ impl TagView<'_> {
             value,
             quality,
         } = self.sample();
+
         if quality != Quality::Good {
             return (
                 value,
@@ -238,6 +245,7 @@ impl TagView<'_> {
                 self.readings.now,
             );
         }
+
         let active = self.tag.alarms.iter().filter_map(|spec| {
             let alarm = self
                 .readings
@@ -249,6 +257,7 @@ impl TagView<'_> {
                 .then_some((alarm.priority, &spec.name))
         });
         let alarms = active.map(|(priority, name)| Alarm::of_priority(priority, name.as_str()));
+
         (
             value,
             alarms
@@ -269,6 +278,7 @@ impl TagView<'_> {
         let sample = self.sample();
         let shows_reading = desired.is_none() && self.tag.action.is_none();
         let value = if shows_reading { sample.value } else { desired };
+
         let alarm = match self.outcome.filter(|outcome| outcome.is_failure) {
             Some(failure) => Alarm::invalid(Status::Write, failure.text.clone()),
             None if value.is_none() && self.tag.action.is_none() => {

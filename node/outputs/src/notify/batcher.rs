@@ -61,6 +61,7 @@ impl<K: Ord + Clone, R: Clone> MessageBatcher<K, R> {
             // The task that sends the batch was cancelled, and this task is about to be.
             return std::future::pending().await;
         }
+
         let started = Instant::now();
         while let Some(deadline) = self
             .send_deadline(&to, started)
@@ -68,11 +69,13 @@ impl<K: Ord + Clone, R: Clone> MessageBatcher<K, R> {
         {
             sleep_until(deadline).await;
         }
+
         let batch = self.lock_batches().remove(&to);
         let (messages, outcome_sender) = batch.map_or_else(
             || (vec![], None),
             |batch| (batch.messages, Some(batch.outcome)),
         );
+
         let outcome = send(messages).await;
         if let Some(outcome_sender) = outcome_sender {
             outcome_sender.send_replace(Some(outcome.clone()));

@@ -63,6 +63,7 @@ pub(super) fn notifications<'a>(
         }
         due.push(&**pending);
     }
+
     due
 }
 

@@ -33,6 +33,7 @@ impl Login {
                 "{KEY} is not in its node.toml; name a file there that holds the password, on every node"
             )));
         };
+
         let password = secret::run_blocking(file, secret::read_password)
             .await
             .map_err(|reason| missing(format!("{KEY}: {reason}")))?;
@@ -47,6 +48,7 @@ impl Login {
                 .to_string();
             command.split_whitespace().last().map(str::to_owned)
         };
+
         let encoded = [
             encoded_secret(Mechanism::Plain, None),
             encoded_secret(Mechanism::Login, Some("Password")),
@@ -76,6 +78,7 @@ impl Login {
         if !has_secret(&message) {
             return message;
         }
+
         // The error's kind and code precede the server's text.
         let kind = message
             .split(": ")

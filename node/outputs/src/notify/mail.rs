@@ -64,6 +64,7 @@ pub(super) async fn send(
         }),
         None => None,
     };
+
     recipients.begin_attempt(fingerprint(mail, login.as_ref()));
     let parsed = |address: String| {
         address
@@ -75,6 +76,7 @@ pub(super) async fn send(
         .into_iter()
         .map(parsed)
         .collect::<Result<_, _>>()?;
+
     if !remaining.is_empty() {
         let redacted = |error: &Error| {
             login
@@ -117,6 +119,7 @@ pub(super) async fn send(
             }
         }
     }
+
     recipients.outcome(to)
 }
 
@@ -160,10 +163,12 @@ fn email(from: &str, to: &[String], message: &Message) -> Result<lettre::Message
     let domain = from
         .rsplit_once('@')
         .map_or("labkeeper", |(_, domain)| domain);
+
     let mut email = lettre::Message::builder().from(mailbox(from)?);
     for address in to {
         email = email.to(mailbox(address)?);
     }
+
     email
         .subject(message.subject())
         .message_id(Some(message.mail_id(domain)))
@@ -200,6 +205,7 @@ async fn smtp_session(
         .then(parameters)
         .transpose()?;
     let must_upgrade = mail.tls && implicit_tls.is_none();
+
     let mut connection = AsyncSmtpConnection::connect_tokio1(
         (host, port),
         Some(CONNECT_TIMEOUT),
@@ -211,6 +217,7 @@ async fn smtp_session(
     if must_upgrade {
         connection.starttls(parameters()?, &hello).await?;
     }
+
     let result = async {
         if let Some(login) = login {
             connection
@@ -221,6 +228,7 @@ async fn smtp_session(
         connection
             .command(Mail::new(email.envelope().from().cloned(), vec![]))
             .await?;
+
         let mut responses = Vec::new();
         for address in to {
             let rejection = match connection.command(Rcpt::new(address.clone(), vec![])).await {
@@ -229,6 +237,7 @@ async fn smtp_session(
             };
             responses.push((address.to_string(), rejection));
         }
+
         if responses.iter().any(|(_, rejection)| rejection.is_none()) {
             connection.command(Data).await?;
             connection.message(&email.formatted()).await?;
@@ -236,6 +245,7 @@ async fn smtp_session(
         Ok(responses)
     }
     .await;
+
     // The outcome is already known, so a failure to end the session does not matter.
     let _ = timeout(QUIT_TIMEOUT, connection.abort()).await;
     Ok(result?)
@@ -270,6 +280,7 @@ async fn client_id(host: &str, port: u16) -> ClientId {
             };
         }
     }
+
     ClientId::Ipv4(Ipv4Addr::LOCALHOST)
 }
 

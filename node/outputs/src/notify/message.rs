@@ -125,10 +125,12 @@ impl Message {
                 &b.key,
             ))
         });
+
         let first = all.first()?.clone();
         if all.len() == 1 {
             return Some(first);
         }
+
         // Nodes of different builds must compute the same key, which the standard library's hasher
         // does not guarantee.
         let digest = Sha256::digest(
@@ -144,6 +146,7 @@ impl Message {
         // A different set of notifications needs a different key. Otherwise a receiver that drops
         // duplicates would miss some.
         let key = format!("{}+{}-{hash:016x}", first.key, all.len() - 1);
+
         let mut text = format!("{}:", describe_counts(&all));
         let mut length = text.len();
         let mut listed = 0;
@@ -157,6 +160,7 @@ impl Message {
         if listed < all.len() {
             text = format!("{text}\nand {} more", all.len() - listed);
         }
+
         Some(Self {
             key,
             text,
@@ -199,6 +203,7 @@ impl Message {
                 .cloned()
                 .unwrap_or_default()
         };
+
         match name {
             "key" => self.key.clone(),
             "site" => self.site.clone(),
@@ -227,6 +232,7 @@ impl Message {
         } else {
             format!("{} {}", self.priority.to_uppercase(), self.alarm)
         };
+
         let summary = match self.count {
             _ if self.transition == TEST_TRANSITION => "test".to_owned(),
             Some(_) => format!("{}, first {alarm}", describe_counts(&self.alarms)),
@@ -242,6 +248,7 @@ impl Message {
         } else {
             self.alarm_list_lines()
         };
+
         lines.extend([
             String::new(),
             format!(
@@ -262,10 +269,12 @@ impl Message {
                 self.alarm, self.occurrence, self.transition, self.state
             ));
         }
+
         lines.push(format!(
             "at {}, priority {}, site {}, route {}",
             self.at, self.priority, self.site, self.route
         ));
+
         if let Some(guidance) = &self.guidance {
             let parts = [
                 ("What to do", &guidance.action),
@@ -284,6 +293,7 @@ impl Message {
                     .map(|seconds| format!("Within: {seconds} s")),
             );
         }
+
         lines
     }
 
@@ -298,12 +308,14 @@ impl Message {
             ),
             String::new(),
         ];
+
         lines.extend(self.alarms.iter().take(LISTED_MAX).map(|message| {
             format!(
                 "{} {} {}, {}",
                 message.at, message.priority, message.transition, message.text
             )
         }));
+
         if self.alarms.len() > LISTED_MAX {
             lines.push(format!(
                 "and {} more: labkeeper alarms",
@@ -330,6 +342,7 @@ fn describe_counts(all: &[Message]) -> String {
             format!("{count} alarms")
         }
     };
+
     match (all.len() - cleared, cleared) {
         (active, 0) => alarms(active),
         (0, cleared) => format!("{} over", alarms(cleared)),

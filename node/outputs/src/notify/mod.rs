@@ -120,6 +120,7 @@ impl Senders {
         let (Some(webhook), Some(message)) = (&spec.webhook, Message::combine(messages)) else {
             return Ok(());
         };
+
         let limit = {
             let mut limits = self
                 .post_limits
@@ -133,6 +134,7 @@ impl Senders {
         };
         // The semaphore is never closed, so `acquire` cannot fail.
         let _permit = limit.acquire().await;
+
         let endpoint = self.endpoint(webhook, spec)?;
         let body = message.json(spec.template.as_deref())?;
         let key = message.key.clone();
@@ -145,6 +147,7 @@ impl Senders {
                 self.may_hand_over(number)
             })
             .await??;
+
         if message.is_test() {
             record_test_response(&self.context.cluster, route, response).await;
         }
@@ -158,6 +161,7 @@ impl Senders {
             Webhook::Url(url) => url.clone(),
             Webhook::Secret(name) => decrypt(name)?,
         };
+
         let mut headers = vec![];
         for (header, source) in &spec.headers {
             let value = match source {
@@ -166,6 +170,7 @@ impl Senders {
             };
             headers.push((header.clone(), value));
         }
+
         Ok(Endpoint {
             url,
             headers,
@@ -238,6 +243,7 @@ pub async fn run(context: NotifyContext, ctx: Context) -> Result<(), ChildError>
     let mut partial: BTreeMap<u64, DeliveryProgress> = BTreeMap::new();
     let mut was_leader = false;
     ctx.ready();
+
     loop {
         ctx.progress();
         // Use the local role, and do not confirm leadership with a quorum. A partitioned leader
@@ -348,11 +354,13 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         message,
         ..
     } = delivery;
+
     // The cause may have been corrected at the server. Ten attempts take up to 100 minutes, which
     // is too slow to lock an account.
     if attempt > ATTEMPTS_MAX && attempt % ATTEMPTS_MAX == 1 {
         recipients.forget_rejections();
     }
+
     let post = async {
         let send = |messages| senders.post(number, &route, &spec, messages);
         let sent = if posted {
@@ -365,6 +373,7 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         } else {
             send(vec![message.clone()]).await
         };
+
         if sent.is_ok()
             && !posted
             && spec.webhook.is_some()
@@ -375,11 +384,13 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         }
         sent
     };
+
     let needs_mail = !spec.email.is_empty() && !is_mailed;
     let mailing = async {
         let Some(server) = mail.as_ref().filter(|_| needs_mail) else {
             return Ok(vec![]);
         };
+
         let before = recipients.clone();
         let send = |messages| {
             senders.mail(
@@ -391,6 +402,7 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
                 before.clone(),
             )
         };
+
         let (sent, after) = if message.is_test() {
             send(vec![message.clone()]).await
         } else {
@@ -402,6 +414,7 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         recipients = after;
         sent.map_err(|reason| format!("mail: {reason}"))
     };
+
     let (posted, mailed) = tokio::join!(post, mailing);
     let is_mail_rejected = mailed.is_err() && recipients.is_rejected(&spec.email);
     senders.rejections().insert(
@@ -412,6 +425,7 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
             RecipientTracker::default()
         },
     );
+
     let is_permanent = is_mail_rejected || posted.as_ref().is_err_and(|error| error.is_permanent);
     let may_post_elsewhere = posted.as_ref().is_err_and(|error| !error.is_rate_limited);
     let may_mail_elsewhere = mailed.is_err() && recipients.allows_other_node();
@@ -420,6 +434,7 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         posted: posted.is_ok(),
         recipients,
     };
+
     // A user who tests a route wants to see the rejected recipients, even if the others have
     // received the message.
     let mailed = match mailed {
@@ -457,6 +472,7 @@ async fn deliver(senders: Arc<Senders>, delivery: Delivery) -> (u64, DeliveryPro
         };
         failure_report(failure, cluster.read(Machine::feature_level))
     };
+
     propose_result(cluster, LogCommand::Notification(command)).await;
     (number, progress)
 }
@@ -520,6 +536,7 @@ async fn record_rejected_recipients(cluster: &Cluster, route: &Name, reason: Str
             record.and_then(|record| record.refused).unwrap_or_default(),
         )
     });
+
     if !reason.is_empty() && recorded != reason {
         tracing::warn!(%route, why = reason, "the mail server rejected some recipients; the others were notified");
     }

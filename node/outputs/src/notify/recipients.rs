@@ -113,6 +113,7 @@ impl RecipientTracker {
                 "{reason}; delivery is retried when the site configuration or the password changes"
             ));
         }
+
         let describe = |select: fn(&RecipientStatus) -> Option<&String>| -> Vec<String> {
             let describe_address = |address: &String| {
                 Some(format!(
@@ -122,6 +123,7 @@ impl RecipientTracker {
             };
             all.iter().filter_map(describe_address).collect()
         };
+
         let deferred = describe(|status| {
             if let RecipientStatus::Deferred(reason) = status {
                 Some(reason)
@@ -136,6 +138,7 @@ impl RecipientTracker {
                 None
             }
         });
+
         match (deferred.is_empty(), rejected.len() < all.len()) {
             (true, true) => Ok(rejected),
             (true, false) => Err(format!(

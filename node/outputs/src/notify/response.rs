@@ -19,6 +19,7 @@ pub(super) fn is_success(body: &str, expected: Option<&str>) -> bool {
         return json["errcode"].as_i64().is_none_or(|code| code == 0)
             && json["ok"].as_bool() != Some(false);
     };
+
     match serde_json::from_str::<Value>(expected) {
         Ok(members) if members.is_object() => has_members(&json, &members),
         _ => body.trim() == expected.trim(),
@@ -48,6 +49,7 @@ pub(super) fn quote(body: &str, confidential: &[&str]) -> String {
     let mut keys: Vec<&str> = words.filter(|word| word.len() >= KEY_LEN_MIN).collect();
     // A key may contain a shorter one, so the longest is removed first.
     keys.sort_by_key(|key| std::cmp::Reverse(key.len()));
+
     let redacted = keys
         .into_iter()
         .fold(body.to_owned(), |body, key| body.replace(key, "…"));

@@ -74,6 +74,7 @@ impl Endpoint {
             USER_AGENT,
             HeaderValue::from_static(concat!("labkeeper/", env!("CARGO_PKG_VERSION"))),
         );
+
         let configured = self
             .headers
             .iter()
@@ -89,6 +90,7 @@ impl Endpoint {
             };
             headers.insert(header, value);
         }
+
         Ok(headers)
     }
 
@@ -135,11 +137,13 @@ impl Webhooks {
         if let Some(reason) = self.pause_reason(&endpoint.url) {
             return Err(PostError::rate_limited(reason));
         }
+
         let headers = endpoint.request_headers(key)?;
         let response = self
             .client
             .send(Method::POST, &endpoint.url, headers, body)
             .await?;
+
         let reason = format!("the server answered {}", response.status().as_u16());
         if response.status().is_success() {
             let body = String::from_utf8_lossy(response.body());
@@ -157,6 +161,7 @@ impl Webhooks {
             )
             .into());
         }
+
         let now = Timestamp::from_nanosecond(clock::now().0.into()).unwrap_or_default();
         let Some(pause) = retry_after(response.headers(), now) else {
             return Err(PostError {
@@ -165,6 +170,7 @@ impl Webhooks {
                 is_rate_limited: false,
             });
         };
+
         let reason = format!("{reason} and asked to retry after {} s", pause.as_secs());
         self.paused
             .lock()
@@ -200,6 +206,7 @@ fn retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
             .ok()
             .map(|date| date.duration_since(now))
     };
+
     let pause = match text.parse() {
         Ok(seconds) => Duration::from_secs(seconds),
         Err(_) => Duration::try_from(until(text)?).ok()?,

@@ -37,6 +37,7 @@ pub async fn run(
     let mut running: BTreeMap<(Name, Name), (Arc<SegmentPublisher>, AbortOnDropHandle<()>)> =
         BTreeMap::new();
     ctx.ready();
+
     while ctx
         .token()
         .run_until_cancelled(sleep(CHECK_INTERVAL))
@@ -51,6 +52,7 @@ pub async fn run(
                 .is_some_and(|spec| publisher.has_same_target(spec))
                 && controls(&owner, segment)
         });
+
         for (name, spec) in site.publish.iter().filter(|(_, spec)| spec.epics.is_none()) {
             for segment in site
                 .segments
@@ -76,11 +78,13 @@ pub async fn run(
                 }
             }
         }
+
         let failing = running.iter().filter_map(|((name, _), (publisher, _))| {
             Some((name.clone(), publisher.last_error.borrow().clone()?))
         });
         errors.send_replace(failing.collect());
     }
+
     Ok(())
 }
 

@@ -67,6 +67,7 @@ impl SegmentPublisher {
             if self.last_error.send_replace(Some(reason.clone())).as_ref() != Some(&reason) {
                 tracing::warn!(segment = %self.segment, why = reason, "publishing to MQTT failed; will retry");
             }
+
             retained.invalidate();
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -87,6 +88,7 @@ impl SegmentPublisher {
                 controls(owner, segment)
             })
             .await?;
+
         let changes = owner.latest.subscribe(Filter::by_selectors(
             Selector::parse(segment.as_str()).into_iter().collect(),
         ));
@@ -95,12 +97,14 @@ impl SegmentPublisher {
             .await?;
         connection.publish_online().await?;
         last_error.send_replace(None);
+
         loop {
             let selected = self.selected_tags();
             connection.retain(&retained.keep_only(&selected)).await?;
             connection
                 .retain(&self.due_messages(retained, selected.iter()))
                 .await?;
+
             for _ in 0..BATCHES_PER_SCAN {
                 connection.idle_for(BATCH_INTERVAL).await?;
                 let changed = owner.latest.rows(&changes.take());
@@ -126,6 +130,7 @@ impl SegmentPublisher {
             .iter()
             .filter_map(|glob| Selector::parse(glob).ok())
             .collect();
+
         let tags = site
             .devices
             .iter()
@@ -171,6 +176,7 @@ impl SegmentPublisher {
             };
             tags.filter_map(take_snapshot).collect()
         });
+
         snapshot
             .into_iter()
             .filter_map(|(tag, snapshot)| retained.update(tag, snapshot))

@@ -57,6 +57,7 @@ impl TagSnapshot {
             Value::F64(value) => value.into(),
             Value::Text(text) => text.into(),
         });
+
         Self {
             state: PublishedState {
                 value,
@@ -98,6 +99,7 @@ impl RetainedMessages {
         }) {
             return None;
         }
+
         let time = format!(
             "{:.3}",
             jiff::Timestamp::from_millisecond(snapshot.time.as_millis()).unwrap_or_default()
@@ -107,6 +109,7 @@ impl RetainedMessages {
             time,
         })
         .ok()?;
+
         self.tags.insert(tag.clone(), Some(snapshot));
         Some((format!("{}/{tag}", self.prefix), payload))
     }

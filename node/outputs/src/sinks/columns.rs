@@ -30,6 +30,7 @@ impl Columns {
             .as_deref()
             .map(|text| text.replace('\0', "\u{fffd}"));
         self.bytes += ROW_BYTES + tag.len() + text.as_ref().map_or(0, String::len);
+
         // No sample is older than 1970.
         self.time
             .push(UNIX_EPOCH + Duration::from_millis(u64::try_from(*time_ms).unwrap_or(0)));

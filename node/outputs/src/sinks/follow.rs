@@ -45,12 +45,14 @@ pub(super) async fn follow(sink: &Sink, mut target: impl SinkTarget) -> Result<(
             .await
             .map_err(describe_error)?
             .map_err(describe_error)?;
+
         if batches.is_empty() {
             set_progress(sink, &target.positions(), clock::now().as_millis());
             // Check again, whether new samples arrived or the wait timed out.
             let _ = timeout(POLL_INTERVAL, history_changes.changed()).await;
             continue;
         }
+
         // All recorded segments are complete up to this time.
         let until_ms = batches
             .iter()
@@ -115,6 +117,7 @@ impl SampleReader {
             };
             self.selectors.is_empty() || Series::parse(tag).is_ok_and(matches_selector)
         };
+
         self.recorder.read_resumed(
             batch,
             position_ms,

@@ -98,6 +98,7 @@ impl PublishedMessages {
         let mut fields = marker.rsplitn(3, '/');
         let until_ms = fields.next().and_then(|field| field.parse().ok());
         let epoch = fields.next().and_then(|field| field.parse().ok());
+
         if let (Some(until_ms), Some(epoch), Some(segment)) = (until_ms, epoch, fields.next()) {
             let stream = StreamId {
                 segment: segment.to_owned(),
@@ -128,6 +129,7 @@ impl PublishedMessages {
         let mut messages = vec![];
         let mut payload = String::new();
         let mut until_ms = 0;
+
         for (time_ms, stored) in samples {
             let number = stored.as_number();
             // JSON has no number for infinity.
@@ -138,6 +140,7 @@ impl PublishedMessages {
                     "-Infinity"
                 }
             });
+
             let sample = SampleJson {
                 time: format_time(*time_ms).to_string(),
                 value: number.filter(|number| number.is_finite()),
@@ -145,6 +148,7 @@ impl PublishedMessages {
                 quality: stored.quality_byte.quality().as_str(),
             };
             let sample = serde_json::to_string(&sample).map_err(|error| error.to_string())?;
+
             // Allow for the enclosing brackets.
             if sample.len() + 2 > bytes_max {
                 let limits = "raise max_payload of the server, and max_msg_size of the stream";
@@ -153,6 +157,7 @@ impl PublishedMessages {
                     sample.len()
                 ));
             }
+
             if !payload.is_empty()
                 && payload.len() + sample.len() + 2 > PAYLOAD_BYTES_MAX.min(bytes_max)
             {
@@ -163,10 +168,12 @@ impl PublishedMessages {
                     until_ms,
                 ));
             }
+
             payload.push(if payload.is_empty() { '[' } else { ',' });
             payload.push_str(&sample);
             until_ms = *time_ms;
         }
+
         if !payload.is_empty() {
             messages.push(self.message(origin, subject, payload, until_ms));
         }
@@ -184,6 +191,7 @@ impl PublishedMessages {
         let marker = format!("{segment}/{epoch}/{until_ms}");
         let sequence = self.sequence + 1;
         self.record(subject, &marker, sequence);
+
         Message {
             subject: subject.to_owned(),
             payload: payload + "]",
@@ -203,6 +211,7 @@ impl PublishedMessages {
         if origin.is_imported {
             return Some(0);
         }
+
         let last = self
             .last
             .get(subject)

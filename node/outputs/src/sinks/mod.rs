@@ -119,6 +119,7 @@ impl Sink {
                 name: self.name.to_string(),
                 ..Default::default()
             });
+
         match status {
             Ok(until_ms) => (sink.until_unix_ms, sink.error) = (until_ms, String::new()),
             Err(reason) => {
@@ -153,12 +154,14 @@ impl Sink {
         let mut delay = RETRY_BACKOFF[0];
         loop {
             let result = catch_panic(self.send()).await;
+
             // Reset the backoff if the sink was working, because it is likely to recover soon.
             delay = if self.is_healthy() {
                 RETRY_BACKOFF[0]
             } else {
                 (delay * 2).min(RETRY_BACKOFF[1])
             };
+
             if let Err(reason) = result {
                 self.set_status(Err(reason));
             }
@@ -189,6 +192,7 @@ async fn catch_panic(attempt: impl Future<Output = Result<(), String>>) -> Resul
 pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> {
     let mut running: BTreeMap<Name, RunningSink> = BTreeMap::new();
     ctx.ready();
+
     while ctx
         .token()
         .run_until_cancelled(sleep(CHECK_INTERVAL))
@@ -204,12 +208,14 @@ pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> 
         } else {
             BTreeMap::new()
         };
+
         running.retain(|name, sink| wanted.get(name) == Some(&sink.spec));
         context
             .statuses
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .retain(|name, _| wanted.contains_key(name.as_str()));
+
         let Some(identity) = context.cluster.identity() else {
             continue;
         };
@@ -217,6 +223,7 @@ pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> 
             if running.contains_key(&name) {
                 continue;
             }
+
             let SinksContext {
                 cluster,
                 recorder,
@@ -233,6 +240,7 @@ pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> 
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .insert(name.to_string(), status);
+
             let site = labkeeper_model::CommandId(identity.site_id).to_string();
             let sink = Sink {
                 name: name.clone(),
@@ -253,6 +261,7 @@ pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> 
                 },
             );
         }
+
         if runs_sinks {
             let problems = find_problems(&mut running, &context.statuses);
             ctx.token()
@@ -281,6 +290,7 @@ pub async fn run(context: SinksContext, ctx: Context) -> Result<(), ChildError> 
                 .await;
         }
     }
+
     Ok(())
 }
 
@@ -294,6 +304,7 @@ fn find_sink_node(context: &SinksContext, is_leader: bool) -> Option<NodeId> {
     } else {
         status.leader.filter(|leader| *leader != me)?
     };
+
     context.cluster.read(|machine| {
         placement.sink_node(me, leader, |id| {
             machine.session(id).is_some_and(|session| session.alive)
@@ -313,6 +324,7 @@ fn find_problems(
         let Some(status) = statuses.get(name.as_str()) else {
             continue;
         };
+
         let now = Instant::now();
         let problem = match sink.monitor.check(status, now, clock::now().as_millis()) {
             AlarmState::Clear => None,
@@ -324,6 +336,7 @@ fn find_problems(
         };
         problems.insert(name.clone(), problem);
     }
+
     problems
 }
 
@@ -342,6 +355,7 @@ async fn report_alarms(
     let Some(session) = session.filter(|_| !reports.is_empty()) else {
         return;
     };
+
     let command = LogCommand::Alarm(AlarmCommand::ReportSystem {
         node,
         session,

@@ -58,6 +58,7 @@ impl SinkMonitor {
         self.failing_since =
             (!status.error.is_empty()).then_some(self.failing_since.unwrap_or(now));
         self.lagging_since = is_lagging.then_some(self.lagging_since.unwrap_or(now));
+
         let name = &status.name;
         match (self.failing_since, self.lagging_since) {
             (None, None) => AlarmState::Clear,

@@ -121,6 +121,7 @@ async fn connect(
         .map(str::parse)
         .collect::<Result<_, _>>()
         .map_err(describe_error)?;
+
     let mut options = ConnectOptions::new()
         .name("labkeeper")
         .connection_timeout(CONNECT_TIMEOUT)
@@ -133,6 +134,7 @@ async fn connect(
             }
             std::future::ready(())
         });
+
     let password = match (&sink.spec.password, &sink.passwords.nats) {
         (Some(name), _) => Some(secret::decrypt(&sink.cluster, name)?),
         (None, Some(file)) => Some(
@@ -177,6 +179,7 @@ impl<'s> JetStreamTarget<'s> {
         let context = ContextBuilder::new()
             .timeout(RESPONSE_TIMEOUT)
             .build(client);
+
         let stream = sink.spec.stream(sink.name.as_str()).to_owned();
         let subject = sink.spec.subject(sink.name.as_str()).to_owned();
         let samples = StreamConfig {
@@ -186,6 +189,7 @@ impl<'s> JetStreamTarget<'s> {
         };
         let samples = get_or_create_stream(&context, samples).await?;
         let config = &samples.cached_info().config;
+
         // Test with a subject whose last three tokens only wildcards can match. A pattern that
         // matches this subject matches every tag.
         if !config
@@ -203,6 +207,7 @@ impl<'s> JetStreamTarget<'s> {
                 "the stream {stream} deletes consumed messages or sends no acks; its retention must be \"limits\", with acks"
             ));
         }
+
         let message_max = usize::try_from(config.max_message_size)
             .ok()
             .filter(|max| *max > 0)
@@ -216,6 +221,7 @@ impl<'s> JetStreamTarget<'s> {
             ..StreamConfig::default()
         };
         let checkpoints = get_or_create_stream(&context, checkpoints).await?;
+
         let bytes_max = payload_max
             .min(message_max)
             .saturating_sub(HEADERS_BYTES_MAX);
@@ -231,6 +237,7 @@ impl<'s> JetStreamTarget<'s> {
             positions,
             last_checkpoint: 0,
         };
+
         target.load_state(&samples, &checkpoints).await?;
         Ok(target)
     }
@@ -247,6 +254,7 @@ impl<'s> JetStreamTarget<'s> {
             .map_err(describe_error)?
             .state
             .last_sequence;
+
         let published = &mut self.published;
         read_stream(
             samples,
@@ -264,6 +272,7 @@ impl<'s> JetStreamTarget<'s> {
             },
         )
         .await?;
+
         // After a power failure, the server lacks the messages that it had not synced. A recreated
         // stream lacks all of them.
         let last_sequence = self.published.sequence;
@@ -276,6 +285,7 @@ impl<'s> JetStreamTarget<'s> {
         if lost.is_empty() {
             return Ok(());
         }
+
         let mut last_intact = BTreeMap::new();
         for position in self
             .read_checkpoints(checkpoints, DeliverPolicy::All)
@@ -285,6 +295,7 @@ impl<'s> JetStreamTarget<'s> {
         {
             last_intact.insert(position.stream(), position);
         }
+
         for position in lost {
             let start = Position {
                 next: 0,
@@ -295,6 +306,7 @@ impl<'s> JetStreamTarget<'s> {
             self.write_checkpoint(last_intact.remove(&position.stream()).unwrap_or(start))
                 .await?;
         }
+
         Ok(())
     }
 
@@ -310,6 +322,7 @@ impl<'s> JetStreamTarget<'s> {
             .map_err(describe_error)?
             .state
             .last_sequence;
+
         let site_ids = self.sink.site_ids();
         let mut positions = vec![];
         let mut last_checkpoint = self.last_checkpoint;
@@ -326,6 +339,7 @@ impl<'s> JetStreamTarget<'s> {
             Ok(())
         })
         .await?;
+
         self.last_checkpoint = last_checkpoint;
         Ok(positions)
     }
@@ -338,6 +352,7 @@ impl<'s> JetStreamTarget<'s> {
             &format!("{}/{}", stream.segment, stream.epoch),
         );
         let payload = serde_json::to_string(&position).map_err(describe_error)?;
+
         let sent = self
             .publish(
                 subject,
@@ -345,6 +360,7 @@ impl<'s> JetStreamTarget<'s> {
                 self.last_checkpoint,
             )
             .await?;
+
         self.last_checkpoint = wait_for_ack(sent, self.last_checkpoint + 1).await?;
         self.positions.insert(stream, position);
         Ok(())
@@ -367,6 +383,7 @@ impl<'s> JetStreamTarget<'s> {
         let Some(stream) = batch.positions.keys().next_back().cloned() else {
             return Ok(());
         };
+
         let position = self.positions.get(&stream);
         let position_ms = position.map(|position| position.until_unix_ms);
         let origin = BatchOrigin {
@@ -375,6 +392,7 @@ impl<'s> JetStreamTarget<'s> {
             is_imported: batch.is_imported(),
             stream,
         };
+
         let (sender, mut messages) = mpsc::channel::<Message>(IN_FLIGHT_MAX);
         let reader = SampleReader::new(self.sink);
         let prefix = self.subject.clone();
@@ -396,6 +414,7 @@ impl<'s> JetStreamTarget<'s> {
             })?;
             Ok::<_, io::Error>((published, batch))
         });
+
         let mut in_flight = VecDeque::new();
         while let Some(Message {
             subject,
@@ -409,6 +428,7 @@ impl<'s> JetStreamTarget<'s> {
             {
                 wait_for_ack(sent, sequence).await?;
             }
+
             let mut headers = HeaderMap::new();
             headers.insert(MARKER_HEADER, marker);
             let message = PublishMessage::build()
@@ -419,14 +439,17 @@ impl<'s> JetStreamTarget<'s> {
                 sequence,
             ));
         }
+
         for (sent, sequence) in in_flight {
             wait_for_ack(sent, sequence).await?;
         }
+
         let (published, batch) = reading
             .await
             .map_err(describe_error)?
             .map_err(describe_error)?;
         self.published = published;
+
         let first_site = self.sink.site_ids().into_iter().next().unwrap_or_default();
         for (StreamId { segment, epoch }, next) in batch.positions {
             let site = self.sink.site.clone();
@@ -443,6 +466,7 @@ impl<'s> JetStreamTarget<'s> {
             })
             .await?;
         }
+
         Ok(())
     }
 }
@@ -526,6 +550,7 @@ async fn read_stream(
         .create_consumer(config)
         .await
         .map_err(describe_error)?;
+
     let mut remaining = consumer.cached_info().num_pending;
     let mut messages = consumer.messages().await.map_err(describe_error)?;
     while remaining > 0 {
@@ -542,6 +567,7 @@ async fn read_stream(
         consume(&message, sequence)?;
         remaining = pending;
     }
+
     Ok(())
 }
 

@@ -10,6 +10,7 @@ pub(super) fn password(file: &str, [host, port, database, user]: [&str; 4]) -> O
             let [line_host, line_port, line_database, line_user, password] = &fields[..] else {
                 return None;
             };
+
             let is_match = [
                 (line_host, host),
                 (line_port, port),
@@ -44,6 +45,7 @@ fn fields(line: &str) -> Vec<String> {
             }
         }
     }
+
     fields
 }
 

@@ -90,11 +90,13 @@ pub(super) async fn run(sink: &Sink) -> Result<(), String> {
         .tcp_user_timeout(RESPONSE_TIMEOUT)
         .keepalives_idle(RESPONSE_TIMEOUT)
         .application_name("labkeeper");
+
     if let Some(name) = &sink.spec.password {
         config.password(secret::decrypt(&sink.cluster, name)?);
     } else if let Some(password) = password(&config, sink.passwords.postgres.as_deref()).await? {
         config.password(password);
     }
+
     let (mut client, _connection) = connect(config, tls).await?;
     let stored_positions = initialize(sink, &mut client).await?;
     follow(
@@ -120,6 +122,7 @@ async fn connect(
     if config.get_channel_binding() == ChannelBinding::Prefer {
         config.channel_binding(ChannelBinding::Disable);
     }
+
     let mut message = String::new();
     for mode in tls.attempts {
         config.ssl_mode(mode);
@@ -130,6 +133,7 @@ async fn connect(
             }
             Err(error) => describe_connect_error(&error),
         };
+
         let with = if mode == SslMode::Disable {
             "without"
         } else {
@@ -141,6 +145,7 @@ async fn connect(
             format!("{message}; {with} TLS: {reason}")
         };
     }
+
     Err(message)
 }
 
@@ -171,12 +176,14 @@ impl SinkTarget for Database<'_> {
         let transaction = with_timeout(self.client.transaction()).await?;
         with_timeout(transaction.batch_execute(LOCK)).await?;
         let positions = read_positions(self.sink, &transaction).await?;
+
         // Another node has written to the database. Two nodes may briefly both act as leader.
         if self.stored_positions != positions {
             with_timeout(transaction.commit()).await?;
             self.stored_positions = positions;
             return Ok(false);
         }
+
         let next: Positions = batches
             .iter()
             .flat_map(|batch| batch.positions.clone())
@@ -193,6 +200,7 @@ impl SinkTarget for Database<'_> {
             ];
             with_timeout(transaction.execute(UPSERT_POSITION, &row)).await?;
         }
+
         with_timeout(transaction.commit()).await?;
         self.stored_positions.extend(next);
         Ok(true)
@@ -204,6 +212,7 @@ impl SinkTarget for Database<'_> {
 async fn initialize(sink: &Sink, client: &mut Client) -> Result<Positions, String> {
     let transaction = with_timeout(client.transaction()).await?;
     with_timeout(transaction.batch_execute(LOCK)).await?;
+
     for (table, columns) in TABLES {
         let exists: bool = with_timeout(transaction.query_one(HAS_TABLE, &[&table]))
             .await?
@@ -217,6 +226,7 @@ async fn initialize(sink: &Sink, client: &mut Client) -> Result<Positions, Strin
             })?;
         }
     }
+
     let positions = read_positions(sink, &transaction).await?;
     with_timeout(transaction.commit()).await?;
     Ok(positions)
@@ -229,6 +239,7 @@ async fn read_positions(sink: &Sink, transaction: &Transaction<'_>) -> Result<Po
     if rows.is_empty() {
         check_site(sink, transaction).await?;
     }
+
     let number = |number: i64| u64::try_from(number).unwrap_or(0);
     let position = |row: &tokio_postgres::Row| {
         let segment = row.try_get(0)?;
@@ -242,6 +253,7 @@ async fn read_positions(sink: &Sink, transaction: &Transaction<'_>) -> Result<Po
             next,
         ))
     };
+
     rows.iter()
         .map(position)
         .collect::<Result<_, _>>()
@@ -259,6 +271,7 @@ async fn check_site(sink: &Sink, transaction: &Transaction<'_>) -> Result<(), St
     if is_own {
         return Ok(());
     }
+
     let remedy = "configure another database, or delete the rows of labkeeper_positions if this site replaces the other one";
     Err(format!(
         "the database has the history of another site; {remedy}"
@@ -280,6 +293,7 @@ async fn upsert_samples(
                 .blocking_send(columns)
                 .map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))
         };
+
         let mut columns = Columns::default();
         for batch in &batches {
             // The table's key removes the samples that a file repeats.
@@ -293,12 +307,14 @@ async fn upsert_samples(
                 Ok(())
             })?;
         }
+
         if columns.is_empty() {
             Ok(())
         } else {
             send(columns)
         }
     });
+
     loop {
         match timeout(KEEP_ALIVE_INTERVAL, statements.recv()).await {
             Ok(Some(columns)) => {
@@ -324,6 +340,7 @@ async fn password(config: &Config, file: Option<&Path>) -> Result<Option<String>
     })
     .await;
     let passwords = read.map_err(|reason| format!("node.postgres_password_file: {reason}"))?;
+
     let host = config
         .get_hosts()
         .first()
@@ -339,6 +356,7 @@ async fn password(config: &Config, file: Option<&Path>) -> Result<Option<String>
         .to_string();
     let user = config.get_user().unwrap_or_default();
     let database = config.get_dbname().unwrap_or(user);
+
     Ok(pgpass::password(
         &passwords.unwrap_or_default(),
         [&host, &port, database, user],

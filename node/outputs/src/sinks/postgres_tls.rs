@@ -28,6 +28,7 @@ pub(super) async fn connector(options: &TlsOptions) -> Result<MakeRustlsConnect,
             .await
             .map_err(describe_error)??
     };
+
     let mut config = Verifier::new(options.verification, trusted, is_tolerated).into_config();
     // The server requires this protocol name with `sslnegotiation=direct`.
     config.alpn_protocols = vec![b"postgresql".to_vec()];
@@ -55,6 +56,7 @@ fn load_certificates(file: Option<&Path>) -> Result<Vec<CertificateDer<'static>>
         Some(file) => rustls_native_certs::load_certs_from_paths(Some(file), None).certs,
         None => host_certificates().certs,
     };
+
     match file {
         _ if !found.is_empty() => Ok(found),
         Some(file) => Err(format!("sslrootcert: {} is not a readable PEM file of certificates; put it on every node", file.display())),

@@ -29,6 +29,7 @@ pub(super) fn split_url(url: &str) -> Result<(String, TlsOptions), String> {
     let mut mode = None;
     let mut root = None;
     let mut others = vec![];
+
     for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
         match parameter.split_once('=') {
             Some(("sslmode", value)) => mode = Some(decode(value)),
@@ -36,6 +37,7 @@ pub(super) fn split_url(url: &str) -> Result<(String, TlsOptions), String> {
             _ => others.push(parameter),
         }
     }
+
     let is_system = root.as_deref() == Some("system");
     let root_file = root
         .filter(|root| !is_system && !root.is_empty())
@@ -45,6 +47,7 @@ pub(super) fn split_url(url: &str) -> Result<(String, TlsOptions), String> {
     } else {
         Verification::Off
     };
+
     let (attempts, verification) = match mode.as_deref().unwrap_or(if is_system {
         "verify-full"
     } else {
@@ -72,6 +75,7 @@ pub(super) fn split_url(url: &str) -> Result<(String, TlsOptions), String> {
             ));
         }
     };
+
     let url = if others.is_empty() {
         base.to_owned()
     } else {
