@@ -399,11 +399,10 @@ fn take_batch(taken: &mut VecDeque<Proposal>, receivers: &mut QueueReceivers) ->
                 .reply
                 .send(Err(ProposeError::TimedOut { in_doubt: false }));
         } else if proposal.is_renewal {
-            // Renewals do not count towards the size limit, so they never wait for the next entry
-            // because of it.
+            // Renewals do not count towards the size limit.
             batch.push(proposal);
         } else if !batch.is_empty() && bytes + proposal.command.len() > BATCH_BYTES_MAX {
-            // The command goes first in the next entry. An empty batch takes a command of any size.
+            // The command waits for the next entry. An empty batch takes a command of any size.
             taken.push_front(proposal);
             break;
         } else {

@@ -262,7 +262,7 @@ impl PollGroup {
             self.tags_read_ok.extend(&step.request.tags);
         }
 
-        // A refused request works again, so a split plan is restored at the end of this poll.
+        // A refused request works again, so a split plan may be restored now.
         let was_refused = step.refused.take().is_some();
         if was_refused && self.replan_at.is_some() {
             self.replan_at = Some(now);

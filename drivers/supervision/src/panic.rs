@@ -54,7 +54,8 @@ fn capture(info: &PanicHookInfo<'_>) -> bool {
 
     let location = info.location().map(ToString::to_string);
     // Capturing the frames takes microseconds with GCC's unwinder, and milliseconds in a large
-    // program with LLVM's. Symbols are resolved only when the backtrace is displayed.
+    // program with LLVM's. That one looks up the address after a call that never returns, misses
+    // its index, and scans all unwind tables. Symbols are resolved only when they are displayed.
     let captured = Panic {
         message: message(info.payload()),
         location,
