@@ -168,7 +168,9 @@ def test_deploy_adds_pyvisa_and_fails_for_a_crash_but_not_for_an_instrument_that
         assert "warning: bench/meter is configured, but not all of its tags have a value" in output
         assert "bench/meter has started" in terminal.run(*deploy, "--link", meter.address)
 
-        terminal.save("meter.py", METER.replace("self.meter =", "import vendor; self.meter ="))
+        # Until the slow start fails, the tag keeps the good value of the previous code.
+        slow_crash = "import time; time.sleep(2); import vendor; self.meter ="
+        terminal.save("meter.py", METER.replace("self.meter =", slow_crash))
         assert "does not start: ModuleNotFoundError" in terminal.run(*deploy, status=1)
 
         terminal.save("meter.py", METER.replace("self.meter.query", "typo"))

@@ -71,6 +71,12 @@ class Site(ABC):
         """
 
     @abstractmethod
+    def measured_quality(self, tag: str) -> str | None:
+        """Has the device read a tag now, and returns its quality. Returns None if the request
+        fails.
+        """
+
+    @abstractmethod
     def crashes(self, tag: str) -> list[str]:
         """Returns the reason for the last crash of each task on the node that owns a tag."""
 
@@ -145,6 +151,13 @@ class Cli(Site):
             reading["tag"].rpartition("/")[2]: (reading["quality"], reading.get("why", ""))
             for reading in readings
         }
+
+    def measured_quality(self, tag: str) -> str | None:
+        try:
+            reading = json.loads(self.query("get", tag, "--fresh", "--json"))
+        except DeployFailed:
+            return None
+        return str(reading["quality"])
 
     def crashes(self, tag: str) -> list[str]:
         owner = json.loads(self.query("get", tag, "--json"))["owner"]

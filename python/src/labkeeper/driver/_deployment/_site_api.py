@@ -13,6 +13,7 @@ from ..._formats._output import echo
 from ..._rpc._core import Plan
 from ..._rpc._session import make_id
 from ..._rpc._wire import Message, enum_name, from_value
+from ...errors import LabError
 from .._execution._port import ConfigError
 from .._site_file import without_level_5_keys
 from ._deploy import DeployFailed, Site, decode_site_file
@@ -87,6 +88,12 @@ class SiteApi(Site):
             tag.rpartition("/")[2]: (reading.quality, reading.why)
             for tag, reading in self._lab.read_all(f"{device}/*").items()
         }
+
+    def measured_quality(self, tag: str) -> str | None:
+        try:
+            return self._lab.measure(tag).quality
+        except LabError:
+            return None
 
     def crashes(self, tag: str) -> list[str]:
         tasks = self.call("TreeService/GetTree", node=self._lab.read(tag).owner).tree.children

@@ -44,8 +44,10 @@ def await_start(site: Site, name: str, devices: dict[str, Any]) -> None:
         time.sleep(1)
         waited_s = time.monotonic() - began
         qualities = site.qualities(path)
-        if polled and not any(qualities[tag][0] in _NOT_STARTED for tag in polled):
+        has_values = not any(qualities[tag][0] in _NOT_STARTED for tag in polled)
+        if polled and has_values and _responds(site, f"{path}/{polled[0]}"):
             echo(f"{path} has started", flush=True)
+            qualities = site.qualities(path)
             _warn_about_bad_tags(path, {tag: qualities[tag] for tag in polled})
             return
 
@@ -72,6 +74,14 @@ def await_start(site: Site, name: str, devices: dict[str, Any]) -> None:
         f"instrument and the link, and see `labkeeper get '{path}/*'`",
         file=sys.stderr,
     )
+
+
+def _responds(site: Site, tag: str) -> bool:
+    """Tags keep the values of the previous code while the new code starts. Only the new code can
+    answer a measurement.
+    """
+    quality = site.measured_quality(tag)
+    return quality is not None and quality not in _NOT_STARTED
 
 
 def _warn_about_bad_tags(path: str, qualities: dict[str, tuple[str, str]]) -> None:
