@@ -22,7 +22,7 @@ use tonic::Response;
 
 /// How long the look at the tag may delay its stop. It takes milliseconds, and a node that needs
 /// this long is as slow with the stop itself.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many commands are searched for a running action. They take about 30 kB.
 const RECENT_COMMANDS: u32 = 100;
 

@@ -1,6 +1,7 @@
 //! Decides what the word after `labkeeper stop` names. It never chooses between two meanings.
 
 use super::device::DeviceTag;
+use super::tag::LOOK_TIMEOUT;
 use crate::client::{Client, ClientArgs};
 use crate::commands::presets;
 use crate::commands::site::fetch_config;
@@ -9,6 +10,7 @@ use crate::error::CliError;
 use labkeeper_drivers::capabilities;
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{CommandId, ErrorCode, TagPath};
+use tokio::time::timeout;
 
 /// The first parts of the names that `labkeeper outage` lists. `ramp/TAG` is the tag.
 const PAUSED_WORK_KINDS: [&str; 3] = ["program", "actor", "restore"];
@@ -54,7 +56,7 @@ pub(super) async fn find(
         .into_iter()
         .find(|text| TagPath::parse(text).is_ok())
     {
-        return tag_or_its_program(args, tag).await;
+        return Ok(tag_or_its_program(args, tag).await);
     }
 
     if CommandId::parse(word).is_some() {
@@ -97,15 +99,16 @@ pub(super) async fn find(
 }
 
 /// Returns the tag, or the program if the tag is its `running`. Only the program's stop ends a run.
-async fn tag_or_its_program(args: &ClientArgs, tag: &str) -> Result<Target, CliError> {
+async fn tag_or_its_program(args: &ClientArgs, tag: &str) -> Target {
+    // The tag may be a pump's, whose stop must not depend on the configuration.
     if let Some(device) = tag.strip_suffix("/running")
-        && let (_, Some(site)) = fetch_config(args).await?
+        && let Ok(Ok((_, Some(site)))) = timeout(LOOK_TIMEOUT, fetch_config(args)).await
         && let [program @ Target::Program(_)] = in_site(&site, device).as_slice()
     {
-        return Ok(program.clone());
+        return program.clone();
     }
 
-    Ok(Target::Tag(tag.to_owned()))
+    Target::Tag(tag.to_owned())
 }
 
 /// Returns the devices, programs and writable tags whose paths end with `word`.
