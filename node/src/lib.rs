@@ -12,6 +12,7 @@
 //! (`ownership`, `detect`) and modules (`telemetry/deadband.rs`) that do no I/O. The remaining code
 //! performs the I/O for them.
 
+mod address_record;
 mod api_threads;
 mod audit;
 mod backups;

@@ -1,6 +1,7 @@
 //! The state that the workers of the supervision tree share, and each worker's entry point. The
 //! state survives worker restarts.
 
+use crate::address_record;
 use crate::api_threads::ApiThreads;
 use crate::observe::node_alarms::NodeAlarmsContext;
 use crate::observe::{open_files, rate};
@@ -521,7 +522,7 @@ impl NodeContext {
     }
 
     /// Reports ready once the node belongs to a site and a quorum has confirmed that its state is
-    /// current.
+    /// current. From then on, it keeps the site's record of this node's address correct.
     pub(crate) async fn membership(self, ctx: Context) -> Result<(), ChildError> {
         let stop = ctx.token();
         stop.run_until_cancelled(self.cluster.rejoin_if_pending(&self.me))
@@ -534,6 +535,10 @@ impl NodeContext {
         };
 
         ctx.ready();
+        let id = self.node_id();
+        let checks = address_record::keep_correct(&self.cluster, id, &self.me, &self.lease_handle);
+        stop.run_until_cancelled(checks).await;
+
         ctx.cancelled().await;
         Ok(())
     }

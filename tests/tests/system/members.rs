@@ -4,6 +4,7 @@
 use crate::host_maintenance::wait_for_voters;
 use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1;
+use labkeeper_proto::v1::peer_service_client::PeerServiceClient;
 use labkeeper_tests::harness::client::setpoint;
 use labkeeper_tests::harness::cluster::{Cluster, join};
 use labkeeper_tests::harness::lab::Lab;
@@ -207,6 +208,45 @@ fn clone_node(cluster: &Cluster, at: usize, host: &str) -> anyhow::Result<Node> 
     Ok(copy)
 }
 
+/// Waits until every node lists the node `at` with the address at which it listens.
+async fn wait_for_recorded_address(cluster: &Cluster, at: usize) -> anyhow::Result<()> {
+    let name = &cluster.nodes[at].name;
+    let address = cluster.nodes[at].grpc.address().to_string();
+
+    wait::until("the address to be recorded", wait::SOON, || async {
+        for node in &cluster.nodes {
+            let members = node.client.status().await?.nodes;
+            let member = members.iter().find(|member| member.name == *name);
+            let recorded = &member.context("the node is a member")?.grpc;
+            ensure!(*recorded == address, "{} lists {recorded}", node.name);
+        }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn running_node_corrects_the_record_of_its_address() -> anyhow::Result<()> {
+    let cluster = Cluster::start(3).await?;
+    let leader = &cluster.nodes[cluster.leader().await?];
+    let at = (cluster.leader().await? + 1) % 3;
+    let node = &cluster.nodes[at];
+    let members = leader.client.status().await?.nodes;
+    let member = members.iter().find(|member| member.name == node.name);
+
+    // A clone records another address only if it wins a race. A repeated promotion always does.
+    let request = v1::PromoteRequest {
+        node_id: member.context("the node is a member")?.id,
+        grpc: format!("localhost:{}", node.grpc.address().port()),
+    };
+    let mut peer = PeerServiceClient::connect(format!("http://{}", leader.grpc.address())).await?;
+    peer.promote(request).await?;
+
+    wait_for_recorded_address(&cluster, at).await?;
+    node.wait_for_log("corrected the site's record").await?;
+    cluster.finish()
+}
+
 #[tokio::test]
 async fn one_of_two_cloned_nodes_exits_and_names_the_other() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(3).await?;
@@ -231,6 +271,8 @@ async fn one_of_two_cloned_nodes_exits_and_names_the_other() -> anyhow::Result<(
     }
     assert!(!copy.process()?.wait_for_exit(wait::SOON).await?.success());
     cluster.wait_settled().await?;
+    // The one that has exited may have been the last to announce its address.
+    wait_for_recorded_address(&cluster, 2).await?;
 
     // Start another clone while the surviving one is in service.
     late_clone.launch()?;
