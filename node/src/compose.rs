@@ -90,6 +90,9 @@ async fn run_tree(config: NodeConfig) -> Result<(), StartError> {
         tracing::warn!("{warning}");
     }
 
+    // The log and the tree show only a panic's message and location. The packaged program has no
+    // symbols for a backtrace.
+    labkeeper_supervision::set_capture_backtraces(false);
     let (system, root) = System::new("node", tree(&node))
         .map_err(|error| StartError::internal(error.to_string()))?;
     node.expose_tree(system);

@@ -285,7 +285,7 @@ The restart time runs from a child's last statement, a panic or an error, to the
 isolated crashes, which are 10 ms apart and find threads asleep and caches cold, and for back-to-back crashes.
 
 In Rust, each child has a bounded mailbox of 8 messages. In Erlang, it is a `gen_server` under a `simple_one_for_one` supervisor,
-with an unbounded mailbox. Neither side logs. Only Labkeeper's supervisor captures a backtrace of each panic. The bare task is
+with an unbounded mailbox. Neither side logs. As in a node, a panic records its location and no backtrace. The bare task is
 the lower bound for any supervisor: a loop over a `JoinSet` restarts it, without restart limits, ordering or an inspectable tree.
 ";
 

@@ -163,6 +163,8 @@ fn start_supervised(registry: &Arc<ChildRegistry>) -> anyhow::Result<()> {
         period: Duration::from_millis(1),
         children,
     };
+    // A node has the same setting.
+    labkeeper_supervision::set_capture_backtraces(false);
     let (_, root) = System::new("bench", spec)?;
     tokio::spawn(root.run(CancellationToken::new()));
     Ok(())

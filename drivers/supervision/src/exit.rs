@@ -14,6 +14,7 @@ pub struct Panic {
     /// The source location as `file:line:column`. `None` if the panic was resumed from elsewhere.
     pub location: Option<String>,
     /// The backtrace. Symbols are resolved only when it is displayed, which takes milliseconds.
+    /// `None` if the panic was resumed, or if [`crate::set_capture_backtraces`] has disabled it.
     pub backtrace: Option<Backtrace>,
 }
 

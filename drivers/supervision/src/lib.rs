@@ -82,6 +82,7 @@ pub use context::Context;
 pub use decide::{Scope, Verdict, decide};
 pub use exit::{Exit, GaveUp, Panic, Reason};
 pub use intensity::RestartWindow;
+pub use panic::set_capture_backtraces;
 pub use spec::{
     ChildError, ChildFuture, ChildSpec, OnGiveUp, Restart, Role, Start, Strategy, SupervisorSpec,
 };

@@ -13,6 +13,7 @@ use std::backtrace::Backtrace;
 use std::cell::RefCell;
 use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
 use std::sync::Once;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The state that the hook shares with [`catch`].
 enum CatchState {
@@ -24,6 +25,18 @@ enum CatchState {
 
 thread_local! {
     static CATCH_STATE: RefCell<CatchState> = const { RefCell::new(CatchState::Outside) };
+}
+
+static CAPTURES_BACKTRACES: AtomicBool = AtomicBool::new(true);
+
+/// Sets whether a child's [`Panic`] gets a backtrace, for the whole process. By default it does.
+///
+/// Capturing the frames takes microseconds with GCC's unwinder, and milliseconds in a large program
+/// with LLVM's. That one looks up the address after a call that never returns, misses its index,
+/// and scans all unwind tables. A program that shows no backtraces restarts its children sooner
+/// without them.
+pub fn set_capture_backtraces(is_enabled: bool) {
+    CAPTURES_BACKTRACES.store(is_enabled, Ordering::Relaxed);
 }
 
 /// Installs the hook, once per process.
@@ -53,13 +66,11 @@ fn capture(info: &PanicHookInfo<'_>) -> bool {
     }
 
     let location = info.location().map(ToString::to_string);
-    // Capturing the frames takes microseconds with GCC's unwinder, and milliseconds in a large
-    // program with LLVM's. That one looks up the address after a call that never returns, misses
-    // its index, and scans all unwind tables. Symbols are resolved only when they are displayed.
+    let has_backtrace = CAPTURES_BACKTRACES.load(Ordering::Relaxed);
     let captured = Panic {
         message: message(info.payload()),
         location,
-        backtrace: Some(Backtrace::force_capture()),
+        backtrace: has_backtrace.then(Backtrace::force_capture),
     };
 
     match CATCH_STATE.replace(CatchState::Inside(Some(captured))) {
