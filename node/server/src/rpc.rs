@@ -37,6 +37,7 @@ pub(crate) struct Needs {
 /// The permission, the gRPC method and the HTTP routes of one call.
 pub(crate) struct Rpc {
     needs: Needs,
+    /// See [`Self::large`].
     is_large: bool,
     /// `None` for a call between nodes, which has a generated server.
     pub(crate) method: Option<Method>,
@@ -88,6 +89,9 @@ pub fn describe(call: Call) -> Description {
 }
 
 /// Starts the row of a call with one response.
+///
+/// The handler `H` takes one `Part` of the services and the request `R`, which is made from the
+/// gRPC message `M`. It returns the response `T` or the error `E`.
 pub(crate) fn unary<H, Part, M, R, T, E>(needs: Needs, handler: H) -> Unary<R, T>
 where
     H: for<'a> Handler<&'a Part, R, Result<T, E>, Future: Send>,
@@ -109,6 +113,9 @@ where
 }
 
 /// Returns the row of a call with a stream of responses.
+///
+/// The handler returns the stream `S`, whose responses are `T`. The other type parameters are
+/// those of [`unary`].
 pub(crate) fn stream<H, Part, M, R, S, E, T, ItemError>(needs: Needs, handler: H) -> Rpc
 where
     H: for<'a> Handler<&'a Part, R, Result<S, E>, Future: Send>,

@@ -152,7 +152,8 @@ impl Link {
         reading.map_err(|error| error.to_string())
     }
 
-    async fn read(
+    /// Reads a tag as evidence of a move. `limit` applies only in the priority lane.
+    async fn read_back(
         &self,
         tag: Option<&Name>,
         limit: Option<Duration>,
@@ -177,15 +178,16 @@ impl Link {
     /// before the end of the move.
     async fn read_evidence(&self, limit: Option<Duration>) -> Response {
         // A forced output is also judged by its own reading.
-        let own = self.spec.own_reading();
+        let own_tag = self.spec.own_reading();
+        let is_separate_tag = own_tag.is_some() && own_tag != self.spec.readback();
         let mut own_error = None;
-        if self.has_priority && own.is_some() && own != self.spec.readback() {
-            let (reading, _) = self.read(own, limit).await;
+        if self.has_priority && is_separate_tag {
+            let (reading, _) = self.read_back(own_tag, limit).await;
             own_error = reading.err();
         }
 
         let motion = match &self.spec.tag().done {
-            Some(done) => match self.read(Some(&done.tag), limit).await {
+            Some(done) => match self.read_back(Some(&done.tag), limit).await {
                 (_, Some(Shortfall::Fault(reason))) => Motion::Faulty(reason),
                 (
                     _,
@@ -202,7 +204,7 @@ impl Link {
             None => Motion::Unreported,
         };
 
-        let (reading, shortfall) = self.read(self.spec.readback(), limit).await;
+        let (reading, shortfall) = self.read_back(self.spec.readback(), limit).await;
         let motion = match (motion, shortfall) {
             (_, Some(Shortfall::Fault(reason))) => Motion::Faulty(reason),
             (Motion::Unreported | Motion::AtRest, Some(Shortfall::Distance(reason))) => {
@@ -233,6 +235,8 @@ impl Link {
         let outcome = bus
             .write_priority(&device, &spec.name, value, None, || Ok(()))
             .await;
+
+        // The action may also have stopped other outputs, even if its write has failed.
         let mut others = segment.site.stopped_by(&action);
         others.retain(|other| other != tag);
         segment.outputs.handle_stop(&others);

@@ -64,6 +64,7 @@ pub async fn run(cluster: Cluster, me: NodeId, latest: Arc<LatestSamples>, peers
                 .map(|(id, node)| (*id, node.grpc.clone()))
                 .collect()
         });
+        // Dropping an entry ends its task. A node with a new address gets a new task below.
         streams.retain(|id, (grpc, _)| nodes.get(id) == Some(grpc));
         for (id, grpc) in nodes {
             streams.entry(id).or_insert_with(|| {
@@ -152,7 +153,7 @@ struct Receiver {
     cluster: Cluster,
     latest: Arc<LatestSamples>,
     peers: Arc<Peers>,
-    /// Where the next stream continues.
+    /// The number of the first change that has not been received. The next stream starts there.
     next_change: Mutex<Option<u64>>,
 }
 
@@ -161,6 +162,7 @@ impl Receiver {
         *self.next_change.lock()
     }
 
+    /// Receives the direct stream, and a forwarded one while the direct stream is not open.
     async fn run(self, grpc: String) {
         let mut delay = Duration::ZERO;
         loop {
@@ -203,15 +205,11 @@ impl Receiver {
                 let Some(grpc) = self.cluster.address_of(via) else {
                     continue;
                 };
-                if let Ok(stream) = OpenStream::open(
-                    &self.cluster,
-                    self.me,
-                    &grpc,
-                    Some(self.origin),
-                    self.next_change(),
-                )
-                .await
-                {
+
+                let origin = Some(self.origin);
+                let start = self.next_change();
+                let opened = OpenStream::open(&self.cluster, self.me, &grpc, origin, start).await;
+                if let Ok(stream) = opened {
                     self.receive(stream, Some(via)).await;
                 }
             }
@@ -254,7 +252,7 @@ impl Receiver {
             };
             peers.record_relay_message(*origin, forwarding);
 
-            let current = cluster.read(|machine| {
+            let accepted_segments = cluster.read(|machine| {
                 current_segments(&message.segments, |segment| {
                     machine.ownership(segment).epoch.0
                 })
@@ -267,7 +265,7 @@ impl Receiver {
 
             let accept = |owned: v1::OwnedSample| {
                 let (tag, path) = tags.get(&owned.id)?.as_ref()?;
-                if !current.contains(path.segment()) {
+                if !accepted_segments.contains(path.segment()) {
                     return None;
                 }
 
@@ -287,7 +285,7 @@ impl Receiver {
 
             for name in &message.missed {
                 if let Ok(tag) = TagPath::parse(name)
-                    && current.contains(tag.segment())
+                    && accepted_segments.contains(tag.segment())
                 {
                     latest.record_missed(tag);
                 }
@@ -373,6 +371,7 @@ pub async fn serve(
         let mut next_round = locked.signal.subscribe();
         drop(locked);
 
+        // A batch may need several messages.
         for index in 0.. {
             let Some(mut message) = writer.message(&latest, &batch, index) else {
                 break;

@@ -29,6 +29,7 @@ const URGENT_INTERVAL: Duration = Duration::from_millis(5);
 pub(super) struct Position {
     /// The last round that it has sent; 0 for a new stream.
     pub(super) round: u64,
+    /// The number of the first change that it has not sent.
     pub(super) next_change: Option<u64>,
 }
 
@@ -48,6 +49,7 @@ pub(super) struct RelayRounds {
     /// The number of the first change in the latest round.
     first_change: Option<u64>,
     batch: RelayBatch,
+    /// The shared bytes of `batch`. The first stream that needs them encodes them.
     encoded: Option<Arc<EncodedBatch>>,
     /// The last round that included each tag, indexed by tag id; 0 if none did.
     last_rounds: Vec<u64>,
@@ -124,12 +126,17 @@ impl RelayRounds {
     /// Returns how many changes of the latest round a stream has already sent while it caught up.
     /// Returns `None` if the round does not continue the stream.
     fn changes_already_sent(&self, position: &Position) -> Option<usize> {
-        let sent = usize::try_from(position.next_change?.checked_sub(self.first_change?)?).ok()?;
+        let next_change = position.next_change?;
+        let first_change = self.first_change?;
+        let sent = usize::try_from(next_change.checked_sub(first_change)?).ok()?;
+
+        let has_sent_previous_round = position.round + 1 == self.round;
         // If changes were discarded, the round's samples do not start with its first change.
-        (position.round + 1 == self.round && (sent == 0 || self.batch.missed.is_empty()))
-            .then_some(sent)
+        let can_skip_sent = sent == 0 || self.batch.missed.is_empty();
+        (has_sent_previous_round && can_skip_sent).then_some(sent)
     }
 
+    /// Builds a batch for one stream, with the tags that have changed since its last round.
     fn catch_up(&self, latest: &LatestSamples, position: &Position) -> RelayBatch {
         let ids: Vec<u32> = (0_u32..)
             .zip(&self.last_rounds)

@@ -27,6 +27,7 @@ type ResponseFuture = BoxFuture<'static, Result<http::Response<Body>, Infallible
 /// Its arguments are the services, the maximum size of a request message, and the request.
 type Serve = dyn Fn(Arc<Services>, usize, http::Request<Body>) -> ResponseFuture + Send + Sync;
 
+/// One gRPC method, with the types of its messages erased so that all methods fit in one table.
 pub(crate) struct Method {
     pub(super) serve: Box<Serve>,
     /// See [`crate::Description::signature`].

@@ -3,6 +3,8 @@
 //! A new cause begins a new occurrence, also while the alarm is active or acknowledged. So does
 //! a higher priority. A new text alone announces nothing. The causes are replicated, so a takeover
 //! repeats none of them.
+//!
+//! A more urgent priority compares as smaller.
 
 use super::SystemReport;
 use crate::notifications::Notification;
@@ -43,6 +45,7 @@ impl Machine {
         effects: &mut Vec<Effect>,
     ) {
         if self.feature_level < FeatureLevel::Five {
+            // Clearing the alarm first makes the event a new activation.
             self.set_internal_alarm(id, false, priority, "", effects);
             self.set_internal_alarm(id, true, priority, text, effects);
             return;
@@ -50,8 +53,8 @@ impl Machine {
 
         let mut record = self.record_or_new(id, priority);
         let is_active = record.reported().active.is_some();
-        let is_new =
-            !is_active || priority < record.priority || record.is_new_cause(cause, self.time);
+        let is_more_urgent = priority < record.priority;
+        let is_new = !is_active || is_more_urgent || record.is_new_cause(cause, self.time);
 
         // The cause of an event ends at once, but an earlier event stays as urgent as it was.
         record.causes.set([cause.to_owned()].into(), self.time);
@@ -113,10 +116,11 @@ impl Machine {
         let is_new = self.needs_announcement(&before, &causes, priority)
             || (has_further_cause && self.recurs_only_after_user_action(id));
 
-        // A more urgent priority compares as smaller.
-        if priority > before.priority && before.condition.is_active() {
+        let is_less_urgent = priority > before.priority;
+        let is_more_urgent = priority < before.priority;
+        if is_less_urgent && before.condition.is_active() {
             self.resolve_above(id, &before, priority);
-        } else if priority < before.priority && !is_new {
+        } else if is_more_urgent && !is_new {
             // An unannounced cycle reopens the alarm for the routes that were told of its end.
             self.set_internal_alarm(id, false, before.priority, "", effects);
         }
@@ -148,7 +152,8 @@ impl Machine {
         let site = Arc::clone(&self.site);
         let told = self.routes_for(&notification, alarm.raised);
         for (route, spec) in &site.routes {
-            if spec.resolved && spec.min_priority < lower && told.contains(route) {
+            let would_miss_end = spec.resolved && spec.min_priority < lower;
+            if would_miss_end && told.contains(route) {
                 self.queue_notification(route, &notification);
             }
         }
@@ -185,6 +190,7 @@ impl Machine {
             .map_or_else(|| Alarm::new(priority), |stored| Alarm::clone(stored))
     }
 
+    /// Stores an alarm's record. If `is_new`, it also announces a new occurrence.
     fn store_causes(
         &mut self,
         id: &AlarmId,

@@ -39,6 +39,7 @@ pub fn check_name(kind: DocumentKind, name: &str) -> Result<(), Rejection> {
     if !name.is_empty() && name.len() <= NAME_BYTES_MAX && name.char_indices().all(is_allowed) {
         return Ok(());
     }
+
     let name = quoted(&truncate(name.to_owned(), 2 * NAME_BYTES_MAX));
     let rule = msg!(document_name_rule, NAME_BYTES_MAX);
     Err(Rejection::new(
@@ -86,6 +87,7 @@ impl DocumentChange {
         let Some(content) = &self.content else {
             return Ok(());
         };
+
         check_limit(self.target(), content.text.len(), "bytes", TEXT_BYTES_MAX)?;
         check_limit(
             self.target(),
@@ -93,6 +95,7 @@ impl DocumentChange {
             "images",
             DOCUMENT_IMAGES_MAX,
         )?;
+
         for (file, hash) in &content.images {
             check_len("an image's file name", file, NAME_BYTES_MAX)?;
             let bytes = self.new_images.get(hash).map_or(0, |image| image.len());
@@ -118,15 +121,17 @@ impl DocumentChange {
 impl Documents {
     /// Rejects a change that was made to another revision than the current one.
     fn check_revision(&self, change: &DocumentChange) -> Result<(), Rejection> {
+        // Revision 0 stands for a document that does not exist.
         let current = self
             .current(change.kind, &change.name)
             .map_or(0, |(revision, _)| revision.number);
-        let Some(expected) = change
-            .expected_revision
-            .filter(|expected| *expected != current)
-        else {
+        let Some(expected) = change.expected_revision else {
             return Ok(());
         };
+        if expected == current {
+            return Ok(());
+        }
+
         let target = change.target();
         let message = match self.history(change.kind, &change.name).last() {
             None => msg!(unknown_document, target),
@@ -143,6 +148,7 @@ impl Documents {
         let Some(content) = &change.content else {
             return Ok(());
         };
+
         let others = self
             .list(change.kind)
             .filter(|(name, ..)| *name != change.name)
@@ -153,30 +159,31 @@ impl Documents {
             &format!("{}s", change.kind),
             DOCUMENTS_MAX,
         )?;
+
         let image = |hash: &str| {
             self.images
                 .get(hash)
                 .or_else(|| change.new_images.get(hash))
         };
-        if let Some((file, _)) = content
+        let missing = content
             .images
             .iter()
-            .find(|(_, hash)| image(hash.as_str()).is_none())
-        {
+            .find(|(_, hash)| image(hash.as_str()).is_none());
+        if let Some((file, _)) = missing {
             return Err(Rejection::new(
                 ErrorCode::DocumentInvalid,
                 msg!(image_missing, file),
             ));
         }
+
         let mut used: BTreeSet<&str> = content.images.values().map(String::as_str).collect();
         for ((kind, name), revisions) in &self.revisions {
-            if let Some(last) = revisions
-                .last()
-                .filter(|_| *kind != change.kind || *name != change.name)
-            {
+            let is_replaced = *kind == change.kind && *name == change.name;
+            if !is_replaced && let Some(last) = revisions.last() {
                 used.extend(image_hashes(last));
             }
         }
+
         let bytes: usize = used
             .into_iter()
             .map(|hash| image(hash).map_or(0, |data| data.len()))
@@ -187,11 +194,12 @@ impl Documents {
     /// Drops the documents that were deleted longest ago, the earlier revisions that exceed a
     /// limit, and the images that are then unused.
     fn apply_retention(&mut self) {
-        let lasts = self
+        let latest_revisions = self
             .revisions
             .values()
             .filter_map(|revisions| revisions.last());
-        let mut deletions: Vec<u64> = lasts
+        // A revision without content records a deletion.
+        let mut deletions: Vec<u64> = latest_revisions
             .filter(|last| last.content.is_none())
             .map(|last| last.version)
             .collect();
@@ -217,6 +225,8 @@ impl Documents {
         let mut used = BTreeSet::<&str>::new();
         let mut dropped = BTreeSet::<u64>::new();
         let mut earlier: Vec<&DocumentRevision> = Vec::new();
+
+        // Current revisions always stay. Earlier ones share the room that is left.
         for revisions in self.revisions.values() {
             for (age, revision) in revisions.iter().rev().enumerate() {
                 if age == 0 {
@@ -228,6 +238,7 @@ impl Documents {
                 }
             }
         }
+
         earlier.sort_unstable_by_key(|revision| Reverse(revision.version));
         let mut image_room = IMAGES_BYTES_MAX.saturating_sub(used.iter().map(size_of_image).sum());
         let mut text_room = EARLIER_BYTES_MAX;
@@ -236,17 +247,17 @@ impl Documents {
                 .filter(|hash| !used.contains(hash))
                 .collect();
             let image_bytes: usize = added.iter().map(size_of_image).sum();
-            if let (Some(images), Some(text)) = (
-                image_room.checked_sub(image_bytes),
-                text_room.checked_sub(text_bytes(revision)),
-            ) {
-                image_room = images;
-                text_room = text;
+            let text_size = text_bytes(revision);
+
+            if image_bytes <= image_room && text_size <= text_room {
+                image_room -= image_bytes;
+                text_room -= text_size;
                 used.extend(added);
             } else {
                 dropped.insert(revision.version);
             }
         }
+
         (dropped, used.into_iter().map(str::to_owned).collect())
     }
 
@@ -259,6 +270,7 @@ impl Documents {
         let is_count_valid = DocumentKind::ALL
             .into_iter()
             .all(|kind| self.list(kind).count() <= DOCUMENTS_MAX);
+
         let checks = [
             (dropped.is_empty(), "revisions"),
             (are_images_valid, "images"),
@@ -290,9 +302,11 @@ impl Machine {
                 msg!(documents_need_level_3),
             ));
         }
+
         check_len("the actor", actor, ACTOR_LEN_MAX)?;
         check_len("the reason", reason, REASON_LEN_MAX)?;
         change.check()?;
+
         let target = change.target();
         let current = self
             .documents
@@ -310,6 +324,7 @@ impl Machine {
             (Some(_), Some(_)) => msg!(document_saved),
             (Some(_), None) => msg!(document_deleted),
         };
+
         self.documents.check_revision(&change)?;
         self.documents.check_capacity(&change)?;
 
@@ -325,6 +340,7 @@ impl Machine {
         // Both numbers saturate only after 2^64 changes.
         documents.version = documents.version.saturating_add(1);
         let version = documents.version;
+
         let revisions = documents.revisions.entry((kind, name)).or_default();
         let number = revisions
             .last()
@@ -337,10 +353,12 @@ impl Machine {
             time,
             content,
         }));
+
         for (hash, image) in new_images {
             documents.images.entry(hash).or_insert(image);
         }
         documents.apply_retention();
+
         self.write_audit(AuditEvent {
             actor,
             action: kind.as_str(),

@@ -134,6 +134,7 @@ impl Machine {
                 return;
             }
 
+            // An abandoned restore fails once its rows to safe values have ended.
             if let Some(error) = &restore.error
                 && !self.has_safe_rows_left(&restore)
             {
@@ -146,7 +147,8 @@ impl Machine {
                 return;
             }
 
-            if results.len() >= rows.len() {
+            let are_all_submitted = results.len() >= rows.len();
+            if are_all_submitted {
                 if results.iter().all(|result| result.is_ended) {
                     self.end_restore(index, RestoreState::Done, None, (SYSTEM_ACTOR, ""));
                 }
@@ -172,7 +174,7 @@ impl Machine {
                     )),
                 });
 
-            // Without this reference, the record is changed in place.
+            // `Arc::make_mut` would copy the whole restore while this second reference exists.
             drop(restore);
             Arc::make_mut(&mut self.restores[index])
                 .results
@@ -238,6 +240,7 @@ impl Machine {
             REASON_LEN_MAX,
         );
 
+        // The audit log must name the user who started the restore, whoever has caused this entry.
         let outer_identity = std::mem::replace(&mut self.audit_identity, identity);
         let reply = self.submit_setpoint(
             request,
@@ -246,7 +249,8 @@ impl Machine {
         );
         self.audit_identity = outer_identity;
 
-        reply.map(|_| self.command_result(&id))
+        reply?;
+        Ok(self.command_result(&id))
     }
 
     /// Authorizes a setpoint that the state machine submits for an earlier request of this caller.

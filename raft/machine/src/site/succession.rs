@@ -66,15 +66,16 @@ impl<'a> Succession<'a> {
         }
 
         let renames = self.new.renames();
-        let mut claims: BTreeMap<TagPath, Vec<(&TagPath, Option<f64>)>> = BTreeMap::new();
+        // The old paths that lead to each new path, with their scale factors.
+        let mut predecessors: BTreeMap<TagPath, Vec<(&TagPath, Option<f64>)>> = BTreeMap::new();
         for former in &self.vanished {
-            if let Some(Rename { tag, factor }) = new_name(self.new, &renames, former) {
-                claims.entry(tag).or_default().push((former, factor));
+            if let Some(Rename { tag, factor }) = find_rename(self.new, &renames, former) {
+                predecessors.entry(tag).or_default().push((former, factor));
             }
         }
 
         // A tag that has existed before, or that replaces several, has no clear predecessor.
-        for (path, formers) in claims {
+        for (path, formers) in predecessors {
             if let [(former, factor)] = formers[..]
                 && self.old.tag(&path).is_none()
                 && let Some(edit) = TagEdit::new(self.old, self.new, former, &path, factor)
@@ -120,8 +121,9 @@ impl<'a> Succession<'a> {
     }
 }
 
-/// Follows `was`, or a device to its new segment.
-fn new_name(site: &SiteSpec, renames: &Renames, former: &TagPath) -> Option<Rename> {
+/// Finds the new path of a vanished tag. Either a `was` setting names the old path, or the tag's
+/// device has moved to another segment.
+fn find_rename(site: &SiteSpec, renames: &Renames, former: &TagPath) -> Option<Rename> {
     if let Some(rename) = renames.get(former) {
         return Some(rename.clone());
     }

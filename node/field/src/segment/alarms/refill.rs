@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// The limit allows for a day at 20 Hz, and takes 35 MB during the query.
+/// The row limit allows for a day at 20 Hz, and takes 35 MB during the query.
 const OPTIONS: QueryOptions = QueryOptions {
     rows_max: 2_000_000,
     interval_ms: 0,
@@ -35,7 +35,8 @@ pub(super) async fn read(segment: Arc<Segment>, start: Now) -> Vec<(AlarmId, Pas
     reading.await.unwrap_or_default()
 }
 
-/// Alarms that need the same period share one pass over the files.
+/// Groups a segment's alarms by the length of their windows, in milliseconds. The alarms of a group
+/// share one pass over the files.
 fn lookbacks_by_length(site: &SiteSpec, segment: &str) -> BTreeMap<i64, Vec<Lookback>> {
     let mut groups: BTreeMap<i64, Vec<Lookback>> = BTreeMap::new();
     for (path, device, tag) in site.tags_of(segment) {
