@@ -82,6 +82,14 @@ impl Output {
         })
     }
 
+    /// Read the device only through this method, so that a test can count the visits of outputs.
+    fn device(&self) -> &str {
+        #[cfg(test)]
+        tests::count_visit();
+
+        self.tag.device()
+    }
+
     /// Returns whether the policy `reassert` must not write the setpoint.
     pub fn forbids_reassert(&self) -> bool {
         self.is_recorded || !self.latching.is_empty()
@@ -129,7 +137,8 @@ const fn is_loss(cause: TakeoverCause) -> bool {
 /// The open questions of one takeover.
 #[derive(Debug)]
 pub struct EarlierTrips {
-    unread: Vec<Output>,
+    /// The outputs of each device that has not been read yet.
+    unread: BTreeMap<String, Vec<Output>>,
     /// The interlocks that may have latched, each with the output that suggests it and the time of
     /// that reading.
     suspected: BTreeMap<Name, (TagPath, Moment)>,
@@ -145,18 +154,28 @@ impl EarlierTrips {
             .find(|takeover| takeover.segment == segment && takeover.epoch == epoch);
         let was_owner_lost = grant.is_some_and(|grant| is_loss(grant.cause));
 
-        let unread = machine
+        let outputs = machine
             .site()
             .tags_of(segment)
-            .filter_map(|(tag, ..)| Output::of(machine, tag, was_owner_lost))
-            .collect();
+            .filter_map(|(tag, ..)| Output::of(machine, tag, was_owner_lost));
+        Self::with_outputs(outputs)
+    }
+
+    fn with_outputs(outputs: impl Iterator<Item = Output>) -> Self {
+        let mut unread: BTreeMap<String, Vec<Output>> = BTreeMap::new();
+        for output in outputs {
+            let device = output.device().to_owned();
+            unread.entry(device).or_default().push(output);
+        }
+
         Self {
             unread,
             suspected: BTreeMap::new(),
         }
     }
 
-    /// Handles the first reading of a device, and returns its outputs that were made safe.
+    /// Handles the first reading of a device, and returns its outputs that were made safe. Every
+    /// device causes a call, so a call must not visit the outputs of other devices.
     pub fn handle_read(
         &mut self,
         site: &SiteSpec,
@@ -164,10 +183,9 @@ impl EarlierTrips {
         readings: Readings<'_>,
         now: Moment,
     ) -> Vec<Output> {
-        let of_device = self
-            .unread
-            .extract_if(.., |output| output.tag.device() == device.as_str());
+        let of_device = self.unread.remove(device.as_str()).unwrap_or_default();
         let made_safe: Vec<_> = of_device
+            .into_iter()
             .filter(|output| output.was_made_safe(site, readings))
             .collect();
 
@@ -231,4 +249,57 @@ fn shows(site: &SiteSpec, tag: &TagPath, value: &Value, readings: Readings<'_>) 
 
     let actual = readings(&tag.sibling(&verify.readback)?)?;
     Some(actual.within(value, verify.tolerance))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    thread_local! {
+        /// How often this test has looked at the device of an output.
+        static VISITS: Cell<usize> = const { Cell::new(0) };
+    }
+
+    pub(super) fn count_visit() {
+        VISITS.set(VISITS.get() + 1);
+    }
+
+    fn recorded_output(tag: &TagPath) -> Output {
+        Output {
+            tag: tag.clone(),
+            safe: Value::Bool(false),
+            setpoint: Value::Bool(true),
+            is_recorded: true,
+            latching: vec![],
+        }
+    }
+
+    fn tags_of(device: &Name) -> [TagPath; 2] {
+        ["heater", "valve"]
+            .map(|tag| TagPath::parse(&format!("cryo/{}/{tag}", device.as_str())).expect("a path"))
+    }
+
+    fn read(trips: &mut EarlierTrips, site: &SiteSpec, device: &Name) -> Vec<TagPath> {
+        let outputs = trips.handle_read(site, device, &|_| None, Moment(0));
+        outputs.into_iter().map(|output| output.tag).collect()
+    }
+
+    #[test]
+    fn a_takeover_of_1000_devices_visits_each_output_once() {
+        let site = SiteSpec::default();
+        let devices: Vec<Name> = (0..1_000)
+            .map(|number| Name::new(&format!("d{number}")).expect("a name"))
+            .collect();
+        let tags: Vec<TagPath> = devices.iter().flat_map(tags_of).collect();
+        VISITS.set(0);
+
+        let mut trips = EarlierTrips::with_outputs(tags.iter().map(recorded_output));
+        for device in devices.iter().rev() {
+            assert_eq!(read(&mut trips, &site, device), tags_of(device));
+            assert!(read(&mut trips, &site, device).is_empty());
+        }
+
+        assert_eq!(VISITS.get(), tags.len());
+    }
 }
