@@ -165,6 +165,8 @@ struct Control {
     /// entry is kept until its last report is in the replicated state. Until then, the command
     /// looks as if it had not been executed.
     started: BTreeMap<CommandId, Option<Id>>,
+    /// The command of each task in `jobs`. It saves a scan of `started` whenever a job ends.
+    command_of_task: BTreeMap<Id, CommandId>,
     /// The log index from which commands may still need a job. Each periodic check resets it.
     cursor: LogIndex,
     /// The commands in `started` whose device has restarted. Each gets a new job when its old one
@@ -202,6 +204,7 @@ impl Control {
             earlier_trips,
             jobs: JoinSet::new(),
             started: BTreeMap::new(),
+            command_of_task: BTreeMap::new(),
             interrupted: BTreeSet::new(),
             cursor: 0,
             writes: JoinSet::new(),
@@ -490,14 +493,14 @@ impl Control {
             });
             let running = self.jobs.spawn(in_command_span(record.id, job));
             self.started.insert(record.id, Some(running.id()));
+            self.command_of_task.insert(running.id(), record.id);
         }
     }
 
     fn mark_job_finished(&mut self, ended: Id) {
-        if let Some(running) = self
-            .started
-            .values_mut()
-            .find(|running| **running == Some(ended))
+        if let Some(command) = self.command_of_task.remove(&ended)
+            && let Some(running) = self.started.get_mut(&command)
+            && *running == Some(ended)
         {
             *running = None;
         }
