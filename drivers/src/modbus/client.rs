@@ -36,7 +36,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_modbus::client::{Client as _, Context, rtu, tcp};
 use tokio_modbus::slave::{Slave, SlaveContext};
-use tokio_modbus::{Error, ProtocolError, Request, Response};
+use tokio_modbus::{Error, ExceptionCode, ProtocolError, Request, Response};
 
 /// The length of the shortest RTU response, which is an exception. Some adapters add a stray byte
 /// to each frame.
@@ -53,6 +53,25 @@ pub struct UnitTarget {
 
 /// Describes a request. It is called only when an error message is needed.
 pub(super) type DescribeRequest<'w> = &'w (dyn Fn() -> String + Sync);
+
+/// The outcome of a request that leaves the connection open.
+pub(super) enum Reply {
+    /// The device sent a normal response. The caller must check that it matches the request.
+    Response(Response),
+    /// The device sent an exception response.
+    Exception(Exception),
+    /// The guard refused the write, so nothing was sent.
+    NotSent,
+}
+
+impl Reply {
+    fn received(result: Result<Response, ExceptionCode>) -> Self {
+        match result {
+            Ok(response) => Self::Response(response),
+            Err(code) => Self::Exception(Exception::from_code(code.into())),
+        }
+    }
+}
 
 /// A Modbus client for one address.
 pub struct ModbusClient {
@@ -230,24 +249,21 @@ impl ModbusClient {
             Table::Holding => Request::ReadHoldingRegisters(address, count),
         };
 
-        let response = self
-            .call(target, request, None, &describe_request)
-            .await?
-            .transpose()
-            .map_err(|exception| exception.into_error(&describe_request()))?;
+        let reply = self.call(target, request, None, &describe_request).await?;
 
         let count = usize::from(count);
-        match (span.first.table, response) {
+        match (span.first.table, reply) {
+            (_, Reply::Exception(exception)) => Err(exception.into_error(&describe_request())),
             // Bits arrive in whole bytes. The padding after the requested bits has no meaning.
-            (Table::Coil, Some(Response::ReadCoils(mut bits)))
-            | (Table::Discrete, Some(Response::ReadDiscreteInputs(mut bits)))
+            (Table::Coil, Reply::Response(Response::ReadCoils(mut bits)))
+            | (Table::Discrete, Reply::Response(Response::ReadDiscreteInputs(mut bits)))
                 if bits.len() == count.next_multiple_of(8) =>
             {
                 bits.truncate(count);
                 Ok(RawData::Bits(bits))
             }
-            (Table::Input, Some(Response::ReadInputRegisters(words)))
-            | (Table::Holding, Some(Response::ReadHoldingRegisters(words)))
+            (Table::Input, Reply::Response(Response::ReadInputRegisters(words)))
+            | (Table::Holding, Reply::Response(Response::ReadHoldingRegisters(words)))
                 if words.len() == count =>
             {
                 Ok(RawData::Words(words))
@@ -277,16 +293,14 @@ impl ModbusClient {
         self.quiet_until = self.quiet_until.max(Instant::now() + time);
     }
 
-    /// Performs one request. `permit` is given for writes. Returns `None` if the guard refused the
-    /// write, so that nothing was sent. The connection stays open only in that case and after a
-    /// valid response, including an exception.
+    /// Performs one request. `permit` is given for writes. Every error closes the connection.
     pub(super) async fn call(
         &mut self,
         target: UnitTarget,
         request: Request<'_>,
         permit: Option<&Arc<SendPermit>>,
         describe_request: DescribeRequest<'_>,
-    ) -> Result<Option<Result<Response, Exception>>, DriverError> {
+    ) -> Result<Reply, DriverError> {
         // The connection is put back only at the end. An error or a dropped future therefore closes
         // it.
         let Some(mut connection) = self.connection.take() else {
@@ -309,16 +323,16 @@ impl ModbusClient {
         let round_trip = connection.round_trip(target.unit_id, request, permit);
         let outcome = timeout(target.timeout, round_trip).await;
 
-        let response = match outcome {
-            Ok(None) => Ok(None),
+        let result = match outcome {
+            Ok(None) => Ok(Reply::NotSent),
             Ok(Some(Ok(response))) => {
                 connection.exchange.filter(EchoFilter::handle_response);
-                Ok(Some(response))
+                Ok(Reply::received(response))
             }
             Ok(Some(Err(Error::Protocol(ProtocolError::HeaderMismatch { result, .. })))) => {
                 connection.exchange.filter(EchoFilter::handle_response);
                 self.tolerate_header_mismatch(&connection.exchange, describe_request)
-                    .map(|()| Some(result.map_err(|refusal| refusal.exception)))
+                    .map(|()| Reply::received(result.map_err(|refusal| refusal.exception)))
             }
             Ok(Some(Err(error))) => Err(classify_error(
                 &describe_request(),
@@ -336,7 +350,7 @@ impl ModbusClient {
         };
         self.pause_for(self.options.pause);
 
-        if let Err(error) = &response {
+        if let Err(error) = &result {
             if error.reason() != BadReason::CommFailure {
                 self.echo = connection.exchange.filter(|filter| filter.echo());
             }
@@ -344,11 +358,11 @@ impl ModbusClient {
                 self.quiet_until = self.quiet_until.max(sent_at + self.options.after_timeout);
             }
         }
-        let response = response?;
+        let reply = result?;
 
         connection.exchange.reset(None);
         self.connection = Some(connection);
-        Ok(response.map(|response| response.map_err(|code| Exception::from_code(code.into()))))
+        Ok(reply)
     }
 
     /// Closes the connection after a response that does not match its request, and returns the

@@ -10,6 +10,7 @@
 //! Several registers are written one by one only if that is configured, because the device holds
 //! half of the new number in between. The guard is called before every frame.
 
+use super::client::Reply;
 use super::{Exception, ModbusClient, RawData, Span, UnitTarget};
 use crate::driver::{DriverError, NotSentReason, TransientCause, WriteError};
 use crate::send_permit::SendPermit;
@@ -221,19 +222,19 @@ impl Writer<'_> {
             )
             .await;
         let error = match outcome {
-            Ok(Some(Ok(response))) if is_confirmed(&request, &response) => return Ok(()),
+            Ok(Reply::Response(response)) if is_confirmed(&request, &response) => return Ok(()),
             // The device accepted the write and is still processing it. The readback shows when it
             // is done.
-            Ok(Some(Err(Exception::Acknowledge))) => return Ok(()),
-            Ok(Some(Ok(_))) => self.client.reject_response(&describe_request),
-            Ok(Some(Err(exception @ Exception::IllegalFunction))) => {
+            Ok(Reply::Exception(Exception::Acknowledge)) => return Ok(()),
+            Ok(Reply::Response(_)) => self.client.reject_response(&describe_request),
+            Ok(Reply::Exception(exception @ Exception::IllegalFunction)) => {
                 return Err(FrameError::UnsupportedFunction(format!(
                     "{}: {exception}",
                     describe_request()
                 )));
             }
-            Ok(Some(Err(exception))) => exception.into_error(&describe_request()),
-            Ok(None) => {
+            Ok(Reply::Exception(exception)) => exception.into_error(&describe_request()),
+            Ok(Reply::NotSent) => {
                 return Err(not_sent(NotSentReason::Guard(
                     permit.refusal().unwrap_or_default().to_owned(),
                 )));
