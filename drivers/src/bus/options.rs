@@ -66,20 +66,12 @@ impl Default for BusOptions {
 
 impl fmt::Debug for BusOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            node,
-            epoch,
-            session,
-            source,
-            write_timeout,
-            ..
-        } = self;
-        let mut out = f.debug_struct("BusOptions");
-        out.field("node", node)
-            .field("epoch", epoch)
-            .field("session", session);
-        out.field("source", source)
-            .field("write_timeout", write_timeout)
+        f.debug_struct("BusOptions")
+            .field("node", &self.node)
+            .field("epoch", &self.epoch)
+            .field("session", &self.session)
+            .field("source", &self.source)
+            .field("write_timeout", &self.write_timeout)
             .finish_non_exhaustive()
     }
 }

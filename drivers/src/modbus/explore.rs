@@ -35,27 +35,30 @@ const ENCODINGS: [(ValueType, WordOrder, WordOrder); 10] = {
 type Cells = BTreeMap<u16, u16>;
 
 enum Connection<'a> {
-    Owner(&'a BusHandle),
-    Own(Box<ModbusClient>),
+    /// The running bus of the device's owner.
+    OwnerBus(&'a BusHandle),
+    /// A connection that is opened only for this exploration.
+    Temporary(Box<ModbusClient>),
 }
 
 pub(super) async fn explore(request: &Exploration) -> Result<Catalog, DriverError> {
     let device = &request.device;
-    let range = parse_range(if request.query.is_empty() {
+    let query = if request.query.is_empty() {
         RANGE_DEFAULT
     } else {
         &request.query
-    })?;
+    };
+    let range = parse_range(query)?;
 
     let mut connection = match request.owner_bus()? {
-        Some(bus) => Connection::Owner(bus),
+        Some(bus) => Connection::OwnerBus(bus),
         None => {
             let mut client = ModbusClient::new(
                 request.link(),
                 LinkOptions::of(Framing::of(device.driver), std::iter::once(device)),
             );
             client.connect().await?;
-            Connection::Own(Box::new(client))
+            Connection::Temporary(Box::new(client))
         }
     };
 
@@ -65,7 +68,9 @@ pub(super) async fn explore(request: &Exploration) -> Result<Catalog, DriverErro
         timeout: device.timeout,
     };
     let cells = read_range(&mut connection, target, range, &mut catalog).await;
-    if let Connection::Own(client) = &mut connection {
+
+    // Close the connection in order even if the read has failed.
+    if let Connection::Temporary(client) = &mut connection {
         client.shut_down().await;
     }
 
@@ -81,17 +86,19 @@ fn parse_range(text: &str) -> Result<Span, DriverError> {
         let register = |address: &str| Register::parse(&format!("{table}:{address}"));
         let (first, last) = match addresses.split_once("..") {
             Some((first, last)) => (register(first)?, register(last)?.address),
-            None => (
-                register(addresses)?,
-                register(addresses)?.address.saturating_add(1),
-            ),
+            None => {
+                let only = register(addresses)?;
+                (only, only.address.saturating_add(1))
+            }
         };
+
+        let distance = last.checked_sub(first.address)?;
+        if distance >= RANGE_MAX {
+            return None;
+        }
         Some(Span {
             first,
-            count: last
-                .checked_sub(first.address)
-                .filter(|extra| *extra < RANGE_MAX)?
-                + 1,
+            count: distance + 1,
         })
     };
 
@@ -125,18 +132,21 @@ async fn read_range(
                 .skipped
                 .push((span.first.to_string(), rejection.to_string())),
             Err(_) => {
-                let half = span.count / 2;
-                pending.push(Span {
+                let lower = Span {
+                    count: span.count / 2,
+                    ..span
+                };
+                let upper = Span {
                     first: Register {
-                        address: span.first.address + half,
+                        address: span.first.address + lower.count,
                         ..span.first
                     },
-                    count: span.count - half,
-                });
-                pending.push(Span {
-                    count: half,
-                    ..span
-                });
+                    count: span.count - lower.count,
+                };
+
+                // `pending` is a stack, so the lower half is read first.
+                pending.push(upper);
+                pending.push(lower);
             }
         }
     }
@@ -150,8 +160,8 @@ async fn read(
     span: Span,
 ) -> Result<RawData, DriverError> {
     match connection {
-        Connection::Own(client) => client.read(target, span).await,
-        Connection::Owner(bus) => {
+        Connection::Temporary(client) => client.read(target, span).await,
+        Connection::OwnerBus(bus) => {
             let response = bus
                 .probe(target.unit_id, &format!("{}+{}", span.first, span.count))
                 .await?;
@@ -172,13 +182,14 @@ fn suggestions(start: Register, cells: &Cells) -> Vec<Variable> {
     let mut variables = vec![];
     for (&address, &cell) in cells {
         let first = Register { address, ..start };
-        let words: Vec<u16> = std::iter::once(cell)
-            .chain(
-                address
-                    .checked_add(1)
-                    .and_then(|next| cells.get(&next).copied()),
-            )
-            .collect();
+
+        // A 32-bit encoding also needs the next register, which the device may not have returned.
+        let mut words = vec![cell];
+        if let Some(next_address) = address.checked_add(1)
+            && let Some(&next_cell) = cells.get(&next_address)
+        {
+            words.push(next_cell);
+        }
         let word_count = words.len();
         let data = if start.table.is_bits() {
             RawData::Bits(vec![cell != 0])
@@ -186,10 +197,11 @@ fn suggestions(start: Register, cells: &Cells) -> Vec<Variable> {
             RawData::Words(words)
         };
 
-        for &(value_type, word_order, byte_order) in encodings
-            .iter()
-            .filter(|(kind, ..)| usize::from(kind.cells()) <= word_count)
-        {
+        for &(value_type, word_order, byte_order) in encodings {
+            if usize::from(value_type.cells()) > word_count {
+                continue;
+            }
+
             let source = RegisterSource {
                 word_order,
                 byte_order,
@@ -200,6 +212,7 @@ fn suggestions(start: Register, cells: &Cells) -> Vec<Variable> {
                 value_type,
                 ..TagSpec::default()
             };
+
             let reading = TagCodec::of(&tag).map(|codec| match codec.decode(&data, address) {
                 Ok(value) => Reading::Value(value),
                 Err(error) => Reading::Bad(error.reason(), error.to_string()),

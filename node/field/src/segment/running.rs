@@ -55,6 +55,7 @@ pub(super) enum Phase {
     },
 }
 
+/// The result of one task in `RunningSegment::waits`.
 enum Ended {
     Bus {
         address: String,
@@ -90,6 +91,7 @@ impl RunningSegment {
         }
     }
 
+    /// Returns the phase. A stop is not complete while a bus of an earlier snapshot is closing.
     pub(super) fn phase(&self) -> Phase {
         if self.phase == Phase::Running || self.closing.is_empty() {
             self.phase
@@ -136,6 +138,7 @@ impl RunningSegment {
                 Some((replacement, _)) => timeout(STOP_TIME_MAX, bus.replace_with(replacement))
                     .map(|kept| kept.ok().flatten())
                     .boxed(),
+                // This bus has not started, because an earlier one at its address is closing.
                 None if self.closing.contains_key(address) => {
                     shut_down(&old, bus).map(|_| None).boxed()
                 }
@@ -148,6 +151,7 @@ impl RunningSegment {
         true
     }
 
+    /// Waits in the background for `end`, and then stops the supervisor's child that runs the bus.
     fn stop_child_after(&mut self, bus: &BusHandle, end: BoxFuture<'static, Option<KeptBus>>) {
         let children = self.children.clone();
         let address = bus.spec().address.clone();
@@ -180,13 +184,15 @@ impl RunningSegment {
             // A kept connection has unchanged devices, which must not wait for another segment at
             // the same gateway or broker.
             let is_kept = self.kept.contains_key(address) && !self.closing.contains_key(address);
+            let new_devices = &bus.0.spec().devices;
             let overlaps = |old: &BusHandle| {
-                (old.spec().address == *address && !is_kept)
-                    || old
-                        .spec()
-                        .devices
-                        .keys()
-                        .any(|name| bus.0.spec().devices.contains_key(name))
+                let old = old.spec();
+                let shares_address = old.address == *address;
+                let shares_device = old
+                    .devices
+                    .keys()
+                    .any(|name| new_devices.contains_key(name));
+                (shares_address && !is_kept) || shares_device
             };
 
             let path = format!("{}/{}", self.children.path(), DeviceSpec::bus_name(address));
@@ -274,10 +280,10 @@ async fn close(segment: Arc<Segment>, bus: BusHandle) {
 /// Returns whether the jobs of a bus's devices have ended in time.
 async fn wait_for_jobs(segment: &Segment, bus: &BusHandle) -> bool {
     let devices = &bus.spec().devices;
-    let within = if devices
+    let has_steps = devices
         .values()
-        .any(|device| capabilities(device).has_action_steps)
-    {
+        .any(|device| capabilities(device).has_action_steps);
+    let within = if has_steps {
         FINISH_STEPS_TIMEOUT
     } else {
         FINISH_TIMEOUT
@@ -292,7 +298,7 @@ async fn wait_for_jobs(segment: &Segment, bus: &BusHandle) -> bool {
 }
 
 /// Shuts the buses down together. The recording lasts until the slowest has ended, so it must show
-/// that the others have stopped polling.
+/// that the others have stopped polling. Returns the result of [`shut_down`] for each bus.
 async fn shut_down_all(segment: &Segment, buses: &[&BusHandle]) -> Vec<bool> {
     let ends: Vec<_> = buses
         .iter()
@@ -312,12 +318,15 @@ async fn shut_down_all(segment: &Segment, buses: &[&BusHandle]) -> Vec<bool> {
         });
     }
 
+    // The marks run only while a bus is still shutting down. They never end the wait.
     tokio::select! {
         written = join_all(ends) => written,
         never = join_all(marks).then(|_| std::future::pending()) => never,
     }
 }
 
+/// Requests the end of a bus at once. The future returns whether the driver has sent something
+/// during its shutdown that may still change a device.
 fn shut_down(segment: &Segment, bus: &BusHandle) -> impl Future<Output = bool> + use<> {
     let is_failing = bus.stats().devices.values().all(|device| device.is_failing);
     let reach = segment

@@ -14,13 +14,16 @@ pub struct Override {
     pub applied: LogIndex,
     /// Newer work waits until this time.
     pub blocks_until: Moment,
+    /// The error code of the work that is refused.
     pub code: ErrorCode,
     pub reason: String,
 }
 
 impl Override {
+    /// Returns the error for work that needs `target`, if it was accepted before the forcing.
+    /// `began` is the log entry at which the work began.
     pub(super) fn refusal(&self, target: &Value, began: LogIndex) -> Option<(ErrorCode, String)> {
-        if self.allows(target) || began > self.applied {
+        if self.is_safe_value(target) || began > self.applied {
             return None;
         }
         Some((self.code, self.reason.clone()))
@@ -28,13 +31,14 @@ impl Override {
 
     /// Checks a write of any origin. Returns the reason if the output must keep its safe value.
     pub fn check_write(&self, target: &Value, now: Moment) -> Result<(), String> {
-        if self.allows(target) || now >= self.blocks_until {
+        if self.is_safe_value(target) || now >= self.blocks_until {
             return Ok(());
         }
         Err(self.reason.clone())
     }
 
-    fn allows(&self, target: &Value) -> bool {
+    /// Writing the safe value cannot undo the forcing, so it is always allowed.
+    fn is_safe_value(&self, target: &Value) -> bool {
         self.safe
             .as_ref()
             .is_some_and(|safe| safe.within(target, 0.0))

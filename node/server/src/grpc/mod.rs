@@ -81,8 +81,12 @@ async fn serve_all(
     let health_task = spawn(report_health(health, services.status.clone(), stop.clone()));
 
     let auth = services.cluster.auth().clone();
+    let is_viewer_port = false;
     let incoming = port.try_filter_map(|connection| {
-        let accepted = services.cluster.auth().accept_connection(connection, false);
+        let accepted = services
+            .cluster
+            .auth()
+            .accept_connection(connection, is_viewer_port);
         std::future::ready(Ok(accepted.map(YieldingStream::new)))
     });
     let peer = PeerServiceServer::new(peer::Peer(services.clone()))

@@ -67,6 +67,7 @@ impl Machine {
             HASH_LEN_MAX,
         )?;
         self.check_grants(&grants, &[])?;
+
         let detail = msg!(user_added, describe_grants(&grants));
         let user = User {
             grants,
@@ -84,28 +85,35 @@ impl Machine {
     pub(super) fn set_grants(&mut self, name: &Name, grants: Vec<Grant>) -> ChangeResult {
         self.check_local_user(name)?;
         self.check_grants(&grants, &self.user(name)?.grants)?;
+
         let user = self.user_mut(name)?;
         let before = std::mem::replace(&mut user.grants, grants);
-        Ok((before != user.grants).then(|| {
-            joined!(
-                describe_grants(&before),
-                " -> ",
-                describe_grants(&user.grants)
-            )
-        }))
+        if before == user.grants {
+            return Ok(None);
+        }
+
+        Ok(Some(joined!(
+            describe_grants(&before),
+            " -> ",
+            describe_grants(&user.grants)
+        )))
     }
 
     pub(super) fn set_password(&mut self, name: &Name, password: String) -> ChangeResult {
         self.check_local_user(name)?;
         check_len("the password's hash", &password, HASH_LEN_MAX)?;
+
         let revision = self.applied;
         let caller_credential = self
             .audit_identity
             .as_ref()
             .and_then(|identity| identity.credential);
+
         let user = self.user_mut(name)?;
         user.password = Some(password);
         user.revision = revision;
+
+        // End the user's login sessions, except the one that makes this change. Tokens stay valid.
         let ended = self.revoke_user_credentials(name, |credential| {
             credential.is_session() && Some(credential.id()) != caller_credential
         });
@@ -113,30 +121,27 @@ impl Machine {
     }
 
     pub(super) fn set_disabled(&mut self, name: &Name, disabled: bool) -> ChangeResult {
-        Ok(
-            match (
-                std::mem::replace(&mut self.user_mut(name)?.disabled, disabled),
-                disabled,
-            ) {
-                (false, true) => Some(msg!(
-                    user_was_disabled,
-                    self.revoke_user_credentials(name, |_| true)
-                )),
-                (true, false) => Some(msg!(user_enabled)),
-                _ => None,
-            },
-        )
+        let user = self.user_mut(name)?;
+        if user.disabled == disabled {
+            return Ok(None);
+        }
+        user.disabled = disabled;
+
+        if disabled {
+            let revoked = self.revoke_user_credentials(name, |_| true);
+            Ok(Some(msg!(user_was_disabled, revoked)))
+        } else {
+            Ok(Some(msg!(user_enabled)))
+        }
     }
 
     pub(super) fn remove_user(&mut self, name: &Name) -> ChangeResult {
-        self.access
-            .users
-            .remove(name)
-            .ok_or_else(|| unknown_user(name))?;
-        Ok(Some(msg!(
-            user_removed,
-            self.revoke_user_credentials(name, |_| true)
-        )))
+        if self.access.users.remove(name).is_none() {
+            return Err(unknown_user(name));
+        }
+
+        let revoked = self.revoke_user_credentials(name, |_| true);
+        Ok(Some(msg!(user_removed, revoked)))
     }
 
     /// Checks the number of grants, and rejects a new grant on a scope that is not configured. Such
@@ -152,17 +157,20 @@ impl Machine {
                 msg!(too_many_grants, grants.len(), GRANTS_MAX),
             ));
         }
+
         let unknown_scope = grants
             .iter()
             .filter(|grant| !existing.contains(grant))
             .filter_map(Grant::scope)
             .find(|scope| !scope.is_configured(&self.site));
-        unknown_scope.map_or(Ok(()), |scope| {
-            Err(Rejection::new(
+        if let Some(scope) = unknown_scope {
+            return Err(Rejection::new(
                 ErrorCode::BadGrant,
                 msg!(unknown_grant_scope, scope),
-            ))
-        })
+            ));
+        }
+
+        Ok(())
     }
 
     pub(super) fn user(&self, name: &Name) -> Result<&User, Rejection> {

@@ -19,7 +19,7 @@ const TAG_LIMITS: [&str; 3] = ["limits", "valid", "safe"];
 /// The keys of a tag that bound how fast it changes.
 const TAG_RATES: [&str; 2] = ["ramp", "safe_ramp"];
 /// The keys that only explain something to a reader.
-const TEXTS: [&str; 4] = ["description", "guidance", "consequence", "link"];
+const DESCRIPTIVE_KEYS: [&str; 4] = ["description", "guidance", "consequence", "link"];
 
 struct LimitChange {
     target: String,
@@ -107,7 +107,9 @@ fn changed_limits(old: &SiteSpec, new: &SiteSpec) -> Vec<LimitChange> {
     ));
 
     for (path, _, tag) in new.tags() {
-        if let Some(earlier) = earlier_tag(old, &path, tag).filter(|earlier| *earlier != tag) {
+        if let Some(earlier) = earlier_tag(old, &path, tag)
+            && earlier != tag
+        {
             changes.extend(changed_tag_limits(&path, earlier, tag));
             changes.extend(changed_alarms(&path, earlier, tag));
         }
@@ -138,7 +140,7 @@ fn changed_rules<T>(
         match (old.get(name), new.get(name)) {
             (Some(old), Some(new)) => {
                 let changed = section_changes(section, old, new).into_iter();
-                let limits = changed.filter(|(key, _)| !TEXTS.contains(&key.as_str()));
+                let limits = changed.filter(|(key, _)| !DESCRIPTIVE_KEYS.contains(&key.as_str()));
                 changes.extend(limits.map(|change| LimitChange::of_key(target, item, change)));
             }
             (None, Some(new)) => {
@@ -187,7 +189,7 @@ fn changed_alarms(path: &TagPath, old: &TagSpec, new: &TagSpec) -> Vec<LimitChan
             if key == "limit" {
                 values = with_units(values, [limit_unit(earlier, old), limit_unit(alarm, new)]);
             }
-            if !TEXTS.contains(&key.as_str()) {
+            if !DESCRIPTIVE_KEYS.contains(&key.as_str()) {
                 changes.push(LimitChange::of_key(&target(alarm), "alarm", (key, values)));
             }
         }
@@ -210,6 +212,7 @@ fn limit_unit<'a>(alarm: &AlarmSpec, tag: &'a TagSpec) -> &'a str {
     }
 }
 
+/// Appends its unit to the value before and after a change, unless that value is not set.
 fn with_units([before, after]: [String; 2], [old_unit, new_unit]: [&str; 2]) -> [String; 2] {
     [(before, old_unit), (after, new_unit)].map(|(value, unit)| {
         if value == super::diff::NONE {

@@ -22,7 +22,7 @@ pub(super) struct TagEdit<'a> {
     pub(super) is_renamed: bool,
     /// Whether it has another source or address, and may therefore be another output.
     pub(super) is_rewired: bool,
-    /// The factor of `was`.
+    /// The factor that converts former values to the new unit, if the tag's `was` key gives one.
     factor: Option<f64>,
 }
 
@@ -96,6 +96,7 @@ impl<'a> TagEdit<'a> {
             return None;
         }
 
+        // `reading` converts by the raw number, and `in_new_unit` by the units. Both must agree.
         let reading = self.reading(value);
         if self.old.value_type.is_number() {
             let quantity = self.in_new_unit(value.as_f64()?)?;
@@ -107,6 +108,7 @@ impl<'a> TagEdit<'a> {
         self.new.accept(&reading).ok()
     }
 
+    /// Converts a number by the units. A configured factor takes precedence over them.
     fn in_new_unit(&self, number: f64) -> Option<f64> {
         if let Some(factor) = self.factor {
             return Some(number * factor);

@@ -104,6 +104,7 @@ impl DeviceAlarms {
     ) {
         let mut unevaluated: BTreeMap<&str, Vec<(&AlarmId, &str)>> = BTreeMap::new();
         for (alarm, cause) in detectors.unevaluated() {
+            // An alarm's id starts with the path of its tag, whose second part is the device.
             let device = alarm.as_str().split('/').nth(1).unwrap_or_default();
             unevaluated.entry(device).or_default().push((alarm, cause));
         }
@@ -116,6 +117,8 @@ impl DeviceAlarms {
         {
             self.loss = None;
         }
+
+        // Lost readings affect the whole segment, so only one device announces them.
         let announcer = if self.loss.is_some() {
             first_device_with_alarms(site, &segment.name)
         } else {
@@ -128,13 +131,13 @@ impl DeviceAlarms {
                 .is_some_and(|device| device.segment.as_str() == segment.name)
         });
 
-        for (name, device) in site
-            .devices
-            .iter()
-            .filter(|(_, device)| device.segment.as_str() == segment.name)
-        {
+        for (name, device) in &site.devices {
+            if device.segment.as_str() != segment.name {
+                continue;
+            }
+
             let (blind, setpoints) = self.devices.entry(name.clone()).or_default();
-            let (alarms, lost) = segment.context.cluster.read(|machine| {
+            let (blind_alarms, setpoint_report) = segment.context.cluster.read(|machine| {
                 let readings = Readings {
                     machine,
                     latest: &segment.context.latest,
@@ -145,16 +148,17 @@ impl DeviceAlarms {
                     let latest = segment.context.latest.get(tag);
                     latest.map(|measured| measured.sample.quality)
                 };
-                let alarms = unevaluated
-                    .get(name.as_str())
-                    .map(|alarms| unexplained(machine, name, device, alarms, quality_of));
-                (
-                    alarms.unwrap_or_default(),
-                    setpoints.update(&readings, &segment.outputs, name, device, running_time),
-                )
+
+                let blind_alarms = match unevaluated.get(name.as_str()) {
+                    Some(alarms) => unexplained(machine, name, device, alarms, quality_of),
+                    None => Vec::new(),
+                };
+                let setpoint_report =
+                    setpoints.update(&readings, &segment.outputs, name, device, running_time);
+                (blind_alarms, setpoint_report)
             });
 
-            segment.owner_alarms.set_report(lost);
+            segment.owner_alarms.set_report(setpoint_report);
             segment
                 .owner_alarms
                 .set_report(samples_lost(segment, name, now.moment));
@@ -172,7 +176,7 @@ impl DeviceAlarms {
                 .read(|machine| machine.recorded_report(&id));
             let announced = recorded.as_ref().map(|report| &report.causes);
 
-            let mut report = blind.update(name, alarms, announced, delay, running_time);
+            let mut report = blind.update(name, blind_alarms, announced, delay, running_time);
             if announcer == Some(name)
                 && let Some((_, text)) = &self.loss
             {
@@ -266,6 +270,8 @@ fn first_device_with_alarms<'s>(site: &'s SiteSpec, segment: &str) -> Option<&'s
         .devices
         .iter()
         .filter(|(_, device)| device.segment.as_str() == segment);
+
+    // `false` sorts first, so this is the first device with an alarm, or else the first device.
     devices
         .min_by_key(|(_, device)| device.tags.values().all(|tag| tag.alarms.is_empty()))
         .map(|(name, _)| name)
