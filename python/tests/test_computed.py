@@ -117,6 +117,12 @@ def test_result_has_history_and_alarms_and_is_bad_where_it_is_undefined(site, la
     assert "its argument is negative" in explanation
 
 
+def test_why_does_not_advise_write_access_for_a_computed_tag(site, lab):
+    explanation = site.cli("why", RISE)
+    assert "A computed tag cannot be set. Set one of its inputs" in explanation
+    assert 'access = "rw"' not in explanation
+
+
 def test_measure_reads_the_inputs_first_even_in_another_segment(lab):
     for celsius in (21, 22, 23):
         lab.set(COLD, celsius, wait="written")

@@ -117,7 +117,7 @@ pub async fn explain(
         .read(|machine| machine.quarantine_remedy(tag.device()));
     let remedy_of = |code| {
         tags.cluster
-            .read(|machine| crate::remedy::for_site(machine, code).to_owned())
+            .read(|machine| crate::remedy::for_tag(machine, &tag, code).to_owned())
     };
     let to_wire = |reason: Explanation| match quarantine_remedy
         .clone()

@@ -95,7 +95,7 @@ pub(crate) fn command_error(machine: &Machine, command: &TagCommand) -> Option<v
     let stored = command.error.as_ref()?;
     let mut error = v1::Error::from(stored);
     let (code, message) = stored;
-    crate::remedy::for_site(machine, *code).clone_into(&mut error.remedy);
+    crate::remedy::for_tag(machine, &command.tag, *code).clone_into(&mut error.remedy);
 
     if *code == ErrorCode::RevisionConflict
         && let Some([_, revision, _]) = legacy_text::arguments(message, &catalog::revision_conflict)

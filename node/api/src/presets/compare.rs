@@ -227,7 +227,7 @@ fn refusals(machine: &Machine, rows: &[Row], actor: &str) -> Vec<Vec<v1::Error>>
                 .map(|rejection| (rejection.code, rejection.message)),
         );
         let errors = refusals.iter().map(|refusal| v1::Error {
-            remedy: crate::remedy::for_site(machine, refusal.0).to_owned(),
+            remedy: crate::remedy::for_tag(machine, &row.tag, refusal.0).to_owned(),
             ..v1::Error::from(refusal)
         });
         by_tag.insert(&row.tag, errors.collect::<Vec<_>>());
