@@ -110,7 +110,8 @@ impl Removal<'_> {
                 Some(member) => others.push(member),
                 None if self.accept_loss || services.tags.peers.is_unreached(node) => {}
                 None => {
-                    return loss::check(&[self.unlisted("a new member was not asked yet")], false);
+                    let member = cluster.read(|machine| machine.node_name(node));
+                    return Err(waiting_for_status(&member, self.name));
                 }
             }
         }
@@ -179,6 +180,17 @@ impl Removal<'_> {
     }
 }
 
+/// Makes the removal of `leaving` wait for a member that has not been asked for its status yet.
+fn waiting_for_status(member: &str, leaving: &str) -> Refusal {
+    Refusal {
+        code: ErrorCode::StillSaving,
+        message: format!(
+            "waiting for the status of {member}, to check that removing {leaving} loses no data; \
+             if this takes more than a few seconds, see `labkeeper cluster status`"
+        ),
+    }
+}
+
 /// Returns whether the node with this name was asked for its status, and does not respond.
 pub(crate) fn is_stopped(services: &Services, name: &str) -> bool {
     let id = services
@@ -234,4 +246,21 @@ fn sink_loss(services: &Services, leaving: Option<&Member>, others: &[Member]) -
         "the only node that can run the sinks",
         "let another node keep the history of all segments",
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wait_for_a_status_names_the_member_and_the_next_step() {
+        let refusal = waiting_for_status("n3", "n2");
+
+        assert_eq!(refusal.code, ErrorCode::StillSaving);
+        assert_eq!(
+            refusal.message,
+            "waiting for the status of n3, to check that removing n2 loses no data; \
+             if this takes more than a few seconds, see `labkeeper cluster status`"
+        );
+    }
 }
