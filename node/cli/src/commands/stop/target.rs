@@ -171,6 +171,26 @@ fn only(word: &str, mut found: Vec<Target>) -> Result<Target, CliError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::fake::FakeNode;
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn tag_named_running_is_the_target_if_the_configuration_cannot_be_fetched() {
+        // The fake node has no site service, so it refuses the request at once.
+        let node = FakeNode::start().await;
+        let args = ClientArgs {
+            endpoint: vec![node.endpoint()],
+            timeout: Duration::from_secs(20),
+            json: false,
+            actor: None,
+        };
+        let client = Client::new(&args).expect("a client");
+        assert!(fetch_config(&args).await.is_err());
+
+        let target = find(&client, &args, "cryo/pump/running").await;
+
+        assert_eq!(target, Ok(Target::Tag("cryo/pump/running".to_owned())));
+    }
 
     #[test]
     fn word_with_two_meanings_is_refused_with_a_command_for_each() {
