@@ -34,6 +34,9 @@ const INTERLOCKS: u16 = 20;
 const BUSY_SAMPLES_PER_S: u32 = 20_000;
 /// The time in which a trip ends after its door has closed.
 const TRIP_END: Duration = Duration::from_millis(1_200);
+/// The pause before each trip. Labkeeper commits a trip's alarm and audit entry, and that work must
+/// not delay the softIOC's next trip.
+const TRIP_PAUSE: Duration = Duration::from_millis(50);
 /// How often the benchmark looks whether it can continue. This does not affect the measured time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 
@@ -328,7 +331,7 @@ impl Devices {
     async fn trip(&mut self, registers: Registers, n: u16) -> anyhow::Result<()> {
         let heater = registers.heater + n;
         let random_byte = uuid::Uuid::new_v4().as_bytes()[0];
-        sleep(self.poll * u32::from(random_byte) / 256).await;
+        sleep(TRIP_PAUSE + self.poll * u32::from(random_byte) / 256).await;
 
         let is_on = self.heaters.read(heater).await? == 1;
         ensure!(is_on, "heater {n} was off before its door opened");
@@ -395,7 +398,8 @@ const INTRO: &str = "\
 The benchmark opens a door on a simulated Modbus device, at a random phase of the poll. The time ends when the heater's device receives the
 safe value. The simulator logs both moments with one clock. Labkeeper and a softIOC take turns, with their own registers on the same devices.
 On one node, one device has the doors and the heaters. With two owners, they are in different segments of a site of three nodes, while the
-softIOC is still one process. Only Labkeeper records the samples of the load, but both share the processors. Run with `labkeeper-bench interlock`.
+softIOC is still one process. Only Labkeeper records the samples of the load, but both share the processors. The softIOC's logic is in records, and its Modbus
+requests are made in Python. It polls only the doors, and does not read back its writes. Run with `labkeeper-bench interlock`.
 ";
 
 const HEADER: &str = "\

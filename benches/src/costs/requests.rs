@@ -27,8 +27,10 @@ require = "driven/oven/door == 0"
 tags = ["driven/oven/heater"]
 "#;
 
-/// A stage that arrives at once.
+/// A stage that arrives at once. Without a separate readback, the owner would wait a second for
+/// each move to begin.
 const STAGE: &str = r#"
+actual = { register = "holding:0", type = "u32" }
 moving = { register = "coil:0", type = "bool" }
 halt = { register = "coil:1", type = "bool", access = "w", action = true }
 
@@ -36,7 +38,7 @@ halt = { register = "coil:1", type = "bool", access = "w", action = true }
 register = "holding:0"
 type = "u32"
 access = "rw"
-verify = { readback = "position", tolerance = 0 }
+verify = { readback = "actual", tolerance = 0 }
 stop = "halt"
 done = { tag = "moving", equals = false }
 "#;
