@@ -87,6 +87,7 @@ def switching_off_has_cause(evidence: Evidence) -> Iterator[Verdict]:
     for page in evidence.pages(SWITCHED_OFF):
         holds = has_policy and not evidence.is_controlled(0, page.time)
         holds |= bool(evidence.pages(low_trips, FULL_ROUTE))
+        holds |= _resembles_unreported_trip(evidence, page)
         yield Verdict(page.time, holds, f"a takeover policy or a low trip has caused {page.alarm}")
 
 
@@ -96,6 +97,23 @@ def exempt_tag_is_quiet(evidence: Evidence) -> Iterator[Verdict]:
         if resets and _is_exempt(evidence, output):
             holds = not any(_names(page, output) for page in evidence.pages(LOST, FULL_ROUTE))
             yield Verdict(resets[0].time, holds, f"no lost setpoint of {output.name} is sent")
+
+
+def _resembles_unreported_trip(evidence: Evidence, page: Page) -> bool:
+    """Whether a new owner may have found an output at its safe value, and refused to reassert it.
+
+    A reset of the device leaves the same signs as a trip that the lost owner did not report.
+    """
+    for output in evidence.outputs.values():
+        is_latching = any(each.latches and output.name in each.tags for each in evidence.interlocks)
+        if not (is_latching and output.keys.get("takeover") == "reassert" and _names(page, output)):
+            continue
+
+        for reset in evidence.entries(output.name, [Logged.DISPLACED], end=page.time):
+            if output.is_safe(reset.value) and not evidence.is_controlled(reset.time, page.time):
+                return True
+
+    return False
 
 
 def _is_switch_off_sent(evidence: Evidence, output: Output, takeover: Act) -> bool:

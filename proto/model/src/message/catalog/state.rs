@@ -309,7 +309,7 @@ messages! {
     interlock_latched() "its condition is true again; it needs a reset";
     safe_value_forced(value, interlock) "set to its safe value {value} by {interlock}";
     safe_action_sent(interlock) "run as the safe action by {interlock}";
-    outputs_switched_off(tags) "A takeover or a restart of the device has sent {tags} to the safe value";
+    outputs_switched_off(tags) "A takeover or a restart of the device has left {tags} at the safe value";
     outputs_tripped(tags) "An interlock has forced {tags} to the safe state";
     output_forced(tag, cause) "{tag} was forced to its safe state {cause}";
     by_interlock(interlock) "by the interlock {interlock}";
