@@ -5,6 +5,7 @@ its API. Only the history has old times, because a node dates runs and audit ent
 """
 
 import argparse
+import ctypes
 import os
 import sys
 import tempfile
@@ -15,7 +16,6 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 
-from bench_computed import processor_seconds
 from harness import ROOT, Site, free_port, http, until
 
 import labkeeper
@@ -33,6 +33,11 @@ IMPORT_DAYS = 30
 DAY_S = 86_400
 # The longest wait for the nodes' work in the background.
 PATIENCE_S = 900
+# A node looks through its history files every five seconds.
+IDLE_S = 5
+# Less processor time than this cannot be told from the changes in the idle load.
+NOISE_S = 0.05
+PAGE_REQUESTS = 5
 NODE_TOML = '[history]\nkeep = "3700d"'
 
 HISTORY = "history?selector=*/*/level&points=600&from="
@@ -49,6 +54,10 @@ PAGES = {
     "trend of a week": f"{HISTORY}-{7 * DAY_S * 1000}",
     "trend of a year": f"{HISTORY}-{365 * DAY_S * 1000}",
 }
+
+
+def progress(text: str) -> None:
+    print(f"{time.strftime('%H:%M:%S')} {text}", file=sys.stderr)
 
 
 def site_toml() -> str:
@@ -71,8 +80,9 @@ def site_toml() -> str:
 
 
 def history_files(site: Site) -> int:
+    """Returns the number of files with imported samples on the node that has the fewest."""
     folders = [node.data / "history/samples" for node in site.nodes.values()]
-    return sum(len(list(folder.glob("*.parquet"))) for folder in folders)
+    return min(sum("+imported" in name for name in os.listdir(folder)) for folder in folders)
 
 
 def add_history(site: Site, days: range) -> None:
@@ -91,9 +101,14 @@ def add_history(site: Site, days: range) -> None:
         file.write_text("\n".join(lines) + "\n")
         site.cli("history", "import", file)
 
-    # The newest imported days may stay in a journal.
-    expected = len(SEGMENTS) * (days.stop - 2)
-    until(lambda: history_files(site) >= expected, "the history is in files", PATIENCE_S)
+
+def wait_for_files(site: Site, days: int) -> None:
+    def is_complete() -> bool:
+        time.sleep(0.5)
+        # The days that were imported last may stay in the history journal.
+        return history_files(site) >= len(SEGMENTS) * (days - 2)
+
+    until(is_complete, "each node has the history in files", PATIENCE_S)
 
 
 def add_run(lab: labkeeper.Lab, number: int) -> None:
@@ -121,14 +136,31 @@ def fill(site: Site, numbers: dict[str, range]) -> None:
         for number in numbers[kind][writer::WRITERS]:
             add(lab, number)
 
-    print(f"importing {len(numbers['days'])} days", file=sys.stderr)
-    add_history(site, numbers["days"])
-
     adders = {"runs": add_run, "notes": add_note, "setpoints": add_setpoint}
-    with labkeeper.connect(site.endpoints, timeout=60) as lab, ThreadPoolExecutor(WRITERS) as pool:
+    with (
+        labkeeper.connect(site.endpoints, timeout=60) as lab,
+        ThreadPoolExecutor(WRITERS + 1) as pool,
+    ):
+        # The import runs beside the writers, because much of it waits for the disk.
+        progress(f"importing {len(numbers['days'])} days")
+        imported = pool.submit(add_history, site, numbers["days"])
+
         for kind, add in adders.items():
-            print(f"adding {len(numbers[kind])} {kind}", file=sys.stderr)
+            progress(f"adding {len(numbers[kind])} {kind}")
             list(pool.map(partial(add_share, add, kind), range(WRITERS)))
+
+        progress("waiting for the history files")
+        imported.result()
+
+    wait_for_files(site, numbers["days"].stop)
+
+
+def processor_seconds(pid: int) -> float:
+    """Reads the processor clock of a process. The times in /proc have steps of 10 ms."""
+    clock = ctypes.c_int()
+    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise OSError(error, os.strerror(error))
+    return time.clock_gettime(clock.value)
 
 
 def used_seconds(site: Site) -> dict[int, float]:
@@ -141,24 +173,57 @@ def seconds_since(site: Site, before: dict[int, float]) -> float:
     return sum(used - before.get(pid, 0) for pid, used in used_seconds(site).items())
 
 
-def wait_until_idle(site: Site, idle_cores: float) -> None:
-    def is_idle() -> bool:
-        before = used_seconds(site)
-        time.sleep(1)
-        return seconds_since(site, before) < idle_cores
+def used_cores(site: Site, seconds: float) -> float:
+    """Returns the mean load of a running node during the next seconds."""
+    before = used_seconds(site)
+    began = time.perf_counter()
+    time.sleep(seconds)
+    return seconds_since(site, before) / (time.perf_counter() - began) / len(before)
 
-    until(is_idle, f"the nodes use less than {idle_cores} cores (--idle-cores)", PATIENCE_S)
+
+def wait_until_idle(site: Site, cores: float) -> None:
+    until(lambda: used_cores(site, 1) < cores, f"a node uses under {cores:.2f} cores", PATIENCE_S)
 
 
-def get_page(port: int, path: str) -> None:
+def settle(site: Site) -> None:
+    """Waits for the merges and rollups. They mostly wait for the disk, so the load hides them."""
+
+    def names() -> list[set[str]]:
+        return [
+            set(os.listdir(node.data / "history" / tier))
+            for node in site.nodes.values()
+            for tier in ("samples", "hours")
+        ]
+
+    def is_unchanged() -> bool:
+        before = names()
+        time.sleep(IDLE_S + 1)
+        return names() == before
+
+    progress("waiting for merges and rollups")
+    until(is_unchanged, "the history files stay the same", PATIENCE_S)
+
+
+def page_seconds(port: int, path: str) -> float:
+    began = time.perf_counter()
     response, body = http(port, "GET", f"/api/v1/{path}")
+    seconds = time.perf_counter() - began
+
     if response.status != 200:
         raise SystemExit(f"{path} has failed with {response.status}: {body.decode()}")
+    return seconds
 
 
-def measure_round(site: Site, idle_cores: float) -> dict[str, float]:
+def measure_round(site: Site) -> dict[str, float]:
     """Returns the seconds of each measurement."""
-    results: dict[str, float] = {}
+    progress("measuring a round")
+    idle_cores = used_cores(site, IDLE_S)
+    results = {"an idle second of one node, processor time": idle_cores}
+
+    port = site.leader().http_port
+    for name, path in PAGES.items():
+        times = [page_seconds(port, path) for _ in range(PAGE_REQUESTS)]
+        results[f"page: {name}, wall time"] = median(times)
 
     def measure(name: str, work: Callable[[], object]) -> None:
         before = used_seconds(site)
@@ -166,8 +231,10 @@ def measure_round(site: Site, idle_cores: float) -> dict[str, float]:
         work()
         results[f"{name}, wall time"] = time.perf_counter() - began
 
-        wait_until_idle(site, idle_cores)
-        results[f"{name}, processor time"] = seconds_since(site, before)
+        # The leader uses more than the mean, and two nodes remain after a takeover.
+        wait_until_idle(site, 1.5 * idle_cores + 0.01)
+        idle = idle_cores * len(used_seconds(site)) * (time.perf_counter() - began)
+        results[f"{name}, processor time"] = max(0, seconds_since(site, before) - idle)
 
     owner = site.owner("hall")
     others = ",".join(node.endpoint for node in site.nodes.values() if node is not owner)
@@ -181,20 +248,11 @@ def measure_round(site: Site, idle_cores: float) -> dict[str, float]:
         owner.start()
         site.wait_for_sessions()
 
-    wait_until_idle(site, idle_cores)
     unique = time.time_ns()
-    measure("nothing", lambda: None)
-    del results["nothing, wall time"]
     measure("an edit", partial(site.apply, site.text.replace('"Room"', f'"Room {unique}"')))
     measure("a backup", partial(site.cli, "backup", site.dir / f"{unique}.lkb"))
     measure("a takeover", take_over)
     measure("a start", start)
-
-    port = site.leader().http_port
-    for name, path in PAGES.items():
-        began = time.perf_counter()
-        get_page(port, path)
-        results[f"page: {name}, wall time"] = time.perf_counter() - began
     return results
 
 
@@ -206,15 +264,22 @@ def report(contents: list[dict[str, int]], results: list[dict[str, float]], roun
 
     for name, young in results[0].items():
         old = results[1][name]
-        ratio = f"{old / young:.1f}" if young else ""
-        lines.append(f"| {name} | {young * 1e3:.1f} ms | {old * 1e3:.1f} ms | {ratio} |")
+        is_net = name.endswith("processor time") and "idle" not in name
+        floor = NOISE_S if is_net else 0
+        cells = [
+            f"{seconds * 1e3:.1f} ms" if seconds >= floor else f"under {floor * 1e3:.0f} ms"
+            for seconds in (young, old)
+        ]
+        ratio = f"{old / young:.1f}" if min(young, old) > floor else ""
+        lines.append(f"| {name} | {cells[0]} | {cells[1]} | {ratio} |")
 
     method = (
         f"Medians of {rounds} rounds on three nodes, with {len(os.sched_getaffinity(0))} cores at "
-        f"a load of {os.getloadavg()[0]:.1f}. Processor time is summed over the nodes until they "
-        'have been idle for a second. The row "nothing" shows that second. A takeover lasts from '
-        "the kill of the owner to a verified setpoint, so it includes the lease. A start lasts "
-        "until the node can own segments."
+        f"a load of {os.getloadavg()[0]:.1f}. The processor time of a step is summed over the "
+        "nodes until they are idle, and their idle load is subtracted. A takeover lasts from the "
+        "kill of the owner to a verified setpoint, so it includes the lease. A start lasts until "
+        f"the node can own segments. Each round requests each page {PAGE_REQUESTS} times from the "
+        "leader, and takes the median. The backup has the site's state without the history."
     )
     return "\n".join([*lines, "", method])
 
@@ -224,9 +289,6 @@ def main() -> None:
     for kind, count in YEAR.items():
         parser.add_argument(f"--{kind}", type=int, default=count, help="in the young site")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument(
-        "--idle-cores", type=float, default=0.15, help="the nodes together use less when idle"
-    )
     parser.add_argument("--write", type=Path, metavar="PAGE", help="also write to this page")
     arguments = parser.parse_args()
 
@@ -246,11 +308,12 @@ def main() -> None:
 
         for first, last in ((0, 1), (1, GROWTH)):
             fill(site, {kind: range(first * n, last * n) for kind, n in year.items()})
-            rounds = [measure_round(site, arguments.idle_cores) for _ in range(arguments.rounds)]
+            settle(site)
+            rounds = [measure_round(site) for _ in range(arguments.rounds)]
             results.append({name: median(each[name] for each in rounds) for name in rounds[0]})
 
             counts = {kind: last * n for kind, n in year.items()}
-            contents.append(counts | {"history files on all nodes": history_files(site)})
+            contents.append(counts | {"history files on each node": history_files(site)})
 
     text = report(contents, results, arguments.rounds)
     print(text)
