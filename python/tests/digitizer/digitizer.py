@@ -9,7 +9,9 @@ import time
 from labkeeper.driver import Driver, Pushed, action
 
 RATE, BLOCK = 1_000, 100
-CHANNELS = [f"c{number:02}" for number in range(50)]
+# bench_blocks.py replaces the next line in a copy, for other rates.
+TAGS = 50
+CHANNELS = [f"c{number:02}" for number in range(TAGS)]
 
 
 class Digitizer(Driver):
