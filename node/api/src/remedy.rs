@@ -16,7 +16,7 @@ pub(crate) fn for_tag(machine: &Machine, tag: &TagPath, code: ErrorCode) -> &'st
     let is_computed = machine
         .site()
         .tag(tag)
-        .is_some_and(|(device, _)| device.is_computed());
+        .is_some_and(|(_, spec)| spec.source.expression().is_some());
     if is_computed && code == ErrorCode::ReadOnlyTag {
         return COMPUTED_REMEDY;
     }
