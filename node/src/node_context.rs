@@ -547,6 +547,7 @@ impl NodeContext {
         SessionContext {
             cluster: self.cluster.clone(),
             me: self.node_id(),
+            address: self.me.grpc.clone(),
             terms: self.config.timing.terms(),
             write_timeout: self.config.timing.write_timeout,
             lease_handle: self.lease_handle.clone(),

@@ -40,6 +40,8 @@ pub struct SessionContext {
     pub cluster: Cluster,
     /// This node.
     pub me: NodeId,
+    /// The gRPC address that this process advertises.
+    pub address: String,
     /// The timing parameters of the lease.
     pub terms: LeaseTerms,
     /// The maximum time after sending during which a write can still take effect.
@@ -151,13 +153,12 @@ impl SessionTask {
     /// started later.
     fn exit_as_duplicate(&self) {
         let me = self.context.me;
-        let other = self
+        let recorded = self
             .context
             .cluster
-            .read(|machine| machine.nodes().get(&me).map(|node| node.grpc.clone()))
-            .unwrap_or_default();
+            .read(|machine| machine.nodes().get(&me).map(|node| node.grpc.clone()));
 
-        let message = format!("another process at {other} has opened a session as node {me}");
+        let message = duplicate_message(me, &self.context.address, recorded.as_deref());
         self.context
             .cluster
             .report_fatal(ErrorCode::DataDirCopied, &message);
@@ -325,5 +326,27 @@ impl SessionTask {
                 "failed to end the session; it will expire by itself"
             );
         }
+    }
+}
+
+/// Returns why this process exits. `recorded` is the node's address in the replicated state.
+fn duplicate_message(me: NodeId, own_address: &str, recorded: Option<&str>) -> String {
+    // This process may have corrected the record before the other one opened its session.
+    match recorded.filter(|address| *address != own_address) {
+        Some(other) => format!("another process at {other} has opened a session as node {me}"),
+        None => format!("another process has opened a session as node {me}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn duplicate_is_never_placed_at_the_own_address() {
+        let message = |recorded| duplicate_message(NodeId(3), "a:7600", Some(recorded));
+
+        assert!(message("b:7600").contains("at b:7600"));
+        assert!(!message("a:7600").contains("7600"));
     }
 }
