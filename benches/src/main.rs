@@ -216,6 +216,14 @@ struct SetpointsArgs {
     /// Numbers of concurrent clients
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256")]
     clients: Vec<usize>,
+    /// Parts to run
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "leader,followers,device,reads"
+    )]
+    only: Vec<setpoints::Part>,
     /// Number of rounds; each system runs once per round
     #[arg(long, default_value_t = 5)]
     rounds: usize,

@@ -49,22 +49,37 @@ impl Contestant {
     }
 }
 
-/// The contestants of each table of writes. They take turns in every round.
-const WRITE_TABLES: [&[Contestant]; 3] = [
-    &[Contestant::LabkeeperLeader, Contestant::EtcdLeader],
-    &[Contestant::LabkeeperFollowers, Contestant::EtcdFollowers],
-    &[Contestant::LabkeeperControlled],
-];
-/// The contestants of the tables of reads and of empty calls. They share their clusters, which they
-/// do not change.
-const READ_TABLES: &[Contestant] = &[
-    Contestant::LabkeeperLeaderReads,
-    Contestant::EtcdLeaderReads,
-    Contestant::LabkeeperFollowerReads,
-    Contestant::EtcdFollowerReads,
-    Contestant::LabkeeperHealth,
-    Contestant::EtcdHealth,
-];
+/// A part of the benchmark. It has its own clusters for each number of clients.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub(crate) enum Part {
+    /// Commits at the leader
+    Leader,
+    /// Commits at the followers
+    Followers,
+    /// Setpoints that are verified at a device
+    Device,
+    /// Reads and empty calls, which do not change the clusters
+    Reads,
+}
+
+impl Part {
+    /// Returns the contestants, which take turns in every round.
+    const fn contestants(self) -> &'static [Contestant] {
+        match self {
+            Self::Leader => &[Contestant::LabkeeperLeader, Contestant::EtcdLeader],
+            Self::Followers => &[Contestant::LabkeeperFollowers, Contestant::EtcdFollowers],
+            Self::Device => &[Contestant::LabkeeperControlled],
+            Self::Reads => &[
+                Contestant::LabkeeperLeaderReads,
+                Contestant::EtcdLeaderReads,
+                Contestant::LabkeeperFollowerReads,
+                Contestant::EtcdFollowerReads,
+                Contestant::LabkeeperHealth,
+                Contestant::EtcdHealth,
+            ],
+        }
+    }
+}
 
 /// All results, by number of clients and contestant, in the order of the rounds.
 pub(crate) type Results = BTreeMap<(usize, Contestant), Vec<LoadResult>>;
@@ -76,7 +91,8 @@ pub(crate) async fn run(arguments: &SetpointsArgs) -> anyhow::Result<()> {
     let mut results = Results::new();
     let mut costs = Costs::default();
     for clients in &arguments.clients {
-        for contestants in WRITE_TABLES.into_iter().chain([READ_TABLES]) {
+        for part in &arguments.only {
+            let contestants = part.contestants();
             results.extend(measure_row(arguments, *clients, contestants, &mut costs).await?);
         }
     }
