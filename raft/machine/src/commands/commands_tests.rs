@@ -244,6 +244,24 @@ fn packing_skips_actions_and_records_that_it_would_change() {
 }
 
 #[test]
+fn ended_commands_are_packed_without_a_pass_over_the_table() {
+    let mut commands = CommandTable::default();
+    for number in 0..2_000 {
+        commands.insert(
+            record(number, CommandState::Verified, 0),
+            CommandPhase::Ended,
+        );
+    }
+
+    let unpacked: usize = commands
+        .records
+        .values_mut()
+        .map(|stored| usize::from(stored.pack()))
+        .sum();
+    assert_eq!(unpacked, RECENTLY_ENDED_MAX);
+}
+
+#[test]
 fn packing_keeps_up_with_new_commands_and_lookups() {
     let mut commands = CommandTable::default();
     for number in 0..20_000 {

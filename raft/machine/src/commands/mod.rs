@@ -34,7 +34,7 @@ pub use stored::StoredCommand;
 
 use crate::state::{ActionCall, TagCommand};
 use labkeeper_model::{CommandId, CommandState, LogIndex, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,13 +62,15 @@ pub const DEADLINE_AHEAD_MAX: Duration = Duration::from_secs(24 * 3600);
 /// commands. The limit keeps one entry from doing all the work after a jump in time.
 const EVICT_PER_ENTRY_MAX: usize = 2;
 
-/// A table with fewer commands is not packed. It takes less than 1 MB.
+/// How many of the commands that ended last are not packed yet. Their clients are about to read
+/// them.
+const RECENTLY_ENDED_MAX: usize = 256;
+/// A table with fewer commands gets no pass for packing. It takes less than 1 MB.
 const PACKED_TABLE_MIN: usize = 1_000;
-/// How many records one log command examines for packing. One pass over a full table then takes
-/// about 2,000 log commands, so about 2 % of the records are not packed.
-const PACK_VISITS_MAX: usize = 64;
-/// How many records one log command packs. A setpoint adds one record and may unpack one, so twice
-/// that number catches up.
+/// How many records one log command examines for packing. The pass finds the copies that lookups
+/// have left, and the written setpoints that are still outstanding. Each visit is a cache miss.
+const PACK_VISITS_MAX: usize = 8;
+/// How many records one log command packs in that pass.
 const PACKS_MAX: usize = 4;
 
 /// Whether the owner still has work to do for a command.
@@ -83,6 +85,8 @@ pub(crate) struct CommandTable {
     records: BTreeMap<CommandId, StoredCommand>,
     /// The id at which packing continues. It is not replicated state.
     next_to_pack: Option<CommandId>,
+    /// The ended commands that wait to be packed, oldest first. It is not replicated state.
+    recently_ended: VecDeque<CommandId>,
     by_log: BTreeSet<(LogIndex, CommandId)>,
     /// Outstanding commands by segment. A segment without any has no set.
     outstanding: BTreeMap<String, BTreeSet<(LogIndex, CommandId)>>,
@@ -216,11 +220,27 @@ impl CommandTable {
         match phase {
             CommandPhase::Ended => {
                 self.ended.insert((retry_safe_from(&record), id));
+                self.queue_for_packing(id);
             }
             CommandPhase::Outstanding => self.index_outstanding(&record),
         }
 
         self.records.insert(id, record.into());
+    }
+
+    /// Queues an ended command, and packs the oldest one if the queue is then too long.
+    fn queue_for_packing(&mut self, id: CommandId) {
+        self.recently_ended.push_back(id);
+        if self.recently_ended.len() <= RECENTLY_ENDED_MAX {
+            return;
+        }
+
+        // The oldest one may have been evicted.
+        if let Some(oldest) = self.recently_ended.pop_front()
+            && let Some(stored) = self.records.get_mut(&oldest)
+        {
+            stored.pack();
+        }
     }
 
     fn index_outstanding(&mut self, record: &TagCommand) {
