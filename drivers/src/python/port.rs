@@ -28,9 +28,10 @@ use tokio_rustls::rustls::ClientConnection;
 /// timer of the process lags behind the lease by at most this much. For comparison, 0.3 s of the
 /// lease remain after an election.
 const LEASE_EVERY: Duration = Duration::from_millis(100);
-/// The most credit that one lease message returns. It limits a process to 100,000 samples a second,
-/// so that it cannot occupy the node.
-const CREDIT_RETURNED_MAX: u32 = 10_000;
+/// The most credit that one lease message returns. It limits a process, so that it cannot occupy
+/// the node. The manual promises 100,000 samples a second. The rest makes up for late lease
+/// messages, and restores the credit after a pause.
+const CREDIT_RETURNED_MAX: u32 = 12_500;
 /// The interval at which the condition of [`Port::close_when`] is checked. A user who has changed a
 /// pairing does not notice a second.
 const CLOSE_CHECK_EVERY: Duration = Duration::from_secs(1);
