@@ -329,13 +329,16 @@ impl JournalWriter {
             } else {
                 until_ms
             };
+            let is_last_round = pending.has_ended || next.is_some();
             let losses = local.accept(pending, &clock, (at, until_ms), &self.recorder.losses);
             let samples = local.spacing.take_samples(taken_until_ms);
             let until_ms = samples
                 .iter()
                 .map(|sample| sample.time_ms)
                 .fold(until_ms, i64::max);
-            local.write(buffer, samples, losses, until_ms, write_batch);
+            // A gap starts at the last record, which in a quiet segment can be ten seconds old.
+            let needs_record = is_last_round && until_ms > local.recorded_until_ms;
+            local.write(buffer, samples, losses, until_ms, needs_record, write_batch);
 
             if let Some(step) = step {
                 let from_ms = step.from.as_millis();
@@ -613,12 +616,14 @@ impl LocalStream {
         losses
     }
 
+    /// Adds the records of a round. A round without news is skipped, unless `needs_record` is set.
     fn write(
         &mut self,
         buffer: &StreamBuffer,
         mut samples: Vec<TagSample>,
         losses: Vec<Loss>,
         until_ms: i64,
+        needs_record: bool,
         write_batch: &mut WriteBatch,
     ) {
         if losses.iter().any(|loss| loss.tag.is_none()) {
@@ -635,6 +640,7 @@ impl LocalStream {
             && self.missed.is_none()
             && !setpoints.is_due(until_ms)
             && has_recent_record
+            && !needs_record
         {
             return;
         }

@@ -347,6 +347,31 @@ fn recording_reopened_under_the_same_epoch_continues_its_stream() {
 }
 
 #[test]
+fn gap_of_a_quiet_segment_starts_at_the_end_of_its_recording() {
+    let disk = SimulatedDisk::default();
+    let mut node = TestNode::start(&disk, 0).expect("disk space");
+    let first = node.record(7, 0);
+    record_seconds(&mut node, &first, 0..1);
+    (2..=8).for_each(|second| node.round(second));
+
+    // An edit of the site replaces the recording without a pause.
+    let edited = node.record(7, 8);
+    drop(first);
+    record_seconds(&mut node, &edited, 8..9);
+    (10..=15).for_each(|second| node.round(second));
+
+    drop(edited);
+    node.round(16);
+    let successor = node.record(8, 18);
+    record_seconds(&mut node, &successor, 18..19);
+
+    assert_eq!(
+        node.history().1[0],
+        "16 to 18: no node controlled the segment: the owner stopped responding"
+    );
+}
+
+#[test]
 fn read_only_polling_continues_the_stream_after_a_gap() {
     let disk = SimulatedDisk::default();
     let mut node = TestNode::start(&disk, 0).expect("disk space");
