@@ -258,7 +258,7 @@ fn ended_commands_are_packed_without_a_pass_over_the_table() {
         .values_mut()
         .map(|stored| usize::from(stored.pack()))
         .sum();
-    assert_eq!(unpacked, RECENTLY_ENDED_MAX);
+    assert_eq!(unpacked, PACKED_TABLE_MIN + RECENTLY_ENDED_MAX);
 }
 
 #[test]

@@ -65,7 +65,7 @@ const EVICT_PER_ENTRY_MAX: usize = 2;
 /// How many of the commands that ended last are not packed yet. Their clients are about to read
 /// them.
 const RECENTLY_ENDED_MAX: usize = 256;
-/// A table with fewer commands gets no pass for packing. It takes less than 1 MB.
+/// A table with fewer commands is not packed. It takes less than 1 MB.
 const PACKED_TABLE_MIN: usize = 1_000;
 /// How many records one log command examines for packing. The pass finds the copies that lookups
 /// have left, and the written setpoints that are still outstanding. Each visit is a cache miss.
@@ -230,6 +230,10 @@ impl CommandTable {
 
     /// Queues an ended command, and packs the oldest one if the queue is then too long.
     fn queue_for_packing(&mut self, id: CommandId) {
+        if self.records.len() < PACKED_TABLE_MIN {
+            return;
+        }
+
         self.recently_ended.push_back(id);
         if self.recently_ended.len() <= RECENTLY_ENDED_MAX {
             return;
