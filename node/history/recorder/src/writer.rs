@@ -221,7 +221,8 @@ impl JournalWriter {
                 None => *buffer.lead.lock(),
             };
             let clock = clock.with_lead(lead);
-            let due_ms = clock.time(clock.synced_at()).as_millis() + ROUND_MS;
+            let previous_round_ms = clock.time(clock.synced_at()).as_millis();
+            let due_ms = previous_round_ms + ROUND_MS;
 
             // A stream that starts together with a clock step, as after a correction of the site's
             // time, uses only the new time.
@@ -336,9 +337,10 @@ impl JournalWriter {
                 .iter()
                 .map(|sample| sample.time_ms)
                 .fold(until_ms, i64::max);
-            // A gap starts at the last record, which in a quiet segment can be ten seconds old.
-            let needs_record = is_last_round && until_ms > local.recorded_until_ms;
-            local.write(buffer, samples, losses, until_ms, needs_record, write_batch);
+            // A gap starts at the last record, which in a quiet segment can be ten seconds old. A
+            // recording that ends is known to have lasted until the previous round.
+            let end_ms = is_last_round.then_some(previous_round_ms.min(until_ms));
+            local.write(buffer, samples, losses, until_ms, end_ms, write_batch);
 
             if let Some(step) = step {
                 let from_ms = step.from.as_millis();
@@ -616,14 +618,15 @@ impl LocalStream {
         losses
     }
 
-    /// Adds the records of a round. A round without news is skipped, unless `needs_record` is set.
+    /// Adds the records of a round. A round without news adds none, except an empty one up to
+    /// `end_ms` if the recording ends.
     fn write(
         &mut self,
         buffer: &StreamBuffer,
         mut samples: Vec<TagSample>,
         losses: Vec<Loss>,
-        until_ms: i64,
-        needs_record: bool,
+        mut until_ms: i64,
+        end_ms: Option<i64>,
         write_batch: &mut WriteBatch,
     ) {
         if losses.iter().any(|loss| loss.tag.is_none()) {
@@ -640,9 +643,11 @@ impl LocalStream {
             && self.missed.is_none()
             && !setpoints.is_due(until_ms)
             && has_recent_record
-            && !needs_record
         {
-            return;
+            match end_ms {
+                Some(end_ms) if end_ms > self.recorded_until_ms => until_ms = end_ms,
+                _ => return,
+            }
         }
 
         let (since_ms, lost) = self.lost.unwrap_or((self.recorded_until_ms, 0));

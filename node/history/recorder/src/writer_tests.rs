@@ -367,7 +367,7 @@ fn gap_of_a_quiet_segment_starts_at_the_end_of_its_recording() {
 
     assert_eq!(
         node.history().1[0],
-        "16 to 18: no node controlled the segment: the owner stopped responding"
+        "15 to 18: no node controlled the segment: the owner stopped responding"
     );
 }
 
