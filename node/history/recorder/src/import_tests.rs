@@ -89,6 +89,27 @@ fn values(node: &TestNode) -> Vec<(i64, f64)> {
 }
 
 #[test]
+fn query_reads_only_the_imported_days_around_its_range() {
+    let disk = SimulatedDisk::default();
+    let mut node = TestNode::start(&disk, 0).expect("disk space");
+    for day in 0..30 {
+        let noon = day * DAY + DAY / 2;
+        assert!(import_seconds(&mut node, 40 * DAY, noon..noon + 1, 1.0));
+    }
+
+    let ms = |second: u64| at(second).1.as_millis();
+    let chunks = |range_ms: (i64, i64)| {
+        node.recorder
+            .find_sources("cryo+imported", range_ms, 0, &|_| true)
+            .chunk_count()
+    };
+    assert_eq!(chunks((0, ms(40 * DAY))), 30);
+    // The day itself, the one before it and the one after it.
+    assert_eq!(chunks((ms(10 * DAY), ms(11 * DAY - 1))), 3);
+    assert_eq!(chunks((ms(35 * DAY), ms(36 * DAY))), 1);
+}
+
+#[test]
 fn import_is_returned_from_memory_from_files_and_as_rollups() {
     let disk = SimulatedDisk::default();
     let hours = SimulatedDisk::default();

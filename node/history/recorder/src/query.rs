@@ -67,6 +67,24 @@ fn import_overlaps_rollups([imported, recorded]: &[Vec<TagPart<'_>>; 2]) -> bool
     })
 }
 
+/// Keeps only the imported chunks of those days whose files a query would read. Years of sparse
+/// imports fit into memory, and would otherwise slow every query.
+fn without_distant_imports(
+    mut chunks: Vec<Arc<Chunk>>,
+    (from_ms, to_ms): (i64, i64),
+) -> Vec<Arc<Chunk>> {
+    let day = |chunk: &Arc<Chunk>| day_of(chunk.span.to_ms);
+
+    // A value from the latest earlier day may still be in effect.
+    let from_day = day_of(from_ms);
+    let earlier_days = chunks.iter().map(day).filter(|day| *day < from_day);
+    let first_day = earlier_days.max().unwrap_or(from_day);
+    let days = first_day..=day_of(to_ms).saturating_add(1);
+
+    chunks.retain(|chunk| !chunk.span.is_imported() || days.contains(&day(chunk)));
+    chunks
+}
+
 impl ChunkSource {
     fn spans(&self) -> Vec<&ChunkSpan> {
         match self {
@@ -107,6 +125,11 @@ pub(crate) struct SourceSet {
 }
 
 impl SourceSet {
+    #[cfg(test)]
+    pub(crate) fn chunk_count(&self) -> usize {
+        self.chunks.len()
+    }
+
     pub(crate) fn scan(&self, allow_rollups: bool) -> SourceScan<'_> {
         let files = self
             .files
@@ -394,8 +417,9 @@ impl Recorder {
                 .chunks(segment)
                 .into_iter()
                 .flat_map(|chunks| chunks.values().cloned());
+            let chunks = without_distant_imports(chunks.collect(), (from_ms, to_ms));
             (
-                chunks.map(ChunkSource::Memory).collect(),
+                chunks.into_iter().map(ChunkSource::Memory).collect(),
                 head.complete_since(segment),
             )
         };
