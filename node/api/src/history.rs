@@ -57,6 +57,9 @@ const ROWS_MAX: usize = 10_000_000;
 /// they are read tag by tag.
 const ROLLUP_BATCH_TAGS: usize = 100;
 const AGGREGATE_BATCH_TAGS: usize = 4;
+/// How long a query waits for a starting node to open its history. Ten years of files take about
+/// as long on a slow host, and a client's default timeout is longer.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a client may take to read one message. It allows for 4 MB at 1 Mbit/s.
 pub(crate) const SEND_TIMEOUT: Duration = Duration::from_secs(35);
 
@@ -197,6 +200,10 @@ impl History {
         with_unconfigured: bool,
     ) -> Result<ResolvedQuery, ApiError> {
         let to_ms = end_of_period(request)?;
+
+        // After the timeout, the result's gaps say that the history has not been read.
+        let _ = tokio::time::timeout(OPEN_TIMEOUT, self.recorder.wait_until_opened()).await;
+
         let mut series = self.matching_series(&request.selectors).await?;
 
         // A client that requests positions is going to follow new samples, so it only needs

@@ -22,7 +22,12 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::sleep;
+
+/// How often a waiting query checks whether the history is open.
+const OPEN_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Replicated records are written with the next regular round. If at least this many bytes arrive
 /// together, the node is catching up, and they are written at once.
@@ -178,6 +183,14 @@ impl Recorder {
     /// starting.
     pub fn is_readable(&self) -> bool {
         self.is_open.load(Ordering::Relaxed) && self.stores.read().is_some()
+    }
+
+    /// Waits until the history is readable, or until an attempt to open it has failed. A hung disk
+    /// does neither, so the caller needs a timeout.
+    pub async fn wait_until_opened(&self) {
+        while !self.is_readable() && self.open_error.lock().is_none() {
+            sleep(OPEN_CHECK_INTERVAL).await;
+        }
     }
 
     /// Returns whether samples are currently being lost because the disk is full or cannot be

@@ -337,3 +337,43 @@ pub(crate) fn has_free_space(path: &Path) -> bool {
         disk.f_bavail.saturating_mul(disk.f_frsize) >= FREE_BYTES_MIN
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a recorder in `path` until a query could proceed.
+    async fn opened_in(path: PathBuf) -> Arc<Recorder> {
+        let recorder = Arc::new(Recorder::default());
+        let config = RecorderConfig {
+            path,
+            mount_record: None,
+            site: "lab".into(),
+            retention: Duration::from_secs(86_400),
+            bytes_max: Some(1 << 30),
+        };
+
+        let stop = CancellationToken::new();
+        let wait = async {
+            recorder.wait_until_opened().await;
+            stop.cancel();
+        };
+        let (result, ()) = tokio::join!(run(recorder.clone(), config, &stop), wait);
+        result.unwrap();
+        recorder
+    }
+
+    #[tokio::test]
+    async fn query_waits_until_the_history_is_readable() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(opened_in(dir.path().to_owned()).await.is_readable());
+    }
+
+    #[tokio::test]
+    async fn query_does_not_wait_for_a_history_that_cannot_be_opened() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let recorder = opened_in(file.path().join("history")).await;
+        assert!(!recorder.is_readable());
+        assert!(recorder.open_error().is_some());
+    }
+}
