@@ -22,6 +22,7 @@ pub(crate) fn apply(
     runs: &mut Vec<SampleRun>,
     gaps: &mut Vec<Gap>,
 ) {
+    let mut rollups_by_run: BTreeMap<usize, RollupsByHour> = BTreeMap::new();
     for part in imported {
         let spans = part
             .chunks
@@ -52,6 +53,7 @@ pub(crate) fn apply(
 
             overlay_rows(
                 &mut runs[index].rows,
+                rollups_by_run.entry(index).or_default(),
                 rows,
                 if ends_before_range { until - 1 } else { 0 }..until,
             );
@@ -117,19 +119,41 @@ pub(crate) fn subtract_range(gaps: Vec<Gap>, (from_ms, to_ms): (i64, i64)) -> Ve
     gaps.into_iter().flat_map(cut).flatten().collect()
 }
 
+fn hour(time_ms: i64) -> i64 {
+    time_ms.div_euclid(HOUR_MS)
+}
+
+/// Finds the rollup of an hour in rows that only grow. It is kept from one overlay to the next,
+/// because a trend over years has an imported part for each day.
+#[derive(Default)]
+pub(crate) struct RollupsByHour {
+    rows: BTreeMap<i64, usize>,
+    /// The first row that has not been indexed.
+    next_row: usize,
+}
+
+impl RollupsByHour {
+    fn add_new_rows(&mut self, base: &Rows) {
+        for (row, _) in base.rollups.range(self.next_row..) {
+            self.rows.insert(hour(base.time_ms[*row]), *row);
+        }
+        self.next_row = base.len();
+    }
+}
+
 /// Adds imported rows to `base`. If `base` has only a rollup for an hour, the imported rows of that
 /// hour are merged into it.
-pub(crate) fn overlay_rows(base: &mut Rows, overlay: &Rows, rows: Range<usize>) {
+pub(crate) fn overlay_rows(
+    base: &mut Rows,
+    base_rollups: &mut RollupsByHour,
+    overlay: &Rows,
+    rows: Range<usize>,
+) {
     if base.rollups.is_empty() {
         return base.extend(overlay, rows);
     }
 
-    let hour = |time: i64| time.div_euclid(HOUR_MS);
-    let rollup_rows: BTreeMap<i64, usize> = base
-        .rollups
-        .keys()
-        .map(|row| (hour(base.time_ms[*row]), *row))
-        .collect();
+    base_rollups.add_new_rows(base);
 
     let mut from = rows.start;
     while from < rows.end {
@@ -148,7 +172,10 @@ pub(crate) fn overlay_rows(base: &mut Rows, overlay: &Rows, rows: Range<usize>) 
             });
         let imported = roll_up(&part, &[], overlay.time_ms[from], next, HOUR_MS);
 
-        match (rollup_rows.get(&current_hour), imported.rollups.get(&0)) {
+        match (
+            base_rollups.rows.get(&current_hour),
+            imported.rollups.get(&0),
+        ) {
             (Some(base_row), Some(rollup)) if imported.value[0].is_finite() => merge_rollup(
                 base,
                 *base_row,

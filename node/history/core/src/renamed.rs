@@ -2,7 +2,7 @@
 //! the current name.
 
 use crate::gap::{Gap, normalize_gaps};
-use crate::overlay::overlay_rows;
+use crate::overlay::{RollupsByHour, overlay_rows};
 use crate::query::{QueryResult, SampleRun};
 
 impl QueryResult {
@@ -55,7 +55,8 @@ impl QueryResult {
                 .filter(|last| last.unit == run.unit && last.kind == run.kind)
             {
                 Some(last) if first_ms < at_ms && last.rows.overlaps(&run.rows) => {
-                    overlay_rows(&mut last.rows, &run.rows, 0..run.rows.len())
+                    let mut rollups = RollupsByHour::default();
+                    overlay_rows(&mut last.rows, &mut rollups, &run.rows, 0..run.rows.len());
                 }
                 Some(last) => last.rows.extend(&run.rows, 0..run.rows.len()),
                 None => runs.push(run),

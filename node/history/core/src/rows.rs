@@ -94,7 +94,8 @@ impl Rows {
         })
     }
 
-    fn time_range(&self) -> Range<i64> {
+    /// Returns the period from the first row to the end of the last.
+    pub fn time_range(&self) -> Range<i64> {
         self.time_ms
             .first()
             .map_or(0..0, |first| *first..self.end(self.len() - 1))

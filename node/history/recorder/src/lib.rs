@@ -38,6 +38,7 @@ mod pull_window;
 mod query;
 mod recorder;
 mod retention;
+mod rollup_overlap;
 mod run;
 mod runs;
 mod setpoints;

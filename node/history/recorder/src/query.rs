@@ -1,6 +1,7 @@
 //! Runs history queries over the chunks in memory and in files.
 
 use crate::recorder::Recorder;
+use crate::rollup_overlap::import_overlaps_rollups;
 use labkeeper_history::files::{FileName, Tier, day_of};
 use labkeeper_history::gap::GapDetail;
 use labkeeper_history::head::Chunk;
@@ -8,7 +9,6 @@ use labkeeper_history::import::import_segment;
 use labkeeper_history::query::{
     QueryContext, QueryResult, TagPart, build_result, build_setpoint_result,
 };
-use labkeeper_history::rows::Rows;
 use labkeeper_history::series::Series;
 use labkeeper_history::span::{ChunkSpan, split_into_layers};
 use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS};
@@ -40,32 +40,6 @@ enum ChunkSource {
 
 /// A listed file has since been merged or removed.
 struct FileGone;
-
-fn rows<'p>(part: &'p TagPart<'_>) -> Vec<&'p Rows> {
-    part.pieces
-        .iter()
-        .map(|piece| piece.rows.as_ref())
-        .collect()
-}
-
-/// Returns whether an import overlaps other data and either of them was read as rollups. Such a
-/// rollup would still include the samples that the import corrects.
-fn import_overlaps_rollups([imported, recorded]: &[Vec<TagPart<'_>>; 2]) -> bool {
-    let recorded_rows: Vec<&Rows> = recorded.iter().flat_map(rows).collect();
-    let imported_rows: Vec<Vec<&Rows>> = imported.iter().map(rows).collect();
-    imported_rows.iter().enumerate().any(|(index, part)| {
-        let others = imported_rows[index + 1..]
-            .iter()
-            .flatten()
-            .chain(&recorded_rows);
-        others.copied().any(|other| {
-            part.iter().any(|rows| {
-                rows.max_rollup_interval_ms() + other.max_rollup_interval_ms() > 0
-                    && rows.overlaps(other)
-            })
-        })
-    })
-}
 
 /// Keeps only the imported chunks of those days whose files a query would read. Years of sparse
 /// imports fit into memory, and would otherwise slow every query.
