@@ -67,6 +67,7 @@ const COMMANDS: &[&str] = &[
     "call furnace/psu-1/pulse 8",
     "select furnace/psu-1/guarded 2",
     "cancel 01a28527-f485-76f9-b1ba-6dc8aa4421d9",
+    "stop 01a28527-f485-76f9-b1ba-6dc8aa4421d9",
     "commands",
     "why cryo/chiller-1/temperature_setpoint --as ann",
     "alarms ls --all",
@@ -81,6 +82,7 @@ const COMMANDS: &[&str] = &[
     "alarms journal",
     "control ls",
     "control take device/chiller-2 --reason test --for 30s --as ann",
+    "control",
     "control ask device/chiller-2 --reason test --as bob",
     "control break device/chiller-2 --reason test --as bob",
     "control give device/chiller-2 --as ann",
@@ -95,6 +97,7 @@ const COMMANDS: &[&str] = &[
     "audit verify",
     "tree",
     "site show",
+    "site",
     "site check FILE",
     "site check missing.toml",
     "site lint FILE",
@@ -103,9 +106,12 @@ const COMMANDS: &[&str] = &[
     "tags",
     "tags ls cryo/**",
     "device ls",
+    "device",
     "node ls",
+    "cluster",
     "commands ls",
     "ack --all --comment seen",
+    "profile",
     "profile add pfeiffer-tpg26x DIR/profiles.toml",
     "profile update pfeiffer-tpg26x DIR/profiles.toml",
     "cluster undrain lab-c",
@@ -189,6 +195,7 @@ const LEVEL_3_COMMANDS: &[&str] = &[
     "logbook export --format jsonl",
     "logbook prune --before 2026-12-29T07:00Z --out DIR/pruned.csv --yes",
     "screen list",
+    "screen",
     "screen history stand",
     "screen pull DIR/screens",
     "screen check DIR/screens",
@@ -198,6 +205,7 @@ const LEVEL_3_COMMANDS: &[&str] = &[
     "screen rm nothing",
     "screen push DIR/screens --force",
     "preset list",
+    "preset",
     "preset show night",
     "preset show nothing",
     "preset pull DIR/presets",
@@ -229,6 +237,7 @@ const LEVEL_4_COMMANDS: &[&str] = &[
     "runs download 1 --out DIR/run.csv",
     "runs edit 1 --label first",
     "runs stop 1",
+    "stop 1",
     "runs delete 1 --yes",
     "runs queue",
     "runs start nothing",
@@ -247,8 +256,14 @@ const LEVEL_4_COMMANDS: &[&str] = &[
     "outage stop program/nothing",
     "set cryo/bank-cryo/gain 50 --ramp 0.01",
     "ramp ls",
+    "ramp",
     "ramp pause cryo/bank-cryo/gain",
     "ramp stop cryo/bank-cryo/gain",
+    "set cryo/bank-cryo/gain 50 --ramp 0.01",
+    "stop bank-cryo/gain",
+    "set cryo/bank-cryo/gain 50 --ramp 0.01",
+    "stop cryo/bank-cryo",
+    "stop nothing",
 ];
 
 /// The same for the site of 0.4.0 after an outage. It has a paused program, a login provider and an
@@ -845,7 +860,7 @@ async fn no_released_interface_of_a_program_outage_or_provider_is_removed() -> a
 /// The two files use every key of the release, and the release accepts them.
 #[tokio::test]
 async fn no_released_key_of_site_toml_or_node_toml_is_removed() -> anyhow::Result<()> {
-    for version in ["0.2.0", "0.3.0", "0.4.0"] {
+    for version in ["0.2.0", "0.3.0", "0.4.0", "0.5.0"] {
         let release_dir = repo::root()
             .join("tests/released")
             .join(version)
