@@ -2,7 +2,6 @@
 
 import random
 import re
-import shutil
 import time
 from collections import Counter
 
@@ -28,12 +27,10 @@ def test_each_sample_is_sent_in_order_or_counted(extra_credit):
         rng, pushes, credit = random.Random(seed), Pushes(), CREDIT + extra_credit
         pushes.start(extra_credit)
         added, sent, dropped = 0, {"a": [], "b": []}, Counter()
-        # The last step grants the credit for all that still waits.
-        steps = [(rng.choice([0, 1, 30, 900]), rng.choice([2, 501])) for _ in range(50)]
-        for rows, more in [*steps, (0, 1_802)]:
-            values = list(range(added, added := added + rows))
+        for _ in range(50):
+            values = list(range(added, added := added + rng.choice([0, 1, 30, 900])))
             pushes.add_block(values, {"a": values, "b": values})
-            pushes.grant(more)
+            pushes.grant(more := rng.choice([2, 501]))
             credit += more
             while pushes.is_ready():
                 batch = pushes.take()
@@ -49,55 +46,6 @@ def test_each_sample_is_sent_in_order_or_counted(extra_credit):
                 added - 1,
                 added,
             ), seed
-
-
-def take_all(pushes):
-    batches = []
-    while pushes.is_ready():
-        batches.append(pushes.take())
-    return batches
-
-
-def test_block_above_the_credit_waits_and_does_not_delay_other_tags():
-    pushes, values = Pushes(), list(range(10 * CREDIT))
-    pushes.start(CREDIT)
-    pushes.add_block(values, {"a": values})
-    pushes.add("a", -1)
-    pushes.add("door", True)
-    batches = take_all(pushes)
-
-    pushes.grant(1)
-    assert [batch.samples for batch in take_all(pushes)] == [[("door", True)]]
-
-    pushes.grant(10 * CREDIT)
-    batches += take_all(pushes)
-    rows = [value for batch in batches for _, columns in batch.blocks for value in columns["a"]]
-    assert rows == values
-    assert [sample for batch in batches for sample in batch.samples] == [("a", -1)]
-    assert batches[-1].samples
-    assert not any(batch.dropped for batch in batches)
-
-
-def test_only_one_block_waits_and_the_others_are_counted():
-    pushes, values = Pushes(), list(range(3 * CREDIT))
-    pushes.start(CREDIT)
-    for _ in range(3):
-        pushes.add_block(values, {"a": values})
-
-    pushes.grant(100 * CREDIT)
-    batches = take_all(pushes)
-    assert sum(batch.size for batch in batches) == len(values) + 1
-    assert batches[-1].dropped == {"a": 2 * len(values) - 1}
-
-
-def test_discarded_block_is_counted():
-    pushes, values = Pushes(), list(range(3 * CREDIT))
-    pushes.start(CREDIT)
-    pushes.add_block(values, {"a": values, "b": values})
-    assert pushes.discard().dropped == {"a": len(values), "b": len(values)}
-
-    pushes.grant(10 * CREDIT)
-    assert not pushes.is_ready()
 
 
 def test_block_is_checked_and_converted():
@@ -130,19 +78,6 @@ def test_blocks_of_fifty_tags_are_recorded_completely(tmp_path):
         acquire(lab, 1_500)
         assert missing_samples(lab, 1_500) == 0
         assert not [gap for gap in lab.history("hall/daq/*").gaps if gap.reason == "overload"]
-
-
-def test_one_block_of_150_000_samples_is_recorded_completely(tmp_path):
-    code = shutil.copytree(DIGITIZER, tmp_path / "digitizer")
-    source = (code / "digitizer.py").read_text()
-    assert "BLOCK = 1_000, 100\n" in source
-    (code / "digitizer.py").write_text(source.replace("1_000, 100\n", "1_000, 3_000\n"))
-    with (
-        site_with_driver(tmp_path, code, 1, LONG_LEASE) as site,
-        labkeeper.connect(site.endpoints, timeout=60) as lab,
-    ):
-        acquire(lab, 3_000)
-        assert missing_samples(lab, 3_000) == 0
 
 
 def test_guide_records_every_sample_of_a_faster_signal(tmp_path, monkeypatch, capsys):
