@@ -98,7 +98,8 @@ async fn recovers_from_a_disconnect() {
 #[tokio::test]
 async fn slow_response_within_the_timeout_is_not_an_error() {
     let mut lab = bank(&[("a", tag("holding:0", ValueType::U16))]).await;
-    lab.inject("bank", Some(Fault::Slow { ms: 50 }));
+    // Such a poll skips at least three ticks, wherever it starts between two of them.
+    lab.inject("bank", Some(Fault::Slow { ms: 90 }));
     for _ in 0..5 {
         assert_eq!(lab.readings.next().await.sample.quality, Quality::Good);
     }
@@ -106,10 +107,10 @@ async fn slow_response_within_the_timeout_is_not_an_error() {
     let device = &stats.devices[&crate::support::name("bank")];
     assert!(
         device.skipped >= 3 && device.overruns >= 3,
-        "a 50 ms poll at a 20 ms interval must skip polls: {stats:?}"
+        "a 90 ms poll at a 20 ms interval must skip polls: {stats:?}"
     );
     assert!(
-        device.poll_interval_effective >= Duration::from_millis(80),
+        device.poll_interval_effective >= Duration::from_millis(120),
         "the interval must grow: {stats:?}"
     );
     assert_eq!(stats.errors().total(), 0);
