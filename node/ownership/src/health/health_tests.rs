@@ -266,6 +266,27 @@ fn link_flaps_if_all_peers_are_interrupted_three_times_in_ten_seconds() {
 }
 
 #[test]
+fn flapping_link_recovers_only_after_ten_seconds_without_an_interruption() {
+    let mut link = OwnLink::default();
+    for _ in 0..3 {
+        link.record_round(&[false, false], false);
+        link.record_round(&[true, true], true);
+    }
+
+    // TCP's growing delays join further interruptions into a few long ones.
+    for _ in 0..3 {
+        for _ in 0..LINGER {
+            link.record_round(&[true, true], true);
+            assert!(link.check());
+        }
+        link.record_round(&[false, false], false);
+    }
+
+    (0..LINGER).for_each(|_| _ = link.check());
+    assert!(!link.check());
+}
+
+#[test]
 fn late_responses_without_lost_packets_are_not_flapping() {
     let mut link = OwnLink::default();
     for _ in 0..9 {

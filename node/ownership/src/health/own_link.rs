@@ -41,6 +41,12 @@ impl OwnLink {
             }
         }
         self.is_down = is_down && (self.is_down || lost_packets);
+
+        // TCP's growing delays join interruptions, so a link that keeps flapping can show fewer of
+        // them. Its node must not get its segments back.
+        if self.is_down && self.flapping > 0 {
+            self.flapping = LINGER;
+        }
     }
 
     /// Forgets the recent interruptions if this node, or all of its peers, lack processor time.
