@@ -334,12 +334,14 @@ test('an alarm on a switch offers its states, and a click on a row opens a devic
     await field(page, 'Value').selectOption({ label: 'open' });
     await button(page, 'Review').click();
     await expect(button(page, 'Apply')).toBeEnabled();
+
+    // The form and its question disappear with the tag.
+    await link(page, 'Devices').click();
+    await button(page, 'Discard').click();
   } finally {
     await edit('devices.chiller-1.tags.lid', undefined);
   }
 
-  await link(page, 'Devices').click();
-  await button(page, 'Discard').click();
   await page
     .getByRole('row', { name: /chiller-1/ })
     .getByRole('gridcell')
