@@ -251,11 +251,18 @@ fn check_recording(context: &NodeAlarmsContext) -> Option<SystemReport> {
     let text = format!(
         "history is not being recorded: less than 2 GiB are free on the disk under {dir}, or it cannot be written to"
     );
-    let open_failure = context.recorder.open_error().map(|error| {
-        let text = format!("history is not being recorded: cannot open {dir}: {error}");
-        (true, text)
+    let open_failure = context
+        .recorder
+        .open_error()
+        .map(|error| format!("history is not being recorded: cannot open {dir}: {error}"));
+    let write_failure = context.recorder.is_write_failing().then_some(text);
+    let files_failure = context.recorder.files_error().map(|error| {
+        format!(
+            "history files cannot be written, so new samples stay in the journal: {dir}: {error}"
+        )
     });
-    let failure = open_failure.unwrap_or((context.recorder.is_write_failing(), text));
+    let failure = open_failure.or(write_failure).or(files_failure);
+    let failure = (failure.is_some(), failure.unwrap_or_default());
     let hang = hung_disk(&HISTORY_DISK, &context.config.history.dir);
 
     let alarm = SystemAlarm::NotRecorded.id(&context.config.name);

@@ -98,6 +98,33 @@ async fn history_that_cannot_be_opened_at_the_start_raises_an_alarm() -> anyhow:
 }
 
 #[tokio::test]
+async fn history_files_that_cannot_be_written_raise_an_alarm() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(1).await?;
+    cluster.nodes[0].stop().await?;
+    // A node first removes its temporary files, which fails for a directory, even for root.
+    let obstacle = cluster.nodes[0]
+        .data_dir()
+        .join("history/samples/obstacle.tmp");
+    std::fs::create_dir(&obstacle)?;
+    cluster.nodes[0].start().await?;
+
+    let name = format!("system/not-recorded/{}", cluster.nodes[0].name);
+    let wait_until_active = async |is_active: bool| {
+        wait::until("the alarm to change", 3 * wait::SOON, || async {
+            let status = alarm(&cluster.nodes[0].client, &name).await?;
+            ensure!(status.active == is_active, "{status:?}");
+            Ok(())
+        })
+        .await
+    };
+    wait_until_active(true).await?;
+
+    std::fs::remove_dir(&obstacle)?;
+    wait_until_active(false).await?;
+    cluster.finish()
+}
+
+#[tokio::test]
 async fn ingest_accepts_messages_up_to_the_documented_sample_limit() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let begin = (now_ms()? / DAY_MS - 2) * DAY_MS;

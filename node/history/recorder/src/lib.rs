@@ -19,6 +19,7 @@ mod compactor;
 mod exchange;
 mod export;
 mod file_store;
+mod files_failure;
 mod first_copy;
 #[cfg(test)]
 mod fixture;

@@ -2,6 +2,7 @@
 //! queues of replicated records and imports.
 
 use crate::file_store::FileStore;
+use crate::files_failure::FilesFailure;
 use crate::import::PendingImport;
 use crate::input::{Recording, StreamBuffer};
 use crate::journal::{self, JournalFiles};
@@ -52,6 +53,7 @@ pub struct Recorder {
     /// The journal has been replayed into the head.
     pub(crate) is_open: AtomicBool,
     pub(crate) open_error: Mutex<Option<String>>,
+    pub(crate) files_failure: Mutex<FilesFailure>,
     /// The last write failed.
     pub(crate) is_write_failing: AtomicBool,
     pub(crate) setpoint_cursors: Mutex<SetpointCursors>,
@@ -188,7 +190,10 @@ impl Recorder {
     /// Waits until the history is readable, or until an attempt to open it has failed. A hung disk
     /// does neither, so the caller needs a timeout.
     pub async fn wait_until_opened(&self) {
-        while !self.is_readable() && self.open_error.lock().is_none() {
+        let has_failed =
+            || self.open_error().is_some() || self.files_failure.lock().has_last_round_failed();
+
+        while !self.is_readable() && !has_failed() {
             sleep(OPEN_CHECK_INTERVAL).await;
         }
     }
@@ -202,6 +207,12 @@ impl Recorder {
     /// Returns why the history's directory cannot be opened, if the last attempt has failed.
     pub fn open_error(&self) -> Option<String> {
         self.open_error.lock().clone()
+    }
+
+    /// Returns why history files cannot be opened, written or deleted, if that has lasted a while.
+    /// The samples then stay in the journal.
+    pub fn files_error(&self) -> Option<String> {
+        self.files_failure.lock().lasting_error().map(str::to_owned)
     }
 
     /// Returns the positions of the streams that other nodes can pull from this node.

@@ -279,6 +279,11 @@ async fn run_compactor(recorder: Arc<Recorder>, files: [Directory; 2], config: R
             Ok(Err(error)) => Err(error),
             Err(panicked) => Err(io::Error::other(panicked)),
         };
+
+        shared
+            .files_failure
+            .lock()
+            .record_round(&result, clock::boot());
         if let Err(error) = result {
             tracing::warn!(%error, "cannot write history files; will retry");
         }
@@ -375,5 +380,14 @@ mod tests {
         let recorder = opened_in(file.path().join("history")).await;
         assert!(!recorder.is_readable());
         assert!(recorder.open_error().is_some());
+    }
+
+    #[tokio::test]
+    async fn query_does_not_wait_for_files_that_cannot_be_opened() {
+        let dir = tempfile::tempdir().unwrap();
+        // The compactor first removes temporary files, which fails for a directory.
+        std::fs::create_dir_all(dir.path().join("samples/obstacle.tmp")).unwrap();
+
+        assert!(!opened_in(dir.path().to_owned()).await.is_readable());
     }
 }
