@@ -6,7 +6,7 @@ use crate::driver::{DriverError, Reading};
 use crate::variable::{BrowseRequest, Catalog, Variable};
 use labkeeper_model::Name;
 use labkeeper_model::foreign_name::name_from_text;
-use labkeeper_model::site::{Access, ActionSpec, Done, TagSpec, ValueType, Verify};
+use labkeeper_model::site::{Access, Done, TagSpec, ValueType, Verify};
 
 /// The fields that become tags. Only a motor record has `DMOV`.
 const FIELDS: [&str; 3] = ["RBV", "DMOV", "STOP"];
@@ -118,7 +118,7 @@ pub(super) fn add(
 
     let tag = &mut variable.tag;
     tag.access = if is_stop { Access::Write } else { Access::Read };
-    tag.action = is_stop.then(ActionSpec::default);
+    tag.action = is_stop.then(Box::default);
     tag.limits = None;
     // `done` would need `equals` for a flag with labels.
     if field != "RBV" {

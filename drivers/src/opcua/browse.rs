@@ -207,10 +207,10 @@ impl Walk<'_> {
                 .map_or(ValueType::Bool, |input| input.builtin.tag_types().0),
             labels: variable::labels(states),
             access: Access::Write,
-            action: Some(ActionSpec {
+            action: Some(Box::new(ActionSpec {
                 needs_value: input.is_some(),
                 ..ActionSpec::default()
-            }),
+            })),
             ..TagSpec::default()
         };
 

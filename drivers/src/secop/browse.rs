@@ -190,10 +190,10 @@ impl Accessible<'_> {
         )?;
 
         Some(TagSpec {
-            action: Some(ActionSpec {
+            action: Some(Box::new(ActionSpec {
                 needs_value: !argument.0.is_null(),
                 ..ActionSpec::default()
-            }),
+            })),
             ..tag
         })
     }

@@ -11,8 +11,8 @@ use labkeeper_drivers::{
     WriteError, buses,
 };
 use labkeeper_model::site::{
-    Access, ActionSpec, ArraySpec, DeviceSpec, DriverKind, Fencing, Labels, LineChecksum,
-    LineExchange, LineOptions, LineSource, LineStatus, SiteSpec, TagSpec, ValueType, WordOrder,
+    Access, ArraySpec, DeviceSpec, DriverKind, Fencing, Labels, LineChecksum, LineExchange,
+    LineOptions, LineSource, LineStatus, SiteSpec, TagSpec, ValueType, WordOrder,
 };
 use labkeeper_model::{BadReason, Epoch, Quality, Value};
 use std::sync::Arc;
@@ -1502,7 +1502,7 @@ async fn wrong_mode_refuses_an_action_but_not_its_stop() {
     let activity = TagSpec {
         value_type: ValueType::U16,
         access: Access::Write,
-        action: Some(ActionSpec::default()),
+        action: Some(Box::default()),
         ..float_tag(LineSource {
             write: some("ACTN {value}"),
             require: exchange("MODE?", "^IDLE"),

@@ -7,8 +7,8 @@ use labkeeper_drivers::{
     BusOptions, Clock as _, NotSentReason, ProtocolSettings, SystemClock, WriteError, buses, mqtt,
 };
 use labkeeper_model::site::{
-    Access, ActionSpec, BrokerLogin, DeviceSpec, DriverKind, MqttOnline, MqttReply, MqttRequest,
-    MqttSource, TagSpec,
+    Access, BrokerLogin, DeviceSpec, DriverKind, MqttOnline, MqttReply, MqttRequest, MqttSource,
+    TagSpec,
 };
 use labkeeper_model::{BadReason, Quality, Sample, UncertainReason, Value};
 use std::sync::Arc;
@@ -58,7 +58,7 @@ fn weather(broker: &Broker) -> DeviceSpec {
         ..MqttSource::default()
     };
     let gust = TagSpec {
-        action: Some(ActionSpec::default()),
+        action: Some(Box::default()),
         ..tag(Access::Write, gust)
     };
     let tags = [

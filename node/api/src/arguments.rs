@@ -122,7 +122,7 @@ mod tests {
     ) -> Result<(Option<Value>, String), ErrorCode> {
         let spec = TagSpec {
             value_type,
-            action: Some(action),
+            action: Some(Box::new(action)),
             ..TagSpec::default()
         };
         let tag = TagPath::parse("a/b/c").expect("a path");

@@ -1,5 +1,5 @@
 use super::*;
-use labkeeper_model::site::{ActionSpec, DeviceSpec, TagSpec};
+use labkeeper_model::site::{DeviceSpec, TagSpec};
 use std::collections::BTreeMap;
 
 const HEALTHY: RecordedInterlock = RecordedInterlock {
@@ -224,7 +224,7 @@ fn actions_are_never_forced() {
     };
     let tags = [
         (name("valve"), tag(None)),
-        (name("start"), tag(Some(ActionSpec::default()))),
+        (name("start"), tag(Some(Box::default()))),
     ]
     .into();
     let device = DeviceSpec {

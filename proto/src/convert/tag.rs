@@ -76,7 +76,7 @@ impl From<&TagSpec> for v1::Tag {
             measure_needs_operate: *measure_needs_operate,
             two_person: *two_person,
             alarms: alarms.iter().map(Into::into).collect(),
-            action: action.as_ref().map(
+            action: action.as_deref().map(
                 |ActionSpec {
                      probe,
                      within,
@@ -173,7 +173,7 @@ impl TryFrom<v1::Tag> for TagSpec {
             action: tag
                 .action
                 .map(|action| {
-                    Ok::<_, ConvertError>(ActionSpec {
+                    Ok::<_, ConvertError>(Box::new(ActionSpec {
                         probe: name_opt("action.probe", &action.probe)?,
                         within: action.within_ms.map(Duration::from_millis),
                         timeout: action.timeout_ms.map(Duration::from_millis),
@@ -187,7 +187,7 @@ impl TryFrom<v1::Tag> for TagSpec {
                             .collect::<Result<_, _>>()
                             .map_err(|e| e.within("signature"))?,
                         help: action.help,
-                    })
+                    }))
                 })
                 .transpose()?,
             select: tag.select_ms.map(Duration::from_millis),

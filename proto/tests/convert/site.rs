@@ -343,7 +343,7 @@ fn takeover_settings_round_trip() {
         dangerous: true,
         setpoint_alarm: false,
         measure_needs_operate: true,
-        action: Some(ActionSpec {
+        action: Some(Box::new(ActionSpec {
             probe: Some(name_of("starts")),
             within: Some(Duration::from_secs(3)),
             timeout: Some(Duration::from_secs(120)),
@@ -360,7 +360,7 @@ fn takeover_settings_round_trip() {
                 description: "How fast it moves".to_owned(),
             }],
             help: "The door must be closed.".to_owned(),
-        }),
+        })),
         is_duration: true,
         select: Some(Duration::from_secs(9)),
         ramp_per_s: Some(0.25),

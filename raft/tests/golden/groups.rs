@@ -12,8 +12,8 @@ use labkeeper_machine::{
     SetpointRequest,
 };
 use labkeeper_model::site::{
-    Access, ActionSpec, AlarmKind, AlarmSpec, DeviceSpec, InterlockSpec, InterlockStage, Levels,
-    Register, RouteSpec, SegmentSpec, SiteSpec, Table, TagSpec, ValueType,
+    Access, AlarmKind, AlarmSpec, DeviceSpec, InterlockSpec, InterlockStage, Levels, Register,
+    RouteSpec, SegmentSpec, SiteSpec, Table, TagSpec, ValueType,
 };
 use labkeeper_model::{
     AlarmId, CommandId, CommandState, Epoch, LeaseTerms, Name, NodeId, Scope, SessionId, TagPath,
@@ -268,7 +268,7 @@ fn site() -> SiteSpec {
         ..TagSpec::default()
     };
     let start = TagSpec {
-        action: Some(ActionSpec::default()),
+        action: Some(Box::default()),
         ..TagSpec::default()
     };
     let valve = TagSpec {

@@ -101,7 +101,7 @@ impl Runner {
                 .tags
                 .get(tag)?
                 .action
-                .as_ref()
+                .as_deref()
                 .filter(|action| action.probe.as_ref() == probe)
         };
 

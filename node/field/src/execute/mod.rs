@@ -107,7 +107,7 @@ fn action_run(
         .max(device.effect.unwrap_or_default());
     let within = tag
         .action
-        .as_ref()
+        .as_deref()
         .map(ActionSpec::within_or_default)
         .unwrap_or_default();
 

@@ -182,10 +182,10 @@ mod tests {
     ) -> [Meaning; N] {
         let tag = TagSpec {
             value_type,
-            action: Some(ActionSpec {
+            action: Some(Box::new(ActionSpec {
                 needs_value,
                 ..ActionSpec::default()
-            }),
+            })),
             ..TagSpec::default()
         };
         let mut buttons = Buttons::default();
@@ -220,7 +220,7 @@ mod tests {
     fn labelled_or_safe_zero_is_no_release() {
         let tag = || TagSpec {
             value_type: ValueType::U16,
-            action: Some(ActionSpec::default()),
+            action: Some(Box::default()),
             ..TagSpec::default()
         };
         assert!(

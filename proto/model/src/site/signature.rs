@@ -109,10 +109,10 @@ mod tests {
         TagSpec {
             value_type,
             access: Access::Write,
-            action: Some(ActionSpec {
+            action: Some(Box::new(ActionSpec {
                 signature: vec![parameter],
                 ..ActionSpec::default()
-            }),
+            })),
             ..TagSpec::default()
         }
     }

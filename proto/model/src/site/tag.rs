@@ -221,7 +221,7 @@ keys! {
         /// The tag's [alarms](alarms.md).
         pub alarms: Vec<AlarmSpec> => "alarms": list(table(&alarm::ALARM)),
         /// Makes the tag an [action](tags.md#actions).
-        pub action: Option<ActionSpec> => "action": flag_or_table(&ACTION),
+        pub action: Option<Box<ActionSpec>> => "action": action(),
         /// Requires a [selection](../../concepts/commands.md#select-before-operate) before each
         /// command, except for the safe value. With `true`, a selection lasts 10 s. Keep it shorter
         /// than the device's own selection timeout.
@@ -321,6 +321,14 @@ fn flag_or_table<V: Clone + Default + PartialEq>(section: &'static Section<V>) -
     flag()
         .map(as_flag, |is_set| Some(is_set.then(V::default)))
         .or(table(section).map(Option::clone, |value| Some(Some(value))))
+}
+
+/// Boxed, because most tags of a large site are not actions (ADR 0073).
+fn action() -> Kind<Option<Box<ActionSpec>>> {
+    flag_or_table(&ACTION).map(
+        |action: &Option<Box<ActionSpec>>| Some(action.as_deref().cloned()),
+        |action| Some(action.map(Box::new)),
+    )
 }
 
 fn select() -> Kind<Option<Duration>> {

@@ -202,7 +202,7 @@ fn tag(tag: &TagSpec) -> Vec<Summary> {
             "done.equals",
             or_none((!done_values.is_empty()).then_some(done_values)),
         ),
-        ("action", or_none(tag.action.as_ref().map(action))),
+        ("action", or_none(tag.action.as_deref().map(action))),
         ("select", or_none(tag.select.map(duration))),
         (
             "record",

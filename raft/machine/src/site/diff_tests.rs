@@ -291,23 +291,23 @@ fn diff_covers_all_fields_of_devices_and_tags() {
             d.comm_priority = Priority::High
         }),
         ("tags.setpoint.action: none -> true", |_, t| {
-            t.action = Some(ActionSpec::default())
+            t.action = Some(Box::default())
         }),
         ("tags.setpoint.action: none -> probed by starts", |_, t| {
-            t.action = Some(ActionSpec {
+            t.action = Some(Box::new(ActionSpec {
                 probe: Some(name("starts")),
                 within: None,
                 ..ActionSpec::default()
-            })
+            }))
         }),
         (
             "tags.setpoint.action: none -> probed by starts within 3s",
             |_, t| {
-                t.action = Some(ActionSpec {
+                t.action = Some(Box::new(ActionSpec {
                     probe: Some(name("starts")),
                     within: Some(Duration::from_secs(3)),
                     ..ActionSpec::default()
-                })
+                }))
             },
         ),
         ("tags.setpoint.duration: false -> true", |_, t| {
@@ -369,7 +369,7 @@ fn help_and_signature_of_an_action_have_a_line() {
             signature: vec![speed],
             ..ActionSpec::default()
         };
-        site(|_, _, tag| tag.action = Some(action))
+        site(|_, _, tag| tag.action = Some(Box::new(action)))
     };
     let path = "~ devices.chiller-1.tags.setpoint.action";
     let old = with_action("", 1.5);

@@ -13,8 +13,8 @@ use labkeeper_machine::{
     SetpointRequest, TagCommand,
 };
 use labkeeper_model::site::{
-    Access, ActionSpec, DeviceSpec, DriverKind, InterlockSpec, InterlockStage, PythonLink,
-    PythonOptions, SegmentSpec, SiteSpec, Source, TagSpec, ValueType,
+    Access, DeviceSpec, DriverKind, InterlockSpec, InterlockStage, PythonLink, PythonOptions,
+    SegmentSpec, SiteSpec, Source, TagSpec, ValueType,
 };
 use labkeeper_model::{
     AlarmId, CommandId, CommandState, ErrorCode, LeaseTerms, Name, NodeId, Revision, SessionId,
@@ -61,7 +61,7 @@ fn site(actors: &[&str]) -> SiteSpec {
     let tags = [
         (
             name("take"),
-            tag(ValueType::Bool, Access::Write, Some(ActionSpec::default())),
+            tag(ValueType::Bool, Access::Write, Some(Box::default())),
         ),
         (name("number"), tag(ValueType::I64, Access::ReadWrite, None)),
         (

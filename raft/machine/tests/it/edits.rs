@@ -9,8 +9,8 @@ use labkeeper_machine::{
     SelectionRequest, SetpointRequest,
 };
 use labkeeper_model::site::{
-    Access, ActionSpec, DeviceSpec, FormerName, InterlockSpec, InterlockStage, Limits, Register,
-    SegmentSpec, SiteSpec, Table, TagSpec, Takeover, ValueType,
+    Access, DeviceSpec, FormerName, InterlockSpec, InterlockStage, Limits, Register, SegmentSpec,
+    SiteSpec, Table, TagSpec, Takeover, ValueType,
 };
 use labkeeper_model::{
     CommandId, CommandState, LeaseTerms, Name, NodeId, Revision, SessionId, TagPath, Timestamp,
@@ -361,7 +361,7 @@ fn ramp_ends_with_a_new_unit_or_without_its_rate() {
 fn new_unit_ends_an_action() {
     for outcome in [CommandState::Cancelled, CommandState::Unknown] {
         let with_action = site(FIELD, |spec| {
-            spec.action = Some(ActionSpec::default());
+            spec.action = Some(Box::default());
             spec.safe = None;
         });
         let mut lab = Lab::new(FeatureLevel::Five, with_action);

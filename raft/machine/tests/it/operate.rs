@@ -48,7 +48,7 @@ fn site() -> SiteSpec {
         ..TagSpec::default()
     };
     let tags = [
-        (name("start"), tag(0, Some(ActionSpec::default()))),
+        (name("start"), tag(0, Some(Box::default()))),
         (name("valve"), tag(1, None)),
     ]
     .into();
@@ -256,10 +256,10 @@ fn action_that_needs_a_value_is_rejected_without_one() {
         .tags
         .iter_mut()
     {
-        tag.action = Some(ActionSpec {
+        tag.action = Some(Box::new(ActionSpec {
             needs_value: true,
             ..ActionSpec::default()
-        });
+        }));
     }
     lab.apply_site(site);
     lab.open_session();
@@ -299,7 +299,7 @@ fn lab_with_method() -> Lab {
         source: Source::Method { is_pushed: false },
         value_type: ValueType::Bool,
         access: Access::Write,
-        action: Some(action),
+        action: Some(Box::new(action)),
         ..TagSpec::default()
     };
     let digest = "a".repeat(PythonOptions::DIGEST_LEN);

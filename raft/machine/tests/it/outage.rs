@@ -832,7 +832,7 @@ fn dispatched_action_delays_a_correction_and_its_retry_waits_for_the_check() {
         .get_mut("psu")
         .and_then(|psu| psu.tags.get_mut("voltage"))
         .expect("a tag");
-    tag.action = Some(ActionSpec::default());
+    tag.action = Some(Box::default());
     let mut lab = Lab::with(FeatureLevel::Four, site);
     let id = CommandId([7; 16]);
     let epoch = lab.machine.ownership("hall").epoch;

@@ -181,7 +181,7 @@ fn action_timeout_and_parameters_need_a_python_driver_and_valid_values() {
             parameters,
             ..ActionSpec::default()
         };
-        heater_errors(|tag| tag.action = Some(action.clone()))
+        heater_errors(|tag| tag.action = Some(Box::new(action.clone())))
     };
     assert_eq!(method_errors(5, &["a", "b"]), ["action"]);
     assert_eq!(method_errors(0, &[]), ["action", "action.timeout"]);
@@ -195,26 +195,26 @@ fn action_timeout_and_parameters_need_a_python_driver_and_valid_values() {
 fn action_probe_must_be_a_separate_counter_tag() {
     let probe_errors = |probe: &str| {
         heater_errors(|tag| {
-            tag.action = Some(ActionSpec {
+            tag.action = Some(Box::new(ActionSpec {
                 probe: Some(name(probe)),
                 within: None,
                 ..ActionSpec::default()
-            })
+            }))
         })
     };
     assert_eq!(
-        heater_errors(|tag| tag.action = Some(ActionSpec::default())),
+        heater_errors(|tag| tag.action = Some(Box::default())),
         NO_ERRORS
     );
     assert_eq!(probe_errors("count"), NO_ERRORS);
     assert_eq!(probe_errors("t"), ["action.probe"], "not an integer");
     let within_errors = |probe, s| {
         heater_errors(|tag| {
-            tag.action = Some(ActionSpec {
+            tag.action = Some(Box::new(ActionSpec {
                 probe,
                 within: Some(std::time::Duration::from_secs(s)),
                 ..ActionSpec::default()
-            })
+            }))
         })
     };
     assert_eq!(within_errors(None, 1), ["action.within"], "without a probe");
@@ -225,11 +225,11 @@ fn action_probe_must_be_a_separate_counter_tag() {
     assert_eq!(probe_errors("missing"), ["action.probe"]);
     let by_itself = heater_errors(|tag| {
         tag.value_type = ValueType::U32;
-        tag.action = Some(ActionSpec {
+        tag.action = Some(Box::new(ActionSpec {
             probe: Some(name("heater")),
             within: None,
             ..ActionSpec::default()
-        });
+        }));
     });
     assert_eq!(
         by_itself,
@@ -238,11 +238,11 @@ fn action_probe_must_be_a_separate_counter_tag() {
     );
     let mut scaled = site();
     change_heater(&mut scaled, |tag| {
-        tag.action = Some(ActionSpec {
+        tag.action = Some(Box::new(ActionSpec {
             probe: Some(name("count")),
             within: None,
             ..ActionSpec::default()
-        })
+        }))
     });
     scaled
         .devices
@@ -256,11 +256,11 @@ fn action_probe_must_be_a_separate_counter_tag() {
         "a scaled tag does not count in steps of one"
     );
     assert_eq!(
-        heater_errors(|tag| (tag.action, tag.ramp_per_s) = (Some(ActionSpec::default()), Some(1.0))),
+        heater_errors(|tag| (tag.action, tag.ramp_per_s) = (Some(Box::default()), Some(1.0))),
         ["action"]
     );
     assert_eq!(
-        heater_errors(|tag| (tag.action, tag.access) = (Some(ActionSpec::default()), Access::Read)),
+        heater_errors(|tag| (tag.action, tag.access) = (Some(Box::default()), Access::Read)),
         ["action"]
     );
 }

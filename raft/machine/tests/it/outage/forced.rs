@@ -20,10 +20,10 @@ impl Lab {
             let spec = TagSpec {
                 access: Access::ReadWrite,
                 value_type: ValueType::Bool,
-                action: Some(ActionSpec {
+                action: Some(Box::new(ActionSpec {
                     safe,
                     ..ActionSpec::default()
-                }),
+                })),
                 ..TagSpec::default()
             };
             psu.tags.insert(name(action), spec);

@@ -16,8 +16,8 @@
 use super::arguments::ScriptArgs;
 use super::{alarms, notifications};
 use labkeeper_model::site::{
-    Access, ActionSpec, DeviceSpec, Fencing, InterlockSpec, InterlockStage, Limits, Register,
-    SegmentSpec, SiteSpec, Table, TagSpec, Takeover, ValueType, Verify,
+    Access, DeviceSpec, Fencing, InterlockSpec, InterlockStage, Limits, Register, SegmentSpec,
+    SiteSpec, Table, TagSpec, Takeover, ValueType, Verify,
 };
 use labkeeper_model::{Name, TagPath, Value};
 use std::time::Duration;
@@ -187,7 +187,7 @@ fn tag_spec(args: &ScriptArgs, address: u16) -> Result<TagSpec, String> {
         safe: args.key("safe").map(number).transpose()?.map(Value::F64),
         dangerous: args.key("dangerous") == Some("true"),
         alarms: vec![],
-        action: (args.key("action") == Some("true")).then(ActionSpec::default),
+        action: (args.key("action") == Some("true")).then(Box::default),
         select: args.key("select").map(duration).transpose()?,
         two_person: args.key("two_person") == Some("true"),
         ramp_per_s: args.key("ramp").map(number).transpose()?,
