@@ -70,6 +70,10 @@ switched_off = taken_over.takes(12.5, 0, name=LEVEL)
 interrupted = taken_over.shows(1.6, "done", 0)
 undeclared = interrupted.uses(MAGNET, "Magnet")
 
+# The owner fails before it has reported the second level, and the run ends with that command.
+unreported = halfway.takes(5.5, 20, name=LEVEL).takeover(6, 13).has(state="failed", ended=13.5)
+unreported = unreported.tells(14, "east/d-sweep/failed/run")
+
 hasty = begun.configure("interlocks.d-door", max_age="3s")
 stale = hasty.misses("door", 5, 15)
 stale_permit = stale.configure("interlocks.d-door", stage="permit")
@@ -92,6 +96,8 @@ PAIRS = [
         finished,
         taken_over.records(13, 10).has(state="failed").tells(14, "east/d-sweep/failed/run"),
     ),
+    ("run_ends_done", unreported.takes(14.5, 0, name=LEVEL), unreported),
+    ("run_ends_done", unreported.logs(8, Logged.DISPLACED, 0, LEVEL), unreported),
     (
         "run_pause_is_sent",
         paused.tells(9, OUTAGE, text="program/d-sweep"),

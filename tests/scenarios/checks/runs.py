@@ -28,7 +28,7 @@ DROPPED = "dropped"
 
 
 def run_ends_done(evidence: Evidence) -> Iterator[Verdict]:
-    """Only a setpoint that meets a trip or a safe value may fail the run, and that must page."""
+    """Only a setpoint that meets a trip, a safe value or a reset may fail the run. That pages."""
     run = evidence.run
     if run.state == "failed" and _may_have_lost_command(evidence):
         alarm = f"{run.devices[PROGRAM]['segment']}/{device_name(evidence.name, PROGRAM)}/failed"
@@ -181,7 +181,7 @@ def _may_lack_level(evidence: Evidence, row: Row) -> bool:
 
 
 def _may_have_lost_command(evidence: Evidence) -> bool:
-    """Whether the run has ended at a level's setpoint, which may have met a trip or safe value."""
+    """Whether the run has ended at a level's setpoint, whose value may have been replaced."""
     run = evidence.run
     sent = run.rows[-1].time if run.rows else 0
     # The field is set after the level. But its row may have been dropped, with a warning.
@@ -190,7 +190,19 @@ def _may_have_lost_command(evidence: Evidence) -> bool:
 
     causes = _possible_trips(evidence)
     causes += [Span(each.time, each.time) for each in evidence.writes(LEVEL) if each.value == 0]
+    causes += _takeovers_with_loss(evidence)
     return free_until(causes, sent) <= run.ended
+
+
+def _takeovers_with_loss(evidence: Evidence) -> Iterator[Span]:
+    """Yields the time from a takeover's start until its safe value, or a reset, replaces a level.
+    An open command can end before the device has the safe value.
+    """
+    for takeover in evidence.acts(TAKEOVERS):
+        end = evidence.after(takeover.answered, REACTION_S)
+        for loss in _losses(evidence):
+            if takeover.time <= loss.time <= end:
+                yield Span(takeover.time, loss.time)
 
 
 def _losses(evidence: Evidence) -> list[Entry]:
