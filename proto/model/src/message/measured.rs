@@ -1,5 +1,7 @@
 //! Rounds the measured values in a message for its reader. The stored arguments keep every digit.
 
+use std::borrow::Cow;
+
 /// The parameters that hold a measured or computed value, each with the id of its message.
 const PARAMETERS: [(&str, &str); 4] = [
     ("at_position", "position"),
@@ -13,9 +15,9 @@ const READING_DIGITS: usize = 12;
 const POSITION_DIGITS: usize = 7;
 
 /// Returns the argument of a parameter as users read it.
-pub(super) fn readable(id: &str, parameter: &str, argument: &str) -> String {
+pub(super) fn readable<'a>(id: &str, parameter: &str, argument: &'a str) -> Cow<'a, str> {
     if !PARAMETERS.contains(&(id, parameter)) {
-        return argument.to_owned();
+        return Cow::Borrowed(argument);
     }
 
     let digits_max = if id == "at_position" {
@@ -23,7 +25,7 @@ pub(super) fn readable(id: &str, parameter: &str, argument: &str) -> String {
     } else {
         READING_DIGITS
     };
-    rounded(argument, digits_max).unwrap_or_else(|| argument.to_owned())
+    rounded(argument, digits_max).map_or(Cow::Borrowed(argument), Cow::Owned)
 }
 
 /// Returns `None` for a text that is not a number with too many digits. The digits before the point

@@ -24,30 +24,46 @@ pub(super) enum Term<'a> {
     Id(&'a str, Vec<Self>),
 }
 
-/// Writes an id with its arguments.
+/// Writes an id with its arguments. Every node does this several times for each command, so it
+/// fills a single buffer.
 pub(super) fn write(id: &str, arguments: &[Message]) -> String {
-    let argument = |argument: &Message| {
-        if argument.has_id() {
-            argument.as_stored().to_owned()
-        } else {
-            quote(argument.as_stored())
-        }
-    };
-    call(id, &arguments.iter().map(argument).collect::<Vec<_>>())
-}
+    let argument_len = |argument: &Message| argument.as_stored().len() + "\"\", ".len();
+    let arguments_len: usize = arguments.iter().map(argument_len).sum();
+    let mut term = String::with_capacity(id.len() + "()".len() + arguments_len);
 
-/// Formats `id(a, b)`.
-pub(super) fn call(id: &str, arguments: &[String]) -> String {
-    format!("{id}({})", arguments.join(", "))
+    term.push_str(id);
+    term.push('(');
+    for (index, argument) in arguments.iter().enumerate() {
+        if index > 0 {
+            term.push_str(", ");
+        }
+        if argument.has_id() {
+            term.push_str(argument.as_stored());
+        } else {
+            push_quoted(&mut term, argument.as_stored());
+        }
+    }
+    term.push(')');
+    term
 }
 
 pub(super) fn quote(text: &str) -> String {
-    format!(
-        "\"{}\"",
-        text.replace('\\', "\\\\")
-            .replace('"', "\\\"")
-            .replace('\n', "\\n")
-    )
+    let mut quoted = String::new();
+    push_quoted(&mut quoted, text);
+    quoted
+}
+
+fn push_quoted(out: &mut String, text: &str) {
+    out.push('"');
+    for character in text.chars() {
+        match character {
+            '\\' => out.push_str("\\\\"),
+            '"' => out.push_str("\\\""),
+            '\n' => out.push_str("\\n"),
+            plain => out.push(plain),
+        }
+    }
+    out.push('"');
 }
 
 /// Removes a quoted text from the start of `rest`.
@@ -144,7 +160,7 @@ impl<'a> Term<'a> {
                     }
                     written.push(argument.write_cut(room));
                 }
-                call(id, &written)
+                format!("{id}({})", written.join(", "))
             }
         }
     }

@@ -104,7 +104,7 @@ impl Wording {
             return entry.fill(arguments);
         }
 
-        let readable: Vec<String> = entry
+        let readable: Vec<Cow<'_, str>> = entry
             .parameters
             .iter()
             .zip(arguments)
@@ -117,8 +117,11 @@ impl Wording {
 impl Entry<'_> {
     /// Replaces the placeholders. Braces in an argument are left as they are.
     pub(super) fn fill(&self, arguments: &[impl Deref<Target = str>]) -> String {
+        let arguments_len: usize = arguments.iter().map(|argument| argument.len()).sum();
+        let mut text = String::with_capacity(self.template.len() + arguments_len);
+
         let mut pieces = self.template.split('{');
-        let mut text = pieces.next().unwrap_or_default().to_owned();
+        text.push_str(pieces.next().unwrap_or_default());
         for piece in pieces {
             let placeholder = piece.split_once('}').and_then(|(name, after)| {
                 let index = self
