@@ -163,7 +163,8 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// Returns `None` while a member has not been asked for its status.
+    /// Returns `None` until this node has applied its own admission, and while a member has not
+    /// been asked for its status.
     fn plan(&mut self, local: KeptHistory, now: Moment) -> Option<Placement> {
         let (site, ids) = self.cluster.read(|machine| {
             (
@@ -171,6 +172,12 @@ impl Planner<'_> {
                 machine.nodes().keys().copied().collect::<Vec<_>>(),
             )
         });
+
+        // A node that has just joined has its id, but neither the members nor the feature level.
+        if !ids.contains(&self.me) {
+            return None;
+        }
+
         let mut placement = Placement {
             local,
             ..Placement::default()

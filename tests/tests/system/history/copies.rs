@@ -4,6 +4,7 @@ use super::{TAG, set_values, wait_for_history};
 use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
+use labkeeper_proto::v1::peer_service_client::PeerServiceClient;
 use labkeeper_tests::harness::history::{
     now_ms, query, query_tags, random_samples, wait_for_agreement,
 };
@@ -138,6 +139,27 @@ async fn witness_without_history_answers_from_the_copies_of_other_nodes() -> any
             .any(|sample| sample.value == Some(1.0))
     })
     .await?;
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn joining_node_does_not_begin_to_keep_all_segments() -> anyhow::Result<()> {
+    let mut cluster = Setup::new(3, Lab::for_nodes(1)?)
+        .with_long_lease()
+        .with_node_toml("\n[history]\nsegments = \"own\"\n")
+        .uninitialised()
+        .await?;
+    cluster.initialize().await?;
+
+    // A wrong decision lasts only until the next one, a second later.
+    for node in cluster.nodes[1..].iter().rev() {
+        let state = PeerServiceClient::new(node.client.channel())
+            .get_node_state(v1::GetNodeStateRequest {})
+            .await?
+            .into_inner();
+        let kept = state.kept_history.context("no kept history")?;
+        ensure!(kept.partial, "{} keeps all segments", node.name);
+    }
     cluster.finish()
 }
 
