@@ -247,27 +247,40 @@ fn check_publishers(context: &NodeAlarmsContext) -> Vec<(AlarmId, bool, String)>
 
 /// Checks whether history recording has stopped. Returns `None` at feature level 1.
 fn check_recording(context: &NodeAlarmsContext) -> Option<SystemReport> {
-    let dir = context.config.history.dir.display();
-    let text = format!(
-        "history is not being recorded: less than 2 GiB are free on the disk under {dir}, or it cannot be written to"
-    );
-    let open_failure = context
-        .recorder
-        .open_error()
-        .map(|error| format!("history is not being recorded: cannot open {dir}: {error}"));
-    let write_failure = context.recorder.is_write_failing().then_some(text);
-    let files_failure = context.recorder.files_error().map(|error| {
-        format!(
-            "history files cannot be written, so new samples stay in the journal: {dir}: {error}"
-        )
-    });
-    let failure = open_failure.or(write_failure).or(files_failure);
+    let failure = recording_failure(context);
     let failure = (failure.is_some(), failure.unwrap_or_default());
     let hang = hung_disk(&HISTORY_DISK, &context.config.history.dir);
 
     let alarm = SystemAlarm::NotRecorded.id(&context.config.name);
     alarm_changes::disk_report(alarm, hang, Some(failure))
         .filter(|_| has_alarm(&context.cluster, SystemAlarm::NotRecorded))
+}
+
+/// Describes the most serious of the recorder's failures.
+fn recording_failure(context: &NodeAlarmsContext) -> Option<String> {
+    let recorder = &context.recorder;
+    let dir = context.config.history.dir.display();
+
+    if let Some(error) = recorder.open_error() {
+        return Some(format!(
+            "history is not being recorded: cannot open {dir}: {error}"
+        ));
+    }
+    if recorder.is_write_failing() {
+        return Some(format!(
+            "history is not being recorded: less than 2 GiB are free on the disk under {dir}, or it cannot be written to"
+        ));
+    }
+    if let Some(error) = recorder.files_error() {
+        return Some(format!(
+            "history files under {dir} cannot be written or deleted: {error}"
+        ));
+    }
+
+    let error = recorder.runs_error()?;
+    Some(format!(
+        "the rows of runs cannot be stored: cannot open {dir}/runs: {error}"
+    ))
 }
 
 fn check_backup(context: &NodeAlarmsContext) -> Option<SystemReport> {

@@ -99,13 +99,23 @@ async fn history_that_cannot_be_opened_at_the_start_raises_an_alarm() -> anyhow:
 
 #[tokio::test]
 async fn history_files_that_cannot_be_written_raise_an_alarm() -> anyhow::Result<()> {
+    expect_alarm_while_unusable("samples").await
+}
+
+#[tokio::test]
+async fn folder_of_runs_that_cannot_be_opened_raises_an_alarm() -> anyhow::Result<()> {
+    expect_alarm_while_unusable("runs").await
+}
+
+/// Starts a node that cannot open a folder of its history directory, and then repairs the folder.
+async fn expect_alarm_while_unusable(folder: &str) -> anyhow::Result<()> {
     let mut cluster = Cluster::start(1).await?;
     cluster.nodes[0].stop().await?;
     // A node first removes its temporary files, which fails for a directory, even for root.
     let obstacle = cluster.nodes[0]
         .data_dir()
-        .join("history/samples/obstacle.tmp");
-    std::fs::create_dir(&obstacle)?;
+        .join(format!("history/{folder}/obstacle.tmp"));
+    std::fs::create_dir_all(&obstacle)?;
     cluster.nodes[0].start().await?;
 
     let name = format!("system/not-recorded/{}", cluster.nodes[0].name);

@@ -53,6 +53,7 @@ pub struct Recorder {
     /// The journal has been replayed into the head.
     pub(crate) is_open: AtomicBool,
     pub(crate) open_error: Mutex<Option<String>>,
+    pub(crate) runs_error: Mutex<Option<String>>,
     pub(crate) files_failure: Mutex<FilesFailure>,
     /// The last write failed.
     pub(crate) is_write_failing: AtomicBool,
@@ -209,8 +210,12 @@ impl Recorder {
         self.open_error.lock().clone()
     }
 
+    /// Returns why the folder of runs cannot be opened, if the last attempt has failed.
+    pub fn runs_error(&self) -> Option<String> {
+        self.runs_error.lock().clone()
+    }
+
     /// Returns why history files cannot be opened, written or deleted, if that has lasted a while.
-    /// The samples then stay in the journal.
     pub fn files_error(&self) -> Option<String> {
         self.files_failure.lock().lasting_error().map(str::to_owned)
     }

@@ -229,10 +229,13 @@ async fn open_runs(recorder: Arc<Recorder>, path: PathBuf) {
             Ok(store) => drop(recorder.runs.set(Arc::new(store))),
             Err(error) => {
                 tracing::warn!(%error, "the rows of runs cannot be stored: cannot open {}", path.display());
+                *recorder.runs_error.lock() = Some(error.to_string());
                 sleep(OPEN_RETRY_INTERVAL).await;
             }
         }
     }
+
+    *recorder.runs_error.lock() = None;
 }
 
 /// Runs the compactor forever. Data that cannot be flushed stays in the journal.
