@@ -26,6 +26,11 @@ pub fn merge<'f>(
     files: impl IntoIterator<Item = &'f HistoryFile>,
 ) -> io::Result<Vec<u8>> {
     let files: Vec<&HistoryFile> = files.into_iter().collect();
+    // A changed value can still be decoded, and the result would give it a valid checksum.
+    for file in &files {
+        file.verify()?;
+    }
+
     let spans: Vec<Vec<&ChunkSpan>> = files
         .iter()
         .map(|file| file.footer().chunks.iter().map(|(_, span)| span).collect())

@@ -23,6 +23,9 @@ const SAMPLES_MIN: i64 = 10;
 /// # Errors
 /// Returns an I/O error, or `InvalidData` if the file is corrupt.
 pub fn build_hourly_rollups(segment: &str, file: &HistoryFile) -> io::Result<Vec<u8>> {
+    // A changed value can still be decoded, and its rollup would outlive the samples.
+    file.verify()?;
+
     let footer = file.footer();
     let mut writer = FileWriter::new(segment, true).map_err(invalid_data)?;
     let mut cursor = Cursor::new(file);

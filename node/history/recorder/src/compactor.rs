@@ -14,6 +14,7 @@ use labkeeper_parquet::{HistoryFile, build_hourly_rollups, merge, write_chunk};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
+use std::iter;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -262,24 +263,9 @@ impl Compactor {
         }
 
         match merge(segment, files.iter().map(|(_, file)| file.as_ref())) {
-            Ok(bytes) => store.put(segment, *day, &bytes, &names)?,
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                // Read each file on its own to find the corrupt ones.
-                let corrupt: Vec<_> = files
-                    .iter()
-                    .filter_map(|(name, file)| Some((name, merge(segment, [file.as_ref()]).err()?)))
-                    .collect();
-                if corrupt.is_empty() {
-                    return Err(error);
-                }
-                corrupt
-                    .into_iter()
-                    .for_each(|(name, error)| store.quarantine(name, &error));
-            }
-            Err(error) => return Err(error),
+            Ok(bytes) => store.put(segment, *day, &bytes, &names),
+            Err(error) => quarantine_corrupt(store, &files, error),
         }
-
-        Ok(())
     }
 
     /// Builds the hourly rollups of a sample file, unless they exist.
@@ -306,7 +292,11 @@ impl Compactor {
             .find(|samples| samples.name == name && has_new_records(samples, &already_rolled_up))
             && let Some(file) = self.samples.read(&name)?
         {
-            let rollups = build_hourly_rollups(&name.segment, &file)?;
+            let rollups = match build_hourly_rollups(&name.segment, &file) {
+                Ok(rollups) => rollups,
+                Err(error) => return quarantine_corrupt(&self.samples, &[(&name, file)], error),
+            };
+
             let shares_chunks = |hours: &&StoredFile| {
                 hours
                     .chunks
@@ -318,7 +308,10 @@ impl Compactor {
                 .filter(shares_chunks)
                 .map(|hours| hours.name.clone())
                 .collect();
-            self.store_rollups(&name, rollups, &outdated)?;
+            if !self.store_rollups(&name, rollups, &outdated)? {
+                // The step stays due, and is repeated without the corrupt file.
+                return Ok(());
+            }
         }
 
         self.rolled_up.lock().insert(name);
@@ -327,28 +320,61 @@ impl Compactor {
 
     /// Stores the hourly rollups of a day. `outdated` lists files with earlier rollups of the same
     /// chunks, from before more records arrived. They are merged with the new rollups, which take
-    /// precedence.
+    /// precedence. Returns `false` if it has quarantined such a file instead.
     fn store_rollups(
         &self,
         day: &FileName,
         rollups: Vec<u8>,
         outdated: &[FileName],
-    ) -> io::Result<()> {
+    ) -> io::Result<bool> {
         if outdated.is_empty() {
-            return self.hours.put(&day.segment, day.day, &rollups, &[]);
+            self.hours.put(&day.segment, day.day, &rollups, &[])?;
+            return Ok(true);
         }
 
-        let mut files = vec![Arc::new(HistoryFile::from_bytes(rollups.into())?)];
+        let newest = HistoryFile::from_bytes(rollups.into())?;
+        let mut earlier = vec![];
         for name in outdated {
-            files.extend(self.hours.read(name)?);
+            earlier.extend(self.hours.read(name)?.map(|file| (name, file)));
         }
-        self.hours.put(
-            &day.segment,
-            day.day,
-            &merge(&day.segment, files.iter().map(Arc::as_ref))?,
-            outdated,
-        )
+
+        let earlier_files = earlier.iter().map(|(_, file)| file.as_ref());
+        match merge(&day.segment, iter::once(&newest).chain(earlier_files)) {
+            Ok(bytes) => {
+                self.hours.put(&day.segment, day.day, &bytes, outdated)?;
+                Ok(true)
+            }
+            Err(error) => {
+                quarantine_corrupt(&self.hours, &earlier, error)?;
+                Ok(false)
+            }
+        }
     }
+}
+
+/// Quarantines the corrupt files among those that a failed step has read. The step would otherwise
+/// fail in every round. Returns the step's error if no file explains it.
+fn quarantine_corrupt(
+    store: &FileStore,
+    files: &[(&FileName, Arc<HistoryFile>)],
+    step_error: io::Error,
+) -> io::Result<()> {
+    let is_corruption = |error: &io::Error| error.kind() == io::ErrorKind::InvalidData;
+    if !is_corruption(&step_error) {
+        return Err(step_error);
+    }
+
+    let mut result = Err(step_error);
+    for (name, file) in files {
+        // A merge of a single file reads all of it.
+        if let Err(error) = merge(&name.segment, [file.as_ref()])
+            && is_corruption(&error)
+        {
+            store.quarantine(name, &error);
+            result = Ok(());
+        }
+    }
+    result
 }
 
 /// Returns whether no more samples are expected for the day of a file.

@@ -1,5 +1,5 @@
 use super::*;
-use crate::fixture::{ALL, TestNode, at, level, record_seconds, stream};
+use crate::fixture::{ALL, TestNode, at, corrupt_silently, level, record_seconds, stream};
 use crate::query::QueryOptions;
 use labkeeper_disk::simulated::{CrashMode, SimulatedDisk};
 use labkeeper_history::exchange::{day_digests, differing_files};
@@ -236,9 +236,7 @@ fn corrupt_file_is_quarantined_and_other_data_is_returned() {
     node.compact(&disk, DAY + 20).expect("disk space");
     node.recorder.head.write().evict(0);
     let name = names(&disk).remove(0);
-    let file = disk.open(&name).expect("a file");
-    file.write(&[0xff; 64], file.size().expect("a size") / 4)
-        .expect("disk space");
+    corrupt_rows(&disk, &name);
     let (rows, gaps) = node.history();
     assert_eq!(
         rows.iter().map(|row| row.0).collect::<Vec<_>>()[..3],
@@ -299,6 +297,42 @@ fn chunk_of_a_corrupt_file_is_flushed_again_from_memory() {
     assert_eq!(names(&disk).len(), before.len());
     node.recorder.head.write().evict(0);
     assert_eq!(node.history().0.len(), 9);
+}
+
+/// Overwrites the rows of a file. Its footer stays valid, so the file still opens.
+fn corrupt_rows(disk: &SimulatedDisk, name: &str) {
+    let file = disk.open(name).expect("a file");
+    file.write(&[0xff; 64], file.size().expect("a size") / 4)
+        .expect("disk space");
+}
+
+#[test]
+fn corrupt_files_without_rollups_are_quarantined_in_one_round() {
+    let disk = SimulatedDisk::default();
+    let mut node = TestNode::start(&disk, 0).expect("disk space");
+    for day in 0..4 {
+        let from = day * DAY;
+        let recording = node.record(7 + day, from);
+        record_seconds(&mut node, &recording, from..from + 3);
+        drop(recording);
+        node.round(from + 4);
+    }
+    node.compact(&disk, 3 * DAY + 20).expect("disk space");
+    node.recorder.head.write().evict(0);
+
+    let files = names(&disk);
+    assert_eq!(files.len(), 3);
+    corrupt_rows(&disk, &files[0]);
+    corrupt_silently(&disk, &files[1]);
+
+    let hours = SimulatedDisk::default();
+    node.compact_with_retention(&disk, &hours, 3 * DAY + 4_000, 400)
+        .expect("corrupt files do not fail the round");
+    for name in &files[..2] {
+        let quarantined = disk.find(&format!("{name}.damaged")).expect("a disk");
+        assert!(quarantined.is_some(), "{name}");
+    }
+    assert_eq!(names(&hours).len(), 1, "the intact day has its rollups");
 }
 
 #[test]

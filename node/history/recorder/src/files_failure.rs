@@ -5,8 +5,8 @@ use labkeeper_model::Moment;
 use std::io;
 use std::time::Duration;
 
-/// A shorter failure is not reported. One round fails when it finds a corrupt file, and the next one
-/// continues without that file.
+/// A shorter failure is not reported. It spans three rounds, so a single failed access raises no
+/// alarm.
 const REPORT_DELAY: Duration = Duration::from_secs(10);
 
 /// The compactor's current series of failed rounds, if there is one.

@@ -6,6 +6,7 @@ use crate::query::QueryOptions;
 use crate::recorder::Recorder;
 use crate::writer::JournalWriter;
 use bytes::Bytes;
+use labkeeper_disk::Folder as _;
 use labkeeper_disk::simulated::SimulatedDisk;
 use labkeeper_history::StreamId;
 use labkeeper_history::query::QueryContext;
@@ -195,4 +196,10 @@ pub(crate) fn record_seconds(
         offer(recording, second, second as f64);
         node.round(second + 1);
     }
+}
+
+/// Overwrites a few bytes of a file. It can still be decoded, so only its checksum shows that.
+pub(crate) fn corrupt_silently(disk: &SimulatedDisk, name: &str) {
+    let file = disk.open(name).expect("a file");
+    file.write(&[0xff; 9], 50).expect("disk space");
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::fixture::{ALL, TestNode, at, level, record_seconds, site};
+use crate::fixture::{ALL, TestNode, at, corrupt_silently, level, record_seconds, site};
 use crate::query::{QueryOptions, TooManyRows};
 use labkeeper_disk::Folder as _;
 use labkeeper_disk::simulated::{CrashMode, SimulatedDisk};
@@ -434,6 +434,31 @@ fn correction_rebuilds_the_hourly_rollups_of_its_day() {
         [vec!["cryo/bank/level"], vec![]],
         "the rollup file lists the tag"
     );
+}
+
+#[test]
+fn correction_replaces_corrupt_hourly_rollups() {
+    let disk = SimulatedDisk::default();
+    let hours = SimulatedDisk::default();
+    let mut node = TestNode::start(&disk, 0).expect("disk space");
+    assert!(import_seconds(&mut node, 5 * DAY, 7_200..7_300, 10.0));
+    node.compact_with_retention(&disk, &hours, 5 * DAY + 700, 30)
+        .expect("disk space");
+
+    let name = hours.names().expect("a list").remove(0);
+    corrupt_silently(&hours, &name);
+
+    assert!(import_seconds(&mut node, 6 * DAY, 7_200..7_300, 20.0));
+    node.compact_with_retention(&disk, &hours, 6 * DAY + 700, 30)
+        .expect("a corrupt file does not fail the round");
+    let quarantined = hours.find(&format!("{name}.damaged")).expect("a disk");
+    assert!(quarantined.is_some());
+
+    // This node has only the rollups.
+    let node = TestNode::start(&SimulatedDisk::default(), 40 * DAY).expect("disk space");
+    node.compact_with_retention(&SimulatedDisk::default(), &hours, 40 * DAY, 1)
+        .expect("disk space");
+    assert_eq!(node.history().0, [(7_200, 20.0)]);
 }
 
 #[test]
