@@ -56,6 +56,7 @@ impl SegmentDetectors {
             with_pending: BTreeSet::new(),
         };
 
+        let mut faults = vec![];
         for (name, device) in site
             .devices
             .iter()
@@ -63,7 +64,7 @@ impl SegmentDetectors {
         {
             let id = AlarmId::comm_fault(segment, name);
             let fault = recorded(&id);
-            detectors.faults.insert(id, CommFault::new(fault, now));
+            faults.push((id, CommFault::new(fault, now)));
 
             for (tag, spec) in device
                 .tags
@@ -105,6 +106,9 @@ impl SegmentDetectors {
             }
         }
 
+        // A map that is built at once fills its nodes. Inserting in order would leave them half
+        // empty.
+        detectors.faults = faults.into_iter().collect();
         detectors
     }
 

@@ -283,7 +283,7 @@ impl SegmentCalculator {
         if is_acknowledged {
             alarms.set(kind, device, None);
         } else if is_restored || (report.active && !is_recorded()) {
-            alarms.set_report(report);
+            alarms.set_report(&report);
         }
     }
 

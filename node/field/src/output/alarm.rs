@@ -45,7 +45,7 @@ pub(crate) fn update_alarms(segment: &Segment, outputs: &[(TagPath, Safety)]) {
 
         if !texts.is_empty() {
             let report = SystemReport::new(alarm, true, Vec::from_iter(texts).join("; "));
-            segment.owner_alarms.set_report(report.with_causes(causes));
+            segment.owner_alarms.set_report(&report.with_causes(causes));
         }
     }
 }

@@ -158,10 +158,10 @@ impl DeviceAlarms {
                 (blind_alarms, setpoint_report)
             });
 
-            segment.owner_alarms.set_report(setpoint_report);
+            segment.owner_alarms.set_report(&setpoint_report);
             segment
                 .owner_alarms
-                .set_report(samples_lost(segment, name, now.moment));
+                .set_report(&samples_lost(segment, name, now.moment));
             segment
                 .calculator
                 .update_total_alarm(&segment.name, name, &segment.owner_alarms);
@@ -183,7 +183,7 @@ impl DeviceAlarms {
                 report =
                     with_segment_fault(report, "missed-readings", text, highest_priority(segment));
             }
-            segment.owner_alarms.set_report(report);
+            segment.owner_alarms.set_report(&report);
         }
     }
 }
@@ -260,7 +260,7 @@ pub(super) fn announce_crash(segment: &Segment, site: &SiteSpec) {
         let report = SystemReport::new(SystemAlarm::NotEvaluated.id(device), true, text)
             .with_causes(["crash".to_owned()])
             .with_priority(highest_priority(segment));
-        segment.owner_alarms.set_report(report);
+        segment.owner_alarms.set_report(&report);
     }
 }
 

@@ -194,7 +194,7 @@ impl AlarmTask {
                 let responding = responding_from_health(stats.health, has_lease);
                 if responding == Responding::Yes {
                     let report = device_alarms::not_subscribed(&device, missed.unwrap_or_default());
-                    self.segment.owner_alarms.set_report(report);
+                    self.segment.owner_alarms.set_report(&report);
                 }
 
                 let is_quarantined = self
