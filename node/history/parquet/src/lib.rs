@@ -19,12 +19,14 @@
 //!
 //! The footer's `labkeeper` entry lists the rows of each tag and the chunks that they came from.
 //! Pages of times and values end at tag boundaries, so a reader can skip the preceding tags without
-//! decompressing them.
+//! decompressing them. A second entry has checksums, which `checksums.rs` describes.
 //!
 //! The rows of runs have a format of their own, which `run_rows.rs` describes.
 
+mod checksums;
 mod contents;
 mod export;
+mod file_range;
 mod merge;
 mod origins;
 mod read;

@@ -371,6 +371,26 @@ fn checksum_detects_a_changed_byte_at_any_offset() {
 }
 
 #[test]
+fn changed_byte_is_never_read_as_a_value() {
+    let bytes = merge("cryo", &[file(7, 0, 0, 400, "K")]).expect("readable");
+    let read = |bytes: Vec<u8>| {
+        let rows = open(bytes).rows(0..400, i64::MIN, i64::MAX)?;
+        std::io::Result::Ok((rows.time_ms, rows.value))
+    };
+    let intact = read(bytes.clone()).expect("readable");
+
+    let (data, _) = open(bytes.clone()).footer().data.expect("a checksum");
+    for at in (0..usize::try_from(data).expect("in range")).step_by(7) {
+        let mut changed = bytes.clone();
+        changed[at] ^= 0x10;
+        match read(changed) {
+            Ok(rows) => assert_eq!(rows, intact, "byte {at}"),
+            Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::InvalidData),
+        }
+    }
+}
+
+#[test]
 fn hourly_rollups_average_known_values_and_can_be_merged() {
     let files = [file(7, 0, 0, 7_200, "K"), file(9, 0, 9_000, 1_800, "K")];
     let day = open(merge("cryo", &files).expect("readable"));

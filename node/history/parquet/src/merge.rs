@@ -26,7 +26,8 @@ pub fn merge<'f>(
     files: impl IntoIterator<Item = &'f HistoryFile>,
 ) -> io::Result<Vec<u8>> {
     let files: Vec<&HistoryFile> = files.into_iter().collect();
-    // A changed value can still be decoded, and the result would give it a valid checksum.
+    // Reading does not verify the files of earlier versions, and the result would give a changed
+    // value a valid checksum.
     for file in &files {
         file.verify()?;
     }

@@ -1,5 +1,7 @@
 //! Reads a history file, either completely or one tag at a time.
 
+use crate::checksums::{BlockChecksums, CHECKSUMS_KEY};
+use crate::file_range::{FileRange, MemoryFile};
 use crate::{FOOTER_KEY, invalid_data};
 use bytes::Bytes;
 use labkeeper_disk::LogFile;
@@ -11,11 +13,11 @@ use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS};
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, DoubleType, Int64Type};
 use parquet::errors::{ParquetError, Result};
-use parquet::file::reader::{ChunkReader, FileReader as _, Length, RowGroupReader};
+use parquet::file::reader::{ChunkReader as _, FileReader as _, RowGroupReader};
 use parquet::file::serialized_reader::SerializedFileReader;
 use parquet::file::statistics::Statistics;
 use std::collections::BTreeMap;
-use std::io::{self, BufReader, Read};
+use std::io;
 use std::ops::Range;
 use std::sync::{Arc, LazyLock, OnceLock};
 
@@ -43,27 +45,16 @@ impl HistoryFile {
     /// Labkeeper.
     pub fn open(file: Arc<dyn LogFile>) -> io::Result<Self> {
         let bytes = file.size()?;
-        Self::open_range(
-            FileRange {
-                file,
-                from: 0,
-                bytes,
-            },
-            HOUR_MS,
-        )
+        Self::open_range(FileRange::new(file, 0, bytes), HOUR_MS)
     }
 
     fn open_range(source: FileRange, interval_ms: i64) -> io::Result<Self> {
         let file = SerializedFileReader::new(source.clone()).map_err(invalid_data)?;
-        let entries = file
-            .metadata()
-            .file_metadata()
-            .key_value_metadata()
-            .into_iter()
-            .flatten();
-        let text = entries
-            .filter(|entry| entry.key == FOOTER_KEY)
-            .find_map(|entry| entry.value.as_deref());
+        let entries = file.metadata().file_metadata().key_value_metadata();
+        let entry = |key: &str| {
+            let entry = entries?.iter().find(|entry| entry.key == key)?;
+            entry.value.as_deref()
+        };
 
         let foreign_file = || {
             io::Error::new(
@@ -71,9 +62,14 @@ impl HistoryFile {
                 "the file has no valid Labkeeper footer",
             )
         };
-        let footer = text
-            .and_then(FileFooter::from_text)
-            .ok_or_else(foreign_file)?;
+        let text = entry(FOOTER_KEY).ok_or_else(foreign_file)?;
+        let footer = FileFooter::from_text(text).ok_or_else(foreign_file)?;
+
+        if let Some(entry) = entry(CHECKSUMS_KEY) {
+            let (data_bytes, _) = footer.data.ok_or_else(foreign_file)?;
+            let checksums = BlockChecksums::parse(entry, text, data_bytes)?;
+            source.checksums.get_or_init(|| checksums);
+        }
 
         Ok(Self {
             file,
@@ -105,11 +101,7 @@ impl HistoryFile {
         };
 
         if cache.get().is_none() {
-            let source = FileRange {
-                file: self.source.file.clone(),
-                from,
-                bytes,
-            };
+            let source = FileRange::new(self.source.file.clone(), from, bytes);
             // If another thread set it first, that thread opened the same file.
             let _ = cache.set(Box::new(Self::open_range(source, FINE_ROLLUP_MS)?));
         }
@@ -546,88 +538,4 @@ fn quality_code(keyword: &[u8]) -> u8 {
             .collect()
     });
     CODES.get(keyword).copied().unwrap_or(u8::MAX >> 2)
-}
-
-/// A byte range of a file for the `parquet` crate to read: either the whole file or an embedded
-/// one.
-#[derive(Clone)]
-struct FileRange {
-    file: Arc<dyn LogFile>,
-    from: u64,
-    bytes: u64,
-}
-
-/// Reads a byte range sequentially.
-struct RangeReader {
-    file: Arc<dyn LogFile>,
-    range: Range<u64>,
-}
-
-impl Length for FileRange {
-    fn len(&self) -> u64 {
-        self.bytes
-    }
-}
-
-impl ChunkReader for FileRange {
-    type T = BufReader<RangeReader>;
-
-    fn get_read(&self, start: u64) -> Result<Self::T> {
-        Ok(BufReader::new(RangeReader {
-            file: self.file.clone(),
-            range: self.from + start..self.from + self.bytes,
-        }))
-    }
-
-    fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {
-        if start
-            .checked_add(length as u64)
-            .is_none_or(|end| end > self.bytes)
-        {
-            return Err(ParquetError::EOF(format!(
-                "the file has {} bytes, but {length} bytes are expected at offset {start}",
-                self.bytes
-            )));
-        }
-
-        let mut bytes = vec![0; length];
-        self.file.read(&mut bytes, self.from + start)?;
-        Ok(bytes.into())
-    }
-}
-
-impl Read for RangeReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let remaining =
-            usize::try_from(self.range.end.saturating_sub(self.range.start)).unwrap_or(usize::MAX);
-        let length = buffer.len().min(remaining);
-        self.file.read(&mut buffer[..length], self.range.start)?;
-        self.range.start += length as u64;
-        Ok(length)
-    }
-}
-
-/// A file that is held in memory.
-struct MemoryFile(Bytes);
-
-impl LogFile for MemoryFile {
-    fn size(&self) -> io::Result<u64> {
-        Ok(self.0.len() as u64)
-    }
-
-    fn read(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let slice = usize::try_from(offset)
-            .ok()
-            .and_then(|offset| self.0.get(offset..)?.get(..buffer.len()));
-        buffer.copy_from_slice(slice.ok_or(io::ErrorKind::UnexpectedEof)?);
-        Ok(())
-    }
-
-    fn write(&self, _: &[u8], _: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        Ok(())
-    }
 }

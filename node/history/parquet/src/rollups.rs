@@ -23,7 +23,7 @@ const SAMPLES_MIN: i64 = 10;
 /// # Errors
 /// Returns an I/O error, or `InvalidData` if the file is corrupt.
 pub fn build_hourly_rollups(segment: &str, file: &HistoryFile) -> io::Result<Vec<u8>> {
-    // A changed value can still be decoded, and its rollup would outlive the samples.
+    // Reading does not verify the files of earlier versions, and a wrong rollup would stay for years.
     file.verify()?;
 
     let footer = file.footer();

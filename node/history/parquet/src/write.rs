@@ -1,5 +1,6 @@
 //! Encodes samples or rollups as a Parquet file.
 
+use crate::checksums::{CHECKSUMS_KEY, checksums_entry};
 use crate::rle_column::{self, StringRun};
 use crate::{FOOTER_KEY, invalid_data};
 use labkeeper_history::footer::{FileFooter, FooterTable};
@@ -165,8 +166,12 @@ impl FileWriter {
         let data = self.file.inner();
         footer.data = Some((data.len() as u64, crc32fast::hash(data)));
         let text = self.footer.with_metadata_of(footer).to_text();
-        self.file
-            .append_key_value_metadata(KeyValue::new(FOOTER_KEY.to_owned(), text));
+        let checksums = checksums_entry(&text, data);
+
+        for (key, value) in [(FOOTER_KEY, text), (CHECKSUMS_KEY, checksums)] {
+            self.file
+                .append_key_value_metadata(KeyValue::new(key.to_owned(), value));
+        }
         self.file.into_inner()
     }
 
