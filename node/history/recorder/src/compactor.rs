@@ -98,9 +98,7 @@ impl Compactor {
         retention: Retention,
         has_space: bool,
     ) -> io::Result<()> {
-        if self.samples.has_lost_file.swap(false, Ordering::Relaxed) {
-            self.requeue_lost_chunks()?;
-        }
+        self.requeue_lost_chunks()?;
         if has_space {
             self.flush_and_compact(now_ms)?;
         }
@@ -136,6 +134,10 @@ impl Compactor {
     /// Marks the chunks of a corrupt file as unflushed if they are still in memory, so that they
     /// are written again.
     fn requeue_lost_chunks(&self) -> io::Result<()> {
+        if !self.samples.has_lost_file.swap(false, Ordering::Relaxed) {
+            return Ok(());
+        }
+
         let segments: Vec<String> = self
             .recorder
             .head
@@ -166,6 +168,9 @@ impl Compactor {
         // The steps are listed together, because each listing visits every file.
         let mut steps = VecDeque::new();
         loop {
+            // The last step may have found a corrupt file. Its day must be whole before a rollup.
+            self.requeue_lost_chunks()?;
+
             // Flushing comes first, because imports wait for it.
             if self.flush_one(now_ms)? {
                 continue;
@@ -175,6 +180,10 @@ impl Compactor {
             // rewritten after every batch.
             let importing = self.recorder.head.read().days_being_imported();
             if steps.is_empty() {
+                // Lost rollups are built again before their samples can expire.
+                if self.hours.has_lost_file.swap(false, Ordering::Relaxed) {
+                    self.rolled_up.lock().clear();
+                }
                 steps = self.due_steps(now_ms, &importing);
             }
 
@@ -308,10 +317,7 @@ impl Compactor {
                 .filter(shares_chunks)
                 .map(|hours| hours.name.clone())
                 .collect();
-            if !self.store_rollups(&name, rollups, &outdated)? {
-                // The step stays due, and is repeated without the corrupt file.
-                return Ok(());
-            }
+            self.store_rollups(&name, rollups, &outdated)?;
         }
 
         self.rolled_up.lock().insert(name);
@@ -320,16 +326,15 @@ impl Compactor {
 
     /// Stores the hourly rollups of a day. `outdated` lists files with earlier rollups of the same
     /// chunks, from before more records arrived. They are merged with the new rollups, which take
-    /// precedence. Returns `false` if it has quarantined such a file instead.
+    /// precedence.
     fn store_rollups(
         &self,
         day: &FileName,
         rollups: Vec<u8>,
         outdated: &[FileName],
-    ) -> io::Result<bool> {
+    ) -> io::Result<()> {
         if outdated.is_empty() {
-            self.hours.put(&day.segment, day.day, &rollups, &[])?;
-            return Ok(true);
+            return self.hours.put(&day.segment, day.day, &rollups, &[]);
         }
 
         let newest = HistoryFile::from_bytes(rollups.into())?;
@@ -340,14 +345,8 @@ impl Compactor {
 
         let earlier_files = earlier.iter().map(|(_, file)| file.as_ref());
         match merge(&day.segment, iter::once(&newest).chain(earlier_files)) {
-            Ok(bytes) => {
-                self.hours.put(&day.segment, day.day, &bytes, outdated)?;
-                Ok(true)
-            }
-            Err(error) => {
-                quarantine_corrupt(&self.hours, &earlier, error)?;
-                Ok(false)
-            }
+            Ok(bytes) => self.hours.put(&day.segment, day.day, &bytes, outdated),
+            Err(error) => quarantine_corrupt(&self.hours, &earlier, error),
         }
     }
 }

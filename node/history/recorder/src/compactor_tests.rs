@@ -336,6 +336,33 @@ fn corrupt_files_without_rollups_are_quarantined_in_one_round() {
 }
 
 #[test]
+fn quarantined_rollups_are_built_again_without_a_restart() {
+    let disk = SimulatedDisk::default();
+    let hours = SimulatedDisk::default();
+    let mut node = TestNode::start(&disk, 0).expect("disk space");
+    three_owners(&mut node);
+
+    let folders = [Box::new(disk.clone()) as _, Box::new(hours.clone()) as _];
+    let compactor = Compactor::open(node.recorder.clone(), folders).expect("disk space");
+    let retention = Retention {
+        period: Duration::from_secs(400 * DAY),
+        bytes_max: u64::MAX,
+    };
+    let round = || compactor.round(at(DAY + 4_000).1.as_millis(), retention, true);
+    round().expect("disk space");
+
+    let name = names(&hours).remove(0);
+    corrupt_silently(&hours, &name);
+    let name = FileName::parse(&name).expect("a valid name");
+    let is_intact = node.recorder.verify_file(Tier::Hours, &name);
+    assert!(!is_intact.expect("a disk"));
+    assert_eq!(names(&hours), [""; 0]);
+
+    round().expect("disk space");
+    assert_eq!(names(&hours).len(), 1);
+}
+
+#[test]
 fn hourly_rollups_remain_after_samples_expire() {
     let disk = SimulatedDisk::default();
     let hours = SimulatedDisk::default();

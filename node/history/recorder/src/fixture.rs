@@ -198,7 +198,7 @@ pub(crate) fn record_seconds(
     }
 }
 
-/// Overwrites a few bytes of a file. It can still be decoded, so only its checksum shows that.
+/// Overwrites a few bytes of a file. It could still be decoded, so only its checksums show that.
 pub(crate) fn corrupt_silently(disk: &SimulatedDisk, name: &str) {
     let file = disk.open(name).expect("a file");
     file.write(&[0xff; 9], 50).expect("disk space");
