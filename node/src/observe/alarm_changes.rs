@@ -33,20 +33,20 @@ pub(super) fn due_reports(machine: &Machine, findings: Vec<SystemReport>) -> Vec
         .collect()
 }
 
-/// Returns the report about work that fails, or whose disk hangs. A hang also counts as a failure,
-/// so that the failure that follows from it is not announced again.
-pub(super) fn disk_report(
+/// Returns the report about the most serious failure. `failures` lists each cause with its text if
+/// it is present, the most serious first. A failure includes the lesser causes, so only a more
+/// serious one is announced again.
+pub(super) fn most_serious<const N: usize>(
     alarm: AlarmId,
-    hang: Option<(bool, String)>,
-    failure: Option<(bool, String)>,
-) -> Option<SystemReport> {
-    let mut causes = vec!["failing".to_owned()];
-    if hang.is_some() {
-        causes.push("hung".to_owned());
-    }
+    failures: [(&str, Option<String>); N],
+) -> SystemReport {
+    let (causes, texts): (Vec<_>, Vec<_>) = failures
+        .into_iter()
+        .skip_while(|(_, text)| text.is_none())
+        .unzip();
 
-    let (is_active, text) = hang.or(failure)?;
-    Some(SystemReport::new(alarm, is_active, text).with_causes(causes))
+    let text = texts.into_iter().flatten().next();
+    SystemReport::of_text(alarm, text).with_causes(causes.into_iter().map(str::to_owned))
 }
 
 /// Combines the findings of each alarm into one report.
@@ -186,10 +186,14 @@ mod tests {
     #[test]
     fn hang_of_a_failing_disk_is_a_new_cause() {
         let alarm = AlarmId::parse("system/not-recorded/a").unwrap();
-        let active = || Some((true, String::new()));
+        let text = |text: &str| Some(text.to_owned());
+        let report =
+            |hang, failure| most_serious(alarm.clone(), [("hung", hang), ("failing", failure)]);
 
-        let failing = disk_report(alarm.clone(), None, active()).unwrap();
-        let hung = disk_report(alarm, active(), None).unwrap();
+        let failing = report(None, text("full"));
+        let hung = report(text("no response"), None);
+        assert!(!report(None, None).active);
+        assert_eq!(report(text("no response"), text("full")), hung);
         assert_eq!(Vec::from_iter(&failing.causes), ["failing"]);
         assert_eq!(Vec::from_iter(&hung.causes), ["failing", "hung"]);
     }

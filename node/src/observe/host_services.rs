@@ -58,15 +58,12 @@ fn check_names(machine: &Machine, me: NodeId, node: &Name) -> SystemReport {
     SystemReport::of_text(id, text).with_causes(causes)
 }
 
-/// Returns an active alarm condition while a disk hangs.
-pub(super) fn hung_disk(disk: &Service, dir: &Path) -> Option<(bool, String)> {
+/// Returns the text of an alarm while a disk hangs.
+pub(super) fn hung_disk(disk: &Service, dir: &Path) -> Option<String> {
     disk.is_hung(Instant::now()).then(|| {
-        (
-            true,
-            format!(
-                "the disk under {} does not respond: check the disk or its mount",
-                dir.display()
-            ),
+        format!(
+            "the disk under {} does not respond: check the disk or its mount",
+            dir.display()
         )
     })
 }

@@ -161,6 +161,7 @@ pub async fn run(context: NodeAlarmsContext, ctx: Context) -> Result<(), ChildEr
             let mut findings = check_disks(&disk_id, disks, &mut disk_monitors);
             findings.extend(check_links(&context));
             findings.extend(check_recording(&context));
+            findings.extend(check_history_damage(&context));
             findings.extend(check_history_copies(&context));
             findings.extend(check_backup(&context));
             findings.extend(check_certificate(&context));
@@ -247,45 +248,49 @@ fn check_publishers(context: &NodeAlarmsContext) -> Vec<(AlarmId, bool, String)>
 
 /// Checks whether history recording has stopped. Returns `None` at feature level 1.
 fn check_recording(context: &NodeAlarmsContext) -> Option<SystemReport> {
-    let failure = recording_failure(context);
-    let failure = (failure.is_some(), failure.unwrap_or_default());
-    let hang = hung_disk(&HISTORY_DISK, &context.config.history.dir);
-
-    let alarm = SystemAlarm::NotRecorded.id(&context.config.name);
-    alarm_changes::disk_report(alarm, hang, Some(failure))
-        .filter(|_| has_alarm(&context.cluster, SystemAlarm::NotRecorded))
-}
-
-/// Describes the most serious of the recorder's failures.
-fn recording_failure(context: &NodeAlarmsContext) -> Option<String> {
     let recorder = &context.recorder;
+    let hang = hung_disk(&HISTORY_DISK, &context.config.history.dir);
     let dir = context.config.history.dir.display();
 
-    if let Some(error) = recorder.open_error() {
-        return Some(format!(
-            "history is not being recorded: cannot open {dir}: {error}"
-        ));
-    }
-    if recorder.is_write_failing() {
-        return Some(format!(
+    let open_failure = recorder
+        .open_error()
+        .map(|error| format!("history is not being recorded: cannot open {dir}: {error}"));
+    let write_failure = recorder.is_write_failing().then(|| {
+        format!(
             "history is not being recorded: less than 2 GiB are free on the disk under {dir}, or it cannot be written to"
-        ));
-    }
-    if let Some(error) = recorder.files_error() {
-        return Some(format!(
-            "history files under {dir} cannot be written or deleted: {error}"
-        ));
-    }
+        )
+    });
+    let files_failure = recorder.files_error().map(|error| {
+        format!("history files under {dir} cannot be opened, written or deleted: {error}")
+    });
+    let runs_failure = recorder
+        .runs_error()
+        .map(|error| format!("the rows of runs cannot be stored in {dir}/runs: {error}"));
 
-    let error = recorder.runs_error()?;
-    Some(format!(
-        "the rows of runs cannot be stored: cannot open {dir}/runs: {error}"
-    ))
+    let failures = [
+        ("hung", hang),
+        ("failing", open_failure.or(write_failure)),
+        ("files", files_failure),
+        ("runs", runs_failure),
+    ];
+    let alarm = SystemAlarm::NotRecorded.id(&context.config.name);
+    has_alarm(&context.cluster, SystemAlarm::NotRecorded)
+        .then(|| alarm_changes::most_serious(alarm, failures))
+}
+
+/// Checks whether this node has recently found a damaged history file. That is a cause of the disk
+/// alarm, also if another node has a copy.
+fn check_history_damage(context: &NodeAlarmsContext) -> Option<SystemReport> {
+    let file = context.recorder.recent_quarantine()?;
+    let text = format!("a history file is damaged, and was set aside: {file}");
+
+    let alarm = SystemAlarm::Disk.id(&context.config.name);
+    Some(SystemReport::new(alarm, true, text).with_causes(["history-damaged".to_owned()]))
 }
 
 fn check_backup(context: &NodeAlarmsContext) -> Option<SystemReport> {
     let faults = match hung_disk(&BACKUP_DISK, &context.config.backup.dir) {
-        Some((_, text)) => BackupFaults::hung(text),
+        Some(text) => BackupFaults::hung(text),
         None => context.backup_alarm.borrow().clone()?,
     };
 

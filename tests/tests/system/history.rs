@@ -9,6 +9,7 @@ use anyhow::{Context as _, ensure};
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 use labkeeper_proto::v1::{self, HistoryGapReason};
 use labkeeper_tests::chaos::outage::until_controlled;
+use labkeeper_tests::harness::alarms::alarm;
 use labkeeper_tests::harness::history::{
     SampleHistory, ensure_one_file_per_day, now_ms, query_tags, wait_for_agreement,
 };
@@ -233,6 +234,13 @@ async fn parquet_files_outlive_journals_are_readable_and_replicate() -> anyhow::
     wait::until("the corrupt file to be repaired", wait::SOON, || async {
         let found = values_in_files(&folder).await?;
         ensure!(found.last() == Some(&4.0), "{found:?}");
+        Ok(())
+    })
+    .await?;
+    let disk_alarm = format!("system/disk/{}", cluster.nodes[1].name);
+    wait::until("the alarm about the corrupt file", wait::SOON, || async {
+        let status = alarm(&cluster.nodes[1].client, &disk_alarm).await?;
+        ensure!(status.active && status.text.contains("cryo."), "{status:?}");
         Ok(())
     })
     .await?;

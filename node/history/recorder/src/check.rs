@@ -11,9 +11,12 @@ use labkeeper_history::span::ChunkSpan;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// The number of days over which the daily growth is averaged.
 const AVERAGE_DAYS: i64 = 7;
+/// How long a quarantined file is reported. A failing disk then raises one alarm for many files.
+const QUARANTINE_REPORTED_FOR: Duration = Duration::from_secs(3_600);
 
 /// The disk usage of the history files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -129,6 +132,16 @@ impl Recorder {
             }
             other => other.map(|()| true),
         }
+    }
+
+    /// Returns the name and the error of the last quarantined file, if that was recent.
+    pub fn recent_quarantine(&self) -> Option<String> {
+        let (at, description) = [Tier::Samples, Tier::Hours]
+            .into_iter()
+            .filter_map(|tier| self.store(tier)?.last_quarantine.lock().clone())
+            .max()?;
+
+        (at.elapsed() < QUARANTINE_REPORTED_FOR).then_some(description)
     }
 
     /// Returns the silences in a file, which indicate bugs in Labkeeper. Reads all timestamps of

@@ -18,7 +18,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// A large file is written in blocks, with a sync and a pause after each, which limits the write
 /// rate to 16 MiB/s. The Raft log is on the same disk, and leases depend on its syncs being fast.
@@ -57,6 +57,8 @@ pub(crate) struct FileStore {
     missing: Arc<MissingData>,
     /// Set when a file is quarantined, and cleared by the compactor.
     pub(crate) has_lost_file: AtomicBool,
+    /// When the last file was quarantined, and its name with the error.
+    pub(crate) last_quarantine: Mutex<Option<(Instant, String)>>,
 }
 
 impl FileStore {
@@ -68,9 +70,13 @@ impl FileStore {
     ) -> io::Result<Self> {
         let mut files = Files::new();
         for name in folder.names()? {
+            let with_name =
+                |error: io::Error| io::Error::new(error.kind(), format!("{name}: {error}"));
+
             if name.ends_with(TEMP_SUFFIX) {
-                folder.remove(&name)?;
-            } else if let (Some(parsed), Some(file)) = (FileName::parse(&name), folder.find(&name)?)
+                folder.remove(&name).map_err(with_name)?;
+            } else if let Some(parsed) = FileName::parse(&name)
+                && let Some(file) = folder.find(&name).map_err(with_name)?
             {
                 files.insert(parsed, file.size()?);
             }
@@ -89,6 +95,7 @@ impl FileStore {
             oldest_day: AtomicI64::new(i64::MIN),
             missing,
             has_lost_file: AtomicBool::new(false),
+            last_quarantine: Mutex::default(),
         })
     }
 
@@ -258,6 +265,7 @@ impl FileStore {
         self.spans.lock().remove(name);
         self.open.lock().retain(|(other, _)| other != name);
         self.has_lost_file.store(true, Ordering::Relaxed);
+        *self.last_quarantine.lock() = Some((Instant::now(), format!("{name}: {error}")));
         self.missing.report();
 
         if let Err(error) = self

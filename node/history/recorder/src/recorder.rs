@@ -210,9 +210,12 @@ impl Recorder {
         self.open_error.lock().clone()
     }
 
-    /// Returns why the folder of runs cannot be opened, if the last attempt has failed.
+    /// Returns why the folder of runs cannot be opened, or why a recent write to it has failed.
     pub fn runs_error(&self) -> Option<String> {
-        self.runs_error.lock().clone()
+        match self.runs.get() {
+            Some(store) => store.recent_failure(),
+            None => self.runs_error.lock().clone(),
+        }
     }
 
     /// Returns why history files cannot be opened, written or deleted, if that has lasted a while.

@@ -234,8 +234,6 @@ async fn open_runs(recorder: Arc<Recorder>, path: PathBuf) {
             }
         }
     }
-
-    *recorder.runs_error.lock() = None;
 }
 
 /// Runs the compactor forever. Data that cannot be flushed stays in the journal.

@@ -16,12 +16,15 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 /// The file with the id of the cluster whose records were last compared with the files. A restore
 /// changes that id.
 const CLUSTER_FILE: &str = "CLUSTER";
 /// The folder for the files of runs that a restored site does not know.
 const UNLISTED_FOLDER: &str = "unlisted";
+/// How long a failed write is reported. The next write, which would show a repair, may be days away.
+const FAILURE_REPORTED_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct Index {
@@ -68,6 +71,7 @@ pub struct RunStore {
     /// Two writers of the same file would share its temporary name. A run's id selects its lock.
     writing: [Mutex<()>; 16],
     losses: AtomicU64,
+    last_failure: Mutex<Option<(Instant, String)>>,
 }
 
 impl RunStore {
@@ -98,6 +102,7 @@ impl RunStore {
             index: Mutex::new(index),
             writing: Default::default(),
             losses: AtomicU64::new(0),
+            last_failure: Mutex::default(),
         })
     }
 
@@ -131,6 +136,12 @@ impl RunStore {
         self.losses.load(Ordering::Relaxed)
     }
 
+    /// Returns the error of a write that has failed recently.
+    pub(crate) fn recent_failure(&self) -> Option<String> {
+        let (at, error) = self.last_failure.lock().clone()?;
+        (at.elapsed() < FAILURE_REPORTED_FOR).then_some(error)
+    }
+
     pub fn has_free_space(&self) -> bool {
         has_free_space(&self.path)
     }
@@ -153,8 +164,12 @@ impl RunStore {
         let _writing =
             self.writing[usize::from(file.run.id.to_le_bytes()[0]) % self.writing.len()].lock();
         let path = self.path_of(file);
-        files::write(&path, &[bytes])
-            .inspect_err(|_| drop(fs::remove_file(path.with_extension("tmp"))))?;
+        if let Err(error) = files::write(&path, &[bytes]) {
+            let _ = fs::remove_file(path.with_extension("tmp"));
+            *self.last_failure.lock() = Some((Instant::now(), error.to_string()));
+            return Err(error);
+        }
+
         self.index.lock().add(file.clone());
         Ok(())
     }

@@ -108,3 +108,19 @@ fn damaged_file_is_set_aside_and_counts_as_missing() {
         "a damaged copy is not accepted"
     );
 }
+
+#[test]
+fn failed_write_is_reported() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let store = store_with_rows(dir.path(), 1);
+    assert_eq!(store.recent_failure(), None);
+
+    let file = store.files(RUN).remove(0);
+    let bytes = store.read(&file).expect("a file");
+    fs::create_dir(store.path_of(&file).with_extension("tmp")).expect("a folder");
+
+    let error = store
+        .put(&file, &bytes)
+        .expect_err("a folder is in the way");
+    assert_eq!(store.recent_failure(), Some(error.to_string()));
+}
