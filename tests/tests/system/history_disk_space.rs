@@ -129,6 +129,14 @@ async fn expect_alarm_while_unusable(folder: &str) -> anyhow::Result<()> {
     };
     wait_until_active(true).await?;
 
+    // The verification does not read the files of runs.
+    let report = cli::run(&cluster.endpoints(), &["history", "verify"]).await?;
+    ensure!(
+        report.out.contains("intact") == (folder == "runs"),
+        "{}",
+        report.out
+    );
+
     std::fs::remove_dir(&obstacle)?;
     wait_until_active(false).await?;
     cluster.finish()

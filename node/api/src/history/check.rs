@@ -2,19 +2,20 @@
 //! readable.
 
 use crate::error::ApiError;
-use crate::history::History;
+use crate::history::{History, OPEN_TIMEOUT};
 use labkeeper_field::telemetry::history_sync::positions_from_wire;
 use labkeeper_history::StreamId;
 use labkeeper_history::files::{DAY_MS, day_of};
 use labkeeper_history::silence::Silence;
 use labkeeper_host::clock;
 use labkeeper_host::task::{spawn, spawn_blocking};
+use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_recorder::StorageUsage;
 use std::sync::PoisonError;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// Interval between progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -57,8 +58,16 @@ impl History {
     /// Stops when the receiver is dropped.
     ///
     /// # Errors
-    /// Fails if too many history queries are running.
-    pub fn check(&self, read: bool) -> Result<mpsc::Receiver<v1::CheckHistoryResponse>, ApiError> {
+    /// Fails if too many history queries are running, or if `read` is set and the history cannot be
+    /// opened.
+    pub async fn check(
+        &self,
+        read: bool,
+    ) -> Result<mpsc::Receiver<v1::CheckHistoryResponse>, ApiError> {
+        if read {
+            self.require_readable().await?;
+        }
+
         let permit = self.acquire_query_slot()?;
         let (out, receiver) = mpsc::channel(1);
         let history = self.clone();
@@ -130,6 +139,19 @@ impl History {
         });
 
         Ok(receiver)
+    }
+
+    /// A history that is not open lists no files, so its verification would succeed.
+    async fn require_readable(&self) -> Result<(), ApiError> {
+        let _ = timeout(OPEN_TIMEOUT, self.recorder.wait_until_opened()).await;
+        if self.recorder.is_readable() {
+            return Ok(());
+        }
+
+        Err(ApiError::new(
+            ErrorCode::DiskFull,
+            "this node cannot open its history; its alarm system/not-recorded has the cause",
+        ))
     }
 
     fn check_response(&self, progress: &CheckProgress) -> v1::CheckHistoryResponse {

@@ -78,7 +78,7 @@ pub(crate) async fn check_history(
     services: &Services,
     request: v1::CheckHistoryRequest,
 ) -> Result<impl Stream<Item = Result<v1::CheckHistoryResponse, Status>> + use<>, ApiError> {
-    Ok(ReceiverStream::new(services.history.check(request.read)?).map(Ok))
+    Ok(ReceiverStream::new(services.history.check(request.read).await?).map(Ok))
 }
 
 /// Returns the method of `IngestHistory`, whose requests are a stream too.

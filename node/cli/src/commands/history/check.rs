@@ -120,6 +120,10 @@ pub(super) async fn run(args: &ClientArgs, read: bool) -> Result<(), CliError> {
         };
         match response {
             Err(error) if error.is_access_error() => return Err(error),
+            Err(error) if read => {
+                note(format!("{}: {error}", node.name));
+                nodes.push(NodeJson::new(node.name, None));
+            }
             response => nodes.push(NodeJson::new(node.name, response.ok())),
         }
     }
@@ -177,11 +181,11 @@ fn verify_lines(status: &NodeJson) -> Vec<String> {
         ..
     } = status;
     let files = match damaged.len() {
-        _ if !asked => format!("{node}: unreachable"),
+        _ if !asked => format!("{node}: not verified"),
         0 => format!("{node}: all {files_read} files are intact"),
         count => {
             format!(
-                "{node}: {count} of {files_read} files were damaged and are being fetched from other nodes: {}",
+                "{node}: {count} of {files_read} files were damaged, and are fetched again if another node has them: {}",
                 damaged.join(", ")
             )
         }
