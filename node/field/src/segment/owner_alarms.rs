@@ -96,7 +96,7 @@ impl OwnerAlarms {
 
         let mut wanted = self.0.lock();
         let has_changed = if report.active {
-            wanted.raise(kind, device, &report)
+            wanted.raise(kind, device, report)
         } else {
             wanted.clear(kind, device, &report.alarm)
         };
