@@ -165,7 +165,8 @@ system_alarms! {
         remedy: "Give all nodes the same time service.",
     }
 
-    /// The node's disk is [nearly full](behaviour/system-alarm-remedies.md#systemdisk).
+    /// The node's disk is [nearly full](behaviour/system-alarm-remedies.md#systemdisk), or a history
+    /// file on it is damaged.
     Disk {
         name: "disk",
         subject: Node,
@@ -189,7 +190,8 @@ system_alarms! {
     }
 
     /// The node records no history, because the disk is missing, [nearly
-    /// full](../guides/troubleshoot.md#the-disk-is-full), fails or hangs.
+    /// full](../guides/troubleshoot.md#the-disk-is-full), fails or hangs. It is also raised if the
+    /// node cannot store its history files or the rows of runs.
     NotRecorded {
         name: "not-recorded",
         subject: Node,
