@@ -19,6 +19,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+/// A round ends after this many repairs. A disk that corrupts each new file would otherwise keep the
+/// round going, and the free space would never be checked again.
+const REPAIRS_MAX: u32 = 20;
+
 /// The retention limits.
 #[derive(Clone, Copy, Debug)]
 pub struct Retention {
@@ -134,10 +138,20 @@ impl Compactor {
     /// Marks the chunks of a corrupt file as unflushed if they are still in memory, so that they
     /// are written again.
     fn requeue_lost_chunks(&self) -> io::Result<()> {
+        // The flag is cleared first, so that a file that is lost meanwhile sets it again.
         if !self.samples.has_lost_file.swap(false, Ordering::Relaxed) {
             return Ok(());
         }
 
+        let result = self.reset_flushed_chunks();
+        if result.is_err() {
+            self.samples.has_lost_file.store(true, Ordering::Relaxed);
+        }
+        result
+    }
+
+    /// Marks the chunks in memory that no file holds as unflushed.
+    fn reset_flushed_chunks(&self) -> io::Result<()> {
         let segments: Vec<String> = self
             .recorder
             .head
@@ -167,9 +181,19 @@ impl Compactor {
     fn flush_and_compact(&self, now_ms: i64) -> io::Result<()> {
         // The steps are listed together, because each listing visits every file.
         let mut steps = VecDeque::new();
+        let mut repairs = 0;
         loop {
+            // An error also keeps the samples from expiring before they have their rollups.
+            if repairs > REPAIRS_MAX {
+                let message = "history files keep turning out to be corrupt; check the disk";
+                return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+            }
+
             // The last step may have found a corrupt file. Its day must be whole before a rollup.
-            self.requeue_lost_chunks()?;
+            if self.samples.has_lost_file.load(Ordering::Relaxed) {
+                self.requeue_lost_chunks()?;
+                repairs += 1;
+            }
 
             // Flushing comes first, because imports wait for it.
             if self.flush_one(now_ms)? {
@@ -183,6 +207,7 @@ impl Compactor {
                 // Lost rollups are built again before their samples can expire.
                 if self.hours.has_lost_file.swap(false, Ordering::Relaxed) {
                     self.rolled_up.lock().clear();
+                    repairs += 1;
                 }
                 steps = self.due_steps(now_ms, &importing);
             }

@@ -336,6 +336,38 @@ fn corrupt_files_without_rollups_are_quarantined_in_one_round() {
 }
 
 #[test]
+fn round_that_keeps_finding_corrupt_files_ends_and_expires_nothing() {
+    let days = u64::from(REPAIRS_MAX) + 3;
+    let disk = SimulatedDisk::default();
+    let mut node = TestNode::start(&disk, 0).expect("disk space");
+    for day in 0..=days {
+        let from = day * DAY;
+        let recording = node.record(7 + day, from);
+        record_seconds(&mut node, &recording, from..from + 3);
+        drop(recording);
+        node.round(from + 4);
+    }
+    node.compact(&disk, days * DAY + 20).expect("disk space");
+    node.recorder.head.write().evict(0);
+
+    let mut files = names(&disk);
+    let intact = files.pop().expect("a file");
+    for name in &files {
+        corrupt_silently(&disk, name);
+    }
+
+    let hours = SimulatedDisk::default();
+    let round = || node.compact_with_retention(&disk, &hours, (days + 5) * DAY, 1);
+    let error = round().expect_err("too many corrupt files");
+    assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+    assert!(names(&disk).contains(&intact));
+
+    round().expect("the next round continues");
+    assert_eq!(names(&disk), [""; 0]);
+    assert_ne!(names(&hours), [""; 0]);
+}
+
+#[test]
 fn quarantined_rollups_are_built_again_without_a_restart() {
     let disk = SimulatedDisk::default();
     let hours = SimulatedDisk::default();
