@@ -4,7 +4,7 @@ use crate::block_ends::BlockEnds;
 use crate::files::day_of;
 use crate::record::Loss;
 use labkeeper_model::Epoch;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Losses of one tag that are at most this far apart are joined. A lasting overload then adds at
 /// most 60 lines per tag to a chunk's footer.
@@ -84,27 +84,56 @@ pub fn select_copies(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<bool>> {
         .collect()
 }
 
+/// A selected chunk. The order of the fields is the order of precedence.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RankedChunk {
+    /// Imports into different days never overlap.
+    import_day: Option<i64>,
+    key: (Epoch, u64),
+    source: usize,
+    /// The chunk's position in its source.
+    index: usize,
+}
+
 /// Splits the selected chunks of each source into layers, each given as a selection mask. No
 /// selected chunk of another source ranks between two chunks of a layer. Whole layers can therefore
 /// be overlaid in the order of their first chunks. A source is usually a single layer.
 pub fn split_into_layers(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<Vec<bool>>> {
     let mut chunks = vec![];
     for (source, (spans, selected)) in sources.iter().zip(select_copies(sources)).enumerate() {
-        // Imports into different days never overlap.
-        let import_day = |span: &ChunkSpan| span.is_imported().then(|| day_of(span.to_ms));
-        chunks.extend(
-            (0..spans.len())
-                .filter(|index| selected[*index])
-                .map(|index| (import_day(spans[index]), spans[index].key(), source, index)),
-        );
+        for (index, span) in spans.iter().enumerate() {
+            if selected[index] {
+                chunks.push(RankedChunk {
+                    import_day: span.is_imported().then(|| day_of(span.to_ms)),
+                    key: span.key(),
+                    source,
+                    index,
+                });
+            }
+        }
     }
     chunks.sort();
 
+    // A layer ranks by its oldest chunk. For a day with imports from several sources, that chunk
+    // must be of the same day.
+    let shared_days: BTreeSet<Option<i64>> = chunks
+        .windows(2)
+        .filter(|pair| pair[0].import_day == pair[1].import_day && pair[0].source != pair[1].source)
+        .map(|pair| pair[0].import_day)
+        .collect();
+    let is_same_layer = |one: &RankedChunk, next: &RankedChunk| {
+        let has_shared_day =
+            shared_days.contains(&one.import_day) || shared_days.contains(&next.import_day);
+        one.source == next.source && (one.import_day == next.import_day || !has_shared_day)
+    };
+
     let mut layers = vec![vec![]; sources.len()];
-    for layer in chunks.chunk_by(|(_, _, one, _), (_, _, other, _)| one == other) {
-        let (_, _, source, _) = layer[0];
+    for layer in chunks.chunk_by(is_same_layer) {
+        let source = layer[0].source;
         let mut selected = vec![false; sources[source].len()];
-        layer.iter().for_each(|(.., index)| selected[*index] = true);
+        for chunk in layer {
+            selected[chunk.index] = true;
+        }
         layers[source].push(selected);
     }
 
@@ -114,6 +143,9 @@ pub fn split_into_layers(sources: &[Vec<&ChunkSpan>]) -> Vec<Vec<Vec<bool>>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::files::DAY_MS;
+    use crate::import::ImportWriter;
+    use labkeeper_model::NodeId;
 
     #[test]
     fn source_is_split_where_another_source_ranks_between_its_chunks() {
@@ -130,6 +162,20 @@ mod tests {
                 vec![]
             ]
         );
+    }
+
+    #[test]
+    fn imported_day_with_several_sources_has_layers_of_its_own() {
+        let import = |arrived_ms, day: i64| ChunkSpan {
+            epoch: ImportWriter::epoch(NodeId(1), arrived_ms),
+            to_ms: day * DAY_MS,
+            ..ChunkSpan::default()
+        };
+        let [other_day, late, correction] = [import(1, 2), import(2, 1), import(3, 1)];
+
+        // As one layer, the first source would start with its oldest chunk and rank below `late`.
+        let layers = split_into_layers(&[vec![&other_day, &correction], vec![&late]]);
+        assert_eq!(layers[0], [[false, true], [true, false]]);
     }
 
     #[test]
