@@ -40,6 +40,7 @@ pub mod query;
 pub mod record;
 mod renamed;
 pub mod restore;
+mod rollup_overlay;
 pub mod rows;
 pub mod runs;
 pub mod series;

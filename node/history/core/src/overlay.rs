@@ -8,12 +8,9 @@
 
 use crate::gap::{Gap, GapDetail, GapReason};
 use crate::query::{SampleRun, TagPart, TagPiece};
-use crate::rows::{Rollup, Rows};
+use crate::rollup_overlay::{Extent, RollupsByHour, hours_outside_gaps, overlay_rows};
 use crate::span::ChunkSpan;
-use crate::stored_value::QualityByte;
-use crate::trend::{HOUR_MS, roll_up};
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 /// Overlays imported parts, given in import order, on the runs and gaps of `from <= time < to`.
 pub(crate) fn apply(
@@ -24,12 +21,7 @@ pub(crate) fn apply(
 ) {
     let mut rollups_by_run: BTreeMap<usize, RollupsByHour> = BTreeMap::new();
     for part in imported {
-        let spans = part
-            .chunks
-            .iter()
-            .filter(|chunk| chunk.is_recorded)
-            .map(|chunk| chunk.span);
-        *gaps = spans.fold(std::mem::take(gaps), fill_gaps);
+        let extent = cover_gaps(part, gaps);
 
         // If a part ends before the range starts, only its last value can still be in effect.
         let ends_before_range = part.chunks.iter().all(|chunk| chunk.span.to_ms < from_ms);
@@ -56,9 +48,42 @@ pub(crate) fn apply(
                 rollups_by_run.entry(index).or_default(),
                 rows,
                 if ends_before_range { until - 1 } else { 0 }..until,
+                &extent,
             );
         }
     }
+}
+
+/// Removes the time that an imported part covers from `gaps`, and returns that time.
+fn cover_gaps(part: &TagPart<'_>, gaps: &mut Vec<Gap>) -> Extent {
+    let all_time = Gap {
+        from_ms: i64::MIN,
+        to_ms: i64::MAX,
+        reason: GapReason::Expired,
+        detail: GapDetail::None,
+    };
+    let mut extent = Extent {
+        from_ms: i64::MAX,
+        gaps: vec![all_time],
+        ..Extent::default()
+    };
+
+    for chunk in part.chunks.iter().filter(|chunk| chunk.is_recorded) {
+        let span = chunk.span;
+        // A chunk with a single sample ends when it starts.
+        let period = span.from_ms..span.to_ms.max(span.from_ms + 1);
+        let base_gaps = gaps.iter().map(|gap| gap.from_ms..gap.to_ms);
+        let own_gaps = span.losses.iter().map(|loss| loss.from_ms..loss.to_ms);
+        let overlapping_hours = hours_outside_gaps(period, base_gaps.chain(own_gaps));
+
+        extent.overlapping_hours.extend(overlapping_hours);
+        extent.from_ms = extent.from_ms.min(span.from_ms);
+        extent.gaps = fill_gaps(extent.gaps, span);
+        *gaps = fill_gaps(std::mem::take(gaps), span);
+    }
+
+    extent.gaps.sort_by_key(|gap| gap.from_ms);
+    extent
 }
 
 /// Returns the gaps that remain under an imported chunk. The chunk's own gaps stay open. They take
@@ -117,121 +142,4 @@ pub(crate) fn subtract_range(gaps: Vec<Gap>, (from_ms, to_ms): (i64, i64)) -> Ve
     };
 
     gaps.into_iter().flat_map(cut).flatten().collect()
-}
-
-fn hour(time_ms: i64) -> i64 {
-    time_ms.div_euclid(HOUR_MS)
-}
-
-/// Finds the rollup of an hour in rows that only grow. It is kept from one overlay to the next,
-/// because a trend over years has an imported part for each day.
-#[derive(Default)]
-pub(crate) struct RollupsByHour {
-    rows: BTreeMap<i64, usize>,
-    /// The first row that has not been indexed.
-    next_row: usize,
-}
-
-impl RollupsByHour {
-    fn add_new_rows(&mut self, base: &Rows) {
-        for (row, _) in base.rollups.range(self.next_row..) {
-            self.rows.insert(hour(base.time_ms[*row]), *row);
-        }
-        self.next_row = base.len();
-    }
-}
-
-/// Adds imported rows to `base`. If `base` has only a rollup for an hour, the imported rows of that
-/// hour are merged into it.
-pub(crate) fn overlay_rows(
-    base: &mut Rows,
-    base_rollups: &mut RollupsByHour,
-    overlay: &Rows,
-    rows: Range<usize>,
-) {
-    if base.rollups.is_empty() {
-        return base.extend(overlay, rows);
-    }
-
-    base_rollups.add_new_rows(base);
-
-    let mut from = rows.start;
-    while from < rows.end {
-        let current_hour = hour(overlay.time_ms[from]);
-        let until = (from..rows.end)
-            .find(|row| hour(overlay.time_ms[*row]) != current_hour)
-            .unwrap_or(rows.end);
-
-        let mut part = Rows::default();
-        part.extend(overlay, from..until);
-        let next = overlay
-            .time_ms
-            .get(until)
-            .map_or(overlay.time_ms[until - 1] + 1, |next| {
-                (*next).min((current_hour + 1) * HOUR_MS)
-            });
-        let imported = roll_up(&part, &[], overlay.time_ms[from], next, HOUR_MS);
-
-        match (
-            base_rollups.rows.get(&current_hour),
-            imported.rollups.get(&0),
-        ) {
-            (Some(base_row), Some(rollup)) if imported.value[0].is_finite() => merge_rollup(
-                base,
-                *base_row,
-                imported.value[0],
-                imported.quality_byte[0],
-                *rollup,
-            ),
-            _ => base.extend(overlay, from..until),
-        }
-        from = until;
-    }
-}
-
-/// Merges an imported rollup into a recorded one. The import is weighted by its `held_ms`, and the
-/// recorded mean by the rest of the hour.
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "an hour in milliseconds is exact in an f64"
-)]
-fn merge_rollup(
-    base: &mut Rows,
-    row: usize,
-    mean: f64,
-    quality_byte: QualityByte,
-    imported: Rollup,
-) {
-    let Some(recorded) = base.rollups.get_mut(&row) else {
-        return;
-    };
-
-    let rest_ms = if base.value[row].is_finite() {
-        (HOUR_MS as f64 - imported.held_ms).clamp(0.0, recorded.held_ms)
-    } else {
-        0.0
-    };
-    let held_ms = imported.held_ms + rest_ms;
-
-    // A remainder of less than a second is a rounding error.
-    if rest_ms < 1_000.0 || held_ms <= 0.0 {
-        base.value[row] = mean;
-        base.quality_byte[row] = quality_byte;
-        *recorded = imported;
-        return;
-    }
-
-    base.value[row] = (mean * imported.held_ms + base.value[row] * rest_ms) / held_ms;
-    base.quality_byte[row] = if quality_byte.quality_code() > base.quality_byte[row].quality_code()
-    {
-        quality_byte
-    } else {
-        base.quality_byte[row]
-    };
-    *recorded = Rollup {
-        min: imported.min.min(recorded.min),
-        max: imported.max.max(recorded.max),
-        held_ms,
-        ..imported
-    };
 }

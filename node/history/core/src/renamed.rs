@@ -2,8 +2,8 @@
 //! the current name.
 
 use crate::gap::{Gap, normalize_gaps};
-use crate::overlay::{RollupsByHour, overlay_rows};
 use crate::query::{QueryResult, SampleRun};
+use crate::rollup_overlay::{Extent, RollupsByHour, hours_outside_gaps, overlay_rows};
 
 impl QueryResult {
     /// Returns the timestamp of the first sample, or `None` if there are no samples.
@@ -48,6 +48,17 @@ impl QueryResult {
             .unwrap_or(at_ms)
             .max(from_ms)
             .min(at_ms);
+        let gaps_of_both = self.gaps.iter().chain(&former.gaps);
+        let gaps_of_both = gaps_of_both.map(|gap| gap.from_ms..gap.to_ms);
+        let ends_ms = self.runs.iter().map(|run| run.rows.time_range().end);
+        let until_ms = ends_ms.max().unwrap_or(first_ms).clamp(first_ms, at_ms);
+        let overlapping_hours = hours_outside_gaps(first_ms..until_ms, gaps_of_both);
+        let extent = Extent {
+            from_ms: first_ms,
+            gaps: self.gaps.clone(),
+            overlapping_hours: overlapping_hours.into_iter().collect(),
+        };
+
         let mut runs = former.runs;
         for run in self.runs {
             match runs
@@ -56,7 +67,8 @@ impl QueryResult {
             {
                 Some(last) if first_ms < at_ms && last.rows.overlaps(&run.rows) => {
                     let mut rollups = RollupsByHour::default();
-                    overlay_rows(&mut last.rows, &mut rollups, &run.rows, 0..run.rows.len());
+                    let all_rows = 0..run.rows.len();
+                    overlay_rows(&mut last.rows, &mut rollups, &run.rows, all_rows, &extent);
                 }
                 Some(last) => last.rows.extend(&run.rows, 0..run.rows.len()),
                 None => runs.push(run),

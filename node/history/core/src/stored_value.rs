@@ -16,6 +16,10 @@ const IN_TEXT: u8 = 128;
 pub struct QualityByte(pub u8);
 
 impl QualityByte {
+    const GOOD: Self = Self(v1::Quality::Good as u8);
+    /// The quality of a rollup that is only an estimate.
+    pub(crate) const ESTIMATE: Self = Self(v1::Quality::UncertainSource as u8);
+
     /// Returns the byte for a numeric value with the given wire quality code.
     pub const fn for_number(quality_code: u8) -> Self {
         Self(quality_code & (NO_VALUE - 1))
@@ -37,6 +41,22 @@ impl QualityByte {
     /// Returns whether the quality is bad.
     pub fn is_bad(self) -> bool {
         matches!(self.quality(), Quality::Bad(_))
+    }
+
+    /// Returns the worse of two qualities.
+    pub(crate) fn worse(self, other: Self) -> Self {
+        // A long query compares every sample, and most are good.
+        if other == Self::GOOD || other == self {
+            return self;
+        }
+
+        // The codes alone give no order, because one uncertain code lies among the bad ones.
+        let severity = |byte: Self| (byte.is_bad(), byte.quality_code());
+        if severity(other) > severity(self) {
+            other
+        } else {
+            self
+        }
     }
 
     /// Returns whether the sample has no value.

@@ -47,8 +47,8 @@ pub fn summarize(result: QueryResult, from_ms: i64, to_ms: i64) -> Vec<Summary> 
         let has_rollups = run
             .rows
             .rollups
-            .iter()
-            .any(|(row, rollup)| run.rows.time_ms[*row] + rollup.interval_ms > from_ms);
+            .keys()
+            .any(|row| run.rows.end(*row) > from_ms);
         append(
             &mut summaries,
             Summary {

@@ -74,7 +74,7 @@ pub fn trend(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms: i
         if let Some((_, rollup)) = rollups.next_if(|(at, _)| **at == row) {
             // Only a sample carries its value into the range. A rollup that ends before the range
             // is skipped.
-            if *time + rollup.interval_ms <= from_ms {
+            if rows.end(row) <= from_ms {
                 continue;
             }
             let start_ms = (*time).max(from_ms).div_euclid(interval_ms) * interval_ms;
@@ -182,9 +182,7 @@ impl Interval {
     }
 
     fn add_rollup(&mut self, mean: f64, worst: QualityByte, rollup: &Rollup) {
-        if worst.quality_code() > self.worst.quality_code() {
-            self.worst = worst;
-        }
+        self.worst = self.worst.worse(worst);
         if mean.is_finite() {
             self.held_ms += rollup.held_ms;
             self.area += rollup.held_ms * mean;
@@ -198,9 +196,7 @@ impl Interval {
         reason = "an interval is shorter than 2^53 ms"
     )]
     fn add(&mut self, value: f64, quality_byte: QualityByte, held_ms: i64) {
-        if quality_byte.quality_code() > self.worst.quality_code() {
-            self.worst = quality_byte;
-        }
+        self.worst = self.worst.worse(quality_byte);
         if !quality_byte.is_usable_number() || !value.is_finite() {
             return;
         }
@@ -250,6 +246,18 @@ mod tests {
             )
         });
         rows
+    }
+
+    #[test]
+    fn every_bad_quality_is_worse_than_an_uncertain_one() {
+        let bad = Quality::Bad(BadReason::Timeout);
+        let uncertain = Quality::Uncertain(labkeeper_model::UncertainReason::Source);
+        let mut rows = Rows::default();
+        for (time, quality) in (0..).zip([uncertain, bad, uncertain, Quality::Good]) {
+            rows.push(time, StoredValue::new(Some(&Value::F64(1.0)), quality));
+        }
+
+        assert_eq!(trend(&rows, &[], 0, 10, 10).quality_byte[0].quality(), bad);
     }
 
     fn assert_near(actual: &[f64], expected: &[f64]) {

@@ -2,9 +2,12 @@
 //! same way.
 
 use crate::read::HistoryFile;
-use labkeeper_history::query::{QueryContext, QueryResult, SampleRun, TagPart, build_result};
+use labkeeper_history::query::{
+    QueryContext, QueryResult, SampleRun, TagPart, TagPiece, build_result,
+};
 use labkeeper_history::restore::FileContents;
 use labkeeper_model::Epoch;
+use std::borrow::Cow;
 use std::io;
 
 impl HistoryFile {
@@ -42,7 +45,12 @@ impl HistoryFile {
         };
 
         for name in names {
-            let TagPart { chunks, pieces } = scanner.read_tag(name, i64::MIN, i64::MAX)?;
+            let mut part = scanner.read_tag(name, i64::MIN, i64::MAX)?;
+            if self.has_imported_hours() {
+                part.pieces = overlaid_pieces(part.clone());
+            }
+
+            let TagPart { chunks, pieces } = part;
             let gaps = build_result(
                 vec![TagPart {
                     chunks,
@@ -78,4 +86,20 @@ impl HistoryFile {
 
         Ok(contents)
     }
+}
+
+/// Combines the rollups of imports that share an hour, as a query does.
+fn overlaid_pieces(part: TagPart<'_>) -> Vec<TagPiece<'static>> {
+    let context = QueryContext {
+        now_ms: i64::MAX,
+        ..QueryContext::default()
+    };
+    let result = build_result(vec![part], i64::MIN, i64::MAX, &context);
+
+    let to_piece = |run: SampleRun| TagPiece {
+        unit: Cow::Owned(run.unit),
+        kind: Cow::Owned(run.kind),
+        rows: Cow::Owned(run.rows),
+    };
+    result.runs.into_iter().map(to_piece).collect()
 }

@@ -10,10 +10,10 @@ use labkeeper_history::origins::{Origin, Origins};
 use labkeeper_history::query::TagPiece;
 use labkeeper_history::rows::Rows;
 use labkeeper_history::span::{ChunkSpan, split_into_layers};
-use labkeeper_history::trend::FINE_ROLLUP_MS;
+use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS};
 use labkeeper_model::Epoch;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 /// Merges files of one segment. A chunk that is in several files is written once. The longest copy
@@ -91,29 +91,23 @@ pub fn merge<'f>(
             .for_each(|rows| tags.entry(rows.tag).or_default().push((number, rows)));
     }
 
-    let mut merged = MergedFile::new(segment, files.iter().any(|file| file.is_hourly()))?;
+    let is_hourly = files.iter().any(|file| file.is_hourly());
+    let has_imported_hours = files.iter().any(|file| file.has_imported_hours());
+    let mut merged = MergedFile::new(segment, is_hourly, has_imported_hours)?;
     for (tag, parts) in tags {
         let mut open: Option<TagRun> = None;
         for (source, part) in parts {
-            let source = &mut sources[source];
-            let mut run = match open.take() {
-                Some(run) if run.has_same_config(&part) => run,
-                other => {
-                    merged.add(tag, other, &footer)?;
-                    let unit = part.unit.clone().into_owned();
-                    let kind = part.kind.to_owned();
-                    TagRun {
-                        unit,
-                        kind,
-                        every_ms: part.every_ms,
-                        tables: vec![],
-                        rows: Rows::default(),
-                        origins: vec![],
-                    }
-                }
+            let next = sources[source].read_run(&part)?;
+
+            // Only a query can combine the rollups of two imports for one hour, because it needs
+            // the gaps below them. They stay apart, in lines of their own.
+            let is_continued = |run: &TagRun| {
+                run.has_same_config(&next) && !(has_imported_hours && run.shares_an_hour(&next))
             };
-            source.append_rows(&part, &mut run)?;
-            open = Some(run);
+            match &mut open {
+                Some(run) if is_continued(run) => run.append(next),
+                _ => merged.add(tag, open.replace(next), &footer)?,
+            }
         }
         merged.add(tag, open, &footer)?;
     }
@@ -127,25 +121,21 @@ struct MergedFile {
     /// `None` in a file of hourly rollups, whose rows are already aggregated.
     rollups: Option<FileWriter>,
     has_rollups: bool,
-    /// `None` in a file of hourly rollups, where each row covers several chunks.
+    /// `None` in a file of recorded hourly rollups, where the time of a row gives its origin.
     origins: Option<FileWriter>,
 }
 
 impl MergedFile {
-    fn new(segment: &str, is_hourly: bool) -> io::Result<Self> {
-        let writer = FileWriter::new(segment, is_hourly).map_err(invalid_data)?;
-        let embedded = |has_rollup_columns| {
-            (!is_hourly)
-                .then(|| FileWriter::new(segment, has_rollup_columns))
-                .transpose()
-                .map_err(invalid_data)
-        };
+    fn new(segment: &str, is_hourly: bool, has_imported_hours: bool) -> io::Result<Self> {
+        let new_writer =
+            |has_rollup_columns| FileWriter::new(segment, has_rollup_columns).map_err(invalid_data);
+        let has_origins = !is_hourly || has_imported_hours;
 
         Ok(Self {
-            writer,
-            rollups: embedded(true)?,
+            writer: new_writer(is_hourly)?,
+            rollups: (!is_hourly).then(|| new_writer(true)).transpose()?,
             has_rollups: false,
-            origins: embedded(false)?,
+            origins: has_origins.then(|| new_writer(false)).transpose()?,
         })
     }
 
@@ -230,8 +220,24 @@ struct TagRun {
 }
 
 impl TagRun {
-    fn has_same_config(&self, part: &TagRows<'_>) -> bool {
-        self.unit == part.unit && self.kind == part.kind && self.every_ms == part.every_ms
+    fn has_same_config(&self, other: &Self) -> bool {
+        self.unit == other.unit && self.kind == other.kind && self.every_ms == other.every_ms
+    }
+
+    fn shares_an_hour(&self, other: &Self) -> bool {
+        let hour_of = |time_ms: &i64| time_ms.div_euclid(HOUR_MS);
+        let other_hours: BTreeSet<i64> = other.rows.time_ms.iter().map(hour_of).collect();
+        let mut own_hours = self.rows.time_ms.iter().map(hour_of);
+        own_hours.any(|hour| other_hours.contains(&hour))
+    }
+
+    fn append(&mut self, other: Self) {
+        self.rows.extend(&other.rows, 0..other.rows.len());
+        self.origins.extend(other.origins);
+
+        self.tables.extend(other.tables);
+        self.tables.sort_unstable();
+        self.tables.dedup();
     }
 }
 
@@ -278,8 +284,16 @@ impl<'f> MergeInput<'f> {
         })
     }
 
-    /// Appends the rows of `part` that belong to this layer and are not superseded.
-    fn append_rows(&mut self, part: &TagRows<'_>, run: &mut TagRun) -> io::Result<()> {
+    /// Reads the rows of `part` that belong to this layer and are not superseded.
+    fn read_run(&mut self, part: &TagRows<'_>) -> io::Result<TagRun> {
+        let mut run = TagRun {
+            unit: part.unit.clone().into_owned(),
+            kind: part.kind.to_owned(),
+            every_ms: part.every_ms,
+            tables: vec![],
+            rows: Rows::default(),
+            origins: vec![],
+        };
         let rows = self
             .cursor
             .rows(part.rows.clone(), i64::MIN, self.until_ms)?;
@@ -300,7 +314,7 @@ impl<'f> MergeInput<'f> {
             .extend(part.tables().filter_map(|table| self.tables.get(&table)));
         run.tables.sort_unstable();
         run.tables.dedup();
-        Ok(())
+        Ok(run)
     }
 
     /// Adds this layer's chunks and tables to `footer`. A table that equals the last one added is

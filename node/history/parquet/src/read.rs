@@ -212,6 +212,13 @@ impl HistoryFile {
             > COLUMNS
     }
 
+    /// Returns whether the rows are hourly rollups of imports. A tag can then have several lines in
+    /// the footer for the same hour, in the order of the imports.
+    pub(crate) fn has_imported_hours(&self) -> bool {
+        let mut spans = self.footer.chunks.iter().map(|(_, span)| span);
+        self.is_hourly() && spans.any(|span| span.is_imported())
+    }
+
     /// Reads the rows in the range `rows` that have `from <= time < to`, and the row before them.
     pub fn rows(&self, rows: Range<usize>, from_ms: i64, to_ms: i64) -> io::Result<Rows> {
         Cursor::new(self).rows(rows, from_ms, to_ms)

@@ -126,6 +126,8 @@ pub(crate) fn roll_up_tag(
         &context,
     );
 
+    // A file with a single sample ends when it starts.
+    let to_ms = to_ms.max(from_ms + 1);
     result
         .runs
         .first()

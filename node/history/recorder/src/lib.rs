@@ -17,6 +17,8 @@ mod backup;
 mod check;
 mod compactor;
 mod exchange;
+#[cfg(test)]
+mod expired_import_tests;
 mod export;
 mod file_store;
 mod files_failure;

@@ -1,0 +1,217 @@
+//! Imports into hours of which only the rollups remain.
+
+use crate::fixture::{ALL, TestNode, at, level, site};
+use labkeeper_disk::simulated::SimulatedDisk;
+use labkeeper_history::files::Tier;
+use labkeeper_history::import::ImportBatch;
+use labkeeper_history::query::QueryContext;
+use labkeeper_history::record::{TagHeader, TagSample};
+use labkeeper_history::rows::Rows;
+use labkeeper_history::stored_value::StoredValue;
+use labkeeper_history::trend::{HOUR_MS, trend};
+use labkeeper_model::{NodeId, Quality, Value};
+use std::ops::RangeInclusive;
+
+const DAY: u64 = 86_400;
+/// On this day, the files of the first period of rollups are not merged yet.
+const BEFORE_MERGE: u64 = 10;
+const AFTER_MERGE: u64 = 40;
+
+/// A sample of one value in each of these minutes since 1970.
+type Import = (RangeInclusive<u64>, f64);
+
+fn batch((minutes, value): Import) -> ImportBatch {
+    let site = site();
+    let (_, tag) = site.tag(&level().tag).expect("a tag");
+    let sample = |minute| TagSample {
+        tag: 0,
+        time_ms: at(minute * 60).1.as_millis(),
+        value: StoredValue::new(Some(&Value::F64(value)), Quality::Good),
+    };
+
+    ImportBatch {
+        segment: "cryo".into(),
+        node: (NodeId(1), "lab-a".into()),
+        cause: "imported".into(),
+        tags: vec![TagHeader {
+            number: 0,
+            tag: "bank/level".into(),
+            unit: "mm".into(),
+            kind: tag.value_type.to_string(),
+            every_ms: 0,
+        }],
+        samples: minutes.map(sample).collect(),
+        hold_ms: 120_000,
+        coverage: None,
+    }
+}
+
+/// Starts a node that has nothing but the rollups in `hours`.
+fn node_with_rollups(hours: &SimulatedDisk, day: u64) -> TestNode {
+    let samples = SimulatedDisk::default();
+    let node = TestNode::start(&samples, day * DAY).expect("disk space");
+    node.compact_with_retention(&samples, hours, day * DAY, 1)
+        .expect("disk space");
+    node
+}
+
+fn import(node: &mut TestNode, now: u64, import: Import) {
+    let mut reply = node
+        .recorder
+        .queue_import(batch(import), at(now).1.as_millis());
+    node.round(now);
+    assert!(reply.try_recv().expect("a reply"));
+}
+
+/// Imports samples that expire at once, and leaves their rollups in `hours`.
+fn import_expired(hours: &SimulatedDisk, day: u64, samples: Import) {
+    let disk = SimulatedDisk::default();
+    let mut node = TestNode::start(&disk, day * DAY).expect("disk space");
+    import(&mut node, day * DAY, samples);
+    node.compact_with_retention(&disk, hours, day * DAY + 700, 1)
+        .expect("disk space");
+}
+
+/// Describes each hour from `first_hour` on: its mean, minimum, maximum and quality.
+fn describe(rows: &Rows, first_hour: i64) -> Vec<String> {
+    let trend = trend(rows, &[], first_hour * HOUR_MS, 3 * HOUR_MS, HOUR_MS);
+    let describe = |row: usize| {
+        let quality = trend.quality_byte[row].quality().as_str();
+        let (mean, min, max) = (trend.mean[row], trend.min[row], trend.max[row]);
+        format!("{mean:.1} in {min}..{max} {quality}")
+    };
+    (0..trend.time_ms.len()).map(describe).collect()
+}
+
+fn rows_of(node: &TestNode, first_hour: i64) -> Rows {
+    let context = QueryContext {
+        now_ms: 10_000_000_000,
+        ..QueryContext::default()
+    };
+    let mut result = node
+        .recorder
+        .query(&level(), first_hour * HOUR_MS, 3 * HOUR_MS, &context, ALL)
+        .expect("within the row limit");
+
+    assert_eq!(result.runs.len(), 1);
+    result.runs.remove(0).rows
+}
+
+fn hours_of(node: &TestNode) -> Vec<String> {
+    describe(&rows_of(node, 0), 0)
+}
+
+/// Checks the hours before the rollup files are merged, after that, and in a restore of the merged
+/// file.
+#[track_caller]
+fn assert_hours(imports: &[Import], expected: &[&str]) {
+    let hours = SimulatedDisk::default();
+    for (day, samples) in (3..).zip(imports) {
+        import_expired(&hours, day, samples.clone());
+    }
+
+    let node = node_with_rollups(&hours, BEFORE_MERGE);
+    assert_eq!(hours_of(&node), expected, "before the merge");
+
+    let node = node_with_rollups(&hours, AFTER_MERGE);
+    assert_eq!(hours_of(&node), expected, "after the merge");
+
+    let store = node.recorder.store(Tier::Hours).expect("a store");
+    let names: Vec<_> = store.files().into_keys().collect();
+    assert_eq!(names.len(), 1);
+    let file = store.read(&names[0]).expect("a disk").expect("a file");
+    let all_chunks = vec![true; file.footer().chunks.len()];
+    let contents = file.contents(&all_chunks).expect("readable");
+    let runs = &contents.tags[0].1.runs;
+    let restored: Vec<_> = runs.iter().map(|run| describe(&run.rows, 0)).collect();
+    assert_eq!(restored, [expected], "in a restore");
+}
+
+#[test]
+fn correction_of_part_of_an_hour_is_uncertain() {
+    assert_hours(
+        &[(0..=179, 10.0), (60..=140, 20.0)],
+        &[
+            "10.0 in 10..10 good",
+            "20.0 in 20..20 good",
+            "13.3 in 10..20 uncertain:source",
+        ],
+    );
+}
+
+#[test]
+fn correction_of_one_sample_is_uncertain() {
+    assert_hours(
+        &[(0..=59, 10.0), (30..=30, 5.0)],
+        &["10.0 in 5..10 uncertain:source"],
+    );
+}
+
+#[test]
+fn correction_of_the_whole_hour_is_good_again() {
+    assert_hours(
+        &[(0..=61, 10.0), (10..=20, 20.0), (0..=61, 30.0)],
+        &["30.0 in 30..30 good", "30.0 in 30..30 good"],
+    );
+}
+
+#[test]
+fn second_import_of_a_period_replaces_the_first() {
+    assert_hours(
+        &[(40..=80, 10.0), (40..=80, 20.0)],
+        &["20.0 in 20..20 good", "20.0 in 20..20 good"],
+    );
+}
+
+#[test]
+fn imports_that_share_an_hour_without_overlap_are_good() {
+    assert_hours(
+        &[(0..=20, 10.0), (40..=59, 30.0), (21..=39, 20.0)],
+        &["19.8 in 10..30 good"],
+    );
+}
+
+#[test]
+fn second_merge_keeps_a_correction() {
+    let hours = SimulatedDisk::default();
+    import_expired(&hours, AFTER_MERGE, (0..=119, 10.0));
+    import_expired(&hours, AFTER_MERGE + 1, (0..=30, 20.0));
+    import_expired(&hours, AFTER_MERGE + 2, (60..=75, 30.0));
+
+    assert_eq!(
+        hours_of(&node_with_rollups(&hours, AFTER_MERGE + 3)),
+        [
+            "15.0 in 10..20 uncertain:source",
+            "15.0 in 10..30 uncertain:source"
+        ]
+    );
+}
+
+#[test]
+fn samples_between_the_full_hours_correct_the_whole_hour() {
+    let hours = SimulatedDisk::default();
+    import_expired(&hours, 3, (0..=179, 10.0));
+    let mut node = node_with_rollups(&hours, BEFORE_MERGE);
+
+    let mut correction = batch((59..=120, 20.0));
+    for sample in &mut correction.samples {
+        sample.time_ms += 30_000;
+    }
+    let now = BEFORE_MERGE * DAY;
+    let _reply = node
+        .recorder
+        .queue_import(correction, at(now).1.as_millis());
+    node.round(now);
+
+    assert_eq!(hours_of(&node)[1], "20.0 in 20..20 good");
+}
+
+#[test]
+fn rollup_that_starts_within_an_hour_does_not_reach_into_the_next() {
+    let hours = SimulatedDisk::default();
+    import_expired(&hours, 3, (40..=60, 10.0));
+    import_expired(&hours, 4, (60..=121, 20.0));
+
+    let rows = rows_of(&node_with_rollups(&hours, AFTER_MERGE), 0);
+    assert_eq!(describe(&rows, 1)[0], "20.0 in 20..20 good");
+}
