@@ -321,8 +321,12 @@ fn imported_rollup_replaces_only_the_part_of_the_hour_it_covers() {
         rows
     };
     let mean = |recorded_ms: f64, imported_ms: f64| {
-        let recorded = span(Epoch(7));
-        let imported = span(EPOCH_MIN);
+        let mut recorded = span(Epoch(7));
+        let mut imported = span(EPOCH_MIN);
+        if recorded_ms < 3_600_000.0 {
+            recorded.from_ms = HOUR_MS / 2;
+            imported.to_ms = HOUR_MS / 2 - 1;
+        }
         let part = |span, rows| {
             let chunks = vec![crate::query::ChunkInfo {
                 span,

@@ -64,20 +64,23 @@ fn cover_gaps(part: &TagPart<'_>, gaps: &mut Vec<Gap>) -> Extent {
     };
     let mut extent = Extent {
         from_ms: i64::MAX,
+        to_ms: i64::MIN,
         gaps: vec![all_time],
         ..Extent::default()
     };
 
     for chunk in part.chunks.iter().filter(|chunk| chunk.is_recorded) {
         let span = chunk.span;
-        // A chunk with a single sample ends when it starts.
-        let period = span.from_ms..span.to_ms.max(span.from_ms + 1);
-        let base_gaps = gaps.iter().map(|gap| gap.from_ms..gap.to_ms);
+        // A chunk has a sample at its end, so a gap starts after it. Its start can be the end of
+        // the previous chunk, unless it has only that one sample.
+        let period = (span.from_ms + 1).min(span.to_ms)..span.to_ms + 1;
+        let base_gaps = gaps.iter().map(|gap| gap.from_ms + 1..gap.to_ms);
         let own_gaps = span.losses.iter().map(|loss| loss.from_ms..loss.to_ms);
         let overlapping_hours = hours_outside_gaps(period, base_gaps.chain(own_gaps));
 
         extent.overlapping_hours.extend(overlapping_hours);
         extent.from_ms = extent.from_ms.min(span.from_ms);
+        extent.to_ms = extent.to_ms.max(span.to_ms);
         extent.gaps = fill_gaps(extent.gaps, span);
         *gaps = fill_gaps(std::mem::take(gaps), span);
     }

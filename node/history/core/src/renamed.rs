@@ -51,10 +51,12 @@ impl QueryResult {
         let gaps_of_both = self.gaps.iter().chain(&former.gaps);
         let gaps_of_both = gaps_of_both.map(|gap| gap.from_ms..gap.to_ms);
         let ends_ms = self.runs.iter().map(|run| run.rows.time_range().end);
-        let until_ms = ends_ms.max().unwrap_or(first_ms).clamp(first_ms, at_ms);
+        let end_ms = ends_ms.max().unwrap_or(first_ms);
+        let until_ms = end_ms.clamp(first_ms, at_ms);
         let overlapping_hours = hours_outside_gaps(first_ms..until_ms, gaps_of_both);
         let extent = Extent {
             from_ms: first_ms,
+            to_ms: end_ms,
             gaps: self.gaps.clone(),
             overlapping_hours: overlapping_hours.into_iter().collect(),
         };

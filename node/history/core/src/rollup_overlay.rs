@@ -1,16 +1,16 @@
 //! Overlays rows on hours of which only a rollup remains.
 //!
 //! A rollup cannot be separated into its samples. The result is therefore exact only if the overlay
-//! replaces all of them, or lies in their gaps. Any other hour is an estimate, and is uncertain.
+//! lies in their gaps, or has a sample for each of them. Any other hour is uncertain.
 
 use crate::gap::Gap;
 use crate::rows::{Rollup, Rows};
 use crate::stored_value::QualityByte;
-use crate::trend::{HOUR_MS, roll_up};
+use crate::trend::{HOUR_MS, SAMPLE_WEIGHT_MS, roll_up};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// A difference of less than a second is a rounding error.
+/// An overlay that leaves less than a second of an hour covers all of it.
 const TOLERANCE_MS: f64 = 1_000.0;
 #[expect(
     clippy::cast_precision_loss,
@@ -25,8 +25,9 @@ fn hour_of(time_ms: i64) -> i64 {
 /// The time that an overlay covers.
 #[derive(Default)]
 pub(crate) struct Extent {
-    /// When the overlay starts.
+    /// When the overlay starts and ends.
     pub(crate) from_ms: i64,
+    pub(crate) to_ms: i64,
     /// Where the overlay has no data, sorted by time.
     pub(crate) gaps: Vec<Gap>,
     /// The hours in which the overlay covers a time for which the base has data too.
@@ -59,21 +60,62 @@ pub(crate) fn hours_outside_gaps(
 /// because a trend over years has an imported part for each day.
 #[derive(Default)]
 pub(crate) struct RollupsByHour {
-    /// An hour has several rows if its samples were in several files.
-    rows: BTreeMap<i64, Vec<usize>>,
+    hours: BTreeMap<i64, HourRows>,
     /// The first row that has not been indexed.
     next_row: usize,
-    /// The rows from this one on were added by overlays.
-    first_imported_row: Option<usize>,
 }
 
 impl RollupsByHour {
     fn add_new_rows(&mut self, base: &Rows) {
         for (row, _) in base.rollups.range(self.next_row..) {
-            let hour = hour_of(base.time_ms[*row]);
-            self.rows.entry(hour).or_default().push(*row);
+            let hour = self.hours.entry(hour_of(base.time_ms[*row])).or_default();
+            hour.rows.push(*row);
+            hour.layers.extend(Hour::read(base, *row));
         }
         self.next_row = base.len();
+    }
+}
+
+/// The rollups of one hour.
+#[derive(Default)]
+struct HourRows {
+    /// The hour's rows in the base. There are several if its samples were in several files.
+    rows: Vec<usize>,
+    /// The rollups that the hour consists of, with the latest import last.
+    layers: Vec<Hour>,
+}
+
+impl HourRows {
+    fn add(&mut self, mut new: Hour) {
+        let has_same_samples = |old: &Hour| new.overlaps && new.has_same_samples(*old);
+        if let Some(index) = self.layers.iter().rposition(has_same_samples) {
+            let replaced = self.layers.remove(index);
+            new.overlaps = replaced.overlaps;
+        }
+        self.layers.push(new);
+    }
+
+    /// Replaces the hour's rows by the combination of its layers.
+    fn write(&self, base: &mut Rows) {
+        let Some(mut combined) = self.layers.iter().copied().reduce(Hour::under) else {
+            return;
+        };
+        if combined.overlaps {
+            combined.quality_byte = combined.quality_byte.worse(QualityByte::ESTIMATE);
+        }
+
+        // Further rows lose their weight. They cannot be removed, because rows are found by index.
+        for row in &self.rows {
+            base.value[*row] = combined.mean;
+            base.quality_byte[*row] = combined.quality_byte;
+            base.rollups.insert(*row, combined.rollup);
+            combined.rollup.held_ms = 0.0;
+        }
+
+        // A sample of the previous hour holds until the first row of this one.
+        if let Some(first_row) = self.rows.first() {
+            base.time_ms[*first_row] = combined.from_ms;
+        }
     }
 }
 
@@ -86,7 +128,6 @@ pub(crate) fn overlay_rows(
     rows: Range<usize>,
     extent: &Extent,
 ) {
-    let first_imported_row = *base_rollups.first_imported_row.get_or_insert(base.len());
     if base.rollups.is_empty() {
         return base.extend(overlay, rows);
     }
@@ -100,11 +141,11 @@ pub(crate) fn overlay_rows(
             .find(|row| hour_of(overlay.time_ms[*row]) != hour)
             .unwrap_or(rows.end);
 
-        if let Some(base_rows) = base_rollups.rows.get(&hour)
+        if let Some(hour_rows) = base_rollups.hours.get_mut(&hour)
             && let Some(new) = Hour::from_overlay(overlay, from..until, extent)
         {
-            let overlaps = extent.overlapping_hours.contains(&hour);
-            merge_hour(base, base_rows, first_imported_row, new, overlaps);
+            hour_rows.add(new);
+            hour_rows.write(base);
         } else {
             base.extend(overlay, from..until);
         }
@@ -112,13 +153,15 @@ pub(crate) fn overlay_rows(
     }
 }
 
-/// The rollup of one hour.
+/// A rollup of one hour, or of a part of it.
 #[derive(Clone, Copy)]
 struct Hour {
     from_ms: i64,
     mean: f64,
     quality_byte: QualityByte,
     rollup: Rollup,
+    /// Whether it covers a time for which an earlier rollup has data too.
+    overlaps: bool,
 }
 
 impl Hour {
@@ -129,19 +172,15 @@ impl Hour {
             mean: rows.value[row],
             quality_byte: rows.quality_byte[row],
             rollup,
+            overlaps: false,
         })
     }
 
-    fn write(self, rows: &mut Rows, row: usize) {
-        rows.value[row] = self.mean;
-        rows.quality_byte[row] = self.quality_byte;
-        rows.rollups.insert(row, self.rollup);
-    }
-
-    /// Aggregates the overlay's rows of one hour. Returns `None` if they have no mean.
+    /// Aggregates the overlay's rows of one hour, as its own rollups will. Returns `None` for text.
     fn from_overlay(overlay: &Rows, rows: Range<usize>, extent: &Extent) -> Option<Self> {
         let first_ms = overlay.time_ms[rows.start];
-        let hour_start_ms = hour_of(first_ms) * HOUR_MS;
+        let hour = hour_of(first_ms);
+        let hour_start_ms = hour * HOUR_MS;
 
         // The last sample of an earlier hour holds into this one, unless a gap ends it.
         let (first_row, from_ms) = if overlay.rollups.contains_key(&rows.start) {
@@ -150,82 +189,77 @@ impl Hour {
             let from_ms = extent.from_ms.clamp(hour_start_ms, first_ms);
             (rows.start.saturating_sub(1), from_ms)
         };
-        let to_ms = match overlay.time_ms.get(rows.end) {
-            Some(next_ms) => (*next_ms).min(hour_start_ms + HOUR_MS),
-            None => overlay.time_ms[rows.end - 1] + 1,
-        };
+        let last_ms = overlay.time_ms[rows.end - 1];
+        let to_ms = extent.to_ms.clamp(last_ms, hour_start_ms + HOUR_MS);
 
         let mut part = Rows::default();
         part.extend(overlay, first_row..rows.end);
-        let rolled_up = roll_up(&part, &extent.gaps, from_ms, to_ms, HOUR_MS);
-        Self::read(&rolled_up, 0).filter(|hour| hour.mean.is_finite())
+        let rolled_up = roll_up(
+            &part,
+            &extent.gaps,
+            from_ms,
+            to_ms.max(from_ms + 1),
+            HOUR_MS,
+        );
+
+        let mut new = Self::read(&rolled_up, 0)?;
+        new.overlaps = extent.overlapping_hours.contains(&hour);
+        Some(new)
     }
 
-    fn has_same_period(self, other: Self) -> bool {
-        let difference_ms = (self.rollup.held_ms - other.rollup.held_ms).abs();
-        self.from_ms == other.from_ms && difference_ms < TOLERANCE_MS
+    /// Returns whether `old` has the same start, duration and number of samples, as after a second
+    /// import of a file. `held_ms` shows the number too, because each sample adds its weight to it.
+    fn has_same_samples(self, old: Self) -> bool {
+        let difference_ms = (self.rollup.held_ms - old.rollup.held_ms).abs();
+        // Bad samples have no weight.
+        let has_same_bad_samples = self.quality_byte.is_bad() == old.quality_byte.is_bad();
+        self.from_ms == old.from_ms
+            && difference_ms < SAMPLE_WEIGHT_MS / 2.0
+            && has_same_bad_samples
     }
-}
 
-/// Merges `new` into the rollups of its hour. `overlaps` tells whether both have data for some time.
-fn merge_hour(
-    base: &mut Rows,
-    base_rows: &[usize],
-    first_imported_row: usize,
-    new: Hour,
-    overlaps: bool,
-) {
-    let Some((last_row, earlier_rows)) = base_rows.split_last() else {
-        return;
-    };
-    let Some(old) = Hour::read(base, *last_row) else {
-        return;
-    };
+    /// Returns whether one sample holds for the whole hour. It may be from an earlier hour.
+    fn is_one_sample(self) -> bool {
+        let difference_ms = self.rollup.held_ms - WHOLE_HOUR_MS - SAMPLE_WEIGHT_MS;
+        difference_ms.abs() < SAMPLE_WEIGHT_MS / 2.0
+    }
 
-    let uncovered_ms = WHOLE_HOUR_MS - new.rollup.held_ms;
-    if uncovered_ms < TOLERANCE_MS {
-        // The earlier rows cannot be removed, because rows are found by their index.
-        let mut without_weight = new;
-        without_weight.rollup.held_ms = 0.0;
-        for row in earlier_rows {
-            without_weight.write(base, *row);
+    /// Combines this rollup with a later one. That one is weighted by its own duration, and this one
+    /// by the rest of the hour.
+    fn under(self, new: Self) -> Self {
+        let from_ms = self.from_ms.min(new.from_ms);
+        let overlaps = self.overlaps || new.overlaps;
+        let uncovered_ms = (WHOLE_HOUR_MS - new.rollup.held_ms).max(0.0);
+
+        if new.overlaps && uncovered_ms < TOLERANCE_MS {
+            // An earlier sample within the hour would have ended a value that was only held.
+            let keeps_old = new.is_one_sample() && self.mean.is_finite();
+            let better = if keeps_old { self } else { new };
+            return Self {
+                from_ms,
+                overlaps,
+                ..better
+            };
         }
-        return new.write(base, *last_row);
-    }
 
-    let rest_ms = uncovered_ms.min(old.rollup.held_ms);
-    let has_no_rest = rest_ms < TOLERANCE_MS || !old.mean.is_finite();
-    let is_old_imported = *last_row >= first_imported_row;
-    let is_imported_again = is_old_imported && overlaps && new.has_same_period(old);
-    let is_replaced = has_no_rest || is_imported_again;
-    let mut merged = if is_replaced {
-        new
-    } else {
-        weighted(new, old, rest_ms)
-    };
+        // A rollup of only bad samples has no mean and no weight.
+        let area = |mean: f64, held_ms: f64| if held_ms > 0.0 { mean * held_ms } else { 0.0 };
+        let rest_ms = uncovered_ms.min(self.rollup.held_ms);
+        let held_ms = new.rollup.held_ms + rest_ms;
+        let total_area = area(new.mean, new.rollup.held_ms) + area(self.mean, rest_ms);
 
-    let has_old_samples = !is_replaced || !earlier_rows.is_empty();
-    if overlaps && has_old_samples {
-        merged.quality_byte = merged.quality_byte.worse(QualityByte::ESTIMATE);
-    }
-    merged.write(base, *last_row);
-}
-
-/// Combines two rollups. `new` is weighted by its own duration, and `old` by `old_ms`.
-fn weighted(new: Hour, old: Hour, old_ms: f64) -> Hour {
-    let held_ms = new.rollup.held_ms + old_ms;
-    let area = new.mean * new.rollup.held_ms + old.mean * old_ms;
-
-    Hour {
-        from_ms: old.from_ms,
-        mean: area / held_ms,
-        quality_byte: old.quality_byte.worse(new.quality_byte),
-        rollup: Rollup {
-            min: new.rollup.min.min(old.rollup.min),
-            max: new.rollup.max.max(old.rollup.max),
-            held_ms,
-            ..new.rollup
-        },
+        Self {
+            from_ms,
+            mean: total_area / held_ms,
+            quality_byte: self.quality_byte.worse(new.quality_byte),
+            rollup: Rollup {
+                min: new.rollup.min.min(self.rollup.min),
+                max: new.rollup.max.max(self.rollup.max),
+                held_ms,
+                ..new.rollup
+            },
+            overlaps,
+        }
     }
 }
 
@@ -255,8 +289,12 @@ mod tests {
         let mut overlay = Rows::default();
         push_half_hours(&mut overlay, 0..2, 20.0);
 
+        let extent = Extent {
+            overlapping_hours: [0].into(),
+            ..Extent::default()
+        };
         let mut index = RollupsByHour::default();
-        overlay_rows(&mut base, &mut index, &overlay, 0..1, &Extent::default());
+        overlay_rows(&mut base, &mut index, &overlay, 0..1, &extent);
 
         let trend = trend(&base, &[], 0, HOUR_MS, HOUR_MS);
         assert_eq!([trend.mean, trend.min, trend.max], [[20.0]; 3]);

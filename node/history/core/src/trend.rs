@@ -22,6 +22,10 @@ pub const HOUR_MS: i64 = 3_600_000;
 /// multiples of it.
 pub const FINE_ROLLUP_MS: i64 = 300_000;
 
+/// The weight that each sample has in addition to its duration, so that a value that lasted less
+/// than a millisecond counts too.
+pub(crate) const SAMPLE_WEIGHT_MS: f64 = 1e-3;
+
 /// A downsampled series as columns, with one row per interval.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Trend {
@@ -104,6 +108,9 @@ pub fn trend(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms: i
         let end = gaps
             .peek()
             .map_or(next, |gap| next.min(gap.from_ms.max(time + 1)));
+        if end <= from_ms {
+            continue;
+        }
 
         let mut at = (*time).max(from_ms);
         loop {
@@ -201,8 +208,7 @@ impl Interval {
             return;
         }
 
-        // A value that lasted less than a millisecond still gets a small weight.
-        let held = held_ms.max(0) as f64 + 1e-3;
+        let held = held_ms.max(0) as f64 + SAMPLE_WEIGHT_MS;
         self.held_ms += held;
         self.area += held * value;
         self.min = self.min.min(value);
@@ -246,6 +252,18 @@ mod tests {
             )
         });
         rows
+    }
+
+    #[test]
+    fn value_that_a_gap_has_ended_does_not_reach_into_the_range() {
+        let gap = Gap {
+            from_ms: 5,
+            to_ms: 15,
+            reason: GapReason::Lost,
+            detail: GapDetail::None,
+        };
+        let trend = trend(&rows(&[(0, 99.0), (15, 20.0)]), &[gap], 10, 20, 10);
+        assert_eq!(trend.max, [20.0]);
     }
 
     #[test]

@@ -55,19 +55,21 @@ fn node_with_rollups(hours: &SimulatedDisk, day: u64) -> TestNode {
     node
 }
 
-fn import(node: &mut TestNode, now: u64, import: Import) {
-    let mut reply = node
-        .recorder
-        .queue_import(batch(import), at(now).1.as_millis());
+fn import(node: &mut TestNode, now: u64, batch: ImportBatch) {
+    let mut reply = node.recorder.queue_import(batch, at(now).1.as_millis());
     node.round(now);
     assert!(reply.try_recv().expect("a reply"));
 }
 
 /// Imports samples that expire at once, and leaves their rollups in `hours`.
 fn import_expired(hours: &SimulatedDisk, day: u64, samples: Import) {
+    import_batch_expired(hours, day, batch(samples));
+}
+
+fn import_batch_expired(hours: &SimulatedDisk, day: u64, batch: ImportBatch) {
     let disk = SimulatedDisk::default();
     let mut node = TestNode::start(&disk, day * DAY).expect("disk space");
-    import(&mut node, day * DAY, samples);
+    import(&mut node, day * DAY, batch);
     node.compact_with_retention(&disk, hours, day * DAY + 700, 1)
         .expect("disk space");
 }
@@ -148,11 +150,66 @@ fn correction_of_one_sample_is_uncertain() {
 }
 
 #[test]
-fn correction_of_the_whole_hour_is_good_again() {
+fn correction_of_the_last_sample_of_an_import_is_uncertain() {
     assert_hours(
-        &[(0..=61, 10.0), (10..=20, 20.0), (0..=61, 30.0)],
-        &["30.0 in 30..30 good", "30.0 in 30..30 good"],
+        &[(0..=119, 10.0), (0..=60, 20.0)],
+        &["20.0 in 20..20 good", "10.0 in 10..20 uncertain:source"],
     );
+}
+
+#[test]
+fn equal_duration_does_not_replace_other_samples() {
+    assert_hours(
+        &[(0..=10, 10.0), (40..=59, 90.0), (0..=29, 20.0)],
+        &["41.2 in 10..90 uncertain:source"],
+    );
+}
+
+#[test]
+fn single_samples_are_kept_and_corrected() {
+    assert_hours(
+        &[(10..=10, 99.0), (40..=40, 10.0)],
+        &["54.5 in 10..99 good"],
+    );
+    assert_hours(
+        &[(10..=10, 99.0), (10..=10, 10.0)],
+        &["10.0 in 10..10 good"],
+    );
+}
+
+#[test]
+fn one_of_two_files_in_an_hour_can_be_imported_again() {
+    let hours = SimulatedDisk::default();
+    import_expired(&hours, 3, (0..=29, 10.0));
+    import_expired(&hours, 4, (30..=59, 20.0));
+    import_expired(&hours, 5, (0..=29, 30.0));
+
+    let node = node_with_rollups(&hours, BEFORE_MERGE);
+    assert_eq!(hours_of(&node), ["25.0 in 20..30 good"]);
+}
+
+#[test]
+fn value_that_is_only_held_does_not_replace_an_hour() {
+    let hours = SimulatedDisk::default();
+    import_expired(&hours, 3, (0..=179, 10.0));
+
+    let mut two_samples = batch((50..=130, 20.0));
+    two_samples.samples.drain(1..80);
+    two_samples.hold_ms = 10 * HOUR_MS;
+    import_batch_expired(&hours, 4, two_samples);
+
+    let node = node_with_rollups(&hours, AFTER_MERGE);
+    assert_eq!(hours_of(&node)[1], "10.0 in 10..10 uncertain:source");
+}
+
+#[test]
+fn samples_that_end_within_an_hour_count_once() {
+    let hours = SimulatedDisk::default();
+    import_expired(&hours, 3, (90..=120, 20.0));
+    let mut node = node_with_rollups(&hours, BEFORE_MERGE);
+    import(&mut node, BEFORE_MERGE * DAY, batch((0..=89, 10.0)));
+
+    assert_eq!(hours_of(&node)[1], "15.1 in 10..20 good");
 }
 
 #[test]
@@ -189,19 +246,19 @@ fn second_merge_keeps_a_correction() {
 
 #[test]
 fn samples_between_the_full_hours_correct_the_whole_hour() {
+    let at_half_minutes = |samples| {
+        let mut batch = batch(samples);
+        for sample in &mut batch.samples {
+            sample.time_ms += 30_000;
+        }
+        batch
+    };
     let hours = SimulatedDisk::default();
-    import_expired(&hours, 3, (0..=179, 10.0));
-    let mut node = node_with_rollups(&hours, BEFORE_MERGE);
+    import_batch_expired(&hours, 3, at_half_minutes((0..=179, 10.0)));
 
-    let mut correction = batch((59..=120, 20.0));
-    for sample in &mut correction.samples {
-        sample.time_ms += 30_000;
-    }
-    let now = BEFORE_MERGE * DAY;
-    let _reply = node
-        .recorder
-        .queue_import(correction, at(now).1.as_millis());
-    node.round(now);
+    let mut node = node_with_rollups(&hours, BEFORE_MERGE);
+    let correction = at_half_minutes((59..=120, 20.0));
+    import(&mut node, BEFORE_MERGE * DAY, correction);
 
     assert_eq!(hours_of(&node)[1], "20.0 in 20..20 good");
 }
@@ -209,7 +266,7 @@ fn samples_between_the_full_hours_correct_the_whole_hour() {
 #[test]
 fn rollup_that_starts_within_an_hour_does_not_reach_into_the_next() {
     let hours = SimulatedDisk::default();
-    import_expired(&hours, 3, (40..=60, 10.0));
+    import_expired(&hours, 3, (40..=59, 10.0));
     import_expired(&hours, 4, (60..=121, 20.0));
 
     let rows = rows_of(&node_with_rollups(&hours, AFTER_MERGE), 0);
