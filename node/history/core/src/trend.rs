@@ -8,6 +8,7 @@ use crate::files::DAY_MS;
 use crate::gap::Gap;
 use crate::rows::{Rollup, Rows};
 use crate::stored_value::{QualityByte, StoredValue};
+use std::ops::Range;
 
 /// Interval lengths that are easy to read on an axis, in milliseconds. Longer intervals are whole
 /// days.
@@ -166,14 +167,29 @@ pub fn roll_up(rows: &Rows, gaps: &[Gap], from_ms: i64, to_ms: i64, interval_ms:
             interval_ms,
         };
         // An interval may be split across two files, so the timestamp must not precede `from_ms`.
+        let period = (*time).max(from_ms)..time + interval_ms;
         result.push_rollup(
-            (*time).max(from_ms),
+            start_after_gap(rows, gaps, period),
             StoredValue::from_columns(mean, None, trend.quality_byte[row].quality_code()),
             rollup,
         );
     }
 
     result
+}
+
+/// Returns the start of `period`, or the time of its first sample if it starts in a gap.
+fn start_after_gap(rows: &Rows, gaps: &[Gap], period: Range<i64>) -> i64 {
+    let next_gap = gaps.get(gaps.partition_point(|gap| gap.to_ms <= period.start));
+    if next_gap.is_none_or(|gap| gap.from_ms > period.start) {
+        return period.start;
+    }
+
+    let first_row = rows.time_ms.partition_point(|time| *time < period.start);
+    let first_ms = rows.time_ms.get(first_row).copied();
+    first_ms
+        .filter(|time| period.contains(time))
+        .unwrap_or(period.start)
 }
 
 impl Interval {

@@ -166,6 +166,19 @@ fn equal_duration_does_not_replace_other_samples() {
 }
 
 #[test]
+fn samples_after_a_pause_do_not_replace_as_many_earlier_ones() {
+    let hours = SimulatedDisk::default();
+    import_expired(&hours, 3, (60..=80, 90.0));
+
+    let mut with_pause = batch((0..=90, 20.0));
+    with_pause.samples.drain(10..70);
+    import_batch_expired(&hours, 4, with_pause);
+
+    let node = node_with_rollups(&hours, AFTER_MERGE);
+    assert_eq!(hours_of(&node)[1], "55.0 in 20..90 uncertain:source");
+}
+
+#[test]
 fn single_samples_are_kept_and_corrected() {
     assert_hours(
         &[(10..=10, 99.0), (40..=40, 10.0)],
