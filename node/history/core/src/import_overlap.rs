@@ -44,20 +44,21 @@ pub fn replaced_time(measured: &QueryResult, sample: &TagSample) -> Option<i64> 
 /// Returns whether a period has no row, and lies in a gap or follows a bad reading. `all` includes
 /// earlier imports. A period that another node has recorded is not vacant.
 pub fn is_vacant(measured: &QueryResult, all: &QueryResult, period_ms: Range<i64>) -> bool {
-    if row_at(all, period_ms.end - 1)
-        .is_some_and(|(rows, row)| rows.time_ms[row] >= period_ms.start)
-    {
+    let start_ms = period_ms.start;
+    let latest = row_at(all, period_ms.end - 1);
+    if latest.is_some_and(|(rows, row)| rows.time_ms[row] >= start_ms) {
         return false;
     }
 
-    match all.gaps[..all
-        .gaps
-        .partition_point(|gap| gap.from_ms <= period_ms.start)]
-        .last()
-    {
-        Some(gap) if period_ms.start < gap.to_ms => gap.reason != GapReason::NotHere,
-        _ => row_at(measured, period_ms.start).is_some_and(|(rows, row)| !has_value(rows, row)),
-    }
+    let earlier_gaps = &all.gaps[..all.gaps.partition_point(|gap| gap.from_ms <= start_ms)];
+    let Some(gap) = earlier_gaps.last().filter(|gap| start_ms < gap.to_ms) else {
+        return row_at(measured, start_ms).is_some_and(|(rows, row)| !has_value(rows, row));
+    };
+
+    // A gap starts at the last sample before it, and a rollup does not show that sample's time.
+    let is_in_rollup = latest.is_some_and(|(rows, row)| start_ms < rows.end(row));
+    let may_be_last_sample = is_in_rollup && gap.from_ms == start_ms;
+    !may_be_last_sample && gap.reason != GapReason::NotHere
 }
 
 #[cfg(test)]

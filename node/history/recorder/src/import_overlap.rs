@@ -167,9 +167,10 @@ impl Recorder {
                 continue;
             }
 
+            // The earlier start shows whether a gap begins at the first sample, or before it.
             for all in self.query_with_former_names(
                 std::slice::from_ref(tag),
-                (from_ms, to_ms),
+                (from_ms - 1, to_ms),
                 &context,
                 options,
                 |_, all| all,
