@@ -10,7 +10,7 @@
 //! node.
 
 use crate::StreamId;
-use crate::files::day_of;
+use crate::files::{DAY_MS, day_of};
 use crate::head::Chunks;
 use crate::import_conflicts::ConflictTracker;
 use crate::record::{ChunkHeader, Record, RecordBody, SAMPLES_MAX, TagHeader, TagSample};
@@ -351,11 +351,13 @@ impl ImportWriter {
         let epoch = self.stream.epoch;
         let records = self.write(batch, arrived_ms);
 
-        if let Some(appended) = appended.filter(|_| {
-            records
-                .first()
-                .is_some_and(|first| first.stream.epoch == epoch)
-        }) {
+        // A record that only ends the previous day is not a part of the batch.
+        let ends_day =
+            |record: &Record| matches!(&record.body, RecordBody::Samples(run) if run.is_empty());
+        let first = records.iter().find(|record| !ends_day(record));
+        if let Some(appended) = appended
+            && first.is_some_and(|first| first.stream.epoch == epoch)
+        {
             self.conflicts.remember(appended, epoch, arrived_ms);
         }
 
@@ -397,10 +399,14 @@ impl ImportWriter {
         }
 
         for (first_ms, mut run) in split_into_runs(samples, hold_ms) {
-            let previous = self
+            let mut previous = self
                 .open
                 .take()
                 .filter(|open| open.is_contiguous(first_ms, hold_ms));
+            if let Some(open) = &mut previous {
+                records.extend(self.end_day(open, first_ms, arrived_ms));
+            }
+
             let other_header = previous.as_ref().filter(|open| open.header != header);
             let merged = other_header
                 .and_then(|open| merge_headers(open.header_to_extend(arrived_ms), &header))
@@ -447,6 +453,20 @@ impl ImportWriter {
         }
 
         records
+    }
+
+    /// Extends a chunk to the end of its day, if the import continues on a later day at `next_ms`.
+    /// Each hour then lies in one file, and has one rollup.
+    fn end_day(&mut self, open: &mut OpenChunk, next_ms: i64, now_ms: i64) -> Option<Record> {
+        let day_end_ms = (day_of(open.to_ms) + 1) * DAY_MS - 1;
+        // An older chunk may have left the memory.
+        let accepts_records = !self.has_ended && now_ms - open.begun_ms < CHUNK_MS_MAX;
+        if next_ms <= day_end_ms || !accepts_records {
+            return None;
+        }
+
+        open.to_ms = day_end_ms;
+        Some(self.record(day_end_ms, RecordBody::Samples(vec![])))
     }
 
     /// Writes restored history as a chunk of its own, because the gaps of a chunk apply to all of

@@ -109,7 +109,11 @@ fn each_day_gets_its_own_chunk_and_a_long_pause_is_a_gap() {
     let at = |minutes: i64| midnight + minutes * MINUTE;
     assert_eq!(
         spans,
-        [(at(-3), at(-1)), (at(-1), at(2)), (at(300), at(300))]
+        [
+            (at(-3), midnight - 1),
+            (midnight - 1, at(2)),
+            (at(300), at(300))
+        ]
     );
     let result = query(&head, midnight - HOUR_MS, midnight + 6 * HOUR_MS);
     assert_eq!(values(&result), samples);

@@ -9,6 +9,7 @@
 use crate::gap::{Gap, GapDetail, GapReason};
 use crate::query::{SampleRun, TagPart, TagPiece};
 use crate::rollup_overlay::{Extent, RollupsByHour, hours_outside_gaps, overlay_rows};
+use crate::rows::Rows;
 use crate::span::ChunkSpan;
 use std::collections::BTreeMap;
 
@@ -20,6 +21,9 @@ pub(crate) fn apply(
     gaps: &mut Vec<Gap>,
 ) {
     let mut rollups_by_run: BTreeMap<usize, RollupsByHour> = BTreeMap::new();
+    // The last row of each part, by its run and the end of the part.
+    let mut last_rows: BTreeMap<(usize, i64), (&Rows, usize)> = BTreeMap::new();
+
     for part in imported {
         let extent = cover_gaps(part, gaps);
 
@@ -43,15 +47,41 @@ pub(crate) fn apply(
                 runs.len() - 1
             });
 
-            overlay_rows(
-                &mut runs[index].rows,
-                rollups_by_run.entry(index).or_default(),
-                rows,
-                if ends_before_range { until - 1 } else { 0 }..until,
-                &extent,
-            );
+            let base = &mut runs[index].rows;
+            let base_rollups = rollups_by_run.entry(index).or_default();
+
+            // Stored rollups include the value that holds from the previous day of their import.
+            // Samples need that value too, to be compared with them.
+            let start_ms = extent.from_ms.saturating_add(1);
+            let with_held_sample = last_rows
+                .get(&(index, extent.from_ms))
+                .filter(|_| start_ms >= from_ms && !base.rollups.is_empty())
+                .and_then(|(previous, row)| prepend_sample(previous, *row, start_ms, rows));
+
+            if let Some(rows) = with_held_sample {
+                overlay_rows(base, base_rollups, &rows, 1..until + 1, &extent);
+            } else {
+                let first = if ends_before_range { until - 1 } else { 0 };
+                overlay_rows(base, base_rollups, rows, first..until, &extent);
+            }
+            last_rows.insert((index, extent.to_ms), (rows, until - 1));
         }
     }
+}
+
+/// Returns `samples` after a row of `previous`, which is moved to `start_ms`. Returns `None` for
+/// rollups, and if the samples start by then.
+fn prepend_sample(previous: &Rows, row: usize, start_ms: i64, samples: &Rows) -> Option<Rows> {
+    let has_rollups = !previous.rollups.is_empty() || !samples.rollups.is_empty();
+    if has_rollups || start_ms >= *samples.time_ms.first()? {
+        return None;
+    }
+
+    let mut rows = Rows::default();
+    rows.extend(previous, row..row + 1);
+    rows.time_ms[0] = start_ms;
+    rows.extend(samples, 0..samples.len());
+    Some(rows)
 }
 
 /// Removes the time that an imported part covers from `gaps`, and returns that time.
@@ -71,8 +101,8 @@ fn cover_gaps(part: &TagPart<'_>, gaps: &mut Vec<Gap>) -> Extent {
 
     for chunk in part.chunks.iter().filter(|chunk| chunk.is_recorded) {
         let span = chunk.span;
-        // A chunk has a sample at its end, so a gap starts after it. Its start can be the end of
-        // the previous chunk, unless it has only that one sample.
+        // A chunk includes its last millisecond, so a gap starts after it. Its start can be the end
+        // of the previous chunk, unless it has only that one sample.
         let period = (span.from_ms + 1).min(span.to_ms)..span.to_ms + 1;
         let base_gaps = gaps.iter().map(|gap| gap.from_ms + 1..gap.to_ms);
         let own_gaps = span.losses.iter().map(|loss| loss.from_ms..loss.to_ms);

@@ -304,7 +304,7 @@ fn silence_is_detected_within_chunks_but_not_between_owners() {
         .collect();
     assert_eq!(silences, [("chiller/t2".to_owned(), 0, 100_000)]);
     assert_eq!(
-        open(build_hourly_rollups("cryo", &day).expect("readable"))
+        open(build_hourly_rollups("cryo", &day, |_, _| None).expect("readable"))
             .silences()
             .expect("readable"),
         [],
@@ -395,7 +395,7 @@ fn hourly_rollups_average_known_values_and_can_be_merged() {
     let files = [file(7, 0, 0, 7_200, "K"), file(9, 0, 9_000, 1_800, "K")];
     let day = open(merge("cryo", &files).expect("readable"));
     assert!(!day.is_hourly());
-    let hourly = open(build_hourly_rollups("cryo", &day).expect("readable"));
+    let hourly = open(build_hourly_rollups("cryo", &day, |_, _| None).expect("readable"));
     let rows = all_rows(&hourly, "chiller/t0");
     // The segment had no owner from 7,200 to 9,000.
     assert_eq!(seconds(&rows), [0, 3_600, 7_200, 10_800]);
@@ -415,8 +415,10 @@ fn hourly_rollups_average_known_values_and_can_be_merged() {
         (3_600.0, 7_199.0)
     );
     assert_eq!(hourly.footer().chunks, day.footer().chunks);
-    let later =
-        open(build_hourly_rollups("cryo", &file(9, 2, 10_800, 3_600, "K")).expect("readable"));
+    let later = open(
+        build_hourly_rollups("cryo", &file(9, 2, 10_800, 3_600, "K"), |_, _| None)
+            .expect("readable"),
+    );
     let both = open(merge("cryo", [&hourly, &later]).expect("readable"));
     assert!(both.is_hourly());
     assert_eq!(

@@ -3,14 +3,14 @@
 use crate::invalid_data;
 use crate::origins::OriginsReader;
 use crate::read::{Cursor, HistoryFile};
-use crate::rollups::{is_worth_rolling_up, roll_up_tag};
+use crate::rollups::{TagHistory, is_worth_rolling_up};
 use crate::write::FileWriter;
 use labkeeper_history::footer::{FileFooter, FooterTable, TagRows};
 use labkeeper_history::origins::{Origin, Origins};
 use labkeeper_history::query::TagPiece;
 use labkeeper_history::rows::Rows;
 use labkeeper_history::span::{ChunkSpan, split_into_layers};
-use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS};
+use labkeeper_history::trend::HOUR_MS;
 use labkeeper_model::Epoch;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -170,13 +170,7 @@ impl MergedFile {
                 kind: Cow::Borrowed(&kind),
                 rows: Cow::Borrowed(&rows),
             };
-            let mut rollup_rows = roll_up_tag(footer, tag, &tables, piece, FINE_ROLLUP_MS);
-            // Keep the last sample unaggregated, because only the next file shows how long its
-            // value holds.
-            let last = rows.len() - 1;
-            if rollup_rows.time_ms.last() < rows.time_ms.last() {
-                rollup_rows.extend(&rows, last..last + 1);
-            }
+            let rollup_rows = TagHistory::new(footer, tag, &tables, piece).fine_rollups();
             rollups
                 .add(tag, (&unit, &kind, 0), &tables, rollup_rows)
                 .map_err(invalid_data)?;

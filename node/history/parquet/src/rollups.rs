@@ -4,10 +4,12 @@
 use crate::invalid_data;
 use crate::read::{Cursor, HistoryFile};
 use crate::write::FileWriter;
-use labkeeper_history::footer::FileFooter;
+use labkeeper_history::footer::{FileFooter, TagRows};
+use labkeeper_history::gap::Gap;
 use labkeeper_history::query::{ChunkInfo, QueryContext, TagPart, TagPiece, build_result};
 use labkeeper_history::record::TagHeader;
 use labkeeper_history::rows::Rows;
+use labkeeper_history::stored_value::StoredValue;
 use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS, roll_up};
 use labkeeper_model::Epoch;
 use std::borrow::Cow;
@@ -18,17 +20,22 @@ use std::io;
 const SAMPLES_MIN: i64 = 10;
 
 /// Builds the file of hourly rollups for a file of samples. The result has the same chunks and
-/// gaps.
+/// gaps. `held_value` returns the value that a tag still has from the previous file at a given time.
 ///
 /// # Errors
 /// Returns an I/O error, or `InvalidData` if the file is corrupt.
-pub fn build_hourly_rollups(segment: &str, file: &HistoryFile) -> io::Result<Vec<u8>> {
+pub fn build_hourly_rollups(
+    segment: &str,
+    file: &HistoryFile,
+    mut held_value: impl FnMut(&TagRows<'_>, i64) -> Option<StoredValue>,
+) -> io::Result<Vec<u8>> {
     // Reading does not verify the files of earlier versions, and a wrong rollup would stay for years.
     file.verify()?;
 
     let footer = file.footer();
     let mut writer = FileWriter::new(segment, true).map_err(invalid_data)?;
     let mut cursor = Cursor::new(file);
+    let mut previous_name = "";
 
     for tag in footer.tags() {
         let rows = cursor.rows(tag.rows.clone(), i64::MIN, i64::MAX)?;
@@ -38,13 +45,23 @@ pub fn build_hourly_rollups(segment: &str, file: &HistoryFile) -> io::Result<Vec
             kind: tag.kind.into(),
             rows: Cow::Owned(rows),
         };
+        let mut history = TagHistory::new(footer, tag.tag, &tables, piece);
+
+        // A file starts at the last millisecond of the previous one.
+        let start_ms = history.from_ms + 1;
+        // A tag has a further line after each change of its configuration.
+        let is_first_line = tag.tag != previous_name;
+        previous_name = tag.tag;
+        if is_first_line
+            && history.lacks_value_at(start_ms)
+            && let Some(value) = held_value(&tag, start_ms)
+        {
+            history.prepend(start_ms, value);
+        }
+
+        let rollups = history.hourly_rollups();
         writer
-            .add(
-                tag.tag,
-                (&tag.unit, tag.kind, 0),
-                &tables,
-                roll_up_tag(footer, tag.tag, &tables, piece, HOUR_MS),
-            )
+            .add(tag.tag, (&tag.unit, tag.kind, 0), &tables, rollups)
             .map_err(invalid_data)?;
     }
 
@@ -70,69 +87,99 @@ pub fn write_hourly_rollups(
     writer.finish(footer).map_err(invalid_data)
 }
 
-/// Aggregates the rows of one tag into intervals of `interval_ms`. `tables` lists the tables under
-/// which the tag was recorded.
-pub(crate) fn roll_up_tag(
-    footer: &FileFooter,
-    tag: &str,
-    tables: &[usize],
-    piece: TagPiece<'_>,
-    interval_ms: i64,
-) -> Rows {
-    let from_ms = footer
-        .chunks
-        .iter()
-        .map(|(_, span)| span.from_ms)
-        .min()
-        .unwrap_or(0);
-    let to_ms = footer
-        .chunks
-        .iter()
-        .map(|(_, span)| span.to_ms)
-        .max()
-        .unwrap_or(0);
-    let epoch = footer
-        .chunks
-        .last()
-        .map_or(Epoch(0), |(_, span)| span.epoch);
+/// The samples and gaps of one tag in one file.
+pub(crate) struct TagHistory {
+    rows: Rows,
+    gaps: Vec<Gap>,
+    /// When the file starts and ends.
+    from_ms: i64,
+    to_ms: i64,
+}
 
-    // Query as of the file's end, so that the time after it is not a gap. Add 1 ms, because the
-    // last sample may be in the last millisecond.
-    let context = QueryContext {
-        now_ms: to_ms + 1,
-        epoch,
-        owner: "the last one".to_owned(),
-        ..QueryContext::default()
-    };
+impl TagHistory {
+    /// `tables` lists the tables under which the tag was recorded.
+    pub(crate) fn new(
+        footer: &FileFooter,
+        tag: &str,
+        tables: &[usize],
+        piece: TagPiece<'_>,
+    ) -> Self {
+        let spans = || footer.chunks.iter().map(|(_, span)| span);
+        let from_ms = spans().map(|span| span.from_ms).min().unwrap_or(0);
+        let to_ms = spans().map(|span| span.to_ms).max().unwrap_or(0);
+        let epoch = spans().next_back().map_or(Epoch(0), |span| span.epoch);
 
-    let chunks = footer
-        .chunks
-        .iter()
-        .map(|(table, span)| ChunkInfo {
-            span,
-            node: "",
-            cause: "",
-            is_recorded: tables.contains(table),
-            tag,
-        })
-        .collect();
-    let result = build_result(
-        vec![TagPart {
+        // Query as of the file's end, so that the time after it is not a gap. Add 1 ms, because the
+        // last sample may be in the last millisecond.
+        let context = QueryContext {
+            now_ms: to_ms + 1,
+            epoch,
+            owner: "the last one".to_owned(),
+            ..QueryContext::default()
+        };
+
+        let chunks = footer
+            .chunks
+            .iter()
+            .map(|(table, span)| ChunkInfo {
+                span,
+                node: "",
+                cause: "",
+                is_recorded: tables.contains(table),
+                tag,
+            })
+            .collect();
+        let part = TagPart {
             chunks,
             pieces: vec![piece],
-        }],
-        i64::MIN,
-        i64::MAX,
-        &context,
-    );
+        };
+        let result = build_result(vec![part], i64::MIN, i64::MAX, &context);
+        let run = result.runs.into_iter().next();
 
-    // A file with a single sample ends when it starts.
-    let to_ms = to_ms.max(from_ms + 1);
-    result
-        .runs
-        .first()
-        .map(|run| roll_up(&run.rows, &result.gaps, from_ms, to_ms, interval_ms))
-        .unwrap_or_default()
+        Self {
+            rows: run.map(|run| run.rows).unwrap_or_default(),
+            gaps: result.gaps,
+            from_ms,
+            to_ms,
+        }
+    }
+
+    /// Returns whether a time lies before the first sample, but not in a gap.
+    fn lacks_value_at(&self, time_ms: i64) -> bool {
+        let first_ms = self.rows.time_ms.first().copied().unwrap_or(self.to_ms);
+        let contains_time = |gap: &Gap| (gap.from_ms..gap.to_ms).contains(&time_ms);
+        time_ms < first_ms && !self.gaps.iter().any(contains_time)
+    }
+
+    fn prepend(&mut self, time_ms: i64, value: StoredValue) {
+        let later = std::mem::take(&mut self.rows);
+        self.rows.push(time_ms, value);
+        self.rows.extend(&later, 0..later.len());
+    }
+
+    fn hourly_rollups(&self) -> Rows {
+        // A file with a single sample ends when it starts.
+        let to_ms = self.to_ms.max(self.from_ms + 1);
+        roll_up(&self.rows, &self.gaps, self.from_ms, to_ms, HOUR_MS)
+    }
+
+    /// Returns five-minute rollups up to the last sample, and then that sample. Only the next file
+    /// shows how long its value holds.
+    pub(crate) fn fine_rollups(&self) -> Rows {
+        let Some(last) = self.rows.len().checked_sub(1) else {
+            return Rows::default();
+        };
+
+        let mut earlier = Rows::default();
+        earlier.extend(&self.rows, 0..last);
+        // Until the first sample, the last one of the previous file holds.
+        let first_ms = self.rows.time_ms[0];
+        let last_ms = self.rows.time_ms[last];
+
+        let mut rollups = roll_up(&earlier, &self.gaps, first_ms, last_ms, FINE_ROLLUP_MS);
+        rollups.extend(&self.rows, last..last + 1);
+        rollups
+    }
 }
 
 /// Returns whether the samples are dense enough for rollups to speed up the trend of a day.

@@ -118,9 +118,13 @@ impl Compactor {
             files_to_delete(&self.samples.files(), now_ms, retention.period, bytes_max);
 
         // Keep the days that are still being imported. Their rollups are built when they are
-        // complete.
-        let importing = self.recorder.head.read().days_being_imported();
-        expired.retain(|name| !importing.contains(&(name.segment.clone(), name.day)));
+        // complete, and need the last values of the previous day.
+        let mut needed = self.recorder.head.read().days_being_imported();
+        for (segment, day) in needed.clone() {
+            let previous = self.samples.day_before(&segment, day);
+            needed.extend(previous.map(|previous| (segment, previous)));
+        }
+        expired.retain(|name| !needed.contains(&(name.segment.clone(), name.day)));
 
         // Other nodes may retain more, so prevent deleted days from being fetched again.
         let oldest = expired
@@ -326,7 +330,7 @@ impl Compactor {
             .find(|samples| samples.name == name && has_new_records(samples, &already_rolled_up))
             && let Some(file) = self.samples.read(&name)?
         {
-            let rollups = match build_hourly_rollups(&name.segment, &file) {
+            let rollups = match self.build_rollups(&name.segment, &file) {
                 Ok(rollups) => rollups,
                 Err(error) => return quarantine_corrupt(&self.samples, &[(&name, file)], error),
             };
@@ -347,6 +351,14 @@ impl Compactor {
 
         self.rolled_up.lock().insert(name);
         Ok(())
+    }
+
+    fn build_rollups(&self, segment: &str, file: &HistoryFile) -> io::Result<Vec<u8>> {
+        let earlier = self.recorder.sources_before(segment, file.footer());
+        let mut scan = earlier.scan(false);
+        build_hourly_rollups(segment, file, |tag, time_ms| {
+            self.recorder.held_value(&mut scan, tag, time_ms)
+        })
     }
 
     /// Stores the hourly rollups of a day. `outdated` lists files with earlier rollups of the same

@@ -28,6 +28,9 @@ mod fixture;
 pub mod folder;
 mod follow;
 mod former_names;
+mod held_values;
+#[cfg(test)]
+mod held_values_tests;
 mod import;
 mod import_overlap;
 pub mod input;

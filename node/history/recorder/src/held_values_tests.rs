@@ -1,0 +1,257 @@
+//! Trends across midnight, where a value holds from one file into the next.
+
+use crate::fixture::{TestNode, at, level, offer, site, stream};
+use crate::former_names::QueriedTag;
+use crate::import_overlap::ImportComparison;
+use crate::query::QueryOptions;
+use labkeeper_disk::simulated::SimulatedDisk;
+use labkeeper_history::import::ImportBatch;
+use labkeeper_history::query::QueryContext;
+use labkeeper_history::record::{TagHeader, TagSample};
+use labkeeper_history::stored_value::StoredValue;
+use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS, trend};
+use labkeeper_model::{NodeId, Quality, Value};
+use std::sync::Arc;
+use std::time::Duration;
+
+const DAY: u64 = 86_400;
+const HOUR: u64 = 3_600;
+
+/// The disks of one node.
+#[derive(Default)]
+struct Disks {
+    samples: SimulatedDisk,
+    hours: SimulatedDisk,
+}
+
+impl Disks {
+    fn compact(&self, node: &TestNode, now: u64, keep_days: u64) {
+        node.compact_with_retention(&self.samples, &self.hours, now, keep_days)
+            .expect("disk space");
+    }
+
+    /// Starts a node that has nothing but the hourly rollups.
+    fn without_samples(&self, now: u64) -> TestNode {
+        let empty = SimulatedDisk::default();
+        let node = TestNode::start(&empty, now).expect("disk space");
+        node.compact_with_retention(&empty, &self.hours, now, 1)
+            .expect("disk space");
+        node
+    }
+}
+
+/// Returns a batch of these seconds and values.
+fn batch(samples: impl Iterator<Item = (u64, f64)>) -> ImportBatch {
+    let site = site();
+    let (_, tag) = site.tag(&level().tag).expect("a tag");
+    let sample = |(second, value)| TagSample {
+        tag: 0,
+        time_ms: at(second).1.as_millis(),
+        value: StoredValue::new(Some(&Value::F64(value)), Quality::Good),
+    };
+
+    ImportBatch {
+        segment: "cryo".into(),
+        node: (NodeId(1), "lab-a".into()),
+        cause: "imported".into(),
+        tags: vec![TagHeader {
+            number: 0,
+            tag: "bank/level".into(),
+            unit: "mm".into(),
+            kind: tag.value_type.to_string(),
+            every_ms: 0,
+        }],
+        samples: samples.map(sample).collect(),
+        hold_ms: HOUR_MS,
+        coverage: None,
+    }
+}
+
+/// Returns a sample each quarter of an hour around the first midnight. All are 20, except the last
+/// one of the first day.
+fn quarters(offset: u64, last_value: f64) -> ImportBatch {
+    let seconds = (DAY - 2 * HOUR + offset..DAY + 2 * HOUR).step_by(900);
+    let value = |second| {
+        let is_last = (DAY - 900..DAY).contains(&second);
+        if is_last { last_value } else { 20.0 }
+    };
+    batch(seconds.map(|second| (second, value(second))))
+}
+
+fn import(node: &mut TestNode, now: u64, batch: ImportBatch) {
+    let mut reply = node.recorder.queue_import(batch, at(now).1.as_millis());
+    node.round(now);
+    assert!(reply.try_recv().expect("a reply"));
+}
+
+fn context() -> QueryContext {
+    QueryContext {
+        now_ms: 10_000_000_000,
+        ..QueryContext::default()
+    }
+}
+
+/// Describes the interval before the first midnight and the one after it.
+fn around_midnight(node: &TestNode, interval_ms: i64) -> Vec<String> {
+    let midnight_ms = at(DAY).1.as_millis();
+    let from_ms = midnight_ms - interval_ms;
+    let to_ms = midnight_ms + interval_ms;
+    let options = QueryOptions {
+        rows_max: usize::MAX,
+        interval_ms,
+    };
+    let result = node
+        .recorder
+        .query(&level(), from_ms, to_ms, &context(), options)
+        .expect("within the row limit");
+    assert_eq!(result.gaps, []);
+
+    let trend = trend(&result.runs[0].rows, &[], from_ms, to_ms, interval_ms);
+    let describe = |row: usize| {
+        let quality = trend.quality_byte[row].quality().as_str();
+        format!("{:.1} up to {} {quality}", trend.mean[row], trend.max[row])
+    };
+    (0..trend.time_ms.len()).map(describe).collect()
+}
+
+#[test]
+fn imported_value_holds_across_midnight() {
+    for (offset, expected) in [
+        (0, ["40.0 up to 100 good", "20.0 up to 20 good"]),
+        (450, ["30.0 up to 100 good", "30.0 up to 100 good"]),
+    ] {
+        let disks = Disks::default();
+        let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
+        import(&mut node, 5 * DAY, quarters(offset, 100.0));
+        assert_eq!(around_midnight(&node, HOUR_MS), expected, "in memory");
+
+        disks.compact(&node, 5 * DAY + 700, 1);
+        assert_eq!(around_midnight(&node, HOUR_MS), expected, "in files");
+
+        let node = disks.without_samples(40 * DAY);
+        assert_eq!(around_midnight(&node, HOUR_MS), expected, "when merged");
+    }
+}
+
+#[test]
+fn expired_day_stays_until_the_next_one_is_imported() {
+    let disks = Disks::default();
+    let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
+    import(&mut node, 5 * DAY, quarters(450, 100.0));
+    let sample_files = |node: &TestNode| {
+        let store = node.recorder.store(labkeeper_history::files::Tier::Samples);
+        store.expect("a store").files().len()
+    };
+
+    disks.compact(&node, 5 * DAY + 1, 1);
+    assert_eq!(sample_files(&node), 1);
+
+    disks.compact(&node, 5 * DAY + 700, 1);
+    assert_eq!(sample_files(&node), 0);
+}
+
+#[test]
+fn corrected_file_replaces_the_value_that_holds_across_midnight() {
+    let expected = ["25.0 up to 60 good"; 2];
+    let first = Disks::default();
+    let mut node = TestNode::start(&first.samples, 5 * DAY).expect("disk space");
+    import(&mut node, 5 * DAY, quarters(450, 100.0));
+    first.compact(&node, 5 * DAY + 700, 1);
+
+    let disks = Disks {
+        hours: first.hours,
+        ..Disks::default()
+    };
+    let mut node = TestNode::start(&disks.samples, 6 * DAY).expect("disk space");
+    disks.compact(&node, 6 * DAY, 1);
+    import(&mut node, 6 * DAY, quarters(450, 60.0));
+    assert_eq!(around_midnight(&node, HOUR_MS), expected, "in memory");
+
+    disks.compact(&node, 6 * DAY + 700, 1);
+    let node = disks.without_samples(40 * DAY);
+    assert_eq!(around_midnight(&node, HOUR_MS), expected, "when merged");
+}
+
+#[test]
+fn recorded_value_holds_across_midnight() {
+    let disks = Disks::default();
+    let start = DAY - HOUR - 60;
+    let mut node = TestNode::start(&disks.samples, start).expect("disk space");
+    let mut site = Arc::unwrap_or_clone(site());
+    for device in site.devices.values_mut() {
+        device.poll = Duration::from_secs(1);
+    }
+
+    let site = Arc::new(site);
+    let recording = node
+        .recorder
+        .record(stream(7), "lab-a", "", &site, at(start).0);
+    for second in start..DAY + HOUR + 1_200 {
+        let value = if second < DAY + 9 { 820.0 } else { 20.0 };
+        offer(&recording, second, value);
+        node.round(second + 1);
+    }
+    let expected = ["820.0 up to 820 good", "22.0 up to 820 good"];
+    assert_eq!(around_midnight(&node, HOUR_MS), expected, "in memory");
+
+    disks.compact(&node, 3 * DAY, 400);
+    let node = disks.without_samples(40 * DAY);
+    assert_eq!(around_midnight(&node, HOUR_MS), expected, "in rollups");
+}
+
+#[test]
+fn value_between_two_files_counts_once_in_a_short_interval() {
+    let disks = Disks::default();
+    let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
+
+    // Only a merged file has rollups of five minutes, so each day is imported twice.
+    for now in [5 * DAY, 5 * DAY + 1] {
+        let before = (DAY - HOUR..DAY - 150).map(|second| (second, 20.0));
+        let after = (DAY + 150..DAY + HOUR).map(|second| (second, 20.0));
+        let samples = before.chain([(DAY - 150, 100.0)]).chain(after);
+        import(&mut node, now, batch(samples));
+    }
+    disks.compact(&node, 5 * DAY + 700, 400);
+
+    assert_eq!(
+        around_midnight(&node, FINE_ROLLUP_MS),
+        ["60.0 up to 100 good"; 2]
+    );
+}
+
+#[test]
+fn keep_existing_leaves_out_the_last_sample_of_a_rollup() {
+    let disks = Disks::default();
+    let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
+    import(
+        &mut node,
+        5 * DAY,
+        batch([(0, 20.0), (900, 20.0)].into_iter()),
+    );
+    disks.compact(&node, 5 * DAY + 700, 1);
+    let node = disks.without_samples(6 * DAY);
+
+    let skipped = |seconds: &[u64]| {
+        let ImportBatch { tags, samples, .. } = batch(seconds.iter().map(|second| (*second, 80.0)));
+        let tag = QueriedTag {
+            series: level(),
+            unit: tags[0].unit.clone(),
+            kind: tags[0].kind.clone(),
+            former_names: vec![],
+        };
+        let import = ImportComparison {
+            tags: &[tag],
+            samples: &samples,
+            interval_ms: 1,
+            keep_existing: true,
+            context: context(),
+            rows_max: usize::MAX,
+        };
+        let overlap = node.recorder.compare_import(&import).expect("few rows");
+        overlap.skipped.into_iter().collect::<Vec<_>>()
+    };
+
+    assert_eq!(skipped(&[0, 900, 1_800]), [0, 1]);
+    assert_eq!(skipped(&[900, 1_800]), [0]);
+    assert!(skipped(&[1_800, 2_700]).is_empty());
+}
