@@ -195,8 +195,8 @@ fn value_at(rows: &Rows, row: usize) -> StoredValue {
     }
 }
 
-/// Returns the gaps that apply to one tag, without overlap. An export lists the gaps of all its
-/// tags together.
+/// Returns the gaps that apply to one tag, without overlap. An export from before 0.5 lists the gaps
+/// of all its tags together.
 fn gaps_of_tag(result: &QueryResult, is_setpoint: bool) -> Vec<Gap> {
     let mut gaps = vec![];
     // A setpoint stays in effect while its segment has no owner.
