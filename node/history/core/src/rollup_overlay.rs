@@ -74,6 +74,17 @@ impl RollupsByHour {
         }
         self.next_row = base.len();
     }
+
+    /// Makes an hour uncertain if a value of the previous hour may hold into it. An overlay that has
+    /// rows in this hour decides its quality again.
+    fn doubt_held_value(&self, base: &mut Rows, hour: i64) {
+        let first_row = self.hours.get(&hour).and_then(|hour| hour.rows.first());
+        if let Some(&row) = first_row
+            && base.time_ms[row] == hour * HOUR_MS
+        {
+            base.quality_byte[row] = base.quality_byte[row].worse(QualityByte::ESTIMATE);
+        }
+    }
 }
 
 /// The rollups of one hour.
@@ -93,6 +104,10 @@ impl HourRows {
             new.overlaps = replaced.overlaps;
         }
         self.layers.push(new);
+    }
+
+    fn is_estimate(&self) -> bool {
+        self.layers.iter().any(|layer| layer.overlaps)
     }
 
     /// Replaces the hour's rows by the combination of its layers.
@@ -146,6 +161,10 @@ pub(crate) fn overlay_rows(
         {
             hour_rows.add(new);
             hour_rows.write(base);
+            // The overlay may have replaced the last sample of this hour.
+            if hour_rows.is_estimate() {
+                base_rollups.doubt_held_value(base, hour + 1);
+            }
         } else {
             base.extend(overlay, from..until);
         }

@@ -10,7 +10,7 @@ use labkeeper_history::files::{
     is_day_closed, oldest_retained_day,
 };
 use labkeeper_history::head;
-use labkeeper_parquet::{HistoryFile, build_hourly_rollups, merge, write_chunk};
+use labkeeper_parquet::{HistoryFile, merge, write_chunk};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -46,6 +46,8 @@ pub(crate) struct Compactor {
     hours: Arc<FileStore>,
     /// The sample files whose hourly rollups are known to exist.
     rolled_up: Mutex<BTreeSet<FileName>>,
+    /// The sample files whose rollups must be built again, because the previous file has changed.
+    with_new_start: Mutex<BTreeSet<FileName>>,
 }
 
 impl Compactor {
@@ -89,6 +91,7 @@ impl Compactor {
             samples,
             hours,
             rolled_up: Mutex::default(),
+            with_new_start: Mutex::default(),
         })
     }
 
@@ -325,15 +328,29 @@ impl Compactor {
         let samples =
             self.recorder
                 .stored_files_of(Tier::Samples, &name.segment, name.day..name.day + 1)?;
-        if let Some(samples) = samples
-            .iter()
-            .find(|samples| samples.name == name && has_new_records(samples, &already_rolled_up))
+        let Some(samples) = samples.iter().find(|samples| samples.name == name) else {
+            self.rolled_up.lock().insert(name);
+            return Ok(());
+        };
+
+        let has_new_samples = has_new_records(samples, &already_rolled_up);
+        let has_new_start = self.with_new_start.lock().contains(&name);
+        if (has_new_samples || has_new_start)
             && let Some(file) = self.samples.read(&name)?
         {
-            let rollups = match self.build_rollups(&name.segment, &file) {
+            let rollups = match self.recorder.build_rollups(&name.segment, &file) {
                 Ok(rollups) => rollups,
                 Err(error) => return quarantine_corrupt(&self.samples, &[(&name, file)], error),
             };
+
+            // The last values hold into the next file. A tag without samples ends as it starts.
+            let has_idle_tag = file.footer().tags().any(|tag| tag.rows.is_empty());
+            if has_new_samples || has_idle_tag {
+                for next in self.samples.files_after(&name)? {
+                    self.rolled_up.lock().remove(&next);
+                    self.with_new_start.lock().insert(next);
+                }
+            }
 
             let shares_chunks = |hours: &&StoredFile| {
                 hours
@@ -349,16 +366,9 @@ impl Compactor {
             self.store_rollups(&name, rollups, &outdated)?;
         }
 
+        self.with_new_start.lock().remove(&name);
         self.rolled_up.lock().insert(name);
         Ok(())
-    }
-
-    fn build_rollups(&self, segment: &str, file: &HistoryFile) -> io::Result<Vec<u8>> {
-        let earlier = self.recorder.sources_before(segment, file.footer());
-        let mut scan = earlier.scan(false);
-        build_hourly_rollups(segment, file, |tag, time_ms| {
-            self.recorder.held_value(&mut scan, tag, time_ms)
-        })
     }
 
     /// Stores the hourly rollups of a day. `outdated` lists files with earlier rollups of the same

@@ -5,6 +5,7 @@ use crate::former_names::QueriedTag;
 use crate::import_overlap::ImportComparison;
 use crate::query::QueryOptions;
 use labkeeper_disk::simulated::SimulatedDisk;
+use labkeeper_history::files::DAY_MS;
 use labkeeper_history::import::ImportBatch;
 use labkeeper_history::query::QueryContext;
 use labkeeper_history::record::{TagHeader, TagSample};
@@ -254,4 +255,113 @@ fn keep_existing_leaves_out_the_last_sample_of_a_rollup() {
     assert_eq!(skipped(&[0, 900, 1_800]), [0, 1]);
     assert_eq!(skipped(&[900, 1_800]), [0]);
     assert!(skipped(&[1_800, 2_700]).is_empty());
+}
+
+/// Returns the last sample of the first day in `quarters(450, _)`, with another value.
+fn correction() -> ImportBatch {
+    batch([(DAY - 450, 60.0)].into_iter())
+}
+
+#[test]
+fn correction_reaches_the_rollups_of_the_next_day() {
+    let disks = Disks::default();
+    let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
+    import(&mut node, 5 * DAY, quarters(450, 100.0));
+    disks.compact(&node, 5 * DAY + 700, 400);
+
+    import(&mut node, 6 * DAY, correction());
+    disks.compact(&node, 6 * DAY + 700, 400);
+
+    let node = disks.without_samples(40 * DAY);
+    assert_eq!(around_midnight(&node, HOUR_MS), ["25.0 up to 60 good"; 2]);
+}
+
+#[test]
+fn correction_of_an_expired_hour_makes_the_next_one_uncertain() {
+    let disks = Disks::default();
+    let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
+    import(&mut node, 5 * DAY, quarters(450, 100.0));
+    disks.compact(&node, 5 * DAY + 700, 1);
+
+    let mut node = disks.without_samples(6 * DAY);
+    import(&mut node, 6 * DAY, correction());
+
+    let hours = around_midnight(&node, HOUR_MS);
+    assert_eq!(hours[1], "30.0 up to 100 uncertain:source");
+}
+
+/// Returns a level that changes from `first_value` to 20 in the middle of an hour, four days later.
+fn persistent_level(first_value: f64) -> ImportBatch {
+    let samples = [
+        (HOUR, first_value),
+        (4 * DAY + HOUR / 2, 20.0),
+        (4 * DAY + HOUR, 20.0),
+    ];
+    ImportBatch {
+        hold_ms: 10 * DAY_MS,
+        ..batch(samples.into_iter())
+    }
+}
+
+/// Adds a second tag that has a sample in each hour of the first four days.
+fn with_busy_tag(mut sparse: ImportBatch) -> ImportBatch {
+    sparse.tags.push(TagHeader {
+        number: 1,
+        tag: "bank/supply".into(),
+        ..sparse.tags[0].clone()
+    });
+
+    let hourly = batch((1..4 * 24).map(|hour| (hour * HOUR, 4.0)));
+    let renumber = |sample| TagSample { tag: 1, ..sample };
+    sparse
+        .samples
+        .extend(hourly.samples.into_iter().map(renumber));
+    sparse
+}
+
+/// Returns the rounded hourly means of the level, from its first sample to its last.
+fn hourly_means(node: &TestNode) -> Vec<f64> {
+    let from_ms = at(HOUR).1.as_millis();
+    let to_ms = at(4 * DAY + HOUR).1.as_millis();
+    let options = QueryOptions {
+        rows_max: usize::MAX,
+        interval_ms: HOUR_MS,
+    };
+    let result = node
+        .recorder
+        .query(&level(), from_ms, to_ms, &context(), options)
+        .expect("within the row limit");
+
+    let trend = trend(&result.runs[0].rows, &[], from_ms, to_ms, HOUR_MS);
+    trend.mean.into_iter().map(f64::round).collect()
+}
+
+#[test]
+fn value_holds_through_days_without_samples() {
+    for batch in [
+        persistent_level(100.0),
+        with_busy_tag(persistent_level(100.0)),
+    ] {
+        let disks = Disks::default();
+        let mut node = TestNode::start(&disks.samples, 9 * DAY).expect("disk space");
+        import(&mut node, 9 * DAY, batch);
+        disks.compact(&node, 9 * DAY + 700, 1);
+
+        let node = disks.without_samples(40 * DAY);
+        assert_eq!(hourly_means(&node), [vec![100.0; 95], vec![60.0]].concat());
+    }
+}
+
+#[test]
+fn correction_holds_through_days_without_samples() {
+    let disks = Disks::default();
+    let mut node = TestNode::start(&disks.samples, 9 * DAY).expect("disk space");
+    import(&mut node, 9 * DAY, with_busy_tag(persistent_level(100.0)));
+    disks.compact(&node, 9 * DAY + 700, 400);
+
+    import(&mut node, 10 * DAY, batch([(HOUR, 60.0)].into_iter()));
+    disks.compact(&node, 10 * DAY + 700, 400);
+
+    let node = disks.without_samples(40 * DAY);
+    assert_eq!(hourly_means(&node), [vec![60.0; 95], vec![40.0]].concat());
 }
