@@ -12,7 +12,7 @@ use super::{ROWS_MAX, internal_error, too_many_samples};
 use crate::error::ApiError;
 use labkeeper_history::files::DAY_MS;
 use labkeeper_history::gap::normalize_gaps;
-use labkeeper_history::query::{QueryContext, QueryResult};
+use labkeeper_history::query::{QueryContext, QueryResult, SampleRun};
 use labkeeper_history::summary::{self, Summary};
 use labkeeper_history::trend;
 use labkeeper_host::task::spawn_blocking;
@@ -112,6 +112,7 @@ impl PiecewiseReader {
 
         let mut at_ms = from_ms;
         let mut length_ms = DAY_MS;
+        let mut held_sample: Option<SampleRun> = None;
         while at_ms < to_ms {
             let until_ms = if at_ms < first_ms {
                 first_ms
@@ -129,6 +130,15 @@ impl PiecewiseReader {
             let recorder = self.recorder.clone();
             let query = [query.clone()];
             let context = context.clone();
+            let mut held_before = held_sample.clone();
+            let mut reduce_piece = move |mut result: QueryResult| {
+                if let Some(held) = held_before.take() {
+                    result.start_with(held, at_ms);
+                }
+                let held_after = result.held_sample();
+                (reduce(result, (at_ms, until_ms)), held_after)
+            };
+
             let piece = spawn_blocking(move || {
                 let _thread = thread_permit;
                 recorder.query_with_former_names(
@@ -136,13 +146,16 @@ impl PiecewiseReader {
                     (at_ms, until_ms),
                     &context,
                     options,
-                    |_, result| reduce(result, (at_ms, until_ms)),
+                    |_, result| reduce_piece(result),
                 )
             });
 
             match piece.await.map_err(internal_error)? {
                 Ok(pieces) => {
-                    pieces.into_iter().for_each(|piece| append(piece, until_ms));
+                    for (piece, held_after) in pieces {
+                        append(piece, until_ms);
+                        held_sample = held_after;
+                    }
                     at_ms = until_ms;
                     length_ms = DAY_MS.min(length_ms * 2);
                 }
@@ -192,7 +205,6 @@ mod tests {
     use super::*;
     use labkeeper_history::gap::{Gap, GapDetail, GapReason};
     use labkeeper_history::import::ImportBatch;
-    use labkeeper_history::query::SampleRun;
     use labkeeper_history::record::{TagHeader, TagSample};
     use labkeeper_history::rows::Rows;
     use labkeeper_history::series::Series;

@@ -26,6 +26,7 @@ pub mod filter;
 pub mod footer;
 pub mod gap;
 pub mod head;
+mod held_sample;
 pub mod holes;
 pub mod import;
 pub mod import_conflicts;
