@@ -206,11 +206,11 @@ fn value_between_two_files_counts_once_in_a_short_interval() {
     let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
 
     // Only a merged file has rollups of five minutes, so each day is imported twice.
-    for now in [5 * DAY, 5 * DAY + 1] {
+    for arrival in [5 * DAY, 5 * DAY + 1] {
         let before = (DAY - HOUR..DAY - 150).map(|second| (second, 20.0));
         let after = (DAY + 150..DAY + HOUR).map(|second| (second, 20.0));
         let samples = before.chain([(DAY - 150, 100.0)]).chain(after);
-        import(&mut node, now, batch(samples));
+        import(&mut node, arrival, batch(samples));
     }
     disks.compact(&node, 5 * DAY + 700, 400);
 
