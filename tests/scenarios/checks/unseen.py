@@ -78,10 +78,12 @@ def switching_off_is_sent(evidence: Evidence) -> Iterator[Verdict]:
 
 def switching_off_has_cause(evidence: Evidence) -> Iterator[Verdict]:
     has_policy = any(each.keys.get("takeover") == "safe" for each in evidence.outputs.values())
+    # An edit renames an interlock by appending "-new".
     low_trips = tuple(
-        f"interlock/{each.name}/tripped"
+        f"interlock/{each.name}{suffix}"
         for each in evidence.interlocks
         if each.forces and each.keys.get("priority") == "low"
+        for suffix in ("/tripped", "-new")
     )
 
     for page in evidence.pages(SWITCHED_OFF):
