@@ -39,6 +39,8 @@ pub const DAYS_PER_REQUEST: i64 = 31;
 /// The timeout of one request. It allows for one piece over the slowest link, or for reading the
 /// file footers of a month.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a comparison waits for a starting node's history. Its callers wait for 5 s or longer.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(4);
 /// The pause between two pieces, which leaves the link free for heartbeats and samples.
 pub(super) const PIECE_PAUSE: Duration = Duration::from_millis(50);
 
@@ -288,6 +290,13 @@ pub async fn compare(
     recorder: Arc<Recorder>,
     request: v1::CompareHistoryRequest,
 ) -> io::Result<v1::CompareHistoryResponse> {
+    // An empty list would tell the other node that its copy is complete.
+    let opened = timeout(OPEN_TIMEOUT, recorder.wait_until_opened()).await;
+    if opened.is_err() {
+        let message = "the node is still opening its history";
+        return Err(io::Error::new(io::ErrorKind::TimedOut, message));
+    }
+
     let v1::CompareHistoryRequest {
         from_day,
         to_day,
@@ -416,5 +425,19 @@ pub fn stored_from_wire(file: &v1::HistoryFile) -> StoredFile {
         name,
         bytes: file.bytes,
         chunks: chunks.collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn starting_node_does_not_report_that_it_has_no_files() {
+        let request = v1::CompareHistoryRequest::default();
+        let result = compare(Arc::new(Recorder::default()), request).await;
+
+        let error = result.expect_err("the history is not open");
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 }
