@@ -41,6 +41,7 @@ magnet = tripped.configure("devices.d.tags.main", safe_ramp=5)
 falling = magnet.takes(10.5, 45, 40, 35, 30, 25, 20)
 discharged = falling.takes(16.5, 15, 10, 5, 0)
 recharged = discharged.logs(25.5, Logged.DISPLACED, 60)
+handed_over = recharged.takeover(23, 25)
 released = falling.shows(11.5, "door", 0)
 orphaned = released.takeover(16, 20)
 blind_magnet = magnet.blind(8, 25)
@@ -69,6 +70,7 @@ PAIRS = [
     ("step_size", discharged, magnet.takes(10.1, 0)),
     ("step_size", quick_off.takes(5.5, 0), ramp.set(5, 0).takes(5.5, 0)),
     ("reset_keeps_safe_rate", recharged.takes(26.5, 55), recharged.takes(26.5, 0)),
+    ("reset_keeps_safe_rate", handed_over.takes(26.5, 55), handed_over.takes(26.5, 0)),
     ("step_needs_reading", blind_ramp.takes(21.5, 10), blind_ramp.takes(8.5, 10)),
     ("ramp_keeps_interval", spared.takes(9.5, 16, 32, every_s=8), spared.takes(4.5, 2, 4, 6)),
     (
@@ -168,6 +170,7 @@ EXCUSED = {
     "a late first reading": ("alarm_has_cause", tripped.stalls(-1, 6).pages(5, TRIPPED)),
     "a defeat": ("trip_writes_safe", tripped.act(5, Kind.DEFEAT, "door", lasts_s=60)),
     "a step on its way": ("follows_reading", reset_in_ramp.takes(5.01, 10)),
+    "a new owner's safe value on its way": ("reset_keeps_safe_rate", handed_over.takes(25.6, 0)),
     "two bunched steps": ("mean_rate", ramp.takes(6.4, 10).takes(6.41, 12)),
     "a slow notification": ("alarm_is_sent", hot.pages(38, HOT)),
     "a planned release": ("edit_keeps_latch", planned.set(20, 9).takes(20.5, 9)),

@@ -62,6 +62,11 @@ def reset_keeps_safe_rate(evidence: Evidence) -> Iterator[Verdict]:
                 continue
 
             for write in evidence.writes(output.name, reset.time, trip.end)[:1]:
+                # A new owner may read the safe value and then write it. A reset can fall between.
+                is_read = evidence.reads(output.name, reset.time, write.time)
+                if not is_read and not evidence.is_controlled(reset.time, write.time):
+                    continue
+
                 distance = abs(write.value - evidence.value(output.name, write.time))
                 holds = distance <= output.safe_pace.step_max
                 yield Verdict(write.time, holds, f"{output.name} ramps back from {reset.value:g}")
