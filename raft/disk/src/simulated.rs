@@ -26,6 +26,8 @@ struct DiskState {
     /// The number of steps after which the power fails.
     power_cut_after: Option<usize>,
     is_full: bool,
+    /// The file that cannot be opened for reading.
+    denied: Option<String>,
 }
 
 impl DiskState {
@@ -78,6 +80,11 @@ impl SimulatedDisk {
     /// reach the file anyway.
     pub fn set_full(&self, is_full: bool) {
         self.0.lock().is_full = is_full;
+    }
+
+    /// Makes [`Folder::find`] fail for one file, or for none.
+    pub fn deny(&self, name: Option<String>) {
+        self.0.lock().denied = name;
     }
 
     /// Returns the disk as it is after a power cut and a restart.
@@ -160,7 +167,12 @@ impl Folder for SimulatedDisk {
     }
 
     fn find(&self, name: &str) -> io::Result<Option<Arc<dyn LogFile>>> {
-        let number = self.0.lock().cached.get(name).copied();
+        let state = self.0.lock();
+        if state.denied.as_deref() == Some(name) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+
+        let number = state.cached.get(name).copied();
         Ok(number.map(|number| Arc::new(SimulatedFile(self.clone(), number)) as Arc<dyn LogFile>))
     }
 

@@ -9,7 +9,7 @@ use labkeeper_history::rows::Rollup;
 use labkeeper_history::series::Series;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::ErrorCode;
-use labkeeper_recorder::{ImportComparison, Overlap};
+use labkeeper_recorder::{CompareError, ImportComparison, Overlap};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most tags that one audit entry names. They fill a few lines.
@@ -95,10 +95,14 @@ impl History {
                 context,
                 rows_max: ROWS_MAX,
             };
-            let overlap = history
-                .recorder
-                .compare_import(&import)
-                .map_err(|_| too_many_samples())?;
+            let overlap =
+                history
+                    .recorder
+                    .compare_import(&import)
+                    .map_err(|error| match error {
+                        CompareError::TooManyRows => too_many_samples(),
+                        CompareError::Unreadable(error) => internal_error(error),
+                    })?;
 
             // Restored history has the true start of each tag.
             if batch.coverage.is_none()

@@ -1,10 +1,13 @@
-//! Carries a sample from one piece of a long query into the next.
+//! Carries a sample from one piece of a long query into the next, and from rollups into samples.
 //!
 //! A query looks back only one day for the value at its start. An imported value can hold for
 //! longer, and would then be missing from the later pieces.
 
+use crate::gap::Gap;
 use crate::query::{QueryResult, SampleRun};
 use crate::rows::Rows;
+use crate::stored_value::StoredValue;
+use crate::trend::HOUR_MS;
 
 impl QueryResult {
     /// Returns the sample that is still in effect at the end, as a run of one row.
@@ -51,12 +54,44 @@ impl QueryResult {
             first.rows = held.rows;
         }
     }
+
+    /// Adds the value that holds from `time_ms`, if hourly rollups end there without a gap.
+    /// `last_sample` looks up the last sample of those rollups.
+    pub fn continue_rollups(
+        &mut self,
+        time_ms: i64,
+        last_sample: impl FnOnce(&SampleRun) -> Option<StoredValue>,
+    ) {
+        let contains_time = |gap: &Gap| (gap.from_ms..gap.to_ms).contains(&time_ms);
+        if self.gaps.iter().any(contains_time) {
+            return;
+        }
+
+        let has_begun = |run: &&mut SampleRun| run.rows.time_range().start <= time_ms;
+        let Some(run) = self.runs.iter_mut().rfind(has_begun) else {
+            return;
+        };
+        let next_row = run.rows.time_ms.partition_point(|time| *time <= time_ms);
+        let Some(row) = next_row.checked_sub(1) else {
+            return;
+        };
+
+        let rollup = run.rows.rollups.get(&row);
+        let is_hourly = rollup.is_some_and(|rollup| rollup.interval_ms == HOUR_MS);
+        let is_last_hour = run.rows.time_ms[row] < time_ms && time_ms <= run.rows.end(row);
+        if is_hourly
+            && is_last_hour
+            && let Some(value) = last_sample(run).or_else(|| run.rows.final_value(row))
+        {
+            run.rows.insert(time_ms, value);
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gap::{Gap, GapDetail, GapReason};
+    use crate::gap::{GapDetail, GapReason};
     use crate::rows::Rollup;
 
     fn piece(times_ms: &[i64], gap: Option<(i64, i64)>) -> QueryResult {

@@ -61,6 +61,34 @@ impl Rows {
         self.rollups.insert(self.len() - 1, rollup);
     }
 
+    /// Inserts a sample before all later rows.
+    pub fn insert(&mut self, time_ms: i64, stored: StoredValue) {
+        let original = std::mem::take(self);
+        let row = original.time_ms.partition_point(|time| *time <= time_ms);
+
+        self.extend(&original, 0..row);
+        self.push(time_ms, stored);
+        self.extend(&original, row..original.len());
+    }
+
+    /// Returns the numeric value that holds after a row. A rollup tells it only if all its samples
+    /// are equal.
+    pub fn final_value(&self, row: usize) -> Option<StoredValue> {
+        let quality_byte = self.quality_byte[row];
+        if let Some(rollup) = self.rollups.get(&row) {
+            let is_constant = rollup.min.total_cmp(&rollup.max).is_eq();
+            if !is_constant || quality_byte.is_bad() {
+                return None;
+            }
+        }
+
+        Some(StoredValue {
+            number: self.value[row],
+            quality_byte,
+            text: None,
+        })
+    }
+
     /// Appends numeric samples, which must be sorted by time, with their quality codes.
     pub fn extend_numbers(&mut self, time_ms: &[i64], value: &[f64], quality_code: &[u8]) {
         self.time_ms.extend_from_slice(time_ms);

@@ -56,7 +56,7 @@ pub fn build_hourly_rollups(
             && history.lacks_value_at(start_ms)
             && let Some(value) = held_value(&tag, start_ms)
         {
-            history.prepend(start_ms, value);
+            history.rows.insert(start_ms, value);
         }
 
         let rollups = history.hourly_rollups();
@@ -149,12 +149,6 @@ impl TagHistory {
         let first_ms = self.rows.time_ms.first().copied().unwrap_or(self.to_ms);
         let contains_time = |gap: &Gap| (gap.from_ms..gap.to_ms).contains(&time_ms);
         time_ms < first_ms && !self.gaps.iter().any(contains_time)
-    }
-
-    fn prepend(&mut self, time_ms: i64, value: StoredValue) {
-        let later = std::mem::take(&mut self.rows);
-        self.rows.push(time_ms, value);
-        self.rows.extend(&later, 0..later.len());
     }
 
     fn hourly_rollups(&self) -> Rows {

@@ -15,8 +15,10 @@ use std::sync::atomic::Ordering;
 impl Recorder {
     /// Returns the files of a tier for a range of days, with their chunks.
     pub fn stored_files(&self, tier: Tier, days: Range<i64>) -> io::Result<Vec<StoredFile>> {
+        // An empty list would tell another node that its copy is complete.
         let Some(store) = self.store(tier) else {
-            return Ok(vec![]);
+            let message = "the node's history is not open";
+            return Err(io::Error::new(io::ErrorKind::NotConnected, message));
         };
 
         let mut files = vec![];

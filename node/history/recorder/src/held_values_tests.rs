@@ -1,17 +1,19 @@
 //! Trends across midnight, where a value holds from one file into the next.
 
+use crate::file_store::FileStore;
 use crate::fixture::{TestNode, at, level, offer, site, stream};
 use crate::former_names::QueriedTag;
-use crate::import_overlap::ImportComparison;
+use crate::import_overlap::{CompareError, ImportComparison, Overlap};
 use crate::query::QueryOptions;
 use labkeeper_disk::simulated::SimulatedDisk;
-use labkeeper_history::files::DAY_MS;
+use labkeeper_history::files::{DAY_MS, FileName, Tier};
 use labkeeper_history::import::ImportBatch;
 use labkeeper_history::query::QueryContext;
 use labkeeper_history::record::{TagHeader, TagSample};
 use labkeeper_history::stored_value::StoredValue;
 use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS, trend};
 use labkeeper_model::{NodeId, Quality, Value};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -140,7 +142,7 @@ fn expired_day_stays_until_the_next_one_is_imported() {
     let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
     import(&mut node, 5 * DAY, quarters(450, 100.0));
     let sample_files = |node: &TestNode| {
-        let store = node.recorder.store(labkeeper_history::files::Tier::Samples);
+        let store = node.recorder.store(Tier::Samples);
         store.expect("a store").files().len()
     };
 
@@ -195,6 +197,10 @@ fn recorded_value_holds_across_midnight() {
     let expected = ["820.0 up to 820 good", "22.0 up to 820 good"];
     assert_eq!(around_midnight(&node, HOUR_MS), expected, "in memory");
 
+    disks.compact(&node, DAY + HOUR + 1_200, 400);
+    node.recorder.head.write().evict(0);
+    assert_eq!(around_midnight(&node, HOUR_MS), expected, "after rollups");
+
     disks.compact(&node, 3 * DAY, 400);
     let node = disks.without_samples(40 * DAY);
     assert_eq!(around_midnight(&node, HOUR_MS), expected, "in rollups");
@@ -220,6 +226,24 @@ fn value_between_two_files_counts_once_in_a_short_interval() {
     );
 }
 
+/// Compares a batch with the history, as for `keep_existing`.
+fn compare(node: &TestNode, batch: ImportBatch) -> Result<Overlap, CompareError> {
+    let tag = QueriedTag {
+        series: level(),
+        unit: batch.tags[0].unit.clone(),
+        kind: batch.tags[0].kind.clone(),
+        former_names: vec![],
+    };
+    node.recorder.compare_import(&ImportComparison {
+        tags: &[tag],
+        samples: &batch.samples,
+        interval_ms: 1,
+        keep_existing: true,
+        context: context(),
+        rows_max: usize::MAX,
+    })
+}
+
 #[test]
 fn keep_existing_leaves_out_the_last_sample_of_a_rollup() {
     let disks = Disks::default();
@@ -233,22 +257,8 @@ fn keep_existing_leaves_out_the_last_sample_of_a_rollup() {
     let node = disks.without_samples(6 * DAY);
 
     let skipped = |seconds: &[u64]| {
-        let ImportBatch { tags, samples, .. } = batch(seconds.iter().map(|second| (*second, 80.0)));
-        let tag = QueriedTag {
-            series: level(),
-            unit: tags[0].unit.clone(),
-            kind: tags[0].kind.clone(),
-            former_names: vec![],
-        };
-        let import = ImportComparison {
-            tags: &[tag],
-            samples: &samples,
-            interval_ms: 1,
-            keep_existing: true,
-            context: context(),
-            rows_max: usize::MAX,
-        };
-        let overlap = node.recorder.compare_import(&import).expect("few rows");
+        let batch = batch(seconds.iter().map(|second| (*second, 80.0)));
+        let overlap = compare(&node, batch).expect("few rows");
         overlap.skipped.into_iter().collect::<Vec<_>>()
     };
 
@@ -332,7 +342,7 @@ fn hourly_means(node: &TestNode) -> Vec<f64> {
         .query(&level(), from_ms, to_ms, &context(), options)
         .expect("within the row limit");
 
-    let trend = trend(&result.runs[0].rows, &[], from_ms, to_ms, HOUR_MS);
+    let trend = trend(&result.runs[0].rows, &result.gaps, from_ms, to_ms, HOUR_MS);
     trend.mean.into_iter().map(f64::round).collect()
 }
 
@@ -364,4 +374,98 @@ fn correction_holds_through_days_without_samples() {
 
     let node = disks.without_samples(40 * DAY);
     assert_eq!(hourly_means(&node), [vec![60.0; 95], vec![40.0]].concat());
+}
+
+#[test]
+fn value_holds_from_rollups_into_a_day_without_them() {
+    let disks = Disks::default();
+    let now = DAY + 3 * HOUR;
+    let mut node = TestNode::start(&disks.samples, now).expect("disk space");
+    import(&mut node, now, quarters(450, 100.0));
+    disks.compact(&node, now + 700, 400);
+
+    let hours = node.recorder.store(Tier::Hours).expect("a store");
+    assert_eq!(hours.files().len(), 1);
+    assert_eq!(around_midnight(&node, HOUR_MS), ["30.0 up to 100 good"; 2]);
+}
+
+#[test]
+fn value_of_several_days_holds_into_a_day_without_rollups() {
+    for batch in [
+        persistent_level(100.0),
+        with_busy_tag(persistent_level(100.0)),
+    ] {
+        let disks = Disks::default();
+        let now = 4 * DAY + 3 * HOUR;
+        let mut node = TestNode::start(&disks.samples, now).expect("disk space");
+        import(&mut node, now, batch);
+        disks.compact(&node, now + 700, 400);
+
+        assert_eq!(hourly_means(&node), [vec![100.0; 95], vec![60.0]].concat());
+    }
+}
+
+#[test]
+fn value_does_not_hold_from_rollups_through_a_gap() {
+    let disks = Disks::default();
+    let now = DAY + 3 * HOUR;
+    let mut node = TestNode::start(&disks.samples, now).expect("disk space");
+    let samples = [
+        (DAY - 1_800, 100.0),
+        (DAY + HOUR + 1_800, 20.0),
+        (DAY + 2 * HOUR, 20.0),
+    ];
+    import(&mut node, now, batch(samples.into_iter()));
+    let in_memory = hourly_means(&node);
+    assert_eq!(in_memory, [100.0, 20.0, 20.0]);
+
+    disks.compact(&node, now + 700, 400);
+    assert_eq!(hourly_means(&node), in_memory);
+}
+
+/// Starts a node with the sample files of two days, of which it cannot open the first. Returns the
+/// name of the second too.
+fn with_first_day_denied() -> (TestNode, FileName) {
+    let disks = Disks::default();
+    let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
+    import(&mut node, 5 * DAY, quarters(450, 100.0));
+    disks.compact(&node, 5 * DAY + 700, 400);
+
+    let node = TestNode::start(&SimulatedDisk::default(), 6 * DAY).expect("disk space");
+    let open = |tier, disk: &SimulatedDisk| {
+        let store = FileStore::open(tier, Box::new(disk.clone()), Arc::default());
+        Arc::new(store.expect("a folder"))
+    };
+    let samples = open(Tier::Samples, &disks.samples);
+    let names: Vec<FileName> = samples.files().into_keys().collect();
+    *node.recorder.stores.write() = Some([samples, open(Tier::Hours, &disks.hours)]);
+
+    disks.samples.deny(Some(names[0].to_string()));
+    (node, names[1].clone())
+}
+
+#[test]
+fn rollups_wait_until_the_previous_day_can_be_read() {
+    let (node, name) = with_first_day_denied();
+    let store = node.recorder.store(Tier::Samples).expect("a store");
+    let file = store.read(&name).expect("access").expect("a file");
+
+    let result = node.recorder.build_rollups(&name.segment, &file);
+    let kind = result.err().map(|error| error.kind());
+    assert_eq!(kind, Some(io::ErrorKind::PermissionDenied));
+}
+
+#[test]
+fn unreadable_day_does_not_count_as_vacant() {
+    let (node, _) = with_first_day_denied();
+
+    let result = compare(&node, correction());
+    assert!(matches!(result, Err(CompareError::Unreadable(_))));
+}
+
+#[test]
+fn history_that_is_not_open_does_not_list_no_files() {
+    let node = TestNode::start(&SimulatedDisk::default(), DAY).expect("disk space");
+
+    assert!(node.recorder.stored_files(Tier::Samples, 0..9).is_err());
 }

@@ -5,10 +5,12 @@ use crate::former_names::QueriedTag;
 use crate::query::{QueryOptions, TooManyRows};
 use crate::recorder::Recorder;
 use labkeeper_history::files::day_of;
+use labkeeper_history::import::import_segment;
 use labkeeper_history::import_overlap::{is_vacant, replaced_time};
 use labkeeper_history::query::{QueryContext, build_result, build_setpoint_result};
 use labkeeper_history::record::TagSample;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 
 /// The imported samples of one segment, with the options of their comparison.
 pub struct ImportComparison<'a> {
@@ -32,12 +34,30 @@ pub struct Overlap {
     pub skipped: BTreeSet<usize>,
 }
 
+/// Why an import cannot be compared with the history.
+#[derive(Debug)]
+pub enum CompareError {
+    /// Even the history around one sample exceeds the row limit.
+    TooManyRows,
+    /// A file cannot be opened. Its period would otherwise count as vacant.
+    Unreadable(io::Error),
+}
+
+impl From<TooManyRows> for CompareError {
+    fn from(_: TooManyRows) -> Self {
+        Self::TooManyRows
+    }
+}
+
+impl From<io::Error> for CompareError {
+    fn from(error: io::Error) -> Self {
+        Self::Unreadable(error)
+    }
+}
+
 impl Recorder {
     /// Compares an import with the history at this node. It blocks while it reads files.
-    ///
-    /// # Errors
-    /// Returns [`TooManyRows`] if even the history around one sample exceeds the row limit.
-    pub fn compare_import(&self, import: &ImportComparison<'_>) -> Result<Overlap, TooManyRows> {
+    pub fn compare_import(&self, import: &ImportComparison<'_>) -> Result<Overlap, CompareError> {
         let mut days: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
         for (index, sample) in import.samples.iter().enumerate() {
             days.entry(day_of(sample.time_ms)).or_default().push(index);
@@ -47,13 +67,12 @@ impl Recorder {
         let mut overlap = Overlap::default();
         while let Some(mut indexes) = periods.pop() {
             indexes.sort_by_key(|index| import.samples[*index].tag);
-            if self.compare_period(import, &indexes, &mut overlap).is_ok() {
-                continue;
+            match self.compare_period(import, &indexes, &mut overlap) {
+                Ok(()) => continue,
+                Err(CompareError::TooManyRows) if indexes.len() > 1 => {}
+                Err(error) => return Err(error),
             }
 
-            if indexes.len() == 1 {
-                return Err(TooManyRows);
-            }
             indexes.sort_by_key(|index| import.samples[*index].time_ms);
             let later = indexes.split_off(indexes.len() / 2);
             periods.extend([indexes, later]);
@@ -98,7 +117,7 @@ impl Recorder {
         import: &ImportComparison<'_>,
         indexes: &[usize],
         overlap: &mut Overlap,
-    ) -> Result<(), TooManyRows> {
+    ) -> Result<(), CompareError> {
         let ImportComparison {
             tags,
             samples,
@@ -121,7 +140,15 @@ impl Recorder {
             now_ms: import.context.now_ms.max(to_ms),
             ..import.context.clone()
         };
-        let sources = self.find_sources(first.series.tag.segment(), (from_ms, to_ms), 0, &|_| true);
+        let segment = first.series.tag.segment();
+        let find = |storage_name: &str| {
+            self.find_sources(storage_name, (from_ms, to_ms), 0, &|_| true)
+                .require_all()
+        };
+        if keep_existing {
+            find(&import_segment(segment))?;
+        }
+        let sources = find(segment)?;
         let mut scan = sources.scan(false);
 
         for same_tag in indexes.chunk_by(|a, b| samples[*a].tag == samples[*b].tag) {

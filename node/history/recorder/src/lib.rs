@@ -57,7 +57,7 @@ pub use check::StorageUsage;
 pub use compactor::Retention;
 pub use follow::{FollowBatch, SeriesInfo, TimedValue};
 pub use former_names::{PreviousName, QueriedTag};
-pub use import_overlap::{ImportComparison, Overlap};
+pub use import_overlap::{CompareError, ImportComparison, Overlap};
 pub use input::{Recording, TagInput};
 pub use labkeeper_parquet::{RunReader, RunWriter};
 pub use overload::LatestLosses;

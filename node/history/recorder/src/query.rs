@@ -1,5 +1,6 @@
 //! Runs history queries over the chunks in memory and in files.
 
+use crate::held_values::HeldTag;
 use crate::recorder::Recorder;
 use crate::rollup_overlap::import_overlaps_rollups;
 use labkeeper_history::files::{FileName, Tier, day_of};
@@ -96,9 +97,39 @@ pub(crate) struct SourceSet {
     chunks: Vec<Arc<Chunk>>,
     /// Each file appears once per layer, with that layer's selection mask.
     files: Vec<(Tier, FileName, Arc<HistoryFile>, Vec<bool>)>,
+    /// The first error from a file that could not be opened.
+    open_error: Option<io::Error>,
 }
 
 impl SourceSet {
+    /// Fails if a file could not be opened. A query shows a gap instead, but a stored result would
+    /// stay wrong.
+    pub(crate) fn require_all(mut self) -> io::Result<Self> {
+        match self.open_error.take() {
+            Some(error) => Err(error),
+            None => Ok(self),
+        }
+    }
+
+    fn skip_file(&mut self, name: &FileName, error: &io::Error) {
+        tracing::warn!(%error, "cannot read {name}; its data is missing from the result");
+        self.open_error
+            .get_or_insert_with(|| io::Error::new(error.kind(), format!("{name}: {error}")));
+    }
+
+    /// Returns the last millisecond of the chunks that are read as hourly rollups.
+    fn rollups_end_ms(&self) -> Option<i64> {
+        let mut end_ms = None;
+        for (_, _, file, selected) in self.files.iter().filter(|(tier, ..)| *tier == Tier::Hours) {
+            for ((_, span), is_selected) in file.footer().chunks.iter().zip(selected) {
+                if *is_selected {
+                    end_ms = end_ms.max(Some(span.to_ms));
+                }
+            }
+        }
+        end_ms
+    }
+
     #[cfg(test)]
     pub(crate) fn chunk_count(&self) -> usize {
         self.chunks.len()
@@ -238,6 +269,15 @@ impl Recorder {
             .each_ref()
             .map(|sources| sources.scan(allow_rollups));
 
+        // Only the samples of the last day with rollups tell which values hold after it.
+        let rollups_end_ms = preferred.iter().filter_map(SourceSet::rollups_end_ms).max();
+        let last_day = rollups_end_ms
+            .filter(|end_ms| !has_samples && *end_ms < to_ms.min(context.now_ms) - 1)
+            .map(|end_ms| (end_ms, self.find_day_until(segment, end_ms)));
+        let mut last_day_scans = last_day
+            .as_ref()
+            .map(|(end_ms, sources)| (*end_ms, sources.each_ref().map(|set| set.scan(false))));
+
         let mut results = Vec::with_capacity(series.len());
         for series in series {
             let name = series.name();
@@ -263,6 +303,17 @@ impl Recorder {
             } else {
                 build_result
             }(parts, from_ms, to_ms, context);
+
+            if let Some((end_ms, scans)) = &mut last_day_scans {
+                result.continue_rollups(*end_ms + 1, |run| {
+                    let tag = HeldTag {
+                        name: &name,
+                        unit: &run.unit,
+                        kind: &run.kind,
+                    };
+                    self.last_sample(scans, &tag, *end_ms - 1..*end_ms + 1)
+                });
+            }
 
             // Data that this node recorded and then lost will come from some other node, so the gap
             // must not name this node as the source.
@@ -397,14 +448,14 @@ impl Recorder {
                 head.complete_since(segment),
             )
         };
+        let mut source_set = SourceSet::default();
         if complete_since.is_none_or(|since| since > from_ms) {
-            sources.extend(self.files_of(segment, from_ms, to_ms)?);
+            sources.extend(self.files_of(segment, (from_ms, to_ms), &mut source_set)?);
         }
 
         sources.sort_by_key(|source| source.priority(interval_ms));
         let layers = split_into_layers(&sources.iter().map(ChunkSource::spans).collect::<Vec<_>>());
 
-        let mut source_set = SourceSet::default();
         for (source, mut layers) in sources.into_iter().zip(layers) {
             for selected in &mut layers {
                 selected
@@ -426,9 +477,7 @@ impl Recorder {
                             .into_iter()
                             .map(|selected| (tier, file.clone(), reader.clone(), selected)),
                     ),
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot read {file}; its data is missing from the result")
-                    }
+                    Err(error) => source_set.skip_file(&file, &error),
                 },
             }
         }
@@ -467,12 +516,12 @@ impl Recorder {
         is_stored_under(segment) || is_stored_under(&import_segment(segment))
     }
 
-    /// Returns the files that may hold data for the time range.
+    /// Returns the files that may hold data for the time range. Errors go to `source_set`.
     fn files_of(
         &self,
         segment: &str,
-        from_ms: i64,
-        to_ms: i64,
+        (from_ms, to_ms): (i64, i64),
+        source_set: &mut SourceSet,
     ) -> Result<Vec<ChunkSource>, FileGone> {
         let mut sources = vec![];
         for tier in [Tier::Samples, Tier::Hours] {
@@ -488,9 +537,7 @@ impl Recorder {
                     Ok(spans) => {
                         sources.push(ChunkSource::File(tier, name, spans.ok_or(FileGone)?))
                     }
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot read {name}; its data is missing from the result")
-                    }
+                    Err(error) => source_set.skip_file(&name, &error),
                 }
             }
         }

@@ -218,7 +218,7 @@ impl Recorder {
                 .range(..=(epoch, last.number))
                 .map(|(_, (_, time))| *time),
         );
-        let corrections = self.corrections(&backlog.stream(epoch), time, backlog.positions);
+        let corrections = self.corrections(&backlog.stream(epoch), time, backlog.positions)?;
         let source = BatchSource::Records {
             table: table.clone(),
             bytes: bytes.slice(..end),
@@ -298,7 +298,7 @@ impl Recorder {
             &backlog.stream(epoch),
             (from_ms, until_ms),
             backlog.positions,
-        );
+        )?;
         let to_ms = if backlog.is_imported {
             to_ms
         } else {
@@ -331,7 +331,7 @@ impl Recorder {
         stream: &StreamId,
         (from_ms, to_ms): (i64, i64),
         positions: &Positions,
-    ) -> SourceSet {
+    ) -> io::Result<SourceSet> {
         let sent: BTreeMap<Epoch, u64> = later_import_positions(stream, positions).collect();
         let is_wanted = |span: &ChunkSpan| {
             sent.get(&span.epoch).is_some_and(|next| *next > span.first)
@@ -340,15 +340,12 @@ impl Recorder {
         };
 
         if sent.is_empty() {
-            SourceSet::default()
-        } else {
-            self.find_sources(
-                &import_segment(base_segment(&stream.segment)),
-                (from_ms, to_ms),
-                0,
-                &is_wanted,
-            )
+            return Ok(SourceSet::default());
         }
+
+        let storage_name = import_segment(base_segment(&stream.segment));
+        self.find_sources(&storage_name, (from_ms, to_ms), 0, &is_wanted)
+            .require_all()
     }
 }
 

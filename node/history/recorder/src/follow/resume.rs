@@ -42,8 +42,9 @@ impl Recorder {
         let is_earlier = |span: &ChunkSpan| {
             span.epoch == chunk.epoch && span.first < chunk.first && span.to_ms >= from_ms
         };
-        let earlier_chunks =
-            self.find_sources(&batch.segment, (from_ms, position_ms), 0, &is_earlier);
+        let earlier_chunks = self
+            .find_sources(&batch.segment, (from_ms, position_ms), 0, &is_earlier)
+            .require_all()?;
         let mut earlier_chunks = earlier_chunks.scan(false);
 
         let mut last_earlier_row = |name: &str| {
