@@ -1,15 +1,12 @@
 //! Imports into hours of which only the rollups remain.
 
-use crate::fixture::{ALL, TestNode, at, level, site};
+use crate::fixture::{ALL, TestNode, import, import_batch, level};
 use labkeeper_disk::simulated::SimulatedDisk;
 use labkeeper_history::files::Tier;
 use labkeeper_history::import::ImportBatch;
 use labkeeper_history::query::QueryContext;
-use labkeeper_history::record::{TagHeader, TagSample};
 use labkeeper_history::rows::Rows;
-use labkeeper_history::stored_value::StoredValue;
 use labkeeper_history::trend::{HOUR_MS, trend};
-use labkeeper_model::{NodeId, Quality, Value};
 use std::ops::RangeInclusive;
 
 const DAY: u64 = 86_400;
@@ -21,28 +18,9 @@ const AFTER_MERGE: u64 = 40;
 type Import = (RangeInclusive<u64>, f64);
 
 fn batch((minutes, value): Import) -> ImportBatch {
-    let site = site();
-    let (_, tag) = site.tag(&level().tag).expect("a tag");
-    let sample = |minute| TagSample {
-        tag: 0,
-        time_ms: at(minute * 60).1.as_millis(),
-        value: StoredValue::new(Some(&Value::F64(value)), Quality::Good),
-    };
-
     ImportBatch {
-        segment: "cryo".into(),
-        node: (NodeId(1), "lab-a".into()),
-        cause: "imported".into(),
-        tags: vec![TagHeader {
-            number: 0,
-            tag: "bank/level".into(),
-            unit: "mm".into(),
-            kind: tag.value_type.to_string(),
-            every_ms: 0,
-        }],
-        samples: minutes.map(sample).collect(),
         hold_ms: 120_000,
-        coverage: None,
+        ..import_batch(minutes.map(|minute| (minute * 60, value)))
     }
 }
 
@@ -53,12 +31,6 @@ fn node_with_rollups(hours: &SimulatedDisk, day: u64) -> TestNode {
     node.compact_with_retention(&samples, hours, day * DAY, 1)
         .expect("disk space");
     node
-}
-
-fn import(node: &mut TestNode, now: u64, batch: ImportBatch) {
-    let mut reply = node.recorder.queue_import(batch, at(now).1.as_millis());
-    node.round(now);
-    assert!(reply.try_recv().expect("a reply"));
 }
 
 /// Imports samples that expire at once, and leaves their rollups in `hours`.

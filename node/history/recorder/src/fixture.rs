@@ -9,10 +9,14 @@ use bytes::Bytes;
 use labkeeper_disk::Folder as _;
 use labkeeper_disk::simulated::SimulatedDisk;
 use labkeeper_history::StreamId;
+use labkeeper_history::import::ImportBatch;
 use labkeeper_history::query::QueryContext;
+use labkeeper_history::record::{TagHeader, TagSample};
 use labkeeper_history::series::Series;
+use labkeeper_history::stored_value::StoredValue;
+use labkeeper_history::trend::HOUR_MS;
 use labkeeper_model::site::{Access, DeviceSpec, SiteSpec, TagSpec};
-use labkeeper_model::{Epoch, Moment, Name, Quality, Sample, Timestamp, Value};
+use labkeeper_model::{Epoch, Moment, Name, NodeId, Quality, Sample, Timestamp, Value};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -202,4 +206,37 @@ pub(crate) fn record_seconds(
 pub(crate) fn corrupt_silently(disk: &SimulatedDisk, name: &str) {
     let file = disk.open(name).expect("a file");
     file.write(&[0xff; 9], 50).expect("disk space");
+}
+
+/// Returns a batch of these seconds and values.
+pub(crate) fn import_batch(samples: impl Iterator<Item = (u64, f64)>) -> ImportBatch {
+    let site = site();
+    let (_, tag) = site.tag(&level().tag).expect("a tag");
+    let sample = |(second, value)| TagSample {
+        tag: 0,
+        time_ms: at(second).1.as_millis(),
+        value: StoredValue::new(Some(&Value::F64(value)), Quality::Good),
+    };
+
+    ImportBatch {
+        segment: "cryo".into(),
+        node: (NodeId(1), "lab-a".into()),
+        cause: "imported".into(),
+        tags: vec![TagHeader {
+            number: 0,
+            tag: "bank/level".into(),
+            unit: "mm".into(),
+            kind: tag.value_type.to_string(),
+            every_ms: 0,
+        }],
+        samples: samples.map(sample).collect(),
+        hold_ms: HOUR_MS,
+        coverage: None,
+    }
+}
+
+pub(crate) fn import(node: &mut TestNode, now: u64, batch: ImportBatch) {
+    let mut reply = node.recorder.queue_import(batch, at(now).1.as_millis());
+    node.round(now);
+    assert!(reply.try_recv().expect("a reply"));
 }

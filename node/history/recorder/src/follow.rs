@@ -13,8 +13,8 @@
 mod next_batch;
 mod resume;
 
-use crate::query::SourceSet;
 use crate::recorder::Recorder;
+use crate::sources::SourceSet;
 use bytes::Bytes;
 use labkeeper_history::StreamId;
 use labkeeper_history::files::{FileName, Tier};

@@ -6,8 +6,8 @@
 //!                            held into the next file
 //! ```
 
-use crate::query::{SourceScan, SourceSet};
 use crate::recorder::Recorder;
+use crate::sources::{SourceScan, SourceSet};
 use labkeeper_history::files::day_of;
 use labkeeper_history::import::import_segment;
 use labkeeper_history::query::{QueryContext, TagPart, build_result};

@@ -1,7 +1,7 @@
 //! Trends across midnight, where a value holds from one file into the next.
 
 use crate::file_store::FileStore;
-use crate::fixture::{TestNode, at, level, offer, site, stream};
+use crate::fixture::{TestNode, at, import, import_batch, level, offer, site, stream};
 use crate::former_names::QueriedTag;
 use crate::import_overlap::{CompareError, ImportComparison, Overlap};
 use crate::query::QueryOptions;
@@ -10,9 +10,7 @@ use labkeeper_history::files::{DAY_MS, FileName, Tier};
 use labkeeper_history::import::ImportBatch;
 use labkeeper_history::query::QueryContext;
 use labkeeper_history::record::{TagHeader, TagSample};
-use labkeeper_history::stored_value::StoredValue;
 use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS, trend};
-use labkeeper_model::{NodeId, Quality, Value};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,33 +41,6 @@ impl Disks {
     }
 }
 
-/// Returns a batch of these seconds and values.
-fn batch(samples: impl Iterator<Item = (u64, f64)>) -> ImportBatch {
-    let site = site();
-    let (_, tag) = site.tag(&level().tag).expect("a tag");
-    let sample = |(second, value)| TagSample {
-        tag: 0,
-        time_ms: at(second).1.as_millis(),
-        value: StoredValue::new(Some(&Value::F64(value)), Quality::Good),
-    };
-
-    ImportBatch {
-        segment: "cryo".into(),
-        node: (NodeId(1), "lab-a".into()),
-        cause: "imported".into(),
-        tags: vec![TagHeader {
-            number: 0,
-            tag: "bank/level".into(),
-            unit: "mm".into(),
-            kind: tag.value_type.to_string(),
-            every_ms: 0,
-        }],
-        samples: samples.map(sample).collect(),
-        hold_ms: HOUR_MS,
-        coverage: None,
-    }
-}
-
 /// Returns a sample each quarter of an hour around the first midnight. All are 20, except the last
 /// one of the first day.
 fn quarters(offset: u64, last_value: f64) -> ImportBatch {
@@ -78,13 +49,7 @@ fn quarters(offset: u64, last_value: f64) -> ImportBatch {
         let is_last = (DAY - 900..DAY).contains(&second);
         if is_last { last_value } else { 20.0 }
     };
-    batch(seconds.map(|second| (second, value(second))))
-}
-
-fn import(node: &mut TestNode, now: u64, batch: ImportBatch) {
-    let mut reply = node.recorder.queue_import(batch, at(now).1.as_millis());
-    node.round(now);
-    assert!(reply.try_recv().expect("a reply"));
+    import_batch(seconds.map(|second| (second, value(second))))
 }
 
 fn context() -> QueryContext {
@@ -216,7 +181,7 @@ fn value_between_two_files_counts_once_in_a_short_interval() {
         let before = (DAY - HOUR..DAY - 150).map(|second| (second, 20.0));
         let after = (DAY + 150..DAY + HOUR).map(|second| (second, 20.0));
         let samples = before.chain([(DAY - 150, 100.0)]).chain(after);
-        import(&mut node, arrival, batch(samples));
+        import(&mut node, arrival, import_batch(samples));
     }
     disks.compact(&node, 5 * DAY + 700, 400);
 
@@ -251,13 +216,13 @@ fn keep_existing_leaves_out_the_last_sample_of_a_rollup() {
     import(
         &mut node,
         5 * DAY,
-        batch([(0, 20.0), (900, 20.0)].into_iter()),
+        import_batch([(0, 20.0), (900, 20.0)].into_iter()),
     );
     disks.compact(&node, 5 * DAY + 700, 1);
     let node = disks.without_samples(6 * DAY);
 
     let skipped = |seconds: &[u64]| {
-        let batch = batch(seconds.iter().map(|second| (*second, 80.0)));
+        let batch = import_batch(seconds.iter().map(|second| (*second, 80.0)));
         let overlap = compare(&node, batch).expect("few rows");
         overlap.skipped.into_iter().collect::<Vec<_>>()
     };
@@ -269,7 +234,7 @@ fn keep_existing_leaves_out_the_last_sample_of_a_rollup() {
 
 /// Returns the last sample of the first day in `quarters(450, _)`, with another value.
 fn correction() -> ImportBatch {
-    batch([(DAY - 450, 60.0)].into_iter())
+    import_batch([(DAY - 450, 60.0)].into_iter())
 }
 
 #[test]
@@ -309,7 +274,7 @@ fn persistent_level(first_value: f64) -> ImportBatch {
     ];
     ImportBatch {
         hold_ms: 10 * DAY_MS,
-        ..batch(samples.into_iter())
+        ..import_batch(samples.into_iter())
     }
 }
 
@@ -321,7 +286,7 @@ fn with_busy_tag(mut sparse: ImportBatch) -> ImportBatch {
         ..sparse.tags[0].clone()
     });
 
-    let hourly = batch((1..4 * 24).map(|hour| (hour * HOUR, 4.0)));
+    let hourly = import_batch((1..4 * 24).map(|hour| (hour * HOUR, 4.0)));
     let renumber = |sample| TagSample { tag: 1, ..sample };
     sparse
         .samples
@@ -369,7 +334,11 @@ fn correction_holds_through_days_without_samples() {
     import(&mut node, 9 * DAY, with_busy_tag(persistent_level(100.0)));
     disks.compact(&node, 9 * DAY + 700, 400);
 
-    import(&mut node, 10 * DAY, batch([(HOUR, 60.0)].into_iter()));
+    import(
+        &mut node,
+        10 * DAY,
+        import_batch([(HOUR, 60.0)].into_iter()),
+    );
     disks.compact(&node, 10 * DAY + 700, 400);
 
     let node = disks.without_samples(40 * DAY);
@@ -415,7 +384,7 @@ fn value_does_not_hold_from_rollups_through_a_gap() {
         (DAY + HOUR + 1_800, 20.0),
         (DAY + 2 * HOUR, 20.0),
     ];
-    import(&mut node, now, batch(samples.into_iter()));
+    import(&mut node, now, import_batch(samples.into_iter()));
     let in_memory = hourly_means(&node);
     assert_eq!(in_memory, [100.0, 20.0, 20.0]);
 

@@ -50,6 +50,7 @@ mod runs;
 mod setpoints;
 #[cfg(test)]
 mod simulation;
+mod sources;
 mod stall;
 mod writer;
 

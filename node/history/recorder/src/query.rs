@@ -3,20 +3,17 @@
 use crate::held_values::HeldTag;
 use crate::recorder::Recorder;
 use crate::rollup_overlap::import_overlaps_rollups;
-use labkeeper_history::files::{FileName, Tier, day_of};
+use crate::sources::{SourceScan, SourceSet};
+use labkeeper_history::files::Tier;
 use labkeeper_history::gap::GapDetail;
-use labkeeper_history::head::Chunk;
 use labkeeper_history::import::import_segment;
 use labkeeper_history::query::{
     QueryContext, QueryResult, TagPart, build_result, build_setpoint_result,
 };
 use labkeeper_history::series::Series;
-use labkeeper_history::span::{ChunkSpan, split_into_layers};
 use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS};
-use labkeeper_parquet::{HistoryFile, TagScanner};
+use labkeeper_parquet::HistoryFile;
 use std::cell::OnceCell;
-use std::cmp::Reverse;
-use std::io;
 use std::sync::Arc;
 
 /// The query exceeds its row limit.
@@ -31,177 +28,6 @@ pub struct QueryOptions {
     /// The interval to which the caller will downsample the result, in milliseconds. 0 means no
     /// downsampling.
     pub interval_ms: i64,
-}
-
-/// A chunk in memory, or a file of chunks.
-enum ChunkSource {
-    Memory(Arc<Chunk>),
-    File(Tier, FileName, Arc<Vec<ChunkSpan>>),
-}
-
-/// A listed file has since been merged or removed.
-struct FileGone;
-
-/// Keeps only the imported chunks of those days whose files a query would read. Years of sparse
-/// imports fit into memory, and would otherwise slow every query.
-fn without_distant_imports(
-    mut chunks: Vec<Arc<Chunk>>,
-    (from_ms, to_ms): (i64, i64),
-) -> Vec<Arc<Chunk>> {
-    let day = |chunk: &Arc<Chunk>| day_of(chunk.span.to_ms);
-
-    // A value from the latest earlier day may still be in effect.
-    let from_day = day_of(from_ms);
-    let earlier_days = chunks.iter().map(day).filter(|day| *day < from_day);
-    let first_day = earlier_days.max().unwrap_or(from_day);
-    let days = first_day..=day_of(to_ms).saturating_add(1);
-
-    chunks.retain(|chunk| !chunk.span.is_imported() || days.contains(&day(chunk)));
-    chunks
-}
-
-impl ChunkSource {
-    fn spans(&self) -> Vec<&ChunkSpan> {
-        match self {
-            Self::Memory(chunk) => vec![&chunk.span],
-            Self::File(_, _, spans) => spans.iter().collect(),
-        }
-    }
-
-    /// Returns the sort key of the source. Among equal copies of a chunk the first source wins: the
-    /// cheapest to read, and then the file with the most chunks.
-    fn priority(&self, interval_ms: i64) -> (u8, Reverse<usize>) {
-        match self {
-            Self::File(Tier::Hours, _, spans) => (
-                if interval_ms >= HOUR_MS { 0 } else { 4 },
-                Reverse(spans.len()),
-            ),
-            // A merged file has rollups, which must not be mixed with samples of the same interval.
-            Self::File(Tier::Samples, _, spans)
-                if interval_ms >= FINE_ROLLUP_MS && spans.len() > 1 =>
-            {
-                (1, Reverse(spans.len()))
-            }
-            // Imports are not ordered by time. Reading a file that holds more imported chunks
-            // leaves fewer rows to sort.
-            Self::Memory(chunk) if chunk.span.is_imported() => (3, Reverse(1)),
-            Self::Memory(_) => (2, Reverse(1)),
-            Self::File(Tier::Samples, _, spans) => (3, Reverse(spans.len())),
-        }
-    }
-}
-
-/// The chunks and files that hold a segment's data for a time range.
-#[derive(Default)]
-pub(crate) struct SourceSet {
-    chunks: Vec<Arc<Chunk>>,
-    /// Each file appears once per layer, with that layer's selection mask.
-    files: Vec<(Tier, FileName, Arc<HistoryFile>, Vec<bool>)>,
-    /// The first error from a file that could not be opened.
-    open_error: Option<io::Error>,
-}
-
-impl SourceSet {
-    /// Fails if a file could not be opened. A query shows a gap instead, but a stored result would
-    /// stay wrong.
-    pub(crate) fn require_all(mut self) -> io::Result<Self> {
-        match self.open_error.take() {
-            Some(error) => Err(error),
-            None => Ok(self),
-        }
-    }
-
-    fn skip_file(&mut self, name: &FileName, error: &io::Error) {
-        tracing::warn!(%error, "cannot read {name}; its data is missing from the result");
-        self.open_error
-            .get_or_insert_with(|| io::Error::new(error.kind(), format!("{name}: {error}")));
-    }
-
-    /// Returns the last millisecond of the chunks that are read as hourly rollups.
-    fn rollups_end_ms(&self) -> Option<i64> {
-        let mut end_ms = None;
-        for (_, _, file, selected) in self.files.iter().filter(|(tier, ..)| *tier == Tier::Hours) {
-            for ((_, span), is_selected) in file.footer().chunks.iter().zip(selected) {
-                if *is_selected {
-                    end_ms = end_ms.max(Some(span.to_ms));
-                }
-            }
-        }
-        end_ms
-    }
-
-    #[cfg(test)]
-    pub(crate) fn chunk_count(&self) -> usize {
-        self.chunks.len()
-    }
-
-    pub(crate) fn scan(&self, allow_rollups: bool) -> SourceScan<'_> {
-        let files = self
-            .files
-            .iter()
-            .map(|(tier, name, file, selected)| {
-                (*tier, name, file.scanner(selected, allow_rollups))
-            })
-            .collect();
-        SourceScan {
-            chunks: &self.chunks,
-            files,
-        }
-    }
-}
-
-/// Reads a [`SourceSet`] tag by tag. Each file is read once, however many tags are requested.
-pub(crate) struct SourceScan<'f> {
-    chunks: &'f [Arc<Chunk>],
-    files: Vec<(Tier, &'f FileName, TagScanner<'f>)>,
-}
-
-impl<'f> SourceScan<'f> {
-    /// Returns the parts of "device/tag", or `None` if the rows from files exceed `rows_left`.
-    pub(crate) fn parts(
-        &mut self,
-        recorder: &Recorder,
-        name: &str,
-        from_ms: i64,
-        to_ms: i64,
-        rows_left: &mut usize,
-    ) -> Option<Vec<TagPart<'f>>> {
-        let mut parts: Vec<TagPart<'_>> = self
-            .chunks
-            .iter()
-            .map(|chunk| TagPart::from_chunk(chunk, name))
-            .collect();
-
-        let mut corrupt = vec![];
-        for (number, (tier, file_name, file)) in self.files.iter_mut().enumerate() {
-            match file.read_tag(name, from_ms, to_ms) {
-                Ok(part) => {
-                    *rows_left = rows_left
-                        .checked_sub(part.pieces.iter().map(|piece| piece.rows.len()).sum())?;
-                    parts.push(part);
-                }
-                Err(error) => match recorder
-                    .store(*tier)
-                    .filter(|_| error.kind() == io::ErrorKind::InvalidData)
-                {
-                    Some(store) => {
-                        store.quarantine(file_name, &error);
-                        corrupt.push(number);
-                    }
-                    None => {
-                        tracing::warn!(%error, name, "cannot read {file_name}; its data is missing from the result")
-                    }
-                },
-            }
-        }
-
-        // Remove the last file first, so that the other numbers stay valid.
-        corrupt
-            .into_iter()
-            .rev()
-            .for_each(|number| drop(self.files.remove(number)));
-        Some(parts)
-    }
 }
 
 impl Recorder {
@@ -381,7 +207,7 @@ impl Recorder {
         interval_ms: i64,
     ) -> bool {
         let sources = self.find_sources(&import_segment(segment), range_ms, interval_ms, &|_| true);
-        !sources.chunks.is_empty() || !sources.files.is_empty()
+        !sources.is_empty()
     }
 
     /// Returns the imported and the recorded parts of "device/tag", unless they exceed `rows_left`.
@@ -413,78 +239,6 @@ impl Recorder {
         })
     }
 
-    /// Returns the sources of a segment for a time range, with each wanted chunk selected once.
-    /// Retries if a file disappears in the meantime.
-    pub(crate) fn find_sources(
-        &self,
-        segment: &str,
-        time: (i64, i64),
-        interval_ms: i64,
-        is_wanted: &dyn Fn(&ChunkSpan) -> bool,
-    ) -> SourceSet {
-        loop {
-            if let Ok(source_set) = self.try_find_sources(segment, time, interval_ms, is_wanted) {
-                return source_set;
-            }
-        }
-    }
-
-    fn try_find_sources(
-        &self,
-        segment: &str,
-        (from_ms, to_ms): (i64, i64),
-        interval_ms: i64,
-        is_wanted: &dyn Fn(&ChunkSpan) -> bool,
-    ) -> Result<SourceSet, FileGone> {
-        let (mut sources, complete_since): (Vec<ChunkSource>, _) = {
-            let head = self.head.read();
-            let chunks = head
-                .chunks(segment)
-                .into_iter()
-                .flat_map(|chunks| chunks.values().cloned());
-            let chunks = without_distant_imports(chunks.collect(), (from_ms, to_ms));
-            (
-                chunks.into_iter().map(ChunkSource::Memory).collect(),
-                head.complete_since(segment),
-            )
-        };
-        let mut source_set = SourceSet::default();
-        if complete_since.is_none_or(|since| since > from_ms) {
-            sources.extend(self.files_of(segment, (from_ms, to_ms), &mut source_set)?);
-        }
-
-        sources.sort_by_key(|source| source.priority(interval_ms));
-        let layers = split_into_layers(&sources.iter().map(ChunkSource::spans).collect::<Vec<_>>());
-
-        for (source, mut layers) in sources.into_iter().zip(layers) {
-            for selected in &mut layers {
-                selected
-                    .iter_mut()
-                    .zip(source.spans())
-                    .for_each(|(is_selected, span)| *is_selected &= is_wanted(span));
-            }
-            layers.retain(|selected| selected.contains(&true));
-            if layers.is_empty() {
-                continue;
-            }
-
-            match source {
-                ChunkSource::Memory(chunk) => source_set.chunks.push(chunk),
-                ChunkSource::File(tier, file, _) => match self.open(tier, &file) {
-                    Ok(None) => return Err(FileGone),
-                    Ok(Some(reader)) => source_set.files.extend(
-                        layers
-                            .into_iter()
-                            .map(|selected| (tier, file.clone(), reader.clone(), selected)),
-                    ),
-                    Err(error) => source_set.skip_file(&file, &error),
-                },
-            }
-        }
-
-        Ok(source_set)
-    }
-
     /// Returns whether the retained history contains the series. Reads file footers until it finds
     /// the series.
     pub fn has_history(&self, series: &Series) -> bool {
@@ -514,38 +268,5 @@ impl Recorder {
         };
 
         is_stored_under(segment) || is_stored_under(&import_segment(segment))
-    }
-
-    /// Returns the files that may hold data for the time range. Errors go to `source_set`.
-    fn files_of(
-        &self,
-        segment: &str,
-        (from_ms, to_ms): (i64, i64),
-        source_set: &mut SourceSet,
-    ) -> Result<Vec<ChunkSource>, FileGone> {
-        let mut sources = vec![];
-        for tier in [Tier::Samples, Tier::Hours] {
-            let Some(store) = self.store(tier) else {
-                continue;
-            };
-
-            // A file may contain the last second of the previous day.
-            for name in
-                store.files_for_days(segment, day_of(from_ms), day_of(to_ms).saturating_add(1))
-            {
-                match store.spans(&name) {
-                    Ok(spans) => {
-                        sources.push(ChunkSource::File(tier, name, spans.ok_or(FileGone)?))
-                    }
-                    Err(error) => source_set.skip_file(&name, &error),
-                }
-            }
-        }
-
-        Ok(sources)
-    }
-
-    fn open(&self, tier: Tier, name: &FileName) -> io::Result<Option<Arc<HistoryFile>>> {
-        self.store(tier).map_or(Ok(None), |store| store.read(name))
     }
 }

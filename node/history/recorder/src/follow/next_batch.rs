@@ -2,8 +2,8 @@
 
 use super::{BatchSource, FollowBatch, consecutive_prefix, enclosing_range};
 use crate::file_store::{ALL_DAYS, FileStore};
-use crate::query::SourceSet;
 use crate::recorder::Recorder;
+use crate::sources::SourceSet;
 use labkeeper_history::StreamId;
 use labkeeper_history::files::{FileName, Tier};
 use labkeeper_history::head::TagTable;
