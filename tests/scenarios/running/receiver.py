@@ -40,7 +40,7 @@ class Receiver:
                 body = json.loads(await reader.readexactly(int(length)))
 
                 is_remote = body["route"] == REMOTE_ROUTE
-                if is_remote and await asyncio.to_thread(self._is_cut_off, sender_port):
+                if is_remote and self._is_cut_off(sender_port):
                     return
 
                 status = HTTPStatus(self.refusals.get(body["route"], HTTPStatus.OK))
@@ -55,7 +55,11 @@ class Receiver:
             self.pages.append(Page(self._clock(), body["route"], **fields))
 
     def _is_cut_off(self, sender_port: int) -> bool:
-        """All nodes send from one address, so only the owner of the socket tells them apart."""
+        """All nodes send from one address, so only the owner of the socket tells them apart.
+
+        It runs in the event loop. In a thread, each of its hundreds of system calls would wait for
+        the interpreter's lock, and the answers would be late.
+        """
         if self.cut_off_pid is None:
             return False
 
