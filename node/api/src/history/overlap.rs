@@ -1,7 +1,7 @@
 //! Finds the measurements that an import replaces, applies `keep_existing`, and refuses an import
 //! that would hide samples.
 
-use super::{History, ROWS_MAX, internal_error, too_many_samples};
+use super::{History, OPEN_TIMEOUT, ROWS_MAX, internal_error, too_many_samples};
 use crate::error::ApiError;
 use labkeeper_history::csv::format_time;
 use labkeeper_history::import::ImportBatch;
@@ -11,6 +11,8 @@ use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::ErrorCode;
 use labkeeper_recorder::{CompareError, ImportComparison, Overlap};
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use tokio::time::timeout;
 
 /// The most tags that one audit entry names. They fill a few lines.
 const NAMED_TAGS_MAX: usize = 10;
@@ -57,6 +59,16 @@ impl ComparedBatch {
     }
 }
 
+/// The code is that of an import that cannot be written.
+fn unreadable(error: &io::Error) -> ApiError {
+    ApiError::new(
+        ErrorCode::DiskFull,
+        format!(
+            "this node cannot read its history: {error}; check its disk, or import at another node"
+        ),
+    )
+}
+
 impl History {
     pub(super) async fn compare(
         &self,
@@ -64,6 +76,9 @@ impl History {
         mut rollups: Vec<Rollup>,
         keep_existing: bool,
     ) -> Result<ComparedBatch, ApiError> {
+        // The comparison fails if the history has not opened by then.
+        let _ = timeout(OPEN_TIMEOUT, self.recorder.wait_until_opened()).await;
+
         self.check_import_target(&batch.segment)?;
         let thread_permit = self
             .threads
@@ -101,7 +116,7 @@ impl History {
                     .compare_import(&import)
                     .map_err(|error| match error {
                         CompareError::TooManyRows => too_many_samples(),
-                        CompareError::Unreadable(error) => internal_error(error),
+                        CompareError::Unreadable(error) => unreadable(&error),
                     })?;
 
             // Restored history has the true start of each tag.

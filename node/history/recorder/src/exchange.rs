@@ -1,7 +1,7 @@
 //! Serves history files to other nodes, and stores files that were fetched from them.
 
 use crate::file_store::FileStore;
-use crate::recorder::Recorder;
+use crate::recorder::{Recorder, not_open_error};
 use bytes::Bytes;
 use labkeeper_history::exchange::{ChunkEnds, StoredFile, has_new_records, merge_longest};
 use labkeeper_history::files::{FileName, Tier, day_of};
@@ -16,10 +16,7 @@ impl Recorder {
     /// Returns the files of a tier for a range of days, with their chunks.
     pub fn stored_files(&self, tier: Tier, days: Range<i64>) -> io::Result<Vec<StoredFile>> {
         // An empty list would tell another node that its copy is complete.
-        let Some(store) = self.store(tier) else {
-            let message = "the node's history is not open";
-            return Err(io::Error::new(io::ErrorKind::NotConnected, message));
-        };
+        let store = self.store(tier).ok_or_else(not_open_error)?;
 
         let mut files = vec![];
         for segment in store.segments() {

@@ -433,6 +433,14 @@ fn unreadable_day_does_not_count_as_vacant() {
 }
 
 #[test]
+fn files_that_are_not_open_do_not_count_as_vacant() {
+    let node = TestNode::start(&SimulatedDisk::default(), 5 * DAY).expect("disk space");
+
+    let result = compare(&node, correction());
+    assert!(matches!(result, Err(CompareError::Unreadable(_))));
+}
+
+#[test]
 fn history_that_is_not_open_does_not_list_no_files() {
     let node = TestNode::start(&SimulatedDisk::default(), DAY).expect("disk space");
 

@@ -85,6 +85,14 @@ pub(crate) struct ReplicatedRecords {
     pub(crate) reply: oneshot::Sender<bool>,
 }
 
+/// Returns the error of work that needs the history files before they are open.
+pub(crate) fn not_open_error() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::NotConnected,
+        "the history files are not open",
+    )
+}
+
 impl Recorder {
     /// Returns the files of runs, or `None` if their folder is not open yet.
     pub fn runs(&self) -> Option<Arc<RunStore>> {

@@ -1,6 +1,6 @@
 //! Selects the chunks in memory and the files that hold a period, and reads them tag by tag.
 
-use crate::recorder::Recorder;
+use crate::recorder::{Recorder, not_open_error};
 use labkeeper_history::files::{FileName, Tier, day_of};
 use labkeeper_history::head::Chunk;
 use labkeeper_history::query::TagPart;
@@ -269,6 +269,7 @@ impl Recorder {
         let mut sources = vec![];
         for tier in [Tier::Samples, Tier::Hours] {
             let Some(store) = self.store(tier) else {
+                source_set.open_error = Some(not_open_error());
                 continue;
             };
 
