@@ -340,7 +340,7 @@ fn time_labkeeper_query(
             .next()
             .map(ToString::to_string)
             .unwrap_or_default();
-        messages(&tag, &result, from_ms, to_ms, points)
+        messages(&tag, &result, from_ms..to_ms, to_ms, points)
             .iter()
             .map(|message| message.quality.len())
             .sum::<usize>()

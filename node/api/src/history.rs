@@ -392,6 +392,7 @@ impl History {
             .collect();
         let from_ms = query.from_ms;
         let to_ms = query.to_ms(segment);
+        let now_ms = context.now_ms;
         let points_max = query.points_max;
         let options = QueryOptions {
             rows_max: ROWS_MAX.saturating_sub(rows_sent.load(Ordering::Relaxed)),
@@ -402,8 +403,8 @@ impl History {
             wire::messages(
                 &queried.series.to_string(),
                 result,
-                from_ms,
-                to_ms,
+                from_ms..to_ms,
+                now_ms,
                 points_max,
             )
         };

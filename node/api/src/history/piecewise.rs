@@ -72,16 +72,8 @@ impl PiecewiseReader {
                 .for_each(|next| summary::append(&mut total, next))
         };
 
-        // The last value must not count for the future.
-        self.read(
-            query,
-            (from_ms, to_ms.min(context.now_ms)),
-            context,
-            options,
-            reduce,
-            append,
-        )
-        .await?;
+        self.read(query, (from_ms, to_ms), context, options, reduce, append)
+            .await?;
 
         Ok(total)
     }
@@ -109,6 +101,9 @@ impl PiecewiseReader {
         })
         .unwrap_or(i64::MAX);
         let first_ms = first_day.saturating_mul(DAY_MS);
+
+        // The last value must not count for the future.
+        let to_ms = to_ms.min(context.now_ms);
 
         let mut at_ms = from_ms;
         let mut length_ms = DAY_MS;
@@ -173,8 +168,11 @@ fn aggregate(
     (from_ms, to_ms): (i64, i64),
     interval_ms: i64,
 ) -> QueryResult {
-    for run in &mut result.runs {
-        run.rows = trend::roll_up(&run.rows, &result.gaps, from_ms, to_ms, interval_ms);
+    let end_of = |run| result.end_of_run(run, to_ms);
+    let ends_ms: Vec<i64> = result.runs.iter().map(end_of).collect();
+
+    for (run, end_ms) in result.runs.iter_mut().zip(ends_ms) {
+        run.rows = trend::roll_up(&run.rows, &result.gaps, from_ms, end_ms, interval_ms);
     }
     result
 }
@@ -247,8 +245,13 @@ mod tests {
     fn piecewise_trend_equals_trend_read_at_once() {
         let to_ms = 20 * 3_600_000;
         let points = 7;
-        let read_at_once =
-            wire::messages("cryo/a/t", &minute_samples(0..900, to_ms), 0, to_ms, points);
+        let read_at_once = wire::messages(
+            "cryo/a/t",
+            &minute_samples(0..900, to_ms),
+            0..to_ms,
+            to_ms,
+            points,
+        );
         let interval_ms = trend::interval_ms(to_ms, points);
         let mut joined = QueryResult::default();
         for (from, until) in [(0, 5), (5, 700), (700, 900), (900, 1_200)] {
@@ -261,7 +264,7 @@ mod tests {
                 (0, until_ms),
             );
         }
-        let joined = wire::messages("cryo/a/t", &joined, 0, to_ms, points);
+        let joined = wire::messages("cryo/a/t", &joined, 0..to_ms, to_ms, points);
         let columns = |message: &v1::TagHistory| {
             (
                 message.interval_ms,

@@ -1,4 +1,5 @@
-//! Carries a sample from one piece of a long query into the next, and from rollups into samples.
+//! Decides how long a sample holds. It is carried from one piece of a long query into the next, and
+//! from rollups into samples.
 //!
 //! A query looks back only one day for the value at its start. An imported value can hold for
 //! longer, and would then be missing from the later pieces.
@@ -10,6 +11,18 @@ use crate::stored_value::StoredValue;
 use crate::trend::HOUR_MS;
 
 impl QueryResult {
+    /// Returns until when the last value of a run can hold: until another unit or type begins, or
+    /// else until `to_ms`.
+    pub fn end_of_run(&self, run: &SampleRun, to_ms: i64) -> i64 {
+        let last_ms = run.rows.time_ms.last();
+        let next = self
+            .runs
+            .partition_point(|other| other.rows.time_ms.first() <= last_ms);
+
+        let next_ms = self.runs.get(next).map(|next| next.rows.time_range().start);
+        next_ms.unwrap_or(to_ms).min(to_ms)
+    }
+
     /// Returns the sample that is still in effect at the end, as a run of one row.
     pub fn held_sample(&self) -> Option<SampleRun> {
         let run = self.runs.last()?;

@@ -9,29 +9,35 @@ use crate::trend::{interval_ms, trend};
 use labkeeper_model::Quality;
 use labkeeper_proto::v1;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// Maximum rows per message. At 33 bytes per row this is 2.2 MB, below the 4 MB that a gRPC client
 /// accepts.
 pub(crate) const ROWS_MAX: usize = 65_536;
 
-/// Encodes the result for `from <= time < to` as messages. If `points_max` is not 0, a run with
+/// Encodes the result for a period as messages. If `points_max` is not 0, a run with
 /// more samples is downsampled. Text values are never downsampled.
 pub fn messages(
     tag: &str,
     result: &QueryResult,
-    from_ms: i64,
-    to_ms: i64,
+    period: Range<i64>,
+    now_ms: i64,
     points_max: u32,
 ) -> Vec<v1::TagHistory> {
+    let from_ms = period.start;
+    let to_ms = period.end;
+
     let encode_run = |run: &SampleRun| {
         let rows = &run.rows;
+        let end_ms = result.end_of_run(run, to_ms.min(now_ms));
+
         // The run starts with rollups if the samples have expired or if the query read rollups
         // instead of them.
         let rollups_end = rows.rollups.last_key_value().map_or(0, |(row, _)| row + 1);
         if points_max > 0 && rows.len() > points_max as usize && rows.text.is_empty() {
             let interval = interval_ms(to_ms.saturating_sub(from_ms), points_max)
                 .max(rows.max_rollup_interval_ms());
-            return interval_messages(run, &result.gaps, from_ms, to_ms, interval);
+            return interval_messages(run, &result.gaps, from_ms, end_ms, interval);
         }
 
         // A text tag has rollups without a mean for a period in which it was always bad. Sending
@@ -52,7 +58,7 @@ pub fn messages(
         };
         let older = part(0..rollups_end);
         let newer = part(rollups_end..rows.len());
-        let until = newer.rows.time_ms.first().copied().unwrap_or(to_ms);
+        let until = newer.rows.time_ms.first().copied().unwrap_or(end_ms);
         [
             interval_messages(
                 &older,
@@ -297,7 +303,7 @@ mod tests {
             runs: vec![sample_run(ROWS_MAX + 5, |row| Value::F64(row as f64))],
             gaps,
         };
-        let sent = messages("cryo/a/t", &result, 0, 10_000_000, 0);
+        let sent = messages("cryo/a/t", &result, 0..10_000_000, i64::MAX, 0);
         let decoded: Vec<f64> = sent
             .iter()
             .flat_map(|message| rows(message).expect("consistent columns"))
@@ -308,7 +314,7 @@ mod tests {
             (2, ROWS_MAX + 5, (ROWS_MAX + 4) as f64)
         );
         assert_eq!((sent[0].gaps.len(), sent[1].gaps.len()), (1, 0));
-        let downsampled = messages("cryo/a/t", &result, 0, 6_554_100, 300);
+        let downsampled = messages("cryo/a/t", &result, 0..6_554_100, i64::MAX, 300);
         let decoded = rows(&downsampled[0]).expect("consistent columns");
         assert!(
             downsampled[0].interval_ms == 30_000 && decoded.len() <= 300 && decoded.len() > 200,
@@ -316,6 +322,44 @@ mod tests {
             decoded.len()
         );
         assert_eq!(decoded[1].min_max, Some((300.0, 599.0)));
+    }
+
+    /// Returns the start and the mean of each interval of one second, for each run.
+    fn means(runs: Vec<SampleRun>, now_ms: i64) -> Vec<Vec<(i64, f64)>> {
+        let result = QueryResult { runs, gaps: vec![] };
+        let decode = |message: &v1::TagHistory| {
+            assert_eq!(message.interval_ms, 1_000);
+            let rows = rows(message).expect("consistent columns");
+            let mean = |row: &Row<'_>| (row.time_ms, row.value.round());
+            rows.iter().map(mean).collect()
+        };
+
+        let sent = messages("cryo/a/t", &result, 0..4_000, now_ms, 6);
+        sent.iter().map(decode).collect()
+    }
+
+    /// Returns 15 samples, of which only the last one is 100.
+    fn rising_run() -> SampleRun {
+        sample_run(15, |row| Value::F64(if row < 14 { 0.0 } else { 100.0 }))
+    }
+
+    #[test]
+    fn last_value_does_not_count_for_the_future() {
+        let expected = [[(0, 0.0), (1_000, 20.0)]];
+        assert_eq!(means(vec![rising_run()], 1_500), expected);
+    }
+
+    #[test]
+    fn last_value_of_a_unit_ends_with_that_unit() {
+        let mut later = sample_run(10, |_| Value::F64(7.0));
+        later.unit = "mK".into();
+        for time_ms in &mut later.rows.time_ms {
+            *time_ms += 1_500;
+        }
+
+        let means = means(vec![rising_run(), later], 3_000);
+        assert_eq!(means[0], [(0, 0.0), (1_000, 20.0)]);
+        assert_eq!(means[1], [(1_000, 7.0), (2_000, 7.0)]);
     }
 
     #[test]
@@ -331,7 +375,7 @@ mod tests {
             gaps: vec![],
         };
         for points_max in [0, 9] {
-            let sent = messages("cryo/a/t", &result, 0, 3 * HOUR_MS, points_max);
+            let sent = messages("cryo/a/t", &result, 0..3 * HOUR_MS, i64::MAX, points_max);
             let shapes: Vec<_> = sent
                 .iter()
                 .map(|message| {
@@ -344,7 +388,7 @@ mod tests {
             assert_eq!(shapes, [(3_600_000, 2), (0, 1)]);
         }
         assert_eq!(
-            messages("cryo/a/t", &result, 0, 3 * HOUR_MS, 2)[0].interval_ms,
+            messages("cryo/a/t", &result, 0..3 * HOUR_MS, i64::MAX, 2)[0].interval_ms,
             14_400_000
         );
     }
@@ -362,7 +406,7 @@ mod tests {
             runs: vec![run],
             gaps: vec![],
         };
-        let sent = messages("cryo/a/state", &result, 0, 2 * HOUR_MS, 0);
+        let sent = messages("cryo/a/state", &result, 0..2 * HOUR_MS, i64::MAX, 0);
         let decoded = sent
             .iter()
             .flat_map(|message| rows(message).expect("consistent columns"));
@@ -388,7 +432,7 @@ mod tests {
             runs: vec![sample_run(ROWS_MAX + 4, text)],
             gaps: vec![],
         };
-        let sent = messages("cryo/a/t", &result, 0, 10_000_000, 2);
+        let sent = messages("cryo/a/t", &result, 0..10_000_000, i64::MAX, 2);
         let second = rows(&sent[1]).expect("consistent columns");
         assert_eq!(
             (second[0].text, second[1].text),
