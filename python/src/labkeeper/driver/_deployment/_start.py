@@ -81,6 +81,11 @@ def _responds(site: Site, tag: str) -> bool:
     answer a measurement.
     """
     quality = site.measured_quality(tag)
+    # If all getters raise, every third reading reopens the driver and counts as a lost connection.
+    # Measurements can keep falling on that reading, but two in a row cannot.
+    if quality == "bad:comm_failure":
+        quality = site.measured_quality(tag)
+
     return quality is not None and quality not in _NOT_STARTED
 
 
