@@ -136,6 +136,7 @@ async fn expect_alarm_while_unusable(folder: &str) -> anyhow::Result<()> {
         "{}",
         report.out
     );
+    report.with_code(if folder == "runs" { 0 } else { 1 })?;
 
     std::fs::remove_dir(&obstacle)?;
     wait_until_active(false).await?;

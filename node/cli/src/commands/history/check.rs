@@ -6,6 +6,7 @@ use crate::client::{Client, ClientArgs, Retry};
 use crate::commands::cluster::status;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note, row, value};
+use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 use serde::Serialize;
@@ -129,17 +130,22 @@ pub(super) async fn run(args: &ClientArgs, read: bool) -> Result<(), CliError> {
     }
 
     if output.json {
-        return output.json(&nodes, JsonLayout::Document);
-    }
-    if read {
-        nodes.iter().try_for_each(|node| {
-            verify_lines(node)
-                .into_iter()
-                .try_for_each(|line| output.line(line))
-        })
+        output.json(&nodes, JsonLayout::Document)?;
+    } else if read {
+        for line in nodes.iter().flat_map(verify_lines) {
+            output.line(line)?;
+        }
     } else {
-        print_table(&nodes, output)
+        print_table(&nodes, output)?;
     }
+
+    if read && !nodes.iter().any(|node| node.asked) {
+        return Err(CliError::failed(
+            ErrorCode::NodeUnreachable,
+            "no node's history was verified",
+        ));
+    }
+    Ok(())
 }
 
 /// Runs the check on one node and prints its progress. Returns its last message.
