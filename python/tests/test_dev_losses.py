@@ -26,6 +26,7 @@ import labkeeper
 import labkeeper.aio
 from labkeeper._access._dev_port import find_port
 from labkeeper._dev.folder import Folder
+from labkeeper._dev.loader import _LAUNCHER
 from labkeeper._dev.shutdown import _describe_output
 from labkeeper.driver._deployment import _copies
 from labkeeper.driver._deployment._script import open_code
@@ -406,3 +407,22 @@ def test_command_line_waits_for_a_long_setter_and_a_ramp_unless_it_has_a_timeout
         assert ": verified" in terminal.run(*heater, "15", wait)
         assert "LAB3018" in terminal.run(*field, "2", wait, "--timeout=5s", status=1)
         assert "LAB3018" in terminal.run("--timeout=5s", *heater, "100", wait, status=1)
+
+
+def test_driver_that_is_not_enabled_ends_with_its_node(tmp_path):
+    launcher = tmp_path / "bin" / "python"
+    launcher.parent.mkdir()
+    launcher.write_text(_LAUNCHER.replace("\n", "\necho waiting\n", 1))
+    launcher.chmod(0o755)
+
+    command = ["sh", "-c", '"$0" & wait', launcher]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, process_group=0) as node:
+        assert node.stdout.readline() == b"waiting\n"
+        node.kill()
+        node.wait()
+        try:
+            # The output ends when the launcher does.
+            node.communicate(timeout=30)
+        except subprocess.TimeoutExpired:
+            os.killpg(node.pid, signal.SIGKILL)
+            raise

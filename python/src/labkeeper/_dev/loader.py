@@ -35,10 +35,13 @@ from .saved_code import saved_digest
 
 # A node that starts runs its previous configuration, which may lead to an instrument that the user
 # has just removed or replaced. A driver process therefore waits until its version is enabled. The
-# digest of a version covers its link.
+# digest of a version covers its link. The wait ends if the node dies.
 _LAUNCHER = """\
 #!/bin/sh
-until [ -e "${0%/*}/../enabled" ]; do command -p sleep 0.1; done
+until [ -e "${0%/*}/../enabled" ]; do
+    kill -0 "$PPID" 2>/dev/null || exit 1
+    command -p sleep 0.1
+done
 exec "${0%/*}/../../../python" "$@"
 """
 # The files that a copy has beside the driver's.
