@@ -6,11 +6,12 @@ import json
 import re
 from collections.abc import Callable
 from http import HTTPStatus
-from pathlib import Path
 
 from harness import free_port
 from plan import REMOTE_ROUTE, Keys
 from record import Page
+
+from .sockets import has_connection
 
 # Python 3.11 prints a traceback for each handler that the end of its event loop cancels.
 CONNECTION_ENDS = (OSError, EOFError, asyncio.CancelledError)
@@ -55,21 +56,7 @@ class Receiver:
             self.pages.append(Page(self._clock(), body["route"], **fields))
 
     def _is_cut_off(self, sender_port: int) -> bool:
-        """All nodes send from one address, so only the owner of the socket tells them apart.
-
-        It runs in the event loop. In a thread, each of its hundreds of system calls would wait for
-        the interpreter's lock, and the answers would be late.
-        """
+        """All nodes send from one address, so only the owner of the socket tells them apart."""
         if self.cut_off_pid is None:
             return False
-
-        ends = rf":{sender_port:04X} \w+:{self._port:04X}"
-        # Six columns lie between a connection's addresses and its inode.
-        inodes = re.findall(ends + r"(?: +\S+){6} +(\d+)", Path("/proc/net/tcp").read_text())
-        sockets = {f"socket:[{inode}]" for inode in inodes}
-
-        for descriptor in Path(f"/proc/{self.cut_off_pid}/fd").glob("*"):
-            with contextlib.suppress(OSError):
-                if str(descriptor.readlink()) in sockets:
-                    return True
-        return False
+        return has_connection(self.cut_off_pid, sender_port, self._port)
