@@ -26,15 +26,18 @@ _THREAD_MODULES = (
 _inspecting = threading.RLock()
 
 
-def _innermost_frame(thread: int) -> FrameType | None:
-    """Early releases of Python 3.11, such as Debian's, deadlock if they collect garbage during
-    `sys._current_frames`.
+def _thread_stack(thread: int, outermost: CodeType | None = None) -> list[FrameType]:
+    """Returns the frames of any thread, and collects no garbage meanwhile.
+
+    Early releases of Python 3.11, such as Debian's, deadlock in a collection during
+    `sys._current_frames`. A collection during `f_back` can let the other thread return from that
+    frame, which crashes the process.
     """
     with _inspecting:
         is_collecting = gc.isenabled()
         try:
             gc.disable()
-            return sys._current_frames().get(thread)
+            return list(_stack(sys._current_frames().get(thread), outermost))
         finally:
             if is_collecting:
                 gc.enable()
@@ -58,14 +61,15 @@ def _is_own(frame: FrameType) -> bool:
     return package == "labkeeper" or package.startswith("labkeeper._")
 
 
-def _program_frames(
-    outermost: CodeType | None, innermost: FrameType | None = None
-) -> Iterator[FrameType]:
+def _is_program(frame: FrameType) -> bool:
+    return not _is_own(frame) and not _is_thread_library(frame)
+
+
+def _program_frames(outermost: CodeType | None) -> Iterator[FrameType]:
     """Yields the frames of the program's own code, from the innermost one up to the function
     `outermost`.
     """
-    frames = _stack(innermost or inspect.currentframe(), outermost)
-    return (frame for frame in frames if not _is_own(frame) and not _is_thread_library(frame))
+    return filter(_is_program, _stack(inspect.currentframe(), outermost))
 
 
 def task_frame() -> FrameType:
@@ -90,7 +94,7 @@ def plain_arguments(frame: FrameType | None) -> str:
 
 
 def is_executing(thread: int, frame: FrameType | None) -> bool:
-    return frame is not None and frame in _stack(_innermost_frame(thread))
+    return frame is not None and frame in _thread_stack(thread)
 
 
 def has_returned(frame: FrameType) -> bool:
@@ -175,10 +179,8 @@ def is_in_setter_cleanup(outermost: CodeType) -> bool:
 
 def starts_cleanup_threads(thread: int, outermost: CodeType) -> bool:
     """Whether a task that begins now belongs to a cleanup in the given thread."""
-    return any(
-        _is_cleanup(frame, with_joins=False)
-        for frame in _program_frames(outermost, _innermost_frame(thread))
-    )
+    frames = filter(_is_program, _thread_stack(thread, outermost))
+    return any(_is_cleanup(frame, with_joins=False) for frame in frames)
 
 
 def _is_polling_loop(loop: ast.While | ast.For) -> bool:
