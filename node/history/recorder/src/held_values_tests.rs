@@ -393,12 +393,12 @@ fn value_does_not_hold_from_rollups_through_a_gap() {
 }
 
 /// Starts a node with the sample files of two days, of which it cannot open the first. Returns the
-/// name of the second too.
-fn with_first_day_denied() -> (TestNode, FileName) {
+/// name of the second too. The days are imported at `now`.
+fn with_first_day_denied(now: u64) -> (TestNode, FileName) {
     let disks = Disks::default();
-    let mut node = TestNode::start(&disks.samples, 5 * DAY).expect("disk space");
-    import(&mut node, 5 * DAY, quarters(450, 100.0));
-    disks.compact(&node, 5 * DAY + 700, 400);
+    let mut node = TestNode::start(&disks.samples, now).expect("disk space");
+    import(&mut node, now, quarters(450, 100.0));
+    disks.compact(&node, now + 700, 400);
 
     let node = TestNode::start(&SimulatedDisk::default(), 6 * DAY).expect("disk space");
     let open = |tier, disk: &SimulatedDisk| {
@@ -415,7 +415,7 @@ fn with_first_day_denied() -> (TestNode, FileName) {
 
 #[test]
 fn rollups_wait_until_the_previous_day_can_be_read() {
-    let (node, name) = with_first_day_denied();
+    let (node, name) = with_first_day_denied(5 * DAY);
     let store = node.recorder.store(Tier::Samples).expect("a store");
     let file = store.read(&name).expect("access").expect("a file");
 
@@ -425,8 +425,18 @@ fn rollups_wait_until_the_previous_day_can_be_read() {
 }
 
 #[test]
+fn hour_is_bad_if_its_held_value_cannot_be_read() {
+    let (node, _) = with_first_day_denied(DAY + 3 * HOUR);
+
+    assert_eq!(
+        around_midnight(&node, HOUR_MS),
+        ["30.0 up to 100 good", "20.0 up to 20 bad:no_value"]
+    );
+}
+
+#[test]
 fn unreadable_day_does_not_count_as_vacant() {
-    let (node, _) = with_first_day_denied();
+    let (node, _) = with_first_day_denied(5 * DAY);
 
     let result = compare(&node, correction());
     assert!(matches!(result, Err(CompareError::Unreadable(_))));

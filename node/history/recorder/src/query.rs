@@ -11,7 +11,9 @@ use labkeeper_history::query::{
     QueryContext, QueryResult, TagPart, build_result, build_setpoint_result,
 };
 use labkeeper_history::series::Series;
+use labkeeper_history::stored_value::StoredValue;
 use labkeeper_history::trend::{FINE_ROLLUP_MS, HOUR_MS};
+use labkeeper_model::{BadReason, Quality};
 use labkeeper_parquet::HistoryFile;
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -100,6 +102,9 @@ impl Recorder {
         let last_day = rollups_end_ms
             .filter(|end_ms| !has_samples && *end_ms < to_ms.min(context.now_ms) - 1)
             .map(|end_ms| (end_ms, self.find_day_until(segment, end_ms)));
+        let is_last_day_unreadable = last_day
+            .iter()
+            .any(|(_, sources)| sources.iter().any(SourceSet::lacks_file));
         let mut last_day_scans = last_day
             .as_ref()
             .map(|(end_ms, sources)| (*end_ms, sources.each_ref().map(|set| set.scan(false))));
@@ -132,6 +137,11 @@ impl Recorder {
 
             if let Some((end_ms, scans)) = &mut last_day_scans {
                 result.continue_rollups(*end_ms + 1, |run| {
+                    // The mean then omits that time, and must not look good.
+                    if is_last_day_unreadable {
+                        return Some(StoredValue::new(None, Quality::Bad(BadReason::NoValue)));
+                    }
+
                     let tag = HeldTag {
                         name: &name,
                         unit: &run.unit,

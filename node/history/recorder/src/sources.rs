@@ -89,6 +89,10 @@ impl SourceSet {
         }
     }
 
+    pub(crate) const fn lacks_file(&self) -> bool {
+        self.open_error.is_some()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.chunks.is_empty() && self.files.is_empty()
     }
