@@ -1,10 +1,10 @@
 # A trial setup: three nodes without authentication and the demo's simulated devices, all on this host's loopback interface.
-#   docker load < labkeeper_0.5.0_amd64.oci.tar && docker compose up       then open http://127.0.0.1:7680
+#   docker load < labkeeper_0.6.0_amd64.oci.tar && docker compose up       then open http://127.0.0.1:7680
 # In a lab, each host runs one such node, with its own node.toml.
 name: labkeeper
 
 x-program: &program
-  image: labkeeper:0.5.0
+  image: labkeeper:0.6.0
   pull_policy: never
   # Devices, gates and the other nodes identify a node by its address.
   network_mode: host

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tags a release. The tag points to an extra commit that contains the built web UI, so `cargo install --git` of the tag needs no npm.
 # No file or branch changes.
-# Usage: tag.sh v0.5.0
+# Usage: tag.sh v0.6.0
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 git diff --quiet HEAD || { echo "commit your changes first: the built web UI would include them" >&2; exit 1; }

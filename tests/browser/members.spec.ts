@@ -33,7 +33,7 @@ test('the UI survives a rolling upgrade, reports it, and raises the feature leve
   await expect(members).toContainText('Its feature level is 1.');
   await members.getByRole('button', { name: 'Raise the feature level' }).click();
   await lab.page.getByRole('button', { name: 'Raise the site’s feature level' }).click();
-  await expect(members).toContainText('Its feature level is 5.');
+  await expect(members).toContainText('Its feature level is 6.');
 });
 
 test('a clock offset of 0.15 s is reported until it is corrected, even on the leader', async ({

@@ -52,7 +52,7 @@ from .errors import (
 from .tables import Gap, History, Readings, Update
 from .types import Alarm, Holder, Outcome, Ramp, RampStatus, Reading, Setpoint, SetpointLoss, Value
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 _released_names.register_released_names()
 

@@ -18,12 +18,13 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 /// The additions of each feature level, starting with level 1.
-const LEVEL_ADDITIONS: [(FeatureLevel, &str); 5] = [
+const LEVEL_ADDITIONS: [(FeatureLevel, &str); 6] = [
     (FeatureLevel::One, include_str!("levels/1.txt")),
     (FeatureLevel::Two, include_str!("levels/2.txt")),
     (FeatureLevel::Three, include_str!("levels/3.txt")),
     (FeatureLevel::Four, include_str!("levels/4.txt")),
     (FeatureLevel::Five, include_str!("levels/5.txt")),
+    (FeatureLevel::Six, include_str!("levels/6.txt")),
 ];
 /// The type name for fields that hold a numeric error code.
 const CODE: &str = "ErrorCode";

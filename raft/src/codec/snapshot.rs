@@ -43,6 +43,7 @@ use std::sync::Arc;
 /// | 6 | feature level 3 |
 /// | 7 | feature level 4 |
 /// | 8 | feature level 5 |
+/// | 9 | feature level 6 |
 pub const FORMAT: u32 = format_of(FeatureLevel::NEWEST);
 /// The oldest format that this version reads. Missing parts decode as empty, as if no session had
 /// been opened and no alarm raised.

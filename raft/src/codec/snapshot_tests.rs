@@ -225,6 +225,7 @@ fn each_feature_level_has_its_own_format() {
         (FeatureLevel::Three, 6),
         (FeatureLevel::Four, 7),
         (FeatureLevel::Five, 8),
+        (FeatureLevel::Six, 9),
     ] {
         let bytes = encode(&Dump {
             feature_level: level,

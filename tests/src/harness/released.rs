@@ -21,7 +21,7 @@ use tempfile::TempDir;
 const PORTS: (u16, u16, u16) = (7600, 7680, 7699);
 
 /// The newest feature level of this build.
-pub const NEWEST_LEVEL: u32 = 5;
+pub const NEWEST_LEVEL: u32 = 6;
 
 /// A released version.
 #[derive(Clone, Copy, Debug)]

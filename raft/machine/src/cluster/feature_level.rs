@@ -5,8 +5,9 @@
 //!   initialized by 0.1 ──► level 1 ──┐
 //!   initialized by 0.2 ──► level 2 ──┤
 //!   initialized by 0.3 ──► level 3 ──┤
-//!   initialized by 0.4 ──► level 4 ──┴── RaiseFeatureLevel, once every node supports it ──► level 5
-//!   initialized by this version ──────────────────────────────────────────────────────────► level 5
+//!   initialized by 0.4 ──► level 4 ──┤
+//!   initialized by 0.5 ──► level 5 ──┴── RaiseFeatureLevel, once every node supports it ──► level 6
+//!   initialized by this version ──────────────────────────────────────────────────────────► level 6
 //! ```
 //!
 //! Every version that supports a feature level can run a site at that level. So anything that an
@@ -39,13 +40,22 @@ pub enum FeatureLevel {
     Four = 4,
     /// The additions of version 0.5.
     Five = 5,
+    /// The additions of version 0.6.
+    Six = 6,
 }
 
 impl FeatureLevel {
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self::Five;
+    pub const NEWEST: Self = Self::Six;
     /// Every level that this version supports.
-    pub const ALL: [Self; 5] = [Self::One, Self::Two, Self::Three, Self::Four, Self::Five];
+    pub const ALL: [Self; 6] = [
+        Self::One,
+        Self::Two,
+        Self::Three,
+        Self::Four,
+        Self::Five,
+        Self::Six,
+    ];
 
     pub const fn number(self) -> u32 {
         self as u32
