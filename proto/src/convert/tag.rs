@@ -25,6 +25,7 @@ impl From<&TagSpec> for v1::Tag {
             deadband,
             limits,
             verify,
+            position,
             stop,
             done,
             takeover,
@@ -64,6 +65,7 @@ impl From<&TagSpec> for v1::Tag {
             deadband: *deadband,
             limits: limits.map(Into::into),
             verify: verify.as_ref().map(Into::into),
+            position: text_or_empty(position.as_ref()),
             stop: text_or_empty(stop.as_ref()),
             done: done.as_ref().map(|Done { tag, equals }| v1::TagDone {
                 tag: tag.to_string(),
@@ -153,6 +155,7 @@ impl TryFrom<v1::Tag> for TagSpec {
                 .verify
                 .map(|v| Verify::try_from(v).map_err(|e| e.within("verify")))
                 .transpose()?,
+            position: name_opt("position", &tag.position)?,
             stop: name_opt("stop", &tag.stop)?,
             done: tag
                 .done

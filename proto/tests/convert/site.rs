@@ -365,6 +365,7 @@ fn takeover_settings_round_trip() {
         select: Some(Duration::from_secs(9)),
         ramp_per_s: Some(0.25),
         ramp_interval: Some(Duration::from_secs(60)),
+        position: labkeeper_model::Name::new("actual").ok(),
         over_range: Some(Box::new(RangeBound {
             codes: vec![9999.0],
             words: vec!["OVER".into()],

@@ -134,6 +134,7 @@ const TAGS: &[Column] = &[
     key("relative_tolerance", &["verify", "relative"], Number),
     key("stop_action", &["stop"], Identifier),
     key("done_tag", &["done"], Identifier),
+    key("position_tag", &["position"], Identifier),
     key("safe_ramp_in_unit_per_s", &["safe_ramp"], Rate),
     key("ramp_interval_s", &["ramp_interval"], Seconds),
     key("over_range_counts", &["over_range", "codes"], Toml),

@@ -58,6 +58,7 @@ pub fn import_variables(
             for other in readback
                 .chain(tag.done.iter_mut().map(|done| &mut done.tag))
                 .chain(&mut tag.stop)
+                .chain(&mut tag.position)
             {
                 if let Some(name) = renamed.get(other.as_str()) {
                     other.clone_from(name);

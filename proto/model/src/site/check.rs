@@ -19,6 +19,7 @@ mod motion;
 mod mqtt;
 mod notify;
 mod placeholders;
+mod position;
 mod python;
 mod ramp;
 mod range_bound;

@@ -22,6 +22,7 @@ mod modbus;
 mod motion;
 mod mqtt;
 mod notify;
+mod position;
 mod python;
 mod ramp;
 mod range_bound;
@@ -63,6 +64,7 @@ pub use mqtt::{
     PublishSpec, has_same_reading,
 };
 pub use notify::{HeaderSource, MailSpec, RouteSpec, Webhook};
+pub use position::{POSITION_LAG_MAX, PositionSource};
 pub use python::{PythonLink, PythonOptions};
 pub use ramp::SafeRamp;
 pub use range_bound::{RangeBound, RangeSide};

@@ -196,6 +196,10 @@ keys! {
         pub limits: Option<Limits> => "limits": table(&RANGE),
         /// The [verification](tags.md#verification) of a write. Default: reads the tag itself back
         pub verify: Option<Verify> => "verify": table(&VERIFY),
+        /// The tag of the same device that shows [where the output really
+        /// is](tags.md#position-of-an-output). It can be the tag itself. Default: the readback, if
+        /// `verify.timeout` is at most 10 s
+        pub position: Option<Name> => "position": name(),
         /// The action of the same device that [stops a move](../../concepts/commands.md#stop). It
         /// is run with true or 1, and cannot have `select` or a `timeout`.
         pub stop: Option<Name> => "stop": name(),

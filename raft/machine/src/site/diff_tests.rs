@@ -319,6 +319,9 @@ fn diff_covers_all_fields_of_devices_and_tags() {
         ("tags.setpoint.safe_ramp: none -> immediate", |_, t| {
             t.safe_ramp = Some(labkeeper_model::site::SafeRamp::Immediate)
         }),
+        ("tags.setpoint.position: none -> setpoint", |_, t| {
+            t.position = labkeeper_model::Name::new("setpoint").ok()
+        }),
         ("tags.setpoint.ramp_interval: none -> 5s", |_, t| {
             t.ramp_interval = Some(Duration::from_secs(5))
         }),

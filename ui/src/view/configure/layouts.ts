@@ -29,7 +29,7 @@ export const TAG_LAYOUT: Layout = {
       ...['access', 'payload', 'then', 'reply', 'verify', 'response_decimals'],
       ...['read_modify_write', 'action', 'method', 'command'],
     ],
-    'Ramps and moves': ['ramp', 'ramp_interval', 'safe_ramp', 'stop', 'done'],
+    'Ramps and moves': ['ramp', 'ramp_interval', 'safe_ramp', 'position', 'stop', 'done'],
     Protection: ['takeover', 'select', 'two_person', 'dangerous', 'setpoint_alarm', 'require'],
     History: ['record', 'was'],
   },

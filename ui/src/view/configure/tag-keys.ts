@@ -10,7 +10,7 @@ const WRITE_KEYS = [
   ...['access', 'limits', 'verify', 'safe', 'safe_ramp', 'ramp', 'ramp_interval', 'stop', 'done'],
   ...['action', 'select', 'two_person', 'takeover', 'dangerous', 'setpoint_alarm', 'write'],
   ...['then', 'reply', 'response_decimals', 'publish', 'payload', 'read_modify_write'],
-  ...['method', 'command'],
+  ...['method', 'command', 'position'],
 ];
 /** The keys whose numbers are in the tag's unit, and those in that unit per second. */
 const QUANTITY_KEYS = [
@@ -84,7 +84,7 @@ export function appliesToTag(driver: string, tag: Table, name: string): boolean 
   const rules: [entries: string[], applies: boolean][] = [
     [['unit', 'digits', 'decimals', 'display'], isNumber || isArray],
     [['scale', 'offset'], (isNumber || isArray) && isMeasured],
-    [['deadband', 'valid', 'limits', 'ramp', 'ramp_interval', 'safe_ramp'], isNumber],
+    [['deadband', 'valid', 'limits', 'ramp', 'ramp_interval', 'safe_ramp', 'position'], isNumber],
     [['labels'], isSwitch || isInteger],
     [['invalid'], isMeasured && !isArray],
     [['max_age'], isMeasured && !isArray],

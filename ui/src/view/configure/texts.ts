@@ -103,6 +103,7 @@ const TAG: Record<string, KeyText> = {
   ramp: ['Fastest ramp', 'Every setpoint is approached at this rate or slower.', '0.5'],
   ramp_interval: ['Time between the steps of a ramp', '', '1min'],
   safe_ramp: ['Ramp to the safe value', 'A rate, or the word immediate.', '0.5'],
+  position: ['Tag that shows where the output is', 'Every ramp starts from it.', 'field'],
   stop: ['Action that stops a move', 'Another tag of this device.', 'halt'],
   done: ['Tag that shows the end of a move', 'It is on while the device is at rest.', 'idle'],
   'done.tag': ['Tag with the state', '', 'state'],

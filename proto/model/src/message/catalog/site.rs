@@ -461,6 +461,15 @@ messages! {
     not_for_python_driver() "does not apply to the driver python";
     return_scaled_value() "have the method return the value in its unit, or None";
 
+    // position
+    position_needs_number() "only a writable number without labels has a position";
+    invalid_position_tag(tag) "{tag} cannot show where this output is";
+    name_polled_number_of_same_device() "name a polled number of the same device, or this tag itself if it is readable";
+    position_has_other_unit(tag, unit, wanted) "{tag} is in {unit}, but this tag is in {wanted}";
+    give_position_the_same_unit() "name a tag with the same unit, or convert it with `scale`";
+    position_is_undeclared(readback) "{readback} may follow slowly, so it is not known whether it or this tag's own reading shows where the output is";
+    declare_position(readback, tag) "write position = \"{readback}\" if the device moves there by itself, like a magnet; write position = \"{tag}\" if the readback only follows, like the temperature of a furnace";
+
     // ramp
     give_rate_or_immediate() "give units per second above 0, or \"immediate\"";
     safe_ramp_outlasts_lease() "on_lease_loss = \"safe\" cannot keep this rate, because the lease ends before a ramp does";

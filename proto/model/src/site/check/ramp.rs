@@ -3,13 +3,8 @@
 
 use super::{Findings, INTERVAL_MAX};
 use crate::site::ramp::STEP_INTERVAL_MIN;
-use crate::site::{DeviceSpec, OnLeaseLoss, SafeRamp, TagSpec};
+use crate::site::{DeviceSpec, OnLeaseLoss, POSITION_LAG_MAX, SafeRamp, TagSpec};
 use crate::{Value, msg};
-use std::time::Duration;
-
-/// The longest verify timeout of a readback that stands for a write-only tag's position. It covers
-/// a supply's measured current, but not the temperature of a furnace.
-const POSITION_LAG_MAX: Duration = Duration::from_secs(10);
 
 pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec) {
     if tag.ramp_interval.is_some() {
@@ -76,7 +71,9 @@ fn check_can_ramp(findings: &mut Findings, tag: &TagSpec) -> bool {
 
 /// Checks that a ramp can read its position all the way to the safe value.
 fn check_position(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec) {
-    let position = if tag.access.is_readable() {
+    let position = if let Some(declared) = &tag.position {
+        device.tags.get(declared)
+    } else if tag.access.is_readable() {
         Some(tag)
     } else {
         tag.verify
@@ -93,7 +90,7 @@ fn check_position(findings: &mut Findings, device: &DeviceSpec, tag: &TagSpec) {
     };
 
     let lag = tag.verify.as_ref().map(|verify| verify.timeout);
-    if !tag.access.is_readable() && lag > Some(POSITION_LAG_MAX) {
+    if tag.position.is_none() && !tag.access.is_readable() && lag > Some(POSITION_LAG_MAX) {
         findings.error(
             &[],
             msg!(safe_ramp_position_lags),

@@ -57,6 +57,7 @@ pub(super) fn check(
     }
 
     safeguards::check_tag(findings, device, tag);
+    super::position::check_tag(findings, device, tag);
     ramp::check_tag(findings, device, tag);
 }
 

@@ -44,6 +44,7 @@ class TagKeys(TypedDict, total=False):
     verify: Mapping[str, Any]
     stop: str
     done: str | Mapping[str, Any]
+    position: str
     ramp: float
     ramp_interval: str
     safe: bool | int | float | str
