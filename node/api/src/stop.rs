@@ -16,7 +16,7 @@ use futures::future::join_all;
 use labkeeper_field::{capabilities, may_start_late};
 use labkeeper_host::clock;
 use labkeeper_machine::{FeatureLevel, Machine, Operation, RampOp, RampState, RequestOrigin};
-use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec};
+use labkeeper_model::site::{DeviceSpec, PositionSource, SiteSpec, TagSpec};
 use labkeeper_model::{
     CommandId, CommandState, ErrorCode, Name, Quality, Sample, TagPath, UncertainReason, Value,
 };
@@ -219,11 +219,7 @@ impl Stop {
         };
 
         let unconfirmed = loop {
-            let outcome = match &self.action {
-                Some(id) => self.check_stop_action(id).await,
-                None => self.check_without_stop_action().await,
-            };
-            match outcome {
+            match self.check().await {
                 Ok(()) => break String::new(),
                 Err(Pending(_)) if Instant::now() + check_time < until => {
                     sleep(CHECK_INTERVAL).await
@@ -278,6 +274,53 @@ impl Stop {
 
     fn describe(&self, reason: &str) -> String {
         format!("{} may still be moving: {reason}", self.tag)
+    }
+
+    async fn check(&self) -> Result<(), Unconfirmed> {
+        for tag in self.stopped_tags() {
+            self.check_not_forced(&tag).await?;
+        }
+
+        match &self.action {
+            Some(id) => self.check_stop_action(id).await,
+            None => self.check_without_stop_action().await,
+        }
+    }
+
+    /// Fails if an interlock is still moving a tag to its safe value. The device may rest between
+    /// two steps, or after its stop action, but the move goes on.
+    async fn check_not_forced(&self, tag: &TagPath) -> Result<(), Unconfirmed> {
+        let cluster = &self.services.cluster;
+        let interlock = cluster.read(|machine| machine.forcing_interlock(tag));
+        let (_, spec) = self.spec(tag)?;
+        let Some((interlock, safe)) = interlock.zip(spec.safe_value()) else {
+            return Ok(());
+        };
+
+        let own = Name::new(tag.tag()).ok();
+        let position = match spec.position_source(tag.tag()) {
+            Some(PositionSource::Own) => own.as_ref(),
+            Some(PositionSource::Other(name) | PositionSource::Undeclared { readback: name }) => {
+                Some(name)
+            }
+            None => None,
+        };
+        let Some(position) = position else {
+            return Ok(());
+        };
+
+        let tolerance = spec
+            .verification(position, &safe)
+            .map_or(0.0, |verify| verify.tolerance);
+        let reading = self.measure(tag, position.as_str()).await;
+        if reading.is_ok_and(|value| value.within(&safe, tolerance)) {
+            return Ok(());
+        }
+
+        Err(Failed(format!(
+            "the interlock {interlock} is moving {tag} to its safe value; only a defeat, or \
+             another setpoint after the trip, ends that"
+        )))
     }
 
     async fn check_stop_action(&self, id: &CommandId) -> Result<(), Unconfirmed> {

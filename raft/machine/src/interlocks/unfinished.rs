@@ -48,6 +48,18 @@ impl Machine {
         self.interlocks.unfinished.contains_key(tag)
     }
 
+    /// Returns an interlock that forces a tag now, or whose forcing has outlasted its trip.
+    pub fn forcing_interlock(&self, tag: &TagPath) -> Option<Name> {
+        let unfinished = self.interlocks.unfinished.get(tag);
+        let mut guarding = self.interlocks_of(tag).map(|(name, _)| name);
+
+        let forcing = guarding.find(|name| {
+            let is_unfinished = unfinished.is_some_and(|names| names.contains(*name));
+            is_unfinished || self.tags_forced_by(name).contains(tag)
+        });
+        forcing.cloned()
+    }
+
     /// Records that an interlock starts to force its tags, if it does. Call it before their
     /// commands are ended, which hides the moves that a stop interrupts.
     pub(super) fn start_forcing(&mut self, interlock: &Name) {
