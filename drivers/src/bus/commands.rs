@@ -385,9 +385,9 @@ impl BusLoop {
         // still the ramp's position.
         let wants_position = job.is_for_ramp && job.shortfall.is_none();
         let has_fault = matches!(shortfall, Some(Shortfall::Fault(_)));
-        if wants_position && !has_fault && self.driver.is_settling(job.device, job.tag) {
+        if wants_position && !has_fault {
             let last_values = self.shared.last_values.lock();
-            outcome = outcome.map(|_| last_values.read_back(job.device, job.tag, false));
+            outcome = outcome.map(|_| last_values.position(job.device, job.tag));
         }
 
         if let Some((sender, shortfall)) = job.shortfall.zip(shortfall) {

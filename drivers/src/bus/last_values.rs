@@ -53,6 +53,7 @@ impl LastValues {
             TagState {
                 name: name.clone(),
                 is_readable: tag.access.is_readable(),
+                is_writable: tag.access.is_writable(),
                 is_on_request: tag.on_request,
                 valid: tag.valid.map(Box::new),
                 max_age: tag.max_age,
@@ -494,6 +495,16 @@ impl LastValues {
             },
             ..last.clone()
         }
+    }
+
+    /// Returns the last sample of a tag, for the next step of a ramp. A sensor that sends only
+    /// changes need not respond to each step, so a write makes only the written tag stale.
+    pub(super) fn position(&self, device: usize, tag: usize) -> Sample {
+        let state = &self.devices[device].tags[tag];
+        if state.is_writable {
+            return self.read_back(device, tag, false);
+        }
+        state.last.clone()
     }
 
     /// Marks the pushed values of a device as being of unknown age, because updates may have been

@@ -45,6 +45,7 @@ pub(super) struct DeviceValues {
 pub(super) struct TagState {
     pub name: Name,
     pub is_readable: bool,
+    pub is_writable: bool,
     /// Whether the tag is read only on request. Its samples then do not show whether the device
     /// currently delivers values.
     pub is_on_request: bool,

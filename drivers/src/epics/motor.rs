@@ -90,6 +90,7 @@ fn link(catalog: &mut Catalog, motor: &str, stem: &str, fields: &mut Vec<Variabl
     };
 
     let timeout = TagSpec::MOVE_TIMEOUT_DEFAULT;
+    target.tag.position.clone_from(&readback);
     target.tag.verify = readback.map(|readback| Verify {
         readback,
         tolerance,

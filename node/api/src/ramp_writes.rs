@@ -1,6 +1,7 @@
 //! Estimates the writes of a setpoint's ramp, so that a client can warn about wear.
 
 use crate::tags::Tags;
+use labkeeper_model::site::PositionSource;
 use labkeeper_model::{CommandId, CommandState};
 
 /// Returns the writes from the latest reading to the command's target. Returns `None` if the
@@ -19,10 +20,9 @@ pub(crate) fn remaining(tags: &Tags, id: &CommandId) -> Option<u64> {
         let target = command.accepted.as_ref()?;
         let rate_per_s = tag.ramp_rate(target, command.ramp_per_s)?;
 
-        let position_tag = if tag.access.is_readable() {
-            command.tag.clone()
-        } else {
-            command.tag.sibling(&tag.verify.as_ref()?.readback)?
+        let position_tag = match tag.position_source(command.tag.tag())? {
+            PositionSource::Other(position) => command.tag.sibling(position)?,
+            PositionSource::Own | PositionSource::Undeclared { .. } => command.tag.clone(),
         };
         let position = readings.sample(&position_tag, device).value?.as_f64()?;
 

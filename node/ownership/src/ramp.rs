@@ -149,6 +149,12 @@ impl Ramp {
         self.position = self.written;
     }
 
+    /// Lets the next step cover one interval at most, if it is written now.
+    pub(crate) fn limit_backlog(&mut self, now: Moment) {
+        let earliest = now.saturating_sub(self.profile.step_interval);
+        self.advanced_until = self.advanced_until.max(earliest);
+    }
+
     /// Advances the ramp to `now`, and returns the value to write if a step is due. The last step
     /// is exactly the target.
     pub fn step(&mut self, now: Moment) -> Option<f64> {

@@ -256,6 +256,39 @@ impl RampJob {
         self.tick(control, now, at)
     }
 
+    /// Like [`Self::begin`] at the time `began`, but writes at once, even if no step is due by `at`.
+    pub(crate) fn begin_with_write(
+        &mut self,
+        reading: f64,
+        now: Timestamp,
+        began: Moment,
+        at: Moment,
+    ) -> Next {
+        if self.is_too_late(now) {
+            return self.give_up(now);
+        }
+
+        self.last_read_failed = false;
+        self.reports
+            .push(RampReport::Started(as_value(reading, &self.plan.target)));
+
+        let mut ramp = Ramp::new(reading, self.target, self.plan.profile, began);
+        self.set_paused(&mut ramp, false, at);
+        self.phase = Phase::Ramping(ramp);
+
+        if ramp.is_at_target(ramp.position()) {
+            return Next::Write(self.plan.target.clone());
+        }
+        Next::Write(as_value(ramp.position(), &self.plan.target))
+    }
+
+    /// Keeps the steps from making up for the time that one of them has waited for its device.
+    pub(crate) fn handle_late_step(&mut self, at: Moment) {
+        if let Phase::Ramping(ramp) = &mut self.phase {
+            ramp.limit_backlog(at);
+        }
+    }
+
     fn handle_not_sent(
         &mut self,
         error: String,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// How long an output may be in doubt without an alarm. It covers the first three attempts to write
 /// it.
-const ALARM_AFTER: Duration = Duration::from_secs(3);
+pub(crate) const ALARM_AFTER: Duration = Duration::from_secs(3);
 /// How long an output must stay confirmed. It covers two attempts, so a device that undoes each
 /// write does not count as safe in between.
 const SAFE_AFTER: Duration = Duration::from_secs(2);
@@ -46,6 +46,8 @@ pub fn doubt(
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Safety {
     Confirmed,
+    /// It is seen to approach its safe value, which clears the alarm too.
+    OnItsWay,
     /// It is too early to raise or to clear the alarm.
     Pending,
     /// Holds the cause.
@@ -95,7 +97,7 @@ mod tests {
             (doubt == 'x').then(String::new),
             Moment(second * 1_000_000_000),
         ) {
-            Safety::Confirmed => '.',
+            Safety::Confirmed | Safety::OnItsWay => '.',
             Safety::Pending => '?',
             Safety::NotConfirmed(_) => '!',
         };

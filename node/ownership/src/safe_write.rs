@@ -158,6 +158,11 @@ impl SafeWriteSchedule {
         };
     }
 
+    /// Makes another write due, because the device may have restarted since it acknowledged one.
+    pub(crate) const fn forget_acknowledgement(&mut self) {
+        self.was_acknowledged = false;
+    }
+
     /// Makes the next attempt due within a second.
     pub(crate) const fn skip_backoff(&mut self) {
         self.prompt_attempts = 1;

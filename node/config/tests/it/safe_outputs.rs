@@ -190,6 +190,42 @@ fn rate_that_cannot_be_kept_is_refused() {
 
     let lagging = with_readback.replace("tolerance = 1", "tolerance = 1, timeout = '1h'");
     assert_refused(&lagging, "", "lags");
+    assert!(warned_keys(&format!("{lagging}, position = 'level'"), "").is_empty());
+}
+
+#[test]
+fn position_must_be_a_polled_number_in_the_same_unit() {
+    let sensors = "tags.volts = { register = 'input:2', type = 'f32', unit = 'V' }
+        tags.rare = { register = 'input:4', type = 'f32', poll = false }
+        tags.flag = { register = 'coil:0', type = 'bool' }";
+
+    for (position, expected) in [
+        ("missing", "cannot show"),
+        ("rare", "cannot show"),
+        ("flag", "cannot show"),
+        ("volts", "is in V, but this tag is in A"),
+    ] {
+        let keys = format!("{NUMBER}, unit = 'A', position = '{position}'");
+        assert_refused(&keys, sensors, expected);
+    }
+    assert_refused("type = 'f32', position = 'level'", "", "setpoint");
+    assert_refused("type = 'f32', access = 'w', position = 'out'", "", "show");
+}
+
+#[test]
+fn ramp_with_a_slow_readback_asks_for_its_position() {
+    let keys = |timeout: &str| {
+        format!(
+            "{NUMBER}, ramp = 1, verify = {{ readback = 'level', tolerance = 1, timeout = '{timeout}' }}"
+        )
+    };
+
+    assert!(warned_keys(&keys("10s"), "").is_empty());
+    assert_eq!(warned_keys(&keys("11s"), ""), ["devices.psu.tags.out"]);
+    for position in ["out", "level"] {
+        let declared = format!("{}, position = '{position}'", keys("11s"));
+        assert!(warned_keys(&declared, "").is_empty());
+    }
 }
 
 #[test]

@@ -12,7 +12,7 @@ pub(crate) fn update_alarms(segment: &Segment, outputs: &[(TagPath, Safety)]) {
     let mut unconfirmed: BTreeMap<&str, Vec<&(TagPath, Safety)>> = BTreeMap::new();
     for output in outputs {
         let (tag, safety) = output;
-        if *safety != Safety::Confirmed {
+        if !matches!(safety, Safety::Confirmed | Safety::OnItsWay) {
             unconfirmed.entry(tag.device()).or_default().push(output);
         }
     }

@@ -47,6 +47,7 @@ impl Link {
             is_offline,
             needs_write: false,
         };
+        let position = self.spec.separate_position();
 
         let done = self.spec.tag().done.as_ref().map(|done| {
             let reading = self.latest(&done.tag).ok_or("it has no reading".to_owned());
@@ -62,6 +63,7 @@ impl Link {
         Facts {
             is_held,
             readings,
+            position: position.and_then(|tag| self.current(tag)),
             done: done.unwrap_or_default(),
             is_read: reached.is_some_and(|reached| reached.first_reading_at.is_some()),
             is_polled: self.bus.is_running(),

@@ -134,7 +134,6 @@ impl LeaseLoss {
             ),
             blocks_until: now.saturating_add(remaining),
             was_set: true,
-            is_unverified: true,
         };
 
         let demand = Demand::forcing(spec.clone(), forcing, now)?;

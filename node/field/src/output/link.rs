@@ -10,7 +10,7 @@ use labkeeper_drivers::driver::{Delivery, Shortfall, WriteError};
 use labkeeper_model::{Name, Sample, TagPath, Timestamp, Value};
 use labkeeper_ownership::arrival::Motion;
 use labkeeper_ownership::job::Event;
-use labkeeper_ownership::output::{Demand, Operation, OutputSpec, Response};
+use labkeeper_ownership::output::{Demand, Operation, OutputSpec, PositionReadings, Response};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -95,7 +95,7 @@ impl Link {
                 let _ = timeout(WATCH_MAX, self.segment.outputs.evaluated.notified()).await;
                 Response::Waited
             }
-            Operation::ReadPosition => Response::Position(self.read_position().await),
+            Operation::ReadPosition => Response::Position(self.read_positions().await),
             Operation::ReadEvidence(limit) => self.read_evidence(limit).await,
             Operation::Write(value) => write_response(self.write(value, None, condition).await),
             Operation::Stop { confirms } => Response::Stop(self.stop(confirms).await),
@@ -138,9 +138,27 @@ impl Link {
         }
     }
 
+    /// Reads the `done` tag last, so that it shows a move that has begun since the other readings.
+    async fn read_positions(&self) -> PositionReadings {
+        let mut readings = PositionReadings::default();
+        let target = self.ramp_target.as_ref();
+        let separate = target.and_then(|target| self.spec.separate_reading(target));
+
+        if let Some(tag) = separate {
+            readings.separate = Some(self.read_position(tag).await);
+        }
+        if let Some(tag) = self.spec.own_reading() {
+            readings.own = Some(self.read_position(tag).await);
+        }
+        if let (Some(done), Some(Ok(_))) = (&self.spec.tag().done, &readings.separate) {
+            let reading = self.read_position(&done.tag).await;
+            readings.motion = Motion::of_done(done, self.spec.device(), reading);
+        }
+        readings
+    }
+
     /// Unlike a readback, a position stays good while the device is busy with the last step.
-    async fn read_position(&self) -> Result<Sample, String> {
-        let tag = self.spec.position_tag().ok_or("no tag to read back")?;
+    async fn read_position(&self, tag: &Name) -> Result<Sample, String> {
         let bus = self.bus.towards(self.ramp_target.clone());
 
         let reading = if self.has_priority {

@@ -81,7 +81,6 @@ impl Policy {
                 reason: "the takeover policy has set the tag to its safe value".into(),
                 blocks_until: now,
                 was_set: true,
-                is_unverified: setpoint.state != CommandState::Verified,
             };
             Demand::forcing(spec.clone(), forcing, now)?
         } else {
@@ -175,7 +174,8 @@ impl Policy {
     }
 
     fn latest_sample(&self) -> Option<Sample> {
-        self.link.latest(self.link.spec.position_tag()?)
+        let spec = &self.link.spec;
+        self.link.latest(spec.own_reading().or(spec.readback())?)
     }
 
     /// Returns whether the policy's demand still applies.

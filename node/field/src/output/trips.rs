@@ -206,7 +206,6 @@ fn open_link(segment: &Arc<Segment>, tag: &TagPath, interlock: &Name) -> Option<
             applied: machine.applied(),
             reason: format!("interlock {interlock}: it tripped after the command was accepted"),
             blocks_until: now,
-            is_unverified,
             was_set: is_set && (!was_made_safe || machine.is_forcing_unfinished(tag)),
         }
     });

@@ -1,17 +1,22 @@
-//! Moves an output in steps, whatever the cause. A reading precedes each step, and the step is
-//! written only if that reading agrees with the step before it.
+//! Moves an output in steps from its position, whatever the cause. Readings precede each step, and
+//! the step is written only if they agree with the step before it.
 
-use super::position::{Comparison, Digit, Position, response_time};
-use super::{Facts, Operation, OutputSpec, Request, Response};
+use super::location::{Location, number};
+use super::position::{Comparison, response_time};
+use super::tracking::{Digits, Finding, Tracking};
+use super::{Facts, Operation, OutputSpec, PositionReadings, Request, Response};
 use crate::Moment;
 use crate::arrival::START_DELAY_MAX;
-use crate::job::{Event, current_value};
+use crate::job::Event;
 use crate::ramp::{RampControl, RampProfile};
 use crate::ramp_job::{Next, RampJob, RampPlan};
 use labkeeper_machine::TagCommand;
-use labkeeper_model::{Quality, Sample, Timestamp, UncertainReason, Value};
+use labkeeper_model::{Sample, Timestamp, Value};
 use std::time::Duration;
 
+/// How often a step that waits for its device reads it within one interval. A moving device then
+/// delays a step by a quarter of the interval.
+const READS_PER_INTERVAL: u32 = 4;
 /// How long a responding device may give no position. It equals a command's default deadline,
 /// which limits the same wait before the first step.
 const UNREADABLE_MAX: Duration = Duration::from_secs(10);
@@ -36,11 +41,17 @@ pub(super) struct Deviation {
 pub(super) struct Approach {
     pub(super) job: RampJob,
     spec: OutputSpec,
-    target: Value,
+    target: f64,
     profile: RampProfile,
     is_to_safe: bool,
     /// `None` before the first reading.
-    position: Option<Position>,
+    tracking: Option<Tracking>,
+    /// Whether the ramp continues an earlier one, whose last step is the device's stored target.
+    is_continued: bool,
+    /// Whether the step that is due has waited for its device.
+    is_late: bool,
+    /// Whether the last step may not have reached the device.
+    is_unconfirmed: bool,
     /// The step that waits for its reading, or is being written.
     step: Option<Value>,
     /// The number of the device's interruptions at the last reading.
@@ -54,34 +65,36 @@ pub(super) struct Approach {
     distance: Option<f64>,
     /// If it is not zero, the first step is written at once, and covers this time.
     pub(super) head_start: Duration,
-    /// Where a device that has not reached its stored target really is, until the first step.
-    pub(super) actual: Option<f64>,
-    digit: Digit,
+    digits: Digits,
 }
 
 impl Approach {
     /// Returns `None` if the target is not a number.
     pub(super) fn new(spec: &OutputSpec, record: &TagCommand, plan: RampPlan) -> Option<Self> {
+        let job = RampJob::new(record, plan.clone())?;
+
         Some(Self {
             spec: spec.clone(),
-            target: plan.target.clone(),
+            target: plan.target.as_f64()?,
             profile: plan.profile,
             is_to_safe: spec.tag().is_safe(&plan.target),
-            job: RampJob::new(record, plan)?,
-            position: None,
+            tracking: None,
+            is_continued: job.is_dispatched(),
+            is_late: false,
+            is_unconfirmed: false,
+            job,
             step: None,
             interruptions: 0,
             is_repeated: false,
             unreadable_since: None,
             distance: None,
             head_start: Duration::ZERO,
-            actual: None,
-            digit: Digit::default(),
+            digits: Digits::default(),
         })
     }
 
     pub(super) fn position(&self) -> Option<f64> {
-        self.position.as_ref().map(Position::value)
+        self.tracking.as_ref().map(Tracking::reached)
     }
 
     pub(super) fn distance(&self) -> Option<f64> {
@@ -106,7 +119,8 @@ impl Approach {
 
     /// Accepts any value at the next reading.
     pub(super) fn forget_position(&mut self) {
-        self.position = None;
+        self.tracking = None;
+        self.is_continued = false;
     }
 
     /// Takes no step, and restarts from a new reading after `delay`. The deadline still applies.
@@ -129,7 +143,7 @@ impl Approach {
 
     pub(super) fn next(&mut self, response: Response, facts: &Facts) -> Progress {
         let next = match response {
-            Response::Position(reading) => return self.handle_reading(reading, facts),
+            Response::Position(readings) => return self.handle_readings(&readings, facts),
             Response::Write(event) => return self.handle_write(event, facts),
             // The reading before the next step shows whether this one has arrived.
             Response::Forwarded => return self.handle_write(Event::Written(facts.time), facts),
@@ -159,10 +173,6 @@ impl Approach {
     }
 
     fn handle_write(&mut self, event: Event, facts: &Facts) -> Progress {
-        if matches!(event, Event::Written(_)) {
-            self.actual = None;
-        }
-
         match event {
             Event::NotSent(_) if self.is_reading_outdated(facts.interruptions) => {
                 self.is_repeated = true;
@@ -170,9 +180,10 @@ impl Approach {
             }
             Event::Written(_) | Event::MayHaveReached(_) | Event::Faulted(_) => {
                 let step = self.step.as_ref().and_then(Value::as_f64);
-                if let (Some(position), Some(step)) = (&mut self.position, step) {
-                    position.handle_step(step);
+                if let (Some(tracking), Some(step)) = (&mut self.tracking, step) {
+                    tracking.handle_step(step);
                 }
+                self.is_unconfirmed = !matches!(event, Event::Written(_));
             }
             _ => {}
         }
@@ -181,55 +192,160 @@ impl Approach {
         self.follow(next)
     }
 
-    fn handle_reading(&mut self, reading: Result<Sample, String>, facts: &Facts) -> Progress {
-        let Some(value) = reading.as_ref().ok().and_then(|read| self.number(read)) else {
-            return self.handle_unreadable(reading, facts);
+    fn handle_readings(&mut self, readings: &PositionReadings, facts: &Facts) -> Progress {
+        let location = match self.locate(readings, facts) {
+            Ok(location) => location,
+            Err(reading) => return self.handle_unreadable(reading, facts),
         };
 
         let follows_interruption = facts.interruptions != self.interruptions;
         self.interruptions = facts.interruptions;
-        self.unreadable_since = None;
-        self.distance = self.target.as_f64().map(|target| (target - value).abs());
-        let digit = self
-            .digit
-            .update(value, self.target.as_f64().unwrap_or(value));
+        self.distance = Some((self.target - location.value).abs());
+        self.continue_earlier_ramp(&location, facts);
 
         // A user may change the device during a pause, but may not know of its restart.
         let is_users_choice =
             facts.control == RampControl::Stop || (self.job.is_paused() && !follows_interruption);
-        let position = match &mut self.position {
-            Some(position) if !is_users_choice => position,
-            _ => return self.start_at(value, facts),
+        let tracking = match &mut self.tracking {
+            Some(tracking) if !is_users_choice && !tracking.lacks(&location, &self.spec) => {
+                tracking
+            }
+            _ => return self.start_at(&location, facts),
         };
 
-        let reached = position.value();
-        let comparison = position.compare(value, digit, &self.spec, facts.now);
-        let tolerance = self.spec.tolerance(&self.target);
+        let reached = tracking.reached();
+        let digits = &mut self.digits;
+        let finding = tracking.compare(&location, digits, self.target, &self.spec, facts.now);
+        let tolerance = self.spec.tolerance(&Value::F64(self.target));
         let is_harmless =
-            !position.has_stepped() || Value::F64(value).within(&self.target, tolerance);
+            !tracking.has_stepped() || (location.value - self.target).abs() <= tolerance;
+        // A new start from a position that has fallen behind would hide why it has.
+        let awaits_position =
+            tracking.follows_measured_position() && !self.is_to_safe && !self.is_unconfirmed;
 
+        if self.is_ahead(&location, reached) {
+            // A device that gets there sooner by itself, as after "to zero", is left to do so.
+            let is_left_alone = location.is_moving() && finding.comparison != Comparison::Stalled;
+            return self.begin(&location, !is_left_alone, facts);
+        }
+
+        match (finding.comparison, &self.step) {
+            (Comparison::Follows, Some(step)) => {
+                if std::mem::take(&mut self.is_late) {
+                    self.job.handle_late_step(facts.now);
+                }
+                Progress::Next(Operation::Write(step.clone()).into())
+            }
+            (Comparison::Lags, Some(_)) => self.skip_step(facts),
+            (Comparison::Lags | Comparison::Undecided, _) if awaits_position => {
+                self.read_again(facts)
+            }
+            (Comparison::Follows | Comparison::Lags | Comparison::Undecided, _) => {
+                self.start_at(&location, facts)
+            }
+            (Comparison::Left, _) if is_harmless => self.start_at(&location, facts),
+            (Comparison::Left | Comparison::Stalled, _) => {
+                let problem = self.describe(&finding, reached, follows_interruption);
+                self.deviate(problem, follows_interruption, facts)
+            }
+        }
+    }
+
+    /// Returns where the output is, or else the reading that should have shown that.
+    fn locate(
+        &mut self,
+        readings: &PositionReadings,
+        facts: &Facts,
+    ) -> Result<Location, Result<Sample, String>> {
+        // A long setter gives no current reading until the previous step has ended.
+        if let Some(own) = &readings.own
+            && self.spec.may_have_long_setter()
+            && self.step.is_some()
+            && number(Some(own), self.is_to_safe).is_none()
+        {
+            return Err(own.clone());
+        }
+
+        if let Some(location) = Location::of(readings, &self.spec, self.target, self.is_to_safe) {
+            self.unreadable_since = None;
+            return Ok(location);
+        }
+
+        // The doubt stays, so the ramp goes on with the alarm `not-safe`.
+        if self.is_to_safe
+            && self.doubt(facts.now).is_some()
+            && let Some(location) = Location::without_sensor(readings, &self.spec, self.target)
+        {
+            return Ok(location);
+        }
+        Err(readings.essential(&self.spec))
+    }
+
+    /// Expects the position at the last step of an earlier owner. A quench during the takeover
+    /// then pauses the ramp, as it does at any other time.
+    fn continue_earlier_ramp(&mut self, location: &Location, facts: &Facts) {
+        let is_continued = std::mem::take(&mut self.is_continued);
+        if !is_continued || self.is_to_safe || facts.control != RampControl::Run {
+            return;
+        }
+
+        if let (Some(stored), Some(_)) = (location.stored, location.measured) {
+            let mut tracking = Tracking::new(location, &self.spec, self.profile.rate_per_s, false);
+            tracking.handle_step(stored);
+            self.tracking = Some(tracking);
+        }
+    }
+
+    /// Returns whether the output is nearer to its safe value than the next step, which would
+    /// drive it back.
+    fn is_ahead(&self, location: &Location, reached: f64) -> bool {
+        let Some(measured) = location.measured.filter(|_| self.is_to_safe) else {
+            return false;
+        };
+
+        let step = self
+            .step
+            .as_ref()
+            .and_then(Value::as_f64)
+            .unwrap_or(reached);
+        let tolerance = self.spec.tolerance(&Value::F64(step));
+        let is_on_the_way = (measured - self.target) * (step - self.target) >= 0.0;
+        is_on_the_way && (measured - self.target).abs() + tolerance < (step - self.target).abs()
+    }
+
+    /// Keeps the step that is due until another reading shows which way the device is going.
+    fn read_again(&mut self, facts: &Facts) -> Progress {
+        if facts.control != RampControl::Run {
+            return self.skip_step(facts);
+        }
+
+        self.is_late = true;
+        let delay = self.profile.step_interval / READS_PER_INTERVAL;
+        Progress::Next(Operation::ReadPosition.after(delay))
+    }
+
+    fn describe(&self, finding: &Finding, reached: f64, follows_interruption: bool) -> String {
         let tag = self.spec.path();
+        let subject = match self.spec.separate_position() {
+            Some(position) if finding.is_measured => format!("the position {position} of {tag}"),
+            _ => tag.to_string(),
+        };
+        let value = finding.reading;
         // A step has more digits than any device shows.
         let reached = reached as f32;
-        let problem = match (comparison, &self.step) {
-            (Comparison::Follows, Some(step)) => {
-                return Progress::Next(Operation::Write(step.clone()).into());
-            }
-            (Comparison::Lags, Some(_)) => return self.skip_step(facts),
-            (Comparison::Follows | Comparison::Lags, None) => return self.start_at(value, facts),
-            (Comparison::Left, _) if is_harmless => return self.start_at(value, facts),
-            (Comparison::Left, _) if follows_interruption => format!(
-                "{tag} was {value} after an interruption, but its ramp had reached {reached}"
-            ),
-            (Comparison::Left, _) => {
-                format!("{tag} was {value}, but its ramp had reached {reached}")
-            }
-            (Comparison::Stalled, _) => format!(
-                "{tag} stayed at {value}, but its ramp had reached {reached}; if the device \
+
+        if finding.comparison == Comparison::Stalled {
+            return format!(
+                "{subject} stayed at {value}, but its ramp had reached {reached}; if the device \
                  rounds or lags, raise the tolerance of `verify`"
-            ),
-        };
-        self.deviate(problem, follows_interruption, facts)
+            );
+        }
+        if follows_interruption {
+            return format!(
+                "{subject} was {value} after an interruption, but its ramp had reached {reached}"
+            );
+        }
+        format!("{subject} was {value}, but its ramp had reached {reached}")
     }
 
     fn handle_unreadable(&mut self, reading: Result<Sample, String>, facts: &Facts) -> Progress {
@@ -238,13 +354,13 @@ impl Approach {
 
         // A device that does not respond has its own alarm, which suspends the ramp.
         let follows_interruption = facts.interruptions != self.interruptions;
-        let is_unnoticed = self.position.is_some() && (reading.is_ok() || !follows_interruption);
+        let is_unnoticed = self.tracking.is_some() && (reading.is_ok() || !follows_interruption);
         if is_unnoticed && !self.is_to_safe && facts.now.saturating_since(since) >= limit {
             let problem = format!("{} had no valid reading during its ramp", self.spec.path());
             return self.deviate(problem, follows_interruption, facts);
         }
 
-        // A long setter gives no current reading until the previous step has ended.
+        // The device may need until the next step to show the last one.
         if reading.is_ok() && self.step.is_some() {
             return self.skip_step(facts);
         }
@@ -266,19 +382,40 @@ impl Approach {
         }
     }
 
-    fn start_at(&mut self, reading: f64, facts: &Facts) -> Progress {
+    /// Starts the ramp at the output's position. A device that has another target gets the first
+    /// step at once, because it may be moving there.
+    fn start_at(&mut self, location: &Location, facts: &Facts) -> Progress {
+        let needs_write = location.measured.is_some() && !location.is_steady();
+        self.begin(location, needs_write, facts)
+    }
+
+    fn begin(&mut self, location: &Location, needs_write: bool, facts: &Facts) -> Progress {
+        let rate_per_s = self.profile.rate_per_s;
+        let mut tracking = Tracking::new(location, &self.spec, rate_per_s, self.is_to_safe);
         // After a failed write, the ramp has still moved the device, and must notice its reset.
-        let has_stepped = self.position.as_ref().is_some_and(Position::has_stepped);
-        let mut position = Position::new(reading, self.profile.rate_per_s, self.is_to_safe);
-        if has_stepped {
-            position.handle_step(reading);
+        if self.tracking.as_ref().is_some_and(Tracking::has_stepped) {
+            tracking.keep_readings();
         }
-        self.position = Some(position);
+        if needs_write && (location.stored.is_some() || location.is_moving()) {
+            tracking.allow_turn(&self.spec, facts.now);
+        }
+        self.tracking = Some(tracking);
+        self.is_unconfirmed = false;
+
+        // Without further steps, the device ends at its stored target.
+        let origin = match location.stored {
+            Some(stored) if facts.control == RampControl::Stop => stored,
+            _ => location.value,
+        };
 
         let head_start = std::mem::take(&mut self.head_start);
         let began = facts.now.saturating_sub(head_start);
-        let origin = self.origin(reading);
-        let mut next = self.job.begin(origin, facts.control, facts.time, began);
+        let mut next = if needs_write && facts.control == RampControl::Run {
+            self.job
+                .begin_with_write(origin, facts.time, began, facts.now)
+        } else {
+            self.job.begin(origin, facts.control, facts.time, began)
+        };
         if matches!(next, Next::Wait(_)) && !head_start.is_zero() {
             next = self.job.tick(facts.control, facts.time, facts.now);
         }
@@ -288,25 +425,5 @@ impl Approach {
             return Progress::Next(Operation::Write(step).into());
         }
         self.follow(next)
-    }
-
-    /// Returns where the ramp starts: at the reading, unless the device is really nearer.
-    fn origin(&self, reading: f64) -> f64 {
-        match self.actual.zip(self.target.as_f64()) {
-            Some((actual, target)) if (actual - target).abs() < (reading - target).abs() => actual,
-            _ => reading,
-        }
-    }
-
-    /// Returns the position that a sample shows. It may be outside the tag's `valid` range.
-    fn number(&self, sample: &Sample) -> Option<f64> {
-        // A stopped PLC applies its outputs when it runs again, so they must still be made safe.
-        let is_stopped = sample.quality == Quality::Uncertain(UncertainReason::Source);
-        let value = if is_stopped && self.is_to_safe {
-            sample.value.as_ref()
-        } else {
-            current_value(sample)
-        };
-        value?.as_f64().filter(|number| number.is_finite())
     }
 }

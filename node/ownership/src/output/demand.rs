@@ -47,8 +47,6 @@ pub struct Forcing {
     pub blocks_until: Moment,
     /// Whether the output may have been set to another value. It is then written whatever it reads.
     pub was_set: bool,
-    /// Whether the device may not have reached its last setpoint.
-    pub is_unverified: bool,
 }
 
 /// A wish to move an output.
@@ -124,7 +122,7 @@ impl Demand {
         let keeps_rate = cause == Cause::Takeover || spec.tag().safe_ramp.is_some();
         let target = spec.safe_value();
         let profile = match &target {
-            Some(safe) if keeps_rate && spec.position_tag().is_some() => {
+            Some(safe) if keeps_rate && spec.position_source().is_some() => {
                 RampProfile::of(spec.device(), spec.tag(), safe, None)
             }
             _ => None,

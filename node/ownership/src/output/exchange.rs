@@ -1,5 +1,6 @@
 //! What a controller exchanges with the task that performs its I/O.
 
+use super::OutputSpec;
 use crate::Moment;
 use crate::arrival::Motion;
 use crate::job::Event;
@@ -24,7 +25,7 @@ pub enum Operation {
     /// Wait for the next evaluation of the interlocks. Demands continue in the order in which they
     /// began to wait, which keeps the order of a trip.
     Watch,
-    /// Read [`super::OutputSpec::position_tag`].
+    /// Take the [`PositionReadings`].
     ReadPosition,
     /// Read the `done` tag and then the readback, each within the time limit.
     ReadEvidence(Option<Duration>),
@@ -57,7 +58,7 @@ impl From<Operation> for Request {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Response {
     Waited,
-    Position(Result<Sample, String>),
+    Position(PositionReadings),
     Evidence(Motion, Result<Sample, String>),
     Write(Event),
     /// Only an intermediary, such as an MQTT broker, has accepted the write.
@@ -65,6 +66,30 @@ pub enum Response {
     Stop(Result<(), String>),
     /// The work cannot be paused. Holds the reason for the pause.
     NotPaused(String),
+}
+
+/// The readings that precede a step of a ramp.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct PositionReadings {
+    /// The reading of [`super::OutputSpec::separate_reading`], if there is one.
+    pub separate: Option<Result<Sample, String>>,
+    /// The tag's own reading, unless it is write-only.
+    pub own: Option<Result<Sample, String>>,
+    /// What the `done` tag says. It is read last, and only together with a separate reading.
+    pub motion: Motion,
+}
+
+impl PositionReadings {
+    /// Returns the reading without which the position is unknown.
+    pub(super) fn essential(&self, spec: &OutputSpec) -> Result<Sample, String> {
+        let reading = match spec.separate_position() {
+            Some(_) => &self.separate,
+            None => &self.own,
+        };
+        reading
+            .clone()
+            .unwrap_or_else(|| Err("no tag to read back".into()))
+    }
 }
 
 /// Progress that the source of a demand passes on.
@@ -126,6 +151,8 @@ pub struct Facts {
     // For a forced move:
     /// The latest readings.
     pub readings: OutputState,
+    /// The latest reading of [`OutputSpec::separate_position`].
+    pub position: Option<Sample>,
     /// What the latest reading of the `done` tag says.
     pub done: Motion,
     /// Whether the device has been read under this ownership.

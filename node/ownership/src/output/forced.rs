@@ -9,11 +9,13 @@
 //! A trip keeps watching. A takeover policy ends with the proof, and a lost lease with the write.
 
 use super::approach::Approach;
+use super::convergence::Convergence;
 use super::forced_ramp::ForcedRamp;
 use super::position::response_time;
 use super::proof::Proof;
 use super::{Cause, Facts, Forcing, Operation, OutputSpec, Report, Request, Response, Turn};
 use crate::Moment;
+use crate::arrival::Motion;
 use crate::job::{Event, WRITES_MAX};
 use crate::ramp::RampProfile;
 use crate::safe_check::{SafeCheck, Safety, doubt};
@@ -30,6 +32,9 @@ const FIRST_READING_WAIT: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest pause in watching an output that is safe. A change is still undone within a second.
 const SAFE_REVIEW_DELAY_MAX: Duration = Duration::from_millis(800);
+/// How long a device must go without an interruption until the next one counts as a new event. It
+/// equals ten default poll intervals.
+const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Forced {
@@ -44,16 +49,19 @@ pub(super) struct Forced {
 
     schedule: SafeWriteSchedule,
     ramp: Option<ForcedRamp>,
-    /// Whether the device may be far short of its stored target. Steps from that target would drive
-    /// it away from the safe value, so the ramp starts at a new readback.
-    may_be_short: bool,
-    awaits_readback: bool,
+    /// Whether the device has refused the last stop, and has not started to move to safety since.
+    is_stop_owed: bool,
+    /// The number of the device's interruptions at the last write.
+    interruptions: u64,
+    /// When a later one was last noticed.
+    interrupted_at: Option<Moment>,
     /// How many more times the value is sent to an output that reads safe and does not acknowledge.
     writes_owed: u32,
     last_write: LastWrite,
     is_reported: bool,
 
     proof: Proof,
+    convergence: Convergence,
     is_delivered: bool,
     /// Why the output is not confirmed safe.
     doubt: Option<String>,
@@ -84,12 +92,12 @@ impl Forced {
         forcing: &Forcing,
         now: Moment,
     ) -> Self {
-        let moves_by_itself = spec.has_stop || spec.tag().done.is_some();
-
         Self {
             cause: forcing.cause,
-            may_be_short: forcing.is_unverified && moves_by_itself && !spec.is_own_readback(),
-            awaits_readback: false,
+            is_stop_owed: false,
+            interruptions: 0,
+            interrupted_at: None,
+            convergence: Convergence::new(&spec, &safe),
             tolerance: spec.tolerance(&safe),
             rounding_error: spec.rounding_error(&safe),
             spec,
@@ -136,8 +144,15 @@ impl Forced {
             None => self.doubt.clone(),
         };
 
+        // An alarm ends with measured progress, so that the next standstill is reported again.
+        let is_on_its_way = match &self.ramp {
+            Some(ramp) => ramp.has_moved,
+            None => self.convergence.is_approaching(now),
+        };
         match self.check.handle(doubt, now) {
-            Safety::Confirmed if !self.is_proved() => Safety::Pending,
+            Safety::Confirmed if self.is_proved() => Safety::Confirmed,
+            Safety::Confirmed if is_on_its_way => Safety::OnItsWay,
+            Safety::Confirmed => Safety::Pending,
             safety => safety,
         }
     }
@@ -155,39 +170,21 @@ impl Forced {
     ) -> Request {
         let may_write = *turn == Turn::Chosen && !facts.is_held;
 
-        if let Some(mut ramp) = self.ramp.take() {
+        self.follow_readback(facts);
+        if let Response::Stop(outcome) = &response {
+            self.is_stop_owed = outcome.is_err();
+        }
+
+        if let Some(ramp) = self.ramp.take() {
             if !may_write {
                 return self.watch(facts, turn, reports);
             }
-
-            // A safe target whose move has not started stays stale, which the evidence explains.
-            if let Response::Position(Ok(sample)) = &response
-                && sample.quality == Quality::Uncertain(UncertainReason::Stale)
-                && self.is_safe_target(sample)
-            {
-                if self.proof.has_failed() {
-                    return Operation::Write(self.safe.clone()).into();
-                }
-                return Operation::ReadEvidence(Some(READ_TIMEOUT)).into();
-            }
-
-            if let Some(request) = ramp.next(response.clone(), facts) {
-                self.ramp = Some(ramp);
+            if let Some(request) = self.continue_ramp(ramp, &response, facts) {
                 return request;
-            }
-
-            // The ramp has found the output at the safe value, but the attempt needs a write.
-            if !matches!(response, Response::Write(_) | Response::Forwarded) {
-                return Operation::Write(self.safe.clone()).into();
             }
         }
 
-        let starts_ramp = self.awaits_readback && may_write;
-        self.awaits_readback = false;
         match response {
-            Response::Evidence(_, readback) if starts_ramp => {
-                return self.write_or_ramp(readback.ok(), facts);
-            }
             Response::Stop(_) if may_write => return self.start_move(facts),
             Response::Write(event) => self.handle_write(&event, facts, reports),
             Response::Forwarded => {
@@ -209,13 +206,61 @@ impl Forced {
         }
     }
 
+    /// Returns the ramp's next request, or `None` if `response` is that of its last write.
+    fn continue_ramp(
+        &mut self,
+        mut ramp: ForcedRamp,
+        response: &Response,
+        facts: &Facts,
+    ) -> Option<Request> {
+        // A safe target whose move has not started stays stale, which the evidence explains.
+        if let Response::Position(readings) = response
+            && self.spec.separate_position().is_none()
+            && let Some(Ok(own)) = &readings.own
+            && own.quality == Quality::Uncertain(UncertainReason::Stale)
+            && shown_value(own).is_some_and(|value| value.within(&self.safe, self.rounding_error))
+        {
+            if self.proof.has_failed() {
+                return Some(Operation::Write(self.safe.clone()).into());
+            }
+            return Some(Operation::ReadEvidence(Some(READ_TIMEOUT)).into());
+        }
+
+        let is_converging = self.convergence.is_approaching(facts.now);
+        let Some(mut request) = ramp.next(response.clone(), facts, is_converging) else {
+            // The ramp has found the output at the safe value, but the attempt needs a write.
+            let has_written = matches!(response, Response::Write(_) | Response::Forwarded);
+            return (!has_written).then(|| Operation::Write(self.safe.clone()).into());
+        };
+
+        // A device that is still sweeping may refuse or ignore each step.
+        self.is_stop_owed &= !ramp.has_moved;
+        if self.is_stop_owed && ramp.is_restarting {
+            request.operation = Operation::Stop { confirms: true };
+        }
+        self.ramp = Some(ramp);
+        Some(request)
+    }
+
+    fn follow_readback(&mut self, facts: &Facts) {
+        let readback = facts.readings.readback.as_ref().and_then(shown_value);
+        if let Some((value, safe)) = readback.and_then(Value::as_f64).zip(self.safe.as_f64()) {
+            self.convergence
+                .handle_distance((value - safe).abs(), facts.now);
+        }
+    }
+
     /// Judges the latest readings, and starts the attempt or the read that is due.
     fn watch(&mut self, facts: &Facts, turn: &Turn, reports: &mut Vec<Report>) -> Request {
         let state = self.output_state(facts);
         let is_elsewhere = self.is_set_elsewhere(&state, self.tolerance);
         self.proof.is_outdated |= is_elsewhere;
         self.update_doubt(&state, facts, turn);
-        self.update_delivery(&state, reports);
+        self.update_delivery(&state, facts, reports);
+        self.repeat_after_interruption(facts);
+        if self.is_proved() {
+            self.convergence.reset();
+        }
         if self.cause == Cause::Takeover && self.is_proved() && self.is_delivered {
             return Operation::End.into();
         }
@@ -252,8 +297,34 @@ impl Forced {
         Operation::Watch.into()
     }
 
+    /// Sends an output that cannot be read again if its device may have restarted. A pump can
+    /// start by itself when its power returns.
+    fn repeat_after_interruption(&mut self, facts: &Facts) {
+        let is_unreadable = self.spec.readback().is_none();
+        if !is_unreadable || facts.interruptions == self.interruptions {
+            return;
+        }
+
+        self.interruptions = facts.interruptions;
+        self.schedule.forget_acknowledgement();
+
+        // A device that closes its connection after each request gets its writes with a backoff.
+        let previous = self.interrupted_at.replace(facts.now);
+        if previous.is_none_or(|at| facts.now.saturating_since(at) >= STABLE_AFTER) {
+            self.schedule.skip_backoff();
+        }
+    }
+
     fn output_state(&mut self, facts: &Facts) -> OutputState {
         let mut state = facts.readings.clone();
+
+        // The position can be a third tag. The output is safe only if that agrees.
+        let shows_safe = |sample: &Sample| {
+            shown_value(sample).is_some_and(|value| value.within(&self.safe, self.tolerance))
+        };
+        if facts.position.is_some() && state.readback.as_ref().is_none_or(shows_safe) {
+            state.readback.clone_from(&facts.position);
+        }
 
         if self.proof.sent_at.is_none() {
             // A wide tolerance must not hide a small value that was set at the device.
@@ -289,6 +360,11 @@ impl Forced {
         }
         let elapsed = now.saturating_since(sent_at);
 
+        // The write has had its effect, and another one would only wear the device's memory.
+        if self.convergence.is_approaching(now) && !self.is_set_elsewhere(state, self.tolerance) {
+            return true;
+        }
+
         // A new ramp from a reading that lags would move the output away from the safe value.
         if self.profile.is_some() && elapsed < response_time(&self.spec, true) {
             return true;
@@ -319,16 +395,37 @@ impl Forced {
         // The demand that moves the output reports its own failure.
         let is_policy_waiting =
             self.cause == Cause::Takeover && self.is_responding(state, facts.now);
-        self.is_on_schedule = *turn != Turn::Chosen || is_policy_waiting;
+        self.is_on_schedule =
+            *turn != Turn::Chosen || is_policy_waiting || self.is_getting_there(state, facts);
+    }
+
+    /// Returns whether the device has accepted the safe value, and its readback only needs time.
+    fn is_getting_there(&self, state: &OutputState, facts: &Facts) -> bool {
+        let is_readable = state.readback.as_ref().and_then(shown_value).is_some();
+        if !self.last_write.is_accepted() || self.proof.has_failed() || !is_readable {
+            return false;
+        }
+
+        let is_elsewhere = self.is_set_elsewhere(state, self.tolerance);
+        if self.convergence.is_approaching(facts.now) {
+            // A tag that is its own readback shows other values all the way.
+            return !is_elsewhere || self.spec.is_own_readback();
+        }
+
+        let is_at_rest = facts.done == Motion::AtRest;
+        !is_elsewhere && !is_at_rest && self.convergence.may_start_yet(facts.now)
     }
 
     /// A separate readback need not be safe yet, because a furnace cools without further writes.
-    fn update_delivery(&mut self, state: &OutputState, reports: &mut Vec<Report>) {
+    fn update_delivery(&mut self, state: &OutputState, facts: &Facts, reports: &mut Vec<Report>) {
         let mut samples = state.output.iter().chain(&state.readback);
         let good = samples.find(|sample| sample.quality == Quality::Good);
-        let shows_safe = good
-            .and_then(shown_value)
-            .is_some_and(|value| value.within(&self.safe, self.tolerance));
+
+        // A stored target that was reset reads safe, although the device has not moved.
+        let is_safe = |sample: &Sample| {
+            shown_value(sample).is_some_and(|value| value.within(&self.safe, self.tolerance))
+        };
+        let shows_safe = good.is_some_and(is_safe) && facts.position.as_ref().is_none_or(is_safe);
 
         // An acknowledgement alone is enough only if the output has no readback.
         let is_read = good.is_some() && self.proof.was_read == Some(true);
@@ -355,7 +452,10 @@ impl Forced {
         }
 
         // A moving device may refuse a new target. A move to the safe value is not interrupted.
-        if self.spec.has_stop && !self.is_bound_for_safe(state) && !self.last_write.is_accepted() {
+        let is_accepted = self.last_write.is_accepted();
+        self.is_stop_owed &= !(is_accepted && self.has_started(state, facts));
+        let may_move_elsewhere = !is_accepted && !self.is_bound_for_safe(state);
+        if self.spec.has_stop && (self.is_stop_owed || may_move_elsewhere) {
             return Operation::Stop { confirms: true }.into();
         }
         self.start_move(facts)
@@ -376,34 +476,25 @@ impl Forced {
         shown_value(own).is_some_and(|value| value.within(&self.safe, self.tolerance))
     }
 
-    fn is_safe_target(&self, sample: &Sample) -> bool {
-        self.spec.own_reading().is_some()
-            && shown_value(sample)
-                .is_some_and(|value| value.within(&self.safe, self.rounding_error))
+    /// Returns whether the device follows a safe value that it has accepted.
+    fn has_started(&self, state: &OutputState, facts: &Facts) -> bool {
+        let readback = state.readback.as_ref().and_then(shown_value);
+        let has_arrived = readback.is_some_and(|value| value.within(&self.safe, self.tolerance));
+        let is_contradicted = self.proof.has_failed();
+        !is_contradicted && (has_arrived || self.convergence.is_approaching(facts.now))
     }
 
     fn start_move(&mut self, facts: &Facts) -> Request {
-        if self.profile.is_some() && self.may_be_short {
-            self.may_be_short = false;
-            self.awaits_readback = true;
-            return Operation::ReadEvidence(Some(READ_TIMEOUT)).into();
-        }
-        self.write_or_ramp(None, facts)
-    }
-
-    fn write_or_ramp(&mut self, readback: Option<Sample>, facts: &Facts) -> Request {
-        let good = readback.filter(|sample| sample.quality == Quality::Good);
-        let actual = good.and_then(|sample| sample.value?.as_f64());
         self.ramp = self
             .profile
-            .and_then(|profile| ForcedRamp::new(&self.spec, &self.safe, profile, actual));
+            .and_then(|profile| ForcedRamp::new(&self.spec, &self.safe, profile));
 
         if let Some(ramp) = &mut self.ramp {
             // A new ramp does not excuse the failure of the previous one.
             if self.proof.sent_at.is_some() {
                 ramp.setback.clone_from(&self.doubt);
             }
-            if let Some(request) = ramp.next(Response::Waited, facts) {
+            if let Some(request) = ramp.next(Response::Waited, facts, false) {
                 return request;
             }
         }
@@ -418,6 +509,7 @@ impl Forced {
             _ => SafeWriteOutcome::Unconfirmed,
         };
         self.schedule.handle_outcome(outcome);
+        self.interruptions = facts.interruptions;
 
         if outcome != SafeWriteOutcome::NotSent {
             self.proof.handle_sent(facts.now);
@@ -429,6 +521,7 @@ impl Forced {
             reports.push(Report::NotForced(error.to_owned()));
         } else {
             self.last_write = LastWrite::Acknowledged;
+            self.convergence.handle_accepted(facts.now);
             self.writes_owed = 0;
             self.is_reported = true;
             reports.push(Report::Forced);

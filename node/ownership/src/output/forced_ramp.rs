@@ -31,21 +31,23 @@ pub(super) struct ForcedRamp {
     /// The smallest distance from the safe value so far, and the number of deviations since then.
     closest: f64,
     deviations: u32,
+    /// The distance after its last change by more than its noise.
+    mark: Option<f64>,
     /// What has gone wrong since the device last moved towards the safe value.
     pub(super) setback: Option<String>,
     has_step_failed: bool,
+    /// Whether the device has come closer to the safe value after a step that it has accepted.
+    pub(super) has_moved: bool,
+    has_accepted_step: bool,
+    /// Whether the last request was the wait after a setback.
+    pub(super) is_restarting: bool,
     /// When the last request ended.
     continued_at: Moment,
 }
 
 impl ForcedRamp {
     /// Returns `None` if the safe value is not a number.
-    pub(super) fn new(
-        spec: &OutputSpec,
-        safe: &Value,
-        profile: RampProfile,
-        actual: Option<f64>,
-    ) -> Option<Self> {
+    pub(super) fn new(spec: &OutputSpec, safe: &Value, profile: RampProfile) -> Option<Self> {
         let plan = RampPlan {
             target: safe.clone(),
             profile,
@@ -54,25 +56,29 @@ impl ForcedRamp {
         };
         let mut approach = Approach::new(spec, &spec.local_command(safe), plan)?;
         approach.head_start = HEAD_START;
-        approach.actual = actual;
         // The ramp then leaves an output that reads safe to its forcing, which counts the attempts.
         approach.job.mark_dispatched(Timestamp(0));
 
-        let verify = spec.verification(safe)?;
-        let readback = spec.device().tags.get(&verify.readback)?;
-        let lag_time = verify
-            .timeout
-            .saturating_add(spec.device().poll_interval(readback));
+        // A write-only tag can have a position without a readback.
+        let device = spec.device();
+        let lag_time = spec.verification(safe).and_then(|verify| {
+            let poll = device.poll_interval(device.tags.get(&verify.readback)?);
+            Some(verify.timeout.saturating_add(poll))
+        });
 
         Some(Self {
             approach,
             spec: spec.clone(),
             safe: safe.as_f64()?,
-            lag_max: profile.rate_per_s * lag_time.as_secs_f64(),
+            lag_max: profile.rate_per_s * lag_time.unwrap_or_default().as_secs_f64(),
             closest: f64::INFINITY,
             setback: None,
             has_step_failed: false,
+            has_moved: false,
+            has_accepted_step: false,
+            is_restarting: false,
             deviations: 0,
+            mark: None,
             continued_at: Moment::default(),
         })
     }
@@ -84,9 +90,21 @@ impl ForcedRamp {
         doubt.or_else(|| is_waiting.then(|| "its ramp waits for its device".into()))
     }
 
-    /// Returns the next request, or `None` at the safe value.
-    pub(super) fn next(&mut self, response: Response, facts: &Facts) -> Option<Request> {
+    /// Returns the next request, or `None` at the safe value. `is_converging` says that the readback
+    /// is on its way.
+    pub(super) fn next(
+        &mut self,
+        response: Response,
+        facts: &Facts,
+        is_converging: bool,
+    ) -> Option<Request> {
         self.continued_at = facts.now;
+        self.is_restarting = false;
+        self.has_accepted_step |= matches!(
+            response,
+            Response::Write(Event::Written(_)) | Response::Forwarded
+        );
+
         if let Response::Write(event) = &response {
             // One failure says little, and the next step of a slow ramp is later than the alarm.
             if self.has_step_failed
@@ -98,7 +116,6 @@ impl ForcedRamp {
         }
         let was_refused = matches!(response, Response::Write(Event::Faulted(_)));
 
-        let previous_distance = self.approach.distance();
         let progress = self.approach.next(response, facts);
         // No client follows this ramp.
         drop(self.approach.job.take_reports());
@@ -107,8 +124,9 @@ impl ForcedRamp {
             self.setback = Some("its device does not follow its ramp".into());
             self.deviations = self.deviations.saturating_add(1);
         }
-        if self.approach.distance() < previous_distance && !self.has_step_failed {
+        if self.has_come_closer() && !self.has_step_failed {
             self.setback = None;
+            self.has_moved |= self.has_accepted_step;
         }
         if let Some(distance) = self.approach.distance()
             && distance < self.closest
@@ -117,7 +135,7 @@ impl ForcedRamp {
             self.deviations = 0;
         }
 
-        if self.is_readback_behind(facts) {
+        if self.is_readback_behind(facts) && !is_converging {
             self.setback = Some("its readback does not follow its ramp".into());
         }
 
@@ -128,7 +146,26 @@ impl ForcedRamp {
             Progress::Deviates(_) => self.backoff(),
         };
         self.approach.restart(delay, facts);
+        self.is_restarting = true;
         Some(Operation::Wait.after(delay))
+    }
+
+    /// Returns whether the latest reading shows progress. The noise of a measured position is none.
+    fn has_come_closer(&mut self) -> bool {
+        let Some(distance) = self.approach.distance() else {
+            return false;
+        };
+        let noise = match self.spec.separate_position() {
+            Some(_) => self.spec.tolerance(&Value::F64(self.safe)),
+            None => 0.0,
+        };
+
+        let mark = *self.mark.get_or_insert(distance);
+        let is_closer = distance < mark - noise;
+        if is_closer || distance > mark + 2.0 * noise {
+            self.mark = Some(distance);
+        }
+        is_closer
     }
 
     /// Finds a device that stores each step without moving, long before the ramp ends.

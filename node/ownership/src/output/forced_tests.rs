@@ -43,7 +43,6 @@ fn trip_of(spec: OutputSpec) -> Demand {
         reason: String::new(),
         blocks_until: Moment(0),
         was_set: true,
-        is_unverified: false,
     };
     Demand::forcing(spec, forcing, Moment(0)).expect("a safe value")
 }

@@ -3,8 +3,8 @@
 //! supplies the time.
 //!
 //! ```text
-//!   lost lease ──┐            ┌► forced ────┐    rate          approach.rs, position.rs
-//!   trip ────────┤            │  retried    ├──► reading
+//!   lost lease ──┐            ┌► forced ────┐    rate          approach.rs
+//!   trip ────────┤            │  retried    ├──► position      location.rs, tracking.rs
 //!   takeover ────┼─► choice ──┤             │    arrival       arrival.rs
 //!   command ─────┤            └► requested ─┘    failure       a command's state, or `not-safe`
 //!   reassertion ─┘               can fail
@@ -14,24 +14,33 @@
 //! returns for it. The write guard calls [`Controller::check_write`] just before a frame is sent.
 
 mod approach;
+mod convergence;
 mod demand;
 mod exchange;
 mod forced;
 mod forced_ramp;
 #[cfg(test)]
 mod forced_tests;
+mod location;
 mod overrides;
 mod position;
+#[cfg(test)]
+mod position_tests;
 mod proof;
 mod repetition;
 #[cfg(test)]
 mod repetition_tests;
 mod requested;
+#[cfg(test)]
+mod safety_tests;
 mod spec;
 mod stopping;
+#[cfg(test)]
+mod test_rig;
+mod tracking;
 
 pub use demand::{Cause, CommandStart, Demand, Forcing};
-pub use exchange::{Facts, Operation, Report, Request, Response, Suspension};
+pub use exchange::{Facts, Operation, PositionReadings, Report, Request, Response, Suspension};
 pub use overrides::Override;
 pub use spec::OutputSpec;
 

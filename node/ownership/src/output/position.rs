@@ -1,4 +1,4 @@
-//! Compares a ramp's steps with the readings of its device.
+//! Compares a ramp's steps with one reading of its device.
 //!
 //! ```text
 //!            previous reading               last step
@@ -8,9 +8,9 @@
 
 use super::OutputSpec;
 use crate::Moment;
-use crate::arrival::START_DELAY_MAX;
+use crate::arrival::{Motion, START_DELAY_MAX};
 use labkeeper_model::Value;
-use labkeeper_model::site::TagSpec;
+use labkeeper_model::site::{POSITION_LAG_MAX, PositionSource, TagSpec};
 use std::time::Duration;
 
 /// The decimal places to which a device may round.
@@ -18,6 +18,9 @@ const DIGITS: [f64; 7] = [1.0, 0.1, 0.01, 1e-3, 1e-4, 1e-5, 1e-6];
 /// The largest digit that is assumed, as a share of the ramp's values. It covers a bath that shows
 /// 20.0 degC. A round reading alone proves nothing, and must not allow a large step.
 const DIGIT_SHARE_MAX: f64 = 0.005;
+/// How long a device that reports a move may stay where it is. A magnet first heats its persistent
+/// switch and ramps its leads, which takes a few minutes.
+const PREPARATION_MAX: Duration = Duration::from_secs(300);
 
 /// The last digit that a device has shown. A slow ramp must lead by that much to move it at all.
 #[derive(Debug, Default)]
@@ -36,44 +39,64 @@ impl Digit {
     }
 }
 
-/// What a reading says about a ramp.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What a reading says about a ramp, from the least serious to the most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Comparison {
-    /// The device is at the last step, so the next one may follow.
+    /// The device is at the last step, or close behind it, so the next one may follow.
     Follows,
     /// The device is on its way to the last step.
     Lags,
+    /// The device is away from the last step, and has not been seen to approach it.
+    Undecided,
     /// The device has not come closer to the last step for too long.
     Stalled,
     /// Something else has moved the device.
     Left,
 }
 
-/// Where a ramp has left its device.
+/// The kinds of reading that a ramp follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reading {
+    /// The tag's own reading, which shows a step at once.
+    Stored,
+    /// Another tag, which needs time to arrive.
+    Measured,
+}
+
+/// Where a ramp has left one reading of its device.
 #[derive(Debug)]
 pub(super) struct Position {
+    kind: Reading,
     rate_per_s: f64,
     is_to_safe: bool,
+    /// The reading from which the device is on its way to the last step.
     reading: f64,
     /// The last step that may have reached the device.
     step: Option<f64>,
+    /// The distance of the previous reading from that step.
+    distance: Option<f64>,
     /// The smallest distance from that step while the device lags, and when it was read.
     closest: Option<(f64, Moment)>,
     /// The reading after its last change by more than the tolerance, and the step at that time.
     moved_to: f64,
     step_at_move: f64,
+    /// Until then, the device may still be going towards an earlier target.
+    turns_until: Option<Moment>,
 }
 
 impl Position {
-    pub(super) fn new(reading: f64, rate_per_s: f64, is_to_safe: bool) -> Self {
+    pub(super) fn new(reading: f64, kind: Reading, rate_per_s: f64, is_to_safe: bool) -> Self {
         Self {
+            kind,
             is_to_safe,
             rate_per_s,
             reading,
             step: None,
+            distance: None,
             closest: None,
             moved_to: reading,
             step_at_move: reading,
+            turns_until: None,
         }
     }
 
@@ -82,32 +105,48 @@ impl Position {
         self.step.unwrap_or(self.reading)
     }
 
-    pub(super) fn has_stepped(&self) -> bool {
-        self.step.is_some()
-    }
-
     pub(super) fn handle_step(&mut self, step: f64) {
         self.step = Some(step);
+        self.distance = None;
         self.closest = None;
+    }
+
+    pub(super) fn allow_turn(&mut self, spec: &OutputSpec, now: Moment) {
+        let time = measured_response_time(spec).min(POSITION_LAG_MAX);
+        self.turns_until = Some(now.saturating_add(time));
     }
 
     pub(super) fn compare(
         &mut self,
         reading: f64,
         digit: f64,
+        motion: &Motion,
         spec: &OutputSpec,
         now: Moment,
     ) -> Comparison {
         let step = self.value();
         let tolerance = spec.tolerance(&Value::F64(step));
-        let allowance =
-            |time: Duration| tolerance + digit.max(self.rate_per_s * time.as_secs_f64());
+        let rate_per_s = self.rate_per_s;
+        let allowance = |time: Duration| tolerance + digit.max(rate_per_s * time.as_secs_f64());
 
-        // A device may round a step, or show it late.
+        let is_measured = self.kind == Reading::Measured;
+        let response_time = match self.kind {
+            Reading::Stored => stored_response_time(spec, self.is_to_safe),
+            Reading::Measured => measured_response_time(spec),
+        };
+
+        // A device may round a step, or show it late. Two measured values both have noise.
         let margin = allowance(START_DELAY_MAX);
-        let way = (self.reading.min(step) - margin)..=(self.reading.max(step) + margin);
-        if !way.contains(&reading) {
-            return Comparison::Left;
+        let noise = if is_measured { tolerance } else { 0.0 };
+        let low = (self.reading - noise).min(step) - margin;
+        let high = (self.reading + noise).max(step) + margin;
+        if !(low..=high).contains(&reading) {
+            let may_turn = self.turns_until.is_some_and(|until| now < until);
+            return if may_turn {
+                Comparison::Lags
+            } else {
+                Comparison::Left
+            };
         }
 
         if (reading - self.moved_to).abs() > tolerance {
@@ -117,51 +156,89 @@ impl Position {
         let unanswered = (step - self.step_at_move).abs();
         let is_responding = unanswered <= tolerance + allowance(TagSpec::VERIFY_TIMEOUT_DEFAULT);
 
-        // A separate readback, such as a temperature, may lag for as long as `verify` declares. One
-        // that does not move at all may belong to a device that ignores the steps.
-        let lag_max = if spec.own_reading().is_none() && is_responding {
-            allowance(response_time(spec, self.is_to_safe))
+        // A measured value may lag for as long as `verify` declares. One that does not move at all
+        // may belong to a device that ignores the steps.
+        let lag_max = if is_measured && is_responding {
+            allowance(response_time)
         } else {
             margin
         };
-        if self.has_stepped() {
+
+        // A position that falls back slowly must not take the allowed way with it. A temperature,
+        // which stands in for the position of a write-only tag, may drift.
+        let distance = (reading - step).abs();
+        let keeps_progress = is_measured && response_time <= POSITION_LAG_MAX;
+        let has_fallen_back = distance > (self.reading - step).abs();
+        if self.step.is_some() && !(keeps_progress && has_fallen_back) {
             self.reading = reading;
         }
 
-        let distance = (reading - step).abs();
-        if distance <= lag_max {
+        // Each step starts a device that moves by itself again, also after a person has stopped it
+        // or turned it around. So it must be at its last step, or be seen to approach it.
+        let previous = self.distance.replace(distance);
+        let is_there = distance <= tolerance + digit;
+        let needs_proof = is_measured && !self.is_to_safe && self.step.is_some();
+        let (is_obeying, stall_time) = match motion {
+            Motion::AtRest if needs_proof => (is_there, response_time.min(POSITION_LAG_MAX)),
+            Motion::Moving(_) if needs_proof => {
+                let is_closer = previous.is_some_and(|previous| distance < previous);
+                let is_settling = is_there && previous == Some(distance);
+                let move_time = verify_timeout(spec).min(PREPARATION_MAX);
+                (is_closer || is_settling, response_time.max(move_time))
+            }
+            _ => (true, response_time),
+        };
+        if is_obeying && distance <= lag_max {
             return Comparison::Follows;
         }
 
         match self.closest {
             Some((closest, since)) if distance >= closest => {
-                if now.saturating_since(since) >= response_time(spec, self.is_to_safe) {
+                if now.saturating_since(since) >= stall_time {
                     return Comparison::Stalled;
                 }
             }
             _ => self.closest = Some((distance, now)),
         }
-        Comparison::Lags
+        if is_obeying {
+            Comparison::Lags
+        } else {
+            Comparison::Undecided
+        }
     }
 }
 
 /// Returns how long the position may take to respond to a write.
 pub(super) fn response_time(spec: &OutputSpec, is_to_safe: bool) -> Duration {
+    match spec.position_source() {
+        Some(PositionSource::Other(_)) => measured_response_time(spec),
+        _ => stored_response_time(spec, is_to_safe),
+    }
+}
+
+fn stored_response_time(spec: &OutputSpec, is_to_safe: bool) -> Duration {
     // A device that has ignored a step never catches up, and a safe value cannot wait for minutes.
-    if is_to_safe && spec.own_reading().is_some() {
+    // With `done` or a separate readback, the timeout is that of the effect, not of the tag itself.
+    if is_to_safe || spec.tag().done.is_some() || !spec.is_own_readback() {
         return TagSpec::VERIFY_TIMEOUT_DEFAULT;
     }
+    verify_timeout(spec)
+}
 
-    let tag = spec.tag();
-    // With `done`, the timeout is that of a whole move, although the tag itself responds at once.
-    let is_move_timeout = tag.done.is_some() && spec.own_reading().is_some();
-
-    match &tag.verify {
-        Some(verify) if Some(&verify.readback) == spec.position_tag() && !is_move_timeout => {
-            verify.timeout.max(TagSpec::VERIFY_TIMEOUT_DEFAULT)
-        }
-        _ => TagSpec::VERIFY_TIMEOUT_DEFAULT,
+fn measured_response_time(spec: &OutputSpec) -> Duration {
+    // A true position responds quickly, however long a whole move takes.
+    if spec.tag().position.is_some() {
+        return verify_timeout(spec).min(POSITION_LAG_MAX);
     }
+    verify_timeout(spec)
+}
+
+/// Returns the tag's verify timeout, but at least the default.
+fn verify_timeout(spec: &OutputSpec) -> Duration {
+    let declared = spec.tag().verify.as_ref().map(|verify| verify.timeout);
+    declared
+        .unwrap_or_default()
+        .max(TagSpec::VERIFY_TIMEOUT_DEFAULT)
 }
 
 #[cfg(test)]
@@ -198,10 +275,13 @@ mod tests {
         let later = Moment(0).saturating_add(Duration::from_secs(2));
 
         for (is_to_safe, expected) in [(true, Comparison::Stalled), (false, Comparison::Lags)] {
-            let mut position = Position::new(30.0, 2.0, is_to_safe);
+            let mut position = Position::new(30.0, Reading::Stored, 2.0, is_to_safe);
             position.handle_step(26.0);
-            position.compare(30.0, 0.0, &output(), Moment(0));
-            assert_eq!(position.compare(30.0, 0.0, &output(), later), expected);
+            position.compare(30.0, 0.0, &Motion::Unreported, &output(), Moment(0));
+            assert_eq!(
+                position.compare(30.0, 0.0, &Motion::Unreported, &output(), later),
+                expected
+            );
         }
     }
 
@@ -212,9 +292,12 @@ mod tests {
             (0.01, 30.2, Comparison::Lags),
             (2.0, 32.02, Comparison::Lags),
         ] {
-            let mut position = Position::new(30.0, rate_per_s, false);
+            let mut position = Position::new(30.0, Reading::Stored, rate_per_s, false);
             position.handle_step(step);
-            assert_eq!(position.compare(30.0, 0.1, &output(), Moment(0)), expected);
+            assert_eq!(
+                position.compare(30.0, 0.1, &Motion::Unreported, &output(), Moment(0)),
+                expected
+            );
         }
     }
 

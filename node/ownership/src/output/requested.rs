@@ -176,11 +176,14 @@ impl Requested {
                 self.failures = 0;
                 None
             }
-            Response::Write(event) => event.error(),
-            Response::Position(Err(error)) => Some(error.as_str()),
-            Response::Position(Ok(sample)) if shown_value(sample).is_none() => {
-                Some("its position cannot be read")
-            }
+            Response::Write(event) => event.error().map(str::to_owned),
+            Response::Position(readings) => match readings.essential(&self.spec) {
+                Err(error) => Some(error),
+                Ok(sample) if shown_value(&sample).is_none() => {
+                    Some("its position cannot be read".into())
+                }
+                Ok(_) => None,
+            },
             _ => None,
         };
         let Some(error) = error else {
@@ -191,7 +194,7 @@ impl Requested {
         if self.approach.is_some() && self.failures < WRITES_MAX {
             return response;
         }
-        Response::Write(Event::Refused(ErrorCode::WriteFailed, error.to_owned()))
+        Response::Write(Event::Refused(ErrorCode::WriteFailed, error))
     }
 
     /// Lets a ramp continue from the reading, or ends it. Otherwise the deviation stays, and pauses

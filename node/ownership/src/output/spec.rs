@@ -4,7 +4,7 @@ use super::Facts;
 use crate::arrival::Motion;
 use crate::job::current_value;
 use labkeeper_machine::{ActionCall, CommandKind, TagCommand};
-use labkeeper_model::site::{DeviceSpec, SiteSpec, TagSpec, Verify};
+use labkeeper_model::site::{DeviceSpec, PositionSource, SiteSpec, TagSpec, Verify};
 use labkeeper_model::{CommandId, CommandState, Name, Revision, TagPath, Timestamp, Value};
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,10 +71,33 @@ impl OutputSpec {
         }
     }
 
-    /// Returns the tag from which a ramp reads its position. The tag's own reading comes first,
-    /// because it holds the last step exactly.
-    pub fn position_tag(&self) -> Option<&Name> {
-        self.own_reading().or_else(|| self.readback())
+    /// Returns the reading from which a move starts; `None` if the output cannot be read.
+    pub fn position_source(&self) -> Option<PositionSource<'_>> {
+        self.device().position_source(&self.name)
+    }
+
+    /// Returns the position if it is not the tag's own reading.
+    pub fn separate_position(&self) -> Option<&Name> {
+        match self.position_source()? {
+            PositionSource::Other(position) => Some(position),
+            PositionSource::Own | PositionSource::Undeclared { .. } => None,
+        }
+    }
+
+    /// Returns the tag that a ramp to `target` reads beside the tag itself.
+    pub fn separate_reading(&self, target: &Value) -> Option<&Name> {
+        match self.position_source()? {
+            PositionSource::Own => None,
+            PositionSource::Other(position) => Some(position),
+            PositionSource::Undeclared { readback } => {
+                self.tag().is_safe(target).then_some(readback)
+            }
+        }
+    }
+
+    /// Returns whether the device travels to a target, and can rest short of it.
+    pub(super) fn moves_by_itself(&self) -> bool {
+        self.has_stop || self.tag().done.is_some()
     }
 
     /// Returns whether the tag may move by a long setter. Only the driver knows for certain.
@@ -92,10 +115,11 @@ impl OutputSpec {
             return true;
         }
 
-        // A separate readback, such as a temperature, can follow hours later.
-        let own = facts.readings.output.as_ref();
-        own.and_then(current_value)
-            .is_some_and(|value| !value.within(&safe, self.tolerance(&safe)))
+        // A readback that is not the position, such as a temperature, can follow hours later.
+        let samples = facts.readings.output.iter().chain(&facts.position);
+        samples
+            .filter_map(current_value)
+            .any(|value| !value.within(&safe, self.tolerance(&safe)))
     }
 
     pub(super) fn is_own_readback(&self) -> bool {

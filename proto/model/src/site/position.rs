@@ -1,6 +1,6 @@
 //! Which reading of a device shows where an output really is.
 
-use super::TagSpec;
+use super::{DeviceSpec, TagSpec};
 use crate::Name;
 use std::time::Duration;
 
@@ -47,44 +47,39 @@ impl TagSpec {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::site::{Access, Verify};
+impl DeviceSpec {
+    /// Like [`TagSpec::position_source`], but also knows the readback that a protocol defines.
+    pub fn position_source(&self, name: &Name) -> Option<PositionSource<'_>> {
+        let tag = self.tags.get(name)?;
+        let source = tag.position_source(name.as_str())?;
 
-    #[test]
-    fn key_decides_and_otherwise_the_verify_timeout() {
-        let target = Name::new("target").expect("a name");
-        let actual = Name::new("actual").expect("a name");
-        let other = Some(PositionSource::Other(&actual));
-        let undeclared = Some(PositionSource::Undeclared { readback: &actual });
-
-        for (access, timeout_s, position, expected) in [
-            (Access::ReadWrite, None, None, Some(PositionSource::Own)),
-            (Access::Write, None, None, None),
-            (Access::Write, None, Some(&actual), other),
-            (Access::Write, Some(600), None, other),
-            (Access::ReadWrite, Some(10), None, other),
-            (Access::ReadWrite, Some(11), None, undeclared),
-            (Access::ReadWrite, Some(11), Some(&actual), other),
-            (
-                Access::ReadWrite,
-                Some(1),
-                Some(&target),
-                Some(PositionSource::Own),
-            ),
-        ] {
-            let tag = TagSpec {
-                access,
-                position: position.cloned(),
-                verify: timeout_s.map(|seconds| Verify {
-                    readback: actual.clone(),
-                    timeout: Duration::from_secs(seconds),
-                    ..Verify::default()
-                }),
-                ..TagSpec::default()
-            };
-            assert_eq!(tag.position_source("target"), expected, "{tag:?}");
+        if source == PositionSource::Own
+            && tag.position.is_none()
+            && let Some(readback) = self.secop_value(tag)
+        {
+            return Some(PositionSource::Undeclared { readback });
         }
+        Some(source)
+    }
+
+    /// Returns the tag with the `value` of the SECoP module whose `target` a tag sets. It is a
+    /// magnet's field in one module, and a cryostat's temperature in another.
+    fn secop_value(&self, target: &TagSpec) -> Option<&Name> {
+        let module = secop_module(target, ":target")?;
+
+        let (name, _) = self.tags.iter().find(|(_, tag)| {
+            let is_comparable = tag.value_type.is_number() && tag.unit == target.unit;
+            is_comparable && !tag.on_request && secop_module(tag, ":value") == Some(module)
+        })?;
+        Some(name)
     }
 }
+
+fn secop_module<'a>(tag: &'a TagSpec, parameter: &str) -> Option<&'a str> {
+    let name = tag.source.variable()?.parameter.as_deref()?;
+    name.strip_suffix(parameter)
+}
+
+#[cfg(test)]
+#[path = "position_tests.rs"]
+mod tests;

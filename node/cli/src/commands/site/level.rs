@@ -89,6 +89,38 @@ pub(super) fn remove_declared_types(site: &mut SiteSpec, level: u32) -> Vec<v1::
     warnings
 }
 
+/// Removes the key `position`, which needs level 6. Profiles and imports have it, and must keep
+/// working before the level is raised. Returns a warning for each changed device.
+pub(super) fn remove_positions(site: &mut SiteSpec, level: u32) -> Vec<v1::SiteProblem> {
+    const LEVEL_POSITION: u32 = 6;
+    if level >= LEVEL_POSITION {
+        return Vec::new();
+    }
+
+    let mut warnings = Vec::new();
+    for (name, device) in &mut site.devices {
+        let mut changed = Vec::new();
+        for (tag_name, tag) in device.tags.iter_mut() {
+            if tag.position.take().is_some() {
+                changed.push(tag_name.as_str());
+            }
+        }
+
+        if !changed.is_empty() {
+            warnings.push(v1::SiteProblem {
+                is_error: false,
+                path: vec!["devices".into(), name.to_string()],
+                what: format!(
+                    "below feature level 6, `position` is left out, so a ramp of {} may start from a stored target",
+                    changed.join(", ")
+                ),
+                remedy: "run `labkeeper cluster level raise`, and apply the file again".into(),
+            });
+        }
+    }
+    warnings
+}
+
 /// Returns a key of level 5 that says how a tag is read or written. Without it, an older node would
 /// read a wrong value, or skip a check.
 fn new_source_key(tag: &TagSpec) -> Option<&'static str> {

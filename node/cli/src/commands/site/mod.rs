@@ -378,6 +378,7 @@ async fn plan_for_level(
     level::check_level_5_keys(site, plan.level)?;
 
     let mut warnings = level::remove_declared_types(site, plan.level);
+    warnings.extend(level::remove_positions(site, plan.level));
     if plan.level < level::LEVEL_UNCHANGED {
         warnings.extend(level::adapt(site)?);
     }

@@ -5,6 +5,7 @@
 
 mod inputs;
 mod outputs;
+mod position;
 
 use labkeeper_model::site::{Problem, Severity, SiteSpec};
 use std::time::Duration;
@@ -17,6 +18,7 @@ pub(super) const TAKEOVER: Duration = Duration::from_secs(2);
 pub fn safety_warnings(site: &SiteSpec) -> Vec<Problem> {
     let mut warnings = outputs::ignored_ramps(site);
     warnings.extend(outputs::ramps_outside_limits(site));
+    warnings.extend(position::undeclared_positions(site));
 
     for (name, interlock) in &site.interlocks {
         warnings.extend(inputs::trips_by_itself(site, name, interlock));

@@ -468,6 +468,8 @@ messages! {
     position_has_other_unit(tag, unit, wanted) "{tag} is in {unit}, but this tag is in {wanted}";
     give_position_the_same_unit() "name a tag with the same unit, or convert it with `scale`";
     position_is_undeclared(readback) "{readback} may follow slowly, so it is not known whether it or this tag's own reading shows where the output is";
+    own_reading_may_be_target() "the device moves by itself, so this tag's own reading may be only a stored target";
+    declare_own_or_other_position(tag) "name the tag that shows where the device is with `position`; write position = \"{tag}\" if ramps must follow the tag's own reading";
     declare_position(readback, tag) "write position = \"{readback}\" if the device moves there by itself, like a magnet; write position = \"{tag}\" if the readback only follows, like the temperature of a furnace";
 
     // ramp

@@ -10,7 +10,7 @@ use labkeeper_ownership::arrival::Motion;
 use labkeeper_ownership::job;
 use labkeeper_ownership::output::{
     Cause, CommandStart, Controller, Demand, DemandId, Facts, Forcing, Operation, OutputSpec,
-    Report, Response,
+    PositionReadings, Report, Response,
 };
 use labkeeper_ownership::ramp_job::RampReport;
 use labkeeper_ownership::safe_check::Safety;
@@ -222,7 +222,6 @@ impl World {
                     },
                     reason: String::new(),
                     blocks_until: self.moment(),
-                    is_unverified: true,
                     was_set: was_set && !self.is_disabled(Rule::Written),
                 };
                 Demand::forcing(spec, forcing, self.moment()).expect("a safe value")
@@ -280,7 +279,10 @@ impl World {
             Operation::Stop { .. } => Response::Stop(Ok(())),
             Operation::ReadPosition => {
                 task.history.reading = Some(self.device.target);
-                Response::Position(Ok(self.position()))
+                Response::Position(PositionReadings {
+                    own: Some(Ok(self.position())),
+                    ..PositionReadings::default()
+                })
             }
             Operation::ReadEvidence(_) => {
                 let is_reported = self.config.reports_motion && !self.is_disabled(Rule::Proof);

@@ -1,0 +1,224 @@
+//! Tests that a move starts at the real position of its equipment, and follows it.
+
+use super::test_rig::{Equipment, Rig, magnet, name, output};
+use labkeeper_model::CommandState::{Committed, Dispatched};
+use labkeeper_model::site::{Access, TagSpec};
+
+const DECLARED_OR_NOT: [Option<&str>; 2] = [Some("actual"), None];
+
+fn declared_magnet() -> TagSpec {
+    magnet(Some(0.1), Some("actual"))
+}
+
+fn supply() -> TagSpec {
+    output(Some(2.0), 0.1, 2)
+}
+
+fn furnace(position: Option<&str>) -> TagSpec {
+    TagSpec {
+        position: position.map(name),
+        ..output(Some(1.0), 5.0, 3_600)
+    }
+}
+
+#[test]
+fn trip_leaves_an_empty_magnet_at_zero() {
+    for position in DECLARED_OR_NOT {
+        let empty = Equipment::at_rest(2.0, 0.0, 0.4);
+        let mut rig = Rig::trip(magnet(Some(0.05), position), empty);
+        rig.run(60_000);
+
+        assert_eq!((rig.peak, rig.equipment.target), (0.0, Some(0.0)));
+        assert_eq!((rig.alarms, rig.is_delivered()), (0, true));
+    }
+}
+
+#[test]
+fn set_zero_never_raises_a_stopped_or_sweeping_magnet() {
+    let write_only = TagSpec {
+        access: Access::Write,
+        ..declared_magnet()
+    };
+
+    for tag in [declared_magnet(), magnet(Some(0.1), None), write_only] {
+        for goal in [None, Some(7.0)] {
+            let equipment = Equipment {
+                goal,
+                ..Equipment::at_rest(7.0, 1.0, 0.25)
+            };
+            let mut rig = Rig::set(tag.clone(), equipment, 0.0, Committed);
+
+            assert!(rig.run(5_000).equipment.actual >= 0.5, "{goal:?}");
+            assert_eq!(rig.run(10_000).equipment.actual, 0.0);
+            assert!(rig.peak < 1.01, "{goal:?}: {}", rig.peak);
+        }
+    }
+}
+
+#[test]
+fn lower_target_turns_a_sweeping_magnet_around_at_once() {
+    let equipment = Equipment {
+        goal: Some(7.0),
+        ..Equipment::at_rest(7.0, 1.0, 0.25)
+    };
+    let mut rig = Rig::set(declared_magnet(), equipment, 0.5, Committed);
+    rig.run(10_000);
+
+    assert_eq!((rig.equipment.actual, &rig.pause), (0.5, &None));
+    assert!(rig.peak < 1.01, "{}", rig.peak);
+}
+
+#[test]
+fn supply_with_a_reset_or_undefined_target_moves_from_its_current() {
+    for target in [Some(0.0), None] {
+        let equipment = || Equipment {
+            target,
+            ..Equipment::at_rest(0.0, 40.0, 1_000.0)
+        };
+
+        let mut trip = Rig::trip(supply(), equipment());
+        assert!(trip.run(10_000).equipment.actual > 19.0 && !trip.is_delivered());
+        assert_eq!(trip.run(15_000).equipment.actual, 0.0);
+        assert!(trip.jump < 1.1 && trip.alarms == 0, "{}", trip.jump);
+
+        let mut set = Rig::set(supply(), equipment(), 42.0, Committed);
+        assert_eq!(set.run(5_000).equipment.actual, 42.0);
+        assert!(set.jump < 1.1, "{}", set.jump);
+    }
+}
+
+#[test]
+fn noise_of_the_position_is_not_written() {
+    let equipment = Equipment::at_rest(40.0, -0.02, 1_000.0);
+    let mut rig = Rig::trip(supply(), equipment);
+    assert_eq!(rig.run(5_000).writes, [0.0]);
+}
+
+#[test]
+fn ramp_pauses_after_a_quench_or_a_key_at_the_panel() {
+    let quench = |equipment: &mut Equipment| (equipment.actual, equipment.goal) = (0.0, None);
+    let to_zero = |equipment: &mut Equipment| equipment.goal = Some(0.0);
+    let events: [fn(&mut Equipment); 2] = [quench, to_zero];
+
+    // The magnet is faster or slower than its ramp, and the event falls anywhere between two steps.
+    for (event, speed) in events.into_iter().flat_map(|e| [(e, 0.25), (e, 0.05)]) {
+        let mut judged = 0;
+        for offset_ms in (0..500).step_by(10) {
+            let equipment = Equipment::at_rest(0.0, 0.0, speed);
+            let mut rig = Rig::set(declared_magnet(), equipment, 7.0, Committed);
+            rig.run(20_000 + offset_ms);
+            assert_eq!(rig.pause, None);
+
+            // No reading can show an event that comes just before a step.
+            let writes = rig.writes.len();
+            event(&mut rig.equipment);
+            if rig.run(70).writes.len() > writes {
+                continue;
+            }
+
+            rig.run(60_000);
+            assert!(rig.pause.is_some(), "{speed}, {offset_ms}");
+            assert_eq!((rig.writes.len(), rig.equipment.actual), (writes, 0.0));
+            judged += 1;
+        }
+        assert!(judged >= 43, "{speed}: {judged}");
+    }
+}
+
+#[test]
+fn ramp_pauses_if_its_magnet_is_held_short_of_a_step() {
+    let equipment = Equipment::at_rest(0.0, 0.0, 0.05);
+    let mut rig = Rig::set(declared_magnet(), equipment, 7.0, Committed);
+    rig.run(20_200).equipment.goal = None;
+
+    let held_at = rig.equipment.actual;
+    assert_eq!(rig.run(15_000).equipment.actual, held_at);
+    assert!(rig.pause.is_some());
+}
+
+#[test]
+fn new_owner_continues_a_ramp_only_from_its_last_step() {
+    let mut intact = Rig::set(
+        declared_magnet(),
+        Equipment::at_rest(2.0, 2.0, 0.25),
+        3.0,
+        Dispatched,
+    );
+    assert_eq!(intact.run(15_000).equipment.actual, 3.0);
+
+    let quenched = Equipment::at_rest(2.0, 0.0, 0.25);
+    let mut rig = Rig::set(declared_magnet(), quenched, 3.0, Dispatched);
+    assert!(rig.run(15_000).writes.is_empty() && rig.pause.is_some());
+}
+
+#[test]
+fn magnet_keeps_the_lower_of_its_own_rate_and_that_of_its_ramp() {
+    for (speed, seconds) in [(0.25, 30), (0.1, 30), (0.05, 60)] {
+        let equipment = Equipment::at_rest(0.0, 0.0, speed);
+        let mut rig = Rig::set(declared_magnet(), equipment, 3.0, Committed);
+
+        assert!(rig.run((seconds - 1) * 1_000).equipment.actual < 3.0);
+        assert_eq!(rig.run(3_000).equipment.actual, 3.0, "{speed}");
+    }
+}
+
+#[test]
+fn safe_ramp_does_not_recharge_a_magnet_that_gets_ahead_of_it() {
+    for position in DECLARED_OR_NOT {
+        let charged = || Equipment::at_rest(5.0, 5.0, 0.25);
+
+        let mut quenched = Rig::trip(magnet(Some(0.05), position), charged());
+        quenched.run(10_000).run_to_next_write().equipment.actual = 0.0;
+        (quenched.equipment.goal, quenched.peak) = (None, 0.0);
+        assert_eq!(quenched.run(10_000).peak, 0.0);
+
+        // The person's faster discharge is not slowed down.
+        let mut zeroed = Rig::trip(magnet(Some(0.05), position), charged());
+        zeroed.run(10_000).run_to_next_write().equipment.goal = Some(0.0);
+        assert_eq!(zeroed.run(20_000).equipment.actual, 0.0);
+        assert_eq!(zeroed.equipment.target, Some(0.0));
+    }
+}
+
+#[test]
+fn trip_never_raises_the_setpoint_of_a_cooling_furnace() {
+    for position in [Some("target"), None] {
+        let cooling = Equipment {
+            goal: Some(20.0),
+            ..Equipment::at_rest(20.0, 800.0, 0.5)
+        };
+        let mut rig = Rig::trip(furnace(position), cooling);
+        rig.run(120_000);
+
+        assert!(rig.writes.iter().all(|value| *value < 20.0));
+        assert_eq!(rig.equipment.target, Some(0.0));
+    }
+}
+
+#[test]
+fn ramp_of_a_lagging_furnace_goes_on() {
+    for position in [Some("target"), None] {
+        let lagging = Equipment::at_rest(800.0, 600.0, 0.1);
+        let mut rig = Rig::set(furnace(position), lagging, 900.0, Committed);
+
+        assert_eq!(rig.run(101_000).equipment.target, Some(900.0));
+        assert!(rig.writes.iter().all(|value| *value > 800.0));
+    }
+}
+
+#[test]
+fn dead_sensor_keeps_only_a_device_that_moves_by_itself_from_its_safe_ramp() {
+    let dead = |target| Equipment {
+        is_sensor_dead: true,
+        ..Equipment::at_rest(target, 40.0, 1_000.0)
+    };
+
+    let mut stepped = Rig::trip(supply(), dead(40.0));
+    assert_eq!(stepped.run(25_000).equipment.actual, 0.0);
+    assert!(stepped.jump < 1.1 && stepped.has_alarm);
+
+    for (tag, target) in [(supply(), 0.0), (declared_magnet(), 50.0)] {
+        let mut rig = Rig::trip(tag, dead(target));
+        assert!(rig.run(25_000).writes.is_empty() && rig.has_alarm);
+    }
+}
