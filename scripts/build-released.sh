@@ -10,6 +10,7 @@ declare -A commits=(
     [0.2.0]=727cd8eefc0264d3abea65db4a405da6eff8dc3c
     [0.3.0]=63e25bb14c49073b578747b55b82e947235d3019
     [0.4.0]=5393165bb2d466f0b6864a8e9799232824400f85
+    [0.5.0]=2613dfa1f18738b7bca9755fe91516e7053c85f0
 )
 out=$PWD/target/released
 

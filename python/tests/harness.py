@@ -57,7 +57,11 @@ def ignore_host_fonts_and_locale() -> None:
 
 def released_program(version):
     """Returns the binary of a release, or skips the test."""
-    variables = {"0.3.0": "LABKEEPER_RELEASED_0_3", "0.4.0": "LABKEEPER_RELEASED_0_4"}
+    variables = {
+        "0.3.0": "LABKEEPER_RELEASED_0_3",
+        "0.4.0": "LABKEEPER_RELEASED_0_4",
+        "0.5.0": "LABKEEPER_RELEASED_0_5",
+    }
     chosen = os.environ.get(variables[version])
     built = ROOT / f"target/released/labkeeper-{version}"
     if not chosen and not built.exists():

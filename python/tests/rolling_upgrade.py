@@ -65,7 +65,7 @@ def upgrade(site, node):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0", "0.5.0"])
 def test_rolling_upgrade_loses_no_command_and_keeps_a_run(version, tmp_path, monkeypatch):
     released = released_program(version)
     package = old_package(version, tmp_path)

@@ -402,9 +402,10 @@ def test_node_of_0_3_0_uses_the_host_and_keeps_it_after_an_upgrade(pc, tmp_path)
         assert_controls(lab, pc, 2)
 
 
-def test_paired_host_of_0_4_0_keeps_its_driver_while_both_sides_are_upgraded(pc, tmp_path):
-    released = released_program("0.4.0")
-    package = old_package("0.4.0", tmp_path)
+@pytest.mark.parametrize("version", ["0.4.0", "0.5.0"])
+def test_paired_host_keeps_its_driver_while_both_sides_are_upgraded(version, pc, tmp_path):
+    released = released_program(version)
+    package = old_package(version, tmp_path)
     site = Site(tmp_path, HEAD, nodes=1, node_toml=LONG_LEASE, closed=True, program=released)
 
     with site, client(site) as lab:

@@ -23,6 +23,7 @@ WHEELS = {
     "0.2.0": "LABKEEPER_RELEASED_0_2_WHEEL",
     "0.3.0": "LABKEEPER_RELEASED_0_3_WHEEL",
     "0.4.0": "LABKEEPER_RELEASED_0_4_WHEEL",
+    "0.5.0": "LABKEEPER_RELEASED_0_5_WHEEL",
 }
 # The site time at which the node in run.tar.xz was killed, and the random amount that its run had
 # drawn.
@@ -146,7 +147,7 @@ def test_a_driver_that_a_release_installed_runs_under_this_build(
 
 
 @pytest.mark.filterwarnings("ignore::labkeeper.ClockWarning")
-@pytest.mark.parametrize("runtime", ["0.3.0", "0.4.0", "current"])
+@pytest.mark.parametrize("runtime", ["0.3.0", "0.4.0", "0.5.0", "current"])
 def test_run_of_0_3_0_resumes_without_repeating_a_write(runtime: str, tmp_path: Path) -> None:
     """The run's first steps are in a snapshot, and the others in the log. The program is
     `dosing/dosing.py` in the archive.

@@ -1,5 +1,5 @@
-"""This build continues the site that version 0.4.0 stored: its run, its queue, its actor, its login
-provider and its paired host. `released_sites.rs` compares the stored state, and needs no Python.
+"""This build continues the sites that versions 0.4.0 and 0.5.0 stored: their runs, queues, actor,
+login provider and paired host. `released_sites.rs` compares the stored state, and needs no Python.
 """
 
 import base64
@@ -14,7 +14,9 @@ import struct
 import subprocess
 import threading
 import time
+from dataclasses import dataclass, replace
 from http.server import HTTPServer
+from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -24,20 +26,45 @@ from rigging import tool
 from test_oidc import Discovery
 from test_released import old_package
 
-RELEASE = ROOT / "tests/released/0.4.0"
-# The site time at which the nodes in each archive were killed.
-KILLED_UNIX_MS = {"site": 1_798_837_271_000, "snapshot": 1_798_837_525_200}
+RELEASES = ROOT / "tests/released"
+RELEASE_0_4, RELEASE_0_5 = RELEASES / "0.4.0", RELEASES / "0.5.0"
 # The stored state has these ports, so a test cannot choose free ones.
 NODE_PORTS = {"lab-a": 7600, "lab-b": 7601, "lab-c": 7602}
 HTTP_PORT = 7680
 PROVIDER_PORT = 7690
 HOST_PORT = 7691
 PLANT_PORT = 7699
+CHILLER_PORT = 7700
 FURNACE_PORT = 7702
 # From <sched.h>. Python has `os.unshare` only from version 3.12.
 CLONE_NEWNET = 0x4000_0000
 
 ZONE = "furnace/furnace-1/zone2_setpoint"
+CHILLER = "cryo/chiller-1/temperature_setpoint"
+
+
+@dataclass(frozen=True)
+class Stored:
+    archives: tuple[Path, ...]
+    """They are unpacked in this order."""
+    killed_unix_ms: int
+    """The site time at which the nodes were killed."""
+    setpoint: tuple[int, int, int, int]
+    """The setpoint that the run had verified: the device's port, a register, and two words."""
+
+
+# The furnace has 42.0 as a float, with the low word first.
+SITE_0_4 = Stored((RELEASE_0_4 / "site.tar.xz",), 1_798_837_271_000, (FURNACE_PORT, 2, 0, 0x4228))
+SNAPSHOT_0_4 = replace(
+    SITE_0_4,
+    archives=(*SITE_0_4.archives, RELEASE_0_4 / "snapshot.tar.xz"),
+    killed_unix_ms=1_798_837_525_200,
+)
+# The chiller has 13.0.
+SITE_0_5 = Stored((RELEASE_0_5 / "site.tar.xz",), 1_799_080_740_000, (CHILLER_PORT, 10, 0x4150, 0))
+SNAPSHOT_0_5 = replace(
+    SITE_0_5, archives=(RELEASE_0_5 / "snapshot.tar.xz",), killed_unix_ms=1_799_082_016_000
+)
 
 
 @contextlib.contextmanager
@@ -52,18 +79,18 @@ def fixed_ports():
             stack.callback(libc.setns, host_network.fileno(), CLONE_NEWNET)
             subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
         else:
-            lock = os.open(RELEASE.parent, os.O_RDONLY)
+            lock = os.open(RELEASES, os.O_RDONLY)
             stack.callback(os.close, lock)
             fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 
 
 class StoredSite:
-    """The stored site, unpacked into a folder. `archive` is "site" or "snapshot"."""
+    """The stored site, unpacked into a folder."""
 
-    def __init__(self, folder, archive):
+    def __init__(self, folder, stored):
         self.dir = folder
-        self.killed_unix_ms = KILLED_UNIX_MS[archive]
+        self.stored = stored
         self.env = {
             name: value for name, value in os.environ.items() if not name.startswith("LABKEEPER_")
         }
@@ -73,9 +100,8 @@ class StoredSite:
             "LABKEEPER_DRIVERS": str(folder / "drivers"),
         }
 
-        subprocess.run(["tar", "-xf", RELEASE / "site.tar.xz", "-C", folder], check=True)
-        if archive == "snapshot":
-            subprocess.run(["tar", "-xf", RELEASE / "snapshot.tar.xz", "-C", folder], check=True)
+        for archive in stored.archives:
+            subprocess.run(["tar", "-xf", archive, "-C", folder], check=True)
 
     @contextlib.contextmanager
     def running(self):
@@ -90,10 +116,10 @@ class StoredSite:
             devices = self.dir / "site.toml"
             control = f"127.0.0.1:{PLANT_PORT}"
             start("plant", PLANT_PORT, "sim", "--site", devices, "--control", control)
-            restore_furnace()
+            restore_setpoint(*self.stored.setpoint)
 
             # The clock continues from the kill, so the tokens are valid and the run is not paused.
-            step_ms = self.killed_unix_ms - time.time_ns() // 1_000_000
+            step_ms = self.stored.killed_unix_ms - time.time_ns() // 1_000_000
             (self.dir / "clock").write_text(f"step_ms = {step_ms}\nstamps = true\n")
 
             for name, port in NODE_PORTS.items():
@@ -129,25 +155,25 @@ class StoredSite:
 
         until(has_value, f"{tag} has the expected value")
 
-    def zone_setpoints(self):
-        """Returns the values of all known commands for the furnace's zone, oldest first."""
+    def setpoints(self, tag):
+        """Returns the values of all known commands for a tag, oldest first."""
         commands = reversed(self.json("commands", "--limit", 100))
-        return [command["value"] for command in commands if command["tag"] == ZONE]
+        return [command["value"] for command in commands if command["tag"] == tag]
 
 
-def restore_furnace():
+def restore_setpoint(port, register, *words):
     """Writes the setpoint that the run had verified. A run that has lost it would be paused."""
-    # Modbus function 16 writes registers 2 and 3: 42.0 as a float, with the low word first.
-    request = struct.pack(">HHHBBHHBHH", 1, 0, 11, 1, 16, 2, 2, 4, 0x0000, 0x4228)
-    with socket.create_connection(("127.0.0.1", FURNACE_PORT)) as connection:
+    # Modbus function 16 writes the two registers.
+    request = struct.pack(">HHHBBHHBHH", 1, 0, 11, 1, 16, register, 2, 4, *words)
+    with socket.create_connection(("127.0.0.1", port)) as connection:
         connection.sendall(request)
         assert connection.recv(12)[7:] == request[7:12]
 
 
-@pytest.mark.parametrize(("archive", "runtime"), [("site", "0.4.0"), ("snapshot", "current")])
-def test_run_queue_and_actor_of_0_4_0_continue(archive, runtime, tmp_path):
+@pytest.mark.parametrize(("stored", "runtime"), [(SITE_0_4, "0.4.0"), (SNAPSHOT_0_4, "current")])
+def test_run_queue_and_actor_of_0_4_0_continue(stored, runtime, tmp_path):
     package = {} if runtime == "current" else old_package(runtime, tmp_path)
-    site = StoredSite(tmp_path, archive)
+    site = StoredSite(tmp_path, stored)
     for name in ("curve", "counter"):
         project = tmp_path / "code/.labkeeper/projects" / name
         tool("install", project, **site.env | package)
@@ -159,10 +185,10 @@ def test_run_queue_and_actor_of_0_4_0_continue(archive, runtime, tmp_path):
 
         # Run 3 replays its journal. The tag names the last step before its long sleep.
         site.good("desk/curve/step", lambda step: step == "set 1")
-        stored_queue = json.loads((RELEASE / "expected/runs-queue.json").read_text())
-        [stored] = stored_queue["programs"]
+        stored_queue = json.loads((RELEASE_0_4 / "expected/runs-queue.json").read_text())
+        [program] = stored_queue["programs"]
         [current] = site.json("runs", "queue")["programs"]
-        for before, now in zip(stored["parameters"], current["parameters"], strict=True):
+        for before, now in zip(program["parameters"], current["parameters"], strict=True):
             assert before.items() <= now.items()
 
         site.json("cluster", "level", "raise")
@@ -176,10 +202,42 @@ def test_run_queue_and_actor_of_0_4_0_continue(archive, runtime, tmp_path):
 
         # No write and no row is repeated.
         run_1, run_3, run_4 = [41, 42, 43, 44, 40], [41, 42, 40], [41, 42, 43, 44, 45, 40]
-        assert site.zone_setpoints() == run_1 + run_3 + run_4
+        assert site.setpoints(ZONE) == run_1 + run_3 + run_4
         rows = tmp_path / "rows.csv"
         site.json("runs", "download", 3, "--out", rows)
-        assert rows.read_bytes() == (RELEASE / "expected/run-3.csv").read_bytes()
+        assert rows.read_bytes() == (RELEASE_0_4 / "expected/run-3.csv").read_bytes()
+
+
+@pytest.mark.parametrize(("stored", "runtime"), [(SITE_0_5, "0.5.0"), (SNAPSHOT_0_5, "current")])
+def test_procedure_and_queue_of_0_5_0_continue(stored, runtime, tmp_path):
+    package = {} if runtime == "current" else old_package(runtime, tmp_path)
+    site = StoredSite(tmp_path, stored)
+    tool("install", tmp_path / "code/.labkeeper/projects/sweep", **site.env | package)
+
+    with site.running():
+        earlier = site.setpoints(CHILLER)
+        assert earlier[-2:] == [12, 13]
+
+        if stored == SNAPSHOT_0_5:
+            # The procedure was not installed while 0.5.0 wrote the snapshot, which took too long.
+            site.good("desk/sweep/step", lambda step: "outage" in step)
+            site.json("outage", "resume", "program/sweep")
+
+        # Run 6 replays its journal, up to its long sleep.
+        site.good("desk/sweep/step", lambda step: "sleep" in step)
+        site.json("cluster", "level", "raise")
+        site.json("runs", "stop", 6)
+        until(lambda: site.json("runs", "show", 6)["state"] == "stopped", "run 6 has stopped")
+
+        site.json("runs", "resume", "desk/sweep")
+        queued = site.json("runs", "wait", 7)
+        assert (queued["state"], queued["rows"]) == ("done", 5)
+
+        # No write and no row is repeated. Each cleanup sets 15.
+        assert site.setpoints(CHILLER) == [*earlier, 15, 12, 13, 14, 15, 16, 15]
+        rows = tmp_path / "rows.csv"
+        site.json("runs", "download", 6, "--out", rows)
+        assert rows.read_bytes() == (RELEASE_0_5 / "expected/run-6.csv").read_bytes()
 
 
 class Provider(Discovery):
@@ -192,7 +250,7 @@ class Provider(Discovery):
 
 
 def test_login_provider_of_0_4_0_gets_the_stored_client_secret(tmp_path):
-    site = StoredSite(tmp_path, "snapshot")
+    site = StoredSite(tmp_path, SNAPSHOT_0_4)
 
     with site.running(), contextlib.ExitStack() as stack:
         provider = stack.enter_context(HTTPServer(("127.0.0.1", PROVIDER_PORT), Provider))
@@ -214,13 +272,13 @@ def test_login_provider_of_0_4_0_gets_the_stored_client_secret(tmp_path):
 
 
 def test_host_that_0_4_0_paired_is_controlled_with_the_stored_keys(tmp_path):
-    site = StoredSite(tmp_path, "snapshot")
+    site = StoredSite(tmp_path, SNAPSHOT_0_4)
     # The archive has the host's state in this folder.
     pc = Computer(tmp_path / "pc", port=HOST_PORT)
     driver = pc.write_driver()
 
     file = pc.dir / "site.toml"
-    file.write_bytes((RELEASE / "expected/site.toml").read_bytes())
+    file.write_bytes((RELEASE_0_4 / "expected/site.toml").read_bytes())
     link = f"host://{pc.address}"
     pc.run("driver", "tags", driver, "--device", "heater", "--segment", "cryo", "--link", link)
 

@@ -27,7 +27,7 @@ python-windows: build-node python-package ## test driver hosts, login and deploy
 
 ##@ Long runs
 
-upgrade-test: released build-node python-package ## upgrade three nodes from 0.3.0 and from 0.4.0 one by one, under load and during a program's run
+upgrade-test: released build-node python-package ## upgrade three nodes from each of 0.3.0 to 0.5.0 one by one, under load and during a program's run
 	@$(STEP) "rolling upgrade" $(WITH_NODE) $(IN_MEMORY) $(IN_PYTHON) -m pytest -s tests/rolling_upgrade.py $(END_HANGS)
 
 python-programs: build-node python-package ## kill and freeze the node of a running program at each of its steps

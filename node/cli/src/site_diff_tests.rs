@@ -5,9 +5,10 @@
 use labkeeper_config::SiteFile;
 use labkeeper_model::site::{AlarmSpec, SiteSpec, TagSpec};
 
-const SITES: [&str; 2] = [
+const SITES: [&str; 3] = [
     include_str!("../../../tests/released/0.3.0/promises/site.toml"),
     include_str!("../../../tests/released/0.4.0/promises/site.toml"),
+    include_str!("../../../tests/released/0.5.0/promises/site.toml"),
 ];
 
 /// Returns a site with the same names, in which every key has its default.

@@ -172,6 +172,15 @@ fn level_4_file_is_frozen() {
 }
 
 #[test]
+fn level_5_file_is_frozen() {
+    assert_eq!(
+        crc32fast::hash(LEVEL_ADDITIONS[4].1.as_bytes()),
+        0xb67f_b985,
+        "levels/5.txt is released; give a new field the newest level"
+    );
+}
+
+#[test]
 fn command_requires_the_level_of_its_newest_field() {
     for command in every_command() {
         let newer = matches!(

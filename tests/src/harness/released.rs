@@ -58,6 +58,12 @@ pub const V0_4: Release = Release {
     level: 4,
     variable: "LABKEEPER_RELEASED_0_4",
 };
+/// Version 0.5.0.
+pub const V0_5: Release = Release {
+    version: "0.5.0",
+    level: 5,
+    variable: "LABKEEPER_RELEASED_0_5",
+};
 
 impl Release {
     /// Returns the folder with the release's data and recorded interfaces.
@@ -172,6 +178,24 @@ pub const SNAPSHOT_0_4: StoredSite = StoredSite {
     archives: &["site.tar.xz", "snapshot.tar.xz"],
     ended_unix_ms: 1_798_837_525_200,
     ..SITE_0_4
+};
+
+/// The site of 0.4.0 after its upgrade to 0.5.0 and level 5. It was stopped on 2027-01-04 at
+/// 16:39:00 UTC. Its log has no snapshot. The code of its programs and its actor is not installed.
+pub const SITE_0_5: StoredSite = StoredSite {
+    release: V0_5,
+    archives: &["site.tar.xz"],
+    ended_unix_ms: 1_799_080_740_000,
+    // Chiller 1's setpoint (13).
+    devices: &[(7700, 10, &[0x4150, 0x0000])],
+};
+
+/// The same site later, with a snapshot, an audit archive, and imports that have expired to hourly
+/// rollups. Its archive is complete, because another one could not delete the expired files.
+pub const SNAPSHOT_0_5: StoredSite = StoredSite {
+    archives: &["snapshot.tar.xz"],
+    ended_unix_ms: 1_799_082_016_000,
+    ..SITE_0_5
 };
 
 impl StoredSite {

@@ -4,7 +4,7 @@
 
 use anyhow::ensure;
 use labkeeper_tests::harness::auth::ADMIN;
-use labkeeper_tests::harness::released::{NEWEST_LEVEL, Release, V0_1, V0_2, V0_3, V0_4};
+use labkeeper_tests::harness::released::{NEWEST_LEVEL, Release, V0_1, V0_2, V0_3, V0_4, V0_5};
 use labkeeper_tests::harness::wait;
 use labkeeper_tests::{Cluster, Lab, Setup};
 use serde_json::json;
@@ -31,6 +31,11 @@ async fn level_raise_waits_for_0_3_0_nodes_and_locks_that_version_out() -> anyho
 #[tokio::test]
 async fn level_raise_waits_for_0_4_0_nodes_and_locks_that_version_out() -> anyhow::Result<()> {
     upgrade_and_raise(V0_4, Setup::new(3, Lab::standard()?).with_auth()).await
+}
+
+#[tokio::test]
+async fn level_raise_waits_for_0_5_0_nodes_and_locks_that_version_out() -> anyhow::Result<()> {
+    upgrade_and_raise(V0_5, Setup::new(3, Lab::standard()?).with_auth()).await
 }
 
 async fn upgrade(cluster: &mut Cluster, at: usize) -> anyhow::Result<()> {

@@ -367,6 +367,11 @@ async fn upgrade_from_0_4_0_under_load_can_be_rolled_back_from_backup() -> anyho
     upgrade_and_restore(released::V0_4).await
 }
 
+#[tokio::test]
+async fn upgrade_from_0_5_0_under_load_can_be_rolled_back_from_backup() -> anyhow::Result<()> {
+    upgrade_and_restore(released::V0_5).await
+}
+
 async fn upgrade_and_restore(release: released::Release) -> anyhow::Result<()> {
     let Some(released) = release.program() else {
         return Ok(());

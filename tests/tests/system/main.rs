@@ -68,6 +68,7 @@ mod reinitialized_site;
 mod released;
 mod released_files;
 mod released_level_4;
+mod released_level_5;
 mod released_program;
 mod released_promises;
 mod released_sites;

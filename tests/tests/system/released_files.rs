@@ -2,7 +2,7 @@
 //! this file lists the CRC-32 of each.
 
 use crate::released::assert_unedited;
-use labkeeper_tests::harness::released::{V0_2, V0_3, V0_4};
+use labkeeper_tests::harness::released::{V0_2, V0_3, V0_4, V0_5};
 
 const CHECKSUMS_0_2: &[(&str, u32)] = &[
     ("expected/access.json", 0xc006efc7),
@@ -147,6 +147,75 @@ const CHECKSUMS_0_4: &[(&str, u32)] = &[
     ("snapshot.tar.xz", 0x118009f6),
 ];
 
+const CHECKSUMS_0_5: &[(&str, u32)] = &[
+    ("expected/access.json", 0xeaa49444),
+    ("expected/alarms-all.json", 0x61ede2ea),
+    ("expected/audit-ls.json", 0x69443c4d),
+    ("expected/cluster-status.json", 0xed173634),
+    ("expected/commands.json", 0x2472e6ad),
+    ("expected/control-ls.json", 0x67e39d50),
+    ("expected/history.csv.xz", 0x6b33e7c8),
+    ("expected/imported.csv", 0x5f59b3e6),
+    ("expected/interlocks.json", 0x850794f7),
+    ("expected/logbook-show-2.json", 0x371a5367),
+    ("expected/logbook.csv", 0xce68046f),
+    ("expected/preset-list.json", 0xd377f6d2),
+    ("expected/preset-night.json", 0xc7c011ee),
+    ("expected/restores.json", 0xf09d6c68),
+    ("expected/run-1.csv", 0x9c67c0f0),
+    ("expected/run-1.json", 0x79119ddd),
+    ("expected/run-2.json", 0xf02b0646),
+    ("expected/run-2.parquet", 0x299da0fd),
+    ("expected/run-3.csv", 0x3fb881e3),
+    ("expected/run-3.json", 0xf46d6634),
+    ("expected/run-5.csv", 0x334afe21),
+    ("expected/run-5.json", 0x3474b7b0),
+    ("expected/run-6.csv", 0xf2d85784),
+    ("expected/run-6.json", 0x7cc43e26),
+    ("expected/run-7.json", 0x509a488c),
+    ("expected/runs-queue.json", 0x3f2fd550),
+    ("expected/runs.json", 0x00248d1a),
+    ("expected/screen-history-stand.json", 0x6af5fb4c),
+    ("expected/screens/screens.lock", 0x1fb87394),
+    ("expected/screens/stand.svg", 0x0c057e8e),
+    ("expected/screens/stand.toml", 0xfb840603),
+    ("expected/secrets.json", 0x548c4dbe),
+    ("expected/site-show.json", 0x30546807),
+    ("expected/site.toml", 0xa7eeb5ae),
+    ("expected/snapshot/audit-last.json", 0x93e2ef0f),
+    ("expected/snapshot/rollups-points.csv", 0xf0a6df04),
+    ("expected/snapshot/rollups-wide.csv", 0x29ee24ce),
+    ("expected/snapshot/rollups.csv", 0xa5729bd9),
+    ("expected/snapshot/rollups.json", 0x6c6f2853),
+    ("expected/tokens.json", 0xf951be97),
+    ("expected/users.json", 0x7651b9eb),
+    ("operator.token", 0xa90ac0b4),
+    ("promises/answers.txt", 0xf7536139),
+    ("promises/closed-answers.txt", 0x59da2571),
+    ("promises/closed-command-line.txt", 0x34605edc),
+    ("promises/closed-figures.txt", 0xeb054203),
+    ("promises/command-line.txt", 0xaf4a7917),
+    ("promises/errors.txt", 0xc6797b63),
+    ("promises/figures.txt", 0x913a70b3),
+    ("promises/flags.txt", 0x54247c93),
+    ("promises/level-3-answers.txt", 0xd632fa63),
+    ("promises/level-3-command-line.txt", 0xc69bc4bd),
+    ("promises/level-4-answers.txt", 0xb35e2823),
+    ("promises/level-4-command-line.txt", 0x4b3f751f),
+    ("promises/messages.txt", 0xb56e7ec2),
+    ("promises/node.toml", 0xe7f033b1),
+    ("promises/outage-answers.txt", 0xb3bdfdc2),
+    ("promises/outage-command-line.txt", 0xa77fe80b),
+    ("promises/protocol.txt", 0x1bd773c0),
+    ("promises/python.txt", 0x6bf0bccf),
+    ("promises/routes.txt", 0x6b44eceb),
+    ("promises/site.toml", 0x391344d6),
+    ("promises/tag-figures.txt", 0xfebb65ae),
+    ("site.lkb", 0xa28fd507),
+    ("site.tar.xz", 0x30a4b72b),
+    ("snapshot.tar.xz", 0xfdc608bc),
+];
+
 #[test]
 fn files_of_0_2_0_are_never_edited() {
     assert_unedited(V0_2, CHECKSUMS_0_2);
@@ -160,4 +229,9 @@ fn files_of_0_3_0_are_never_edited() {
 #[test]
 fn files_of_0_4_0_are_never_edited() {
     assert_unedited(V0_4, CHECKSUMS_0_4);
+}
+
+#[test]
+fn files_of_0_5_0_are_never_edited() {
+    assert_unedited(V0_5, CHECKSUMS_0_5);
 }

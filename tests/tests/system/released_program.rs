@@ -6,7 +6,7 @@ use anyhow::ensure;
 use labkeeper_tests::harness::auth::{ADMIN, PASSWORD};
 use labkeeper_tests::harness::cli::Program;
 use labkeeper_tests::harness::compatibility::{self, InterfaceLines};
-use labkeeper_tests::harness::released::{Release, V0_1, V0_2, V0_3, V0_4};
+use labkeeper_tests::harness::released::{Release, V0_1, V0_2, V0_3, V0_4, V0_5};
 use labkeeper_tests::harness::{cli, released, wait};
 use labkeeper_tests::{Cluster, Lab, Setup};
 use serde_json::{Value, json};
@@ -82,12 +82,25 @@ const COMMANDS_SINCE_0_4: &[&str] = &[
     "oidc show",
 ];
 
+/// The commands that version 0.5.0 added.
+const COMMANDS_SINCE_0_5: &[&str] = &[
+    "call cryo/bank-cryo/gain",
+    "commands ls",
+    "device ls",
+    "node ls",
+    "outage ls",
+    "programs ls",
+    "ramp ls",
+    "tags ls",
+];
+
 fn commands_of(release: Release) -> Vec<&'static str> {
     let additions = [
         COMMON_COMMANDS,
         COMMANDS_SINCE_0_2,
         COMMANDS_SINCE_0_3,
         COMMANDS_SINCE_0_4,
+        COMMANDS_SINCE_0_5,
     ];
 
     additions[..release.level as usize].concat()
@@ -174,6 +187,11 @@ async fn cli_of_0_4_0_works_with_a_current_authenticated_site() -> anyhow::Resul
     check_released_cli(V0_4).await
 }
 
+#[tokio::test]
+async fn cli_of_0_5_0_works_with_a_current_authenticated_site() -> anyhow::Result<()> {
+    check_released_cli(V0_5).await
+}
+
 async fn check_released_cli(release: Release) -> anyhow::Result<()> {
     let Some(released) = release.program() else {
         return Ok(());
@@ -216,6 +234,11 @@ async fn current_cli_works_with_an_authenticated_site_of_0_3_0() -> anyhow::Resu
 #[tokio::test]
 async fn current_cli_works_with_an_authenticated_site_of_0_4_0() -> anyhow::Result<()> {
     check_released_site(V0_4).await
+}
+
+#[tokio::test]
+async fn current_cli_works_with_an_authenticated_site_of_0_5_0() -> anyhow::Result<()> {
+    check_released_site(V0_5).await
 }
 
 async fn check_released_site(release: Release) -> anyhow::Result<()> {
@@ -321,6 +344,11 @@ async fn nodes_of_0_3_0_can_be_upgraded_and_downgraded_one_by_one() -> anyhow::R
 #[tokio::test]
 async fn nodes_of_0_4_0_can_be_upgraded_and_downgraded_one_by_one() -> anyhow::Result<()> {
     upgrade_and_downgrade(V0_4).await
+}
+
+#[tokio::test]
+async fn nodes_of_0_5_0_can_be_upgraded_and_downgraded_one_by_one() -> anyhow::Result<()> {
+    upgrade_and_downgrade(V0_5).await
 }
 
 async fn upgrade_and_downgrade(release: Release) -> anyhow::Result<()> {

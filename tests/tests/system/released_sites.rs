@@ -8,13 +8,13 @@ use crate::released::{
     RECORDED_OUTPUTS, RecordedOutput, check_outputs_match, expect_compatible, expected, remove_key,
     remove_outages, restart, retain_alarms,
 };
-use crate::released_level_4;
+use crate::{released_level_4, released_level_5};
 use anyhow::{Context as _, ensure};
 use labkeeper_tests::Cluster;
 use labkeeper_tests::harness::cli::{CliOutput, Program};
 use labkeeper_tests::harness::released::{
-    self, NEWEST_LEVEL, Release, SITE_0_2, SITE_0_3, SITE_0_4, SNAPSHOT_0_2, SNAPSHOT_0_3,
-    SNAPSHOT_0_4, StoredSite, V0_2, V0_3, V0_4,
+    self, NEWEST_LEVEL, Release, SITE_0_2, SITE_0_3, SITE_0_4, SITE_0_5, SNAPSHOT_0_2,
+    SNAPSHOT_0_3, SNAPSHOT_0_4, SNAPSHOT_0_5, StoredSite, V0_2, V0_3, V0_4, V0_5,
 };
 use labkeeper_tests::harness::wait;
 use serde_json::{Value, json};
@@ -73,6 +73,8 @@ struct ReleasedData {
     history: &'static [(&'static str, &'static str)],
     /// A command that the release executed, with its revision and log index.
     executed: (&'static str, u64, u64),
+    /// The setpoint of [`TAG`].
+    setpoint: f64,
 }
 
 const DATA_0_2: ReleasedData = ReleasedData {
@@ -96,6 +98,7 @@ const DATA_0_2: ReleasedData = ReleasedData {
         1,
         55,
     ),
+    setpoint: 12.5,
 };
 
 const DATA_0_3: ReleasedData = ReleasedData {
@@ -112,6 +115,7 @@ const DATA_0_3: ReleasedData = ReleasedData {
         2,
         3308,
     ),
+    setpoint: 12.5,
 };
 
 const DATA_0_4: ReleasedData = ReleasedData {
@@ -130,6 +134,26 @@ const DATA_0_4: ReleasedData = ReleasedData {
         10,
         3730,
     ),
+    setpoint: 12.5,
+};
+
+const DATA_0_5: ReleasedData = ReleasedData {
+    release: V0_5,
+    site: SITE_0_5,
+    snapshot: SNAPSHOT_0_5,
+    passphrase: "released-0.5-passphrase",
+    history: &[(
+        "history.csv.xz",
+        "history cryo/calc/rise desk/sweep/state cryo/chiller-1/temperature_setpoint \
+         --from 2027-01-04T16:38:35Z --to 2027-01-04T16:38:55Z --csv",
+    )],
+    executed: (
+        "set cryo/chiller-1/temperature_setpoint 13 --wait verified \
+         --id 2a0c021f-f97c-541e-be3e-f27e19923853",
+        8,
+        4010,
+    ),
+    setpoint: 13.0,
 };
 
 impl ReleasedData {
@@ -207,6 +231,12 @@ impl Admin {
         check_outputs_match(release, outputs, |_| {}, &self.program, &self.socket).await
     }
 
+    /// Fails unless a command prints the same text as `file` in `expected/`.
+    pub(crate) async fn check_text(&self, line: &str, file: &str) -> anyhow::Result<()> {
+        let current = self.run(line).await?.with_code(0)?.out;
+        expect_same_text(&expected(self.data.release, file)?, &current, file)
+    }
+
     /// Fails unless a download of the run has the same bytes as `file` in `expected/`.
     pub(crate) async fn check_download(&self, run: &str, file: &str) -> anyhow::Result<()> {
         let dir = tempfile::tempdir()?;
@@ -229,6 +259,18 @@ impl Admin {
             .with_code(0)?
             .json()
     }
+}
+
+fn expect_same_text(before: &str, current: &str, file: &str) -> anyhow::Result<()> {
+    ensure!(
+        before == current,
+        "{file} differs, first at {:?}",
+        before
+            .lines()
+            .zip(current.lines())
+            .find(|(before, current)| before != current)
+    );
+    Ok(())
 }
 
 /// Removes the footer entry `labkeeper.parameters` from a Parquet file, because version 0.4 has no
@@ -277,6 +319,9 @@ async fn check_state_at_level(level: u32, admin: &Admin) -> anyhow::Result<()> {
         if release.level >= 4 {
             released_level_4::remove_absent_devices(document);
         }
+        if release.level >= 5 {
+            released_level_5::remove_absent_procedure(document);
+        }
         // A higher feature level may add kinds of alarms.
         retain_alarms(document, &|name| {
             level == release.level || old_alarms.contains(&name.to_string())
@@ -310,18 +355,14 @@ async fn check_state_at_level(level: u32, admin: &Admin) -> anyhow::Result<()> {
         ensure!(before.status.success(), "xz cannot unpack {file}");
         let before = String::from_utf8(before.stdout)?;
         let current = admin.run(query).await?.with_code(0)?.out;
-        ensure!(
-            before == current,
-            "{file} differs, first at {:?}",
-            before
-                .lines()
-                .zip(current.lines())
-                .find(|(before, current)| before != current)
-        );
+        expect_same_text(&before, &current, file)?;
     }
     check_screens_and_logbook(admin).await?;
     if release.level >= 4 {
         released_level_4::check_runs_and_actor(admin).await?;
+    }
+    if release.level >= 5 {
+        released_level_5::check_runs(admin).await?;
     }
     check_audit_continues(admin).await
 }
@@ -484,6 +525,11 @@ async fn log_of_0_4_0_shows_the_same_state_at_both_levels_and_continues() -> any
     open_log(&DATA_0_4).await
 }
 
+#[tokio::test]
+async fn log_of_0_5_0_shows_the_same_state_at_both_levels_and_continues() -> anyhow::Result<()> {
+    open_log(&DATA_0_5).await
+}
+
 async fn open_log(data: &'static ReleasedData) -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = data.site.reopen().await?;
     let admin = Admin::of(&mut cluster, data)?;
@@ -491,6 +537,9 @@ async fn open_log(data: &'static ReleasedData) -> anyhow::Result<()> {
     raise_level(&admin).await?;
     restart(&mut cluster).await?;
     check_state_at_level(NEWEST_LEVEL, &admin).await?;
+    if data.release.level >= 5 {
+        released_level_5::check_imported_samples(&admin).await?;
+    }
     // A command that the release executed is still known by its id, so a retry returns the first
     // outcome.
     let (line, revision, log_index) = data.executed;
@@ -518,13 +567,16 @@ async fn snapshot_of_0_4_0_shows_the_same_state_and_continues() -> anyhow::Resul
     open_snapshot(&DATA_0_4).await
 }
 
+#[tokio::test]
+async fn snapshot_of_0_5_0_shows_the_same_state_and_continues() -> anyhow::Result<()> {
+    open_snapshot(&DATA_0_5).await
+}
+
 async fn open_snapshot(data: &'static ReleasedData) -> anyhow::Result<()> {
     let (_exclusive, mut cluster) = data.snapshot.reopen().await?;
     let admin = Admin::of(&mut cluster, data)?;
     check_state_at_level(data.release.level, &admin).await?;
-    if data.release.level >= 4 {
-        released_level_4::check_snapshot_additions(&admin).await?;
-    }
+    check_snapshot_additions(&admin).await?;
     make_changes(&admin, 1).await?;
     raise_level(&admin).await?;
     restart(&mut cluster).await?;
@@ -532,13 +584,20 @@ async fn open_snapshot(data: &'static ReleasedData) -> anyhow::Result<()> {
         check_changes_are_kept(&admin)
     })
     .await?;
-    if data.release.level >= 4 {
-        released_level_4::check_snapshot_additions(&admin).await?;
-    }
+    check_snapshot_additions(&admin).await?;
     admin
         .json(&format!("set {TAG} 14.5 --wait verified"))
         .await?;
     cluster.finish()
+}
+
+/// Checks what the release added to its site before it wrote the snapshot.
+async fn check_snapshot_additions(admin: &Admin) -> anyhow::Result<()> {
+    match admin.data.release.level {
+        4 => released_level_4::check_snapshot_additions(admin).await,
+        5 => released_level_5::check_snapshot_additions(admin).await,
+        _ => Ok(()),
+    }
 }
 
 #[tokio::test]
@@ -554,6 +613,11 @@ async fn backup_of_0_3_0_is_restored_with_its_keys_and_continues() -> anyhow::Re
 #[tokio::test]
 async fn backup_of_0_4_0_is_restored_with_its_keys_and_continues() -> anyhow::Result<()> {
     restore_backup(&DATA_0_4).await
+}
+
+#[tokio::test]
+async fn backup_of_0_5_0_is_restored_with_its_keys_and_continues() -> anyhow::Result<()> {
+    restore_backup(&DATA_0_5).await
 }
 
 async fn restore_backup(data: &'static ReleasedData) -> anyhow::Result<()> {
@@ -576,7 +640,7 @@ async fn restore_backup(data: &'static ReleasedData) -> anyhow::Result<()> {
         let reading = admin.json(&format!("get {TAG}")).await?;
         ensure!(reading["quality"] == json!("good"), "{reading}");
         ensure!(
-            reading["setpoint"]["value"] == json!(12.5) && !reading["hold"].is_null(),
+            reading["setpoint"]["value"] == json!(data.setpoint) && !reading["hold"].is_null(),
             "a restored setpoint is held: {reading}"
         );
         Ok(())
@@ -600,6 +664,9 @@ async fn restore_backup(data: &'static ReleasedData) -> anyhow::Result<()> {
     check_screens_and_logbook(&admin).await?;
     if data.release.level >= 4 {
         released_level_4::check_restored_runs_and_actor(&admin).await?;
+    }
+    if data.release.level >= 5 {
+        released_level_5::check_restored_runs(&admin).await?;
     }
     assert_eq!(
         admin.json("cluster level").await?["level"],

@@ -174,12 +174,12 @@ fn rewording_changes_no_state_of_a_script_at_level_4() {
             .filter(|line| !line.starts_with('#'))
             .map(str::to_owned)
             .collect();
-        // A script about the rules of level 5 keeps that level.
-        let level = if script.contains("found a level=5") {
-            FeatureLevel::Five
-        } else {
-            FeatureLevel::Four
-        };
+        // A script about the rules of a later level keeps that level.
+        let level = FeatureLevel::ALL
+            .into_iter()
+            .filter(|level| *level > FeatureLevel::Four)
+            .find(|level| script.contains(&format!("found a level={level}")))
+            .unwrap_or(FeatureLevel::Four);
 
         let mut interpreter = Interpreter::default();
         for command in arguments::join_indented(&lines) {
