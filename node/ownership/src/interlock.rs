@@ -14,6 +14,10 @@
 //! Commands wait for the verdict. Only a latch forces safe values, and no trip is reported, because
 //! a takeover by itself is not a trip.
 //!
+//! An interlock with a delay is **pending** instead of tripped until the delay has run out. It
+//! forces nothing, and commands wait. It is healthy again when the requirement has held for
+//! [`RECOVERY_DELAY`]. A new owner continues the delay from the replicated state.
+//!
 //! **A trip is never lost.** It takes effect at once, and stays until it is recorded in the
 //! replicated state. So even a momentary violation latches a `protect` interlock, which then needs
 //! a reset. Recovery takes [`RECOVERY_DELAY`]. A flapping input therefore costs at most two log
@@ -23,8 +27,10 @@
 //! [`RecordedInterlock`]. This module knows nothing of expressions or devices.
 
 use crate::Moment;
+use crate::interlock_delay::Delay;
+use labkeeper_machine::interlocks::{InterlockState, Verdict as ReportedVerdict};
 use labkeeper_model::site::{InterlockSpec, InterlockStage, SiteSpec};
-use labkeeper_model::{Name, TagPath, Value};
+use labkeeper_model::{Name, TagPath, Timestamp, Value};
 use std::time::Duration;
 
 /// How long a requirement must hold again before the interlock counts as healthy. It equals two
@@ -52,6 +58,9 @@ pub enum Verdict {
     Unknown,
     /// The requirement holds.
     Healthy,
+    /// The requirement is violated or indeterminate, but the delay has not run out. Contains the
+    /// reason.
+    Pending(String),
     /// The requirement is violated or indeterminate. Contains the reason.
     Tripped(String),
 }
@@ -61,6 +70,8 @@ pub enum Verdict {
 pub struct RecordedInterlock {
     /// Whether the last report under this ownership was a trip; `None` if there has been no report.
     pub tripped: Option<bool>,
+    /// Whether the last report under this ownership was that the delay runs.
+    pub is_pending: bool,
     /// Whether the interlock is waiting for a user to reset it.
     pub is_latched: bool,
     /// Whether a user has defeated (bypassed) the interlock.
@@ -74,8 +85,9 @@ pub struct Interlock {
     /// From this time on, an indeterminate requirement counts as a trip.
     grace_until: Moment,
     verdict: Verdict,
-    /// Since when the requirement has held continuously while the verdict is still `Tripped`.
+    /// Since when the requirement has held continuously.
     steady_since: Option<Moment>,
+    delay: Delay,
 }
 
 impl Interlock {
@@ -87,7 +99,33 @@ impl Interlock {
             grace_until,
             verdict: Verdict::Unknown,
             steady_since: None,
+            delay: Delay::new(spec.delay, now),
         }
+    }
+
+    /// Creates the state of an interlock that continues the delay of the `stored` one. `time` is
+    /// the site time at `now`.
+    pub fn resume(
+        spec: &InterlockSpec,
+        stored: &InterlockState,
+        time: Timestamp,
+        now: Moment,
+    ) -> Self {
+        let mut interlock = Self::new(spec, now);
+        let used = stored.delay_used_at(spec.delay, time);
+        let was_unmet = matches!(
+            stored.verdict,
+            Some(ReportedVerdict::Pending { .. } | ReportedVerdict::Tripped { .. })
+        );
+        interlock.delay.resume(used, was_unmet);
+
+        // The inputs may have recovered, so the owner waits for them. But all owners together get
+        // only one grace period beyond the delay. Otherwise takeovers could postpone the trip.
+        let overdue = used.saturating_sub(spec.delay);
+        let grace = interlock.grace_until.saturating_since(now);
+        interlock.grace_until = now.saturating_add(grace.saturating_sub(overdue));
+
+        interlock
     }
 
     /// Returns the end of a grace period that begins at `now`.
@@ -98,11 +136,7 @@ impl Interlock {
     /// Applies a changed configuration that has the same requirement.
     pub const fn reconfigure(&mut self, spec: &InterlockSpec) {
         self.stage = spec.stage;
-    }
-
-    /// Returns when the grace period ends.
-    pub const fn grace_until(&self) -> Moment {
-        self.grace_until
+        self.delay.set_length(spec.delay);
     }
 
     /// Records that an input is missing because its device is restarting. As after a takeover, a
@@ -118,20 +152,33 @@ impl Interlock {
     /// Updates the verdict with a new evaluation of the requirement.
     pub fn handle(&mut self, requirement: Requirement, record: RecordedInterlock, now: Moment) {
         match requirement {
-            Requirement::Violated(reason) => self.trip(reason),
+            Requirement::Violated(reason) => self.handle_unmet(reason, now),
             Requirement::Indeterminate(reason) => {
                 if self.verdict != Verdict::Unknown || now >= self.grace_until {
-                    self.trip(reason);
+                    self.handle_unmet(reason, now);
                 }
             }
-            Requirement::Holds if matches!(self.verdict, Verdict::Tripped(_)) => {
-                let since = *self.steady_since.get_or_insert(now);
-                let is_trip_committed = record.tripped == Some(true);
-                if is_trip_committed && now.saturating_since(since) >= RECOVERY_DELAY {
-                    self.verdict = Verdict::Healthy;
-                }
-            }
-            Requirement::Holds => self.verdict = Verdict::Healthy,
+            Requirement::Holds => self.handle_met(record, now),
+        }
+    }
+
+    /// Returns whether only the delay keeps the interlock from tripping. Commands then wait, and
+    /// writes that have begun go on. Pass a freshly evaluated requirement.
+    pub fn is_pending(
+        &self,
+        requirement: &Requirement,
+        record: RecordedInterlock,
+        now: Moment,
+    ) -> bool {
+        if record.is_latched {
+            return false;
+        }
+
+        match self.verdict {
+            Verdict::Pending(_) => true,
+            // The verdict follows the requirement only at the next evaluation.
+            Verdict::Healthy => *requirement != Requirement::Holds && !self.delay.has_run_out(now),
+            Verdict::Unknown | Verdict::Tripped(_) => false,
         }
     }
 
@@ -142,11 +189,11 @@ impl Interlock {
     /// Returns whether the verdict must be reported, because it is not yet recorded in the
     /// replicated state.
     pub const fn differs_from(&self, record: RecordedInterlock) -> bool {
-        match (&self.verdict, record.tripped) {
-            (Verdict::Unknown, _)
-            | (Verdict::Healthy, Some(false))
-            | (Verdict::Tripped(_), Some(true)) => false,
-            (Verdict::Healthy | Verdict::Tripped(_), _) => true,
+        match self.verdict {
+            Verdict::Unknown => false,
+            Verdict::Healthy => !matches!(record.tripped, Some(false)) || record.is_pending,
+            Verdict::Pending(_) => !record.is_pending,
+            Verdict::Tripped(_) => !matches!(record.tripped, Some(true)),
         }
     }
 
@@ -161,11 +208,31 @@ impl Interlock {
         self.forces(record) && self.differs_from(record) && !record.is_latched
     }
 
-    fn trip(&mut self, reason: String) {
+    fn handle_unmet(&mut self, reason: String, now: Moment) {
         self.steady_since = None;
-        // Keep the first cause.
-        if !matches!(self.verdict, Verdict::Tripped(_)) {
-            self.verdict = Verdict::Tripped(reason);
+        self.delay.run(now);
+
+        // Each verdict keeps its first cause.
+        match self.verdict {
+            Verdict::Tripped(_) => {}
+            _ if self.delay.has_run_out(now) => self.verdict = Verdict::Tripped(reason),
+            Verdict::Pending(_) => {}
+            Verdict::Unknown | Verdict::Healthy => self.verdict = Verdict::Pending(reason),
+        }
+    }
+
+    fn handle_met(&mut self, record: RecordedInterlock, now: Moment) {
+        self.delay.stop(now);
+
+        let since = *self.steady_since.get_or_insert(now);
+        let is_steady = now.saturating_since(since) >= RECOVERY_DELAY;
+        let is_healthy = match self.verdict {
+            Verdict::Unknown | Verdict::Healthy => true,
+            Verdict::Pending(_) => is_steady,
+            Verdict::Tripped(_) => is_steady && record.tripped == Some(true),
+        };
+        if is_healthy {
+            self.verdict = Verdict::Healthy;
         }
     }
 }
@@ -187,6 +254,7 @@ pub fn block_reason(
             Some(reason.clone())
         }
         (Requirement::Holds, Verdict::Tripped(reason)) => Some(format!("tripped: {reason}")),
+        (Requirement::Holds, Verdict::Pending(reason)) => Some(format!("pending: {reason}")),
         (Requirement::Holds, Verdict::Unknown) => {
             Some("its state has been unknown since the segment was taken over".into())
         }

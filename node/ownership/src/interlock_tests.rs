@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 
 const HEALTHY: RecordedInterlock = RecordedInterlock {
     tripped: Some(false),
+    is_pending: false,
     is_latched: false,
     is_defeated: false,
 };
 const TRIPPED: RecordedInterlock = RecordedInterlock {
     tripped: Some(true),
+    is_pending: false,
     is_latched: false,
     is_defeated: false,
 };
 const UNREPORTED: RecordedInterlock = RecordedInterlock {
     tripped: None,
+    is_pending: false,
     is_latched: false,
     is_defeated: false,
 };

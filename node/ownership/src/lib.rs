@@ -37,6 +37,7 @@ pub mod expiry;
 pub mod forced_stop;
 pub mod health;
 pub mod interlock;
+mod interlock_delay;
 pub mod job;
 pub mod lease;
 pub mod output;

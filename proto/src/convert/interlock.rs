@@ -49,6 +49,7 @@ impl From<&InterlockSpec> for v1::Interlock {
             require,
             tags,
             max_age,
+            delay,
             priority,
         } = interlock;
         Self {
@@ -57,6 +58,7 @@ impl From<&InterlockSpec> for v1::Interlock {
             require: require.clone(),
             tags: tags.iter().map(ToString::to_string).collect(),
             max_age_ms: millis(*max_age),
+            delay_ms: millis(*delay),
             priority: priority.as_str().to_owned(),
         }
     }
@@ -88,6 +90,7 @@ impl TryFrom<v1::Interlock> for InterlockSpec {
                 .map(|tag| tag_path("tags", tag))
                 .collect::<Result<_, _>>()?,
             max_age: Duration::from_millis(interlock.max_age_ms),
+            delay: Duration::from_millis(interlock.delay_ms),
             priority: priority("priority", &interlock.priority)?,
         })
     }

@@ -225,6 +225,7 @@ fn interlock() -> InterlockSpec {
         require: "cryo/chiller-1/on".into(),
         tags: vec![TagPath::parse("cryo/chiller-1/outlet").expect("a tag")],
         max_age: Duration::from_secs(3),
+        delay: Duration::from_secs(7),
         priority: Priority::Critical,
     }
 }

@@ -9,6 +9,7 @@ use labkeeper_proto::convert::{ConvertError, name, required, tag_path};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::interlock_command_record::Kind;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 pub(super) fn command_to_wire(command: &InterlockCommand) -> v1::InterlockCommandRecord {
     let InterlockCommand::Report {
@@ -164,6 +165,7 @@ fn record_to_wire(name: &Name, state: &InterlockState) -> v1::InterlockRecord {
         interlock: name.to_string(),
         verdict: state.verdict.as_ref().map(verdict_to_wire),
         since_unix_ns: state.since.0,
+        delay_used_ns: u64::try_from(state.delay_used.as_nanos()).unwrap_or(u64::MAX),
         epoch: state.epoch.0,
         latched: state.latched,
         latched_by: state.latch_cause.clone(),
@@ -182,6 +184,7 @@ fn record_from_wire(record: v1::InterlockRecord) -> Result<(Name, InterlockState
     let state = InterlockState {
         verdict: record.verdict.map(verdict_from_wire),
         since: Timestamp(record.since_unix_ns),
+        delay_used: Duration::from_nanos(record.delay_used_ns),
         epoch: Epoch(record.epoch),
         latched: record.latched,
         latch_cause: record.latched_by,
@@ -211,12 +214,15 @@ fn report_from_wire(record: v1::InterlockWordRecord) -> Result<(Name, Verdict), 
 
 fn verdict_to_wire(verdict: &Verdict) -> v1::InterlockVerdictRecord {
     match verdict {
-        Verdict::Healthy => v1::InterlockVerdictRecord {
+        Verdict::Healthy => v1::InterlockVerdictRecord::default(),
+        Verdict::Pending { reason } => v1::InterlockVerdictRecord {
             tripped: false,
-            why: String::new(),
+            pending: true,
+            why: reason.clone(),
         },
         Verdict::Tripped { reason } => v1::InterlockVerdictRecord {
             tripped: true,
+            pending: false,
             why: reason.clone(),
         },
     }
@@ -225,6 +231,8 @@ fn verdict_to_wire(verdict: &Verdict) -> v1::InterlockVerdictRecord {
 fn verdict_from_wire(record: v1::InterlockVerdictRecord) -> Verdict {
     if record.tripped {
         Verdict::Tripped { reason: record.why }
+    } else if record.pending {
+        Verdict::Pending { reason: record.why }
     } else {
         Verdict::Healthy
     }
@@ -251,6 +259,42 @@ mod tests {
     use labkeeper_machine::outage::ProgramCommands;
     use labkeeper_machine::{Dump, FeatureLevel};
     use labkeeper_model::CommandId;
+
+    #[test]
+    fn running_delay_round_trips_and_needs_level_six() {
+        let lid = Name::new("lid").expect("a name");
+        let pending = Verdict::Pending {
+            reason: "it is open".into(),
+        };
+
+        let report = LogCommand::Interlock(InterlockCommand::Report {
+            node: NodeId(1),
+            segment: "a".into(),
+            epoch: Epoch(1),
+            states: vec![(lid.clone(), pending.clone())],
+            forced: vec![],
+            finished: vec![],
+            found_on: vec![],
+        });
+        let bytes = command::encode(&report);
+        let needed = levels::required_level(&bytes).expect("known fields");
+        assert_eq!(needed.level, FeatureLevel::Six);
+        assert_eq!(command::decode(&bytes), Ok(report));
+
+        let mut dump = Dump {
+            feature_level: FeatureLevel::Six,
+            ..Dump::default()
+        };
+        let state = InterlockState {
+            verdict: Some(pending),
+            delay_used: Duration::from_nanos(1_500_000_001),
+            ..InterlockState::default()
+        };
+        dump.interlocks.states.insert(lid, state);
+
+        let decoded = snapshot::decode(&snapshot::encode(&dump)).expect("a snapshot");
+        assert_eq!(decoded.interlocks, dump.interlocks);
+    }
 
     #[test]
     fn forcings_round_trip_and_need_level_five() {

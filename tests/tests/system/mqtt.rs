@@ -367,3 +367,45 @@ async fn pushed_value_trips_an_interlock_even_if_restored_at_once() -> anyhow::R
     }
     site.cluster.finish()
 }
+
+#[tokio::test]
+async fn restart_of_the_broker_does_not_trip_an_interlock_with_a_delay() -> anyhow::Result<()> {
+    let mut site = Site::start(1).await?;
+    let client = &site.cluster.nodes[0].client;
+    reconfigure(client, |site| {
+        let interlock = v1::Interlock {
+            stage: "permit".into(),
+            require: format!("{VENT} < 50"),
+            tags: vec!["cryo/bank/gain".into()],
+            max_age_ms: 2_000,
+            delay_ms: 600_000,
+            priority: "high".into(),
+            ..Default::default()
+        };
+        site.interlocks.insert("vent".into(), interlock);
+        Ok(())
+    })
+    .await?;
+    let has_state = async |state: &str| {
+        let listed = InterlockServiceClient::new(client.channel())
+            .list_interlocks(v1::ListInterlocksRequest::default())
+            .await?;
+        ensure!(listed.get_ref().interlocks[0].state == state, "{listed:?}");
+        Ok(())
+    };
+    wait::until("a verdict", wait::SOON, || has_state("healthy")).await?;
+
+    site.broker.kill9()?;
+    wait::until("the delay", wait::SOON, || has_state("pending")).await?;
+
+    site.broker.launch().await?;
+    wait::until("the recovery", 2 * wait::SOON, || async {
+        site.broker.retain("weather/vent", "10").await?;
+        has_state("healthy").await
+    })
+    .await?;
+
+    let raised = raised_paths(client).await?;
+    assert!(!raised.iter().any(|path| path.starts_with("interlock/")));
+    site.cluster.finish()
+}

@@ -87,8 +87,18 @@ pub struct Blocked {
     /// A message that names the interlock and the cause.
     pub reason: String,
     /// `false` while the interlock's verdict is still unknown, as it is right after a takeover or
-    /// in the middle of a poll.
+    /// in the middle of a poll, and while its delay runs.
     pub is_known: bool,
+}
+
+/// What is about to be sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sending {
+    /// A setpoint, a step of a ramp or the start of an action. It waits for a pending interlock.
+    Command,
+    /// Any write, such as that of a long setter or a running action. A refusal would end that work,
+    /// so a pending interlock lets it pass.
+    Write,
 }
 
 struct InterlockEntry {
@@ -208,13 +218,13 @@ impl InterlockEvaluator {
                 ),
                 max_age: spec.max_age,
                 monitor: None,
-                state: Arc::new(Mutex::new(Interlock::new(spec, clock::boot()))),
+                state: Arc::new(Mutex::new(self.resumed_state(name, spec))),
                 awaited: Mutex::default(),
             };
 
             let grace = Grace {
                 since: clock::boot(),
-                until: entry.state.lock().grace_until(),
+                until: Interlock::grace_end(spec.max_age, clock::boot()),
             };
             let restarted = entry
                 .require
@@ -232,6 +242,15 @@ impl InterlockEvaluator {
             site: Arc::clone(site),
             interlocks,
         });
+    }
+
+    /// Creates the state of an interlock, with the delay that the replicated state has counted.
+    fn resumed_state(&self, name: &Name, spec: &InterlockSpec) -> Interlock {
+        self.cluster
+            .read(|machine| match machine.interlock(name.as_str()) {
+                Some(view) => Interlock::resume(spec, view.state, clock::now(), clock::boot()),
+                None => Interlock::new(spec, clock::boot()),
+            })
     }
 
     /// Gives a new entry its monitor, and either the state of the `previous` entry or its first
@@ -384,7 +403,8 @@ impl InterlockEvaluator {
 
             let state = interlock.state.lock();
             if let Some(monitor) = &interlock.monitor {
-                let can_trip = !matches!(state.verdict(), Verdict::Tripped(_));
+                // The periodic evaluation ends a delay, however often a noisy input changes.
+                let can_trip = matches!(state.verdict(), Verdict::Unknown | Verdict::Healthy);
                 monitor.set_wakeup(can_trip.then_some(&self.wakeup), clock::boot());
             }
 
@@ -443,11 +463,11 @@ impl InterlockEvaluator {
             && matches!(self.evaluate(interlock), Requirement::Indeterminate(_))
     }
 
-    /// Like [`Self::check_write`], but a command also waits for an edit of its interlocks that is
-    /// committed and has not reached this evaluator yet.
+    /// Like [`Self::check_write`], but a command also waits for a pending interlock, and for an
+    /// edit of its interlocks that is committed and has not reached this evaluator yet.
     pub fn check_command(&self, tag: &TagPath, value: &Value) -> Option<Blocked> {
         let Some(name) = self.edited_interlock(tag, value) else {
-            return self.check_write(tag, value);
+            return self.check(tag, value, Sending::Command);
         };
 
         Some(Blocked {
@@ -480,6 +500,10 @@ impl InterlockEvaluator {
     /// Returns why an interlock blocks writing `value` to `tag` right now, or `None` if no
     /// interlock does. The tag's safe value is never blocked.
     pub fn check_write(&self, tag: &TagPath, value: &Value) -> Option<Blocked> {
+        self.check(tag, value, Sending::Write)
+    }
+
+    fn check(&self, tag: &TagPath, value: &Value, sending: Sending) -> Option<Blocked> {
         let config = self.config();
         let is_safe_value = config
             .site
@@ -497,7 +521,7 @@ impl InterlockEvaluator {
             let is_stop = self
                 .cluster
                 .read(|machine| machine.accept_as_stop(tag, Some(value), "").is_some());
-            if !is_stop && let Some(blocked) = self.check_interlock(interlock) {
+            if !is_stop && let Some(blocked) = self.check_interlock(interlock, sending) {
                 return Some(blocked);
             }
         }
@@ -505,7 +529,7 @@ impl InterlockEvaluator {
     }
 
     /// Returns why one interlock blocks writes to its tags right now, or `None` if it does not.
-    fn check_interlock(&self, interlock: &InterlockEntry) -> Option<Blocked> {
+    fn check_interlock(&self, interlock: &InterlockEntry, sending: Sending) -> Option<Blocked> {
         let record = self.recorded(&interlock.name);
         let settled = self.evaluate_settled(interlock);
         let is_settled = settled.is_some();
@@ -516,9 +540,15 @@ impl InterlockEvaluator {
         interlock.apply_grace(&requirement, &mut state, record);
         let reason = block_reason(state.verdict(), &requirement, record)?;
 
+        let is_pending = state.is_pending(&requirement, record, clock::boot());
+        if is_pending && sending == Sending::Write {
+            return None;
+        }
+
         let is_known = match state.verdict() {
             Verdict::Unknown => false,
-            Verdict::Healthy => is_settled,
+            Verdict::Healthy => is_settled && !is_pending,
+            Verdict::Pending(_) => !is_pending,
             Verdict::Tripped(_) => true,
         };
         Some(Blocked {
@@ -620,6 +650,9 @@ fn to_reported_verdict(verdict: &Verdict) -> Option<ReportedVerdict> {
     match verdict {
         Verdict::Unknown => None,
         Verdict::Healthy => Some(ReportedVerdict::Healthy),
+        Verdict::Pending(reason) => Some(ReportedVerdict::Pending {
+            reason: reason.clone(),
+        }),
         Verdict::Tripped(reason) => Some(ReportedVerdict::Tripped {
             reason: reason.clone(),
         }),
@@ -641,6 +674,7 @@ fn read_recorded(machine: &Machine, interlock: &Name, epoch: Epoch) -> RecordedI
 
     RecordedInterlock {
         tripped,
+        is_pending: is_own_epoch && matches!(state.verdict, Some(ReportedVerdict::Pending { .. })),
         is_latched: state.latched,
         is_defeated: state.defeat.is_some(),
     }

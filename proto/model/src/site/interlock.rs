@@ -67,6 +67,8 @@ pub struct InterlockSpec {
     pub tags: Vec<TagPath>,
     /// How long the last good reading of an input stays valid.
     pub max_age: Duration,
+    /// How long the requirement may be unmet before the interlock trips.
+    pub delay: Duration,
     /// The priority of the alarm that is raised when the interlock trips.
     pub priority: Priority,
 }
@@ -95,6 +97,9 @@ keys! {
     /// busy. If an input in the same segment reports that it has no value, for example because its
     /// sensor is broken, the input becomes invalid immediately.
     "max_age" => self.max_age: duration().between(MILLISECOND, super::check::safeguards::AGE_MAX),
+    /// How long `require` may be false or unknown before the interlock trips. Commands wait during
+    /// the [delay](../behaviour/interlocks.md#delay), and nothing is forced.
+    "delay" => self.delay: duration().at_most(super::check::safeguards::DELAY_MAX),
     /// The priority of the alarm `interlock/NAME/tripped`.
     "priority" => self.priority: keyword(&Priority::ALL),
 }

@@ -180,7 +180,15 @@ impl Machine {
     fn explain_interlocks(&self, tag: &TagPath) -> Vec<Explanation> {
         let explain = |(name, view): (_, crate::interlocks::InterlockView<'_>)| {
             if self.awaits_verdict(&view) {
-                let message = format!("a command waits until the owner has evaluated {name}");
+                let message = if view.status() == crate::interlocks::InterlockStatus::Pending {
+                    let cause = view.describe_requirement();
+                    format!(
+                        "a command waits while {name} is pending: {}",
+                        cause.as_str()
+                    )
+                } else {
+                    format!("a command waits until the owner has evaluated {name}")
+                };
                 return Explanation::informs("interlock", message);
             }
             if view.blocks() {

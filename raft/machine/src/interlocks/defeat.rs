@@ -21,7 +21,7 @@ impl Machine {
         if let Some(view) = self.interlock(interlock.as_str())
             && matches!(
                 view.status(),
-                InterlockStatus::Tripped | InterlockStatus::Unknown
+                InterlockStatus::Pending | InterlockStatus::Tripped | InterlockStatus::Unknown
             )
         {
             let message = msg!(reset_while_tripped, interlock, view.describe_requirement());

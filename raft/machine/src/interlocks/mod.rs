@@ -9,20 +9,23 @@
 //!      └────────────── (from anywhere) ◄──────             ▼               │
 //!                                        healthy again:  permit, interlock: healthy
 //!                                                        protect: latched ─┘
+//!   with a delay:    healthy ◄──► pending ── the delay has run out ──► tripped
 //!   independently:   enforced ── defeat, for at most a day ──► defeated ── expired or ended ──► enforced
 //! ```
 //!
 //! The owner of an interlock's tags evaluates it, forces the tags to their safe values, and checks
 //! it before each write. So an interlock works even without a leader. This module stores what must
-//! outlive the owner: the last verdict, the latch and the defeat. It also checks interlocks at
-//! commit, so that a command that cannot be executed is rejected at once. An interlock in the
-//! unknown state blocks writes, but does not latch or raise an alarm, because a takeover is not a
-//! trip. From feature level 5 on, commands wait for its verdict.
+//! outlive the owner: the last verdict, the used part of the delay, the latch and the defeat. It
+//! also checks interlocks at commit, so that a command that cannot be executed is rejected at once.
+//! An interlock in the unknown state blocks writes, but does not latch or raise an alarm, because a
+//! takeover is not a trip. From feature level 5 on, commands wait for its verdict. They also wait
+//! for a pending interlock.
 //!
 //! An interlock protects equipment from mistakes. It is not a safety system. This module evaluates
 //! no expressions.
 
 mod defeat;
+mod delay;
 mod report;
 mod unfinished;
 mod view;
@@ -82,6 +85,9 @@ pub enum InterlockOp {
 pub enum Verdict {
     /// The requirement is met.
     Healthy,
+    /// The requirement is not met or cannot be evaluated, but the interlock's delay has not run
+    /// out.
+    Pending { reason: String },
     /// The requirement is not met, or cannot be evaluated.
     Tripped { reason: String },
 }
@@ -102,8 +108,10 @@ pub struct Defeat {
 pub struct InterlockState {
     /// The last verdict; `None` before the first.
     pub verdict: Option<Verdict>,
-    /// When the verdict last changed between healthy and tripped, in site time.
+    /// When the verdict last changed between healthy, pending and tripped, in site time.
     pub since: Timestamp,
+    /// The part of the interlock's delay that had passed at `since`.
+    pub delay_used: Duration,
     /// The epoch of the verdict; 0 if the verdict refers to an earlier configuration.
     pub epoch: Epoch,
     /// Whether the interlock waits for a reset.

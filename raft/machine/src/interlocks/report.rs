@@ -39,21 +39,19 @@ impl Machine {
     ) -> Result<Reply, Rejection> {
         self.require_owner(node, segment, epoch)?;
 
+        let site = Arc::clone(&self.site);
         let mut refused: u32 = 0;
         for (interlock, verdict) in report.states {
-            let configured_stage = self
-                .site
+            let configured = site
                 .interlocks
                 .get(&interlock)
-                .filter(|spec| is_in_segment(spec, segment))
-                .map(|spec| spec.stage);
-            match configured_stage {
-                Some(stage) => self.apply_verdict(&interlock, stage, epoch, verdict, effects),
+                .filter(|spec| is_in_segment(spec, segment));
+            match configured {
+                Some(spec) => self.apply_verdict(&interlock, spec, epoch, verdict, effects),
                 None => refused = refused.saturating_add(1),
             }
         }
 
-        let site = Arc::clone(&self.site);
         let mut guarded = BTreeSet::new();
         for (interlock, spec) in &site.interlocks {
             if is_in_segment(spec, segment) && spec.stage.forces_safe() {
@@ -100,13 +98,16 @@ impl Machine {
     fn apply_verdict(
         &mut self,
         interlock: &Name,
-        stage: InterlockStage,
+        spec: &InterlockSpec,
         epoch: Epoch,
         verdict: Verdict,
         effects: &mut Vec<Effect>,
     ) {
         let verdict = match verdict {
             Verdict::Healthy => Verdict::Healthy,
+            Verdict::Pending { reason } => Verdict::Pending {
+                reason: truncate(reason, MESSAGE_LEN_MAX),
+            },
             Verdict::Tripped { reason } => Verdict::Tripped {
                 reason: truncate(reason, MESSAGE_LEN_MAX),
             },
@@ -125,17 +126,12 @@ impl Machine {
 
         // An edit may have added tags to an interlock that stays tripped or latched.
         let follows_edit = previous.epoch == Epoch(0);
-        let has_tripped = has_changed && verdict != Verdict::Healthy;
-        let since = if has_changed {
-            self.time
-        } else {
-            previous.since
-        };
-        let mut state = InterlockState {
-            epoch,
-            since,
-            ..previous
-        };
+        let has_tripped = has_changed && matches!(verdict, Verdict::Tripped { .. });
+        let mut state = InterlockState { epoch, ..previous };
+        if has_changed {
+            state.delay_used = state.delay_used_at(spec.delay, self.time).min(spec.delay);
+            state.since = self.time;
+        }
 
         let detail = match &verdict {
             Verdict::Tripped { reason } => {
@@ -143,9 +139,10 @@ impl Machine {
                 if has_changed && self.feature_level() >= FeatureLevel::Four {
                     state.forced.clear();
                 }
-                latch(&mut state, stage, reason);
+                latch(&mut state, spec.stage, reason);
                 msg!(interlock_tripped, reason)
             }
+            Verdict::Pending { reason } => msg!(interlock_delay_started, reason),
             Verdict::Healthy => {
                 state.forced.clear();
                 if state.latched {
@@ -470,6 +467,7 @@ fn is_same_kind(previous: Option<&Verdict>, verdict: &Verdict) -> bool {
     matches!(
         (previous, verdict),
         (Some(Verdict::Healthy), Verdict::Healthy)
+            | (Some(Verdict::Pending { .. }), Verdict::Pending { .. })
             | (Some(Verdict::Tripped { .. }), Verdict::Tripped { .. })
     )
 }

@@ -6,11 +6,13 @@ use labkeeper_model::site::InterlockSpec;
 use labkeeper_model::{Epoch, ErrorCode, Message, Name, TagPath, Timestamp, Value, msg};
 use std::collections::BTreeSet;
 use std::fmt;
+use std::time::Duration;
 
 /// The state of an interlock that has had no report and no defeat.
 static NEVER_REPORTED: InterlockState = InterlockState {
     verdict: None,
     since: Timestamp(0),
+    delay_used: Duration::ZERO,
     epoch: Epoch(0),
     latched: false,
     latch_cause: String::new(),
@@ -23,6 +25,8 @@ static NEVER_REPORTED: InterlockState = InterlockState {
 pub enum InterlockStatus {
     /// The requirement is met, and no reset is needed.
     Healthy,
+    /// The requirement is not met or cannot be evaluated, but the delay has not run out.
+    Pending,
     /// The requirement is not met, or cannot be evaluated.
     Tripped,
     /// The requirement is met again, but the interlock waits for a reset.
@@ -36,6 +40,7 @@ impl InterlockStatus {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
+            Self::Pending => "pending",
             Self::Tripped => "tripped",
             Self::Latched => "latched",
             Self::Unknown => "unknown",
@@ -64,6 +69,7 @@ impl InterlockView<'_> {
     pub fn status(&self) -> InterlockStatus {
         match &self.state.verdict {
             Some(Verdict::Tripped { .. }) if self.is_current => InterlockStatus::Tripped,
+            Some(Verdict::Pending { .. }) if self.is_current => InterlockStatus::Pending,
             Some(Verdict::Healthy) if self.is_current && self.state.latched => {
                 InterlockStatus::Latched
             }
@@ -86,6 +92,12 @@ impl InterlockView<'_> {
     pub fn describe_requirement(&self) -> Message {
         match (self.status(), &self.state.verdict) {
             (InterlockStatus::Tripped, Some(Verdict::Tripped { reason })) => reason.as_str().into(),
+            (InterlockStatus::Pending, Some(Verdict::Pending { reason })) if self.state.latched => {
+                reason.as_str().into()
+            }
+            (InterlockStatus::Pending, Some(Verdict::Pending { reason })) => {
+                msg!(interlock_pending, reason, self.spec.delay)
+            }
             (InterlockStatus::Latched, _) => msg!(interlock_needs_reset, self.state.latch_cause),
             (InterlockStatus::Healthy, _) => msg!(interlock_condition_true),
             _ => msg!(interlock_not_evaluated),
@@ -132,11 +144,15 @@ impl Machine {
         guarding.filter_map(|(name, _)| Some((name, self.interlock(name.as_str())?)))
     }
 
-    /// Returns whether commands are accepted although the interlock has no verdict. They wait at
-    /// the owner until their deadlines.
+    /// Returns whether commands are accepted although the interlock is unknown or pending. They
+    /// wait at the owner until their deadlines.
     pub fn awaits_verdict(&self, view: &InterlockView<'_>) -> bool {
-        let is_unknown = view.blocks() && view.status() == InterlockStatus::Unknown;
-        if self.feature_level() < FeatureLevel::Five || !is_unknown || view.state.latched {
+        let is_undecided = view.blocks()
+            && matches!(
+                view.status(),
+                InterlockStatus::Unknown | InterlockStatus::Pending
+            );
+        if self.feature_level() < FeatureLevel::Five || !is_undecided || view.state.latched {
             return false;
         }
 

@@ -6,7 +6,8 @@
 //! | setpoint | converted, or marked as cancelled |
 //! | hold, drift, unfinished forcing | follows the tag |
 //!
-//! A renamed interlock keeps its trip and its latch. `warnings` announces these results.
+//! A renamed interlock keeps its trip, its latch and the used part of its delay. `warnings`
+//! announces these results.
 
 use super::succession::Succession;
 use super::tag_edit::TagEdit;
@@ -218,10 +219,15 @@ impl Machine {
             };
             let has_tripped =
                 state.latched || matches!(state.verdict, Some(Verdict::Tripped { .. }));
-            // One interlock can replace several.
-            let has_latch_already = states.get(new).is_some_and(|state| state.latched);
+            let has_used_delay = !state.delay_used.is_zero()
+                || matches!(state.verdict, Some(Verdict::Pending { .. }));
 
-            if has_tripped && !has_latch_already {
+            // One interlock can replace several. A latch outranks a trip, and a trip a delay.
+            let is_carried = match states.get(new) {
+                Some(other) => has_tripped && !other.latched,
+                None => has_tripped || has_used_delay,
+            };
+            if is_carried {
                 let carried = InterlockState {
                     defeat: None,
                     ..state.clone()

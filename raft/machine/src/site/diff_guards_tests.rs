@@ -99,6 +99,9 @@ fn diff_covers_all_fields_of_groups_conditions_and_interlocks() {
         ("~ interlocks.heat.max_age: 5s -> 1s", |s| {
             interlock(s).max_age = Duration::from_secs(1)
         }),
+        ("~ interlocks.heat.delay: 0s -> 10s", |s| {
+            interlock(s).delay = Duration::from_secs(10)
+        }),
         ("~ interlocks.heat.priority: medium -> high", |s| {
             interlock(s).priority = Priority::High
         }),

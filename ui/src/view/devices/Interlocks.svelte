@@ -29,6 +29,7 @@
   );
   const STATE_LABELS: Record<string, string> = {
     healthy: 'Met',
+    pending: 'About to trip',
     tripped: 'Tripped',
     latched: 'Needs a reset',
     unknown: 'Unknown',

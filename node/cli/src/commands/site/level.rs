@@ -16,6 +16,29 @@ pub(super) const LEVEL_UNCHANGED: u32 = 4;
 /// The feature level of `safe_ramp`, `ramp_interval` and safe actions.
 const LEVEL_SAFE_OUTPUTS: u32 = 5;
 
+/// The feature level of an interlock's `delay`.
+const LEVEL_INTERLOCK_DELAY: u32 = 6;
+
+/// Refuses an interlock's `delay` below its level. A node of version 0.5 would drop it silently, and
+/// one bad reading would then trip the interlock.
+///
+/// # Errors
+/// Fails at the first such key.
+pub(super) fn check_interlock_delays(site: &SiteSpec, level: u32) -> Result<(), CliError> {
+    if level >= LEVEL_INTERLOCK_DELAY {
+        return Ok(());
+    }
+
+    for (name, interlock) in &site.interlocks {
+        if !interlock.delay.is_zero() {
+            let message =
+                format!("interlocks.{name}.delay requires feature level {LEVEL_INTERLOCK_DELAY}");
+            return Err(CliError::failed(ErrorCode::LevelNeeded, message));
+        }
+    }
+    Ok(())
+}
+
 /// Refuses the keys of level 5 at a lower level. A node of version 0.4 would drop them silently,
 /// and a trip would then ignore a declared rate.
 ///
@@ -328,6 +351,25 @@ fn remaining_key(device: &DeviceSpec) -> Option<String> {
 mod tests {
     use super::*;
     use labkeeper_config::SiteFile;
+
+    #[test]
+    fn interlock_delay_needs_level_6() {
+        let with_delay = |seconds| {
+            let interlock = labkeeper_model::site::InterlockSpec {
+                delay: std::time::Duration::from_secs(seconds),
+                ..Default::default()
+            };
+            SiteSpec {
+                interlocks: [(labkeeper_model::Name::new("helium").unwrap(), interlock)].into(),
+                ..SiteSpec::default()
+            }
+        };
+
+        let error = check_interlock_delays(&with_delay(10), 5).unwrap_err();
+        assert!(error.to_string().contains("interlocks.helium.delay"));
+        assert!(check_interlock_delays(&with_delay(10), 6).is_ok());
+        assert!(check_interlock_delays(&with_delay(0), 5).is_ok());
+    }
 
     fn site_with(alive: &str) -> SiteSpec {
         let text = format!(

@@ -376,6 +376,7 @@ async fn plan_for_level(
 ) -> Result<(v1::PlanSiteResponse, Vec<v1::SiteProblem>), CliError> {
     let mut plan = fetch_plan(args, site).await?;
     level::check_level_5_keys(site, plan.level)?;
+    level::check_interlock_delays(site, plan.level)?;
 
     let mut warnings = level::remove_declared_types(site, plan.level);
     warnings.extend(level::remove_positions(site, plan.level));

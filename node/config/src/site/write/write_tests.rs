@@ -100,6 +100,7 @@ stage = "protect"
 require = "condition cold"
 tags = ["cryo/chiller-1/temperature_setpoint"]
 max_age = "2s"
+delay = "10s"
 priority = "high"
 
 [classes.water]

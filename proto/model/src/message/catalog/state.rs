@@ -306,6 +306,8 @@ messages! {
     defeat_expired() "the defeat has expired";
     unknown_interlock(interlock) "the site has no interlock {interlock}";
     interlock_tripped(reason) "tripped: {reason}";
+    interlock_delay_started(reason) "pending: {reason}";
+    interlock_pending(reason, delay) "{reason}; it trips when that has lasted for {delay}";
     interlock_latched() "its condition is true again; it needs a reset";
     safe_value_forced(value, interlock) "set to its safe value {value} by {interlock}";
     safe_action_sent(interlock) "run as the safe action by {interlock}";

@@ -22,6 +22,9 @@ pub(crate) const ACTION_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 const PARAMETERS_MAX: usize = 64;
 /// Maximum `max_age` of an interlock's inputs.
 pub(crate) const AGE_MAX: Duration = Duration::from_secs(3600);
+/// Maximum `delay` of an interlock. An operator who tolerates a fault for longer should defeat the
+/// interlock, which raises an alarm.
+pub(crate) const DELAY_MAX: Duration = Duration::from_secs(3600);
 
 /// Validates all groups, conditions and interlocks.
 pub(super) fn check(findings: &mut Findings, site: &SiteSpec, has_stops: bool) {
@@ -117,6 +120,13 @@ fn check_interlock(
             &["max_age"],
             msg!(not_between_1ms_and, interlock.max_age, AGE_MAX),
             msg!(choose_time_in_range),
+        );
+    }
+    if interlock.delay > DELAY_MAX {
+        findings.error(
+            &["delay"],
+            msg!(longer_than, interlock.delay, DELAY_MAX),
+            msg!(choose_shorter_time),
         );
     }
 }

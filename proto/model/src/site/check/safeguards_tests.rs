@@ -148,6 +148,19 @@ fn interlock_max_age_is_bounded() {
 }
 
 #[test]
+fn interlock_delay_is_bounded() {
+    let delay_errors = |delay| {
+        let spec = InterlockSpec {
+            delay,
+            ..interlock(InterlockStage::Permit, &[HEATER])
+        };
+        interlock_errors(None, spec)
+    };
+    assert_eq!(delay_errors(3_600 * SECOND), NO_ERRORS);
+    assert_eq!(delay_errors(3_601 * SECOND), ["delay"]);
+}
+
+#[test]
 fn group_needs_existing_devices_without_duplicates() {
     let group = |devices: &[&str]| {
         let mut site = site();

@@ -55,6 +55,9 @@ fn report(args: &ScriptArgs) -> Result<InterlockCommand, String> {
         Some(("tripped", reason)) => Ok(Verdict::Tripped {
             reason: reason.to_owned(),
         }),
+        Some(("pending", reason)) => Ok(Verdict::Pending {
+            reason: reason.to_owned(),
+        }),
         None if text == "healthy" => Ok(Verdict::Healthy),
         _ => Err(format!("{text:?} is not a verdict")),
     };
@@ -178,8 +181,13 @@ pub(crate) fn show_interlocks(
         };
         let blocks = if view.blocks() { "blocks" } else { "lets pass" };
         let since = seconds(view.state.since);
+        let used = if view.state.delay_used.is_zero() {
+            String::new()
+        } else {
+            format!(", with {:?} of its delay used", view.state.delay_used)
+        };
         format!(
-            "{name} {}, {blocks}, verdict since {since}{forced}{defeat}: {}",
+            "{name} {}, {blocks}, verdict since {since}{used}{forced}{defeat}: {}",
             view.status(),
             view.describe_requirement()
         )

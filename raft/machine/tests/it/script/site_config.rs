@@ -131,6 +131,7 @@ fn interlock(args: &ScriptArgs) -> Result<InterlockSpec, String> {
         tags,
         require,
         max_age: InterlockSpec::MAX_AGE_DEFAULT,
+        delay: args.key("delay").map_or(Ok(Duration::ZERO), duration)?,
         ..InterlockSpec::default()
     })
 }
