@@ -7,7 +7,7 @@ use crate::explore::Exploration;
 use crate::open::BusParts;
 use crate::variable::{BrowseRequest, Catalog};
 use futures::future::BoxFuture;
-use labkeeper_model::site::{DeviceSpec, DriverKind, Fencing, TagSpec};
+use labkeeper_model::site::{Ageing, DeviceSpec, DriverKind, Fencing, TagSpec};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -89,6 +89,10 @@ pub trait Descriptor: Sync {
         Capabilities::of_instrument(device)
     }
 
+    /// Returns how the tag's readings age, and so whether they show that their source has died.
+    /// There is no default, because a wrong answer hides an interlock that protects nothing.
+    fn ageing(&self, device: &DeviceSpec, tag: &TagSpec) -> Ageing;
+
     /// Returns whether the device sends the tag's changes by itself, so that a change is lost while
     /// no node listens.
     fn pushes_changes(&self, _tag: &TagSpec) -> bool {
@@ -169,6 +173,11 @@ pub(crate) fn of_kind(kind: DriverKind) -> &'static dyn Descriptor {
 /// Returns the descriptor of a device's driver.
 pub fn descriptor(device: &DeviceSpec) -> &'static dyn Descriptor {
     of_kind(device.driver)
+}
+
+/// Returns how the readings of a tag age.
+pub fn ageing(device: &DeviceSpec, tag: &TagSpec) -> Ageing {
+    descriptor(device).ageing(device, tag)
 }
 
 /// Returns the capabilities of a device.

@@ -58,7 +58,7 @@ pub use bus::{
 };
 pub use clock::{Clock, SystemClock};
 pub use command_span::in_command_span;
-pub use descriptor::{Capabilities, Descriptor, capabilities, descriptor};
+pub use descriptor::{Capabilities, Descriptor, ageing, capabilities, descriptor};
 pub use driver::{Delivery, Driver, DriverError, NotSentReason, TransientCause, WriteError};
 pub use health::HealthState;
 pub use modbus::RawData;

@@ -14,7 +14,8 @@ use crate::link::Link;
 use crate::scale::Scale;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_model::site::{
-    DriverKind, ElementType, Labels, Limits, ServerOptions, TagSpec, ValueType, VariableSource,
+    Ageing, DriverKind, ElementType, Labels, Limits, ServerOptions, TagSpec, ValueType,
+    VariableSource,
 };
 use labkeeper_model::{BadReason, Timestamp, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -203,6 +204,16 @@ impl BusTags {
     pub(crate) fn locate(&self, position: usize) -> (usize, usize) {
         let device = self.starts.partition_point(|start| *start <= position) - 1;
         (device, position - self.starts[device])
+    }
+}
+
+/// Returns how a polled variable ages. A writable one is a setting, whose source is the server
+/// itself.
+pub(crate) fn ageing(tag: &TagSpec) -> Ageing {
+    if tag.access.is_writable() {
+        Ageing::Polled
+    } else {
+        Ageing::Cached
     }
 }
 

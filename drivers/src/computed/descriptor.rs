@@ -4,7 +4,7 @@ use super::ComputedDriver;
 use crate::bus::{BusFactory, BusHandle};
 use crate::descriptor::{Capabilities, Descriptor};
 use crate::open::BusParts;
-use labkeeper_model::site::DeviceSpec;
+use labkeeper_model::site::{Ageing, DeviceSpec, TagSpec};
 
 pub(crate) struct Computed;
 
@@ -22,5 +22,9 @@ impl Descriptor for Computed {
             allows_other_connections: true,
             ..Capabilities::of_instrument(device)
         }
+    }
+
+    fn ageing(&self, _: &DeviceSpec, _: &TagSpec) -> Ageing {
+        Ageing::Computed
     }
 }

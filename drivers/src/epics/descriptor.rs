@@ -7,7 +7,7 @@ use crate::driver::DriverError;
 use crate::open::BusParts;
 use crate::variable::{BrowseRequest, Catalog};
 use futures::future::BoxFuture;
-use labkeeper_model::site::{DeviceSpec, TagSpec};
+use labkeeper_model::site::{Ageing, DeviceSpec, TagSpec};
 use std::net::{IpAddr, SocketAddr};
 
 /// The PVs that are searched for to find an IOC. They fit into one datagram, and one existing PV
@@ -47,6 +47,10 @@ impl Descriptor for Epics {
             has_login: true,
             ..Capabilities::of_instrument(device)
         }
+    }
+
+    fn ageing(&self, _: &DeviceSpec, tag: &TagSpec) -> Ageing {
+        crate::variable::ageing(tag)
     }
 
     fn pushes_changes(&self, tag: &TagSpec) -> bool {

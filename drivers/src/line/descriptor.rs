@@ -8,7 +8,7 @@ use crate::explore::Exploration;
 use crate::open::BusParts;
 use crate::variable::Catalog;
 use futures::future::BoxFuture;
-use labkeeper_model::site::DeviceSpec;
+use labkeeper_model::site::{Ageing, DeviceSpec, TagSpec};
 
 pub(crate) struct Line;
 
@@ -19,6 +19,10 @@ impl Descriptor for Line {
 
     fn capabilities(&self, device: &DeviceSpec) -> Capabilities {
         Capabilities::of_shared_line(device)
+    }
+
+    fn ageing(&self, _: &DeviceSpec, _: &TagSpec) -> Ageing {
+        Ageing::Polled
     }
 
     fn explore<'a>(&self, request: &'a Exploration) -> BoxFuture<'a, Result<Catalog, DriverError>> {

@@ -8,7 +8,7 @@ use crate::explore::Exploration;
 use crate::open::BusParts;
 use crate::variable::Catalog;
 use futures::future::BoxFuture;
-use labkeeper_model::site::{DeviceSpec, DriverKind};
+use labkeeper_model::site::{Ageing, DeviceSpec, DriverKind, TagSpec};
 
 pub(crate) struct Modbus;
 
@@ -23,6 +23,10 @@ impl Descriptor for Modbus {
         } else {
             Capabilities::of_instrument(device)
         }
+    }
+
+    fn ageing(&self, _: &DeviceSpec, _: &TagSpec) -> Ageing {
+        Ageing::Polled
     }
 
     /// The default pause of RTU is not omitted, because it outweighs a shorter pause of another

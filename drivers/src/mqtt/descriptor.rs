@@ -8,7 +8,7 @@ use crate::explore::Exploration;
 use crate::open::BusParts;
 use crate::variable::Catalog;
 use futures::future::BoxFuture;
-use labkeeper_model::site::{DeviceSpec, TagSpec};
+use labkeeper_model::site::{Ageing, DeviceSpec, TagSpec};
 use std::sync::Arc;
 
 pub(crate) struct Mqtt;
@@ -29,6 +29,14 @@ impl Descriptor for Mqtt {
             has_separate_messages: true,
             has_login: true,
             ..Capabilities::of_instrument(device)
+        }
+    }
+
+    fn ageing(&self, device: &DeviceSpec, _: &TagSpec) -> Ageing {
+        if device.mqtt.online.is_empty() {
+            Ageing::Brokered
+        } else {
+            Ageing::Watched
         }
     }
 

@@ -7,7 +7,7 @@ use crate::driver::DriverError;
 use crate::open::BusParts;
 use crate::variable::{BrowseRequest, Catalog};
 use futures::future::BoxFuture;
-use labkeeper_model::site::{DeviceSpec, TagSpec};
+use labkeeper_model::site::{Ageing, DeviceSpec, TagSpec};
 
 pub(crate) struct OpcUa;
 
@@ -23,6 +23,10 @@ impl Descriptor for OpcUa {
             has_action_results: true,
             ..Capabilities::of_instrument(device)
         }
+    }
+
+    fn ageing(&self, _: &DeviceSpec, tag: &TagSpec) -> Ageing {
+        crate::variable::ageing(tag)
     }
 
     fn pushes_changes(&self, tag: &TagSpec) -> bool {

@@ -4,7 +4,7 @@ use super::PythonBus;
 use crate::bus::{BusFactory, BusHandle};
 use crate::descriptor::{Capabilities, Descriptor};
 use crate::open::BusParts;
-use labkeeper_model::site::{DeviceSpec, PythonLink, Source, TagSpec};
+use labkeeper_model::site::{Ageing, DeviceSpec, PythonLink, Source, TagSpec};
 use std::sync::Arc;
 
 pub(crate) struct Python;
@@ -33,6 +33,15 @@ impl Descriptor for Python {
             has_long_setters: true,
             open_time: open_timeout.unwrap_or_default(),
             ..Capabilities::of_instrument(device)
+        }
+    }
+
+    /// The thread that pushes a tag can end or hang while its process runs.
+    fn ageing(&self, _: &DeviceSpec, tag: &TagSpec) -> Ageing {
+        if self.pushes_changes(tag) {
+            Ageing::Pushed
+        } else {
+            Ageing::Polled
         }
     }
 

@@ -7,7 +7,7 @@ use crate::driver::DriverError;
 use crate::open::BusParts;
 use crate::variable::{BrowseRequest, Catalog};
 use futures::future::BoxFuture;
-use labkeeper_model::site::{DeviceSpec, TagSpec};
+use labkeeper_model::site::{Ageing, DeviceSpec, TagSpec};
 
 pub(crate) struct Secop;
 
@@ -23,6 +23,11 @@ impl Descriptor for Secop {
             has_login: true,
             ..Capabilities::of_instrument(device)
         }
+    }
+
+    /// The driver pings the node, and watches the updates of each module.
+    fn ageing(&self, _: &DeviceSpec, _: &TagSpec) -> Ageing {
+        Ageing::Watched
     }
 
     fn pushes_changes(&self, _: &TagSpec) -> bool {

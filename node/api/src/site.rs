@@ -187,7 +187,7 @@ pub(crate) async fn plan_parsed(
             None
         };
         let broken = document_warnings(cluster, &site);
-        let of_safety = labkeeper_config::safety_warnings(&site);
+        let of_safety = safety_warnings(&site);
 
         let (mut plan, active, versions) = cluster.read(|machine| {
             let stopped = machine.runs_stopped_by(&site);
@@ -319,7 +319,7 @@ pub(crate) async fn apply_parsed(
             .concat()
         });
         let broken = document_warnings(cluster, &site);
-        let of_safety = labkeeper_config::safety_warnings(&site);
+        let of_safety = safety_warnings(&site);
         let warnings: Vec<v1::SiteProblem> = labkeeper_model::site::check(&site)
             .iter()
             .chain(&of_state)
@@ -400,6 +400,17 @@ fn not_proposed(
         error: Some(error.to_wire()),
         problems,
     }
+}
+
+/// Returns the warnings about a site's interlocks and safe values, including those that need the
+/// drivers' descriptors.
+fn safety_warnings(site: &SiteSpec) -> Vec<Problem> {
+    let mut warnings = labkeeper_config::safety_warnings(site);
+    warnings.extend(labkeeper_config::dead_input_warnings(
+        site,
+        labkeeper_field::ageing,
+    ));
+    warnings
 }
 
 /// Warns of the screens and presets that do not fit a new configuration.

@@ -49,7 +49,7 @@ pub use samples::{
 pub use site::edit::{KeyEdit, edit_site, keys_at, parse_device, tag_keys};
 pub use site::pull::pull;
 pub use site::read::SiteFile;
-pub use site::safety_warnings::safety_warnings;
+pub use site::safety_warnings::{dead_input_warnings, safety_warnings};
 pub use site::schema::site_schema;
 pub use site::write::to_toml;
 pub use spreadsheet::{

@@ -35,7 +35,7 @@ pub mod telemetry;
 pub use execute::settling::may_start_late;
 pub use labkeeper_drivers::line::check as check_patterns;
 pub use labkeeper_drivers::python::PythonAccess;
-pub use labkeeper_drivers::{capabilities, descriptor};
+pub use labkeeper_drivers::{ageing, capabilities, descriptor};
 pub use labkeeper_ownership::earlier_trips::may_have_been_made_safe;
 
 /// Connections to driver hosts, outside a bus.

@@ -40,13 +40,14 @@
 //! [`DEPTH_MAX`] levels of nesting. There are no loops, and an evaluation visits each node at most
 //! once.
 //!
-//! This crate does not depend on clocks, networks, alarms or interlocks.
+//! This crate does not depend on clocks, networks, or the state of alarms and interlocks.
 
 mod check;
 mod convert;
 mod error;
 mod eval;
 mod formula;
+mod interlock_inputs;
 mod node;
 mod parse;
 mod quantity;
@@ -61,6 +62,7 @@ pub use check::{Scope, Type};
 pub use error::ExpressionError;
 pub use eval::{Evaluation, Input, Inputs};
 pub use formula::{Formula, Statistic, WINDOW_MAX, WINDOW_MIN, Window};
+pub use interlock_inputs::{InterlockInput, interlock_inputs};
 pub use parse::{DEPTH_MAX, FunctionSet, NODES_MAX, Rules, TEXT_LEN_MAX};
 pub use resolve::{RESOLVED_DEPTH_MAX, RESOLVED_NODES_MAX};
 pub use site::{CHAIN_MAX, COMPUTED_TAGS_MAX, check_site, check_site_with};

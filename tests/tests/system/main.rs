@@ -42,6 +42,7 @@ mod host_services;
 mod http_live;
 mod idempotency;
 mod instruments;
+mod interlock_dead_inputs;
 mod interlock_delays;
 mod interlock_inputs;
 mod interlocks;

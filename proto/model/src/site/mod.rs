@@ -5,6 +5,7 @@
 //! configuration. A configuration with an error is rejected as a whole and changes nothing.
 
 mod accept;
+mod ageing;
 mod alarm;
 mod array;
 mod check;
@@ -43,6 +44,7 @@ mod trigger;
 mod variable;
 
 pub use accept::TagValueError;
+pub use ageing::Ageing;
 pub use alarm::{AlarmClass, AlarmKind, AlarmSpec, Guidance, Levels, Priority};
 pub use array::{ArraySpec, ElementType};
 pub use check::{

@@ -3,7 +3,7 @@
 
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note};
-use labkeeper_config::{Lint, LintFinding, SiteFile};
+use labkeeper_config::{Lint, LintFinding};
 use labkeeper_model::site::Priority;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -41,7 +41,7 @@ impl<'a> From<&'a LintFinding> for FindingJson<'a> {
 
 /// Runs the command.
 pub(crate) fn run(file: &Path, output: Output) -> Result<(), CliError> {
-    let checked = SiteFile::load(file)?;
+    let checked = super::load(file)?;
     let lint = Lint::of(&checked.site);
     let priorities = || {
         Priority::ALL

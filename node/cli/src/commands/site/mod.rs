@@ -126,7 +126,14 @@ pub(crate) fn load(path: &std::path::Path) -> Result<SiteFile, labkeeper_config:
 
 fn parse(text: &str, path: &std::path::Path) -> Result<SiteFile, labkeeper_config::ConfigError> {
     let file = path.display().to_string();
-    SiteFile::parse_with(text, &file, labkeeper_drivers::line::check)
+    SiteFile::parse_with(text, &file, |site| {
+        let mut problems = labkeeper_drivers::line::check(site);
+        problems.extend(labkeeper_config::dead_input_warnings(
+            site,
+            labkeeper_drivers::ageing,
+        ));
+        problems
+    })
 }
 
 /// Like [`load`]. Also returns a warning for each outdated copy of a built-in profile. A node cannot

@@ -3,9 +3,12 @@
 //! The state machine does not run these checks. Its rejection of a site lists the warnings too, and
 //! must be the same in every version.
 
+mod dead_inputs;
 mod inputs;
 mod outputs;
 mod position;
+
+pub use dead_inputs::dead_input_warnings;
 
 use labkeeper_model::site::{Problem, Severity, SiteSpec};
 use std::time::Duration;
