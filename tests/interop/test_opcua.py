@@ -213,6 +213,30 @@ def test_long_method_takes_a_state_and_returns_its_result_while_polls_continue(
             site.lab.run(weigh, "slow")
 
 
+def test_safe_value_is_written_while_a_long_method_runs(tmp_path: Path) -> None:
+    speed, weigh = "hall/dev/speed", "hall/dev/weigh"
+    tags = (
+        variable("speed", 'type = "i32", access = "rw", safe = 0')
+        + 'tags.weigh = { node = "nsu=urn:plc;s=balance", method = "nsu=urn:plc;s=weigh", '
+        'type = "i32", access = "w", action = { needs_value = true, timeout = "1m" } }\n'
+    )
+    with (
+        peers.Asyncua(tmp_path / "peer", encrypts=False, balance=True) as peer,
+        running_site(tmp_path, peer.site_toml(with_tags=False) + tags) as site,
+    ):
+        reading(site.lab, speed)
+        call = site.lab.call(weigh, 2, wait="committed")
+        reading(site.lab, speed, value=2)
+
+        site.lab.set(speed, 0, wait="verified", expires=10)
+        assert site.lab.command(call.id).state == "dispatched"
+
+        with Client(f"opc.tcp://{peer.endpoint}/plc") as other:
+            is_stable = other.get_node(f"ns={other.get_namespace_index('urn:plc')};s=is_stable")
+            is_stable.write_attribute(ua.AttributeIds.Value, ua.DataValue(ua.Variant(True)))
+        assert call.wait(until="written").result == 12.5
+
+
 def test_slow_renewal_of_the_channel_loses_no_reading(tmp_path: Path) -> None:
     with (
         peers.Asyncua(tmp_path / "peer", encrypts=False, slow_renewals=True) as peer,

@@ -16,7 +16,7 @@
 
 use super::UnchangedDevices;
 use super::measure::MeasureJob;
-use crate::driver::{Delivery, DriverError, Shortfall, WriteError, WriteRequest};
+use crate::driver::{ActionStep, Delivery, DriverError, Shortfall, WriteError, WriteRequest};
 use crate::send_permit::SendPermit;
 use labkeeper_model::{CommandId, Name, Sample, Timestamp};
 use parking_lot::Mutex;
@@ -184,8 +184,10 @@ impl CommandQueues {
                 job.request.device = to;
             }
             for job in &mut queue.reads {
-                if let Job::Read(job) = job {
-                    job.device = to;
+                match job {
+                    Job::Read(job) => job.device = to,
+                    Job::Write(job) => job.request.device = to,
+                    Job::Probe(_) => {}
                 }
             }
             next.inner.lock().devices[to] = queue;
@@ -205,8 +207,14 @@ impl CommandQueues {
         self.inner.lock().measure_jobs.extend(adopted);
     }
 
-    /// Queues a write.
+    /// Queues a write. A later step of an action takes its turn among the reads. Its steps follow
+    /// each other without a pause, and would otherwise keep a ramp from reading its position.
     pub(super) fn push_write(&self, job: WriteJob) -> Result<(), EnqueueError> {
+        if job.request.step == Some(ActionStep::Resume) {
+            let device = job.request.device;
+            return self.push(device, |queue| &mut queue.reads, Job::Write(job));
+        }
+
         self.push(
             job.request.device,
             |device_queue| &mut device_queue.writes,

@@ -67,6 +67,22 @@ fn devices_are_served_round_robin_with_writes_first() {
 }
 
 #[test]
+fn next_step_of_an_action_follows_earlier_reads_and_all_writes() {
+    let queues = CommandQueues::new(1);
+    let generation = queues.open();
+    let (mut step, _) = write(0);
+    step.request.step = Some(ActionStep::Resume);
+
+    queues.push_read(read(0)).unwrap();
+    queues.push_write(step).unwrap();
+    queues.push_read(read(0)).unwrap();
+    queues.push_write(write(0).0).unwrap();
+
+    let taken: Vec<String> = std::iter::from_fn(|| take(&queues, generation)).collect();
+    assert_eq!(taken, ["w0", "r0", "w0", "r0"]);
+}
+
+#[test]
 fn full_queue_affects_only_one_device_and_one_kind_of_command() {
     let queues = CommandQueues::new(2);
     queues.open();

@@ -346,6 +346,7 @@ mod tests {
             samples: vec![pb::to_driver::Write {
                 tag: "a".into(),
                 value: None,
+                is_safe: false,
             }],
             ..Push::default()
         };

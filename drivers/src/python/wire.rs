@@ -124,6 +124,7 @@ fn actor_state(state: &ActorState) -> pb::to_driver::ActorState {
     let values = state.values.iter().map(|(tag, kept)| pb::to_driver::Write {
         tag: tag.to_string(),
         value: Some(value(kept)),
+        is_safe: false,
     });
     pb::to_driver::ActorState {
         values: values.collect(),
@@ -200,6 +201,7 @@ mod tests {
         let write = pb::to_driver::Write {
             tag: "on".into(),
             value: Some(value(&Value::Bool(true))),
+            is_safe: false,
         };
         let request = pb::ToDriver {
             kind: Some(ToDriverKind::Write(write)),

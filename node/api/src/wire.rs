@@ -228,6 +228,7 @@ pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
         actor: record.actor.clone(),
         reason: record.reason.clone(),
         deadline_unix_ms: record.deadline.as_millis(),
+        deadline_extension_ms: deadline_extension_ms(machine, record),
         steps: record.steps.iter().map(Into::into).collect(),
         owner: record
             .owner
@@ -248,6 +249,20 @@ pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
             .ramp_of(record)
             .map(|ramp| super::ramp::to_wire(machine, &record.tag, ramp)),
     }
+}
+
+/// Returns how much longer a client should wait for a command to start. The value grows only while
+/// the segment has an owner and the log advances, so the client's wait always ends.
+fn deadline_extension_ms(machine: &Machine, record: &TagCommand) -> u64 {
+    if record.state() != CommandState::Committed {
+        return 0;
+    }
+
+    let extension = machine.deadline_extension(record, machine.time());
+    if extension.is_zero() || machine.ownership(record.tag.segment()).owner.is_none() {
+        return 0;
+    }
+    u64::try_from(extension.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns whether a command has no readback, so that it can never be verified.

@@ -128,6 +128,7 @@ pub struct ActionJob {
     epoch: Epoch,
     wanted: Value,
     deadline: Timestamp,
+    deadline_extension: Duration,
     settings: ActionSettings,
     mark: Option<Value>,
     phase: Phase,
@@ -145,6 +146,10 @@ impl crate::job::Timed for ActionJob {
             until.0 = until.0.saturating_add(correction);
         }
         self.deadline = deadline;
+    }
+
+    fn extend_deadline(&mut self, extension: Duration) {
+        self.deadline_extension = extension;
     }
 }
 
@@ -175,6 +180,7 @@ impl ActionJob {
             epoch,
             wanted,
             deadline,
+            deadline_extension: Duration::ZERO,
             settings,
             mark,
             phase,
@@ -368,7 +374,7 @@ impl ActionJob {
 
     /// Handles a write that has certainly had no effect.
     fn handle_not_sent(&mut self, error: String, pause: Duration, now: Timestamp) -> Next {
-        if now < self.deadline {
+        if !self.has_deadline_passed(now) {
             self.last_error = error;
             return Next::Write(pause);
         }
@@ -478,9 +484,14 @@ impl ActionJob {
         (verify_timeout(&self.settings) / 20).clamp(VERIFY_EVERY.0, VERIFY_EVERY.1)
     }
 
+    fn has_deadline_passed(&self, now: Timestamp) -> bool {
+        now >= self.deadline.saturating_add(self.deadline_extension)
+    }
+
     /// Returns whether the deadline has passed before the action reached the writing phase.
     fn is_too_late(&self, now: Timestamp) -> bool {
-        matches!(self.phase, Phase::ReadingMark | Phase::CommittingIntent) && now >= self.deadline
+        matches!(self.phase, Phase::ReadingMark | Phase::CommittingIntent)
+            && self.has_deadline_passed(now)
     }
 
     /// Ends the action as expired. It has certainly not been sent, by this owner or an earlier one.

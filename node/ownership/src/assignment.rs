@@ -165,13 +165,24 @@ pub fn commands(
     segment: &str,
     takeover: &Takeover,
 ) -> Vec<(Arc<TagCommand>, Option<Verify>)> {
-    commands_from(machine, segment, takeover, &mut 0, |_| false, |_| false)
+    commands_from(
+        machine,
+        segment,
+        takeover,
+        &mut 0,
+        |_| false,
+        |_| false,
+        |_| false,
+    )
 }
 
 /// Like [`commands`], but may skip the commands that earlier calls with this `cursor` have
 /// returned. A new setpoint then costs the same however many others are open. A cursor of 0 skips
 /// nothing. A command that `has_job` is left out, but others still wait for it. A command that
 /// [`is_overdue`] waits for nothing, because its job can only end it.
+///
+/// A setpoint for the safe value passes the actions of a device for which `is_passable` holds. It
+/// still waits for an earlier stop, which would end its move.
 pub fn commands_from(
     machine: &Machine,
     segment: &str,
@@ -179,6 +190,7 @@ pub fn commands_from(
     cursor: &mut LogIndex,
     has_job: impl Fn(&CommandId) -> bool,
     is_overdue: impl Fn(&TagCommand) -> bool,
+    is_passable: impl Fn(&str) -> bool,
 ) -> Vec<(Arc<TagCommand>, Option<Verify>)> {
     // An action depends on all earlier commands.
     let has_action = machine
@@ -193,6 +205,7 @@ pub fn commands_from(
 
     let mut with_command = BTreeSet::new();
     let mut with_action = BTreeSet::new();
+    let mut with_stop = BTreeSet::new();
     let mut ready = vec![];
     for record in machine.outstanding_from(segment, from) {
         let device = record.tag.device();
@@ -205,7 +218,13 @@ pub fn commands_from(
         } else {
             &with_action
         };
-        let is_next = is_allowed && (is_stop || !blocked.contains(device));
+        let passes_actions = || {
+            !is_action
+                && machine.sets_safe_value(record)
+                && is_passable(device)
+                && !with_stop.contains(device)
+        };
+        let is_next = is_allowed && (is_stop || !blocked.contains(device) || passes_actions());
         if !has_job(&record.id) && (is_next || is_overdue(record)) {
             ready.extend(with_verification(machine, record));
         }
@@ -216,6 +235,9 @@ pub fn commands_from(
             with_command.insert(device);
             if is_action {
                 with_action.insert(device);
+            }
+            if is_stop {
+                with_stop.insert(device);
             }
         }
     }
@@ -233,7 +255,9 @@ pub fn is_overdue(
 ) -> bool {
     let has_ramp_started =
         || record.state() == CommandState::Dispatched && is_ramp(machine, record);
+    let extension = || machine.deadline_extension(record, now);
     now >= record.deadline
+        && now >= record.deadline.saturating_add(extension())
         && inherited_for.is_none_or(|time| time >= INHERITED_WAIT_MAX)
         && !has_ramp_started()
 }

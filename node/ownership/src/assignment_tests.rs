@@ -1,6 +1,7 @@
 use super::*;
 use labkeeper_machine::{
-    EntryStamp, FeatureLevel, LogCommand, NodeInfo, Operation, RequestOrigin, SetpointRequest,
+    ActionRequest, ActionSender, EntryStamp, FeatureLevel, LogCommand, NodeInfo, Operation,
+    RequestOrigin, SetpointRequest,
 };
 use labkeeper_model::site::{
     Access, DeviceSpec, Register, SegmentSpec, SiteSpec, Table, TagSpec, ValueType,
@@ -354,7 +355,16 @@ fn commands_wait_for_the_first_reading_and_for_write_holds() {
                 inherited_for,
             )
         };
-        commands_from(&machine, "cryo", &takeover, &mut 0, |_| false, is_overdue).len()
+        commands_from(
+            &machine,
+            "cryo",
+            &takeover,
+            &mut 0,
+            |_| false,
+            is_overdue,
+            |_| false,
+        )
+        .len()
     };
     assert_eq!(
         [overdue(8_999, None), overdue(9_000, None)],
@@ -376,6 +386,7 @@ fn commands_wait_for_the_first_reading_and_for_write_holds() {
             &takeover,
             &mut cursor,
             |_| false,
+            |_| false,
             |_| false
         )
         .is_empty()
@@ -388,6 +399,7 @@ fn commands_wait_for_the_first_reading_and_for_write_holds() {
             "cryo",
             &takeover,
             &mut cursor,
+            |_| false,
             |_| false,
             |_| false
         )
@@ -402,6 +414,7 @@ fn commands_wait_for_the_first_reading_and_for_write_holds() {
             &takeover,
             &mut 0,
             |id| id.0[0] == 1,
+            |_| false,
             |_| false
         )
         .len(),
@@ -416,4 +429,128 @@ fn commands_wait_for_the_first_reading_and_for_write_holds() {
         "the tag had a setpoint at the takeover, so it must have a write hold"
     );
     assert_eq!(executable(&machine, &takeover), [1]);
+}
+
+/// Gives the chiller's setpoint the safe value 0 and the stop action `halt`, and adds the action
+/// `purge`. Returns the takeover of its segment, with the chiller enabled.
+fn add_actions(machine: &mut Machine) -> Takeover {
+    let action = |address| TagSpec {
+        source: Register {
+            table: Table::Coil,
+            address,
+        }
+        .into(),
+        value_type: ValueType::Bool,
+        access: Access::Write,
+        action: Some(Box::default()),
+        ..TagSpec::default()
+    };
+
+    let mut site = site();
+    let tags = &mut site.devices.get_mut("chiller").expect("the device").tags;
+    tags.extend([(name("purge"), action(0)), (name("halt"), action(1))]);
+    let setpoint = tags.get_mut("setpoint").expect("the tag");
+    setpoint.safe = Some(Value::F64(0.0));
+    setpoint.stop = Some(name("halt"));
+
+    let origin = || RequestOrigin::new("ann", "");
+    let level = FeatureLevel::NEWEST;
+    let members = machine.nodes().keys().copied().collect();
+    apply(
+        machine,
+        Operation::RaiseFeatureLevel { level, members }.into_command(origin()),
+    );
+    let edit = Operation::ApplySite {
+        site,
+        expected_version: None,
+    };
+    apply(machine, edit.into_command(origin()));
+
+    let start = Timestamp::default();
+    let mut takeover = Takeover::new(machine.site(), "cryo", |_| true, start, crate::Moment(0));
+    takeover.handle_read(&name("chiller"), vec![], start);
+    takeover
+}
+
+/// Sends a setpoint, or without a value an action. Its deadline is at 9 s.
+fn send(machine: &mut Machine, number: u8, tag: &str, value: Option<f64>) {
+    let id = CommandId([number; 16]);
+    let tag = path(&format!("cryo/chiller/{tag}"));
+    let deadline = Timestamp::from_millis(9_000);
+
+    let operation = match value {
+        Some(value) => Operation::Setpoint(SetpointRequest {
+            id,
+            tag,
+            value: Value::F64(value),
+            expected_revision: None,
+            deadline,
+            ramp_per_s: None,
+        }),
+        None => Operation::Action(ActionRequest {
+            id,
+            tag,
+            value: None,
+            deadline,
+            arguments: String::new(),
+            sender: ActionSender::Client,
+        }),
+    };
+    apply(
+        machine,
+        operation.into_command(RequestOrigin::new("ann", "")),
+    );
+}
+
+fn ready(machine: &Machine, takeover: &Takeover, is_passable: bool) -> Vec<u8> {
+    commands_from(
+        machine,
+        "cryo",
+        takeover,
+        &mut 0,
+        |_| false,
+        |_| false,
+        |_| is_passable,
+    )
+    .into_iter()
+    .map(|(record, _)| record.id.0[0])
+    .collect()
+}
+
+#[test]
+fn only_the_safe_value_passes_a_long_action_and_is_never_overdue_behind_it() {
+    let (mut machine, ..) = two_node_site();
+    let takeover = add_actions(&mut machine);
+    send(&mut machine, 1, "purge", None);
+    send(&mut machine, 2, "purge", None);
+    send(&mut machine, 3, "laser", Some(0.0));
+    send(&mut machine, 4, "setpoint", Some(0.0));
+
+    assert_eq!(
+        ready(&machine, &takeover, false),
+        [1],
+        "short actions keep their order"
+    );
+    assert_eq!(ready(&machine, &takeover, true), [1, 4]);
+
+    let is_overdue_after_an_hour = |number| {
+        let record = machine
+            .command(&CommandId([number; 16]))
+            .expect("a command");
+        is_overdue(&machine, record, Timestamp::from_millis(3_600_000), None)
+    };
+    assert_eq!([3, 4].map(is_overdue_after_an_hour), [true, false]);
+
+    send(&mut machine, 5, "setpoint", Some(7.0));
+    assert_eq!(ready(&machine, &takeover, true), [1]);
+}
+
+#[test]
+fn safe_value_waits_for_an_earlier_stop() {
+    let (mut machine, ..) = two_node_site();
+    let takeover = add_actions(&mut machine);
+    send(&mut machine, 1, "halt", None);
+    send(&mut machine, 2, "setpoint", Some(0.0));
+
+    assert_eq!(ready(&machine, &takeover, true), [1]);
 }

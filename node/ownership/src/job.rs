@@ -126,6 +126,7 @@ pub struct SetpointJob {
     is_own_readback: bool,
     arrival: Arrival,
     deadline: Timestamp,
+    deadline_extension: Duration,
     phase: Phase,
     /// Whether the device may have received the value, from this owner or from an earlier one that
     /// could not report it.
@@ -145,6 +146,9 @@ pub trait Timed {
     /// Sets the deadline to that of the replicated command. Only a correction of the site time
     /// moves it, so the job's other timers move by the same amount.
     fn move_deadline(&mut self, deadline: Timestamp);
+
+    /// Lets the job start this much later than its deadline. No other timer moves.
+    fn extend_deadline(&mut self, extension: Duration);
 }
 
 impl Timed for SetpointJob {
@@ -154,6 +158,10 @@ impl Timed for SetpointJob {
             until.0 = until.0.saturating_add(correction);
         }
         self.deadline = deadline;
+    }
+
+    fn extend_deadline(&mut self, extension: Duration) {
+        self.deadline_extension = extension;
     }
 }
 
@@ -183,6 +191,7 @@ impl SetpointJob {
             is_readback_final: false,
             arrival: Arrival::default(),
             deadline: record.deadline,
+            deadline_extension: Duration::ZERO,
             phase: if reads_first {
                 Phase::Comparing
             } else {
@@ -432,8 +441,12 @@ impl SetpointJob {
         Next::End
     }
 
+    fn has_deadline_passed(&self, now: Timestamp) -> bool {
+        now >= self.deadline.saturating_add(self.deadline_extension)
+    }
+
     fn write_or_give_up(&mut self, now: Timestamp, pause: Duration) -> Next {
-        if now >= self.deadline {
+        if self.has_deadline_passed(now) {
             return self.give_up(now);
         }
         self.phase = Phase::Writing;
@@ -441,7 +454,7 @@ impl SetpointJob {
     }
 
     fn read_again_or_give_up(&mut self, now: Timestamp) -> Next {
-        if now >= self.deadline {
+        if self.has_deadline_passed(now) {
             self.give_up(now)
         } else {
             Next::Read(RETRY_AFTER)

@@ -142,6 +142,27 @@ fn inherited_command_is_written_unless_it_was_confirmed() {
 }
 
 #[test]
+fn extension_postpones_the_deadline_but_not_the_verification() {
+    let extended = || {
+        let mut job = job(CommandState::Committed, verify(), false);
+        job.extend_deadline(Duration::from_secs(50));
+        job
+    };
+    assert_eq!(extended().start(ms(60_000)), Next::End);
+
+    let mut job = extended();
+    assert_eq!(job.start(ms(59_000)), Next::Write(Duration::ZERO));
+    let _ = job.handle(Event::Written(ms(59_000)), ms(59_000));
+
+    job.extend_deadline(Duration::from_secs(51));
+    assert!(matches!(
+        job.handle(reads(5.0, 60_000), ms(60_000)),
+        Next::Read(_)
+    ));
+    assert_eq!(job.handle(reads(5.0, 61_000), ms(61_000)), Next::End);
+}
+
+#[test]
 fn command_is_never_started_after_its_deadline() {
     let mut late = job(CommandState::Committed, verify(), false);
     assert_eq!(late.start(DEADLINE), Next::End);

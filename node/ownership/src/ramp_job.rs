@@ -94,6 +94,7 @@ pub struct RampJob {
     plan: RampPlan,
     target: f64,
     deadline: Timestamp,
+    deadline_extension: Duration,
     phase: Phase,
     /// Whether the command has been reported as dispatched. The report may not be committed yet.
     is_dispatched: bool,
@@ -110,6 +111,10 @@ impl crate::job::Timed for RampJob {
     fn move_deadline(&mut self, deadline: Timestamp) {
         self.deadline = deadline;
     }
+
+    fn extend_deadline(&mut self, extension: Duration) {
+        self.deadline_extension = extension;
+    }
 }
 
 impl RampJob {
@@ -122,6 +127,7 @@ impl RampJob {
             plan,
             target,
             deadline: record.deadline,
+            deadline_extension: Duration::ZERO,
             phase: Phase::Reading,
             is_dispatched: record.state() == CommandState::Dispatched,
             is_paused: false,
@@ -366,7 +372,7 @@ impl RampJob {
     }
 
     fn is_too_late(&self, now: Timestamp) -> bool {
-        !self.is_dispatched && now >= self.deadline
+        !self.is_dispatched && now >= self.deadline.saturating_add(self.deadline_extension)
     }
 
     fn give_up(&mut self, now: Timestamp) -> Next {

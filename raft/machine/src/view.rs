@@ -264,15 +264,21 @@ impl Machine {
     /// deadlines. There is at most one setpoint command for each tag, and a bounded number of
     /// actions for each device.
     pub fn next_deadline(&self) -> Option<Timestamp> {
-        let is_unowned = |id: &CommandId| {
-            self.commands
-                .get(id)
-                .is_some_and(|record| self.stored_ownership(record.tag.segment()).owner.is_none())
-        };
-        self.commands
-            .waiting()
-            .find(|(_, id)| is_unowned(id))
-            .map(|(deadline, _)| deadline)
+        let mut earliest: Option<Timestamp> = None;
+        for (deadline, id) in self.commands.waiting() {
+            // An extension only postpones a deadline, so no further command can expire earlier.
+            if earliest.is_some_and(|earliest| earliest <= deadline) {
+                break;
+            }
+
+            if let Some(record) = self.commands.get(id)
+                && self.stored_ownership(record.tag.segment()).owner.is_none()
+            {
+                let expiry = self.expiry_time(record);
+                earliest = Some(earliest.map_or(expiry, |earliest| earliest.min(expiry)));
+            }
+        }
+        earliest
     }
 
     /// Returns the audit log, oldest first.

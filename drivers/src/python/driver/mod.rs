@@ -735,6 +735,7 @@ impl Driver for PythonDriver {
         let write = pb::to_driver::Write {
             tag: name.to_string(),
             value: Some(wire::value(&request.value)),
+            is_safe: tag.is_safe(request.target()),
         };
 
         let (message, missing) = match (&tag.action, &request.step) {
@@ -977,6 +978,7 @@ impl Driver for PythonDriver {
                         pb::to_driver::Write {
                             tag: action.to_string(),
                             value: None,
+                            is_safe: false,
                         },
                         &ActionStep::Stop,
                     ),

@@ -14,6 +14,7 @@ use super::action_runner::has_committed_intent;
 use super::actor_state::Revisions;
 use super::runner::{Runner, WAITS_AFTER_OUTAGE, failure_event, may_execute};
 use crate::segment::reconfigure::is_unchanged;
+use futures::future::join;
 use labkeeper_drivers::WriteDenied;
 use labkeeper_drivers::capabilities;
 use labkeeper_drivers::driver::{
@@ -23,6 +24,7 @@ use labkeeper_host::clock;
 use labkeeper_machine::{ACTION_JSON_BYTES_MAX, CommandReport, FeatureLevel, Machine};
 use labkeeper_model::{CommandState, Value};
 use labkeeper_ownership::action::{ActionJob, CallEnd, Next};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -65,7 +67,16 @@ impl Runner {
             actor,
         });
 
-        match self.send_step(&value, start).await {
+        // The first poll queues the step, so no safe value can precede it.
+        let first_step = self.send_step(&value, start);
+        let (outcome, ()) = join(first_step, async {
+            if self.own_timeout().is_some() {
+                self.allow_passing();
+            }
+        })
+        .await;
+
+        match outcome {
             Ok(reply) => {
                 let end = self
                     .run_remaining_steps(&value, reply, started, &revisions.unwrap_or_default())
@@ -90,6 +101,7 @@ impl Runner {
     ) -> CallEnd {
         let mut reported = String::new();
         let mut next_report_at = started;
+        let mut awaited = BTreeSet::new();
 
         let end = loop {
             let progress = match reply {
@@ -100,10 +112,10 @@ impl Runner {
                             "\"the result is not stored, because it exceeds {ACTION_JSON_BYTES_MAX} bytes\""
                         );
                     }
-                    return CallEnd::Returned(
-                        self.storable(result),
-                        revisions.assignments(assigned),
-                    );
+
+                    let mut assignments = revisions.assignments(assigned);
+                    self.keep_safe_values(&mut assignments);
+                    return CallEnd::Returned(self.storable(result), assignments);
                 }
                 ActionReply::Interrupted(reason) => return CallEnd::Interrupted(reason),
                 ActionReply::Deadlocked(cycle) => return CallEnd::Deadlocked(cycle),
@@ -114,6 +126,9 @@ impl Runner {
                 reported = progress;
                 next_report_at = Instant::now() + PROGRESS_EVERY;
             }
+
+            self.allow_passing();
+            self.pause_for_safe_values(&mut awaited).await;
 
             if let Some(end) = self.reason_to_stop(started.elapsed()) {
                 break end;
@@ -156,12 +171,8 @@ impl Runner {
             return Some(CallEnd::Stopped(user));
         }
 
-        let (device, tag) = self.segment.site.tag(&self.record.tag)?;
-        let timeout = tag
-            .action
-            .as_ref()
-            .and_then(|action| action.timeout)
-            .unwrap_or(device.timeout);
+        let (device, _) = self.segment.site.tag(&self.record.tag)?;
+        let timeout = self.own_timeout().unwrap_or(device.timeout);
 
         if elapsed >= timeout {
             return Some(CallEnd::Interrupted(format!(
@@ -171,6 +182,11 @@ impl Runner {
 
         self.withdrawal()
             .map(|cause| CallEnd::Interrupted(format!("it was stopped because {cause}")))
+    }
+
+    fn own_timeout(&self) -> Option<Duration> {
+        let (_, tag) = self.segment.site.tag(&self.record.tag)?;
+        tag.action.as_ref()?.timeout
     }
 
     /// Waits for a call that cannot be stopped.
@@ -275,9 +291,7 @@ impl Runner {
     }
 
     async fn send_step(&self, value: &Value, step: ActionStep) -> Result<ActionReply, WriteError> {
-        let handle = self
-            .handle
-            .with_deadline(Some(self.current_record().deadline));
+        let handle = self.handle.with_deadline(Some(self.deadline()));
         let condition = self.step_condition(value.clone(), matches!(step, ActionStep::Start(_)));
 
         let receipt = handle

@@ -41,6 +41,7 @@ impl Runner {
         } = action_run;
         let now = self.now_for(&mut action);
         let mut next = action.start(now);
+        let mut may_be_sent = self.record.state() == CommandState::Dispatched;
 
         loop {
             let is_finished = next == Next::End;
@@ -55,6 +56,7 @@ impl Runner {
                 return;
             }
 
+            may_be_sent |= matches!(next, Next::Write(_));
             next = match next {
                 Next::End => return,
                 Next::CommitIntent { mark } => {
@@ -66,6 +68,11 @@ impl Runner {
                     }
                 }
                 Next::Probe(pause) => {
+                    // The counter of an action that is in doubt can be watched for minutes.
+                    if may_be_sent {
+                        self.allow_passing();
+                    }
+
                     sleep_unless_zero(pause).await;
                     action.handle_probing(clock::boot(), || self.uncounted_actions(probe.as_ref()));
                     self.read_after(&mut action, probe.as_ref(), Duration::ZERO)
@@ -213,8 +220,8 @@ impl Runner {
                 && !machine.is_sender_waiting(record)
         };
 
-        let deadline = self.current_record().deadline;
-        self.write_if(None, value, Some(deadline), may_send).await
+        self.write_if(None, value, Some(self.deadline()), may_send)
+            .await
     }
 }
 

@@ -4,6 +4,7 @@
 mod action_call;
 pub mod action_runner;
 mod actor_state;
+pub(crate) mod passing;
 mod pending_reports;
 mod report_log;
 pub mod reporter;
@@ -69,6 +70,7 @@ impl Execution {
             Self::Action(action_run) => {
                 // An action waits before its intent is committed.
                 while action_must_wait(runner).await {
+                    runner.allow_passing();
                     tokio::time::sleep(SUSPENSION_CHECK_INTERVAL).await;
                 }
                 runner.run_action(*action_run).await;
@@ -80,7 +82,7 @@ impl Execution {
 /// Returns whether an action waits after an outage, or for the verdict of an interlock. It does not
 /// wait beyond its deadline, after which its job ends it without sending it.
 async fn action_must_wait(runner: &Runner) -> bool {
-    if !runner.should_continue() || clock::now() >= runner.current_record().deadline {
+    if !runner.should_continue() || clock::now() >= runner.deadline() {
         return false;
     }
 

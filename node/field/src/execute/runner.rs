@@ -4,6 +4,7 @@
 //! A setpoint or a stop is sent through the [`Link`] to its controller. Other actions have no
 //! controller, because they move no output to a value.
 
+use super::passing::PassableActions;
 use super::report_log;
 use super::restart_check::RestartCheck;
 use crate::output::Link;
@@ -42,6 +43,7 @@ pub struct Runner {
     /// Makes a planned stop of the device wait for this command.
     _job: tokio::sync::watch::Receiver<bool>,
     pub(super) is_stop: bool,
+    pub(super) passable: Arc<PassableActions>,
     /// Whether the job was started only to end its command. It has skipped its turn, so it must not
     /// write even if the clock steps back.
     is_overdue: bool,
@@ -58,7 +60,12 @@ enum WriteFailure {
 impl Runner {
     /// Creates a runner. Returns `None` if the command's device has no bus in this segment, or is
     /// stopping.
-    pub fn new(segment: Arc<Segment>, record: Arc<TagCommand>, is_overdue: bool) -> Option<Self> {
+    pub(crate) fn new(
+        segment: Arc<Segment>,
+        record: Arc<TagCommand>,
+        passable: Arc<PassableActions>,
+        is_overdue: bool,
+    ) -> Option<Self> {
         let device = Name::new(record.tag.device()).ok()?;
         let tag = Name::new(record.tag.tag()).ok()?;
         let handle = segment.bus_of(&device)?.clone();
@@ -78,6 +85,7 @@ impl Runner {
             tag,
             _job,
             is_stop,
+            passable,
             is_overdue,
         };
         if runner.must_end() {
@@ -90,10 +98,21 @@ impl Runner {
     /// of the state covers both, because a correction changes the state and the clock together.
     pub(super) fn now_for(&self, job: &mut impl Timed) -> Timestamp {
         self.segment.context.cluster.read(|machine| {
+            let now = clock::now();
             if let Some(record) = machine.command(&self.record.id) {
                 job.move_deadline(record.deadline);
+                job.extend_deadline(machine.deadline_extension(record, now));
             }
-            clock::now()
+            now
+        })
+    }
+
+    /// Returns the time until which the command may start, as far as it is known now.
+    pub(super) fn deadline(&self) -> Timestamp {
+        self.segment.context.cluster.read(|machine| {
+            let record = machine.command(&self.record.id).unwrap_or(&self.record);
+            let extension = machine.deadline_extension(record, clock::now());
+            record.deadline.saturating_add(extension)
         })
     }
 
@@ -155,6 +174,7 @@ impl Runner {
             return event;
         }
 
+        self.allow_passing();
         match self.wait_for_confirmation(&value).await {
             Some(at) => Event::Written(at),
             None => Event::forwarded(),

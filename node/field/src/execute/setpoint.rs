@@ -11,7 +11,7 @@ use labkeeper_machine::state::TagCommand;
 use labkeeper_machine::{
     FeatureLevel, LogCommand, Machine, OperateCommand, RampProgress, RampState,
 };
-use labkeeper_model::{CommandState, Value, WaitLevel};
+use labkeeper_model::{CommandState, Timestamp, Value, WaitLevel};
 use labkeeper_ownership::job::Event;
 use labkeeper_ownership::output::{Facts, Operation, Report, Response, Suspension};
 use labkeeper_ownership::ramp::RampControl;
@@ -79,6 +79,7 @@ impl Source for Command<'_> {
             facts.time = clock::now();
             if let Some(record) = machine.command(&self.runner.record.id) {
                 facts.deadline = Some(record.deadline);
+                facts.deadline_extension = machine.deadline_extension(record, facts.time);
                 if self.link.is_ramp() {
                     add_ramp_state(machine, record, &mut facts);
                 } else if let Some(start_clock) = start_clock {
@@ -120,7 +121,7 @@ impl Command<'_> {
         let runner = self.runner;
         // A long setter that has started in time may be called again after its deadline.
         let is_repeated = self.has_written || runner.record.state() == CommandState::Written;
-        let deadline = (!is_repeated).then(|| runner.current_record().deadline);
+        let deadline = self.write_deadline(is_repeated);
 
         let sent = runner.send(Some(&self.link), value, deadline, |_, _| true);
         let Some(event) = sent.await else {
@@ -139,13 +140,22 @@ impl Command<'_> {
 
     async fn write_step(&self, step: Value) -> Response {
         // A ramp that has started in time may take as long as it needs.
-        let deadline = (!self.is_dispatched).then(|| self.runner.current_record().deadline);
+        let deadline = self.write_deadline(self.is_dispatched);
         let is_running = |machine: &Machine, record: &TagCommand| {
             ramp_control(machine, record) == RampControl::Run
         };
 
         let link = Some(&self.link);
         Response::Write(self.runner.write_if(link, step, deadline, is_running).await)
+    }
+
+    /// Returns the deadline for the bus. A write that passes an action has none, because it waits
+    /// in the bus's queue for as long as a step takes.
+    fn write_deadline(&self, has_started: bool) -> Option<Timestamp> {
+        if has_started || self.runner.is_passing() {
+            return None;
+        }
+        Some(self.runner.deadline())
     }
 
     /// Pauses the work that has sent the command, and its ramp if it has one.

@@ -12,6 +12,7 @@
 
 use super::Segment;
 use crate::execute::Execution;
+use crate::execute::passing::PassableActions;
 use crate::execute::runner::Runner;
 use crate::output::lease_loss;
 use crate::output::policy::Policy;
@@ -167,6 +168,8 @@ struct Control {
     started: BTreeMap<CommandId, Option<Id>>,
     /// The command of each task in `jobs`. It saves a scan of `started` whenever a job ends.
     command_of_task: BTreeMap<Id, CommandId>,
+    /// The running actions that a safe value need not wait for.
+    passable: Arc<PassableActions>,
     /// The log index from which commands may still need a job. Each periodic check resets it.
     cursor: LogIndex,
     /// The commands in `started` whose device has restarted. Each gets a new job when its old one
@@ -205,6 +208,7 @@ impl Control {
             jobs: JoinSet::new(),
             started: BTreeMap::new(),
             command_of_task: BTreeMap::new(),
+            passable: Arc::default(),
             interrupted: BTreeSet::new(),
             cursor: 0,
             writes: JoinSet::new(),
@@ -468,6 +472,7 @@ impl Control {
                 &mut self.cursor,
                 has_job,
                 is_overdue,
+                |device| self.passable.has_device(device),
             );
             commands
                 .into_iter()
@@ -476,8 +481,13 @@ impl Control {
         });
 
         for (is_overdue, record) in executable {
-            let Some(runner) = Runner::new(Arc::clone(&segment), Arc::clone(&record), is_overdue)
-            else {
+            let passable = Arc::clone(&self.passable);
+            let Some(runner) = Runner::new(
+                Arc::clone(&segment),
+                Arc::clone(&record),
+                passable,
+                is_overdue,
+            ) else {
                 continue;
             };
 
@@ -498,8 +508,12 @@ impl Control {
     }
 
     fn mark_job_finished(&mut self, ended: Id) {
-        if let Some(command) = self.command_of_task.remove(&ended)
-            && let Some(running) = self.started.get_mut(&command)
+        let Some(command) = self.command_of_task.remove(&ended) else {
+            return;
+        };
+
+        self.passable.remove(&command);
+        if let Some(running) = self.started.get_mut(&command)
             && *running == Some(ended)
         {
             *running = None;

@@ -135,6 +135,8 @@ pub struct Facts {
     // For a requested move:
     /// The command's deadline, which moves with a correction of the site time.
     pub deadline: Option<Timestamp>,
+    /// How much later the command may start, because it has waited behind an action.
+    pub deadline_extension: Duration,
     pub control: RampControl,
     pub suspension: Suspension,
     /// Whether a ramp continues by itself after a restart of its device.

@@ -129,6 +129,7 @@ impl Requested {
         };
         if let Some(deadline) = facts.deadline {
             approach.job.move_deadline(deadline);
+            approach.job.extend_deadline(facts.deadline_extension);
         }
 
         let progress = match ramp(&mut approach, response, facts, turn) {
@@ -244,6 +245,7 @@ impl Requested {
     ) -> Request {
         if let Some(deadline) = facts.deadline {
             self.job.move_deadline(deadline);
+            self.job.extend_deadline(facts.deadline_extension);
         }
         if self.spec.confirms_final_value && self.spec.is_own_readback() {
             self.job.expect_final_readback();

@@ -84,7 +84,8 @@ def set(
         ramp_per_s: Approaches the value at this rate, in the tag's unit per second.
         if_revision: The command is rejected unless the setpoint has this revision.
         key: An idempotency key. All calls with the same key, from any process, take effect once.
-        expires: The command never starts after this time. The default is the lab's timeout.
+        expires: The command never starts after this time. The default is the lab's timeout. For the
+            safe value, the wait behind an action does not count.
         timeout: The longest wait. By default, the call waits as long as the command may take: for
             `expires`, a ramp, the setter, and the tag's move or verify timeout.
         check: If false, an error is returned in the `Outcome` instead of being raised.

@@ -85,7 +85,8 @@ class WaitLimit:
     """The end of one wait, on the monotonic clock. A timeout that the user has given is fixed.
 
     The wait always ends. Each state extends it once. The estimate for a ramp counts down to zero
-    even if the device stalls, and is absent while the ramp is paused.
+    even if the device stalls, and is absent while the ramp is paused. The extension of a deadline
+    stops growing when the action before the command ends, or the segment loses its owner.
     """
 
     def __init__(self, session: Session, until: float, *, is_fixed: bool) -> None:
@@ -109,6 +110,12 @@ class WaitLimit:
         if status.HasField("ramp") and state == "dispatched":
             if status.ramp.time_to_target_s > 0:
                 self._cover(clock.monotonic() + status.ramp.time_to_target_s)
+            return
+
+        if status.deadline_extension_ms:
+            # A command for the safe value waits behind an action, so its deadline keeps moving.
+            deadline_s = (status.deadline_unix_ms + status.deadline_extension_ms) / 1e3
+            self._cover(clock.monotonic() + deadline_s - clock.now())
             return
 
         if self._is_extended or self.time_left() > GRACE_S:

@@ -21,6 +21,7 @@
 
 pub(crate) mod admission;
 pub mod control_lock;
+mod deadline;
 pub mod explain;
 pub(crate) mod kept;
 pub(crate) mod lifecycle;
@@ -32,7 +33,7 @@ mod stored;
 
 pub use stored::StoredCommand;
 
-use crate::state::{ActionCall, TagCommand};
+use crate::state::{ActionCall, CommandKind, TagCommand};
 use labkeeper_model::{CommandId, CommandState, LogIndex, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -88,6 +89,8 @@ pub(crate) struct CommandTable {
     /// The ended commands that wait to be packed, oldest first. It is not replicated state.
     recently_ended: VecDeque<CommandId>,
     by_log: BTreeSet<(LogIndex, CommandId)>,
+    /// Actions by device. A device without any has no set.
+    actions: BTreeMap<String, BTreeSet<(LogIndex, CommandId)>>,
     /// Outstanding commands by segment. A segment without any has no set.
     outstanding: BTreeMap<String, BTreeSet<(LogIndex, CommandId)>>,
     /// Outstanding commands that have not been started, by deadline.
@@ -115,6 +118,7 @@ impl CommandTable {
         let mut ended = Vec::new();
         for record in records.values().filter_map(StoredCommand::load) {
             by_log.push((record.log_index, record.id));
+            commands.index_action(&record);
             commands.call_bytes += record.call.bytes();
             match phase_of(&record) {
                 CommandPhase::Ended => ended.push((retry_safe_from(&record), record.id)),
@@ -156,6 +160,20 @@ impl CommandTable {
         self.by_log
             .iter()
             .rev()
+            .filter_map(|(_, id)| self.records.get(id)?.action())
+    }
+
+    /// Returns the actions of a command's device that precede it, newest first.
+    pub(crate) fn actions_before<'a>(
+        &'a self,
+        record: &TagCommand,
+    ) -> impl Iterator<Item = &'a Arc<TagCommand>> + use<'a> {
+        let keys = self
+            .actions
+            .get(record.tag.device())
+            .map(|set| set.range(..(record.log_index, record.id)).rev());
+        keys.into_iter()
+            .flatten()
             .filter_map(|(_, id)| self.records.get(id)?.action())
     }
 
@@ -216,6 +234,7 @@ impl CommandTable {
         self.remove(&id);
 
         self.by_log.insert((record.log_index, id));
+        self.index_action(&record);
         self.call_bytes += record.call.bytes();
         match phase {
             CommandPhase::Ended => {
@@ -244,6 +263,13 @@ impl CommandTable {
             && let Some(stored) = self.records.get_mut(&oldest)
         {
             stored.pack();
+        }
+    }
+
+    fn index_action(&mut self, record: &TagCommand) {
+        if record.kind == CommandKind::Action {
+            let set = self.actions.entry(record.tag.device().to_owned());
+            set.or_default().insert((record.log_index, record.id));
         }
     }
 
@@ -286,6 +312,12 @@ impl CommandTable {
             set.remove(&(record.log_index, *id));
             if set.is_empty() {
                 self.outstanding.remove(record.tag.segment());
+            }
+        }
+        if let Some(set) = self.actions.get_mut(record.tag.device()) {
+            set.remove(&(record.log_index, *id));
+            if set.is_empty() {
+                self.actions.remove(record.tag.device());
             }
         }
 
@@ -340,6 +372,7 @@ impl CommandTable {
         let rebuilt = Self::from_records(self.stored().cloned(), phase_of);
 
         rebuilt.by_log == self.by_log
+            && rebuilt.actions == self.actions
             && rebuilt.outstanding == self.outstanding
             && rebuilt.waiting == self.waiting
             && rebuilt.ended == self.ended

@@ -151,7 +151,7 @@ impl Machine {
 
         let segment = record.tag.segment();
         let ownership = self.stored_ownership(segment);
-        if ownership.owner.is_some() {
+        if ownership.owner.is_some() || self.time < self.expiry_time(record) {
             return;
         }
 

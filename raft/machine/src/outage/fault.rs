@@ -122,7 +122,8 @@ impl Machine {
         self.time.saturating_since(session.renewed) > session.terms.lease / 2
     }
 
-    pub(crate) fn sets_safe_value(&self, record: &TagCommand) -> bool {
+    /// Returns whether a command is for its tag's safe value, or is a safe action.
+    pub fn sets_safe_value(&self, record: &TagCommand) -> bool {
         self.site
             .tag(&record.tag)
             .zip(record.accepted.as_ref())

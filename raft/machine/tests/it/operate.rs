@@ -20,6 +20,7 @@ use labkeeper_model::{
     Timestamp, Value,
 };
 use std::sync::Arc;
+use std::time::Duration;
 
 struct Lab {
     machine: Machine,
@@ -128,7 +129,7 @@ impl Lab {
     }
 
     fn run(&mut self, id: u8, tag: &str) -> Result<Arc<TagCommand>, ErrorCode> {
-        let deadline = self.now.saturating_add(std::time::Duration::from_secs(10));
+        let deadline = self.now.saturating_add(Duration::from_secs(10));
         let request = Operation::Action(ActionRequest {
             id: CommandId([id; 16]),
             tag: path(tag),
@@ -291,7 +292,7 @@ fn lab_with_method() -> Lab {
     let mut lab = Lab::new();
     lab.raise_level(FeatureLevel::Three);
     let action = ActionSpec {
-        timeout: Some(std::time::Duration::from_secs(60)),
+        timeout: Some(Duration::from_secs(60)),
         parameters: vec!["n".into()],
         ..ActionSpec::default()
     };
@@ -346,7 +347,7 @@ fn run_with(
     tag: &str,
     arguments: &str,
 ) -> Result<Arc<TagCommand>, ErrorCode> {
-    let deadline = lab.now.saturating_add(std::time::Duration::from_secs(10));
+    let deadline = lab.now.saturating_add(Duration::from_secs(10));
     let request = ActionRequest {
         id: CommandId([id; 16]),
         tag: path(tag),
@@ -499,7 +500,7 @@ fn action_on_setpoint_tag_and_setpoint_on_action_tag_are_refused() {
         tag: path("start"),
         value: Value::Bool(true),
         expected_revision: None,
-        deadline: lab.now.saturating_add(std::time::Duration::from_secs(10)),
+        deadline: lab.now.saturating_add(Duration::from_secs(10)),
         ramp_per_s: None,
     })
     .into_command(RequestOrigin::new("ann", ""));
@@ -508,6 +509,103 @@ fn action_on_setpoint_tag_and_setpoint_on_action_tag_are_refused() {
         Some(ErrorCode::TagIsAction)
     );
     assert_eq!(lab.cancel(9), Err(ErrorCode::UnknownCommand));
+}
+
+impl Lab {
+    /// Starts the action 1, queues the action 2, and closes the valve with the command 3. All have
+    /// a deadline of 10 s.
+    fn with_safe_value_behind_an_action(level: FeatureLevel) -> Self {
+        let mut lab = Self::new();
+        let origin = || RequestOrigin::new("ann", "");
+        let members = [NodeId(1)].into();
+        lab.apply(Operation::RaiseFeatureLevel { level, members }.into_command(origin()))
+            .expect("raised");
+
+        let mut site = site();
+        let tags = &mut site.devices.get_mut("plc-1").expect("the device").tags;
+        tags.get_mut("valve").expect("the tag").safe = Some(Value::Bool(false));
+        lab.apply_site(site);
+        lab.open_session();
+
+        lab.run(1, "start").expect("accepted");
+        lab.report(1, CommandState::Dispatched, None);
+        lab.run(2, "start").expect("accepted");
+        lab.set_valve(3, false);
+        lab
+    }
+
+    fn set_valve(&mut self, id: u8, is_open: bool) {
+        let request = Operation::Setpoint(SetpointRequest {
+            id: CommandId([id; 16]),
+            tag: path("valve"),
+            value: Value::Bool(is_open),
+            expected_revision: None,
+            deadline: self.now.saturating_add(Duration::from_secs(10)),
+            ramp_per_s: None,
+        });
+        self.command(request.into_command(RequestOrigin::new("ann", "")))
+            .expect("accepted");
+    }
+
+    fn advance(&mut self, seconds: u64) {
+        self.now = self.now.saturating_add(Duration::from_secs(seconds));
+    }
+
+    fn extension_s(&self, id: u8) -> u64 {
+        let record = self.record(id);
+        self.machine.deadline_extension(record, self.now).as_secs()
+    }
+
+    fn end_session(&mut self) {
+        let node = NodeId(1);
+        let session = self.machine.session(node).expect("open").id;
+        self.apply(LogCommand::EndSession { node, session })
+            .expect("ended");
+    }
+}
+
+#[test]
+fn deadline_of_a_safe_value_does_not_run_while_an_earlier_action_is_open() {
+    let mut lab = Lab::with_safe_value_behind_an_action(FeatureLevel::NEWEST);
+    lab.advance(10);
+    lab.report(2, CommandState::Expired, None);
+    lab.advance(50);
+    assert_eq!([lab.extension_s(2), lab.extension_s(3)], [0, 60]);
+
+    lab.report(1, CommandState::Written, None);
+    lab.run(4, "start").expect("accepted");
+    lab.advance(5);
+    assert_eq!(lab.extension_s(3), 60, "a later action does not delay it");
+
+    lab.set_valve(5, true);
+    lab.advance(5);
+    assert_eq!(lab.extension_s(5), 0, "another value gets no extension");
+
+    lab.cancel(4).expect("cancelled");
+    lab.advance(1);
+    lab.set_valve(6, false);
+    lab.advance(5);
+    assert_eq!(lab.extension_s(6), 0, "it has waited for no action");
+}
+
+#[test]
+fn safe_value_behind_an_action_outlasts_a_time_without_an_owner_from_level_6() {
+    for (level, state) in [
+        (FeatureLevel::Five, CommandState::Unknown),
+        (FeatureLevel::Six, CommandState::Committed),
+    ] {
+        let mut lab = Lab::with_safe_value_behind_an_action(level);
+        lab.end_session();
+        lab.advance(60);
+        lab.apply(LogCommand::ExpireCommands).expect("done");
+
+        assert_eq!(lab.record(2).state(), CommandState::Expired);
+        assert_eq!(lab.record(3).state(), state);
+        assert!(
+            lab.machine.next_deadline().is_none_or(|due| due > lab.now),
+            "the leader would propose the expiry again and again"
+        );
+    }
 }
 
 #[test]
@@ -524,7 +622,7 @@ fn undispatched_action_expires_but_dispatched_action_does_not() {
         session,
     })
     .expect("ended");
-    lab.now = lab.now.saturating_add(std::time::Duration::from_secs(11));
+    lab.now = lab.now.saturating_add(Duration::from_secs(11));
     lab.apply(LogCommand::ExpireCommands).expect("done");
     assert_eq!(
         lab.record(2).state(),
@@ -562,7 +660,7 @@ fn written_action_is_outstanding_while_its_tag_has_verify() {
         readback: name("valve"),
         tolerance: 0.0,
         relative: 0.0,
-        timeout: std::time::Duration::from_secs(2),
+        timeout: Duration::from_secs(2),
     });
     lab.open_session();
     lab.run(1, "start").expect("accepted");
@@ -586,7 +684,7 @@ impl Lab {
     }
 
     fn submit(&mut self, id: u8, tag: &str, value: Value) {
-        let deadline = self.now.saturating_add(std::time::Duration::from_secs(10));
+        let deadline = self.now.saturating_add(Duration::from_secs(10));
         let request = SetpointRequest {
             id: CommandId([id; 16]),
             tag: path(tag),
@@ -725,7 +823,7 @@ fn the_audit_records_each_unsuccessful_outcome_from_level_three_on() {
         })
         .expect("ended");
         lab.run(9, "start").expect("accepted");
-        lab.now = lab.now.saturating_add(std::time::Duration::from_secs(11));
+        lab.now = lab.now.saturating_add(Duration::from_secs(11));
         lab.apply(LogCommand::ExpireCommands).expect("expired");
         lab.apply(LogCommand::OpenSession {
             node: NodeId(1),

@@ -219,6 +219,7 @@ pub(crate) async fn send(
     let mut deadline = Instant::now() + client.timeout();
     let mut is_long_action_running = false;
     let mut progress = String::new();
+    let mut extension_ms = 0;
 
     loop {
         let response = client
@@ -254,6 +255,17 @@ pub(crate) async fn send(
                 progress.clone_from(&command.progress);
                 note(&progress);
             }
+        }
+
+        if command.deadline_extension_ms > extension_ms && level != WaitLevel::Committed {
+            if extension_ms == 0 {
+                note(format!(
+                    "{} waits for an action of its device, and does not expire meanwhile",
+                    command.tag
+                ));
+            }
+            deadline += Duration::from_millis(command.deadline_extension_ms - extension_ms);
+            extension_ms = command.deadline_extension_ms;
         }
 
         if level == WaitLevel::Verified && has_finished_unverified(&command) {

@@ -39,6 +39,7 @@ class Transactions:
         # None if the node has sent no state, because the driver is not an actor or the site's
         # feature level is too low.
         self._assigned: dict[str, Value] | None = None
+        self._made_safe: set[str] = set()
         self._ends_at = 0.0
         self._step_thread: threading.Thread | None = None
 
@@ -63,12 +64,23 @@ class Transactions:
             self._step_thread = None
         if "returned" not in reply or request.step == request.STOP or not self._assigned:
             return reply
-        vars(self._driver).update(self._assigned)
+        assigned = {
+            name: value for name, value in self._assigned.items() if name not in self._made_safe
+        }
+        vars(self._driver).update(assigned)
         return reply | {
             "assigned": [
-                {"tag": name, "value": to_value(value)} for name, value in self._assigned.items()
+                {"tag": name, "value": to_value(value)} for name, value in assigned.items()
             ]
         }
+
+    def keep_safe(self, name: str) -> None:
+        """Notes that a tag has got its safe value. A running action sees that value, and cannot
+        replace it.
+        """
+        self._made_safe.add(name)
+        if self._assigned:
+            self._assigned.pop(name, None)
 
     def read(self, name: str, committed: Value) -> Value:
         assigned = self._current()
@@ -105,6 +117,7 @@ class Transactions:
 
     def _begin(self, request: Any) -> None:
         self._assigned = {} if request.HasField("actor") else None
+        self._made_safe.clear()
         self._ends_at = time.monotonic() + request.actor.timeout_ms / 1e3
         for committed in request.actor.values:
             if kept := self._kept.get(committed.tag):
