@@ -56,6 +56,7 @@ def start(tmp_path: Path, env: dict[str, str]) -> Iterator[Start]:
             link: str,
             *,
             has_interlock: bool = False,
+            interlock_keys: str = "",
             host_env: dict[str, str] | None = None,
             **keys: Any,
         ) -> Any:
@@ -98,6 +99,7 @@ def start(tmp_path: Path, env: dict[str, str]) -> Iterator[Start]:
                         add_device(text, CODE, "door", "Knob", "own"), CODE, "demand", "Knob", "own"
                     )
                     + INTERLOCK
+                    + interlock_keys
                 )
             site = stack.enter_context(Site(tmp_path, text, nodes=1, node_toml=LONG_LEASE, env=env))
             lab = stack.enter_context(labkeeper.Lab(site.endpoints, timeout=30))
@@ -147,6 +149,20 @@ def test_no_method_overrides_a_tripped_interlock_and_a_planned_stop_closes_the_d
     heater.writes.clear()
     site.apply(HEAD)
     until(lambda: "LOCAL" in heater.writes, "close() has reached the instrument")
+
+
+def test_running_action_goes_on_during_the_delay_of_an_interlock(start: Start) -> None:
+    site, lab, heater = start("Heater", "tcp", has_interlock=True, interlock_keys='delay = "1h"\n')
+    until(lambda: "healthy" in site.cli("interlocks"), "the interlock has a verdict")
+    lab.run("hall/unit/bake", wait="committed")
+    until(lambda: "P 70" in heater.writes, "the action heats")
+
+    lab.set("hall/door/level", 9)
+    until(lambda: "pending" in site.cli("interlocks"), "the delay runs")
+
+    steps = heater.writes.count("P 70")
+    until(lambda: heater.writes.count("P 70") > steps + 10, "the action takes further steps")
+    assert not {"P 0", "BAKED"} & set(heater.writes)
 
 
 def test_host_of_0_3_0_works_and_its_on_methods_pause_during_a_trip(
