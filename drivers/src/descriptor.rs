@@ -7,7 +7,7 @@ use crate::explore::Exploration;
 use crate::open::BusParts;
 use crate::variable::{BrowseRequest, Catalog};
 use futures::future::BoxFuture;
-use labkeeper_model::site::{Ageing, DeviceSpec, DriverKind, Fencing, TagSpec};
+use labkeeper_model::site::{Ageing, DeviceSpec, DriverKind, Fencing, FirstReading, TagSpec};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -99,10 +99,10 @@ pub trait Descriptor: Sync {
         false
     }
 
-    /// Returns whether a new connection has no value for the tag until the device chooses to send
-    /// one.
-    fn waits_for_push(&self, _device: &DeviceSpec, _tag: &TagSpec) -> bool {
-        false
+    /// Returns when a new connection has its first good reading of the tag. The state machine needs
+    /// the same answer, so a driver declares it in [`FirstReading::of`] and does not override this.
+    fn first_reading(&self, device: &DeviceSpec, tag: &TagSpec) -> FirstReading {
+        FirstReading::of(device, tag)
     }
 
     /// Returns whether a bus with the new configuration can continue on the connection that was

@@ -377,6 +377,9 @@ pub enum Pushed {
         device: usize,
         reason: Option<String>,
     },
+    /// The broker has a retained message that gives the tag a value with a time. Any new connection
+    /// gets that reading at once.
+    Retained { device: usize, tag: usize },
     /// Updates of a tag were lost before its next reading, for example because a queue was full.
     /// `count` is 0 if it is unknown.
     Dropped {

@@ -207,7 +207,7 @@ def die_after_safe_write(site, lab, folder):
 
 
 @pytest.mark.parametrize("is_ramp", [False, True])
-def test_trip_that_was_never_reported_latches_and_the_output_stays_off(start, tmp_path, is_ramp):
+def test_output_stays_off_after_a_trip_that_was_never_reported(start, tmp_path, is_ramp):
     site, lab = start(edit=protect)
     good(lab, POWER)
     command = lab.set(POWER, 5_000, ramp_per_s=1 if is_ramp else None, wait="committed")
@@ -216,20 +216,14 @@ def test_trip_that_was_never_reported_latches_and_the_output_stays_off(start, tm
         "the heater is on",
     )
     die_after_safe_write(site, lab, tmp_path)
-    until(
-        lambda: (
-            power(tmp_path) or site.json("interlocks", "ls")["interlocks"][0]["state"] == "latched"
-        ),
-        "it latches or heats",
-    )
-    assert set(map(float, (tmp_path / "writes").read_text().split())) == {0}
-    site.cli("interlocks", "reset", "door")
+    until(lambda: power(tmp_path) or active(lab, "switched-off"), "a user is told, or it heats")
     wait_until_healthy(site)
     assert lab.command(command.id, wait="verified").state == ("failed" if is_ramp else "verified")
+    assert set(map(float, (tmp_path / "writes").read_text().split())) == {0}
     lab.set(POWER, 20, wait="verified")
 
 
-def test_output_that_is_still_on_shows_that_there_was_no_trip(start, tmp_path):
+def test_output_at_its_safe_value_forces_no_other_output(start, tmp_path):
     site, lab = start(
         edit=lambda text: protect(text).replace(f'["{POWER}"]', f'["{POWER}", "hall/heater/fan"]')
     )

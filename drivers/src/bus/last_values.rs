@@ -214,6 +214,10 @@ impl LastValues {
             .collect()
     }
 
+    pub(super) fn tag_name(&self, device: usize, tag: usize) -> &Name {
+        &self.devices[device].tags[tag].name
+    }
+
     pub(super) fn set_unmonitored(&mut self, device: usize, reason: Option<String>) {
         self.devices[device].unmonitored = reason;
     }

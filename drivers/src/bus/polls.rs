@@ -361,6 +361,12 @@ impl BusLoop {
                     .last_values
                     .lock()
                     .set_unmonitored(device, reason),
+                Pushed::Retained { device, tag } => {
+                    let name = self.shared.last_values.lock().tag_name(device, tag).clone();
+                    self.update_stats(device, |stats| {
+                        stats.retained.insert(name);
+                    });
+                }
                 Pushed::Dropped { device, tag, count } => self
                     .shared
                     .last_values

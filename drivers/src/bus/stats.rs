@@ -3,7 +3,7 @@
 use crate::driver::{DriverError, TransientCause};
 use crate::health::HealthState;
 use labkeeper_model::Name;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Failed requests by kind, since the bus was opened.
@@ -104,6 +104,8 @@ pub struct DeviceStats {
     /// polls overrun.
     pub poll_interval_effective: Duration,
     pub queues: QueueStats,
+    /// The tags for which the broker has sent a retained message with a time.
+    pub retained: BTreeSet<Name>,
     /// The message of the last error. It is kept after the device has recovered.
     pub last_error: Option<String>,
 }

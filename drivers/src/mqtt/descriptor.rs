@@ -44,10 +44,6 @@ impl Descriptor for Mqtt {
         true
     }
 
-    fn waits_for_push(&self, device: &DeviceSpec, _: &TagSpec) -> bool {
-        device.mqtt.request.is_none()
-    }
-
     fn can_keep_connection(&self, old: &DeviceSpec, new: &DeviceSpec) -> bool {
         old.driver == new.driver && old.mqtt.login == new.mqtt.login
     }

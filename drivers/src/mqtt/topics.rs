@@ -237,6 +237,10 @@ impl TopicRouter {
             match listener {
                 Listener::Tag { device, tag } => {
                     let DeviceState { spec, tags, .. } = &mut self.devices[device];
+                    if tags[tag].is_retained_with_time(message, now) {
+                        self.updates.push(Pushed::Retained { device, tag });
+                    }
+
                     let reading = tags[tag].handle_message(spec, message, now);
                     self.updates.extend(reading.map(|reading| Pushed::Reading {
                         device,
@@ -411,6 +415,7 @@ impl TopicRouter {
             Pushed::Block(_)
             | Pushed::Overtaken(..)
             | Pushed::Changes(_)
+            | Pushed::Retained { .. }
             | Pushed::Unmonitored { .. } => true,
         });
 
@@ -490,6 +495,17 @@ impl DeviceState {
 impl TagState {
     fn topic(&self) -> Option<&str> {
         self.spec.source.mqtt()?.topic.as_deref()
+    }
+
+    fn is_retained_with_time(&self, message: &Message<'_>, now: Timestamp) -> bool {
+        let source = self.spec.source.mqtt();
+        let Some(source) = source.filter(|source| message.is_retained && source.time.is_some())
+        else {
+            return false;
+        };
+
+        let reading = message.reading(&self.spec, source, now);
+        matches!(reading, Reading::Timestamped(..))
     }
 
     /// Returns the reading that a message gives, or `None` if the tag stays as it is.

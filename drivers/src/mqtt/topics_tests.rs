@@ -387,3 +387,30 @@ fn with_max_age_the_message_of_another_sensor_is_ignored() {
     receive(&mut topics, "t", r#"[21,"a1"]"#, 0);
     assert_eq!(receive(&mut topics, "t", r#"[60,"b2"]"#, 1), []);
 }
+
+#[test]
+fn only_a_retained_message_with_a_time_is_reported_as_retained() {
+    for (time, payload, is_retained, is_reported) in [
+        (Some("/1"), "[1, 1700000000]", true, true),
+        (Some("/1"), "[1, 1700000000]", false, false),
+        (Some("/1"), "[1]", true, false),
+        (None, "[1, 1700000000]", true, false),
+    ] {
+        let source = MqttSource {
+            topic: Some("t".into()),
+            json: Some("/0".into()),
+            time: time.map(Into::into),
+            ..MqttSource::default()
+        };
+        let mut device = device();
+        device.tags.get_mut("a").unwrap().source = source.into();
+        let mut topics = router(device);
+
+        let message = Message::new("t", payload.as_bytes(), is_retained);
+        topics.handle_message(&message, at(1_700_000_001));
+
+        let updates = topics.take().unwrap();
+        let retained = Pushed::Retained { device: 0, tag: 0 };
+        assert_eq!(updates.contains(&retained), is_reported, "{updates:?}");
+    }
+}

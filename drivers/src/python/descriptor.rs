@@ -48,8 +48,4 @@ impl Descriptor for Python {
     fn pushes_changes(&self, tag: &TagSpec) -> bool {
         tag.source == Source::Method { is_pushed: true }
     }
-
-    fn waits_for_push(&self, _: &DeviceSpec, tag: &TagSpec) -> bool {
-        self.pushes_changes(tag)
-    }
 }

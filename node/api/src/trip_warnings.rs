@@ -85,7 +85,8 @@ impl SiteChange<'_> {
         let Some((device, tag)) = self.new.tag(path) else {
             return false;
         };
-        if !labkeeper_field::descriptor(device).waits_for_push(device, tag) {
+        let first_reading = labkeeper_field::descriptor(device).first_reading(device, tag);
+        if !first_reading.waits_for_push() {
             return false;
         }
         !(edit.keeps_connection(device) && self.keeps_reading(path))

@@ -4,24 +4,23 @@
 //! An owner writes a safe value before it reports the trip, and may be lost in between. The only
 //! evidence is then the device: it has the safe value in place of a setpoint that it had received.
 //!
-//! | evidence | inherited commands | `reassert` | latch |
+//! | evidence | inherited commands | `reassert` | a user is told |
 //! |---|---|---|---|
-//! | the replicated state has the trip | fail | skipped | as recorded |
-//! | only the device, for a tag of a `protect` interlock | fail | skipped | yes, unless another of its outputs is on |
-//! | only the device, for the stage `interlock` or for `on_lease_loss = "safe"` | fail | applies | no |
+//! | the replicated state has the trip | fail | skipped | by the trip |
+//! | only the device, for a tag of a `protect` interlock | fail | skipped | yes |
+//! | only the device, for the stage `interlock` or for `on_lease_loss = "safe"` | fail | applies | as for any lost setpoint or lease |
 //!
-//! A power cut leaves the same evidence as the last row. A ramp that waits after an outage is
-//! therefore paused for a user instead.
+//! A person at the device or a power cut leaves the same evidence. The new owner therefore trips no
+//! interlock, and writes nothing. In the last row, a ramp that waits after an outage is paused for a
+//! user instead of failing.
 
-use crate::Moment;
-use crate::interlock::safe_values;
-use crate::takeover::REPORT_AFTER;
+use crate::reconcile::Decision;
 use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::outage::Work;
 use labkeeper_machine::state::TakeoverCause;
 use labkeeper_machine::{Machine, ReconcileOutcome};
 use labkeeper_model::site::{InterlockStage, OnLeaseLoss, SiteSpec, TagSpec, Takeover};
-use labkeeper_model::{CommandState, Epoch, Name, TagPath, Timestamp, Value};
+use labkeeper_model::{CommandState, Epoch, Name, Revision, TagPath, Timestamp, Value};
 use std::collections::BTreeMap;
 
 /// Returns the current value of a tag, if it has a good reading.
@@ -33,8 +32,11 @@ pub struct Output {
     pub tag: TagPath,
     pub safe: Value,
     setpoint: Value,
+    revision: Revision,
+    /// Whether the replicated state shows that the output was made safe.
     is_recorded: bool,
-    latching: Vec<Name>,
+    /// Whether a `protect` interlock keeps the output at a safe value that only the device shows.
+    is_protected: bool,
 }
 
 impl Output {
@@ -57,7 +59,6 @@ impl Output {
             drift.is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }));
         let is_recorded = has_tripped || (spec.takeover != Takeover::Safe && was_driven_safe);
 
-        // A lost lease explains the safe value, and has its own alarm.
         let goes_safe = device.on_lease_loss == OnLeaseLoss::Safe;
         let was_sent = drift.is_none()
             && matches!(
@@ -65,20 +66,28 @@ impl Output {
                 CommandState::Dispatched | CommandState::Written | CommandState::Verified
             );
         let is_possible = was_owner_lost && was_sent && (goes_safe || !forcing.is_empty());
-        if !is_recorded && !is_possible {
+
+        // A lost lease explains the safe value, and has its own alarm. Whatever the explanation is,
+        // no new owner reasserts a protected output.
+        let may_have_tripped = is_possible && !goes_safe && spec.takeover != Takeover::Safe;
+        let would_reassert =
+            spec.takeover == Takeover::Reassert && setpoint.state == CommandState::Verified;
+        let has_protect = forcing
+            .iter()
+            .any(|(_, view)| view.spec.stage == InterlockStage::Protect);
+        let is_protected = has_protect && !is_recorded && (may_have_tripped || would_reassert);
+
+        if !is_recorded && !is_possible && !is_protected {
             return None;
         }
 
-        let latching = forcing.iter().filter(|(_, view)| {
-            view.spec.stage == InterlockStage::Protect && !goes_safe && !is_recorded
-        });
-        let latching = latching.map(|(name, _)| (*name).clone()).collect();
         Some(Self {
             tag: tag.clone(),
             safe,
             setpoint: setpoint.value.clone(),
+            revision: setpoint.revision,
             is_recorded,
-            latching,
+            is_protected,
         })
     }
 
@@ -90,15 +99,41 @@ impl Output {
         self.tag.device()
     }
 
-    /// Returns whether the policy `reassert` must not write the setpoint.
-    pub fn forbids_reassert(&self) -> bool {
-        self.is_recorded || !self.latching.is_empty()
+    /// Changes the decisions about a device, so that they leave this output at its safe value.
+    ///
+    /// A protected output is reported as safe. That tells a user, ends the work that needs its
+    /// setpoint, and keeps later owners from writing it.
+    pub fn keep_safe(&self, machine: &Machine, decisions: &mut Vec<(TagPath, Decision)>) {
+        let left_safe = |actual: &Value| Decision {
+            outcome: ReconcileOutcome::DrivenSafe {
+                actual: actual.clone(),
+            },
+            write: None,
+        };
+
+        // A user may have set the tag again since the ownership began.
+        let setpoint = machine.setpoint(&self.tag);
+        let is_same_setpoint = setpoint.is_some_and(|set| set.revision == self.revision);
+        let is_protected = self.is_protected && is_same_setpoint;
+
+        let Some((_, decision)) = decisions.iter_mut().find(|(tag, _)| *tag == self.tag) else {
+            if is_protected {
+                decisions.push((self.tag.clone(), left_safe(&self.safe)));
+            }
+            return;
+        };
+
+        let is_reasserted = matches!(decision.outcome, ReconcileOutcome::Reasserted { .. });
+        if is_protected || (self.is_recorded && is_reasserted) {
+            *decision = left_safe(decision.outcome.actual().unwrap_or(&self.safe));
+        }
     }
 
     /// Returns whether the check after an outage keeps this output's ramp from continuing, so that
     /// the ramp need not fail.
     pub fn is_left_to_outage_check(&self, machine: &Machine) -> bool {
-        !self.forbids_reassert()
+        !self.is_recorded
+            && !self.is_protected
             && machine.suspension(&Work::Ramp(self.tag.clone())).is_some()
             && machine
                 .ramp(&self.tag)
@@ -139,9 +174,6 @@ const fn is_loss(cause: TakeoverCause) -> bool {
 pub struct EarlierTrips {
     /// The outputs of each device that has not been read yet.
     unread: BTreeMap<String, Vec<Output>>,
-    /// The interlocks that may have latched, each with the output that suggests it and the time of
-    /// that reading.
-    suspected: BTreeMap<Name, (TagPath, Moment)>,
 }
 
 impl EarlierTrips {
@@ -168,10 +200,7 @@ impl EarlierTrips {
             unread.entry(device).or_default().push(output);
         }
 
-        Self {
-            unread,
-            suspected: BTreeMap::new(),
-        }
+        Self { unread }
     }
 
     /// Handles the first reading of a device, and returns its outputs that were made safe. Every
@@ -181,54 +210,12 @@ impl EarlierTrips {
         site: &SiteSpec,
         device: &Name,
         readings: Readings<'_>,
-        now: Moment,
     ) -> Vec<Output> {
         let of_device = self.unread.remove(device.as_str()).unwrap_or_default();
-        let made_safe: Vec<_> = of_device
+        of_device
             .into_iter()
             .filter(|output| output.was_made_safe(site, readings))
-            .collect();
-
-        for output in &made_safe {
-            for name in &output.latching {
-                self.suspected
-                    .insert(name.clone(), (output.tag.clone(), now));
-            }
-        }
-        made_safe
-    }
-
-    /// Returns the interlocks that must trip now, each with the reason. A trip would have switched
-    /// off all of an interlock's outputs, so one that is still on ends the suspicion.
-    pub fn take_trips(
-        &mut self,
-        site: &SiteSpec,
-        readings: Readings<'_>,
-        now: Moment,
-    ) -> Vec<(Name, String)> {
-        let mut trips = vec![];
-        self.suspected.retain(|interlock, (found, since)| {
-            let others = safe_values(site, interlock)
-                .into_iter()
-                .filter(|(tag, _)| *tag != *found);
-            let are_safe: Vec<_> = others
-                .map(|(tag, safe)| shows(site, &tag, &safe, readings))
-                .collect();
-            if are_safe.contains(&Some(false)) {
-                return false;
-            }
-
-            let is_waiting =
-                are_safe.contains(&None) && now.saturating_since(*since) < REPORT_AFTER;
-            if !is_waiting {
-                let reason = format!(
-                    "{found} was found at its safe value, so the lost owner may have seen a trip"
-                );
-                trips.push((interlock.clone(), reason));
-            }
-            is_waiting
-        });
-        trips
+            .collect()
     }
 }
 
@@ -270,8 +257,9 @@ mod tests {
             tag: tag.clone(),
             safe: Value::Bool(false),
             setpoint: Value::Bool(true),
+            revision: Revision::default(),
             is_recorded: true,
-            latching: vec![],
+            is_protected: false,
         }
     }
 
@@ -281,7 +269,7 @@ mod tests {
     }
 
     fn read(trips: &mut EarlierTrips, site: &SiteSpec, device: &Name) -> Vec<TagPath> {
-        let outputs = trips.handle_read(site, device, &|_| None, Moment(0));
+        let outputs = trips.handle_read(site, device, &|_| None);
         outputs.into_iter().map(|output| output.tag).collect()
     }
 

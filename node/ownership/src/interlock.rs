@@ -29,17 +29,16 @@
 use crate::Moment;
 use crate::interlock_delay::Delay;
 use labkeeper_machine::interlocks::{InterlockState, Verdict as ReportedVerdict};
-use labkeeper_model::site::{InterlockSpec, InterlockStage, SiteSpec};
-use labkeeper_model::{Name, TagPath, Timestamp, Value};
+use labkeeper_model::site::{FirstReading, InterlockSpec, InterlockStage, SiteSpec};
+use labkeeper_model::{Name, Timestamp};
 use std::time::Duration;
 
 /// How long a requirement must hold again before the interlock counts as healthy. It equals two
 /// default poll intervals.
 pub const RECOVERY_DELAY: Duration = Duration::from_secs(1);
 /// The shortest grace period, in which a new owner must read the requirement's inputs before the
-/// interlock trips. It equals the time that a takeover waits for unresponsive devices
-/// ([`crate::takeover::REPORT_AFTER`]). The interlock's `max_age` is used instead if it is longer.
-const GRACE_MIN: Duration = crate::takeover::REPORT_AFTER;
+/// interlock trips. The interlock's `max_age` is used instead if it is longer.
+const GRACE_MIN: Duration = FirstReading::WAIT_MIN;
 
 /// The result of evaluating an interlock's requirement.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -263,24 +262,6 @@ pub fn block_reason(
         }
         (Requirement::Holds, Verdict::Healthy) => None,
     }
-}
-
-/// Returns the tags that an interlock forces, with their safe values. Actions are excluded: they
-/// are never written to reach a safe state.
-pub fn safe_values(site: &SiteSpec, interlock: &Name) -> Vec<(TagPath, Value)> {
-    let Some(spec) = site
-        .interlocks
-        .get(interlock)
-        .filter(|spec| spec.stage.forces_safe())
-    else {
-        return vec![];
-    };
-
-    let safe = |path: &TagPath| {
-        let (_, tag) = site.tag(path).filter(|(_, tag)| tag.action.is_none())?;
-        Some((path.clone(), tag.safe.clone()?))
-    };
-    spec.tags.iter().filter_map(safe).collect()
 }
 
 /// Returns the interlocks that a segment's owner evaluates, with their names. All tags of an

@@ -1,5 +1,5 @@
 use super::*;
-use labkeeper_model::site::{DeviceSpec, TagSpec};
+use labkeeper_model::TagPath;
 use std::collections::BTreeMap;
 
 const HEALTHY: RecordedInterlock = RecordedInterlock {
@@ -217,42 +217,16 @@ fn write_check_uses_the_current_evaluation() {
 }
 
 #[test]
-fn actions_are_never_forced() {
-    let name = |text: &str| Name::new(text).expect("a name");
-    let path = |tag: &str| TagPath::new(&name("hall"), &name("plc-1"), &name(tag));
-    let tag = |action| TagSpec {
-        safe: Some(Value::Bool(false)),
-        action,
-        ..TagSpec::default()
-    };
-    let tags = [
-        (name("valve"), tag(None)),
-        (name("start"), tag(Some(Box::default()))),
-    ]
-    .into();
-    let device = DeviceSpec {
-        segment: name("hall"),
-        tags,
-        ..DeviceSpec::default()
-    };
-    let spec = |stage| InterlockSpec {
-        stage,
-        tags: vec![path("valve"), path("start")],
+fn interlock_belongs_to_the_segment_of_its_tags() {
+    let spec = InterlockSpec {
+        tags: vec![TagPath::parse("hall/plc-1/valve").expect("a path")],
         ..InterlockSpec::default()
     };
     let site = SiteSpec {
-        devices: BTreeMap::from([(name("plc-1"), device)]),
-        interlocks: BTreeMap::from([
-            (name("door"), spec(InterlockStage::Interlock)),
-            (name("permit"), spec(InterlockStage::Permit)),
-        ]),
+        interlocks: BTreeMap::from([(Name::new("door").expect("a name"), spec)]),
         ..SiteSpec::default()
     };
-    assert_eq!(
-        safe_values(&site, &name("door")),
-        [(path("valve"), Value::Bool(false))]
-    );
-    assert_eq!(safe_values(&site, &name("permit")), []);
-    assert_eq!(of_segment(&site, "hall").count(), 2);
+
+    assert_eq!(of_segment(&site, "hall").count(), 1);
     assert_eq!(of_segment(&site, "cryo").count(), 0);
 }

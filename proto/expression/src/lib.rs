@@ -55,6 +55,7 @@ mod resolve;
 mod si;
 mod site;
 mod table;
+mod takeover_gap;
 mod token;
 mod unit;
 
@@ -66,6 +67,7 @@ pub use interlock_inputs::{InterlockInput, interlock_inputs};
 pub use parse::{DEPTH_MAX, FunctionSet, NODES_MAX, Rules, TEXT_LEN_MAX};
 pub use resolve::{RESOLVED_DEPTH_MAX, RESOLVED_NODES_MAX};
 pub use site::{CHAIN_MAX, COMPUTED_TAGS_MAX, check_site, check_site_with};
+pub use takeover_gap::{GapCause, TakeoverGap, retainable_inputs, takeover_gaps};
 pub use unit::Unit;
 
 use labkeeper_model::{Name, TagPath, msg};

@@ -631,20 +631,25 @@ fn end_of_a_delay_round_trips_and_needs_level_5() {
 }
 
 #[test]
-fn report_of_paths_round_trips_and_needs_level_5() {
-    let command = LogCommand::ReportPaths(labkeeper_machine::PathUpdate {
-        node: NodeId(1),
-        session: SessionId(2),
-        segment: "cryo".into(),
-        epoch: Epoch(3),
-        missed: [name("chiller")].into(),
-        differing_outputs: [TagPath::parse("cryo/oven/heater").unwrap()].into(),
-    });
-    let bytes = encode(&command);
+fn report_of_paths_round_trips_and_needs_the_level_of_its_fields() {
+    let input = TagPath::parse("cryo/leak/wet").unwrap();
 
-    let requirement = crate::codec::levels::required_level(&bytes).unwrap();
-    assert_eq!(requirement.level, FeatureLevel::Five);
-    assert_eq!(decode(&bytes).unwrap(), command);
+    for (retained, level) in [(None, FeatureLevel::Five), (Some(input), FeatureLevel::Six)] {
+        let command = LogCommand::ReportPaths(labkeeper_machine::PathUpdate {
+            node: NodeId(1),
+            session: SessionId(2),
+            segment: "cryo".into(),
+            epoch: Epoch(3),
+            missed: [name("chiller")].into(),
+            differing_outputs: [TagPath::parse("cryo/oven/heater").unwrap()].into(),
+            retained_inputs: retained.into_iter().collect(),
+        });
+        let bytes = encode(&command);
+
+        let requirement = crate::codec::levels::required_level(&bytes).unwrap();
+        assert_eq!(requirement.level, level);
+        assert_eq!(decode(&bytes).unwrap(), command);
+    }
 }
 
 #[test]

@@ -13,7 +13,8 @@ pub(super) fn update_to_wire(update: &PathUpdate) -> v1::ReportPaths {
         segment: update.segment.clone(),
         epoch: update.epoch.0,
         missed: update.missed.iter().map(Name::to_string).collect(),
-        differing_outputs: outputs_to_wire(&update.differing_outputs),
+        differing_outputs: tags_to_wire(&update.differing_outputs),
+        retained_inputs: tags_to_wire(&update.retained_inputs),
     }
 }
 
@@ -24,7 +25,8 @@ pub(super) fn update_from_wire(message: v1::ReportPaths) -> Result<PathUpdate, C
         segment: message.segment,
         epoch: Epoch(message.epoch),
         missed: missed_from_wire(&message.missed)?,
-        differing_outputs: outputs_from_wire(&message.differing_outputs)?,
+        differing_outputs: tags_from_wire("differing_outputs", &message.differing_outputs)?,
+        retained_inputs: tags_from_wire("retained_inputs", &message.retained_inputs)?,
     })
 }
 
@@ -38,7 +40,8 @@ pub(super) fn reports_to_wire(reports: &PathReports) -> Vec<v1::PathRecord> {
                 node_id: node.0,
                 missed: report.missed.iter().map(Name::to_string).collect(),
                 current: report.is_current,
-                differing_outputs: outputs_to_wire(&report.differing_outputs),
+                differing_outputs: tags_to_wire(&report.differing_outputs),
+                retained_inputs: tags_to_wire(&report.retained_inputs),
             });
         }
     }
@@ -52,7 +55,8 @@ pub(super) fn reports_from_wire(records: Vec<v1::PathRecord>) -> Result<PathRepo
         let report = PathReport {
             missed: missed_from_wire(&record.missed)?,
             is_current: record.current,
-            differing_outputs: outputs_from_wire(&record.differing_outputs)?,
+            differing_outputs: tags_from_wire("differing_outputs", &record.differing_outputs)?,
+            retained_inputs: tags_from_wire("retained_inputs", &record.retained_inputs)?,
         };
         let by_node = reports.entry(record.segment).or_default();
         by_node.insert(NodeId(record.node_id), report);
@@ -67,15 +71,12 @@ fn missed_from_wire(devices: &[String]) -> Result<BTreeSet<Name>, ConvertError> 
         .collect()
 }
 
-fn outputs_to_wire(outputs: &BTreeSet<TagPath>) -> Vec<String> {
-    outputs.iter().map(TagPath::to_string).collect()
+fn tags_to_wire(tags: &BTreeSet<TagPath>) -> Vec<String> {
+    tags.iter().map(TagPath::to_string).collect()
 }
 
-fn outputs_from_wire(outputs: &[String]) -> Result<BTreeSet<TagPath>, ConvertError> {
-    outputs
-        .iter()
-        .map(|output| tag_path("differing_outputs", output))
-        .collect()
+fn tags_from_wire(field: &str, tags: &[String]) -> Result<BTreeSet<TagPath>, ConvertError> {
+    tags.iter().map(|tag| tag_path(field, tag)).collect()
 }
 
 #[cfg(test)]
@@ -89,6 +90,7 @@ mod tests {
             missed: [Name::new("d").unwrap()].into(),
             is_current: true,
             differing_outputs: [TagPath::parse("s/d/t").unwrap()].into(),
+            retained_inputs: BTreeSet::new(),
         };
         let reports = PathReports::from([("s".to_owned(), [(NodeId(2), report)].into())]);
 
@@ -96,6 +98,24 @@ mod tests {
         assert_eq!(
             records[0].encode_to_vec(),
             b"\x0a\x01s\x10\x02\x1a\x01d\x20\x01\x2a\x05s/d/t"
+        );
+        assert_eq!(reports_from_wire(records).unwrap(), reports);
+    }
+
+    #[test]
+    fn stored_retained_inputs_match_golden_bytes() {
+        let report = PathReport {
+            missed: BTreeSet::new(),
+            is_current: false,
+            differing_outputs: BTreeSet::new(),
+            retained_inputs: [TagPath::parse("s/d/t").unwrap()].into(),
+        };
+        let reports = PathReports::from([("s".to_owned(), [(NodeId(2), report)].into())]);
+
+        let records = reports_to_wire(&reports);
+        assert_eq!(
+            records[0].encode_to_vec(),
+            b"\x0a\x01s\x10\x02\xa2\x10\x05s/d/t"
         );
         assert_eq!(reports_from_wire(records).unwrap(), reports);
     }

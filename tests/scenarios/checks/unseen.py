@@ -102,14 +102,19 @@ def exempt_tag_is_quiet(evidence: Evidence) -> Iterator[Verdict]:
 
 
 def _resembles_unreported_trip(evidence: Evidence, page: Page) -> bool:
-    """Whether a new owner may have found an output at its safe value, and refused to reassert it.
+    """Whether a new owner may have found a protected output at its safe value, and left it there.
 
-    A reset of the device leaves the same signs as a trip that the lost owner did not report.
+    A reset of the device or a lost lease leaves the same signs as a trip that was not reported.
     """
     for output in evidence.outputs.values():
         is_latching = any(each.latches and output.name in each.tags for each in evidence.interlocks)
-        if not (is_latching and output.keys.get("takeover") == "reassert" and _names(page, output)):
+        if not (is_latching and _names(page, output)):
             continue
+
+        goes_safe = evidence.device.get("on_lease_loss") == "safe"
+        is_reasserted = output.keys.get("takeover") == "reassert"
+        if goes_safe and is_reasserted and not evidence.is_controlled(0, page.time):
+            return True
 
         for reset in evidence.entries(output.name, [Logged.DISPLACED], end=page.time):
             if output.is_safe(reset.value) and not evidence.is_controlled(reset.time, page.time):

@@ -87,6 +87,7 @@ mod site_time;
 mod slow_disk;
 mod slow_links;
 mod takeover;
+mod takeover_trips;
 mod targets;
 mod third_party;
 mod two_person_rule;

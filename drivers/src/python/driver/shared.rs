@@ -160,6 +160,7 @@ fn of_device(index: usize, mut updates: Vec<Pushed>) -> Vec<Pushed> {
         match update {
             Pushed::Reading { device, .. }
             | Pushed::Unmonitored { device, .. }
+            | Pushed::Retained { device, .. }
             | Pushed::Dropped { device, .. }
             | Pushed::Offline { device, .. }
             | Pushed::Online { device } => *device = index,

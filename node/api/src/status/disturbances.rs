@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 /// of outputs.
 const LISTED_MAX: usize = 20;
 
-/// Returns one phrase for each disturbance. Runs come first.
+/// Returns one phrase for each disturbance. Trips come first, and then runs.
 pub(super) fn describe_all(disturbances: &BTreeSet<Disturbance>) -> Vec<String> {
     let mut phrases: Vec<String> = disturbances.iter().take(LISTED_MAX).map(describe).collect();
 
@@ -19,6 +19,9 @@ pub(super) fn describe_all(disturbances: &BTreeSet<Disturbance>) -> Vec<String> 
 
 fn describe(disturbance: &Disturbance) -> String {
     match disturbance {
+        Disturbance::Trip { interlock, input } => format!(
+            "the interlock {interlock}, which can trip before a new owner has a reading of {input}"
+        ),
         Disturbance::Run(program) => format!("the run of {program}"),
         Disturbance::OtherRun(program) => format!("the run of {program}, which may read its tags"),
         Disturbance::ClientRun(id) => {
@@ -32,9 +35,6 @@ fn describe(disturbance: &Disturbance) -> String {
             format!("{tag}, which a takeover sets back to its setpoint")
         }
         Disturbance::Hold(tag) => format!("{tag}, which a takeover holds until it is confirmed"),
-        Disturbance::Interlock(name) => {
-            format!("the outputs of the interlock {name}, whose max_age may not cover a handover")
-        }
         Disturbance::NoPath(device) => format!("a path from the home node to {device}"),
     }
 }

@@ -73,8 +73,8 @@ fn counter_that_is_too_slow_for_an_interlock_gets_a_warning() {
         (6, "hall", "hall/plc/running", true),
         (6, "hall", "hall/calc/copy", true),
         (6, "hall", "hall/plc/word > 0", false),
-        (3, "yard", "hall/plc/running", false),
-        (4, "yard", "hall/plc/running", true),
+        (2, "yard", "hall/plc/running", false),
+        (3, "yard", "hall/plc/running", true),
     ] {
         let text = format!(
             "{PLC}alive = {{ tag = 'word', changes_within = '{seconds}s' }}
@@ -98,7 +98,7 @@ fn counter_that_is_too_slow_for_an_interlock_gets_a_warning() {
             SiteFile::parse(&text, "site.toml").unwrap().warnings
         );
         assert_eq!(
-            warnings.contains("trips the interlock dry"),
+            warnings.contains("sees the alive counter change"),
             warns,
             "{seconds} s, {segment}, {require}: {warnings}"
         );

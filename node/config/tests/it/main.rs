@@ -8,3 +8,4 @@ mod range_bounds;
 mod responses;
 mod safe_outputs;
 mod site_files;
+mod takeover_gaps;

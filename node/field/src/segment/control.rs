@@ -274,14 +274,6 @@ impl Control {
             self.takeover.handle_read(device, decisions, now);
         }
 
-        for (interlock, reason) in self.earlier_trips.take_trips(
-            &segment.site,
-            &|tag| good_value(&segment, tag),
-            clock::boot(),
-        ) {
-            segment.interlocks.trip(&interlock, reason);
-        }
-
         self.takeover.handle_timeout(clock::boot());
     }
 
@@ -296,22 +288,19 @@ impl Control {
             .cluster
             .read(|machine| reconcile_device(machine, device, &readings));
 
-        for output in self.earlier_trips.handle_read(
-            &segment.site,
-            device,
-            &|tag| good_value(segment, tag),
-            now,
-        ) {
-            if let Some((_, decision)) = decisions.iter_mut().find(|(tag, _)| *tag == output.tag) {
-                if let ReconcileOutcome::Reasserted { actual } = decision.outcome.clone()
-                    && output.forbids_reassert()
-                {
-                    *decision = Decision {
-                        outcome: ReconcileOutcome::DrivenSafe { actual },
-                        write: None,
-                    };
-                }
-                // The setpoint has no open command, or its policy ends that command.
+        let good_values = |tag: &TagPath| good_value(segment, tag);
+        for output in self
+            .earlier_trips
+            .handle_read(&segment.site, device, &good_values)
+        {
+            let is_decided = decisions.iter().any(|(tag, _)| *tag == output.tag);
+            segment
+                .context
+                .cluster
+                .read(|machine| output.keep_safe(machine, &mut decisions));
+
+            // The setpoint has no open command, or its policy ends that command.
+            if is_decided {
                 continue;
             }
 

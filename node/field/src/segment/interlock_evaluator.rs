@@ -361,22 +361,6 @@ impl InterlockEvaluator {
         self.config().interlocks.is_empty()
     }
 
-    /// Trips an interlock as a momentary violation would.
-    pub(super) fn trip(&self, name: &Name, reason: String) {
-        let record = self.recorded(name);
-        let config = self.config();
-        let Some(interlock) = config.interlocks.iter().find(|entry| entry.name == *name) else {
-            return;
-        };
-
-        let requirement = Requirement::Violated(reason);
-        interlock
-            .state
-            .lock()
-            .handle(requirement, record, clock::boot());
-        self.wakeup.request(Duration::ZERO);
-    }
-
     /// Waits until an interlock may have tripped. Call [`Self::evaluate_all`] then. Cancel safe.
     pub async fn violated(&self) {
         self.wakeup.wait().await;

@@ -21,6 +21,7 @@ pub mod quarantine;
 pub mod read_only;
 pub mod reconfigure;
 mod restarts;
+mod retained_inputs;
 mod running;
 pub(crate) mod setpoint_history;
 pub mod subtree;

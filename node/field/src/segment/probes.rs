@@ -4,12 +4,13 @@
 
 use super::bus_registry::{self, BusRegistry};
 use super::differing_outputs::DifferingOutputs;
+use super::retained_inputs::RetainedInputs;
 use crate::lease::handle::LeaseHandle;
 use crate::telemetry::latest::LatestSamples;
 use labkeeper_drivers::{capabilities, path};
 use labkeeper_host::clock;
 use labkeeper_host::task::spawn;
-use labkeeper_machine::{LogCommand, PathUpdate};
+use labkeeper_machine::{FeatureLevel, LogCommand, PathUpdate};
 use labkeeper_model::site::{DeviceSpec, Fencing, SiteSpec};
 use labkeeper_model::{Epoch, Name, NodeId, SessionId};
 use labkeeper_ownership::reach::{
@@ -59,6 +60,7 @@ pub async fn run(context: ProbeContext, ctx: Context) -> Result<(), ChildError> 
         segments: BTreeMap::new(),
         checks: JoinSet::new(),
         outputs: DifferingOutputs::default(),
+        inputs: RetainedInputs::default(),
     };
     ctx.ready();
 
@@ -86,6 +88,7 @@ struct Probes {
     /// The running checks. Each ends within 3 s, so a segment has a few at most.
     checks: JoinSet<(Name, CheckId, Answers)>,
     outputs: DifferingOutputs,
+    inputs: RetainedInputs,
 }
 
 impl Probes {
@@ -121,6 +124,7 @@ impl Probes {
             *known_instruments = instruments.collect();
         }
 
+        self.inputs = RetainedInputs::new(&site);
         self.site = site;
     }
 
@@ -156,19 +160,27 @@ impl Probes {
                 let missed = reach.update_paths(&paths, view.is_owner, instruments, now);
 
                 let mut outputs = BTreeSet::new();
-                let mut have_outputs_changed = false;
+                let mut inputs = BTreeSet::new();
+                let mut have_tags_changed = false;
                 // A report must not renew the paths that this node missed before it was the owner.
                 if view.is_owner && (paths.is_current || paths.missed.is_empty()) {
+                    let segment = segment.as_str();
+                    let retained = self.inputs.read(segment, &context.buses, now);
+
                     context.cluster.read(|machine| {
-                        let segment = segment.as_str();
                         let changed = self.outputs.changed(machine, segment, &context.latest, now);
-                        have_outputs_changed = changed.is_some();
+                        let reported = machine.retained_inputs(segment);
+                        let can_report = machine.feature_level() >= FeatureLevel::Six;
+                        let retained = retained.filter(|tags| can_report && tags != reported);
+
+                        have_tags_changed = changed.is_some() || retained.is_some();
                         outputs =
                             changed.unwrap_or_else(|| machine.differing_outputs(segment).clone());
+                        inputs = retained.unwrap_or_else(|| reported.clone());
                     });
                 }
 
-                if missed.is_some() || have_outputs_changed {
+                if missed.is_some() || have_tags_changed {
                     let update = PathUpdate {
                         node: context.me,
                         session,
@@ -176,6 +188,7 @@ impl Probes {
                         epoch: view.epoch,
                         missed: missed.unwrap_or(paths.missed),
                         differing_outputs: outputs,
+                        retained_inputs: inputs,
                     };
                     spawn(report_paths(context.cluster.clone(), update));
                 }

@@ -183,7 +183,7 @@ impl<'a> VerifiedSetpoint<'a> {
         } else if was_set_safe && self.spec.takeover == Takeover::Safe {
             "a takeover wrote the safe value"
         } else if was_set_safe {
-            "Labkeeper wrote the safe value"
+            "Labkeeper has left it at the safe value"
         } else if self.spec.safe.is_some() && self.machine.is_forcing_unfinished(self.path) {
             "an interlock is moving it to the safe value"
         } else if capabilities(self.device).is_program {

@@ -9,6 +9,7 @@
 //! The owner moves the output. The commands of a trip are ended in `interlocks`.
 
 mod announce;
+mod found_safe;
 mod runs;
 
 use crate::reply::Effect;

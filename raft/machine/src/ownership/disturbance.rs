@@ -6,19 +6,15 @@ use super::placement::{PlacementInput, optional_return};
 use crate::outage::Work;
 use crate::runs::is_program;
 use crate::{CommandKind, FeatureLevel, Machine, TagCommand};
-use labkeeper_expression::{Expression, Formula};
-use labkeeper_model::site::{InterlockSpec, PythonLink, TagSpec, Takeover};
+use labkeeper_model::site::{TagSpec, Takeover};
 use labkeeper_model::{CommandState, Name, SystemAlarm, TagPath};
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-/// How long a Python driver's restart takes apart from `open()`: 2 s to close, 1 s to start and 1 s
-/// to read.
-const DRIVER_RESTART: Duration = Duration::from_secs(4);
-
-/// Something that a handover would interrupt, change or lose.
+/// Something that a handover would interrupt, change or lose. Lists have the order of the variants.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Disturbance {
+    /// This interlock could trip before a new owner has a reading of this input.
+    Trip { interlock: Name, input: TagPath },
     /// This program runs in the segment, or has sent commands to it.
     Run(Name),
     /// This program runs elsewhere. Reads leave no trace in the state, so it may use the segment.
@@ -37,8 +33,6 @@ pub enum Disturbance {
     Reassertion(TagPath),
     /// `takeover = "hold"` would lock this output, which is in use.
     Hold(TagPath),
-    /// This interlock guards an output that may be on, and could trip during the handover.
-    Interlock(Name),
     /// The owner reaches this device, and the home node does not.
     NoPath(Name),
 }
@@ -120,12 +114,11 @@ impl Machine {
             .filter(|(_, device, _)| !device.has_program_tags())
             .filter_map(move |(tag, _, spec)| self.disturbed_output(tag, spec));
 
-        let interlocks = self
-            .site
-            .interlocks
-            .iter()
-            .filter(move |(_, spec)| self.could_trip_at_handover(spec, segment))
-            .map(|(name, _)| Disturbance::Interlock(name.clone()));
+        let trips = self.site.interlocks.keys().filter_map(move |interlock| {
+            let input = self.tripping_input(interlock, segment)?;
+            let interlock = interlock.clone();
+            Some(Disturbance::Trip { interlock, input })
+        });
 
         commands
             .chain(forcings)
@@ -133,7 +126,7 @@ impl Machine {
             .chain(runs)
             .chain(client_runs)
             .chain(outputs)
-            .chain(interlocks)
+            .chain(trips)
     }
 
     /// A plain write does not count. The next owner completes it, and a client that writes all the
@@ -191,7 +184,7 @@ impl Machine {
     }
 
     /// Returns whether a tag has been set, and is not known to have its safe value.
-    fn may_be_on(&self, tag: &TagPath) -> bool {
+    pub(super) fn may_be_on(&self, tag: &TagPath) -> bool {
         let Some(setpoint) = self.setpoints.get(tag) else {
             return false;
         };
@@ -214,60 +207,5 @@ impl Machine {
         let id = SystemAlarm::SetpointLost.try_id(tag.device());
         let report = id.and_then(|id| self.recorded_report(&id));
         report.is_some_and(|report| report.causes.contains(tag.as_str()))
-    }
-
-    fn could_trip_at_handover(&self, interlock: &InterlockSpec, segment: &str) -> bool {
-        // An output without a setpoint may have been switched on by hand, or by an action.
-        let is_at_risk = |tag: &TagPath| self.may_be_on(tag) || !self.setpoints.contains_key(tag);
-        if !interlock.stage.forces_safe() || !interlock.tags.iter().any(is_at_risk) {
-            return false;
-        }
-
-        self.longest_input_gap(interlock, segment) > interlock.max_age
-    }
-
-    /// Returns for how long a handover can leave an interlock without one of its inputs.
-    fn longest_input_gap(&self, interlock: &InterlockSpec, segment: &str) -> Duration {
-        let site = &*self.site;
-        let condition = Expression::condition(&interlock.require, site);
-        let mut inputs = condition
-            .map(|condition| condition.tags())
-            .unwrap_or_default();
-        let mut seen = BTreeSet::new();
-        let mut longest = Duration::ZERO;
-
-        while let Some(input) = inputs.pop() {
-            let Some((device, spec)) = site.tag(&input) else {
-                continue;
-            };
-            if !seen.insert(input.clone()) {
-                continue;
-            }
-
-            // A computed tag also depends on the inputs of its formula.
-            if device.is_computed()
-                && let Ok(formula) = Formula::new(spec, site)
-            {
-                inputs.extend_from_slice(formula.tags());
-            }
-            if input.segment() != segment {
-                continue;
-            }
-
-            // A new owner trusts no value before it has seen the device's counter change.
-            let counter = device.alive.as_ref().and_then(|alive| alive.changes_within);
-            let mut gap = counter.unwrap_or_default();
-            if let Some(python) = &device.python {
-                gap = gap.saturating_add(DRIVER_RESTART);
-
-                // A program has no instrument to open.
-                if python.link != PythonLink::None || python.open_timeout.is_some() {
-                    gap = gap.saturating_add(python.open_time_max(device.timeout));
-                }
-            }
-            longest = longest.max(gap);
-        }
-
-        longest
     }
 }

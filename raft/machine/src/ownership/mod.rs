@@ -28,6 +28,7 @@ pub(crate) mod device_moves;
 pub(crate) mod disturbance;
 pub(crate) mod drain;
 pub(crate) mod failover;
+mod handover_trips;
 pub(crate) mod hold;
 pub(crate) mod hold_exemption;
 pub(crate) mod paths;

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! The same reports keep a segment from returning to a home node that would lose a device. The
-//! owner's also names the outputs that such a return would change.
+//! owner's also names the outputs that such a return would change, and the inputs that a new
+//! owner would have at once.
 
 use crate::reply::{Effect, Rejection, Reply};
 use crate::{FeatureLevel, Machine};
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A node without a report counts as reaching every device.
 static NONE_MISSED: BTreeSet<Name> = BTreeSet::new();
-static NONE_DIFFERING: BTreeSet<TagPath> = BTreeSet::new();
+static NO_TAGS: BTreeSet<TagPath> = BTreeSet::new();
 
 /// The latest reports, by segment and node.
 pub type PathReports = BTreeMap<String, BTreeMap<NodeId, PathReport>>;
@@ -30,6 +31,8 @@ pub struct PathReport {
     pub is_current: bool,
     /// From the owner: the outputs whose readings differ from what a takeover would write.
     pub differing_outputs: BTreeSet<TagPath>,
+    /// From the owner: the interlock inputs for which its broker has a retained message with a time.
+    pub retained_inputs: BTreeSet<TagPath>,
 }
 
 /// A node's report, as it arrives in the log.
@@ -44,6 +47,8 @@ pub struct PathUpdate {
     pub missed: BTreeSet<Name>,
     /// From the owner: the outputs whose readings differ from what a takeover would write.
     pub differing_outputs: BTreeSet<TagPath>,
+    /// From the owner: the interlock inputs for which its broker has a retained message with a time.
+    pub retained_inputs: BTreeSet<TagPath>,
 }
 
 /// One segment's path reports, as they concern one node.
@@ -79,6 +84,7 @@ impl Machine {
             epoch,
             missed,
             differing_outputs,
+            retained_inputs,
             ..
         } = update;
         let ownership = self.stored_ownership(&segment);
@@ -100,6 +106,7 @@ impl Machine {
             missed,
             is_current,
             differing_outputs,
+            retained_inputs,
         };
         reports.insert(node, report);
         self.drop_unconfigured_paths();
@@ -129,9 +136,10 @@ impl Machine {
                     let device = site.devices.get(name);
                     device.is_some_and(|device| device.segment.as_str() == segment.as_str())
                 });
-                report
-                    .differing_outputs
-                    .retain(|tag| tag.segment() == segment && site.tag(tag).is_some());
+
+                let exists = |tag: &TagPath| tag.segment() == segment && site.tag(tag).is_some();
+                report.differing_outputs.retain(exists);
+                report.retained_inputs.retain(exists);
             }
 
             !reports.is_empty() && site.segments.contains_key(segment.as_str())
@@ -161,7 +169,16 @@ impl Machine {
         let owner = self.stored_ownership(segment).owner;
         let report = owner.and_then(|owner| self.current_path_report(segment, owner));
 
-        report.map_or(&NONE_DIFFERING, |report| &report.differing_outputs)
+        report.map_or(&NO_TAGS, |report| &report.differing_outputs)
+    }
+
+    /// Returns the interlock inputs for which the segment's owner has received a retained message
+    /// with a time.
+    pub fn retained_inputs(&self, segment: &str) -> &BTreeSet<TagPath> {
+        let owner = self.stored_ownership(segment).owner;
+        let report = owner.and_then(|owner| self.current_path_report(segment, owner));
+
+        report.map_or(&NO_TAGS, |report| &report.retained_inputs)
     }
 
     /// Returns whether a node reaches a forced output that the owner misses, and every device that

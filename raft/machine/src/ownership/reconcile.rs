@@ -16,7 +16,7 @@ use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Drift, ReconcileOutcome};
 use crate::text::{VALUE_LEN_MAX, value};
 use labkeeper_model::site::Takeover;
-use labkeeper_model::{CommandState, Epoch, Message, NodeId, TagPath, Value, msg};
+use labkeeper_model::{CommandState, Epoch, ErrorCode, Message, NodeId, TagPath, Value, msg};
 use std::collections::BTreeMap;
 
 impl Machine {
@@ -48,7 +48,10 @@ impl Machine {
         let mut switched_off = Vec::new();
         for (tag, outcome) in accepted {
             self.detect_lease_loss(&tag, &fallen, epoch, effects);
-            if self.is_silent_switch_off(&tag, &outcome) {
+            if self.is_found_safe(&tag, &outcome) {
+                self.interrupt_work_on(&tag, ErrorCode::Cancelled, &msg!(before_takeover));
+                switched_off.push(tag.clone());
+            } else if self.is_silent_switch_off(&tag, &outcome) {
                 switched_off.push(tag.clone());
             }
             let outcome = self.review_outage_hold(&tag, outcome, epoch);

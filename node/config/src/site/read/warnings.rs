@@ -1,15 +1,13 @@
 //! Finds device settings that are valid but rarely intended. The warnings are for the author of the
 //! site file. Nodes do not check them.
 
-use crate::site::safety_warnings::TAKEOVER;
-use labkeeper_expression::{Expression, Formula};
+use labkeeper_expression::Formula;
 use labkeeper_model::msg;
 use labkeeper_model::site::{
-    Access, ActionSpec, AlarmKind, DeviceSpec, Fencing, InterlockSpec, Problem, Severity, SiteSpec,
-    TagSpec, ValueType, WriteFunctions,
+    Access, ActionSpec, AlarmKind, DeviceSpec, Fencing, Problem, Severity, SiteSpec, TagSpec,
+    ValueType, WriteFunctions,
 };
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 /// The longest string that one Modbus request can write, in bytes. A request holds 123 registers of
 /// two bytes each.
@@ -108,26 +106,6 @@ pub(crate) fn warnings(site: &SiteSpec) -> Vec<Problem> {
         );
     }
 
-    for (name, interlock) in &site.interlocks {
-        for (device, gap) in gaps_at_takeover(site, interlock)
-            .into_iter()
-            .filter(|(_, gap)| *gap > interlock.max_age)
-        {
-            let effect = format!(
-                "trips the interlock {name}, whose max_age is {:?}",
-                interlock.max_age
-            );
-            let message = format!(
-                "a new owner must see this counter change, so a takeover can leave the tags stale for {gap:?}, which {effect}"
-            );
-            warn(
-                &[device.as_str(), "alive", "changes_within"],
-                &message,
-                "use a faster counter, or lengthen the interlock's max_age",
-            );
-        }
-    }
-
     problems
 }
 
@@ -201,51 +179,6 @@ fn powers(site: &SiteSpec) -> Vec<Problem> {
     }
 
     problems
-}
-
-/// Returns the devices with an `alive` counter on which an interlock depends, each with the time
-/// without a good value at a takeover.
-fn gaps_at_takeover(site: &SiteSpec, interlock: &InterlockSpec) -> BTreeMap<String, Duration> {
-    let mut open = Expression::condition(&interlock.require, site)
-        .map(|requirement| requirement.tags())
-        .unwrap_or_default();
-    let mut seen = BTreeSet::new();
-    let mut gaps = BTreeMap::new();
-
-    while let Some(input) = open.pop() {
-        let Some((device, tag)) = site.tag(&input).filter(|_| seen.insert(input.clone())) else {
-            continue;
-        };
-        if let Some(formula) = tag
-            .source
-            .expression()
-            .and_then(|_| Formula::new(tag, site).ok())
-        {
-            open.extend_from_slice(formula.tags());
-        }
-
-        if let Some(within) = device
-            .alive
-            .as_ref()
-            .filter(|alive| alive.tag.as_str() != input.tag())
-            .and_then(|alive| alive.changes_within)
-        {
-            let is_local = interlock
-                .tags
-                .iter()
-                .any(|guarded| guarded.segment() == input.segment());
-            gaps.insert(
-                input.device().to_owned(),
-                if is_local {
-                    within
-                } else {
-                    within.saturating_add(TAKEOVER)
-                },
-            );
-        }
-    }
-
-    gaps
 }
 
 /// Returns the key, message and remedy of a warning about this tag, if there is one.

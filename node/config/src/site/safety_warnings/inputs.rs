@@ -1,163 +1,99 @@
 //! Warns about interlock inputs that become unknown although every device works.
 
-use super::{TAKEOVER, warning};
-use labkeeper_expression::{Expression, Formula};
-use labkeeper_model::site::{DeviceSpec, InterlockSpec, Problem, PythonLink, SiteSpec};
-use labkeeper_model::{Name, TagPath};
-use std::collections::{BTreeSet, VecDeque};
-use std::time::Duration;
+use super::warning;
+use labkeeper_expression::{
+    GapCause, InterlockInput, TakeoverGap, interlock_inputs, takeover_gaps,
+};
+use labkeeper_model::Name;
+use labkeeper_model::site::{InterlockSpec, Problem, SiteSpec};
+use std::collections::BTreeSet;
 
-/// The usual time for a Python process to start and to import its driver.
-const PROCESS_START: Duration = Duration::from_secs(1);
-
-/// A tag on which a requirement depends, directly or through computed tags.
-struct Input {
-    path: TagPath,
-    /// The poll intervals of the computed tags in between, which add to the age of a reading.
-    /// `None` behind a computed tag of another segment, whose age counts from its own result.
-    delay: Option<Duration>,
-}
-
-/// The reason why an input becomes unknown.
-struct Gap {
-    cause: String,
-    remedy: &'static str,
-}
-
-/// Warns about the first input that can trip an interlock in a faultless plant.
+/// Returns one warning for each input that can trip an interlock in a faultless plant.
 pub(super) fn trips_by_itself(
     site: &SiteSpec,
     name: &Name,
     interlock: &InterlockSpec,
-) -> Option<Problem> {
-    let Gap { cause, remedy } = first_gap(site, interlock)?;
-    let message = format!("can trip by itself, because {cause}");
+) -> Vec<Problem> {
+    let key = ["interlocks", name.as_str(), "require"];
+    let mut warnings = vec![];
+    let mut warned = BTreeSet::new();
 
-    Some(warning(
-        &["interlocks", name.as_str(), "require"],
-        &message,
-        remedy,
+    for input in interlock_inputs(site, interlock) {
+        if let Some((cause, remedy)) = polling_problem(&input, interlock)
+            && warned.insert(input.path)
+        {
+            let message = format!("can trip by itself, because {cause}");
+            warnings.push(warning(&key, &message, remedy));
+        }
+    }
+
+    // Only a segment's owner can see whether a device retains its messages.
+    for gap in takeover_gaps(site, interlock, &|_| true) {
+        if !warned.contains(&gap.input) {
+            let message = format!("can trip at a takeover, because {}", describe(&gap));
+            warnings.push(warning(&key, &message, remedy(&gap.cause)));
+        }
+    }
+
+    warnings
+}
+
+/// Returns the cause and the remedy if an input is not read often enough.
+fn polling_problem(
+    input: &InterlockInput<'_>,
+    interlock: &InterlockSpec,
+) -> Option<(String, &'static str)> {
+    let path = &input.path;
+    if !input.is_polled() {
+        return Some((
+            format!("{path} is never polled"),
+            "use a readable tag without poll = false",
+        ));
+    }
+
+    // An equal age is too much, because a response takes time.
+    let max_age = interlock.max_age;
+    let age = input.age_max().filter(|age| *age >= max_age)?;
+    Some((
+        format!("{path} gets {age:?} old between polls, and max_age is {max_age:?}"),
+        "poll more often, or set the interlock's max_age to at least twice that age",
     ))
 }
 
-fn first_gap(site: &SiteSpec, interlock: &InterlockSpec) -> Option<Gap> {
-    let segment = interlock.tags.first()?.segment();
-    let requirement = Expression::condition(&interlock.require, site).ok()?;
+fn describe(gap: &TakeoverGap) -> String {
+    let TakeoverGap {
+        input, tolerated, ..
+    } = gap;
 
-    let direct = |path| Input {
-        path,
-        delay: Some(Duration::ZERO),
+    let reason = match &gap.cause {
+        GapCause::Takeover => "while its segment changes its owner".to_owned(),
+        GapCause::DriverStart => "while a new owner starts its driver".to_owned(),
+        GapCause::Push(tag) if tag == input => "until its device sends it again".to_owned(),
+        GapCause::Push(tag) => format!("until its device sends the alive tag {tag} again"),
+        GapCause::Counter => "until a new owner sees the alive counter change".to_owned(),
+        GapCause::Window(tag) => format!("while the window over {tag} fills"),
     };
-    let mut open: VecDeque<Input> = requirement.tags().into_iter().map(direct).collect();
-    // Each formula is followed once, so a cycle in an invalid site ends the search.
-    let mut followed = BTreeSet::new();
 
-    while let Some(Input { path, delay }) = open.pop_front() {
-        let (device, tag) = site.tag(&path)?;
-        if !tag.access.is_readable() || tag.on_request {
-            return Some(Gap {
-                cause: format!("{path} is never polled"),
-                remedy: "use a readable tag without poll = false",
-            });
-        }
-
-        let is_local = path.segment() == segment;
-        let age = delay.map(|delay| delay.saturating_add(device.poll_interval(tag)));
-        if let Some(gap) = age.and_then(|age| age_gap(&path, age, is_local, interlock.max_age)) {
-            return Some(gap);
-        }
-
-        if let Some(gap) = start_gap(&path, device, age, is_local, interlock.max_age) {
-            return Some(gap);
-        }
-
-        if tag.source.expression().is_some() && followed.insert(path) {
-            let formula = Formula::new(tag, site).ok()?;
-            if let Some(gap) = window_gap(site, &formula) {
-                return Some(gap);
-            }
-
-            let delay = age.filter(|_| is_local);
-            open.extend(
-                formula
-                    .tags()
-                    .iter()
-                    .cloned()
-                    .map(|path| Input { path, delay }),
-            );
-        }
-    }
-
-    None
-}
-
-/// Compares the age that an input reaches between two polls with the interlock's `max_age`.
-fn age_gap(path: &TagPath, age: Duration, is_local: bool, max_age: Duration) -> Option<Gap> {
-    // An equal age is too much, because a response takes time.
-    if age >= max_age {
-        return Some(Gap {
-            cause: format!("{path} gets {age:?} old between polls, and max_age is {max_age:?}"),
-            remedy: "poll more often, or set the interlock's max_age to at least twice that age",
-        });
-    }
-
-    let age_at_takeover = age.saturating_add(TAKEOVER);
-    if !is_local && age_at_takeover > max_age {
-        return Some(Gap {
-            cause: format!(
-                "{path} gets {age_at_takeover:?} old when its segment changes its owner, and max_age is {max_age:?}"
-            ),
-            remedy: "lengthen the interlock's max_age, or move the device to the interlock's segment",
-        });
-    }
-
-    None
-}
-
-/// Compares the time until a new owner's Python driver delivers an input with `max_age`.
-fn start_gap(
-    path: &TagPath,
-    device: &DeviceSpec,
-    age: Option<Duration>,
-    is_local: bool,
-    max_age: Duration,
-) -> Option<Gap> {
-    let python = device.python.as_ref()?;
-    let mut missing = PROCESS_START;
-
-    // A program has no instrument to open.
-    if python.link != PythonLink::None || python.open_timeout.is_some() {
-        missing = missing.saturating_add(python.open_time_max(device.timeout));
-    }
-    // In its own segment, an interlock counts from the end of the takeover.
-    if !is_local {
-        missing = missing.saturating_add(TAKEOVER);
-        missing = missing.saturating_add(age.unwrap_or_default());
-    }
-
-    if missing <= max_age {
-        return None;
-    }
-
-    Some(Gap {
-        cause: format!(
-            "{path} can be missing for {missing:?} while a new owner starts its driver, and max_age is {max_age:?}"
+    match gap.length {
+        Some(length) => format!(
+            "{input} can be missing for {length:?} {reason}, and the interlock's max_age and delay cover {tolerated:?}"
         ),
-        remedy: "give the device a shorter open_timeout if its driver opens faster, or lengthen the interlock's max_age if the equipment allows that",
-    })
+        None => format!("{input} is missing {reason}, which may take longer than any max_age"),
+    }
 }
 
-/// Finds a window that a new owner cannot refill from the history.
-fn window_gap(site: &SiteSpec, formula: &Formula) -> Option<Gap> {
-    let is_unrecorded =
-        |path: &TagPath| site.tag(path).is_some_and(|(_, tag)| tag.record.is_none());
-    let window = formula
-        .windows()
-        .iter()
-        .find(|window| is_unrecorded(&window.tag))?;
-
-    Some(Gap {
-        cause: format!("the window over {} is empty after a takeover", window.tag),
-        remedy: "remove record = false from that tag",
-    })
+const fn remedy(cause: &GapCause) -> &'static str {
+    match cause {
+        GapCause::Takeover => {
+            "lengthen the interlock's max_age, or move the device to the interlock's segment"
+        }
+        GapCause::DriverStart => {
+            "give the device a shorter open_timeout or after_connect if it is ready sooner, or lengthen the interlock's max_age if the equipment allows that"
+        }
+        GapCause::Push(_) => {
+            "give an MQTT device a request, or its tag the time of a retained message; if the value is sent regularly, give the tag a max_age that is shorter than the interlock's"
+        }
+        GapCause::Counter => "use a faster counter, or lengthen the interlock's max_age",
+        GapCause::Window(_) => "remove record = false from the tag of the window",
+    }
 }

@@ -11,11 +11,6 @@ mod position;
 pub use dead_inputs::dead_input_warnings;
 
 use labkeeper_model::site::{Problem, Severity, SiteSpec};
-use std::time::Duration;
-
-/// The usual duration of a takeover. It counts towards the `max_age` of an interlock in another
-/// segment.
-pub(super) const TAKEOVER: Duration = Duration::from_secs(2);
 
 /// Returns the warnings about a site's interlocks and safe values. The site need not be valid.
 pub fn safety_warnings(site: &SiteSpec) -> Vec<Problem> {

@@ -316,6 +316,7 @@ messages! {
     output_forced(tag, cause) "{tag} was forced to its safe state {cause}";
     by_interlock(interlock) "by the interlock {interlock}";
     by_takeover() "by its takeover policy";
+    before_takeover() "before a takeover";
     by_lease_loss() "because its owner could not renew its lease";
     run_output_forced(tag) "{tag} was forced to its safe state after the run had set it";
     row_skipped() "skipped, because another row was forced to its safe state";

@@ -86,6 +86,7 @@ fn paths() -> BoxedStrategy<LogCommand> {
                 epoch: Epoch(CURRENT),
                 missed: missed.into_iter().collect(),
                 differing_outputs: outputs.into_iter().collect(),
+                retained_inputs: [].into(),
             })
         })
         .boxed()

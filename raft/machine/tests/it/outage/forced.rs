@@ -452,6 +452,34 @@ fn abandoned_restore_writes_its_safe_rows_in_their_turn() {
 }
 
 #[test]
+fn protected_output_that_is_found_safe_interrupts_its_work_from_level_six() {
+    for (level, stage, is_interrupted) in [
+        (FeatureLevel::Five, InterlockStage::Protect, false),
+        (FeatureLevel::Six, InterlockStage::Interlock, false),
+        (FeatureLevel::Six, InterlockStage::Protect, true),
+    ] {
+        let mut lab = Lab::guarding(&["pump", "gas"]);
+        let mut dump = lab.machine.dump();
+        dump.feature_level = level;
+        let interlocks = &mut Arc::make_mut(&mut dump.site).interlocks;
+        interlocks.get_mut("lid").expect("the interlock").stage = stage;
+        lab.machine = Machine::restore(dump);
+
+        let actual = Value::F64(0.0);
+        let report = LogCommand::ReportReconciled {
+            node: NODE,
+            segment: "hall".into(),
+            epoch: lab.machine.ownership("hall").epoch,
+            outcomes: vec![(path("pump"), ReconcileOutcome::DrivenSafe { actual })],
+        };
+        lab.apply(report).expect("a report");
+
+        assert_eq!(lab.pauses_at_row(), is_interrupted, "{level:?}, {stage:?}");
+        assert!(lab.accepts("gas", 1.0, "bob"), "nothing is latched");
+    }
+}
+
+#[test]
 fn run_pauses_at_its_next_row_but_can_clean_up() {
     let mut lab = Lab::guarding(&["pump"]);
     lab.set("voltage", PROGRAM);

@@ -3,8 +3,9 @@
 
 use super::*;
 use labkeeper_machine::alarms::SystemReport;
+use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::{Disturbance, PathUpdate};
-use labkeeper_model::site::{InterlockSpec, InterlockStage};
+use labkeeper_model::site::{InterlockSpec, InterlockStage, MqttSource};
 
 impl Lab {
     /// Adds the node `b`, which has been alive for longer than `failback`.
@@ -78,9 +79,64 @@ impl Lab {
             epoch: self.machine.ownership("hall").epoch,
             missed: devices.iter().copied().map(name).collect(),
             differing_outputs: differing.iter().copied().map(path).collect(),
+            retained_inputs: [].into(),
         };
         self.apply(LogCommand::ReportPaths(update))
             .expect("a report");
+    }
+
+    fn report_leak_as_retained(&mut self, node: NodeId) {
+        let update = PathUpdate {
+            node,
+            session: self.machine.session(node).expect("a session").id,
+            segment: "hall".into(),
+            epoch: self.machine.ownership("hall").epoch,
+            missed: [].into(),
+            differing_outputs: [].into(),
+            retained_inputs: [leak()].into(),
+        };
+        self.apply(LogCommand::ReportPaths(update))
+            .expect("a report");
+    }
+
+    /// All work has ended, and an interlock on the running pump reads an MQTT sensor. Returns the
+    /// home node too.
+    fn with_leak_sensor(level: FeatureLevel, time: Option<&str>) -> (Self, NodeId) {
+        let mut lab = Self::with(level, site_with_home(Takeover::Adopt));
+        let home = lab.add_standby();
+
+        let source = MqttSource {
+            topic: Some("leak".into()),
+            time: time.map(Into::into),
+            ..MqttSource::default()
+        };
+        let wet = TagSpec {
+            source: source.into(),
+            value_type: ValueType::Bool,
+            ..TagSpec::default()
+        };
+        let sensor = DeviceSpec {
+            segment: name("hall"),
+            driver: DriverKind::Mqtt,
+            tags: [(name("wet"), wet)].into_iter().collect(),
+            ..DeviceSpec::default()
+        };
+        let interlock = InterlockSpec {
+            stage: InterlockStage::Protect,
+            require: format!("not {}", leak()),
+            tags: vec![path("pump")],
+            max_age: InterlockSpec::MAX_AGE_DEFAULT,
+            ..InterlockSpec::default()
+        };
+
+        let mut dump = lab.machine.dump();
+        let site = Arc::make_mut(&mut dump.site);
+        site.devices.insert(name("leak"), sensor);
+        site.interlocks.insert(name("dry"), interlock);
+        lab.machine = Machine::restore(dump);
+
+        lab.finish_all_work();
+        (lab, home)
     }
 
     fn raise_for_psu(&mut self, kind: SystemAlarm) {
@@ -93,6 +149,10 @@ impl Lab {
         }))
         .expect("a report");
     }
+}
+
+fn leak() -> TagPath {
+    TagPath::parse("hall/leak/wet").expect("a path")
 }
 
 fn site_with_home(takeover: Takeover) -> SiteSpec {
@@ -208,8 +268,15 @@ fn return_does_not_overwrite_a_value_from_the_front_panel() {
 
 #[test]
 fn interlock_is_disturbed_unless_it_outlasts_the_restart_of_its_python_input() {
-    for (max_age_s, is_disturbed) in [(3, true), (15, false)] {
-        let lab = Lab::with(FeatureLevel::Five, site(Takeover::Adopt));
+    // The driver may need 11 s to open. Level 5 adds 4 s to that, and level 6 adds 1 s.
+    for (level, max_age_s, is_disturbed) in [
+        (FeatureLevel::Five, 3, true),
+        (FeatureLevel::Five, 14, true),
+        (FeatureLevel::Five, 15, false),
+        (FeatureLevel::Six, 11, true),
+        (FeatureLevel::Six, 12, false),
+    ] {
+        let lab = Lab::with(level, site(Takeover::Adopt));
         let interlock = InterlockSpec {
             stage: InterlockStage::Protect,
             require: "hall/anneal/running".into(),
@@ -218,16 +285,72 @@ fn interlock_is_disturbed_unless_it_outlasts_the_restart_of_its_python_input() {
             ..InterlockSpec::default()
         };
         let mut dump = lab.machine.dump();
-        Arc::make_mut(&mut dump.site)
-            .interlocks
-            .insert(name("guard"), interlock);
+        let site = Arc::make_mut(&mut dump.site);
+        site.interlocks.insert(name("guard"), interlock);
+        let anneal = site.devices.get_mut("anneal").expect("the device");
+        let python = anneal.python.as_mut().expect("its options");
+        python.open_timeout = Some(Duration::from_secs(11));
 
+        // A trip comes before the run and the moves.
         let found = Machine::restore(dump).disturbances("hall");
-        assert_eq!(
-            found.contains(&Disturbance::Interlock(name("guard"))),
-            is_disturbed
-        );
+        let trip = Disturbance::Trip {
+            interlock: name("guard"),
+            input: path("running"),
+        };
+        assert_eq!(found.contains(&trip), is_disturbed, "{max_age_s} s");
+        assert_eq!(found.first() == Some(&trip), is_disturbed);
     }
+}
+
+#[test]
+fn return_waits_for_a_pushed_input_from_level_six() {
+    let (mut lab, home) = Lab::with_leak_sensor(FeatureLevel::Five, None);
+    assert_eq!(lab.planned_successor(), Some(home));
+
+    let (mut lab, _) = Lab::with_leak_sensor(FeatureLevel::Six, None);
+    assert_eq!(lab.planned_successor(), None);
+    assert_eq!(
+        Vec::from_iter(lab.machine.return_waits_for("hall")),
+        [Disturbance::Trip {
+            interlock: name("dry"),
+            input: leak()
+        }]
+    );
+
+    lab.report_leak_as_retained(NODE);
+    assert_eq!(lab.planned_successor(), None, "the message has no time");
+}
+
+#[test]
+fn return_waits_until_the_owner_has_seen_a_retained_message() {
+    let (mut lab, home) = Lab::with_leak_sensor(FeatureLevel::Six, Some("/time"));
+    assert_eq!(lab.planned_successor(), None);
+
+    lab.report_leak_as_retained(home);
+    assert_eq!(lab.planned_successor(), None, "only the owner counts");
+
+    lab.report_leak_as_retained(NODE);
+    assert_eq!(lab.planned_successor(), Some(home));
+}
+
+#[test]
+fn only_the_rest_of_a_delay_covers_a_gap() {
+    let (mut lab, _) = Lab::with_leak_sensor(FeatureLevel::Six, None);
+    let mut dump = lab.machine.dump();
+    let site = Arc::make_mut(&mut dump.site);
+    site.devices.get_mut("leak").expect("the sensor").max_age = Some(Duration::from_secs(20));
+    site.interlocks.get_mut("dry").expect("the interlock").delay = Duration::from_secs(20);
+    lab.machine = Machine::restore(dump);
+    assert!(lab.machine.disturbances("hall").is_empty());
+
+    let mut dump = lab.machine.dump();
+    let state = dump.interlocks.states.entry(name("dry")).or_default();
+    state.verdict = Some(Verdict::Healthy);
+    state.since = lab.machine.time();
+    state.delay_used = Duration::from_secs(6);
+
+    let found = Machine::restore(dump).disturbances("hall");
+    assert!(matches!(found.first(), Some(Disturbance::Trip { .. })));
 }
 
 #[test]
