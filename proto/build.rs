@@ -121,6 +121,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // released types implement them.
         .message_attribute(".labkeeper.v1.ProposeRequest", "#[derive(Eq, Hash)]")
         .message_attribute(".labkeeper.v1.ProposeResponse", "#[derive(Eq, Hash)]")
+        .message_attribute(".labkeeper.v1.Question", "#[derive(Eq, Hash)]")
+        .message_attribute(".labkeeper.v1.LineAlternative", "#[derive(Eq, Hash)]")
         .codec_path("crate::codec::SmallBufferCodec")
         .btree_map(".")
         .compile_fds(descriptors)?;

@@ -1,4 +1,4 @@
-"""A run on real nodes pauses before its next row when a trip has forced one of its outputs."""
+"""A run on real nodes pauses before its next row when one of its outputs has left its value."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -141,3 +141,27 @@ def test_value_from_before_the_resume_is_not_recorded(
 
     assert ("dropped" in lab.wait_run(run, 60).warning) == reads
     assert lab.load_run(run)["level"].tolist() == levels
+
+
+@pytest.mark.parametrize(("name", "pauses"), [("curve", True), ("decay", False)])
+def test_run_stores_no_row_after_its_output_has_left_the_setpoint(
+    site: Site, lab: Lab, name: str, pauses: bool
+) -> None:
+    good(lab, f"hall/{name}/state")
+    wait_for_lid(lab, "healthy")
+    lab.set("hall/rack/may_continue", False, wait="verified")
+    run = lab.start_run(f"hall/{name}", {"sets_again": False, "reads": False})
+    until(lambda: len(lab.load_run(run)) == 1, "the first row is stored")
+
+    # The run continues long before the alarm's delay has passed.
+    site.write_register("rack", 0, 0)
+    until(lambda: lab.read(LEVEL).value == 0, "the level has fallen")
+    lab.set("hall/rack/may_continue", True, wait="verified")
+
+    if pauses:
+        until(lambda: LEVEL in site.cli("outage"), "the pause names the output")
+        lab.set(LEVEL, 5, wait="verified")
+        site.cli("outage", "resume", f"program/{name}")
+
+    lab.wait_run(run, 60)
+    assert lab.load_run(run)["level"].tolist() == ([5, 5] if pauses else [5, 0])

@@ -119,3 +119,44 @@ def test_failed_attempt_to_restore_the_value_keeps_the_alarm(hall):
         "the owner has checked again",
     )
     assert "hall/psu/level" in alarm.text
+
+
+SLOW = 'access = "w", verify = { readback = "READBACK", tolerance = 2, timeout = "1h" }'
+POSITION_SITE = f"""{HEAD}
+[devices.rack]
+segment = "hall"
+driver = "modbus-tcp"
+address = "127.0.0.1:1"
+poll = "100ms"
+timeout = "20s"
+simulate = "bank"
+[devices.rack.tags]
+furnace = {{ register = "holding:0", type = "u16", {SLOW.replace("READBACK", "temperature")} }}
+temperature = {{ register = "input:0", type = "u16" }}
+magnet = {{ register = "holding:1", type = "u16", position = "field", {SLOW.replace("READBACK", "field")} }}
+field = {{ register = "input:1", type = "u16" }}
+supply = {{ register = "holding:2", type = "u16", access = "rw", position = "current" }}
+current = {{ register = "input:3", type = "u16" }}
+"""  # noqa: E501
+
+
+def test_position_is_reported_within_seconds_and_a_temperature_is_not(tmp_path):
+    with (
+        Site(tmp_path, on_free_ports(POSITION_SITE), nodes=1, node_toml=LONG_LEASE) as site,
+        settled(site) as lab,
+    ):
+        site.write_register("rack", 3, 70)
+        for tag in ("furnace", "magnet", "supply"):
+            lab.set(f"hall/rack/{tag}", 70, wait="verified")
+
+        # The temperature leaves first, so it would be named first.
+        for register in (0, 1, 3):
+            site.write_register("rack", register, 0)
+        [alarm] = until(
+            lambda: [
+                each for each in active(lab) if "magnet" in each.text and "supply" in each.text
+            ],
+            "both positions are reported",
+        )
+        assert alarm.priority == "medium"
+        assert "furnace" not in alarm.text

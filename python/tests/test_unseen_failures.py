@@ -58,3 +58,60 @@ def test_each_event_that_no_caller_has_seen_has_one_urgent_alarm(tmp_path: Path)
         expected["system/switched-off/watched"] = "medium"
         expected["system/setpoint-lost/watched"] = "low"
         until(lambda: priorities(lab) == expected, "the heater has one urgent alarm")
+
+
+TRIP_SITE = (
+    HEAD
+    + """
+[devices.plc]
+segment = "hall"
+driver = "modbus-tcp"
+address = "127.0.0.1:1"
+poll = "100ms"
+timeout = "20s"
+simulate = "bank"
+tags.turbo = { register = "holding:0", type = "u16", access = "rw", safe = 0 }
+tags.magnet = { register = "holding:1", type = "u16", access = "rw", safe = 0, safe_ramp = 1 }
+tags.idle = { register = "holding:2", type = "u16", access = "rw", safe = 0 }
+tags.leak = { register = "holding:3", type = "u16" }
+
+[interlocks.water]
+stage = "protect"
+require = "hall/plc/leak == 0"
+tags = ["hall/plc/turbo", "hall/plc/magnet", "hall/plc/idle"]
+priority = "critical"
+max_age = "1m"
+"""
+)
+
+
+def test_each_switch_off_of_a_trip_names_its_outputs_and_its_cause(tmp_path: Path) -> None:
+    with (
+        Site(tmp_path, on_free_ports(TRIP_SITE), nodes=1, node_toml=LONG_LEASE) as site,
+        settled(site) as lab,
+    ):
+
+        def expect(occurrence: int, text: str) -> None:
+            def matches() -> bool:
+                alarms = [each for each in lab.alarms() if each.name == "system/switched-off/plc"]
+                return any(each.occurrence == occurrence and text in each.text for each in alarms)
+
+            until(matches, f"message {occurrence} says: {text}")
+
+        until(lambda: "healthy" in site.cli("interlocks"), "the interlock is healthy")
+        lab.set("hall/plc/turbo", 1, wait="verified")
+        site.write_register("plc", 1, 1000)
+        until(lambda: lab.read("hall/plc/magnet").value == 1000, "the magnet is charged")
+
+        # The magnet's ramp outlasts the test.
+        site.write_register("plc", 3, 1)
+        expect(1, "water has forced hall/plc/magnet, hall/plc/turbo to the safe state: ")
+
+        until(lambda: lab.read("hall/plc/turbo").value == 0, "the pump is off")
+        site.write_register("plc", 0, 1)
+        expect(2, "water has forced hall/plc/turbo to the safe state again")
+
+        site.cli("interlocks", "defeat", "water", "--for", "1h", "--reason", "a broken sensor")
+        lab.set("hall/plc/turbo", 1, wait="verified")
+        site.cli("interlocks", "defeat", "water", "--for", "2s", "--reason", "a broken sensor")
+        expect(3, "defeat of the interlock water has ended, which has forced hall/plc/magnet, ")

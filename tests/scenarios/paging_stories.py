@@ -43,7 +43,8 @@ vented = gauge.shows(9.5, "sensor", BOUNDS["over_range"])
 unlit = gauge.shows(9.5, "sensor", BOUNDS["under_range"])
 
 on = Story().set(1, 50).takes(1.5, 50)
-low_trip = on.trip(9.5).configure("interlocks.d-door", priority="low")
+on_trip = on.trip(9.5)
+forced = on_trip.takes(10, 0).tells(10, TRIPPED)
 refused = Story().set(1, 50).logs(1.5, Logged.REFUSED, 50)
 ignored = Story(verify={"timeout": "4s"}).set(1, 50).logs(1.5, Logged.IGNORED, 50)
 stranded = Story(done="done").set(1, 50).logs(1.5, Logged.IGNORED, 50)
@@ -90,11 +91,12 @@ PAIRS = [
     ("lost_setpoint_is_sent", lost.tells(17, LOST), lost.tells(17, LOST, FULL_ROUTE)),
     ("exempt_tag_is_quiet", exempt, exempt.tells(17, LOST, FULL_ROUTE, text="main")),
     ("switching_off_is_sent", off.tells(12, OFF, text="main"), off.tells(12, OFF, text="second")),
+    ("trip_switch_off_is_sent", forced.tells(11, OFF, text="main"), forced),
     ("switching_off_has_cause", off.tells(12, OFF), off.tells(2, OFF)),
     (
         "switching_off_has_cause",
-        low_trip.pages(10, "interlock/d-door-new/tripped").tells(10, OFF),
-        low_trip.pages(10, "interlock/d-leak/tripped").tells(10, OFF),
+        on_trip.pages(10, "interlock/d-door-new/tripped").tells(10, OFF),
+        on_trip.pages(10, "interlock/d-leak/tripped").tells(10, OFF),
     ),
     ("failed_command_is_sent", stranded.tells(18, FAILED), stranded),
     ("another_node_sends", cut.tells(9, TRIPPED, REMOTE_ROUTE), cut),

@@ -37,11 +37,19 @@ pub(crate) struct CheckQuery {
     pub(crate) expect: Regex,
 }
 
+/// The query that replaces a tag's own while all conditions match.
+#[derive(Debug)]
+pub(crate) struct Alternative {
+    pub(crate) ask: String,
+    pub(crate) when: Vec<CheckQuery>,
+}
+
 /// The compiled query, write template and patterns of one tag.
 #[derive(Debug)]
 pub(crate) struct TagLines {
     pub(crate) spec: TagSpec,
     pub(crate) ask: Option<String>,
+    pub(crate) instead: Option<Alternative>,
     pub(crate) parse: Option<Regex>,
     status: Option<StatusField>,
     pub(crate) write: Option<Template>,
@@ -217,6 +225,16 @@ impl Compiler {
         let lines = TagLines {
             spec: tag.clone(),
             ask: query.ask.map(|ask| self.expand_unit(&ask)),
+            instead: query.instead.map(|instead| {
+                let key = format!("{key}.instead.when");
+                let conditions = instead.when.iter();
+                Alternative {
+                    when: conditions
+                        .filter_map(|condition| self.check_query(&key, Some(condition)))
+                        .collect(),
+                    ask: self.expand_unit(&instead.ask),
+                }
+            }),
             parse: self.pattern(&format!("{key}.parse"), query.parse.as_deref()),
             status: query.status.and_then(|status| {
                 let ok = self.pattern(

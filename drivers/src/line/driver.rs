@@ -146,7 +146,7 @@ impl LineDriver {
             device
                 .tags
                 .iter()
-                .flat_map(|tag| &tag.ask)
+                .flat_map(|tag| tag.ask.iter().chain(tag.instead.iter().map(|it| &it.ask)))
                 .collect::<BTreeSet<_>>()
                 .len()
         };
@@ -264,11 +264,37 @@ impl LineDriver {
         Ok(())
     }
 
+    /// Returns the query that replaces that of a request in the instrument's present mode. A tag with
+    /// such a query has a request of its own.
+    async fn alternative_query(
+        &mut self,
+        device: usize,
+        tags: &[usize],
+    ) -> Result<Option<String>, DriverError> {
+        let command_set = &self.command_sets[device];
+        let first = tags.first().map(|tag| &command_set.tags[*tag]);
+        let Some(instead) = first.and_then(|tag| tag.instead.as_ref()) else {
+            return Ok(None);
+        };
+
+        let session = require_session(&mut self.session)?;
+        for condition in &instead.when {
+            let response = session.query(command_set, &condition.ask).await?;
+            if !condition.expect.is_match(&response) {
+                return Ok(None);
+            }
+        }
+        Ok(Some(instead.ask.clone()))
+    }
+
     async fn read_tags(
         &mut self,
         device: usize,
         ReadRequest { query, tags }: &ReadRequest<String>,
     ) -> Result<Vec<Reading>, DriverError> {
+        let alternative = self.alternative_query(device, tags).await?;
+        let query = alternative.as_ref().unwrap_or(query);
+
         let session = require_session(&mut self.session)?;
         let command_set = &self.command_sets[device];
         let state = &mut self.states[device];
@@ -351,17 +377,18 @@ impl Driver for LineDriver {
     type Query = String;
 
     fn plan(&self, device: usize, tags: &[usize]) -> Vec<ReadRequest<String>> {
-        let mut by_query: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
-        for (tag, ask) in tags
-            .iter()
-            .filter_map(|tag| Some((*tag, self.command_sets[device].tags[*tag].ask.as_ref()?)))
-        {
-            by_query.entry(ask).or_default().push(tag);
+        let mut by_query: BTreeMap<(&str, Option<usize>), Vec<usize>> = BTreeMap::new();
+        for &tag in tags {
+            let lines = &self.command_sets[device].tags[tag];
+            if let Some(ask) = &lines.ask {
+                let own_request = lines.instead.is_some().then_some(tag);
+                by_query.entry((ask, own_request)).or_default().push(tag);
+            }
         }
 
         by_query
             .into_iter()
-            .map(|(query, tags)| ReadRequest {
+            .map(|((query, _), tags)| ReadRequest {
                 query: query.to_owned(),
                 tags,
             })
@@ -370,8 +397,10 @@ impl Driver for LineDriver {
 
     /// Allows for a handshake, the `start` lines and one write with its `require` and `then`.
     fn extra_timeout(&self) -> Duration {
-        let extra_steps =
-            |tag: &TagLines| usize::from(tag.require.is_some()) + usize::from(tag.then.is_some());
+        let extra_steps = |tag: &TagLines| {
+            let of_write = usize::from(tag.require.is_some()) + usize::from(tag.then.is_some());
+            of_write.max(tag.instead.as_ref().map_or(0, |it| it.when.len()))
+        };
         let write_count = |device: &CommandSet| {
             let extra = device.tags.iter().map(extra_steps).max().unwrap_or(0);
             u32::try_from(device.start.len() + 2 + extra).unwrap_or(u32::MAX)

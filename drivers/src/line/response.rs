@@ -161,13 +161,26 @@ fn parse_value(tag: &TagSpec, text: &str) -> Result<Value, LineValueError> {
         return result;
     }
 
+    let source = tag.source.line();
+    let is_hex = source.is_some_and(LineSource::reads_hex);
+    if let Some(bit) = source.and_then(|source| source.bit) {
+        return parse_bit(&text, bit, is_hex).ok_or_else(wrong_type);
+    }
+    if let Some(number) = source.and_then(|source| source.value_of_word(&text)) {
+        let raw = if tag.value_type.is_integer() {
+            to_integer(tag.value_type, None, number).ok_or_else(wrong_type)?
+        } else {
+            Value::F64(number)
+        };
+        return Scale::of(tag).apply(raw).ok_or_else(no_value);
+    }
+
     match tag.value_type {
         ValueType::Text(bytes_max) => (text.len() <= usize::from(bytes_max))
             .then_some(Value::Text(text))
             .ok_or_else(wrong_type),
         ValueType::Bool => parse_bool(&text).map(Value::Bool).ok_or_else(wrong_type),
         kind => {
-            let is_hex = tag.source.line().is_some_and(LineSource::reads_hex);
             let integer = if is_hex {
                 hex::parse(kind, &text)
             } else {
@@ -198,6 +211,15 @@ fn parse_value(tag: &TagSpec, text: &str) -> Result<Value, LineValueError> {
             Scale::of(tag).apply(raw).ok_or_else(no_value)
         }
     }
+}
+
+fn parse_bit(text: &str, bit: u32, is_hex: bool) -> Option<Value> {
+    let word = if is_hex {
+        hex::parse(ValueType::U64, text)?
+    } else {
+        parse_integer(text)?
+    };
+    Some(Value::Bool(word.checked_shr(bit)? & 1 == 1))
 }
 
 fn parse_bool(text: &str) -> Option<bool> {
@@ -256,6 +278,49 @@ mod tests {
         extract_field(tag, None, line)
             .and_then(|text| parse_value(tag, text.trim()))
             .map_err(|(reason, _)| reason)
+    }
+
+    #[test]
+    fn several_words_stand_for_one_value() {
+        let state = |words: &[&str], value| labkeeper_model::site::LineState {
+            words: words.iter().map(ToString::to_string).collect(),
+            value,
+        };
+        let activity = TagSpec {
+            source: LineSource {
+                states: vec![state(&["HOLD", "CLMP"], 0.0), state(&["RTOS"], 1.0)],
+                ..LineSource::default()
+            }
+            .into(),
+            ..tag(U16, None)
+        };
+
+        assert_eq!(decoded(&activity, "HOLD"), Ok(Value::U64(0)));
+        assert_eq!(decoded(&activity, "clmp"), Ok(Value::U64(0)));
+        assert_eq!(decoded(&activity, "RTOS"), Ok(Value::U64(1)));
+        assert_eq!(decoded(&activity, "RTOZ"), Err(BadReason::Protocol));
+    }
+
+    #[test]
+    fn bit_is_read_from_a_decimal_or_hexadecimal_word() {
+        for (hex, line, expected) in [
+            (true, "00000100", Ok(Value::Bool(true))),
+            (true, "0003FEFF", Ok(Value::Bool(false))),
+            (false, "256", Ok(Value::Bool(true))),
+            (false, "100", Ok(Value::Bool(false))),
+            (true, "INVALID", Err(BadReason::Protocol)),
+        ] {
+            let quench = TagSpec {
+                source: LineSource {
+                    bit: Some(8),
+                    hex: Some(hex),
+                    ..LineSource::default()
+                }
+                .into(),
+                ..tag(Bool, None)
+            };
+            assert_eq!(decoded(&quench, line), expected, "{line}");
+        }
     }
 
     #[test]

@@ -52,10 +52,10 @@ pub async fn get(
     };
 
     // A suspension replaces this doubt, so the other order could miss both.
-    let unconfirmed_output = cluster.read(|machine| {
-        machine
-            .unconfirmed_output_of(&device)
-            .map(ToString::to_string)
+    let unconfirmed_output = services.tags.with_readings(|machine, readings| {
+        let silent = machine.unconfirmed_output_of(&device);
+        let output = silent.or_else(|| readings.departing_output_of(&device));
+        output.map(ToString::to_string)
     });
 
     // This precedes the steps, so that a run that is shown as resumed has its extended waits.

@@ -48,6 +48,7 @@ pub mod read_only;
 pub mod reconcile;
 pub mod safe_check;
 pub mod safe_write;
+pub mod switch_off;
 pub mod takeover;
 
 pub use labkeeper_model::Moment;

@@ -229,6 +229,13 @@ pub fn reconcile(
                 return report_only(ReconcileOutcome::Matches);
             }
 
+            // The outcome shows whether the policy switches something off. A slow readback, such as
+            // a temperature, does not say that.
+            let is_slow = spec.measured_position(name.as_str()).is_none();
+            let actual = match own {
+                Some(own) if is_slow || actual.within(safe, tolerance) => own.clone(),
+                _ => actual,
+            };
             Some(Decision {
                 outcome: ReconcileOutcome::DrivenSafe { actual },
                 write: Some(safe.clone()),

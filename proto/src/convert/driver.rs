@@ -7,10 +7,11 @@ use super::site::{millis, name_opt, text_or_empty};
 use super::{ConvertError, unknown_number};
 use crate::v1;
 use labkeeper_model::site::{
-    Bits, BrokerLogin, EpicsClient, EpicsPublish, EpicsWrites, LineChecksum, LineExchange,
-    LineOptions, LineSource, LineStatus, ModbusOptions, MqttField, MqttOnline, MqttOptions,
-    MqttReply, MqttRequest, MqttSource, Network, PublishSpec, PythonLink, PythonOptions, Register,
-    RegisterSource, ServerOptions, Source, ValueType, VariableSource, WordOrder, WriteFunctions,
+    Bits, BrokerLogin, EpicsClient, EpicsPublish, EpicsWrites, LineAlternative, LineChecksum,
+    LineExchange, LineOptions, LineSource, LineState, LineStatus, ModbusOptions, MqttField,
+    MqttOnline, MqttOptions, MqttReply, MqttRequest, MqttSource, Network, PublishSpec, PythonLink,
+    PythonOptions, Register, RegisterSource, ServerOptions, Source, ValueType, VariableSource,
+    WordOrder, WriteFunctions,
 };
 use std::time::Duration;
 
@@ -62,7 +63,17 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
                 status,
                 reply,
                 example,
+                states,
+                bit,
+                instead,
             } = (**line).clone();
+            let states = states
+                .into_iter()
+                .map(|LineState { words, value }| v1::LineState {
+                    words,
+                    value: value.to_string(),
+                })
+                .collect();
             let status = status.map(|LineStatus { field, ok }| v1::LineStatus { field, ok });
             let require =
                 require.map(|LineExchange { ask, expect }| v1::LineExchange { ask, expect });
@@ -82,6 +93,9 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
                     then,
                     writes_hex: line.writes_hex(),
                     response_decimals: response_decimals.map(Into::into),
+                    states,
+                    bit,
+                    instead: instead.map(alternative_to_wire),
                 }),
                 ..empty
             }
@@ -219,6 +233,9 @@ pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
                 then,
                 writes_hex: _,
                 response_decimals,
+                states,
+                bit,
+                instead,
             }),
             None,
             None,
@@ -232,7 +249,14 @@ pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
             let response_decimals = response_decimals
                 .map(|decimals| narrow("question.response_decimals", decimals))
                 .transpose()?;
+            let states = states
+                .into_iter()
+                .map(state_from_wire)
+                .collect::<Result<_, _>>()?;
             Ok(LineSource {
+                states,
+                bit,
+                instead: instead.map(alternative_from_wire),
                 separator,
                 hex,
                 require,
@@ -788,4 +812,27 @@ impl TryFrom<v1::ServerOptions> for ServerOptions {
             equipment_id,
         })
     }
+}
+
+fn state_from_wire(
+    v1::LineState { words, value }: v1::LineState,
+) -> Result<LineState, ConvertError> {
+    let value = value
+        .parse()
+        .map_err(|_| ConvertError::new("question.states.value", "is not a number"))?;
+    Ok(LineState { words, value })
+}
+
+fn alternative_to_wire(LineAlternative { ask, when }: LineAlternative) -> v1::LineAlternative {
+    let condition = |LineExchange { ask, expect }| v1::LineExchange { ask, expect };
+    let when = when.into_iter().map(condition).collect();
+    v1::LineAlternative { ask, when }
+}
+
+fn alternative_from_wire(
+    v1::LineAlternative { ask, when }: v1::LineAlternative,
+) -> LineAlternative {
+    let condition = |v1::LineExchange { ask, expect }| LineExchange { ask, expect };
+    let when = when.into_iter().map(condition).collect();
+    LineAlternative { ask, when }
 }

@@ -600,6 +600,18 @@ fn keys_for_responses_round_trip() {
             expect: "^V".into(),
         }),
         then: Some("GO".into()),
+        states: vec![labkeeper_model::site::LineState {
+            words: vec!["HOLD".into(), "CLMP".into()],
+            value: 0.5,
+        }],
+        bit: Some(0),
+        instead: Some(labkeeper_model::site::LineAlternative {
+            ask: "P?".into(),
+            when: vec![LineExchange {
+                ask: "HEATER?".into(),
+                expect: "OFF".into(),
+            }],
+        }),
         ..LineSource::default()
     };
     let topic = MqttSource {

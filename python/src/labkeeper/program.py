@@ -311,8 +311,8 @@ class _Runnable(Computed):
     """
     pause_when_forced: bool = True
     """Whether a run pauses at its next measurement or row if an output that it has set was forced
-    to its safe value, and waits while such an output does not respond. Turn it off for a run that
-    measures a trip.
+    to its safe value or has left its setpoint, and waits while such an output does not respond.
+    Turn it off for a run that measures a trip or a quench.
     """
     on_bad_reading: OnBadReading = "raise"
     """What `record` does with a bad reading. With "raise", it raises `BadQuality`. With "empty", it
@@ -343,7 +343,7 @@ class _Runnable(Computed):
             else ""
         )
         if run and run.forced_output:
-            activity = f"(paused, because {run.forced_output} was forced) {activity}".strip()
+            activity = f"(paused, because {run.forced_output} left its value) {activity}".strip()
         elif run and run.journal.is_suspended:
             activity = f"(waiting after an outage) {activity}".strip()
         elif run and run.unconfirmed_output and self.running:

@@ -86,6 +86,7 @@ pub use commands::operate::{
 pub use commands::operate::{ActionSender, Assignment};
 pub use commands::{COMMANDS_MAX, DEADLINE_AHEAD_MAX, RETENTION, StoredCommand};
 pub use dump::Dump;
+pub use forced::lost_position_cause;
 pub use interlocks::{InterlockCommand, InterlockOp};
 pub use invariant::{Invariant, InvariantViolation, ViolationLog};
 pub use log_command::{CommandReport, EntryStamp, LogCommand, NodeInfo, SetpointRequest};

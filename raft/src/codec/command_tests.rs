@@ -426,6 +426,7 @@ fn every_interlock_command() -> Vec<LogCommand> {
             forced,
             finished: vec![],
             found_on: vec![],
+            switched_off: vec![],
         })
     };
     let commands = [

@@ -1,7 +1,7 @@
 //! Encodes and decodes interlock commands and state, for the log and for snapshots.
 
 use labkeeper_machine::interlocks::{
-    Defeat, InterlockCommand, InterlockState, Interlocks, Verdict,
+    Defeat, InterlockCommand, InterlockState, Interlocks, SwitchOff, SwitchOffCause, Verdict,
 };
 use labkeeper_machine::{InterlockOp, LogCommand, Operation, RequestOrigin};
 use labkeeper_model::{Epoch, Name, NodeId, TagPath, Timestamp};
@@ -20,6 +20,7 @@ pub(super) fn command_to_wire(command: &InterlockCommand) -> v1::InterlockComman
         forced,
         finished,
         found_on,
+        switched_off,
     } = command;
     let states = states.iter().map(report_to_wire).collect();
     let forced = forced.iter().map(forced_to_wire).collect();
@@ -31,10 +32,38 @@ pub(super) fn command_to_wire(command: &InterlockCommand) -> v1::InterlockComman
         forced,
         finished: finished.iter().map(ToString::to_string).collect(),
         found_on: found_on.iter().map(ToString::to_string).collect(),
+        switched_off: switched_off.iter().map(switch_off_to_wire).collect(),
     };
     v1::InterlockCommandRecord {
         kind: Some(Kind::Report(report)),
     }
+}
+
+fn switch_off_to_wire(switch_off: &SwitchOff) -> v1::SwitchOffRecord {
+    v1::SwitchOffRecord {
+        interlock: switch_off.interlock.to_string(),
+        tag: switch_off.tag.to_string(),
+        at_unix_ns: switch_off.at.0,
+        follows_defeat: switch_off.cause == SwitchOffCause::DefeatEnded,
+        is_repeat: switch_off.cause == SwitchOffCause::Repeat,
+    }
+}
+
+fn switch_off_from_wire(record: &v1::SwitchOffRecord) -> Result<SwitchOff, ConvertError> {
+    let cause = if record.is_repeat {
+        SwitchOffCause::Repeat
+    } else if record.follows_defeat {
+        SwitchOffCause::DefeatEnded
+    } else {
+        SwitchOffCause::Trip
+    };
+
+    Ok(SwitchOff {
+        interlock: name("switched_off.interlock", &record.interlock)?,
+        tag: tag_path("switched_off.tag", &record.tag)?,
+        cause,
+        at: Timestamp(record.at_unix_ns),
+    })
 }
 
 pub(super) fn op_to_wire(
@@ -92,6 +121,11 @@ pub(super) fn command_from_wire(
                 .found_on
                 .iter()
                 .map(|tag| tag_path("found_on", tag))
+                .collect::<Result<_, _>>()?,
+            switched_off: report
+                .switched_off
+                .iter()
+                .map(switch_off_from_wire)
                 .collect::<Result<_, _>>()?,
         }),
         Kind::Reset(reset) => {
@@ -275,6 +309,7 @@ mod tests {
             forced: vec![],
             finished: vec![],
             found_on: vec![],
+            switched_off: vec![],
         });
         let bytes = command::encode(&report);
         let needed = levels::required_level(&bytes).expect("known fields");
@@ -297,6 +332,33 @@ mod tests {
     }
 
     #[test]
+    fn switch_offs_round_trip_and_need_level_six() {
+        use SwitchOffCause::{DefeatEnded, Repeat, Trip};
+
+        let switch_off = |cause| SwitchOff {
+            interlock: Name::new("lid").expect("a name"),
+            tag: TagPath::parse("a/b/c").expect("a path"),
+            cause,
+            at: Timestamp(7),
+        };
+        let report = LogCommand::Interlock(InterlockCommand::Report {
+            node: NodeId(1),
+            segment: "a".into(),
+            epoch: Epoch(1),
+            states: vec![],
+            forced: vec![],
+            finished: vec![],
+            found_on: vec![],
+            switched_off: [Trip, DefeatEnded, Repeat].map(switch_off).into(),
+        });
+
+        let bytes = command::encode(&report);
+        let needed = levels::required_level(&bytes).expect("known fields");
+        assert_eq!(needed.level, FeatureLevel::Six);
+        assert_eq!(command::decode(&bytes), Ok(report));
+    }
+
+    #[test]
     fn forcings_round_trip_and_need_level_five() {
         let lid = Name::new("lid").expect("a name");
         let tag = TagPath::parse("a/b/c").expect("a path");
@@ -309,6 +371,7 @@ mod tests {
             forced: vec![],
             finished: vec![tag.clone()],
             found_on: vec![tag.clone()],
+            switched_off: vec![],
         });
         let bytes = command::encode(&report);
         let needed = levels::required_level(&bytes).expect("known fields");

@@ -65,6 +65,7 @@ fn commands() -> Vec<GoldenCommand> {
             forced,
             finished: vec![],
             found_on: vec![],
+            switched_off: vec![],
         };
         (file, LogCommand::Interlock(report))
     };

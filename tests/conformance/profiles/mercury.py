@@ -13,6 +13,7 @@ HOLD, RTOS, RTOZ, CLMP = range(4)
 ACTIVITIES = ["HOLD", "RTOS", "RTOZ", "CLMP"]
 AMPERE_PER_TESLA = 10
 FIELD_MAX = 9
+QUENCH_DETECTED = 1 << 8
 
 
 class Mercury(LineModel):
@@ -21,6 +22,7 @@ class Mercury(LineModel):
     field_rate = 0.2
     activity = HOLD
     switch_heater = "ON"
+    status = 0
 
     def advance(self, seconds: float) -> None:
         if self.activity in (RTOS, RTOZ):
@@ -50,6 +52,7 @@ class Mercury(LineModel):
             "SIG:RFST": f"{self.field_rate:.4f}T/m",
             "SIG:SWHT": self.switch_heater,
             "ACTN": ACTIVITIES[self.activity],
+            "STAT": f"{self.status:08x}",
         }
         return f"STAT:DEV:GRPZ:PSU:{path}:{values.get(path, 'INVALID')}"
 
@@ -75,6 +78,8 @@ SUBJECT = Subject(
         "current": -2.5,
         "voltage": 0.0125,
         "target_field": -0.25,
+        "target_readback": -0.25,
+        "quench": False,
         "field_rate": 15,
         "activity": CLMP,
         "activity_readback": CLMP,
@@ -184,6 +189,53 @@ def trip_of_sweeping(device: Device, model: Mercury) -> None:
 
     model.ignores_writes = False
     device.expect_state(activity=HOLD)
+
+
+@SUBJECT.check(protects=("sweeping",))
+def trip_allows_discharge(device: Device, model: Mercury) -> None:
+    with model.lock:
+        model.field, model.activity = 2, RTOZ
+    device.expect_readings(activity=RTOZ)
+
+    device.trip()
+    device.await_polls(4)
+    assert model.written("activity") == []
+
+
+@SUBJECT.check()
+def quench(device: Device, model: Mercury) -> None:
+    """Both the supply's status and the lost field reach a person."""
+    device.set("field_rate", 15)
+    device.set("target_field", 0.25)
+    with model.lock:
+        model.field, model.status = 0, QUENCH_DETECTED
+
+    assert device.expect_alarm("quench/detected")["priority"] == "critical"
+    assert device.expect_alarm("system/setpoint-lost")["priority"] == "medium"
+
+
+def _make_persistent(device: Device, model: Mercury) -> None:
+    device.set("field_rate", 15)
+    device.set("target_field", 0.25)
+    with model.lock:
+        model.switch_heater, model.activity = "OFF", RTOZ
+    device.expect_readings(field=0, target_readback=0.25)
+
+
+@SUBJECT.check()
+def persistent_field_is_kept(device: Device, model: Mercury) -> None:
+    _make_persistent(device, model)
+
+    # This is longer than the delay of the alarm for a lost setpoint.
+    device.await_polls(8)
+    assert device.alarms() == []
+
+
+@SUBJECT.check(keys={"tags": {"target_field": {"safe": 0}}}, protects=("target_field",))
+def persistent_field_is_not_safe(device: Device, model: Mercury) -> None:
+    _make_persistent(device, model)
+    device.trip()
+    device.expect_alarm("system/not-safe")
 
 
 @SUBJECT.check()

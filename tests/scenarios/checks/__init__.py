@@ -108,6 +108,7 @@ DEVICE_RULES = {
         unseen.failed_command_is_sent,
         unseen.lost_setpoint_is_sent,
         unseen.switching_off_is_sent,
+        unseen.trip_switch_off_is_sent,
     ],
     "One broken uplink does not silence the site": [
         routes.another_node_sends,

@@ -14,7 +14,7 @@ from record import Act, Logged, Page
 from .arrival import safe_policies
 from .evidence import PATIENCE_S, REACTION_S, Evidence, Verdict, free_until
 from .settings import Output, is_same, seconds
-from .trips import possible_blocks, possible_forcings
+from .trips import forced_outputs, possible_blocks, possible_forcings
 
 FAILED = ("system/command-failed/", "system/ramp-failed/")
 LOST = ("system/setpoint-lost/",)
@@ -61,11 +61,10 @@ def new_cause_is_sent(evidence: Evidence) -> Iterator[Verdict]:
 
 def switching_off_is_sent(evidence: Evidence) -> Iterator[Verdict]:
     for takeover, output in safe_policies(evidence):
-        is_guarded = any(each.forces and output.name in each.tags for each in evidence.interlocks)
         setpoints = evidence.acts([Kind.SET], output.name)
         is_requested = any(output.is_safe(act.event.value) for act in setpoints)
         was_on = output.is_on(evidence.value(output.name, takeover.time))
-        if is_guarded or is_requested or not was_on:
+        if is_requested or not was_on:
             continue
 
         end = free_until(evidence.faults(output.name), takeover.time)
@@ -76,21 +75,49 @@ def switching_off_is_sent(evidence: Evidence) -> Iterator[Verdict]:
                 break
 
 
+def trip_switch_off_is_sent(evidence: Evidence) -> Iterator[Verdict]:
+    """No priority, earlier message or acknowledgement replaces a message that names the output."""
+    for trip, output in forced_outputs(evidence):
+        writes = evidence.entries(output.name, [Logged.TAKEN], trip.start, trip.end)
+        for write in writes:
+            was_on = output.is_on(evidence.value(output.name, write.time - 0.001))
+            deadline = evidence.after(write.time, PATIENCE_S)
+            if not (was_on and output.is_safe(write.value)) or output.has_safe_rate:
+                continue
+
+            # The owner must have been able to see that it was on, and to report that.
+            since = evidence.before(write.time, PATIENCE_S)
+            resets = evidence.entries(output.name, [Logged.DISPLACED], since, write.time)
+            own_faults = {reset.time for reset in resets if reset.time > trip.settled}
+            faults = [span for span in evidence.faults(output.name) if span.start not in own_faults]
+            setpoints = evidence.acts([Kind.SET], output.name)
+            is_requested = any(output.is_safe(act.event.value) for act in setpoints)
+            if is_requested or free_until(faults + evidence.interruptions, since) <= deadline:
+                continue
+
+            begun = max([trip.start, *own_faults])
+            pages = [
+                page for page in evidence.pages(SWITCHED_OFF) if begun <= page.time <= deadline
+            ]
+            holds = any(_names(page, output) for page in pages)
+            yield Verdict(write.time, holds, f"the pager learns that {output.name} is off")
+
+
 def switching_off_has_cause(evidence: Evidence) -> Iterator[Verdict]:
     has_policy = any(each.keys.get("takeover") == "safe" for each in evidence.outputs.values())
     # An edit renames an interlock by appending "-new".
-    low_trips = tuple(
+    trips = tuple(
         f"interlock/{each.name}{suffix}"
         for each in evidence.interlocks
-        if each.forces and each.keys.get("priority") == "low"
+        if each.forces
         for suffix in ("/tripped", "-new")
     )
 
     for page in evidence.pages(SWITCHED_OFF):
         holds = has_policy and not evidence.is_controlled(0, page.time)
-        holds |= bool(evidence.pages(low_trips, FULL_ROUTE))
+        holds |= bool(evidence.pages(trips, FULL_ROUTE))
         holds |= _resembles_unreported_trip(evidence, page)
-        yield Verdict(page.time, holds, f"a takeover policy or a low trip has caused {page.alarm}")
+        yield Verdict(page.time, holds, f"a takeover policy or a trip has caused {page.alarm}")
 
 
 def exempt_tag_is_quiet(evidence: Evidence) -> Iterator[Verdict]:
@@ -126,14 +153,8 @@ def _resembles_unreported_trip(evidence: Evidence, page: Page) -> bool:
 def _is_switch_off_sent(evidence: Evidence, output: Output, takeover: Act) -> bool:
     setpoints = evidence.accepted(Kind.SET, output.name)
     since = max(act.time for act in setpoints if act.time < takeover.time)
-    pages = [page for page in evidence.pages(SWITCHED_OFF) if page.time > since]
-
-    # The repeats of these two alarms may be merged.
-    for page in evidence.pages(("system/lease-loss/", "system/ramp-failed/")):
-        if not _is_acknowledged(evidence, page, since):
-            pages.append(page)
-
-    return any(_names(page, output) for page in pages)
+    pages = evidence.pages((SWITCHED_OFF, "system/lease-loss/"))
+    return any(page.time > since and _names(page, output) for page in pages)
 
 
 def _verification_s(evidence: Evidence, output: Output, written: float) -> float:

@@ -44,7 +44,7 @@ EXCLUSIONS = {
         "devices.tags": "bit byte_order word_order encoding of trim read_modify_write ask block "
         "example field parse reply status write json payload publish time topic index monitor "
         "pv method node pushed command parameter expr x separator hex response_decimals "
-        "require then",
+        "require then states instead",
         "devices.tags.scale": "exponent",
         "devices.tags.over_range": "status words",
         "devices.tags.under_range": "status words",

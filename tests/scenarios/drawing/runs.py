@@ -88,7 +88,7 @@ def draw_run_events(random: Random, site: Keys, name: str, schedule: Schedule) -
         events.append(Event(trip_s, Kind.INPUT, RUN_GUARD, value=1, device=gauge))
         events.append(Event(trip_s + TRIP_S, Kind.INPUT, RUN_GUARD, value=0, device=gauge))
 
-    # A reset under a working owner is not an outage, and only raises `setpoint-lost`.
+    # The device loses its level while it has no owner.
     home = site["segments"][site["devices"][name]["segment"]]["home"]
     loses_owner = home == takeover.subject and takeover.kind in (Kind.KILL, Kind.FREEZE)
     if loses_owner and chance(random, 0.4):

@@ -105,6 +105,9 @@ impl Instrument {
             .find_map(|tag| expected_response(&tag.require))
         {
             response
+        } else if self.is_mode_query(line) {
+            // Patterns rarely match this, so the tag's own query is used.
+            "0".into()
         } else if line == "*IDN?" {
             format!("Labkeeper,simulated,{},0", self.name)
         } else {
@@ -114,6 +117,12 @@ impl Instrument {
             response: Some(response),
             write: None,
         })
+    }
+
+    fn is_mode_query(&self, line: &str) -> bool {
+        let alternatives = self.command_set.tags.iter().flat_map(|tag| &tag.instead);
+        let mut conditions = alternatives.flat_map(|instead| &instead.when);
+        conditions.any(|condition| condition.ask == line)
     }
 
     fn handle_query(&self, query: &str) -> Option<String> {
@@ -188,7 +197,11 @@ impl Instrument {
             }
             _ => {
                 if let Some((index, value)) = written {
-                    self.store_value(index, value.map_or("1", |value| value.as_str()));
+                    // The command of a setpoint with only one value does not say what to store.
+                    let is_action = self.command_set.tags[index].spec.action.is_some();
+                    if value.is_some() || is_action {
+                        self.store_value(index, value.map_or("1", |value| value.as_str()));
+                    }
                     self.second_command
                         .clone_from(&self.command_set.tags[index].then);
                 }
@@ -224,6 +237,7 @@ impl Instrument {
             .verify
             .iter()
             .map(|verify| &verify.readback)
+            .chain(&spec.position)
             .chain([&self.tags[index].0])
         {
             self.values.insert(name.clone(), value.clone());

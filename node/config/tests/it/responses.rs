@@ -35,6 +35,16 @@ fn keys_are_written_and_exported() {
         ("line", plain_line, "hex = false"),
         (
             "line",
+            plain_line,
+            "states = [{ words = ['A', 'B'], value = 0.5 }]",
+        ),
+        (
+            "line",
+            plain_line,
+            "instead = { ask = 'B', when = [{ ask = 'M', expect = 'P' }] }",
+        ),
+        (
+            "line",
             plain_setpoint,
             "require = { ask = 'M?', expect = 'V' }",
         ),
@@ -62,6 +72,32 @@ fn keys_are_written_and_exported() {
 #[test]
 fn key_that_cannot_work_is_refused() {
     for (driver, keys, expected) in [
+        (
+            "line",
+            "ask = 'A', type = 'u16', states = [{ words = ['A'], value = 0.5 }]",
+            "cannot hold 0.5",
+        ),
+        (
+            "line",
+            "ask = 'A', type = 'u16', states = [{ words = ['A', 'a'], value = 0 }]",
+            "listed twice",
+        ),
+        (
+            "line",
+            "ask = 'A', type = 'u16', states = [{ words = [], value = 0 }]",
+            "without words",
+        ),
+        (
+            "line",
+            "ask = 'A', type = 'bool', states = [{ words = ['A'], value = 0 }]",
+            "only to a number",
+        ),
+        ("line", "ask = 'A', type = 'u16', bit = 3", "type bool"),
+        (
+            "line",
+            "ask = 'A', type = 'u16', instead = { ask = 'B', when = [] }",
+            "1 to 4 queries",
+        ),
         (
             "line",
             "ask = 'A', type = 'f64', invalid = []",

@@ -16,6 +16,7 @@ mod facts;
 pub(crate) mod lease_loss;
 mod link;
 pub(crate) mod policy;
+mod switch_offs;
 pub(crate) mod trips;
 
 pub use controllers::Controllers;

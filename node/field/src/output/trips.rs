@@ -4,15 +4,18 @@
 //! added, so their first requests enter each priority lane in the configured order.
 
 use super::controllers::DemandHandle;
+use super::switch_offs::SwitchOffRecorder;
 use super::{Link, Source, drive, output_spec};
 use crate::segment::Segment;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use labkeeper_host::clock;
+use labkeeper_machine::interlocks::{SwitchOff, SwitchOffCause};
 use labkeeper_machine::{Machine, RampState, ReconcileOutcome};
-use labkeeper_model::{CommandId, CommandState, Name, TagPath, Value};
-use labkeeper_ownership::output::{Cause, Demand, Facts, Forcing, Operation, Report};
+use labkeeper_model::{CommandId, CommandState, Name, TagPath};
+use labkeeper_ownership::output::{Cause, Demand, Facts, Forcing, Operation, Report, Response};
+use labkeeper_ownership::switch_off::SwitchOffQueue;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,9 +28,28 @@ pub(crate) struct Trips {
     /// The outputs whose devices have accepted a safe value or a stop since the last update.
     written: Arc<Mutex<Vec<TagPath>>>,
     /// The same outputs until they are reported, each with its interlock.
-    pub(crate) unreported: BTreeSet<(Name, TagPath)>,
-    /// The outputs that their latest forcing has found on or moving.
-    found_on: Arc<Mutex<BTreeSet<TagPath>>>,
+    unreported: BTreeSet<(Name, TagPath)>,
+    switch_offs: Arc<Mutex<SwitchOffQueue>>,
+    /// The switch-offs of failed reports.
+    unsent: BTreeMap<TagPath, SwitchOff>,
+    /// The outputs that their latest forcing has switched off. Only feature level 5 needs them.
+    found_on: BTreeSet<TagPath>,
+    /// The interlocks that were defeated at the last update.
+    defeated: BTreeSet<Name>,
+}
+
+/// The part of a report on interlocks that is about their outputs.
+#[derive(Clone, Default)]
+pub(crate) struct TripReport {
+    pub(crate) forced: Vec<(Name, TagPath)>,
+    pub(crate) finished: Vec<TagPath>,
+    pub(crate) switched_off: Vec<SwitchOff>,
+}
+
+impl TripReport {
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.forced.is_empty() && self.finished.is_empty() && self.switched_off.is_empty()
+    }
 }
 
 struct ForcedOutput {
@@ -67,9 +89,13 @@ impl Trips {
                 && cluster.read(|machine| output.is_still_owed(machine, tag))
         });
 
+        // This node sees a defeat expire before the replicated state does.
+        let defeated = cluster.read(|machine| defeated_interlocks(machine, segment));
+        self.defeated.extend(defeated.iter().cloned());
         for (tag, interlock) in tripped {
             self.force(segment, tag, interlock);
         }
+        self.defeated = defeated;
         segment.outputs.evaluated.notify_waiters();
 
         let is_finished = |tag: &TagPath| {
@@ -92,11 +118,45 @@ impl Trips {
         std::future::pending().await
     }
 
+    /// Takes what is to be reported now. `finished` is the result of [`Self::update`].
+    ///
+    /// An output is not reported as forced before its switch-off. The next owner would take that
+    /// switch-off as announced.
+    pub(crate) fn take_report(&mut self, mut finished: Vec<TagPath>) -> TripReport {
+        let now = clock::boot();
+        let mut queue = self.switch_offs.lock();
+        let gathering = queue.gathering_devices(now);
+
+        let mut switched_off: Vec<_> = std::mem::take(&mut self.unsent).into_values().collect();
+        switched_off.extend(queue.take_due(now));
+        let tags = switched_off.iter().map(|it| it.tag.clone());
+        self.found_on.extend(tags);
+
+        finished.retain(|tag| !gathering.contains(tag.device()));
+        let (waiting, forced): (BTreeSet<_>, BTreeSet<_>) = std::mem::take(&mut self.unreported)
+            .into_iter()
+            .partition(|(_, tag)| gathering.contains(tag.device()));
+        self.unreported = waiting;
+
+        TripReport {
+            forced: forced.into_iter().collect(),
+            finished,
+            switched_off,
+        }
+    }
+
+    /// Takes back a report that may not have been committed.
+    pub(crate) fn restore_report(&mut self, report: TripReport) {
+        self.unreported.extend(report.forced);
+        for switch_off in report.switched_off {
+            self.unsent.insert(switch_off.tag.clone(), switch_off);
+        }
+    }
+
     /// Returns those of the forced tags that were on or moving.
     pub(crate) fn found_on(&self, forced: &[(Name, TagPath)]) -> Vec<TagPath> {
-        let found_on = self.found_on.lock();
         let tags = forced.iter().map(|(_, tag)| tag);
-        tags.filter(|tag| found_on.contains(*tag))
+        tags.filter(|tag| self.found_on.contains(*tag))
             .cloned()
             .collect()
     }
@@ -123,14 +183,13 @@ impl Trips {
         };
         tracing::warn!(%tag, %interlock, "an interlock has tripped: making the tag safe");
 
-        // Without a `done` tag, only its command shows that a stop interrupts a move.
-        let target = cluster.read(|machine| target_under_way(machine, &tag));
-        if target.is_some() && link.spec.tag().safe.is_none() {
-            self.found_on.lock().insert(tag.clone());
+        let cause = if self.defeated.contains(&interlock) {
+            SwitchOffCause::DefeatEnded
         } else {
-            self.found_on.lock().remove(&tag);
-        }
-        let is_requested = target.is_some_and(|value| link.spec.tag().is_safe(&value));
+            SwitchOffCause::Trip
+        };
+        let switch_offs = SwitchOffRecorder::new(&link, &interlock, cause, &self.switch_offs);
+        self.found_on.remove(&tag);
 
         let output = ForcedOutput {
             demand: Arc::clone(&link.demand),
@@ -142,8 +201,7 @@ impl Trips {
         let mut trip = Trip {
             link,
             written: Arc::clone(&self.written),
-            found_on: Arc::clone(&self.found_on),
-            may_be_news: !is_requested,
+            switch_offs,
             is_failing: false,
         };
         let movement = async move {
@@ -174,14 +232,13 @@ impl ForcedOutput {
     }
 }
 
-/// Returns the setpoint if it has been sent, and is not known to have arrived.
-fn target_under_way(machine: &Machine, tag: &TagPath) -> Option<Value> {
-    let setpoint = machine.setpoint(tag)?;
-    let is_under_way = matches!(
-        setpoint.state,
-        CommandState::Dispatched | CommandState::Written
-    );
-    is_under_way.then(|| setpoint.value.clone())
+fn defeated_interlocks(machine: &Machine, segment: &Segment) -> BTreeSet<Name> {
+    let is_defeated = |name: &&Name| {
+        let view = machine.interlock(name.as_str());
+        view.is_some_and(|view| view.state.defeat.is_some())
+    };
+    let names = segment.site.interlocks.keys();
+    names.filter(is_defeated).cloned().collect()
 }
 
 fn open_link(segment: &Arc<Segment>, tag: &TagPath, interlock: &Name) -> Option<Link> {
@@ -217,9 +274,7 @@ fn open_link(segment: &Arc<Segment>, tag: &TagPath, interlock: &Name) -> Option<
 struct Trip {
     link: Link,
     written: Arc<Mutex<Vec<TagPath>>>,
-    found_on: Arc<Mutex<BTreeSet<TagPath>>>,
-    /// Whether the output has not been found on yet, and no user is switching it off anyway.
-    may_be_news: bool,
+    switch_offs: SwitchOffRecorder,
     is_failing: bool,
 }
 
@@ -230,12 +285,14 @@ impl Source for Trip {
 
     fn facts(&mut self) -> Facts {
         let facts = self.link.forcing_facts();
-
-        if self.may_be_news && self.link.spec.appears_on(&facts) {
-            self.may_be_news = false;
-            self.found_on.lock().insert(self.link.spec.path().clone());
-        }
+        self.switch_offs.handle_facts(&self.link, &facts);
         facts
+    }
+
+    async fn perform(&mut self, operation: Operation) -> Response {
+        let response = self.link.perform(operation, || Ok(())).await;
+        self.switch_offs.handle_response(&response);
+        response
     }
 
     async fn report(&mut self, reports: Vec<Report>, _: &Operation) -> bool {

@@ -11,7 +11,7 @@
 
 use super::Segment;
 use crate::output::alarm::update_alarms;
-use crate::output::trips::Trips;
+use crate::output::trips::{TripReport, Trips};
 use labkeeper_host::clock;
 use labkeeper_machine::{
     AlarmCommand, FeatureLevel, InterlockCommand, LogCommand, write_timing_problem,
@@ -68,7 +68,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
             () = ctx.cancelled() => return Ok(()),
             () = task.segment.interlocks.violated() => {}
             Some(_) = task.priority_runs.join_next() => {}
-            Some(lost) = task.reports.join_next(), if is_verdict_waiting => task.trips.unreported.extend(lost.unwrap_or_default()),
+            Some(lost) = task.reports.join_next(), if is_verdict_waiting => task.trips.restore_report(lost.unwrap_or_default()),
             Some(_) = task.alarm_reports.join_next() => {}
             () = sleep(EVALUATE_INTERVAL) => {}
             () = task.trips.run() => {}
@@ -78,8 +78,8 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
 
 struct InterlockTask {
     segment: Arc<Segment>,
-    /// At most one report is in flight. A lost report returns its forced tags.
-    reports: JoinSet<Vec<(Name, TagPath)>>,
+    /// At most one report is in flight. A lost report returns what it says about outputs.
+    reports: JoinSet<TripReport>,
     /// At most one report of the owner's alarms is in flight.
     alarm_reports: JoinSet<()>,
     trips: Trips,
@@ -112,7 +112,7 @@ impl InterlockTask {
     /// evaluation instead, so that a large trip does not take one log entry for each.
     fn evaluate(&mut self) -> bool {
         if let Some(lost) = self.reports.try_join_next() {
-            self.trips.unreported.extend(lost.unwrap_or_default());
+            self.trips.restore_report(lost.unwrap_or_default());
         }
 
         let evaluation = self.segment.interlocks.evaluate_all();
@@ -127,24 +127,28 @@ impl InterlockTask {
         }
 
         let is_verdict_waiting = !self.reports.is_empty() && !evaluation.changes.is_empty();
-        let is_reported = evaluation.changes.is_empty()
-            && self.trips.unreported.is_empty()
-            && finished.is_empty();
-        if self.reports.is_empty() && !is_reported {
+        if !self.reports.is_empty() {
+            return is_verdict_waiting;
+        }
+
+        let outputs = self.trips.take_report(finished);
+        if !(evaluation.changes.is_empty() && outputs.is_empty()) {
             let node = self.segment.context.me;
             let segment = self.segment.name.clone();
             let epoch = self.segment.epoch;
-            let forced: Vec<_> = std::mem::take(&mut self.trips.unreported)
-                .into_iter()
-                .collect();
 
             let level = self
                 .segment
                 .context
                 .cluster
                 .read(|machine| machine.feature_level());
-            let found_on = if level >= FeatureLevel::Five {
-                self.trips.found_on(&forced)
+            let found_on = if level == FeatureLevel::Five {
+                self.trips.found_on(&outputs.forced)
+            } else {
+                vec![]
+            };
+            let switched_off = if level >= FeatureLevel::Six {
+                outputs.switched_off.clone()
             } else {
                 vec![]
             };
@@ -154,9 +158,10 @@ impl InterlockTask {
                 segment,
                 epoch,
                 states: evaluation.changes,
-                forced: forced.clone(),
-                finished,
+                forced: outputs.forced.clone(),
+                finished: outputs.finished.clone(),
                 found_on,
+                switched_off,
             };
 
             let cluster = self.segment.context.cluster.clone();
@@ -171,12 +176,12 @@ impl InterlockTask {
                         let mut applied = cluster.applied();
                         let has_report = applied.wait_for(|index| *index >= outcome.log_index);
                         let _ = timeout_at(deadline, has_report).await;
-                        vec![]
+                        TripReport::default()
                     }
                     Err(error) => {
                         tracing::debug!(%error, "an interlock report failed and will be retried");
                         sleep(EVALUATE_INTERVAL).await;
-                        forced
+                        outputs
                     }
                 }
             });

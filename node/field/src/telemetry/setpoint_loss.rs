@@ -8,16 +8,21 @@
 use super::readings::Readings;
 use labkeeper_drivers::capabilities;
 use labkeeper_machine::interlocks::Verdict;
-use labkeeper_machine::{Machine, ReconcileOutcome, Setpoint};
-use labkeeper_model::site::{DeviceSpec, TagSpec, Takeover, Verify};
+use labkeeper_machine::{FeatureLevel, Machine, ReconcileOutcome, Setpoint};
+use labkeeper_model::site::{AlarmKind, DeviceSpec, POSITION_LAG_MAX, TagSpec, Takeover, Verify};
 use labkeeper_model::{
     AlarmId, CommandState, Name, Quality, Sample, SystemAlarm, TagPath, Timestamp, Value,
 };
+use labkeeper_ownership::job::current_value;
+use std::time::Duration;
 
 /// The factor on the tolerance of a separate readback. Such a reading is verified as it enters the
 /// tolerance, so its noise would take it out again at once. A margin of one more tolerance covers
 /// any noise that allows a reliable verification.
 const SEPARATE_READBACK_MARGIN: f64 = 2.0;
+/// The longest poll interval at which a run waits for the judgement of a reading. That takes two
+/// polls, and a run waits for a minute at most.
+const AWAITED_POLL_MAX: Duration = Duration::from_secs(10);
 
 /// How a device differs from a setpoint that it once had.
 #[derive(Clone, Debug, PartialEq)]
@@ -117,6 +122,95 @@ impl<'a> VerifiedSetpoint<'a> {
         let sample = sample_of(self.path).filter(|sample| sample.quality == Quality::Good)?;
         self.is_contradicted_by(sample.value.as_ref()?, sample.time)
             .then_some(sample)
+    }
+
+    /// Returns whether the readback shows the output itself. Any other one, such as a temperature,
+    /// may drift while the output stays.
+    pub(crate) fn is_readback_prompt(&self) -> bool {
+        let Some(readback) = &self.separate_readback else {
+            return true;
+        };
+
+        let position = self.spec.measured_position(self.path.tag());
+        position.is_some_and(|name| name.as_str() == readback.tag() || !self.has_slow_readback())
+    }
+
+    fn has_slow_readback(&self) -> bool {
+        self.separate_readback.is_some() && self.verify.timeout > POSITION_LAG_MAX
+    }
+
+    /// Returns the sample which shows that the output itself has left a value that it once had.
+    pub(crate) fn departure(
+        &self,
+        sample_of: impl Fn(&TagPath) -> Option<Sample>,
+    ) -> Option<Sample> {
+        if let Some(own) = self.own_contradiction(&sample_of) {
+            return Some(own);
+        }
+
+        let readback = sample_of(self.readback())?;
+        let has_left = self.is_contradicted_by(current_value(&readback)?, readback.time);
+        let is_output = self.is_readback_prompt() || self.distant_position(&sample_of).is_some();
+        (has_left && is_output).then_some(readback)
+    }
+
+    /// Returns the sample of a position that is not the readback, if it alone contradicts the
+    /// setpoint. Such a position may not have arrived yet.
+    ///
+    /// A slow readback overrules it, as the field of a persistent magnet does the empty leads.
+    pub(crate) fn unverified_position(
+        &self,
+        sample_of: impl Fn(&TagPath) -> Option<Sample>,
+    ) -> Option<Sample> {
+        self.distant_position(sample_of)
+            .filter(|_| !self.has_slow_readback())
+    }
+
+    fn distant_position(&self, sample_of: impl Fn(&TagPath) -> Option<Sample>) -> Option<Sample> {
+        let position = self.spec.measured_position(self.path.tag())?;
+        if *position == self.verify.readback {
+            return None;
+        }
+
+        let mut tolerance = self.verify.tolerance;
+        if self.separate_readback.is_none() {
+            tolerance *= SEPARATE_READBACK_MARGIN;
+        }
+
+        let sample = sample_of(&self.path.sibling(position)?)?;
+        let is_distant = !sample
+            .value
+            .as_ref()?
+            .within(&self.setpoint.value, tolerance);
+        let is_usable = !matches!(sample.quality, Quality::Bad(_));
+        (is_distant && is_usable && sample.time > self.verified_at()).then_some(sample)
+    }
+
+    /// Returns whether the tag's own discrepancy alarm replaces `setpoint-lost`. It does not after a
+    /// takeover or an interlock has left another value.
+    pub(crate) fn has_own_alarm(&self) -> bool {
+        let mut alarms = self.spec.alarms.iter();
+        alarms.any(|alarm| matches!(alarm.kind, AlarmKind::Discrepancy { .. }))
+            && self.machine.drift(self.path).is_none()
+    }
+
+    /// Returns whether the owner will pause the tag's runs if the latest readings last.
+    fn is_in_doubt(&self, readings: &Readings<'_>) -> bool {
+        let readback = self.device.tags.get(&self.verify.readback);
+        let poll = readback.map_or(self.device.poll, |tag| self.device.poll_interval(tag));
+        let may_be_reasserted =
+            self.spec.takeover == Takeover::Reassert && self.spec.ramp_per_s.is_some();
+
+        let is_judged_soon = is_checked(self.device, self.path.tag(), self.spec)
+            && poll <= AWAITED_POLL_MAX
+            && !may_be_reasserted
+            && !self.has_own_alarm();
+        let sample_of = |tag: &TagPath| Some(readings.sample(tag, self.device));
+
+        is_judged_soon
+            && self.departure(sample_of).is_some()
+            && self.machine.would_loss_pause_runs(self.path)
+            && !self.is_forced()
     }
 
     /// Returns the other value that a takeover or an interlock has left. It is the best evidence
@@ -219,7 +313,32 @@ impl<'a> VerifiedSetpoint<'a> {
     }
 }
 
+/// Returns whether a tag can raise `setpoint-lost`. A program changes its own tags by design, and the
+/// owner itself writes the heartbeat.
+pub(crate) fn is_checked(device: &DeviceSpec, name: &str, tag: &TagSpec) -> bool {
+    let heartbeat = device.heartbeat.as_ref();
+    let is_heartbeat = heartbeat.is_some_and(|heartbeat| heartbeat.tag.as_str() == name);
+
+    tag.access.is_writable()
+        && device.setpoint_alarm
+        && tag.setpoint_alarm
+        && !is_heartbeat
+        && !capabilities(device).is_program
+}
+
 impl Readings<'_> {
+    /// Returns an output of a program's run that seems to have left its setpoint. The run must store
+    /// no row until the reading returns, or the owner reports the loss.
+    pub fn departing_output_of(&self, program: &Name) -> Option<&TagPath> {
+        if self.machine.feature_level() < FeatureLevel::Six {
+            return None;
+        }
+
+        self.machine.outputs_set_by(program).find(|tag| {
+            VerifiedSetpoint::of(self.machine, tag).is_some_and(|it| it.is_in_doubt(self))
+        })
+    }
+
     /// Returns how the device differs from a tag's verified setpoint, according to this node's
     /// latest samples.
     pub fn setpoint_loss(&self, path: &TagPath) -> Option<SetpointLoss> {

@@ -146,15 +146,3 @@ fn stale_safe_target_of_a_confirming_driver_does_not_replace_the_stop() {
     let (request, _) = controller.next(id, Response::Waited, &facts);
     assert_eq!(request.operation, Operation::Stop { confirms: true });
 }
-
-#[test]
-fn output_appears_on_only_by_its_own_current_reading() {
-    let spec = output(Access::ReadWrite);
-    assert!(spec.appears_on(&reads(5.0, Quality::Good)));
-    assert!(!spec.appears_on(&reads(0.0, Quality::Good)));
-    assert!(!spec.appears_on(&reads(5.0, Quality::Uncertain(UncertainReason::Stale))));
-
-    let mut cooling = reads(0.0, Quality::Good);
-    cooling.readings.readback = reads(5.0, Quality::Good).readings.output;
-    assert!(!spec.appears_on(&cooling));
-}

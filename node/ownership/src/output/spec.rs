@@ -1,8 +1,5 @@
 //! The configuration of one output, as its controller needs it.
 
-use super::Facts;
-use crate::arrival::Motion;
-use crate::job::current_value;
 use labkeeper_machine::{ActionCall, CommandKind, TagCommand};
 use labkeeper_model::site::{DeviceSpec, PositionSource, SiteSpec, TagSpec, Verify};
 use labkeeper_model::{CommandId, CommandState, Name, Revision, TagPath, Timestamp, Value};
@@ -103,23 +100,6 @@ impl OutputSpec {
     /// Returns whether the tag may move by a long setter. Only the driver knows for certain.
     pub fn may_have_long_setter(&self) -> bool {
         self.has_long_setters && self.tag().done.is_some()
-    }
-
-    /// Returns whether the readings show that a forcing switches the output off or stops it. A safe
-    /// action always counts, because it has neither a readback nor a setpoint.
-    pub fn appears_on(&self, facts: &Facts) -> bool {
-        let Some(safe) = self.safe_value() else {
-            return matches!(facts.done, Motion::Moving(_));
-        };
-        if self.tag().action.is_some() {
-            return true;
-        }
-
-        // A readback that is not the position, such as a temperature, can follow hours later.
-        let samples = facts.readings.output.iter().chain(&facts.position);
-        samples
-            .filter_map(current_value)
-            .any(|value| !value.within(&safe, self.tolerance(&safe)))
     }
 
     pub(super) fn is_own_readback(&self) -> bool {

@@ -5,6 +5,7 @@
 //! compiles them.
 
 use super::check::line::{PAUSE_MAX, RESPONSE_DECIMALS_MAX, SETTLE_MAX};
+use super::codes::has_word;
 use super::keys::kinds::*;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ const ARITHMETIC_ERROR_MAX: f64 = 1e-13;
 
 keys! {
     /// The commands that read and write one tag.
-    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(Clone, Debug, PartialEq)]
     pub struct LineSource in pub(super) LINE_TAG {
         /// The query. Tags with the same query and the same polling interval share one request.
         /// Default: required if readable
@@ -55,13 +56,59 @@ keys! {
         /// A status field of the response, as in `{ field = 1, ok = "0" }`. Unless the pattern `ok`
         /// matches the whole field, the tag is `bad:no_value`.
         pub status: Option<LineStatus> => "status": table(&STATUS),
+        /// The [words that stand for each value](instruments.md#several-words-for-one-state), as in
+        /// `[{ words = ["HOLD", "CLMP"], value = 0 }]`.
+        pub states: Vec<LineState> => "states": list(table(&STATE)),
+        /// Reads one bit of an integer response into a `bool`. 0 is the lowest bit.
+        pub bit: Option<u32> => "bit": integer(0..=63_u32),
+        /// [Another query](instruments.md#a-query-that-depends-on-a-mode) that replaces `ask` in one
+        /// mode of the instrument.
+        pub instead: Option<LineAlternative> => "instead": table(&INSTEAD),
         /// Whether `{label}` in `write` stands for the value. It is stored, so that a site with
         /// such a command requires feature level 3.
         pub writes_label: bool,
     }
 }
 
+keys! {
+    /// The words with which an instrument reports one state.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct LineState in STATE {
+        /// The responses that mean this state. Letter case does not matter.
+        pub words: Vec<String> => "words": list(text()).required("[\"HOLD\"]"),
+        /// The number that they stand for, before `scale` and `offset`.
+        pub value: f64 => "value": number().required("0"),
+    }
+}
+
+keys! {
+    /// The query that reads a tag in one mode of its instrument.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct LineAlternative in INSTEAD {
+        /// The query. Its response is parsed like that of the tag's own `ask`.
+        pub ask: String => "ask": text().required("\"PERSISTENT?\""),
+        /// Up to four queries, whose responses must all match.
+        pub when: Vec<LineExchange>
+            => "when": list(table(&MODE)).required("[{ ask = \"MODE?\", expect = \"^P\" }]"),
+    }
+}
+
+keys! {
+    MODE: LineExchange = LineExchange::default();
+    /// The query, such as `"MODE?"`.
+    "ask" => self.ask: text().required("\"MODE?\""),
+    /// The pattern of the response in that mode.
+    "expect" => self.expect: text().required("\"^P\""),
+}
+
 impl LineSource {
+    /// Returns the number that `states` gives for a word.
+    pub fn value_of_word(&self, text: &str) -> Option<f64> {
+        let mut states = self.states.iter();
+        let state = states.find(|state| has_word(&state.words, text))?;
+        Some(state.value)
+    }
+
     /// Returns how far the instrument's readback may differ from a written float. That is half of
     /// the last digit that `{value:.3}` or `{value:.3e}` keeps, plus the rounding of the response,
     /// plus one step of the six digits with which instruments respond.

@@ -60,7 +60,9 @@ pub use fencing::{Fencing, FencingLevel};
 pub use first_reading::{Arrival, FirstReading};
 pub use hours::Hours;
 pub use interlock::{ConditionSpec, InterlockSpec, InterlockStage};
-pub use line::{LineChecksum, LineExchange, LineOptions, LineSource, LineStatus};
+pub use line::{
+    LineAlternative, LineChecksum, LineExchange, LineOptions, LineSource, LineState, LineStatus,
+};
 pub use modbus::{Bits, ModbusOptions, RegisterSource, WriteFunctions};
 pub use motion::Done;
 pub use mqtt::{

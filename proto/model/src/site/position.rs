@@ -45,6 +45,18 @@ impl TagSpec {
         }
         Some(PositionSource::Other(readback))
     }
+
+    /// Returns the other tag that is known to show the position of the setpoint `name` promptly. The
+    /// slow readback of a write-only tag is not, because it may be a temperature.
+    pub fn measured_position(&self, name: &str) -> Option<&Name> {
+        let PositionSource::Other(position) = self.position_source(name)? else {
+            return None;
+        };
+
+        let verify = self.verify.as_ref();
+        let is_prompt = verify.is_some_and(|verify| verify.timeout <= POSITION_LAG_MAX);
+        (self.position.is_some() || is_prompt).then_some(position)
+    }
 }
 
 impl DeviceSpec {

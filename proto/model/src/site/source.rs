@@ -10,7 +10,7 @@ use std::fmt;
 
 /// The driver-specific configuration of one tag. In a validated configuration, each source matches
 /// its device's driver.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Source {
     /// Registers or coils of a Modbus device.
     Register(RegisterSource),

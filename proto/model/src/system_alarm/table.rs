@@ -101,7 +101,8 @@ system_alarms! {
     }
 
     /// The device [has lost a verified setpoint](behaviour/commands.md#lost-setpoints). The text
-    /// names the tags. The priority is medium for a tag with a safe value or a ramp.
+    /// names the tags. The priority is medium for a tag with a safe value, a ramp or a measured
+    /// `position`.
     SetpointLost {
         name: "setpoint-lost",
         subject: Device,
@@ -562,8 +563,9 @@ system_alarms! {
         clears_on_ack: true,
     }
 
-    /// A takeover or an interlock of low priority has [set outputs to their safe
-    /// values](behaviour/commands.md#outputs-that-labkeeper-switches-off). The text names them.
+    /// An interlock or a takeover policy has [switched outputs
+    /// off](behaviour/commands.md#outputs-that-labkeeper-switches-off). The text names them, and the
+    /// cause.
     SwitchedOff {
         name: "switched-off",
         subject: Device,

@@ -72,7 +72,7 @@ class RunOutputs(RunState):
                 delay = Delay.CHECKED
 
             if (forced or status.paused) and delay is not Delay.PAUSED:
-                cause = f"{forced} was forced to its safe state"
+                cause = f"{forced} left the value that the run had set"
                 on_pause(cause if forced else PAUSED_BY_OUTAGE)
                 delay = Delay.PAUSED
 

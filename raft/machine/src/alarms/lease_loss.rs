@@ -7,13 +7,14 @@
 
 use super::system;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
+use crate::forced::message_groups;
 use crate::reply::{Effect, Rejection, Reply};
-use crate::state::{ReconcileOutcome, TakeoverCause};
+use crate::state::{ReconcileOutcome, TakeoverCause, TakeoverRecord};
 use crate::text::{MESSAGE_LEN_MAX, short_list, time_of_day};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::OnLeaseLoss;
 use labkeeper_model::{
-    Epoch, ErrorCode, Name, NodeId, SystemAlarm, TagPath, Timestamp, joined, msg,
+    AlarmId, Epoch, ErrorCode, Name, NodeId, SystemAlarm, TagPath, Timestamp, joined, msg,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,6 +37,35 @@ impl Machine {
             ));
         }
 
+        if self.feature_level < FeatureLevel::Six {
+            let cause = self.node_name(node);
+            self.record_lease_loss((node, at), &cause, written, unconfirmed, effects);
+            return Ok(Reply::Done);
+        }
+
+        // Each loss has messages of its own, which name all of its outputs.
+        let tags: BTreeSet<&TagPath> = written.iter().chain(unconfirmed).collect();
+        let confirmed: BTreeSet<&TagPath> = written.iter().collect();
+        for (number, group) in message_groups(tags).into_iter().enumerate() {
+            let (written, unconfirmed): (Vec<TagPath>, Vec<TagPath>) = group
+                .into_iter()
+                .cloned()
+                .partition(|tag| confirmed.contains(tag));
+
+            let cause = format!("{} {} {number}", self.node_name(node), at.0);
+            self.record_lease_loss((node, at), &cause, &written, &unconfirmed, effects);
+        }
+        Ok(Reply::Done)
+    }
+
+    fn record_lease_loss(
+        &mut self,
+        (node, at): (NodeId, Timestamp),
+        cause: &str,
+        written: &[TagPath],
+        unconfirmed: &[TagPath],
+        effects: &mut Vec<Effect>,
+    ) {
         let configured = written
             .iter()
             .chain(unconfirmed)
@@ -86,7 +116,7 @@ impl Machine {
                 detail: text,
                 reason: "",
             });
-            self.raise_reported_event(&id, &self.node_name(node), alarm_text, effects);
+            self.raise_reported_event(&id, cause, alarm_text, effects);
 
             for tag in written.iter().chain(unconfirmed) {
                 if tag.device() == device {
@@ -94,8 +124,6 @@ impl Machine {
                 }
             }
         }
-
-        Ok(Reply::Done)
     }
 
     /// Raises the alarm if the successor of a lost owner finds a tag at its safe value instead of
@@ -111,23 +139,24 @@ impl Machine {
             return;
         };
 
-        let takeover = self
-            .takeovers
-            .iter()
-            .rev()
-            .find(|takeover| takeover.segment == tag.segment() && takeover.epoch == epoch);
-        let was_owner_lost = takeover.is_some_and(|takeover| {
-            matches!(
-                takeover.cause,
-                TakeoverCause::SessionExpired | TakeoverCause::Restarted
-            )
-        });
-        if !was_owner_lost {
+        let Some(takeover) = self.takeover_after_loss(tag.segment(), epoch) else {
             return;
-        }
+        };
+        let lost_at = takeover.began();
         let Some(id) = SystemAlarm::LeaseLoss.try_id(tag.device()) else {
             return;
         };
+
+        if self.feature_level >= FeatureLevel::Six {
+            // This loss has been announced if its node has reported it, or with the device's first
+            // output. Both messages name all outputs.
+            let alarm = self.alarms.get(&id);
+            if alarm.is_none_or(|alarm| alarm.raised <= lost_at) {
+                self.announce_fallen_outputs(&id, of_device, epoch, effects);
+            }
+            self.interrupt_work_on(tag, ErrorCode::Cancelled, &msg!(by_lease_loss));
+            return;
+        }
 
         // Only the first text is sent, so it names all of the device's outputs.
         let text = if of_device.len() > 1 && self.feature_level >= FeatureLevel::Five {
@@ -138,6 +167,41 @@ impl Machine {
         };
         self.set_internal_alarm(&id, true, system::priority(&id), text, effects);
         self.interrupt_work_on(tag, ErrorCode::Cancelled, &msg!(by_lease_loss));
+    }
+
+    fn announce_fallen_outputs(
+        &mut self,
+        id: &AlarmId,
+        tags: &BTreeSet<TagPath>,
+        epoch: Epoch,
+        effects: &mut Vec<Effect>,
+    ) {
+        for (number, group) in message_groups(tags).into_iter().enumerate() {
+            let names: Vec<&str> = group.iter().map(|tag| tag.as_str()).collect();
+            let text = if let [tag] = names[..] {
+                msg!(found_at_safe_value, tag)
+            } else {
+                msg!(found_at_safe_values, names.join(", "))
+            };
+
+            let cause = format!("epoch {} {number}", epoch.0);
+            self.raise_event(id, &cause, system::priority(id), text, effects);
+        }
+    }
+
+    /// Returns whether the grant of this epoch has followed the loss of an owner.
+    pub(crate) fn was_owner_lost(&self, segment: &str, epoch: Epoch) -> bool {
+        self.takeover_after_loss(segment, epoch).is_some()
+    }
+
+    fn takeover_after_loss(&self, segment: &str, epoch: Epoch) -> Option<&TakeoverRecord> {
+        let mut newest_first = self.takeovers.iter().rev();
+        let takeover = newest_first.find(|it| it.segment == segment && it.epoch == epoch)?;
+
+        match takeover.cause {
+            TakeoverCause::SessionExpired | TakeoverCause::Restarted => Some(takeover),
+            _ => None,
+        }
     }
 
     /// Finds the tags that these outcomes show at their safe values instead of their setpoints.

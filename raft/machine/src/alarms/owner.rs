@@ -59,6 +59,7 @@ impl Machine {
         let mut refused: u32 = 0;
         for report in reports {
             if self.is_owner_alarm_of(segment, &report.alarm) {
+                self.mark_lost_positions(&report);
                 self.apply_system_report(report, effects);
             } else {
                 refused = refused.saturating_add(1);

@@ -1,175 +1,173 @@
-//! Decides which alarm tells a user that an output has left its setpoint.
+//! Tells the users of each output that Labkeeper has switched off by itself, from feature level 6
+//! on. No message depends on the state of another alarm.
 //!
-//! | Cause | Alarm |
-//! |---|---|
-//! | A trip | That of the interlock, and `switched-off` if no default route sends that |
-//! | A lost lease | `lease-loss` |
-//! | `takeover = "safe"` | `switched-off`, or `ramp-failed` during a user's ramp |
-//! | A reassertion that is held | `outage/holds` |
-//! | Any other | `setpoint-lost` |
+//! | Cause | Evidence | Alarm |
+//! |---|---|---|
+//! | An interlock | The owner's report of each switch-off | `switched-off` |
+//! | `takeover = "safe"` | The reading that the new owner has found | `switched-off` |
+//! | A lost lease | The node's report of its writes (`alarms::lease_loss`) | `lease-loss` |
 //!
-//! `setpoint-lost` is active in all of these cases, but stays low after one of the other alarms.
+//! The outputs of one device share a message if they have the same cause.
 
-use crate::interlocks::Verdict;
+use crate::interlocks::{SwitchOff, SwitchOffCause, Verdict};
 use crate::reply::Effect;
 use crate::runs::is_program;
-use crate::state::TakeoverCause;
-use crate::{FeatureLevel, HoldReason, Machine, ReconcileOutcome, text};
-use labkeeper_alarm::Alarm;
-use labkeeper_model::site::{OnLeaseLoss, Priority, Takeover};
-use labkeeper_model::{CommandState, Message, Name, SystemAlarm, TagPath, Value};
+use crate::text::truncate;
+use crate::{FeatureLevel, Machine, ReconcileOutcome};
+use labkeeper_model::site::Takeover;
+use labkeeper_model::{CommandState, Message, Name, SystemAlarm, TagPath, Value, joined, msg};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most bytes of tag paths in one message. With a trip's reason, they leave a third of an
+/// alarm's text for its id and its wording.
+const PATHS_LEN_MAX: usize = 240;
+/// The most bytes of a trip's reason. They hold a condition and a reading.
+const REASON_LEN_MAX: usize = 100;
+
+/// What the policy `safe` has met at an output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum PolicyFinding {
+    On,
+    /// The output cannot be read, or has lost its setpoint unnoticed. The policy's write hides that
+    /// loss from `setpoint-lost`.
+    SetOn,
+}
 
 impl Machine {
-    /// Returns the priority with which a tag raises `setpoint-lost`.
-    pub fn lost_setpoint_priority(&self, tag: &TagPath) -> Priority {
-        let Some((_, spec)) = self.site.tag(tag) else {
-            return Priority::Low;
-        };
-
-        // A reassertion that succeeds leaves no drift.
-        let is_not_reasserted =
-            spec.takeover == Takeover::Reassert && self.drifts.contains_key(tag);
-        let needs_user = spec.safe.is_some() || spec.ramp_per_s.is_some() || is_not_reasserted;
-
-        let is_held = self
-            .holds
-            .get(tag)
-            .is_some_and(|hold| hold.reason == HoldReason::Outage);
-        let is_announced =
-            is_held || self.was_driven_safe(tag) || self.was_found_after_lease_loss(tag);
-
-        if needs_user && !is_announced {
-            Priority::Medium
-        } else {
-            Priority::Low
-        }
-    }
-
-    /// Returns whether an outcome switches an output off without another alarm. Call it before the
-    /// outcome is stored.
-    pub(crate) fn is_silent_switch_off(&self, tag: &TagPath, outcome: &ReconcileOutcome) -> bool {
-        let ReconcileOutcome::DrivenSafe { actual } = outcome else {
-            return false;
-        };
-
-        self.feature_level >= FeatureLevel::Five
-            && self.was_on(tag, actual) == Some(true)
-            && !self.is_switch_off_announced(tag, actual)
-    }
-
-    /// Raises `system/switched-off/DEVICE` once for each device of these sorted tags. `describe`
-    /// turns the list of a device's tags into the text.
-    pub(crate) fn announce_switch_off(
+    /// Announces the switch-offs of one report on interlocks.
+    pub(crate) fn announce_trip_switch_offs(
         &mut self,
-        tags: &[TagPath],
-        describe: fn(Message) -> Message,
+        switch_offs: &[&SwitchOff],
         effects: &mut Vec<Effect>,
     ) {
-        for tag in tags {
-            self.forget_failed_setpoint(tag);
+        let mut events: BTreeMap<(&Name, SwitchOffCause), BTreeSet<&TagPath>> = BTreeMap::new();
+        for switch_off in switch_offs {
+            let event = events.entry((&switch_off.interlock, switch_off.cause));
+            event.or_default().insert(&switch_off.tag);
         }
+        let Some(latest) = switch_offs.iter().map(|switch_off| switch_off.at).max() else {
+            return;
+        };
 
-        // Each repeat follows a new switching on, so none is merged.
-        let cause = self.applied.to_string();
-        let kind = SystemAlarm::SwitchedOff;
-        for of_device in tags.chunk_by(|one, other| one.device() == other.device()) {
-            let names: Vec<&str> = of_device.iter().map(TagPath::as_str).collect();
-            let text = describe(text::short_list(&names));
+        for ((interlock, cause), tags) in events {
+            let reason = self.trip_reason(interlock);
+            let describe = |tags: String| {
+                let text = match cause {
+                    SwitchOffCause::Trip => msg!(interlock_forced, interlock, tags),
+                    SwitchOffCause::DefeatEnded => msg!(forced_after_defeat, interlock, tags),
+                    SwitchOffCause::Repeat => msg!(interlock_forced_again, interlock, tags),
+                };
+                match &reason {
+                    Some(reason) => joined!(text, ": ", reason.clone()),
+                    None => text,
+                }
+            };
 
-            if let Some(alarm) = of_device.first().and_then(|tag| kind.try_id(tag.device())) {
-                self.raise_event(&alarm, &cause, kind.priority(), text, effects);
-            }
+            // A report that is sent again has the same time.
+            self.raise_switched_off(tags, &latest.0.to_string(), describe, effects);
         }
     }
 
-    /// Returns whether a user expects another value than the safe one of an output that the owner
-    /// has found at `actual`.
-    fn was_on(&self, tag: &TagPath, actual: &Value) -> Option<bool> {
+    /// Returns why an interlock forces its tags; `None` if its trip has ended by now.
+    fn trip_reason(&self, interlock: &Name) -> Option<String> {
+        let state = self.interlocks.states.get(interlock)?;
+        let reason = match &state.verdict {
+            Some(Verdict::Tripped { reason }) => reason,
+            _ if state.latched => &state.latch_cause,
+            _ => return None,
+        };
+        Some(truncate(reason.clone(), REASON_LEN_MAX))
+    }
+
+    /// Announces what `takeover = "safe"` has switched off. Call it before the outcomes are stored.
+    /// `is_fallen` selects the outputs that this entry attributes to a lost lease.
+    pub(crate) fn announce_policy_switch_offs(
+        &mut self,
+        outcomes: &BTreeMap<TagPath, ReconcileOutcome>,
+        is_fallen: impl Fn(&TagPath) -> bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self.feature_level < FeatureLevel::Six {
+            return;
+        }
+
+        let mut events: BTreeMap<PolicyFinding, BTreeSet<&TagPath>> = BTreeMap::new();
+        for (tag, outcome) in outcomes {
+            if let ReconcileOutcome::DrivenSafe { actual } = outcome
+                && !is_fallen(tag)
+                && let Some(finding) = self.policy_finding(tag, actual)
+            {
+                self.forget_failed_setpoint(tag);
+                events.entry(finding).or_default().insert(tag);
+            }
+        }
+
+        let event = self.applied.to_string();
+        for (finding, tags) in events {
+            let describe = |tags: String| match finding {
+                PolicyFinding::On => msg!(policy_forced, tags),
+                PolicyFinding::SetOn => msg!(outputs_switched_off, tags),
+            };
+            self.raise_switched_off(tags, &event, describe, effects);
+        }
+    }
+
+    /// Returns `None` for an output that was known to be safe, or has another policy. The owner
+    /// reports the safe value as `actual` if it has no reading.
+    fn policy_finding(&self, tag: &TagPath, actual: &Value) -> Option<PolicyFinding> {
         let (device, spec) = self.site.tag(tag)?;
+        if spec.takeover != Takeover::Safe {
+            return None;
+        }
+
         let setpoint = self.setpoints.get(tag)?;
         let safe = spec.safe_value()?;
         let is_set_on = setpoint.value != safe && !self.was_driven_safe(tag);
 
         let Some(verify) = spec.verification(&Name::new(tag.tag()).ok()?, &safe) else {
-            return Some(is_set_on);
+            return is_set_on.then_some(PolicyFinding::SetOn);
         };
         if !actual.within(&safe, verify.tolerance) {
-            // A separate readback, such as a temperature, can follow hours later.
-            let shows_output = verify.readback.as_str() == tag.tag();
-            return Some(spec.takeover == Takeover::Safe && (is_set_on || shows_output));
+            // A slow readback, such as a temperature, can follow hours later.
+            let shows_output =
+                spec.access.is_readable() || spec.measured_position(tag.tag()).is_some();
+            return (is_set_on || shows_output).then_some(PolicyFinding::On);
         }
 
-        // The device has lost the setpoint by itself, or could not be read.
         let keeps_setpoints = device.setpoint_alarm
             && spec.setpoint_alarm
             && !is_program(&self.site, &Name::new(tag.device()).ok()?);
-        Some(is_set_on && keeps_setpoints && setpoint.state == CommandState::Verified)
+        let was_on = is_set_on
+            && keeps_setpoints
+            && setpoint.state == CommandState::Verified
+            && !self.is_setpoint_lost(tag);
+        was_on.then_some(PolicyFinding::SetOn)
     }
 
-    /// Returns whether no default route learns that this interlock has forced a tag.
-    pub(crate) fn is_silent_trip(&self, interlock: &Name, tag: &TagPath) -> bool {
-        let spec = self.site.interlocks.get(interlock);
-        let is_low = spec.is_some_and(|spec| spec.priority > SystemAlarm::SwitchedOff.priority());
+    /// Raises `system/switched-off/DEVICE` for the devices of these tags. `event` is a key that only
+    /// a retry repeats. `describe` turns a list of paths into the text.
+    pub(crate) fn raise_switched_off<'t>(
+        &mut self,
+        tags: impl IntoIterator<Item = &'t TagPath>,
+        event: &str,
+        describe: impl Fn(String) -> Message,
+        effects: &mut Vec<Effect>,
+    ) {
+        let kind = SystemAlarm::SwitchedOff;
 
-        self.feature_level >= FeatureLevel::Five && is_low && !self.has_urgent_trip(tag)
-    }
+        for group in message_groups(tags) {
+            let Some((first, alarm)) = group
+                .first()
+                .and_then(|tag| Some((tag, kind.try_id(tag.device())?)))
+            else {
+                continue;
+            };
 
-    fn has_urgent_trip(&self, tag: &TagPath) -> bool {
-        self.interlocks_of(tag).any(|(_, view)| {
-            let has_tripped =
-                view.state.latched || matches!(view.state.verdict, Some(Verdict::Tripped { .. }));
-            let is_urgent = view.spec.priority <= SystemAlarm::SwitchedOff.priority();
-            has_tripped && is_urgent && view.spec.stage.forces_safe() && view.defeat().is_none()
-        })
-    }
-
-    fn is_switch_off_announced(&self, tag: &TagPath, actual: &Value) -> bool {
-        // An owner whose lease was renewed after all reports the outcome before the lease loss.
-        let is_by_lease_loss = self.site.tag(tag).is_some_and(|(device, spec)| {
-            device.on_lease_loss == OnLeaseLoss::Safe && spec.takeover != Takeover::Safe
-        });
-        let is_cancelled = self
-            .setpoints
-            .get(tag)
-            .is_some_and(|setpoint| setpoint.state == CommandState::Cancelled);
-
-        // Both alarms belong to the device, so they may be about another of its outputs.
-        let lease_loss = self.raised_since_setpoint(SystemAlarm::LeaseLoss, tag);
-        let was_left_safe = lease_loss.is_some() && self.reads_as_on(tag, actual) != Some(true);
-        let has_ramp_failed = self
-            .raised_since_setpoint(SystemAlarm::RampFailed, tag)
-            .is_some_and(|alarm| alarm.causes.ended.contains_key(tag.as_str()));
-
-        let has_trip_alarm = self.has_urgent_trip(tag) || self.is_urgently_forced(tag);
-        let has_lease_alarm = is_by_lease_loss || was_left_safe;
-        let has_ramp_alarm = is_cancelled && has_ramp_failed;
-        has_trip_alarm || has_lease_alarm || has_ramp_alarm
-    }
-
-    /// Returns whether a reading differs from the safe value; `None` if the tag has no readback.
-    fn reads_as_on(&self, tag: &TagPath, actual: &Value) -> Option<bool> {
-        let (_, spec) = self.site.tag(tag)?;
-        let safe = spec.safe_value()?;
-        let verify = spec.verification(&Name::new(tag.tag()).ok()?, &safe)?;
-
-        Some(!actual.within(&safe, verify.tolerance))
-    }
-
-    /// Returns whether an announced trip has ended before the tag was safe.
-    fn is_urgently_forced(&self, tag: &TagPath) -> bool {
-        let priority = SystemAlarm::SwitchedOff.priority();
-        self.is_forcing_unfinished(tag)
-            && self
-                .interlocks_of(tag)
-                .any(|(_, view)| view.spec.priority <= priority)
-    }
-
-    fn raised_since_setpoint(&self, kind: SystemAlarm, tag: &TagPath) -> Option<&Alarm> {
-        let id = kind.try_id(tag.device())?;
-        let alarm = &**self.alarms.records().get(&id)?;
-        let set_at = self.setpoints.get(tag).and_then(|setpoint| setpoint.time);
-
-        (Some(alarm.raised) > set_at).then_some(alarm)
+            let paths: Vec<&str> = group.iter().map(|tag| tag.as_str()).collect();
+            let text = describe(paths.join(", "));
+            let cause = format!("{first} {event}");
+            self.raise_event(&alarm, &cause, kind.priority(), text, effects);
+        }
     }
 
     pub(crate) fn was_driven_safe(&self, tag: &TagPath) -> bool {
@@ -177,29 +175,29 @@ impl Machine {
             .get(tag)
             .is_some_and(|drift| matches!(drift.outcome, ReconcileOutcome::DrivenSafe { .. }))
     }
+}
 
-    /// Returns whether the tag's drift has raised `lease-loss`. That alarm's record cannot show it,
-    /// because an acknowledgement removes the record.
-    fn was_found_after_lease_loss(&self, tag: &TagPath) -> bool {
-        let Some(((device, _), drift)) = self.site.tag(tag).zip(self.drifts.get(tag)) else {
-            return false;
-        };
-        let is_safe = drift
-            .outcome
-            .actual()
-            .is_some_and(|actual| self.is_safe_value(tag, actual));
-        if device.on_lease_loss != OnLeaseLoss::Safe || !is_safe {
-            return false;
+/// Splits sorted tags into groups of one device, each of which one message can name in full.
+pub(crate) fn message_groups<'t>(
+    tags: impl IntoIterator<Item = &'t TagPath>,
+) -> Vec<Vec<&'t TagPath>> {
+    let mut groups: Vec<Vec<&TagPath>> = Vec::new();
+    let mut group_len: usize = 0;
+
+    for tag in tags {
+        let len = tag.as_str().len().saturating_add(", ".len());
+        group_len = group_len.saturating_add(len);
+
+        let is_same_device =
+            |group: &[&TagPath]| group.first().is_some_and(|it| it.device() == tag.device());
+        match groups.last_mut() {
+            Some(group) if is_same_device(group) && group_len <= PATHS_LEN_MAX => group.push(tag),
+            _ => {
+                groups.push(vec![tag]);
+                group_len = len;
+            }
         }
-
-        let takeover = self
-            .takeovers_of(tag.segment())
-            .find(|takeover| takeover.assigned <= drift.since);
-        takeover.is_some_and(|takeover| {
-            matches!(
-                takeover.cause,
-                TakeoverCause::SessionExpired | TakeoverCause::Restarted
-            )
-        })
     }
+
+    groups
 }

@@ -9,8 +9,13 @@
 //! The owner moves the output. The commands of a trip are ended in `interlocks`.
 
 mod announce;
+mod announce_level_5;
 mod found_safe;
+mod lost_setpoints;
 mod runs;
+
+pub(crate) use announce::message_groups;
+pub use lost_setpoints::lost_position_cause;
 
 use crate::reply::Effect;
 use crate::runs::is_program;

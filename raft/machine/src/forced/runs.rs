@@ -7,6 +7,8 @@
 //!      └─── set to the safe value ───┘  └─── set again, or resumed by a user ──────┘
 //! ```
 //!
+//! From feature level 6 on, an output whose position leaves its setpoint counts as forced too.
+//!
 //! The program asks for its pause when it measures or records. A pause at the moment of the trip
 //! would keep it from setting the output again, and from failing into its cleanup.
 
@@ -83,12 +85,32 @@ impl Machine {
         }
     }
 
+    /// A run also relies on a safe value that it has set, such as a field of zero.
+    pub(super) fn mark_lost_in_runs(&mut self, tag: &TagPath) {
+        for sent in self.outages.programs.values_mut() {
+            if sent.commands.contains_key(tag) {
+                sent.needed.insert(tag.clone());
+                sent.forced.insert(tag.clone());
+            }
+        }
+    }
+
+    /// Returns the tags that a program's run has set.
+    pub fn outputs_set_by(&self, program: &Name) -> impl Iterator<Item = &TagPath> {
+        let sent = self.outages.programs.get(program);
+        sent.into_iter().flat_map(|sent| sent.commands.keys())
+    }
+
     /// Pauses a run that is about to record a row, if one of its outputs has been forced.
     pub(crate) fn pause_forced_run(&mut self, program: &Name, effects: &mut Vec<Effect>) {
         let Some(tag) = self.forced_output_of(program) else {
             return;
         };
-        let cause = msg!(run_output_forced, tag);
+        let cause = if self.feature_level >= FeatureLevel::Six {
+            msg!(run_output_lost, tag)
+        } else {
+            msg!(run_output_forced, tag)
+        };
 
         // Only a later stop ends a pause, so a run whose stop is on its way must not pause.
         let running = self

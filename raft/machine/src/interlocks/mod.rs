@@ -63,7 +63,28 @@ pub enum InterlockCommand {
         /// Those of the forced tags that the owner has found on or moving. It must be empty below
         /// feature level 5.
         found_on: Vec<TagPath>,
+        /// It replaces `found_on` from feature level 6 on, and must be empty below it.
+        switched_off: Vec<SwitchOff>,
     },
+}
+
+/// An interlock has changed an output that was on or moving.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SwitchOff {
+    pub interlock: Name,
+    pub tag: TagPath,
+    pub cause: SwitchOffCause,
+    /// When the device accepted the first write or stop, by the owner's clock.
+    pub at: Timestamp,
+}
+
+/// Why an interlock has switched an output off at this time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SwitchOffCause {
+    Trip,
+    DefeatEnded,
+    /// The output has been switched off during the same trip before.
+    Repeat,
 }
 
 /// An operator's action on an interlock.
@@ -164,6 +185,7 @@ impl Machine {
             forced,
             finished,
             found_on,
+            switched_off,
         } = command;
 
         self.report_interlocks(
@@ -175,6 +197,7 @@ impl Machine {
                 forced,
                 finished,
                 found_on: found_on.into_iter().collect(),
+                switched_off,
             },
             effects,
         )

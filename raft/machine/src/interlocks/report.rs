@@ -1,7 +1,7 @@
 //! Applies owners' reports on interlocks, and updates the interlock states after a configuration
 //! change.
 
-use super::{InterlockState, Verdict};
+use super::{InterlockState, SwitchOff, Verdict};
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Drift, ReconcileOutcome};
@@ -18,6 +18,7 @@ pub(super) struct InterlockReport {
     pub(super) forced: Vec<(Name, TagPath)>,
     pub(super) finished: Vec<TagPath>,
     pub(super) found_on: BTreeSet<TagPath>,
+    pub(super) switched_off: Vec<SwitchOff>,
 }
 
 /// Returns whether the owner of this segment evaluates an interlock. All tags of an interlock are
@@ -83,6 +84,13 @@ impl Machine {
         switched_off.sort();
         switched_off.dedup();
         self.announce_switch_off(&switched_off, |tags| msg!(outputs_tripped, tags), effects);
+
+        // The interlock may have been removed since, which does not undo the switch-off.
+        let is_own = |it: &&SwitchOff| it.tag.segment() == segment && site.tag(&it.tag).is_some();
+        if self.feature_level() >= FeatureLevel::Six {
+            let own: Vec<&SwitchOff> = report.switched_off.iter().filter(is_own).collect();
+            self.announce_trip_switch_offs(&own, effects);
+        }
 
         for tag in &report.finished {
             if tag.segment() == segment {

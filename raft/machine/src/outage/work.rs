@@ -63,7 +63,7 @@ pub struct ProgramCommands {
     /// that restore, which is separate work.
     pub commands: BTreeMap<TagPath, CommandId>,
     /// Those of these tags that the run has set to another value than the safe one. It is empty
-    /// below feature level 5.
+    /// below feature level 5. A tag whose position has left its safe setpoint is added too.
     pub needed: BTreeSet<TagPath>,
     /// The needed tags that have been forced since.
     pub forced: BTreeSet<TagPath>,

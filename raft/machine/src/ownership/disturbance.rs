@@ -7,7 +7,7 @@ use crate::outage::Work;
 use crate::runs::is_program;
 use crate::{CommandKind, FeatureLevel, Machine, TagCommand};
 use labkeeper_model::site::{TagSpec, Takeover};
-use labkeeper_model::{CommandState, Name, SystemAlarm, TagPath};
+use labkeeper_model::{CommandState, Name, TagPath};
 use std::collections::BTreeSet;
 
 /// Something that a handover would interrupt, change or lose. Lists have the order of the variants.
@@ -200,12 +200,5 @@ impl Machine {
         );
         let is_off = self.was_driven_safe(tag) || (is_set_safe && has_arrived);
         !is_off
-    }
-
-    /// Returns whether the owner has seen another value, such as one from the front panel.
-    fn is_setpoint_lost(&self, tag: &TagPath) -> bool {
-        let id = SystemAlarm::SetpointLost.try_id(tag.device());
-        let report = id.and_then(|id| self.recorded_report(&id));
-        report.is_some_and(|report| report.causes.contains(tag.as_str()))
     }
 }

@@ -45,18 +45,30 @@ impl Machine {
         self.audit_reconciled(segment, &accepted);
 
         let fallen = self.fallen_outputs(&accepted);
+        let is_after_loss = self.was_owner_lost(segment, epoch);
+        let is_fallen = |tag: &TagPath| {
+            is_after_loss && fallen.get(tag.device()).is_some_and(|it| it.contains(tag))
+        };
+        self.announce_policy_switch_offs(&accepted, is_fallen, effects);
+
+        let mut found_safe = Vec::new();
         let mut switched_off = Vec::new();
         for (tag, outcome) in accepted {
             self.detect_lease_loss(&tag, &fallen, epoch, effects);
             if self.is_found_safe(&tag, &outcome) {
                 self.interrupt_work_on(&tag, ErrorCode::Cancelled, &msg!(before_takeover));
-                switched_off.push(tag.clone());
+                self.forget_failed_setpoint(&tag);
+                found_safe.push(tag.clone());
             } else if self.is_silent_switch_off(&tag, &outcome) {
                 switched_off.push(tag.clone());
             }
             let outcome = self.review_outage_hold(&tag, outcome, epoch);
             self.store_outcome(tag, outcome, epoch, effects);
         }
+
+        let event = self.applied.to_string();
+        let describe = |tags: String| msg!(outputs_switched_off, tags);
+        self.raise_switched_off(&found_safe, &event, describe, effects);
 
         self.announce_switch_off(
             &switched_off,

@@ -443,6 +443,7 @@ fn undoing_a_setpoint_does_not_undo_a_safe_value() {
         forced,
         finished: vec![],
         found_on: vec![],
+        switched_off: vec![],
     }));
     lab.report(2, CommandState::Expired, vec![]);
     assert_eq!(lab.number(), Some(Value::I64(0)));

@@ -168,6 +168,7 @@ impl Lab {
                 forced: vec![(name("door"), path(FIELD))],
                 finished: vec![],
                 found_on: vec![],
+                switched_off: vec![],
             }));
         }
         lab

@@ -22,7 +22,7 @@ export const TAG_LAYOUT: Layout = {
     Reading: ['poll', 'max_age', 'deadband', 'monitor', 'pushed', 'measure_needs_operate'],
     Decoding: [
       ...['offset', 'byte_order', 'bit', 'of', 'index', 'encoding', 'trim', 'duration', 'time'],
-      ...['field', 'separator', 'parse', 'hex', 'block', 'example'],
+      ...['field', 'separator', 'parse', 'hex', 'states', 'instead', 'block', 'example'],
     ],
     'Invalid readings': ['valid', 'invalid', 'status', 'over_range', 'under_range'],
     Writing: [

@@ -42,6 +42,8 @@ const TAG: Record<string, KeyText> = {
   separator: ['Text between the fields', 'Empty means a comma or a semicolon.', '|'],
   parse: ['Pattern of the value', 'A regular expression. Its first group is read.', 'A=(\\S+)'],
   example: ['Sample response', 'From the manual. The review tests the tag against it.', '+1.5E+00'],
+  states: ['Words for each value'],
+  instead: ['Query in another mode'],
   hex: ['The response is hexadecimal'],
   response_decimals: ['Decimals of the response', 'If the instrument rounds a setpoint.', '2'],
   'status.field': ['Field with the status', 'Counted from 1.', '1'],

@@ -82,6 +82,35 @@ pub(super) fn check_level_5_keys(site: &SiteSpec, level: u32) -> Result<(), CliE
     Ok(())
 }
 
+/// Refuses the line keys of level 6 at a lower level. A node of version 0.5 would drop them silently,
+/// and read wrong values.
+///
+/// # Errors
+/// Fails at the first such key.
+pub(super) fn check_level_6_line_keys(site: &SiteSpec, level: u32) -> Result<(), CliError> {
+    const LEVEL: u32 = 6;
+    if level >= LEVEL {
+        return Ok(());
+    }
+
+    for (path, _, tag) in site.tags() {
+        let Some(line) = tag.source.line() else {
+            continue;
+        };
+
+        let keys = [
+            ("states", !line.states.is_empty()),
+            ("bit", line.bit.is_some()),
+            ("instead", line.instead.is_some()),
+        ];
+        if let Some((key, _)) = keys.into_iter().find(|(_, is_given)| *is_given) {
+            let message = format!("{key} of {path} requires feature level {LEVEL}");
+            return Err(CliError::failed(ErrorCode::LevelNeeded, message));
+        }
+    }
+    Ok(())
+}
+
 /// Removes the types that `driver tags` generates, which need level 5. Returns a warning for each
 /// changed device.
 pub(super) fn remove_declared_types(site: &mut SiteSpec, level: u32) -> Vec<v1::SiteProblem> {
@@ -399,5 +428,23 @@ tags.ready = {{ register = "coil:1", type = "bool" }}
         );
         assert!(check_level_5_keys(&site, 5).is_ok());
         assert!(check_level_5_keys(&site_with(r#""running""#), 4).is_ok());
+    }
+
+    #[test]
+    fn line_keys_of_level_6_are_refused_below_it() {
+        for key in [
+            "states = [{ words = ['A'], value = 1 }], type = 'u16'",
+            "bit = 1, type = 'bool'",
+            "instead = { ask = 'B', when = [{ ask = 'M', expect = 'P' }] }, type = 'u16'",
+        ] {
+            let text = format!(
+                "[site]\nname = 'Lab'\n[segments.a]\n[devices.d]\nsegment = 'a'\n\
+                driver = 'line'\naddress = 'd:1'\ntags.x = {{ ask = 'A', {key} }}"
+            );
+            let site = SiteFile::parse(&text, "site.toml").expect(key).site;
+
+            assert!(check_level_6_line_keys(&site, 5).is_err(), "{key}");
+            assert!(check_level_6_line_keys(&site, 6).is_ok(), "{key}");
+        }
     }
 }

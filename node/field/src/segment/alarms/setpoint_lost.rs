@@ -4,13 +4,13 @@
 use super::{NAMED_MAX, summary};
 use crate::output::Controllers;
 use crate::telemetry::readings::Readings;
-use crate::telemetry::setpoint_loss::VerifiedSetpoint;
+use crate::telemetry::setpoint_loss::{VerifiedSetpoint, is_checked};
 use labkeeper_detect::Debounce;
-use labkeeper_drivers::capabilities;
 use labkeeper_machine::alarms::{CAUSES_MAX, SystemReport};
-use labkeeper_model::site::{AlarmKind, DeviceSpec, Priority, TagSpec};
+use labkeeper_machine::{FeatureLevel, lost_position_cause};
+use labkeeper_model::site::{DeviceSpec, Priority, TagSpec};
 use labkeeper_model::{
-    Moment, Name, Quality, Revision, SystemAlarm, TagPath, UncertainReason, legacy_text,
+    Moment, Name, Quality, Revision, Sample, SystemAlarm, TagPath, UncertainReason, legacy_text,
 };
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ use std::time::Duration;
 /// How long a device must differ. It is twice the duration of a takeover, whose policy may write
 /// the setpoint again.
 const RAISE_AFTER: Duration = Duration::from_secs(5);
-/// The longest time that a separate readback gets to return. It covers the overshoot of a
+/// The longest time that a slow readback gets to return. It covers the overshoot of a
 /// temperature, whose verify timeout can be hours.
 const SETTLE_MAX: Duration = Duration::from_secs(300);
 
@@ -38,6 +38,10 @@ struct TagCheck {
     is_inherited: bool,
     debounce: Debounce,
     is_lost: Option<bool>,
+    /// Whether the output itself has left the setpoint, and not only a slow readback.
+    has_departed: bool,
+    /// The smallest distance of a position that has not verified the setpoint.
+    closest: Option<f64>,
     lost_since: Option<Moment>,
     /// The priority of the loss. An attempt to set the tag again does not change it.
     priority: Option<Priority>,
@@ -65,7 +69,7 @@ impl SetpointCheck {
         for (tag, spec) in device
             .tags
             .iter()
-            .filter(|(tag, spec)| is_checked(device, tag, spec))
+            .filter(|(tag, spec)| is_checked(device, tag.as_str(), spec))
         {
             let path = TagPath::new(&device.segment, name, tag);
             let Some(verified) = VerifiedSetpoint::of(readings.machine, &path) else {
@@ -86,13 +90,7 @@ impl SetpointCheck {
                 continue;
             };
 
-            // A discrepancy alarm covers the tag with its own limits, except after a takeover or an
-            // interlock has left another value.
-            let has_discrepancy_alarm = spec
-                .alarms
-                .iter()
-                .any(|alarm| matches!(alarm.kind, AlarmKind::Discrepancy { .. }));
-            if has_discrepancy_alarm && readings.machine.drift(&path).is_none() {
+            if verified.has_own_alarm() {
                 continue;
             }
 
@@ -109,7 +107,7 @@ impl SetpointCheck {
             let is_ramping = outputs.ramp_position(&path).is_some();
             let is_lost = check.update(readings, &verified, device, is_ramping, now);
             if is_lost.is_none() && check.is_inherited && recorded_tags.may_contain(&path) {
-                undecided.push(path.to_string());
+                undecided.push(path.clone());
             }
 
             if is_lost == Some(true) {
@@ -150,10 +148,20 @@ impl SetpointCheck {
             .unwrap_or(Priority::Low);
 
         // A new owner judges the tags one by one, and must not announce them again.
-        let causes = lost
-            .iter()
-            .map(|(path, _)| path.to_string())
-            .chain(undecided);
+        let lost = lost.iter().map(|(path, check)| (*path, check.has_departed));
+        let undecided = undecided.iter().map(|path| (path, false));
+
+        let machine = readings.machine;
+        let mut causes = vec![];
+        for (path, has_departed) in lost.chain(undecided) {
+            causes.push(path.to_string());
+
+            // Each new cause of this kind pauses runs, so it stays for as long as the loss.
+            let is_position = has_departed || machine.is_position_lost(path);
+            if is_position && machine.feature_level() >= FeatureLevel::Six {
+                causes.push(lost_position_cause(path));
+            }
+        }
         SystemReport::new(alarm, true, text)
             .with_causes(causes)
             .with_priority(priority)
@@ -190,21 +198,6 @@ impl RecordedTags {
     fn may_contain(&self, path: &TagPath) -> bool {
         self.is_full || self.paths.contains(path.as_str())
     }
-}
-
-/// A program changes its own tags by design, and the owner itself writes the heartbeat.
-fn is_checked(device: &DeviceSpec, name: &Name, tag: &TagSpec) -> bool {
-    let is_heartbeat = || {
-        device
-            .heartbeat
-            .as_ref()
-            .is_some_and(|heartbeat| heartbeat.tag == *name)
-    };
-    tag.access.is_writable()
-        && device.setpoint_alarm
-        && tag.setpoint_alarm
-        && !is_heartbeat()
-        && !capabilities(device).is_program
 }
 
 /// Returns whether a tag has a setpoint that its readback does not show. A failed attempt to
@@ -251,9 +244,13 @@ impl TagCheck {
         is_ramping: bool,
         now: Moment,
     ) -> Option<bool> {
-        let own = verified.own_contradiction(|tag| Some(readings.sample(tag, device)));
-        let may_settle = verified.separate_readback.is_some() && own.is_none();
-        let sample = own.unwrap_or_else(|| readings.sample(verified.readback(), device));
+        let sample_of = |tag: &TagPath| Some(readings.sample(tag, device));
+        let position = self.unless_approaching(verified.unverified_position(sample_of), verified);
+        let departure = verified.departure(sample_of).or(position);
+
+        let is_departure = departure.is_some();
+        let may_settle = !is_departure && !verified.is_readback_prompt();
+        let sample = departure.unwrap_or_else(|| readings.sample(verified.readback(), device));
 
         // The samples of a slow bus are stale for a part of each poll, which must not restart the
         // delay.
@@ -280,7 +277,7 @@ impl TagCheck {
             _ => None,
         };
 
-        // A separate readback may leave its tolerance for as long as it was given to arrive. Two
+        // A slow readback may leave its tolerance for as long as it was given to arrive. Two
         // polls ensure a second reading.
         let settle = if may_settle {
             verified.verify.timeout.min(SETTLE_MAX)
@@ -297,6 +294,24 @@ impl TagCheck {
             RAISE_AFTER.max(settle).max(poll.saturating_mul(2)),
             now,
         );
+
+        let is_departing = is_departure && differs == Some(true);
+        self.has_departed = self.is_lost == Some(true) && (self.has_departed || is_departing);
         self.is_lost
+    }
+
+    /// Drops the sample of a position that is closer to the setpoint than ever before.
+    fn unless_approaching(
+        &mut self,
+        position: Option<Sample>,
+        verified: &VerifiedSetpoint<'_>,
+    ) -> Option<Sample> {
+        let position = position?;
+        let actual = position.value.as_ref()?.as_f64()?;
+        let distance = (actual - verified.setpoint.value.as_f64()?).abs();
+
+        let is_approaching = self.closest.is_some_and(|closest| distance < closest);
+        self.closest = Some(self.closest.map_or(distance, |it| it.min(distance)));
+        (!is_approaching).then_some(position)
     }
 }

@@ -293,6 +293,12 @@ messages! {
     word_is_number(word) "{word} is a number, not a word";
     list_number_as_code() "list it without quotes in invalid or codes; a hexadecimal one starts with 0x";
     word_is_label(word) "{word} is also a label";
+    states_need_number() "applies only to a number";
+    state_has_no_word() "has a state without words";
+    state_does_not_fit_type(value, value_type) "a {value_type} cannot hold {value}";
+    word_has_two_meanings(word) "{word} is listed twice";
+    wrong_number_of_conditions(max) "must have 1 to {max} queries";
+    example_mode_query() "list the queries that show the mode, each with ask and expect";
     too_many_required_fields(count, max) "{count} fields are more than {max}";
     keep_identifying_fields() "keep only the fields that identify the sensor";
     require_without_json() "a message with several fields needs a pointer to its value";

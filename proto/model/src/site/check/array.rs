@@ -78,6 +78,7 @@ pub(super) fn check_tag(findings: &mut Findings, device: &DeviceSpec, tag: &TagS
         ("field", line.field.is_some()),
         ("parse", line.parse.is_some()),
         ("status", line.status.is_some()),
+        ("instead", line.instead.is_some()),
     ] {
         if is_given {
             findings.error(&[key], msg!(does_not_apply_to_array), msg!(remove_it));

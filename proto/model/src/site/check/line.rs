@@ -1,9 +1,10 @@
 //! Validates the commands for instruments with a line-based protocol. Patterns are validated by the
 //! code that compiles them.
 
-use super::{Findings, placeholders};
+use super::{Findings, placeholders, words};
 use crate::msg;
-use crate::site::{DeviceSpec, LineSource, TagSpec, ValueType};
+use crate::site::{DeviceSpec, LineSource, LineState, TagSpec, ValueType};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Maximum pause after a write. All devices at the address wait during the pause, so use `verify`
@@ -17,6 +18,8 @@ pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(5);
 const END_LEN_MAX: usize = 8;
 /// Maximum number of commands on connect. Each may take a full timeout and delay a takeover.
 const START_MAX: usize = 32;
+/// Maximum number of conditions in `instead`. Each adds a query to every poll of the tag.
+const CONDITIONS_MAX: usize = 4;
 /// Maximum decimals of a response. An `f64` has 15 exact digits.
 pub(crate) const RESPONSE_DECIMALS_MAX: u8 = 15;
 
@@ -108,6 +111,9 @@ pub(super) fn check_tag(
         status,
         reply,
         example,
+        states,
+        bit,
+        instead,
     } = source;
 
     let reading = [
@@ -119,6 +125,9 @@ pub(super) fn check_tag(
         ("separator", separator.is_some()),
         ("hex", hex.is_some()),
         ("response_decimals", response_decimals.is_some()),
+        ("states", !states.is_empty()),
+        ("bit", bit.is_some()),
+        ("instead", instead.is_some()),
     ];
     findings.check_access_keys(
         ("read", tag.access.is_readable()),
@@ -165,8 +174,11 @@ pub(super) fn check_tag(
             msg!(add_labels_or_use_value),
         );
     }
+    // The command for the only allowed value need not contain it.
+    let has_one_value = !states.is_empty() && tag.limits.is_some_and(|it| it.min >= it.max);
     if tag.action.is_none()
         && !has_label
+        && !has_one_value
         && write.as_ref().is_some_and(|line| !line.contains("{value"))
     {
         findings.error(
@@ -222,6 +234,71 @@ pub(super) fn check_tag(
 
     check_separator(findings, source);
     check_number_format(findings, tag, source);
+    check_states(findings, tag, source);
+    check_bit(findings, tag, source);
+    check_alternative(findings, device, source);
+}
+
+fn check_states(findings: &mut Findings, tag: &TagSpec, source: &LineSource) {
+    if source.states.is_empty() {
+        return;
+    }
+    if !tag.value_type.is_number() {
+        return findings.error(&["states"], msg!(states_need_number), msg!(remove_it));
+    }
+
+    let all_words = source.states.iter().flat_map(|state| state.words.clone());
+    let all_words: Vec<String> = all_words.collect();
+    words::check(findings, "states", tag, &all_words);
+
+    let mut seen = BTreeSet::new();
+    for word in &all_words {
+        let is_listed = tag.is_invalid_word(word) || tag.side_of_word(word).is_some();
+        if !seen.insert(word.to_ascii_lowercase()) || is_listed {
+            let message = msg!(word_has_two_meanings, format!("{word:?}"));
+            return findings.error(&["states"], message, msg!(keep_one_of_them));
+        }
+    }
+
+    for LineState { words, value } in &source.states {
+        if words.is_empty() {
+            return findings.error(&["states"], msg!(state_has_no_word), msg!(example_word));
+        }
+
+        let range = tag.value_type.raw_range();
+        let is_in_range = range.is_none_or(|(min, max)| (min..=max).contains(value));
+        let is_whole = value.fract() == 0.0 || !tag.value_type.is_integer();
+        if !(value.is_finite() && is_in_range && is_whole) {
+            let message = msg!(state_does_not_fit_type, value.to_string(), tag.value_type);
+            return findings.error(&["states"], message, msg!(choose_possible_value));
+        }
+    }
+}
+
+fn check_bit(findings: &mut Findings, tag: &TagSpec, source: &LineSource) {
+    let Some(bit) = source.bit else {
+        return;
+    };
+
+    if bit >= u64::BITS || tag.value_type != ValueType::Bool || tag.array.is_some() {
+        findings.error(&["bit"], msg!(invalid_bit), msg!(example_bit));
+    }
+}
+
+fn check_alternative(findings: &mut Findings, device: &DeviceSpec, source: &LineSource) {
+    let Some(instead) = &source.instead else {
+        return;
+    };
+
+    check_line(findings, device, "instead", &instead.ask);
+    if !(1..=CONDITIONS_MAX).contains(&instead.when.len()) {
+        let message = msg!(wrong_number_of_conditions, CONDITIONS_MAX);
+        return findings.error(&["instead", "when"], message, msg!(example_mode_query));
+    }
+    for condition in &instead.when {
+        check_line(findings, device, "instead", &condition.ask);
+        findings.check_text_len("instead", "when", &condition.expect);
+    }
 }
 
 fn is_own_readback(device: &DeviceSpec, tag: &TagSpec) -> bool {
@@ -254,7 +331,8 @@ fn check_separator(findings: &mut Findings, source: &LineSource) {
 
 fn check_number_format(findings: &mut Findings, tag: &TagSpec, source: &LineSource) {
     let is_scalar = tag.array.is_none();
-    if source.hex == Some(true) && !(is_scalar && tag.value_type.is_integer()) {
+    let reads_integer = tag.value_type.is_integer() || source.bit.is_some();
+    if source.hex == Some(true) && !(is_scalar && reads_integer) {
         findings.error(
             &["hex"],
             msg!(hex_needs_integer),

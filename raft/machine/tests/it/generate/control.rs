@@ -3,6 +3,7 @@
 use super::ownership::{node, number, segment};
 use super::{extreme_time, tag, text, value};
 use labkeeper_machine::interlocks::Verdict;
+use labkeeper_machine::interlocks::{SwitchOff, SwitchOffCause};
 use labkeeper_machine::{
     ControlOp, InterlockCommand, InterlockOp, LogCommand, Operation, RequestOrigin,
 };
@@ -34,7 +35,9 @@ fn interlock() -> BoxedStrategy<LogCommand> {
     prop_oneof![
         12 => (node(), segment(), number(), states(), vec((interlock_name(), tag()), 0..3), vec(tag(), 0..2)).prop_map(|(node, segment, epoch, states, forced, finished)| {
             let found_on = finished.clone();
-            LogCommand::Interlock(InterlockCommand::Report { node, segment, epoch: Epoch(epoch), states, forced, finished, found_on })
+            let switch_off = |(interlock, tag)| SwitchOff { interlock, tag, cause: SwitchOffCause::Trip, at: Timestamp(0) };
+            let switched_off = forced.iter().cloned().map(switch_off).collect();
+            LogCommand::Interlock(InterlockCommand::Report { node, segment, epoch: Epoch(epoch), states, forced, finished, found_on, switched_off })
         }),
         3 => (interlock_name(), user(), text()).prop_map(|(interlock, actor, reason)| Operation::Interlock(interlock, InterlockOp::Reset).into_command(RequestOrigin::new(actor, reason))),
         2 => (interlock_name(), until, user(), text()).prop_map(|(interlock, until, actor, reason)| {

@@ -1,6 +1,8 @@
 //! Tests what a forced output does to the work in progress, and that safe values pass holds and
 //! outages.
 
+mod messages;
+
 use super::*;
 use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::{ActionSender, InterlockCommand, InterlockOp, Recovery, RecoverySource};
@@ -52,6 +54,7 @@ impl Lab {
                 .collect(),
             finished: finished.iter().map(|tag| path(tag)).collect(),
             found_on: vec![],
+            switched_off: vec![],
         };
         self.apply(LogCommand::Interlock(report)).expect("a report");
     }
@@ -595,6 +598,7 @@ fn low_interlock_announces_once_what_its_owner_has_found_on() {
                 forced: vec![(name("lid"), path(tag))],
                 finished: vec![],
                 found_on: vec![path(tag)],
+                switched_off: vec![],
             };
             lab.apply(LogCommand::Interlock(report)).expect("a report");
         }

@@ -86,6 +86,7 @@ fn report(args: &ScriptArgs) -> Result<InterlockCommand, String> {
     Ok(InterlockCommand::Report {
         finished: finished.into_iter().collect(),
         found_on: vec![],
+        switched_off: vec![],
         node,
         segment: args.arg(3)?.to_owned(),
         epoch: Epoch(epoch),
