@@ -63,6 +63,10 @@ on_duty = tripped.configure(f"notify.{SHIFT_ROUTES[0]}", hours="Sat,Sun")
 off_duty = tripped.configure(f"notify.{SHIFT_ROUTES[0]}", hours="Mon,Fri")
 due = hot.configure(f"notify.{REPEATING_ROUTE}", repeat="12s").tells(14, HOT, REPEATING_ROUTE)
 repeated = due.pages(26, HOT, "REPEATED", REPEATING_ROUTE)
+latching = due.configure("classes.drawn", latching=True).configure(
+    SENSOR, alarms=[ALARM | {"class": "drawn", "suppress_when": "mute"}]
+)
+relatched = latching.act(16, Kind.ACKNOWLEDGE, "", HOT).pages(30, HOT, "REPEATED", REPEATING_ROUTE)
 
 absent = Story().site_act(1, Kind.SHUT_DOWN, lasts_s=20)
 diskless = Story().site_act(1, Kind.LOSE_DISK, lasts_s=20)
@@ -116,6 +120,7 @@ PAIRS = [
         due.act(16, Kind.ACKNOWLEDGE, "", HOT),
         repeated.act(16, Kind.ACKNOWLEDGE, "", HOT),
     ),
+    ("repeats_end", relatched.shows(17.5, "mute", 1).shows(27.5, "mute", 0), relatched),
     ("weekday_selects_route", on_duty.tells(8, TRIPPED, SHIFT_ROUTES[0]), on_duty),
     ("weekday_selects_route", off_duty, off_duty.tells(8, TRIPPED, SHIFT_ROUTES[0])),
 ]

@@ -11,12 +11,13 @@ from plan import (
     ROUTE_FAULTS,
     SEGMENT_ROUTE,
     SHIFT_ROUTES,
+    Keys,
     Kind,
 )
 from record import Page, SiteRecord
 
 from .evidence import PATIENCE_S, Evidence, Span, Verdict, free_until
-from .sensor import sensor_alarms, silences
+from .sensor import met_spans, overrides, sensor_alarms, silences
 from .settings import seconds
 
 BROKEN_ALARM = f"system/notify-failed/{BROKEN_ROUTE}"
@@ -88,8 +89,8 @@ def alarm_is_repeated(evidence: Evidence) -> Iterator[Verdict]:
 
 
 def repeats_end(evidence: Evidence) -> Iterator[Verdict]:
-    """After an acknowledgement, only a new announcement starts the repeats again."""
-    for name, _ in sensor_alarms(evidence):
+    """After an acknowledgement, only a new occurrence starts the repeats again."""
+    for name, alarm in sensor_alarms(evidence):
         pages = _repeating_pages(evidence, name)
         for act in evidence.acknowledgements(name):
             settled = evidence.after(act.answered, PATIENCE_S)
@@ -99,8 +100,21 @@ def repeats_end(evidence: Evidence) -> Iterator[Verdict]:
             later = [page for page in pages if page.time > act.time]
             announcements = [page.time for page in later if page.transition != "REPEATED"]
             end = min(announcements, default=evidence.end)
+            end = min(end, free_until(_silent_latches(evidence, alarm), act.time))
             holds = not any(settled < page.time < end for page in later)
             yield Verdict(act.time, holds, f"the repeats of {name} end")
+
+
+def _silent_latches(evidence: Evidence, alarm: Keys) -> Iterator[Span]:
+    """Yields the times in which an occurrence may have latched without an announcement."""
+    if "class" not in alarm or not evidence.site["classes"][alarm["class"]]["latching"]:
+        return
+
+    for met in met_spans(evidence, alarm):
+        for override in overrides(evidence, alarm):
+            start, end = max(met.start, override.start), min(met.end, override.end)
+            if start <= end:
+                yield Span(start, end)
 
 
 def _repeating_pages(evidence: Evidence, name: str) -> list[Page]:

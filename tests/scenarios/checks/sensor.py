@@ -62,7 +62,12 @@ def shelvings(evidence: Evidence, alarm: Keys) -> list[Span]:
 
 def silences(evidence: Evidence, alarm: Keys) -> list[Span]:
     """Returns the times in which the alarm may have been silenced, or may have had no owner."""
-    spans = evidence.interruptions + evidence.stalls + shelvings(evidence, alarm)
+    return evidence.interruptions + evidence.stalls + overrides(evidence, alarm)
+
+
+def overrides(evidence: Evidence, alarm: Keys) -> list[Span]:
+    """Returns the times in which the alarm may have been shelved or suppressed."""
+    spans = shelvings(evidence, alarm)
     if "suppress_when" in alarm:
         mutes = pairwise(evidence.reads("mute"))
         spans += [Span(mute.time, following.time) for mute, following in mutes if mute.value]
