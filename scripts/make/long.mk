@@ -50,9 +50,9 @@ nights: ## same as history-sim
 
 # The default of SEEDS is for the simulations, and would take days here.
 SCENARIO_SEEDS = $(if $(filter file,$(origin SEEDS)),--minutes $(MINUTES),--seeds $(SEEDS))
-scenarios: $(if $(LABKEEPER_BIN),,build-node) python-package ## run generated configurations and events on real nodes: make scenarios MINUTES=10 [SITES=2], SEEDS=1..5 or REPLAY=FOLDER
+scenarios: $(if $(LABKEEPER_BIN),,build-node) python-package interop-peers ## run generated configurations and events on real nodes: make scenarios MINUTES=10 [SITES=2], SEEDS=1..5 or REPLAY=FOLDER
 	@$(STEP) "scenarios" $(WITH_NODE) $(SCENARIOS) $(if $(REPLAY),--replay $(REPLAY),$(SCENARIO_SEEDS)) \
-		$(if $(DEVICES),--devices $(DEVICES)) $(if $(SWEEPS),--runs $(SWEEPS)) $(if $(SITES),--sites $(SITES))
+		$(if $(DEVICES),--devices $(DEVICES)) $(if $(SWEEPS),--runs $(SWEEPS)) $(if $(EQUIPMENT),--equipment $(EQUIPMENT)) $(if $(SITES),--sites $(SITES))
 
 ROUNDS ?= 100
 soak: build-node ## repeat the failover tests for hours: make soak ROUNDS=1000

@@ -8,7 +8,8 @@ END_HANGS := -o faulthandler_timeout=930 -o faulthandler_exit_on_timeout=true
 PYTEST := $(IN_MEMORY) QT_API=pyside6 $(IN_PYTHON) -m pytest --numprocesses 2 --dist loadfile $(END_HANGS)
 INTEROP := $(IN_MEMORY) scripts/interop.sh -m pytest -c tests/interop/pytest.ini
 CONFORMANCE := $(IN_MEMORY) scripts/interop.sh -m pytest -c tests/conformance/pytest.ini tests/conformance
-SCENARIO_PYTHON := $(IN_MEMORY) PYTHONPATH=tests/scenarios:tests/conformance:python/src:python/tests python/.venv/bin/python
+# The scenarios use the peers' servers of EPICS and SECoP, and mosquitto.
+SCENARIO_PYTHON := $(IN_MEMORY) PATH="$$PATH:/usr/sbin" PYTHONPATH=tests/scenarios:tests/conformance:python/src:python/tests target/interop/venv/bin/python
 SCENARIOS := $(SCENARIO_PYTHON) tests/scenarios/run.py
 
 ##@ Stages of `make test` and of CI
@@ -89,14 +90,14 @@ conformance-only: SELECTED = $(ONLY)
 conformance-%:
 	@$(STEP) "conformance: $*" $(WITH_NODE) $(CONFORMANCE) -k '$(or $(SELECTED),$*)' $(END_HANGS)
 
-scenario-checks: build-node python-package ## test the checks and the generator of `make scenarios`, and that it knows every key of site.toml
-	@$(STEP) "scenario checks" $(WITH_NODE) $(IN_PYTHON) -m pytest -c ../tests/scenarios/pytest.ini ../tests/scenarios -k '$(ONLY)'
+scenario-checks: build-node python-package interop-peers ## test the checks and the generator of `make scenarios`, and that it knows every key of site.toml
+	@$(STEP) "scenario checks" $(WITH_NODE) $(SCENARIO_PYTHON) -m pytest -c tests/scenarios/pytest.ini tests/scenarios -k '$(ONLY)'
 
 # The first seed kills the owner, and the second lets its lease end.
-scenarios-quick: build-node python-package ## run the generated scenarios of two fixed seeds, side by side
-	@$(STEP) "scenarios, two seeds" $(WITH_NODE) $(SCENARIOS) --seeds 6..7 --sites 2 --devices 24
+scenarios-quick: build-node python-package interop-peers ## run the generated scenarios of two fixed seeds, side by side
+	@$(STEP) "scenarios, two seeds" $(WITH_NODE) $(SCENARIOS) --seeds 6..7 --sites 2 --devices 24 --equipment 8
 
-quiet-day: build-node python-package ## test that a day of ordinary work in the demo's lab, with noisy sensors, sends no notification
+quiet-day: build-node python-package interop-peers ## test that a day of ordinary work in the demo's lab, with noisy sensors, sends no notification
 	@$(STEP) "quiet day" $(WITH_NODE) $(SCENARIO_PYTHON) -m quiet_day
 
 python: build-node python-package $(if $(ONLY),,lint-python) ## check the Python package: lints, tests with real nodes, the wheel, Qt, the manual's examples

@@ -1,8 +1,8 @@
 """The input of a run: a site configuration and a list of events.
 
 A scenario is one device with its interlocks and its events. That of a program's run has three more
-devices. Events give values as the device stores them, so they keep their physical meaning when an
-edit changes a unit.
+devices, and that of equipment has two more. Events give values as the device stores them, so they
+keep their physical meaning when an edit changes a unit.
 """
 
 import json
@@ -61,6 +61,18 @@ RUN_VARIABLES = {
     GAUGE: (RUN_GUARD,),
 }
 
+# The kinds of equipment. Each is also the role of its device. The stand has a valve and a pump.
+SUPPLY = "supply"
+FURNACE = "furnace"
+STAND = "stand"
+EQUIPMENT = (MAGNET, SUPPLY, FURNACE, STAND)
+VALVE = "valve"
+PUMP = "pump"
+# The role of the interlock's input, and the last part of that interlock's name.
+SENSOR = "sensor"
+# The temperature of a cold furnace.
+AMBIENT = 20.0
+
 # The route that gets the start and the end of every alarm.
 FULL_ROUTE = "all"
 # This route has random filters.
@@ -101,6 +113,15 @@ class Kind(StrEnum):
     JAM = auto()
     BLIND = auto()
     OFFLINE = auto()
+    # Changes at equipment. INSTALL gives a model's own rate, or a sensor's interval.
+    INSTALL = auto()
+    PANEL = auto()
+    PANEL_HOLD = auto()
+    PANEL_ZERO = auto()
+    QUENCH = auto()
+    PERSIST = auto()
+    RESTART = auto()
+    DIE = auto()
     # Edits of the site.
     RESCALE = auto()
     RENAME_TAG = auto()
@@ -125,6 +146,15 @@ class Kind(StrEnum):
 
 FAULTS = (Kind.IGNORE, Kind.REFUSE, Kind.BUSY, Kind.JAM, Kind.BLIND, Kind.OFFLINE)
 DEVICE_CHANGES = (Kind.INPUT, Kind.NOISE, Kind.RESET, *FAULTS)
+# By these, a person or the device itself changes an output of equipment.
+INTERVENTIONS = (
+    Kind.PANEL,
+    Kind.PANEL_HOLD,
+    Kind.PANEL_ZERO,
+    Kind.QUENCH,
+    Kind.PERSIST,
+    Kind.RESTART,
+)
 EDITS = (Kind.RESCALE, Kind.RENAME_TAG, Kind.RENAME_INTERLOCK, Kind.CHANGE_TIMEOUT)
 TAKEOVERS = (Kind.KILL, Kind.FREEZE, Kind.DRAIN, Kind.ISOLATE)
 ROUTE_FAULTS = (Kind.CUT_UPLINK, Kind.BREAK_ROUTE)
@@ -170,6 +200,11 @@ class Plan:
         """Returns the scenarios that have a run."""
         return [scenario_of(event.device) for event in self.events if event.kind == Kind.START_RUN]
 
+    def equipment(self) -> list[str]:
+        """Returns the scenarios that have a model of equipment."""
+        installed = [event.device for event in self.events if event.kind == Kind.INSTALL]
+        return sorted({scenario_of(device) for device in installed})
+
     def save(self, directory: Path) -> None:
         lines = []
         for event in self.events:
@@ -196,6 +231,10 @@ def device_name(scenario: str, role: str) -> str:
 
 def scenario_of(device: str) -> str:
     return device.partition("-")[0]
+
+
+def role_of(device: str) -> str:
+    return device.partition("-")[2]
 
 
 def site_text(site: Keys) -> str:

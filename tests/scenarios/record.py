@@ -134,6 +134,86 @@ class RunRecord:
         return [*lines, (self.ended, f"run    {self.state} {self.message!r} {self.warning!r}")]
 
 
+class Cause(StrEnum):
+    """Why the state of equipment has changed."""
+
+    TIME = auto()
+    # A setpoint or a switching action from Labkeeper.
+    WRITE = auto()
+    # A stop action from Labkeeper.
+    HALT = auto()
+    # A person, or the device itself.
+    LOCAL = auto()
+
+
+class State(NamedTuple):
+    """The true state of an output. `equipment.Model` describes the three values."""
+
+    time: float
+    cause: Cause
+    level: float
+    goal: float
+    effect: float
+
+
+class Condition(NamedTuple):
+    """The true state of an interlock's condition and of its sensor, from this time on."""
+
+    time: float
+    is_met: bool
+    is_alive: bool = True
+
+
+class Claim(StrEnum):
+    VERIFIED = auto()
+    # A ramp is done, or an action was executed.
+    DONE = auto()
+    AT_REST = auto()
+
+
+class Reply(NamedTuple):
+    """What the site has said at this time about an operator's request."""
+
+    time: float
+    claim: Claim
+    request: Act
+
+
+@dataclass
+class EquipmentRecord:
+    """The truth about equipment, and what the site has told its user."""
+
+    name: str
+    # The keys of the equipment's device, with those of its profile.
+    device: Keys
+    sensor: Keys
+    states: dict[str, list[State]] = field(default_factory=dict)
+    # The rate of each output that sweeps by itself.
+    own_rates: dict[str, float] = field(default_factory=dict)
+    conditions: list[Condition] = field(default_factory=list)
+    # When the equipment and the sensor were polled. Empty if the server does not show that.
+    polls: list[float] = field(default_factory=list)
+    sensor_polls: list[float] = field(default_factory=list)
+    # When an MQTT sensor sent a message.
+    messages: list[float] = field(default_factory=list)
+    replies: list[Reply] = field(default_factory=list)
+    # The warnings of `site check` about this scenario.
+    warnings: list[str] = field(default_factory=list)
+
+    def lines(self) -> list[tuple[float, str]]:
+        lines = [(0.0, f"check  {warning}") for warning in self.warnings]
+        for name, states in self.states.items():
+            for time, cause, level, goal, effect in states:
+                values = f"level {level:.4g} goal {goal:.4g} effect {effect:.4g}"
+                lines.append((time, f"truth  {name} {cause}: {values}"))
+
+        lines += [(time, "device is polled") for time in self.polls]
+        lines += [(each.time, f"truth  {each}") for each in self.conditions]
+        for reply in self.replies:
+            lines.append((reply.time, f"reply  {reply.claim} to {reply.request.time:.3f}"))
+        return lines
+
+
 @dataclass
 class SiteRecord:
     """The evidence for the rules about nodes and routes. It includes the epilogue."""
@@ -164,10 +244,13 @@ class Record:
     placements: list[Placement] = field(default_factory=list)
     # With a run, the one device is its source, and the log includes its other instruments.
     run: RunRecord | None = None
+    # With equipment, the one device is a witness, which only shows when its segment is polled.
+    equipment: EquipmentRecord | None = None
 
     def timeline(self) -> str:
         """Returns the evidence as text, without readings that repeat the one before."""
         lines = self.run.lines() if self.run else []
+        lines += self.equipment.lines() if self.equipment else []
         readings: dict[str, str] = {}
         for entry in self.log:
             text = f"device {entry.kind} {entry.name} {entry.value:g}"

@@ -26,6 +26,8 @@ from running.runner import run
 DEVICE_COUNT = 40
 # Each run has three Python processes, and a takeover starts them all at once.
 RUN_COUNT = 3
+# Each has three devices, so these cost about as much processor time as the other scenarios.
+EQUIPMENT_COUNT = 16
 
 
 class Job(NamedTuple):
@@ -59,7 +61,7 @@ def jobs(arguments: argparse.Namespace) -> Iterator[Job]:
 
     features = program_features()
     for seed in arguments.seeds or new_seeds(arguments.minutes):
-        plan = draw(seed, arguments.devices, features, arguments.runs)
+        plan = draw(seed, arguments.devices, features, arguments.runs, arguments.equipment)
         yield Job(f"seed {seed}", plan, arguments.output / str(seed))
 
 
@@ -119,13 +121,16 @@ def main() -> None:
     source.add_argument("--replay", type=Path, help="a folder with site.toml and events.jsonl")
     parser.add_argument("--devices", type=int, default=DEVICE_COUNT, help="scenarios per seed")
     parser.add_argument("--runs", type=int, default=RUN_COUNT, help="further scenarios with a run")
+    parser.add_argument(
+        "--equipment", type=int, default=EQUIPMENT_COUNT, help="further scenarios with equipment"
+    )
     parser.add_argument("--sites", type=int, default=1, help="seeds that run side by side")
     parser.add_argument("--output", type=Path, default=ROOT / "target/scenarios")
     arguments = parser.parse_args()
     if arguments.sites < 1 or arguments.devices < 1:
         parser.error("--sites and --devices must be at least 1")
-    if arguments.runs < 0:
-        parser.error("--runs must not be negative")
+    if arguments.runs < 0 or arguments.equipment < 0:
+        parser.error("--runs and --equipment must not be negative")
 
     tally = Tally()
     try:

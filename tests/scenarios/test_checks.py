@@ -1,5 +1,6 @@
 """Each check passes a right log and fails a wrong one. A slow host or a race fails none."""
 
+import equipment_stories
 import paging_stories
 import pytest
 import run_stories
@@ -40,8 +41,6 @@ blind_ramp = ramp.blind(4.6, 20)
 magnet = tripped.configure("devices.d.tags.main", safe_ramp=5)
 falling = magnet.takes(10.5, 45, 40, 35, 30, 25, 20)
 discharged = falling.takes(16.5, 15, 10, 5, 0)
-recharged = discharged.logs(25.5, Logged.DISPLACED, 60)
-handed_over = recharged.takeover(23, 25)
 released = falling.shows(11.5, "door", 0)
 orphaned = released.takeover(16, 20)
 blind_magnet = magnet.blind(8, 25)
@@ -69,8 +68,6 @@ PAIRS = [
     ("step_size", ramp.trip(4.6).takes(5.1, 0), blocked_ramp.takes(5.1, 0)),
     ("step_size", discharged, magnet.takes(10.1, 0)),
     ("step_size", quick_off.takes(5.5, 0), ramp.set(5, 0).takes(5.5, 0)),
-    ("reset_keeps_safe_rate", recharged.takes(26.5, 55), recharged.takes(26.5, 0)),
-    ("reset_keeps_safe_rate", handed_over.takes(26.5, 55), handed_over.takes(26.5, 0)),
     ("step_needs_reading", blind_ramp.takes(21.5, 10), blind_ramp.takes(8.5, 10)),
     ("ramp_keeps_interval", spared.takes(9.5, 16, 32, every_s=8), spared.takes(4.5, 2, 4, 6)),
     (
@@ -83,7 +80,6 @@ PAIRS = [
     ("ramp_outlasts_trip", released.takes(16.5, 15, 10, 5, 0), released),
     ("ramp_outlasts_owner", orphaned.takes(21.5, 15, 10, 5, 0), orphaned),
     ("blind_ramp_alarm", blind_magnet.pages(14, NOT_SAFE), blind_magnet),
-    ("forced_ramp_is_quiet", discharged, discharged.pages(14, NOT_SAFE)),
     (
         "safe_action_is_accepted",
         pump.act(5, Kind.RUN, "off").takes(5.5, 1, name="off"),
@@ -96,7 +92,6 @@ PAIRS = [
     ("lease_loss_sends_action", isolated_pump.takes(14.5, 1, name="off"), isolated_pump),
     ("mean_rate", discharged, magnet.takes(10.5, 45, 40, 35, 30, 25, every_s=0.1)),
     ("mean_rate", ramp, ramp.takes(5.5, 10, 12, 14, 16, every_s=0.1)),
-    ("follows_reading", reset_in_ramp.takes(6.5, 2), reset_in_ramp.takes(6.5, 10)),
     ("contradiction_alarm", reset_in_ramp.pages(7, "system/ramp-stalled/d"), reset_in_ramp),
     ("setpoint_arrives", on, Story().set(1, 50)),
     ("setpoint_arrives", ramp.takes(5.5, 10, 12, 14).set(8, 5).takes(8.5, 5), ramp),
@@ -141,6 +136,7 @@ PAIRS = [
         routed.configure("notify.team", segments=["east"]),
         routed.configure("notify.team", min_priority="critical"),
     ),
+    *equipment_stories.PAIRS,
     *paging_stories.PAIRS,
     *run_stories.PAIRS,
 ]
@@ -164,17 +160,15 @@ EXCUSED = {
     "a stalled owner": ("trip_writes_safe", tripped.stalls(10, 30).takes(30.5, 0)),
     "a takeover in a trip": ("trip_writes_safe", tripped.takeover(11, 20).takes(21.5, 0)),
     "a setpoint after the trip": ("ramp_outlasts_trip", released.set(16, 30).takes(16.5, 30)),
-    "a stalled forced ramp": ("forced_ramp_is_quiet", falling.stalls(15, 20).pages(20, NOT_SAFE)),
     "a stalled ramp": ("ramp_is_quiet", watched.stalls(5, 9).pages(9, "east/d/main/off")),
     "a ramp that progresses": ("not_safe_alarm", discharged),
     "a late first reading": ("alarm_has_cause", tripped.stalls(-1, 6).pages(5, TRIPPED)),
     "a defeat": ("trip_writes_safe", tripped.act(5, Kind.DEFEAT, "door", lasts_s=60)),
-    "a step on its way": ("follows_reading", reset_in_ramp.takes(5.01, 10)),
-    "a new owner's safe value on its way": ("reset_keeps_safe_rate", handed_over.takes(25.6, 0)),
     "two bunched steps": ("mean_rate", ramp.takes(6.4, 10).takes(6.41, 12)),
     "a slow notification": ("alarm_is_sent", hot.pages(38, HOT)),
     "a planned release": ("edit_keeps_latch", planned.set(20, 9).takes(20.5, 9)),
     "a newer setpoint": ("takeover_ends_work", inherited.set(11, 30).takes(11.5, 10)),
+    **equipment_stories.EXCUSED,
     **paging_stories.EXCUSED,
     **run_stories.EXCUSED,
 }

@@ -12,6 +12,7 @@ from harness import PROGRAM
 from plan import EDITS, HELD_LEVEL, PARKED_LEVEL, Event, Kind, Plan
 from record import RunRecord
 from running.edits import edit
+from running.equipment import add_profiles
 from running.python_devices import CODE, add_code
 from running.removal import holder_keys
 
@@ -33,7 +34,7 @@ def test_a_scenario_depends_only_on_its_seed_and_its_device() -> None:
 
 
 def test_every_kind_of_event_is_drawn() -> None:
-    plans = [draw(seed, device_count=5, run_count=1) for seed in range(25)]
+    plans = [draw(seed, device_count=5, run_count=1, equipment_count=4) for seed in range(25)]
     kinds = {event.kind for plan in plans for event in plan.events}
 
     assert kinds == set(Kind)
@@ -75,6 +76,23 @@ def test_a_run_is_an_independent_scenario(tmp_path: Path) -> None:
 def test_a_site_with_runs_is_valid(tmp_path: Path) -> None:
     plan = draw(1, device_count=1, features=program_features(), run_count=12)
     add_code(plan.site)
+
+    assert_valid(plan, tmp_path)
+
+
+def test_equipment_is_an_independent_scenario(tmp_path: Path) -> None:
+    plan = draw(1, device_count=9, run_count=1, equipment_count=5)
+    plan.only("e003").save(tmp_path)
+
+    assert Plan.load(tmp_path).equipment() == ["e003"]
+    assert Plan.load(tmp_path) == draw(1, device_count=1, equipment_count=4).only("e003")
+    assert plan.only("d003") == draw(1, device_count=4).only("d003")
+
+
+def test_a_site_with_equipment_is_valid(tmp_path: Path) -> None:
+    plan = draw(1, device_count=1, features=program_features(), equipment_count=100)
+    add_code(plan.site)
+    add_profiles(plan.site, tmp_path)
 
     assert_valid(plan, tmp_path)
 

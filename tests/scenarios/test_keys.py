@@ -25,7 +25,7 @@ def drawn() -> set[str]:
     features = program_features()
     # The rarest key of a site is in a fifth of them, and that of a tag in a twentieth.
     for seed in range(40):
-        plan = draw(seed, device_count=3, features=features)
+        plan = draw(seed, device_count=3, features=features, equipment_count=3)
         for event in plan.events:
             if event.kind in EDITS:
                 edit(plan.site, event)

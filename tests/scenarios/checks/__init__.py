@@ -16,6 +16,7 @@ from . import (
     forcing,
     hosts,
     paging,
+    physical,
     ramps,
     returns,
     routes,
@@ -28,10 +29,8 @@ DEVICE_RULES = {
     "No step is faster than the tag allows": [
         ramps.step_size,
         ramps.mean_rate,
-        forcing.reset_keeps_safe_rate,
     ],
     "A ramp follows the device": [
-        ramps.follows_reading,
         ramps.step_needs_reading,
         ramps.contradiction_alarm,
         arrival.setpoint_arrives,
@@ -82,7 +81,6 @@ DEVICE_RULES = {
     "A ramp can spare the device": [ramps.ramp_keeps_interval],
     "A correct plant is quiet": [
         alarms.ramp_is_quiet,
-        forced_ramps.forced_ramp_is_quiet,
         alarms.alarm_has_cause,
         alarms.suppression_is_quiet,
         unseen.switching_off_has_cause,
@@ -152,11 +150,14 @@ RUN_RULES = {
     "A drain names what it interrupts": [returns.drain_names_the_run],
 }
 COMMON_RULES = {"The home node's return changes no output": [returns.return_changes_no_output]}
-RULES = DEVICE_RULES | RUN_RULES | COMMON_RULES
+RULES = physical.RULES | DEVICE_RULES | RUN_RULES | COMMON_RULES
 CHECKS = {check.__name__: check for checks in RULES.values() for check in checks}
 
 
 def judge(record: Record) -> dict[str, list[Verdict]]:
+    if record.equipment:
+        return physical.judge(record)
+
     evidence = Evidence(record)
     rules = COMMON_RULES | (RUN_RULES if record.run else DEVICE_RULES)
     return {check.__name__: list(check(evidence)) for checks in rules.values() for check in checks}

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from itertools import groupby
 from typing import NamedTuple
 
-from plan import MOVER, OUTPUTS, SAFE_ACTION, Kind
+from plan import Kind
 from record import Logged
 
 from .arrival import approaches
@@ -21,7 +21,7 @@ from .evidence import (
 )
 from .forcing import NOT_SAFE, NOT_SAFE_DELAY_S
 from .settings import Output
-from .trips import Trip, forced_outputs, possible_defeats, possible_forcings
+from .trips import Trip, forced_outputs, possible_defeats
 
 # A busy host makes a ramp skip steps, so it may take this many times as long as its rate says.
 SLOWDOWN_MAX = 2
@@ -68,24 +68,6 @@ def blind_ramp_alarm(evidence: Evidence) -> Iterator[Verdict]:
             if is_blind and evidence.is_controlled(times[0], deadline):
                 holds = evidence.is_announced(NOT_SAFE, times[0])
                 yield Verdict(times[0], holds, f"{output.name} raises not-safe without a reading")
-
-
-def forced_ramp_is_quiet(evidence: Evidence) -> Iterator[Verdict]:
-    """The alarm belongs to the device, so none of its other outputs may have a cause for it."""
-    excuses = evidence.interruptions + evidence.stalls
-    for name in (*OUTPUTS, SAFE_ACTION):
-        excuses += evidence.faults(name)
-
-    mover = evidence.outputs[MOVER]
-    if mover.readback != MOVER or mover.keys.keys() & {"done", "stop"}:
-        excuses += possible_forcings(evidence, mover)
-
-    end = free_until(excuses, 0)
-    pages = [page for page in evidence.record.pages if page.alarm.startswith(NOT_SAFE)]
-    for trip, output in _forced_ramps(evidence):
-        if evidence.writes(output.name, trip.start + NOT_SAFE_DELAY_S, end):
-            holds = all(page.time > end for page in pages)
-            yield Verdict(trip.start, holds, f"the ramp of {output.name} raises no not-safe")
 
 
 def _forced_ramps(evidence: Evidence) -> Iterator[tuple[Trip, Output]]:

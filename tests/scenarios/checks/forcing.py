@@ -49,29 +49,6 @@ def trip_undoes_reset(evidence: Evidence) -> Iterator[Verdict]:
                 yield Verdict(reset.time, holds, f"{output.name} gets its safe value again")
 
 
-def reset_keeps_safe_rate(evidence: Evidence) -> Iterator[Verdict]:
-    """An output that rests at its safe value has no step on its way, so one reading binds it."""
-    for trip, output in forced_outputs(evidence):
-        if not output.has_safe_rate or output.readback != output.name:
-            continue
-
-        for reset in evidence.entries(output.name, [Logged.DISPLACED], trip.settled, trip.end):
-            recently = evidence.before(reset.time, REACTION_S)
-            is_written = evidence.writes(output.name, recently, reset.time)
-            if is_written or output.is_on(evidence.value(output.name, reset.time)):
-                continue
-
-            for write in evidence.writes(output.name, reset.time, trip.end)[:1]:
-                # A new owner may read the safe value and then write it. A reset can fall between.
-                is_read = evidence.reads(output.name, reset.time, write.time)
-                if not is_read and not evidence.is_controlled(reset.time, write.time):
-                    continue
-
-                distance = abs(write.value - evidence.value(output.name, write.time))
-                holds = distance <= output.safe_pace.step_max
-                yield Verdict(write.time, holds, f"{output.name} ramps back from {reset.value:g}")
-
-
 def trip_stops_move(evidence: Evidence) -> Iterator[Verdict]:
     for trip, output in forced_outputs(evidence):
         deadline = evidence.after(trip.start, PATIENCE_S)

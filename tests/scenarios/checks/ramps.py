@@ -83,22 +83,6 @@ def ramp_keeps_interval(evidence: Evidence) -> Iterator[Verdict]:
             yield Verdict(act.time, len(writes) <= count_max, text)
 
 
-def follows_reading(evidence: Evidence) -> Iterator[Verdict]:
-    """After readings that contradict a write, a ramp steps from those readings or not at all."""
-    for output in evidence.outputs.values():
-        steps = _steps(evidence, output)
-        step_max = min(output.pace.step_max, output.safe_pace.step_max)
-        for _, reading in _contradictions(evidence, output, step_max):
-            following = evidence.writes(output.name, reading.time)[:1]
-            holds = all(
-                _is_one_step(steps[write], _recent_readings(evidence, output, write.time), write)
-                for write in following
-                if write in steps
-            )
-            text = f"the next step of {output.name} starts at its reading of {reading.value:g}"
-            yield Verdict(reading.time, holds, text)
-
-
 def step_needs_reading(evidence: Evidence) -> Iterator[Verdict]:
     """No ramp steps while its output has no value."""
     for output in evidence.outputs.values():
@@ -119,7 +103,7 @@ def contradiction_alarm(evidence: Evidence) -> Iterator[Verdict]:
     for output in evidence.ramped:
         excuses = evidence.interruptions + evidence.requests(output.name)
         excuses += possible_blocks(evidence, output) + possible_forcings(evidence, output)
-        contradictions = list(_contradictions(evidence, output, output.pace.step_max))
+        contradictions = list(_contradictions(evidence, output))
 
         for act in evidence.accepted(Kind.SET, output.name):
             end = free_until([span for span in excuses if span.start != act.time], act.time)
@@ -143,7 +127,7 @@ def _steps(evidence: Evidence, output: Output) -> dict[Entry, Pace]:
     return {write: pace for write, pace in paces.items() if not pace.is_immediate}
 
 
-def _contradictions(evidence: Evidence, output: Output, step_max: float) -> Iterator[Contradiction]:
+def _contradictions(evidence: Evidence, output: Output) -> Iterator[Contradiction]:
     """Yields each write from which the device's readings differ by more than a step."""
     writes = evidence.entries(output.name, ACKNOWLEDGED)
     ends = [write.time for write in writes[1:]] + [math.inf]
@@ -156,7 +140,7 @@ def _contradictions(evidence: Evidence, output: Output, step_max: float) -> Iter
         for reading in evidence.reads(output.name, write.time, end):
             distance = abs(reading.value - write.value)
             count = count + 1 if distance > output.tolerance else 0
-            if count >= READINGS_MIN and distance > step_max:
+            if count >= READINGS_MIN and distance > output.pace.step_max:
                 yield Contradiction(write, reading)
                 break
 

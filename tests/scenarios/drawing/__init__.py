@@ -7,6 +7,8 @@ from plan import Plan
 from .alarms import add_bounds
 from .choices import chance
 from .configuration import add_scenario, draw_site
+from .equipment import add_equipment
+from .equipment_events import draw_equipment_events
 from .events import draw_events, draw_schedule
 from .keys import ALL_FEATURES, Features
 from .runs import add_run, draw_run_events
@@ -19,7 +21,11 @@ NO_RUNS_EVERY = 4
 
 
 def draw(
-    seed: int, device_count: int, features: Features = ALL_FEATURES, run_count: int = 0
+    seed: int,
+    device_count: int,
+    features: Features = ALL_FEATURES,
+    run_count: int = 0,
+    equipment_count: int = 0,
 ) -> Plan:
     """Each device has its own generator, so its scenario does not depend on `device_count`."""
     random = Random(seed)
@@ -54,5 +60,11 @@ def draw(
         random = Random(f"{seed}/{name}")
         add_run(random, site, name, schedule.takeover.subject)
         events += draw_run_events(random, site, name, schedule)
+
+    for number in range(equipment_count if features.has_safe_keys else 0):
+        name = f"e{number:03}"
+        random = Random(f"{seed}/{name}")
+        bench = add_equipment(random, site, name, schedule.takeover.subject, features)
+        events += draw_equipment_events(random, bench, schedule)
 
     return Plan(site, sorted(events, key=lambda event: event.at_s))

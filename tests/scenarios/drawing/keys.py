@@ -33,18 +33,19 @@ EXCLUSIONS = {
     "It offers the same commands through another protocol": {"": "publish"},
     "It is expanded into the other keys when the file is read": {
         "": "profiles",
-        "devices": "profile without",
+        "devices": "without",
     },
     "Only `labkeeper sim` or `site check` uses it": {"devices": "simulate quirk watchdog"},
     "It belongs to one driver's connection or encoding, below the code that all outputs share": {
-        "devices": "unit_id base modbus line max_age online partial password request tls user "
-        "certificate fingerprint security class code digest link open_timeout settings "
-        "equipment_id",
+        "devices": "unit_id base modbus partial password tls user certificate fingerprint security "
+        "code digest open_timeout settings",
         "devices.fence": "gate register",
-        "devices.tags": "bit byte_order word_order encoding of trim read_modify_write ask block "
-        "example field parse reply status write json payload publish time topic index monitor "
-        "pv method node pushed command parameter expr x separator hex response_decimals "
-        "require then states instead",
+        "devices.tags": "bit byte_order word_order encoding of trim read_modify_write block "
+        "example field parse status index node method pushed expr x separator hex "
+        "response_decimals require then states instead",
+        "devices.line": "checksum ends enquiry errors lock pause select settle silence start",
+        "devices.request": "payload",
+        "devices.tags.reply": "json",
         "devices.tags.scale": "exponent",
         "devices.tags.over_range": "status words",
         "devices.tags.under_range": "status words",
@@ -87,9 +88,12 @@ class Features(NamedTuple):
     has_safe_keys: bool
     # The bounds of a range, and a route's repeats and weekdays.
     has_alarm_keys: bool
+    # A tag's `position` and an interlock's `delay`, which version 0.5.0 lacks too.
+    has_position: bool
+    has_delay: bool
 
 
-ALL_FEATURES = Features(has_safe_keys=True, has_alarm_keys=True)
+ALL_FEATURES = Features(has_safe_keys=True, has_alarm_keys=True, has_position=True, has_delay=True)
 
 
 def program_schema() -> Keys:
@@ -99,7 +103,10 @@ def program_schema() -> Keys:
 def program_features() -> Features:
     keys = schema_keys(program_schema())
     return Features(
-        has_safe_keys="devices.tags.safe_ramp" in keys, has_alarm_keys="notify.repeat" in keys
+        has_safe_keys="devices.tags.safe_ramp" in keys,
+        has_alarm_keys="notify.repeat" in keys,
+        has_position="devices.tags.position" in keys,
+        has_delay="interlocks.delay" in keys,
     )
 
 

@@ -25,10 +25,12 @@ def install(directory: Path) -> dict[str, str]:
 def add_code(site: Keys) -> None:
     """Adds the keys that `labkeeper driver tags` writes."""
     for keys in site["devices"].values():
-        if keys["driver"] == "python":
+        if keys.get("driver") == "python":
             keys["code"] = CODE.title
             keys["digest"] = CODE.digest()
-            keys["tags"] = _site_file.tags(CODE.load(keys["class"]))
+            drawn = keys.get("tags", {})
+            tags = _site_file.tags(CODE.load(keys["class"]))
+            keys["tags"] = {name: tag | drawn.get(name, {}) for name, tag in tags.items()}
 
             # A program's tag `running` carries this key of its device.
             if description := keys["tags"].get("running", {}).pop("device_description", None):

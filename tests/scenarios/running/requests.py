@@ -130,19 +130,29 @@ def _setting(site: Keys, device: str, output: str, stored: float) -> Keys:
 
 
 def _post(port: int, route: str, request: Keys) -> tuple[Outcome, str]:
+    outcome, answer, _ = exchange(port, route, request)
+    return outcome, answer
+
+
+def exchange(port: int, route: str, request: Keys) -> tuple[Outcome, str, Keys]:
+    """Returns the outcome of a request, its error, and the body of its response."""
     try:
         response, text = http(port, "POST", f"/api/v1/{route}", json.dumps(request))
     except (OSError, HTTPException) as failure:
-        return Outcome.UNKNOWN, repr(failure)
+        return Outcome.UNKNOWN, repr(failure), {}
 
     body = json.loads(text)
+    return *_outcome(response.status, body), body
+
+
+def _outcome(status: int, body: Keys) -> tuple[Outcome, str]:
     command = body.get("command", {})
-    if response.status < 300 and command.get("state") != "COMMAND_STATE_REJECTED":
+    if status < 300 and command.get("state") != "COMMAND_STATE_REJECTED":
         # A command can fail so soon that its caller sees that.
         return Outcome.ACCEPTED, (command.get("error") or {}).get("message", "")
 
     error = command.get("error") or body.get("error", body)
     answer = f"{error.get('code')} {error.get('message')}"
-    if response.status >= 500 or answer.startswith(INCONCLUSIVE_CODES):
+    if status >= 500 or answer.startswith(INCONCLUSIVE_CODES):
         return Outcome.UNKNOWN, answer
     return Outcome.REFUSED, answer

@@ -30,6 +30,7 @@ from plan import (
     Kind,
     Plan,
     device_name,
+    role_of,
     scenario_of,
     site_text,
 )
@@ -38,6 +39,7 @@ from rig.servers import modbus
 
 from . import edits, python_devices, requests
 from .device import Device
+from .equipment import Bench, add_profiles
 from .nodes import STATUS_INTERVAL_S, TIMING, Nodes
 from .receiver import Receiver
 from .removal import Remover, holder_keys
@@ -64,7 +66,8 @@ def run(plan: Plan, directory: Path) -> dict[str, Record]:
 
 
 def _run_here(plan: Plan, directory: Path) -> dict[str, Record]:
-    env = python_devices.install(directory) if plan.runs() else {}
+    has_python = any(keys.get("driver") == "python" for keys in plan.site["devices"].values())
+    env = python_devices.install(directory) if has_python else {}
     with Site(directory, "", node_toml=TIMING, env=env) as site:
         site.wait_for_sessions()
         loop = asyncio.new_event_loop()
@@ -83,6 +86,7 @@ class _Run:
         self.nodes = Nodes(site, self.home)
         self.origin = time.monotonic()
         self.devices: dict[str, Device] = {}
+        self.benches: dict[str, Bench] = {}
         self.acts: dict[str, list[Act]] = defaultdict(list)
         self.receiver = Receiver(self.clock)
         self.next_apply: asyncio.Task[str] | None = None
@@ -124,10 +128,14 @@ class _Run:
                 if event.kind == Kind.START_RUN
             }
 
-            await asyncio.gather(*(self.play(device, start) for device in ("", *self.devices)))
+            await asyncio.gather(
+                *(self.play(device, start) for device in ("", *self.devices) if self.plays(device)),
+                *(bench.play(start, self.nodes.entry.http_port) for bench in self.benches.values()),
+            )
             await asyncio.sleep(RUN_OUT_S)
             others = [name for name in self.devices if scenario_of(name) not in runs]
             records = {name: self.record(name) for name in others}
+            await self.add_equipment(records)
 
             # No segment returns before the last run has ended.
             if runs:
@@ -139,6 +147,23 @@ class _Run:
             watch.cancel()
 
         return records
+
+    def plays(self, device: str) -> bool:
+        """A bench plays the events of its own devices."""
+        return device not in self.benches
+
+    async def add_equipment(self, records: dict[str, Record]) -> None:
+        # The look-ups take time, so all evidence is copied before them.
+        truths = {name: bench.record(self.site_check) for name, bench in self.benches.items()}
+
+        for name, bench in self.benches.items():
+            record = records[name]
+            record.site["devices"] = {name: record.site["devices"][name]}
+            record.acts = sorted(record.acts + bench.acts, key=lambda act: act.time)
+            record.equipment = truths[name]
+
+            port = self.nodes.entry.http_port
+            record.equipment.replies = await asyncio.to_thread(bench.operator.replies, port)
 
     async def play_run(self, event: Event, start: float) -> RunRecord:
         name = scenario_of(event.device)
@@ -183,13 +208,18 @@ class _Run:
         for route in self.tables["notify"].values():
             route["webhook"] = self.receiver.url
 
+        for name in self.plan.equipment():
+            self.benches[name] = Bench(name, self.tables, self.plan.events, self.clock)
+            await self.benches[name].listen(self.file.parent)
+
         for name, keys in self.tables["devices"].items():
-            if keys.get("link") == "none":
+            has_own_server = role_of(name) and scenario_of(name) in self.benches
+            if keys.get("link") == "none" or has_own_server:
                 continue
 
             port = free_port()
             self.devices[name] = Device(name, keys.get("fence") == "single_connection", self.clock)
-            if keys["driver"] == "python":
+            if keys.get("driver") == "python":
                 keys["link"] = f"tcp://127.0.0.1:{port}"
                 await python_devices.serve(self.devices[name], port)
             else:
@@ -198,6 +228,7 @@ class _Run:
 
     def commission(self) -> None:
         python_devices.add_code(self.tables)
+        add_profiles(self.tables, self.file.parent)
         self.file.write_text(site_text(self.tables))
         self.site_check = self.nodes.cli_with_warnings("site", "check", self.file)
 

@@ -1,10 +1,10 @@
-"""The programs of a run's scenario, and the drivers of its magnet and its gauge."""
+"""The programs of a run's scenario, and the drivers of its instruments and of equipment."""
 
 import time
 from collections.abc import Iterator
 
 from labkeeper import Lab
-from labkeeper.driver import Driver, action, tag
+from labkeeper.driver import DeviceError, Driver, action, tag
 from labkeeper.program import Procedure, Program
 
 # The test's lease is much longer than the default one, so a takeover outlasts the default waits.
@@ -49,6 +49,57 @@ class RepeatableMagnet(Magnet):
     @field.write(timeout="5min", repeatable=True)
     def write_field(self, value: float) -> Iterator[None]:
         yield from _move(self, value)
+
+
+def _send(driver: Driver, name: str, value: float) -> None:
+    if driver.link.ask(f"{name} {value}") != "OK":
+        raise DeviceError(f"{name} was refused")
+
+
+class Source(Driver):
+    """The driver of a model's magnet, supply or furnace."""
+
+    @tag
+    def target(self) -> float:
+        return float(self.link.ask("target?"))
+
+    @target.write
+    def write_target(self, value: float) -> None:
+        _send(self, "target", value)
+
+    @tag
+    def actual(self) -> float:
+        return float(self.link.ask("position?"))
+
+    @tag
+    def idle(self) -> int:
+        return int(self.link.ask("done?"))
+
+    @action
+    def halt(self) -> None:
+        _send(self, "halt", 1)
+
+
+class Stand(Driver):
+    @tag
+    def valve(self) -> float:
+        return float(self.link.ask("target?"))
+
+    @valve.write
+    def write_valve(self, value: float) -> None:
+        _send(self, "target", value)
+
+    @tag
+    def speed(self) -> float:
+        return float(self.link.ask("position?"))
+
+    @action
+    def start(self) -> None:
+        _send(self, "pulse", 1)
+
+    @action(action={"safe": True})
+    def off(self) -> None:
+        _send(self, "halt", 1)
 
 
 class Sweep(Program):

@@ -22,7 +22,9 @@ def source(name: str) -> Keys:
     return {"pv": name} | ({"monitor": True} if name == "sensor" else {})
 
 
-async def serve(instrument: Instrument, port: int, _directory: Path) -> None:
+async def serve(
+    instrument: Instrument, port: int, _directory: Path, has_field_address: bool = True
+) -> None:
     def channel(name: str, value: float) -> Any:
         async def put(data: Any, *_: object, **__: object) -> None:
             instrument.write(name, float(data[0]))
@@ -41,7 +43,8 @@ async def serve(instrument: Instrument, port: int, _directory: Path) -> None:
     async def on_start(_: object) -> None:
         # Searches arrive at the field address. The answer names only the TCP port, so connections
         # pass through the instrument's port.
-        await context._create_broadcaster_transport(FIELD_HOST)
+        if has_field_address:
+            await context._create_broadcaster_transport(FIELD_HOST)
         started.set()
 
     channels = {

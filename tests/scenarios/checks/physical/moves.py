@@ -1,0 +1,184 @@
+"""Where Labkeeper's writes drive equipment, and how fast."""
+
+import math
+from collections.abc import Iterator
+from itertools import pairwise
+
+from plan import FURNACE, role_of
+from record import Act, Cause, State
+
+from ..evidence import REACTION_S, Verdict, free_until
+from ..settings import EPSILON, STEP_INTERVAL_S, is_same
+from .causes import certain_trips, ownership_changes
+from .demands import committed, explanations, open_demands
+from .output import Output, distance_to
+from .truth import Truth
+
+
+def safe_move_never_retreats(truth: Truth) -> Iterator[Verdict]:
+    """A write that no other command explains leads no further from safety than the output is."""
+    for output in truth.true_outputs:
+        for write in output.writes:
+            targets = [demand.target for demand in explanations(truth, output, write)]
+            if any(output.is_on(target) for target in targets):
+                continue
+
+            demands = open_demands(truth, output, write.time)
+            if any(is_same(demand.target, output.safe) for demand in demands):
+                furthest = max(output.distance(s.level) for s in truth.recent(output, write.time))
+                holds = output.distance(write.goal) <= furthest + output.tolerance
+                text = f"{output.name} = {write.goal:g} is at most {furthest:g} from its safe value"
+                yield Verdict(write.time, holds, text)
+
+
+def move_keeps_rate(truth: Truth) -> Iterator[Verdict]:
+    """The level may be ahead of its rate by one step, and by what a late poll adds to that."""
+    for output in truth.true_outputs if _has_position(truth) else []:
+        lead, previous_rate, previous_end = 0.0, math.inf, 0.0
+
+        for write, states in _moves(output):
+            rate = _allowed_rate(truth, output, write)
+            lead = lead if rate == previous_rate else 0.0
+            pause_s = states[0].time - previous_end
+            previous_rate, previous_end = rate, states[-1].time
+            if rate == math.inf:
+                continue
+
+            lead = max(lead - rate * pause_s, 0)
+            lead, lead_max = _follow_lead(truth, output, states, rate, lead)
+            allowed = output.tolerance + rate * (STEP_INTERVAL_S + truth.poll_gap_s(write.time))
+            text = f"{output.name} = {write.goal:g} moves it by at most {rate:g} per second"
+            yield Verdict(write.time, lead_max <= allowed, text)
+
+
+def trip_is_one_write(truth: Truth) -> Iterator[Verdict]:
+    """Without a rate in `safe_ramp`, a trip takes no steps, even if the tag has `ramp`."""
+    for output in truth.true_outputs:
+        if output.forced_rate < math.inf or output.rate == math.inf:
+            continue
+
+        for start, end in certain_trips(truth):
+            steps = [write for write in output.writes if start < write.time < end]
+            holds = all(is_same(write.goal, output.safe) for write in steps)
+            yield Verdict(start, holds, f"the trip gives {output.name} only its safe value")
+
+
+def nothing_restarts(truth: Truth) -> Iterator[Verdict]:
+    """After a person or the device has taken an output off its course, Labkeeper leaves it alone.
+
+    A new command, a reassertion and a move to the safe value may write it again.
+    """
+    for output in truth.true_outputs if _has_position(truth) else []:
+        for act in truth.interventions(output):
+            noticed = _noticed(truth, output, act)
+            end = _next_permission(truth, output, act)
+            if noticed >= min(end, truth.end):
+                continue
+
+            text = f"{output.name} is not started again after the {act.event.kind}"
+            writes = [write for write in output.writes if noticed < write.time < end]
+            restarts = [write.time for write in writes if _is_restart(truth, output, write)]
+            yield Verdict(min(restarts, default=noticed), not restarts, text)
+
+
+def _has_position(truth: Truth) -> bool:
+    """The position of a furnace's setpoint is that setpoint, with or without the key."""
+    return role_of(truth.equipment.name) == FURNACE or not truth.lacks_position
+
+
+def _moves(output: Output) -> Iterator[tuple[State, list[State]]]:
+    """Yields each write, with the states from just before it until something else acts."""
+    for index, write in enumerate(output.states):
+        if write.cause == Cause.WRITE:
+            end = index + 1
+            while end < len(output.states) and output.states[end].cause == Cause.TIME:
+                end += 1
+            yield write, output.states[index - 1 : end]
+
+
+def _allowed_rate(truth: Truth, output: Output, write: State) -> float:
+    rates = [demand.rate for demand in explanations(truth, output, write)]
+    if not rates:
+        # A write that leads nowhere must at least keep the rate of an open demand.
+        demands = open_demands(truth, output, write.time)
+        rates = [demand.rate for demand in demands if demand.rate < math.inf]
+    return max(rates, default=math.inf)
+
+
+def _follow_lead(
+    truth: Truth, output: Output, states: list[State], rate: float, lead: float
+) -> tuple[float, float]:
+    """Returns how far the level is ahead of its rate after one write's move, and at most in it.
+
+    A move back to where the equipment was within the last poll does not count.
+    """
+    recent = truth.recent(output, states[1].time)
+    origins = [state.level for state in recent] + [state.effect for state in recent]
+
+    lead_max = 0.0
+    for earlier, state in pairwise(states):
+        travel = max(distance_to(state.level, origins) - distance_to(earlier.level, origins), 0)
+        allowed = rate * (state.time - earlier.time)
+        if state.cause == Cause.WRITE:
+            lead = max(lead - allowed, 0) + travel
+        else:
+            lead = max(lead + travel - allowed, 0)
+        lead_max = max(lead_max, lead)
+
+    return lead, lead_max
+
+
+def _noticed(truth: Truth, output: Output, act: Act) -> float:
+    """Returns the poll after the one that found the output off its course, or infinity.
+
+    Until then, one step may already be on its way.
+    """
+    writes = [write for write in output.writes if write.time < act.time]
+    if not writes:
+        return math.inf
+
+    course = [writes[-1].goal]
+    course += [
+        demand.target for demand in open_demands(truth, output, act.time) if demand.is_requested
+    ]
+    step_rate = output.rate if output.rate < math.inf else 0
+    margin = output.tolerance + step_rate * (STEP_INTERVAL_S + truth.poll_s)
+
+    for poll, following in pairwise(truth.polls):
+        if poll <= act.answered:
+            continue
+
+        # A ramp that has stepped twice has passed over a change within its margin.
+        if len({write.goal for write in output.writes if act.time < write.time < poll}) > 1:
+            break
+        if distance_to(output.before(poll).level, course) > margin:
+            return following
+
+    return math.inf
+
+
+def _next_permission(truth: Truth, output: Output, act: Act) -> float:
+    """Returns the first time at which a new command or a reassertion may start the output."""
+    recently = truth.before(act.time, REACTION_S)
+    times = [math.inf]
+    for command, _ in committed(truth, output):
+        known = truth.commit_span(command).end
+        is_started = any(known < write.time < act.time for write in output.writes)
+        is_started |= any(
+            command.time < write.time < act.time and is_same(write.goal, command.event.value)
+            for write in output.writes
+        )
+        is_open = any(d.span.start == command.time for d in open_demands(truth, output, act.time))
+        if known > recently or (is_open and not is_started):
+            times.append(command.time)
+
+    if output.keys.get("takeover") == "reassert":
+        times.append(free_until(ownership_changes(truth), act.time))
+    return min(times)
+
+
+def _is_restart(truth: Truth, output: Output, write: State) -> bool:
+    if any(not output.is_on(demand.target) for demand in explanations(truth, output, write)):
+        return False
+
+    return abs(write.goal - output.before(write.time).level) > output.tolerance + EPSILON
