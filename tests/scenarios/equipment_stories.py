@@ -218,6 +218,10 @@ PAIRS = [
 
 EXCUSED = {
     "a step on its way to a quenched magnet": ("nothing_restarts", quenched.writes(7.1, 3.5)),
+    "a late step": (
+        "move_keeps_rate",
+        forced.writes(10.1, 38).stalls(10, 12).writes(12.1, 34).writes(12.3, 32, 30, 28, 26, 24),
+    ),
     "a trip after a hold at the panel": (
         "nothing_restarts",
         held.senses(9.5, is_met=False).writes(10.1, 0),

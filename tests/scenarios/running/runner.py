@@ -3,6 +3,7 @@
 import asyncio
 import copy
 import multiprocessing
+import re
 import time
 from collections import defaultdict
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
@@ -326,7 +327,9 @@ def _concerns(page: Page, device: str) -> bool:
     # The pause of a run must not pass for the alarm of another scenario's ramp.
     if "/outage/" in page.alarm and "program/" in page.text and "ramp/" not in page.text:
         return device in page.text or "restore/" in page.text or page.transition == "CLEARED"
-    return device in page.alarm or "/outage/" in page.alarm
+
+    # The id of a command can contain the name of a device.
+    return bool(re.search(rf"/{device}\b", page.alarm)) or "/outage/" in page.alarm
 
 
 def _weekday() -> str:

@@ -11,7 +11,7 @@ from record import Act, Outcome, State
 from ..evidence import PATIENCE_S, REACTION_S, Span, free_until
 from ..settings import is_same
 from .causes import certain_trips, ownership_changes, possible_trips
-from .output import Output, is_between
+from .output import Output, distance_to
 from .truth import Truth
 
 
@@ -53,15 +53,16 @@ def explanations(truth: Truth, output: Output, write: State) -> list[Demand]:
     for state in truth.recent(output, write.time):
         origins += [state.level, state.effect]
 
-    return [
-        demand
-        for demand in open_demands(truth, output, write.time)
-        if is_same(write.goal, demand.target)
-        or (
-            demand.rate < math.inf
-            and is_between(write.goal, [*origins, demand.target], output.tolerance)
-        )
-    ]
+    demands = []
+    for demand in open_demands(truth, output, write.time):
+        is_step = distance_to(write.goal, [*origins, demand.target]) <= output.tolerance
+        # Without a position, only a move to the safe value must start where the equipment is.
+        is_step |= truth.lacks_position and output.is_on(demand.target)
+
+        if is_same(write.goal, demand.target) or (is_step and demand.rate < math.inf):
+            demands.append(demand)
+
+    return demands
 
 
 def open_demands(truth: Truth, output: Output, time: float) -> list[Demand]:

@@ -32,21 +32,28 @@ def safe_move_never_retreats(truth: Truth) -> Iterator[Verdict]:
 
 
 def move_keeps_rate(truth: Truth) -> Iterator[Verdict]:
-    """The level may be ahead of its rate by one step, and by what a late poll adds to that."""
+    """The level may be ahead of its rate by one step and one poll's travel.
+
+    A step that a busy host has delayed arrives just before the next. The lead that this gives
+    lasts, so the longest poll counts until the lead is used up.
+    """
     for output in truth.true_outputs if _has_position(truth) else []:
-        lead, previous_rate, previous_end = 0.0, math.inf, 0.0
+        lead = poll_s = previous_end = 0.0
+        previous_rate = math.inf
 
         for write, states in _moves(output):
             rate = _allowed_rate(truth, output, write)
             lead = lead if rate == previous_rate else 0.0
-            pause_s = states[0].time - previous_end
+            pause_s = write.time - previous_end
             previous_rate, previous_end = rate, states[-1].time
             if rate == math.inf:
                 continue
 
             lead = max(lead - rate * pause_s, 0)
+            poll_s = max(truth.poll_gap_s(output, write.time), poll_s if lead else 0)
             lead, lead_max = _follow_lead(truth, output, states, rate, lead)
-            allowed = output.tolerance + rate * (STEP_INTERVAL_S + truth.poll_gap_s(write.time))
+
+            allowed = output.tolerance + rate * (STEP_INTERVAL_S + poll_s)
             text = f"{output.name} = {write.goal:g} moves it by at most {rate:g} per second"
             yield Verdict(write.time, lead_max <= allowed, text)
 
@@ -118,11 +125,8 @@ def _follow_lead(
     lead_max = 0.0
     for earlier, state in pairwise(states):
         travel = max(distance_to(state.level, origins) - distance_to(earlier.level, origins), 0)
-        allowed = rate * (state.time - earlier.time)
-        if state.cause == Cause.WRITE:
-            lead = max(lead - allowed, 0) + travel
-        else:
-            lead = max(lead + travel - allowed, 0)
+        duration_s = 0 if state.cause == Cause.WRITE else state.time - earlier.time
+        lead = max(lead + travel - rate * duration_s, 0)
         lead_max = max(lead_max, lead)
 
     return lead, lead_max

@@ -69,10 +69,6 @@ class Output:
         return [state.time for state in self.states]
 
 
-def is_between(value: float, bounds: list[float], margin: float) -> bool:
-    return distance_to(value, bounds) <= margin
-
-
 def distance_to(value: float, bounds: list[float]) -> float:
     """Returns how far a value is outside the range of the bounds."""
     return max(min(bounds) - value, value - max(bounds), 0)

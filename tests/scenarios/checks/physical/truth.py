@@ -55,15 +55,17 @@ class Truth(Evidence):
         index = bisect_left(self.polls, time)
         return output.during(self.polls[index - 2] if index > 1 else 0, time)
 
-    def poll_gap_s(self, time: float) -> float:
-        """Returns the real length of a poll around this time. A busy host makes it longer.
+    def poll_gap_s(self, output: Output, time: float) -> float:
+        """Returns the real length of a poll or a step at this time. A busy host makes it longer.
 
         A gap of more than `REACTION_S` is an outage, in which a ramp earns no larger step.
         """
         first = max(bisect_left(self.polls, time - REACTION_S) - 1, 0)
         polls = self.polls[first : bisect_left(self.polls, time) + 1]
-        longest_s = max([self.poll_s, *(later - poll for poll, later in pairwise(polls))])
-        return min(longest_s, REACTION_S)
+        steps = [write.time for write in output.writes if 0 <= time - write.time < 2 * REACTION_S]
+
+        gaps_s = [later - earlier for times in (polls, steps) for earlier, later in pairwise(times)]
+        return min(max([self.poll_s, *gaps_s]), REACTION_S)
 
     def interventions(self, output: Output) -> list[Act]:
         """Returns what a person or the device has done to the output."""

@@ -75,7 +75,7 @@ class Mercury(Instrument, mercury.Mercury):
                 self._write(target)
             case {"target_field": target}:
                 self._model.stored = target
-            case {"activity": mercury.RTOS}:
+            case {"activity": mercury.RTOS} if not self._model.follows_target:
                 self._write(self._model.stored)
             case {"activity": mercury.RTOZ}:
                 with self._plant.change(self._output, Cause.WRITE):
