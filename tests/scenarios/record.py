@@ -238,6 +238,8 @@ class Record:
     log: list[Entry] = field(default_factory=list)
     acts: list[Act] = field(default_factory=list)
     pages: list[Page] = field(default_factory=list)
+    # When `site apply` began. From then on, an interlock waits for its first reading.
+    configured: float = 0
     # Empty in all scenarios but the first, so that a site is judged once.
     whole: SiteRecord = field(default_factory=SiteRecord)
     # Of the scenario's segment whose home has failed, from just before that node's return.

@@ -94,7 +94,7 @@ def possible_trips(evidence: Evidence, interlock: Interlock) -> list[Span]:
     max_age_s = seconds(interlock.keys.get("max_age", "5s"))
     causes = list(evidence.interruptions)
     # The wait for the first reading counts too.
-    previous = evidence.record.log[0].time
+    previous = evidence.record.configured
     for reading in evidence.reads(interlock.guard):
         if reading.value != 0:
             causes.append(Span(reading.time, reading.time))

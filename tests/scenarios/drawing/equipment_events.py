@@ -26,7 +26,7 @@ from plan import (
 from .choices import chance
 from .equipment import SPANS, Layout
 from .events import DURATIONS_S, EVENTS_S, Schedule
-from .protocols import POLLED
+from .protocols import DISCONNECTABLE
 
 # A magnet's own rates, as fractions of its span. Some ramps are faster, and most are slower.
 SWEEP_RATES = (0.05, 0.1, 0.2)
@@ -160,7 +160,7 @@ class _Script:
         """A supply's server forgets its setpoint, or a pump starts after a dip in the mains."""
         if self.layout.kind == SUPPLY:
             self.add(Kind.RESTART, self.layout.output)
-        elif self.layout.protocol in POLLED:
+        elif self.layout.protocol in DISCONNECTABLE:
             self.add(Kind.RESTART, PUMP, value=1)
 
     def refuse(self) -> None:
@@ -169,7 +169,7 @@ class _Script:
         self.add(Kind.REFUSE, subject, lasts_s=self.duration_s())
 
     def unplug(self) -> None:
-        if self.layout.protocol in POLLED:
+        if self.layout.protocol in DISCONNECTABLE:
             self.add(Kind.OFFLINE, lasts_s=self.duration_s())
 
     def trip(self) -> None:

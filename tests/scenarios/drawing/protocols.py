@@ -8,8 +8,8 @@ from rig.servers import epics, modbus, mqtt, secop, text
 
 # In place of a driver's name: the instrument's own protocol, through its bundled profile.
 PROFILE = "profile"
-# The servers of these protocols see each poll, and can end a connection.
-POLLED = ("modbus-tcp", "line", "python", PROFILE)
+# The servers of these protocols can end a connection.
+DISCONNECTABLE = ("modbus-tcp", "line", "python", PROFILE)
 
 _SOURCES = {
     "modbus-tcp": modbus.source,

@@ -93,6 +93,7 @@ class _Run:
         self.next_apply: asyncio.Task[str] | None = None
         self.apply_lock = asyncio.Lock()
         self.site_check = ""
+        self.configured = 0.0
         self.placements: list[Placement] = []
 
     def clock(self) -> float:
@@ -233,6 +234,7 @@ class _Run:
         self.file.write_text(site_text(self.tables))
         self.site_check = self.nodes.cli_with_warnings("site", "check", self.file)
 
+        self.configured = self.clock()
         self.nodes.cli("site", "apply", self.file)
         self.nodes.wait_for_owners(lambda segment, owner: owner == self.homes[segment])
         until(lambda: all(device.log for device in self.devices.values()), "all devices are read")
@@ -305,7 +307,8 @@ class _Run:
         site = self.plan.only(device).site
         segments = {keys["segment"] for keys in site["devices"].values()}
         placements = [each for each in self.placements if each.segment in segments]
-        return Record(site, list(self.devices[device].log), acts, pages, placements=placements)
+        log = list(self.devices[device].log)
+        return Record(site, log, acts, pages, self.configured, placements=placements)
 
     def record_with_run(self, name: str, run: RunRecord) -> Record:
         log = []

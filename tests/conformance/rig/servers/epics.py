@@ -30,10 +30,17 @@ async def serve(
             instrument.write(name, float(data[0]))
             await flush()
 
+        async def get(data_type: Any) -> Any:
+            # The channel has its own copy of the value. This lets the instrument see the poll.
+            if name in instrument.values:
+                instrument.read(name)
+            return await type(created).read(created, data_type)
+
         created = (ChannelInteger if isinstance(value, int) else ChannelDouble)(
             value=value, max_subscription_backlog=QUEUED_MAX
         )
         created.write_from_dbr = put
+        created.read = get
         return created
 
     async def update(name: str, value: float, fault: Fault | None) -> None:

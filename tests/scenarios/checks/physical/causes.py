@@ -108,7 +108,7 @@ def _input_gaps(truth: Truth) -> list[Span]:
     """Returns the times in which the owner may have lacked a reading of a living sensor."""
     # The node gets a reading later than the sensor sends it, so half the age is suspect.
     age_s = min(_max_age_s(truth), seconds(truth.equipment.sensor.get("max_age", "1h")))
-    polls = pairwise([truth.record.log[0].time, *truth.sensor_polls])
+    polls = pairwise([truth.record.configured, *truth.sensor_polls])
     gaps = [Span(poll, later) for poll, later in polls if later - poll > age_s / 2]
 
     if truth.equipment.sensor["driver"] == "mqtt":

@@ -10,7 +10,7 @@ from itertools import pairwise
 from plan import INTERVENTIONS, PUMP, SAFE_ACTION, Kind
 from record import Act, Entry, Logged, Page, Record, State
 
-from ..evidence import REACTION_S, Evidence, Span
+from ..evidence import PATIENCE_S, REACTION_S, Evidence, Span
 from ..settings import seconds
 from .output import Output
 
@@ -58,14 +58,14 @@ class Truth(Evidence):
     def poll_gap_s(self, output: Output, time: float) -> float:
         """Returns the real length of a poll or a step at this time. A busy host makes it longer.
 
-        A gap of more than `REACTION_S` is an outage, in which a ramp earns no larger step.
+        A gap of more than `PATIENCE_S` is an outage, in which a ramp earns no larger step.
         """
         first = max(bisect_left(self.polls, time - REACTION_S) - 1, 0)
         polls = self.polls[first : bisect_left(self.polls, time) + 1]
-        steps = [write.time for write in output.writes if 0 <= time - write.time < 2 * REACTION_S]
+        steps = [write.time for write in output.writes if 0 <= time - write.time < PATIENCE_S]
 
         gaps_s = [later - earlier for times in (polls, steps) for earlier, later in pairwise(times)]
-        return min(max([self.poll_s, *gaps_s]), REACTION_S)
+        return max([self.poll_s, *(gap_s for gap_s in gaps_s if gap_s < PATIENCE_S)])
 
     def interventions(self, output: Output) -> list[Act]:
         """Returns what a person or the device has done to the output."""

@@ -102,7 +102,7 @@ class Terminal(Instrument):
             self.refresh()
 
     def _admit(self) -> None:
-        # The server of SECoP has threads in place of tasks, and is never disconnected.
+        # A server that keeps its own copy of the values is never disconnected.
         if self._listeners:
             return
 
