@@ -8,7 +8,7 @@ from plan import FURNACE, role_of
 from record import Act, Cause, State
 
 from ..evidence import REACTION_S, Verdict, free_until
-from ..settings import EPSILON, STEP_INTERVAL_S, is_same
+from ..settings import STEP_INTERVAL_S, is_same
 from .causes import certain_trips, ownership_changes
 from .demands import committed, explanations, open_demands
 from .output import Output, distance_to
@@ -185,4 +185,4 @@ def _is_restart(truth: Truth, output: Output, write: State) -> bool:
     if any(not output.is_on(demand.target) for demand in explanations(truth, output, write)):
         return False
 
-    return abs(write.goal - output.before(write.time).level) > output.tolerance + EPSILON
+    return abs(write.goal - output.before(write.time).level) > output.tolerance

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from plan import PUMP, Kind
 from record import Outcome
 
-from ..evidence import PATIENCE_S, REACTION_S, Span, Verdict, free_until
+from ..evidence import PATIENCE_S, REACTION_S, Span, Verdict, free_spans, free_until
 from ..forced_ramps import SLOWDOWN_MAX
 from ..settings import is_same
 from .causes import certain_trips
@@ -41,25 +41,16 @@ def trip_reaches_safety(truth: Truth) -> Iterator[Verdict]:
     for output in truth.true_outputs:
         for trip in certain_trips(truth):
             # The owner waits longer and longer between its attempts at a device that disobeys.
-            end = min(
-                trip.end,
-                free_until(truth.disobedience(output), truth.before(trip.start, PATIENCE_S)),
-            )
-            starts = [trip.start, *(span.end for span in truth.interruptions)]
-            for act in truth.interventions(output):
-                # Only a new connection shows that a pump may have started.
-                if output.name != PUMP or act.event.kind == Kind.RESTART:
-                    starts.append(truth.after(act.answered, REACTION_S))
+            recently = truth.before(trip.start, PATIENCE_S)
+            end = min(trip.end, free_until(truth.disobedience(output), recently))
 
-            for start in starts:
-                if trip.start <= start < end and not _is_started_unseen(truth, output, trip, start):
-                    span = Span(
-                        start, min(end, free_until(_hindrances(truth, output), start + 0.001))
-                    )
+            for span in free_spans(_hindrances(truth, output), Span(trip.start, end)):
+                if span.start < end and not _is_started_unseen(truth, output, span.start):
+                    span = Span(span.start, min(span.end, end))
                     yield from _gets_safe(truth, output, span, output.forced_rate)
 
 
-def _is_started_unseen(truth: Truth, output: Output, trip: Span, time: float) -> bool:
+def _is_started_unseen(truth: Truth, output: Output, time: float) -> bool:
     """Whether a pump, which has no readback, was last switched by hand."""
     acts = [act for act in truth.interventions(output) if act.time < time]
     if output.name != PUMP or not acts or acts[-1].event.kind != Kind.PANEL:
@@ -68,7 +59,8 @@ def _is_started_unseen(truth: Truth, output: Output, trip: Span, time: float) ->
 
 
 def _hindrances(truth: Truth, output: Output) -> list[Span]:
-    spans = [Span(act.time, act.answered) for act in truth.interventions(output)]
+    acts = truth.interventions(output)
+    spans = [Span(act.time, truth.after(act.answered, REACTION_S)) for act in acts]
     return spans + truth.interruptions + truth.disobedience(output)
 
 
