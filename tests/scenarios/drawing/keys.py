@@ -53,9 +53,6 @@ EXCLUSIONS = {
     "It changes the quality of all readings, which the conformance suite tests for each driver": {
         "devices": "alive",
     },
-    "The checks expect a trip at the first violating reading, and system tests cover the delay": {
-        "interlocks": "delay",
-    },
     "The model's programs take no duration": {"devices.tags": "duration"},
     "It writes a tag that can have no interlock and no hold": {"devices": "heartbeat"},
     "The model's actions end at once, and take no arguments": {
