@@ -234,6 +234,10 @@ EXCUSED = {
         "trip_reaches_safety",
         blind.warns("interlocks.d-sensor: a dead input goes unnoticed"),
     ),
+    "a late poll on the way to safety": (
+        "not_safe_is_true",
+        discharged.stalls(15, 19).tells(19, NOT_SAFE),
+    ),
     "a stalled magnet": ("trip_reaches_safety", stalled),
     "a stalled owner of a valve": (
         "operator_reaches_safety",

@@ -10,10 +10,14 @@ from plan import BOUNDS, MOVER, NO_VALUE, REGISTERS, Event, Kind
 from record import Entry, Logged
 from rig.instrument import Fault, Refused
 
+from .nodes import LEASE_S
+
 # Faster than every ramp, but a move without a ramp still takes several polls.
 SPEED_PER_S = 15
 # The sensor's noise exceeds the smaller deadband. The position's stays within every tolerance.
 NOISE = {"sensor": 3, "position": 0.05}
+# A connection is silent for a whole lease before its owner has a successor.
+FROZEN_S_MIN = LEASE_S / 2
 
 
 class Device:
@@ -31,6 +35,7 @@ class Device:
         self._moved_at = clock()
         self._connections: list[object] = []
         self._connection: object = None
+        self._last_requests: dict[object, float] = {}
 
     def change(self, event: Event) -> None:
         self._move()
@@ -59,11 +64,12 @@ class Device:
         return value
 
     def write(self, name: str, value: float) -> None:
-        previous = self._connection
+        last_request = self._last_requests.get(asyncio.current_task(), math.inf)
         self._admit()
         self._move()
         # Without a fence, an owner that was frozen may write once after its successor has started.
-        is_late = self._connection not in (previous, self._connections[-1])
+        was_frozen = self._clock() - last_request > FROZEN_S_MIN
+        is_late = was_frozen and self._connection is not self._connections[-1]
 
         for kind, fault in ((Kind.REFUSE, Fault.REFUSES), (Kind.BUSY, Fault.BUSY)):
             if self._is_active(kind, name):
@@ -84,6 +90,7 @@ class Device:
             raise ConnectionResetError
 
         connection = asyncio.current_task()
+        self._last_requests[connection] = self._clock()
         if connection is self._connection:
             return
 

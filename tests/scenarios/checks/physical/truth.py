@@ -10,7 +10,7 @@ from itertools import pairwise
 from plan import INTERVENTIONS, PUMP, SAFE_ACTION, Kind
 from record import Act, Entry, Logged, Page, Record, State
 
-from ..evidence import PATIENCE_S, REACTION_S, Evidence, Span
+from ..evidence import PATIENCE_S, REACTION_S, STALL_S, Evidence, Span
 from ..settings import seconds
 from .output import Output
 
@@ -49,6 +49,12 @@ class Truth(Evidence):
     def before(self, time: float, polled_s: float) -> float:
         earlier = [reversed(polls[: bisect_left(polls, (time,))]) for polls in self._clocks]
         return min(self._count(polls, time, polled_s, 0) for polls in earlier)
+
+    @cached_property
+    def stalls(self) -> list[Span]:
+        """The gaps between the polls of the witness or of the equipment."""
+        polls = [*pairwise(self._witness_polls), *pairwise(self.polls)]
+        return [Span(*gap) for gap in polls if gap[1] - gap[0] > self.poll_s + STALL_S]
 
     def recent(self, output: Output, time: float) -> list[State]:
         """Returns the states of one poll's travel. The newest reading may still be on its way."""
