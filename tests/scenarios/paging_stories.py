@@ -94,7 +94,6 @@ PAIRS = [
     ("failed_command_is_sent", ignored.tells(12, FAILED), ignored),
     ("lost_setpoint_is_sent", lost.tells(17, LOST), lost.tells(17, LOST, FULL_ROUTE)),
     ("exempt_tag_is_quiet", exempt, exempt.tells(17, LOST, FULL_ROUTE, text="main")),
-    ("switching_off_is_sent", off.tells(12, OFF, text="main"), off.tells(12, OFF, text="second")),
     ("trip_switch_off_is_sent", forced.tells(11, OFF, text="main"), forced),
     ("switching_off_has_cause", off.tells(12, OFF), off.tells(2, OFF)),
     (

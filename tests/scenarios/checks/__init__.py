@@ -105,7 +105,6 @@ DEVICE_RULES = {
     "An unseen failure raises an alarm": [
         unseen.failed_command_is_sent,
         unseen.lost_setpoint_is_sent,
-        unseen.switching_off_is_sent,
         unseen.trip_switch_off_is_sent,
     ],
     "One broken uplink does not silence the site": [

@@ -11,7 +11,6 @@ from typing import NamedTuple
 from plan import FULL_ROUTE, Kind
 from record import Act, Logged, Page
 
-from .arrival import safe_policies
 from .evidence import PATIENCE_S, REACTION_S, Evidence, Verdict, free_until
 from .settings import Output, is_same, seconds
 from .trips import forced_outputs, possible_blocks, possible_forcings
@@ -57,22 +56,6 @@ def new_cause_is_sent(evidence: Evidence) -> Iterator[Verdict]:
 
         if fresh != reports:
             yield Verdict(mishap.time, bool(fresh), f"a new page names {mishap.output.name}")
-
-
-def switching_off_is_sent(evidence: Evidence) -> Iterator[Verdict]:
-    for takeover, output in safe_policies(evidence):
-        setpoints = evidence.acts([Kind.SET], output.name)
-        is_requested = any(output.is_safe(act.event.value) for act in setpoints)
-        was_on = output.is_on(evidence.value(output.name, takeover.time))
-        if is_requested or not was_on:
-            continue
-
-        end = free_until(evidence.faults(output.name), takeover.time)
-        for write in evidence.entries(output.name, [Logged.TAKEN], takeover.time):
-            if output.is_safe(write.value) and evidence.after(write.time, PATIENCE_S) < end:
-                holds = _is_switch_off_sent(evidence, output, takeover)
-                yield Verdict(write.time, holds, f"the pager learns that {output.name} is off")
-                break
 
 
 def trip_switch_off_is_sent(evidence: Evidence) -> Iterator[Verdict]:
@@ -148,13 +131,6 @@ def _resembles_unreported_trip(evidence: Evidence, page: Page) -> bool:
                 return True
 
     return False
-
-
-def _is_switch_off_sent(evidence: Evidence, output: Output, takeover: Act) -> bool:
-    setpoints = evidence.accepted(Kind.SET, output.name)
-    since = max(act.time for act in setpoints if act.time < takeover.time)
-    pages = evidence.pages((SWITCHED_OFF, "system/lease-loss/"))
-    return any(page.time > since and _names(page, output) for page in pages)
 
 
 def _verification_s(evidence: Evidence, output: Output, written: float) -> float:

@@ -100,7 +100,10 @@ class Truth(Evidence):
         """Whether `site check` has asked for the key `position`.
 
         Without it, the manual promises only that a move to the safe value does not lead away.
+        A bundled profile must have the key itself.
         """
+        if "profile" in self.equipment.device:
+            return False
         return self.warns([self.equipment.name, r"\bposition\b"])
 
 
