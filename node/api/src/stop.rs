@@ -309,17 +309,21 @@ impl Stop {
             return Ok(());
         };
 
+        // The own reading of a device that moves by itself shows the safe value from the start.
+        let is_unfinished = cluster.read(|machine| machine.is_forcing_unfinished(tag));
+        let is_only_target = Some(position) == own.as_ref() && spec.done.is_some() && is_unfinished;
+
         let tolerance = spec
             .verification(position, &safe)
             .map_or(0.0, |verify| verify.tolerance);
-        let reading = self.measure(tag, position.as_str()).await;
-        if reading.is_ok_and(|value| value.within(&safe, tolerance)) {
+        let reading = self.measure(tag, position.as_str()).await?;
+        if reading.within(&safe, tolerance) && !is_only_target {
             return Ok(());
         }
 
         Err(Failed(format!(
-            "the interlock {interlock} is moving {tag} to its safe value; only a defeat, or \
-             another setpoint after the trip, ends that"
+            "the interlock {interlock} forces {tag} to its safe value, and it has not arrived; \
+             only a defeat, or another setpoint after the trip, ends that"
         )))
     }
 

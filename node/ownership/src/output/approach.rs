@@ -48,6 +48,10 @@ pub(super) struct Approach {
     tracking: Option<Tracking>,
     /// Whether the ramp continues an earlier one, whose last step is the device's stored target.
     is_continued: bool,
+    /// The last step that may have reached the device. It outlasts a restart of the ramp.
+    pub(super) last_step: Option<f64>,
+    /// Whether the device stores the steps to its safe value, but its sensor does not follow them.
+    is_sensor_behind: bool,
     /// Whether the step that is due has waited for its device.
     is_late: bool,
     /// Whether the last step may not have reached the device.
@@ -80,6 +84,8 @@ impl Approach {
             is_to_safe: spec.tag().is_safe(&plan.target),
             tracking: None,
             is_continued: job.is_dispatched(),
+            last_step: None,
+            is_sensor_behind: false,
             is_late: false,
             is_unconfirmed: false,
             job,
@@ -108,6 +114,10 @@ impl Approach {
     /// Returns the cause for `not-safe` while the ramp waits for a reading. A pushed value is stale
     /// for a moment after each step.
     pub(super) fn doubt(&self, now: Moment) -> Option<String> {
+        if self.is_sensor_behind {
+            return Some("its position does not follow its ramp".into());
+        }
+
         let since = self.unreadable_since?;
         (now.saturating_since(since) >= START_DELAY_MAX)
             .then(|| "it has no reading from which its ramp can continue".into())
@@ -183,6 +193,7 @@ impl Approach {
                 if let (Some(tracking), Some(step)) = (&mut self.tracking, step) {
                     tracking.handle_step(step);
                 }
+                self.last_step = step;
                 self.is_unconfirmed = !matches!(event, Event::Written(_));
             }
             _ => {}
@@ -217,8 +228,9 @@ impl Approach {
         let digits = &mut self.digits;
         let finding = tracking.compare(&location, digits, self.target, &self.spec, facts.now);
         let tolerance = self.spec.tolerance(&Value::F64(self.target));
-        let is_harmless =
-            !tracking.has_stepped() || (location.value - self.target).abs() <= tolerance;
+        // A position that leaves its own target, as in a quench, needs a person even before a step.
+        let is_new_start = !tracking.has_stepped() && (self.is_to_safe || !finding.is_measured);
+        let is_harmless = is_new_start || (location.value - self.target).abs() <= tolerance;
         // A new start from a position that has fallen behind would hide why it has.
         let awaits_position =
             tracking.follows_measured_position() && !self.is_to_safe && !self.is_unconfirmed;
@@ -245,6 +257,11 @@ impl Approach {
             }
             (Comparison::Left, _) if is_harmless => self.start_at(&location, facts),
             (Comparison::Left | Comparison::Stalled, _) => {
+                // A frozen sensor must not keep an output on. The ramp goes on with `not-safe`.
+                self.is_sensor_behind = finding.is_measured
+                    && !self.spec.moves_by_itself()
+                    && self.step_ahead_of(&location).is_some();
+
                 let problem = self.describe(&finding, reached, follows_interruption);
                 self.deviate(problem, follows_interruption, facts)
             }
@@ -268,7 +285,13 @@ impl Approach {
 
         if let Some(location) = Location::of(readings, &self.spec, self.target, self.is_to_safe) {
             self.unreadable_since = None;
-            return Ok(location);
+            return Ok(match self.step_ahead_of(&location) {
+                Some(step) if self.is_sensor_behind => Location::at_stored_target(step),
+                _ => {
+                    self.is_sensor_behind = false;
+                    location
+                }
+            });
         }
 
         // The doubt stays, so the ramp goes on with the alarm `not-safe`.
@@ -279,6 +302,19 @@ impl Approach {
             return Ok(location);
         }
         Err(readings.essential(&self.spec))
+    }
+
+    /// Returns the stored target if it is this ramp's own step to the safe value, and the position
+    /// is further out.
+    fn step_ahead_of(&self, location: &Location) -> Option<f64> {
+        let stored = location.stored.filter(|_| self.is_to_safe)?;
+        let tolerance = self.spec.tolerance(&Value::F64(stored));
+
+        // The device has the step before the last one if that was lost.
+        let step_max = self.profile.rate_per_s * START_DELAY_MAX.as_secs_f64();
+        let is_own_step = (stored - self.last_step?).abs() <= tolerance + step_max;
+        let is_ahead = (stored - self.target).abs() < (location.value - self.target).abs();
+        (is_own_step && is_ahead).then_some(stored)
     }
 
     /// Expects the position at the last step of an earlier owner. A quench during the takeover
@@ -402,10 +438,11 @@ impl Approach {
         self.tracking = Some(tracking);
         self.is_unconfirmed = false;
 
-        // Without further steps, the device ends at its stored target.
         let origin = match location.stored {
+            // Without further steps, the device ends at its stored target.
             Some(stored) if facts.control == RampControl::Stop => stored,
-            _ => location.value,
+            // A sensor that is late or reads high must not take back the way to safety.
+            _ => self.step_ahead_of(location).unwrap_or(location.value),
         };
 
         let head_start = std::mem::take(&mut self.head_start);

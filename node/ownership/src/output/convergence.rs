@@ -77,7 +77,9 @@ impl Convergence {
 
         if distance < marked - self.tolerance {
             self.has_started = true;
-            self.last_progress = Some(now.saturating_since(at));
+            // A standstill or a gap in the readings must not excuse an even longer one.
+            let expected = self.pause_max().max(self.start_time + ALARM_AFTER);
+            self.last_progress = Some(now.saturating_since(at).min(expected));
             self.mark = Some((distance, now));
         } else if distance > marked + 2.0 * self.tolerance {
             // Noise on both readings can make up twice the tolerance.
@@ -96,12 +98,14 @@ impl Convergence {
 
     /// Returns whether the readback was seen to come closer, and its next progress is not overdue.
     pub(super) fn is_approaching(&self, now: Moment) -> bool {
-        let Some(((_, at), duration)) = self.mark.zip(self.last_progress) else {
-            return false;
-        };
+        let progress = self.mark.filter(|_| self.last_progress.is_some());
+        progress.is_some_and(|(_, at)| now.saturating_since(at) <= self.pause_max())
+    }
 
-        let pause_max = duration.saturating_mul(SLOWDOWN_MAX).min(PAUSE_MAX);
-        now.saturating_since(at) <= pause_max.max(self.two_polls)
+    fn pause_max(&self) -> Duration {
+        let last = self.last_progress.unwrap_or_default();
+        let pause = last.saturating_mul(SLOWDOWN_MAX).min(PAUSE_MAX);
+        pause.max(self.two_polls)
     }
 
     /// Returns whether it is too early to expect progress.

@@ -58,6 +58,8 @@ pub(super) struct Forced {
     /// How many more times the value is sent to an output that reads safe and does not acknowledge.
     writes_owed: u32,
     last_write: LastWrite,
+    /// Whether the device has accepted the safe value, and has not been proved safe since.
+    awaits_arrival: bool,
     is_reported: bool,
 
     proof: Proof,
@@ -108,6 +110,7 @@ impl Forced {
             ramp: None,
             writes_owed: if forcing.was_set { WRITES_MAX } else { 0 },
             last_write: LastWrite::None,
+            awaits_arrival: false,
             is_reported: false,
             proof: Proof::default(),
             is_delivered: false,
@@ -255,11 +258,16 @@ impl Forced {
         let state = self.output_state(facts);
         let is_elsewhere = self.is_set_elsewhere(&state, self.tolerance);
         self.proof.is_outdated |= is_elsewhere;
+        if self.has_own_safe_move(&state, facts) {
+            self.convergence.handle_accepted(facts.now);
+        }
+
         self.update_doubt(&state, facts, turn);
         self.update_delivery(&state, facts, reports);
         self.repeat_after_interruption(facts);
         if self.is_proved() {
             self.convergence.reset();
+            self.awaits_arrival = false;
         }
         if self.cause == Cause::Takeover && self.is_proved() && self.is_delivered {
             return Operation::End.into();
@@ -271,7 +279,9 @@ impl Forced {
         }
 
         let may_write = *turn == Turn::Chosen && !facts.is_held && !self.proof.needs_read;
-        let is_write_useful = may_write && !self.is_responding(&state, facts.now);
+        let is_write_useful = may_write
+            && !self.is_responding(&state, facts)
+            && !self.is_sweeping_there(&state, facts);
         // `is_due` records an attempt, so it is called only if the write can follow.
         if is_write_useful
             && self
@@ -351,7 +361,8 @@ impl Forced {
     }
 
     /// Returns whether the device still has time to respond to the last write.
-    fn is_responding(&self, state: &OutputState, now: Moment) -> bool {
+    fn is_responding(&self, state: &OutputState, facts: &Facts) -> bool {
+        let now = facts.now;
         let Some(sent_at) = self.proof.sent_at else {
             return false;
         };
@@ -361,7 +372,7 @@ impl Forced {
         let elapsed = now.saturating_since(sent_at);
 
         // The write has had its effect, and another one would only wear the device's memory.
-        if self.convergence.is_approaching(now) && !self.is_set_elsewhere(state, self.tolerance) {
+        if self.is_approaching(facts) && !self.is_set_elsewhere(state, self.tolerance) {
             return true;
         }
 
@@ -393,8 +404,7 @@ impl Forced {
             });
 
         // The demand that moves the output reports its own failure.
-        let is_policy_waiting =
-            self.cause == Cause::Takeover && self.is_responding(state, facts.now);
+        let is_policy_waiting = self.cause == Cause::Takeover && self.is_responding(state, facts);
         self.is_on_schedule =
             *turn != Turn::Chosen || is_policy_waiting || self.is_getting_there(state, facts);
     }
@@ -402,18 +412,41 @@ impl Forced {
     /// Returns whether the device has accepted the safe value, and its readback only needs time.
     fn is_getting_there(&self, state: &OutputState, facts: &Facts) -> bool {
         let is_readable = state.readback.as_ref().and_then(shown_value).is_some();
-        if !self.last_write.is_accepted() || self.proof.has_failed() || !is_readable {
+        if self.proof.has_failed() || !is_readable {
             return false;
+        }
+        if !self.last_write.is_accepted() {
+            return self.is_sweeping_there(state, facts);
         }
 
         let is_elsewhere = self.is_set_elsewhere(state, self.tolerance);
-        if self.convergence.is_approaching(facts.now) {
+        if self.is_approaching(facts) {
             // A tag that is its own readback shows other values all the way.
             return !is_elsewhere || self.spec.is_own_readback();
         }
 
         let is_at_rest = facts.done == Motion::AtRest;
         !is_elsewhere && !is_at_rest && self.convergence.may_start_yet(facts.now)
+    }
+
+    /// A temperature can fall while its controller rests. A position cannot.
+    fn is_approaching(&self, facts: &Facts) -> bool {
+        let has_stopped = facts.position.is_some() && facts.done == Motion::AtRest;
+        !has_stopped && self.convergence.is_approaching(facts.now)
+    }
+
+    /// Returns whether the device goes to the safe value by itself. A ramp would first set its
+    /// target back to its position, and leave it there if the nodes fail.
+    fn is_sweeping_there(&self, state: &OutputState, facts: &Facts) -> bool {
+        let has_time = self.convergence.may_start_yet(facts.now) || self.is_approaching(facts);
+        has_time && self.has_own_safe_move(state, facts)
+    }
+
+    fn has_own_safe_move(&self, state: &OutputState, facts: &Facts) -> bool {
+        self.profile.is_some()
+            && facts.position.is_some()
+            && matches!(facts.done, Motion::Moving(_))
+            && self.is_bound_for_safe(state)
     }
 
     /// A separate readback need not be safe yet, because a furnace cools without further writes.
@@ -490,6 +523,10 @@ impl Forced {
             .and_then(|profile| ForcedRamp::new(&self.spec, &self.safe, profile));
 
         if let Some(ramp) = &mut self.ramp {
+            // A supply that has followed the last ramp must not go back to a frozen reading.
+            if self.awaits_arrival && !self.spec.moves_by_itself() {
+                ramp.approach.last_step = self.safe.as_f64();
+            }
             // A new ramp does not excuse the failure of the previous one.
             if self.proof.sent_at.is_some() {
                 ramp.setback.clone_from(&self.doubt);
@@ -521,6 +558,7 @@ impl Forced {
             reports.push(Report::NotForced(error.to_owned()));
         } else {
             self.last_write = LastWrite::Acknowledged;
+            self.awaits_arrival = true;
             self.convergence.handle_accepted(facts.now);
             self.writes_owed = 0;
             self.is_reported = true;

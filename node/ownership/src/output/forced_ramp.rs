@@ -7,6 +7,7 @@ use crate::Moment;
 use crate::job::{Event, WRITES_MAX, current_value};
 use crate::ramp::RampProfile;
 use crate::ramp_job::RampPlan;
+use labkeeper_model::site::{PositionSource, TagSpec};
 use labkeeper_model::{Epoch, Timestamp, Value};
 use std::time::Duration;
 
@@ -63,7 +64,14 @@ impl ForcedRamp {
         let device = spec.device();
         let lag_time = spec.verification(safe).and_then(|verify| {
             let poll = device.poll_interval(device.tags.get(&verify.readback)?);
-            Some(verify.timeout.saturating_add(poll))
+            // The timeout of a whole sweep would hide a stall for as long.
+            let lag = match spec.position_source() {
+                Some(PositionSource::Undeclared { .. }) if spec.moves_by_itself() => {
+                    TagSpec::VERIFY_TIMEOUT_DEFAULT
+                }
+                _ => verify.timeout,
+            };
+            Some(lag.saturating_add(poll))
         });
 
         Some(Self {

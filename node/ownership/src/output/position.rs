@@ -73,8 +73,9 @@ pub(super) struct Position {
     reading: f64,
     /// The last step that may have reached the device.
     step: Option<f64>,
-    /// The distance of the previous reading from that step.
+    /// The distance of the previous reading from that step, and the largest one since that step.
     distance: Option<f64>,
+    farthest: f64,
     /// The smallest distance from that step while the device lags, and when it was read.
     closest: Option<(f64, Moment)>,
     /// The reading after its last change by more than the tolerance, and the step at that time.
@@ -93,6 +94,7 @@ impl Position {
             reading,
             step: None,
             distance: None,
+            farthest: 0.0,
             closest: None,
             moved_to: reading,
             step_at_move: reading,
@@ -108,6 +110,7 @@ impl Position {
     pub(super) fn handle_step(&mut self, step: f64) {
         self.step = Some(step);
         self.distance = None;
+        self.farthest = 0.0;
         self.closest = None;
     }
 
@@ -154,7 +157,14 @@ impl Position {
             self.step_at_move = step;
         }
         let unanswered = (step - self.step_at_move).abs();
-        let is_responding = unanswered <= tolerance + allowance(TagSpec::VERIFY_TIMEOUT_DEFAULT);
+        // A timeout of a whole move or of a temperature does not say how often a value is renewed.
+        let is_renewal_time = spec.own_reading().is_some() && spec.tag().done.is_none();
+        let silence_max = if is_renewal_time {
+            response_time
+        } else {
+            TagSpec::VERIFY_TIMEOUT_DEFAULT
+        };
+        let is_responding = unanswered <= tolerance + allowance(silence_max);
 
         // A measured value may lag for as long as `verify` declares. One that does not move at all
         // may belong to a device that ignores the steps.
@@ -176,16 +186,19 @@ impl Position {
         // Each step starts a device that moves by itself again, also after a person has stopped it
         // or turned it around. So it must be at its last step, or be seen to approach it.
         let previous = self.distance.replace(distance);
+        self.farthest = self.farthest.max(distance);
         let is_there = distance <= tolerance + digit;
         let needs_proof = is_measured && !self.is_to_safe && self.step.is_some();
         let (is_obeying, stall_time) = match motion {
             Motion::AtRest if needs_proof => (is_there, response_time.min(POSITION_LAG_MAX)),
             Motion::Moving(_) if needs_proof => {
-                let is_closer = previous.is_some_and(|previous| distance < previous);
+                let is_closer = previous.is_some_and(|previous| distance < previous)
+                    && distance + tolerance < self.farthest;
                 let is_settling = is_there && previous == Some(distance);
                 let move_time = verify_timeout(spec).min(PREPARATION_MAX);
                 (is_closer || is_settling, response_time.max(move_time))
             }
+            Motion::Unreadable(_) if needs_proof => (false, response_time.min(POSITION_LAG_MAX)),
             _ => (true, response_time),
         };
         if is_obeying && distance <= lag_max {

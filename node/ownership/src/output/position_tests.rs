@@ -222,3 +222,70 @@ fn dead_sensor_keeps_only_a_device_that_moves_by_itself_from_its_safe_ramp() {
         assert!(rig.run(25_000).writes.is_empty() && rig.has_alarm);
     }
 }
+
+#[test]
+fn sensor_that_is_frozen_or_reads_high_does_not_drive_a_supply_back() {
+    for (frozen_at, offset) in [(Some(40.0), 0.0), (None, 0.4), (None, 6.0)] {
+        let equipment = Equipment {
+            frozen_at,
+            offset,
+            ..Equipment::at_rest(40.0, 40.0, 1_000.0)
+        };
+        let mut rig = Rig::trip(supply(), equipment);
+        rig.run(120_000);
+
+        assert!(rig.writes.is_sorted_by(|a, b| a >= b), "{:?}", rig.writes);
+        assert_eq!((rig.equipment.actual, rig.has_alarm), (0.0, true));
+        // Only the first step, which starts at the reading, has the sensor's error.
+        assert!(rig.jump < offset.max(2.1), "{offset}: {}", rig.jump);
+    }
+}
+
+#[test]
+fn sensor_that_reads_high_does_not_charge_a_magnet() {
+    let equipment = Equipment {
+        offset: 0.5,
+        ..Equipment::at_rest(5.0, 5.0, 0.25)
+    };
+    let mut rig = Rig::trip(magnet(Some(0.01), Some("actual")), equipment);
+
+    assert!(rig.run(600_000).has_alarm);
+    assert!(rig.writes.is_sorted_by(|a, b| a >= b), "{:?}", rig.writes);
+}
+
+#[test]
+fn noise_does_not_hide_that_a_slow_magnet_was_sent_to_zero() {
+    for start_ms in (5_000..10_000).step_by(500) {
+        let equipment = Equipment {
+            noise: 0.000_2,
+            ..Equipment::at_rest(1.0, 1.0, 0.000_6)
+        };
+        let tag = magnet(Some(0.000_3), Some("actual"));
+        let mut rig = Rig::set(tag, equipment, 2.0, Committed);
+        rig.run(start_ms).run_to_next_write().equipment.goal = Some(0.0);
+
+        let writes = rig.writes.len();
+        assert!(rig.run(30_000).pause.is_some() && rig.writes.len() == writes);
+    }
+}
+
+#[test]
+fn quench_before_the_first_step_pauses_the_ramp() {
+    let charged = Equipment::at_rest(5.0, 5.0, 0.25);
+    let mut rig = Rig::set(declared_magnet(), charged, 7.0, Committed);
+    rig.run(200).equipment.actual = 0.0;
+
+    assert!(rig.run(5_000).writes.is_empty() && rig.pause.is_some());
+}
+
+#[test]
+fn trip_keeps_the_target_of_a_device_that_already_sweeps_to_its_safe_value() {
+    let sweeping = Equipment {
+        goal: Some(0.0),
+        ..Equipment::at_rest(0.0, 3.0, 0.05)
+    };
+    let mut rig = Rig::trip(declared_magnet(), sweeping);
+
+    assert_eq!(rig.run(70_000).writes, [0.0]);
+    assert_eq!((rig.alarms, rig.is_delivered()), (0, true));
+}

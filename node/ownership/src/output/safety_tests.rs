@@ -35,11 +35,24 @@ fn each_standstill_raises_the_alarm_and_a_healthy_sweep_does_not() {
 
 #[test]
 fn early_standstill_is_reported_without_a_declared_position() {
-    let mut rig = Rig::trip(magnet(None, None), Equipment::at_rest(4.0, 4.0, 0.1));
-    assert_eq!(rig.run(15_000).alarms, 0);
+    for rate in [None, Some(0.05)] {
+        let mut rig = Rig::trip(magnet(rate, None), Equipment::at_rest(4.0, 4.0, 0.1));
+        assert_eq!(rig.run(15_000).alarms, 0);
 
-    rig.equipment.speed = 0.0;
-    assert!(rig.run(10_000).has_alarm);
+        rig.equipment.speed = 0.0;
+        assert!(rig.run(10_000).has_alarm, "{rate:?}");
+    }
+}
+
+#[test]
+fn gap_in_the_readings_does_not_excuse_a_later_standstill() {
+    let charged = Equipment::at_rest(7.0, 7.0, 0.003);
+    let mut rig = Rig::trip(magnet(None, Some("actual")), charged);
+    rig.run(10_000).equipment.is_sensor_dead = true;
+    rig.run(1_200_000).equipment.speed = 0.0;
+
+    rig.equipment.is_sensor_dead = false;
+    assert!(rig.run(40_000).has_alarm);
 }
 
 #[test]

@@ -67,6 +67,9 @@ pub(super) struct Equipment {
     pub(super) speed: f64,
     /// The amplitude of the readback's noise.
     pub(super) noise: f64,
+    pub(super) offset: f64,
+    /// The value that a frozen sensor keeps.
+    pub(super) frozen_at: Option<f64>,
     pub(super) is_sensor_dead: bool,
     pub(super) refuses_writes_while_moving: bool,
     pub(super) stops_to_refuse: u32,
@@ -224,7 +227,8 @@ impl Rig {
 
     fn actual(&self) -> Sample {
         let noise = self.equipment.noise * Duration::from_secs(self.now_ms).as_secs_f64().sin();
-        let value = self.equipment.actual + noise;
+        let sensed = self.equipment.frozen_at.unwrap_or(self.equipment.actual);
+        let value = sensed + self.equipment.offset + noise;
         self.sample((!self.equipment.is_sensor_dead).then_some(value))
     }
 
