@@ -201,7 +201,7 @@ def _site_file(devices: list[Device], doors: Doors) -> str:
 
 
 @contextlib.contextmanager
-def _node(directory: Path) -> Iterator[Client]:
+def single_node(directory: Path) -> Iterator[Client]:
     process = Process(PROGRAM, directory / "node", {"PATH": os.environ["PATH"]})
     api = NodeApi("bench", process.endpoint, f"127.0.0.1:{free_port()}")
     keys = {
@@ -235,7 +235,7 @@ def _failure(device: Device) -> str:
 def run(cases: list[Case], directory: Path) -> dict[str, str]:
     """Runs the cases at the same time. Returns the failure of each, or an empty text."""
     with contextlib.ExitStack() as stack:
-        site = stack.enter_context(_node(directory))
+        site = stack.enter_context(single_node(directory))
         doors = Doors(len(cases))
         devices = [Device(site, case, doors, number) for number, case in enumerate(cases)]
 
