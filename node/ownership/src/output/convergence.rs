@@ -63,8 +63,8 @@ impl Convergence {
         }
     }
 
-    /// Records an accepted write. A repeated one gives the readback no more time.
-    pub(super) fn handle_accepted(&mut self, now: Moment) {
+    /// Records the start of a move. A repeated write gives the readback no more time.
+    pub(super) fn handle_start(&mut self, now: Moment) {
         self.started_at.get_or_insert(now);
     }
 

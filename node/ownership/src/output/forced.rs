@@ -229,7 +229,8 @@ impl Forced {
             return Some(Operation::ReadEvidence(Some(READ_TIMEOUT)).into());
         }
 
-        let is_converging = self.convergence.is_approaching(facts.now);
+        let is_converging =
+            self.convergence.is_approaching(facts.now) || self.convergence.may_start_yet(facts.now);
         let Some(mut request) = ramp.next(response.clone(), facts, is_converging) else {
             // The ramp has found the output at the safe value, but the attempt needs a write.
             let has_written = matches!(response, Response::Write(_) | Response::Forwarded);
@@ -259,7 +260,7 @@ impl Forced {
         let is_elsewhere = self.is_set_elsewhere(&state, self.tolerance);
         self.proof.is_outdated |= is_elsewhere;
         if self.has_own_safe_move(&state, facts) {
-            self.convergence.handle_accepted(facts.now);
+            self.convergence.handle_start(facts.now);
         }
 
         self.update_doubt(&state, facts, turn);
@@ -523,6 +524,8 @@ impl Forced {
             .and_then(|profile| ForcedRamp::new(&self.spec, &self.safe, profile));
 
         if let Some(ramp) = &mut self.ramp {
+            self.convergence.handle_start(facts.now);
+
             // A supply that has followed the last ramp must not go back to a frozen reading.
             if self.awaits_arrival && !self.spec.moves_by_itself() {
                 ramp.approach.last_step = self.safe.as_f64();
@@ -559,7 +562,7 @@ impl Forced {
         } else {
             self.last_write = LastWrite::Acknowledged;
             self.awaits_arrival = true;
-            self.convergence.handle_accepted(facts.now);
+            self.convergence.handle_start(facts.now);
             self.writes_owed = 0;
             self.is_reported = true;
             reports.push(Report::Forced);

@@ -7,7 +7,7 @@ use crate::Moment;
 use crate::job::{Event, WRITES_MAX, current_value};
 use crate::ramp::RampProfile;
 use crate::ramp_job::RampPlan;
-use labkeeper_model::site::{PositionSource, TagSpec};
+use labkeeper_model::site::PositionSource;
 use labkeeper_model::{Epoch, Timestamp, Value};
 use std::time::Duration;
 
@@ -66,9 +66,8 @@ impl ForcedRamp {
             let poll = device.poll_interval(device.tags.get(&verify.readback)?);
             // The timeout of a whole sweep would hide a stall for as long.
             let lag = match spec.position_source() {
-                Some(PositionSource::Undeclared { .. }) if spec.moves_by_itself() => {
-                    TagSpec::VERIFY_TIMEOUT_DEFAULT
-                }
+                Some(PositionSource::Own) => verify.timeout,
+                _ if spec.moves_by_itself() => Duration::ZERO,
                 _ => verify.timeout,
             };
             Some(lag.saturating_add(poll))
@@ -106,6 +105,7 @@ impl ForcedRamp {
         facts: &Facts,
         is_converging: bool,
     ) -> Option<Request> {
+        let was_slow = facts.now.saturating_since(self.continued_at) >= REQUEST_TIME_MAX;
         self.continued_at = facts.now;
         self.is_restarting = false;
         self.has_accepted_step |= matches!(
@@ -115,7 +115,8 @@ impl ForcedRamp {
 
         if let Response::Write(event) = &response {
             // One failure says little, and the next step of a slow ramp is later than the alarm.
-            if self.has_step_failed
+            // A step that has timed out must not end the doubt that its wait has caused.
+            if (self.has_step_failed || was_slow)
                 && let Some(error) = event.error()
             {
                 self.setback = Some(format!("a step of its ramp was {error}"));
@@ -179,10 +180,10 @@ impl ForcedRamp {
     /// Finds a device that stores each step without moving, long before the ramp ends.
     fn is_readback_behind(&self, facts: &Facts) -> bool {
         let readback = facts.readings.readback.as_ref().and_then(current_value);
-        match (readback.and_then(Value::as_f64), self.approach.distance()) {
-            (Some(actual), Some(distance)) => {
+        match (readback.and_then(Value::as_f64), self.approach.position()) {
+            (Some(actual), Some(step)) => {
                 let tolerance = self.spec.tolerance(&Value::F64(actual));
-                (actual - self.safe).abs() > distance + tolerance + self.lag_max
+                (actual - self.safe).abs() > (step - self.safe).abs() + tolerance + self.lag_max
             }
             _ => false,
         }

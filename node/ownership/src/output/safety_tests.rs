@@ -45,6 +45,15 @@ fn early_standstill_is_reported_without_a_declared_position() {
 }
 
 #[test]
+fn magnet_that_never_starts_is_reported_within_the_time_of_its_first_progress() {
+    for rate in [None, Some(0.05)] {
+        let stuck = Equipment::at_rest(4.0, 4.0, 0.0);
+        let mut rig = Rig::trip(magnet(rate, Some("actual")), stuck);
+        assert!(rig.run(11_000).has_alarm, "{rate:?}");
+    }
+}
+
+#[test]
 fn gap_in_the_readings_does_not_excuse_a_later_standstill() {
     let charged = Equipment::at_rest(7.0, 7.0, 0.003);
     let mut rig = Rig::trip(magnet(None, Some("actual")), charged);
