@@ -112,7 +112,7 @@ class WaitLimit:
                 self._cover(clock.monotonic() + status.ramp.time_to_target_s)
             return
 
-        if getattr(status, "deadline_extension_ms", 0):
+        if status.deadline_extension_ms:
             # A command for the safe value waits behind an action, so its deadline keeps moving.
             deadline_s = (status.deadline_unix_ms + status.deadline_extension_ms) / 1e3
             self._cover(clock.monotonic() + deadline_s - clock.now())

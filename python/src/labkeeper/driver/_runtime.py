@@ -550,7 +550,7 @@ class Runtime:
         with self._guard.requested(member):
             if isinstance(member, Kept):
                 vars(self._driver)[write.tag] = value
-                if getattr(write, "is_safe", False):
+                if write.is_safe:
                     self._transactions.keep_safe(write.tag)
             elif isinstance(member, Action):
                 self._actions.run_to_end(member, member.plain(value))
