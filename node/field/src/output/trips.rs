@@ -153,6 +153,13 @@ impl Trips {
         }
     }
 
+    /// Takes the switch-offs that are in no report yet.
+    pub(crate) fn take_all_switch_offs(&mut self) -> Vec<SwitchOff> {
+        let mut switch_offs: Vec<_> = std::mem::take(&mut self.unsent).into_values().collect();
+        switch_offs.extend(self.switch_offs.lock().take_all());
+        switch_offs
+    }
+
     /// Returns those of the forced tags that were on or moving.
     pub(crate) fn found_on(&self, forced: &[(Name, TagPath)]) -> Vec<TagPath> {
         let tags = forced.iter().map(|(_, tag)| tag);

@@ -13,8 +13,10 @@ use super::Segment;
 use crate::output::alarm::update_alarms;
 use crate::output::trips::{TripReport, Trips};
 use labkeeper_host::clock;
+use labkeeper_host::task::spawn;
+use labkeeper_machine::interlocks::SwitchOff;
 use labkeeper_machine::{
-    AlarmCommand, FeatureLevel, InterlockCommand, LogCommand, write_timing_problem,
+    AlarmCommand, FeatureLevel, InterlockCommand, LogCommand, Machine, write_timing_problem,
 };
 use labkeeper_model::{Name, SystemAlarm, TagPath};
 use labkeeper_ownership::safe_check::Safety;
@@ -44,6 +46,7 @@ pub async fn run(segment: Arc<Segment>, ctx: Context) -> Result<(), ChildError> 
     let mut task = InterlockTask {
         segment,
         reports: JoinSet::new(),
+        last_switch_offs: vec![],
         alarm_reports: JoinSet::new(),
         trips: Trips::default(),
         priority_runs: JoinSet::new(),
@@ -80,6 +83,8 @@ struct InterlockTask {
     segment: Arc<Segment>,
     /// At most one report is in flight. A lost report returns what it says about outputs.
     reports: JoinSet<TripReport>,
+    /// The switch-offs of the latest report.
+    last_switch_offs: Vec<SwitchOff>,
     /// At most one report of the owner's alarms is in flight.
     alarm_reports: JoinSet<()>,
     trips: Trips,
@@ -89,6 +94,48 @@ struct InterlockTask {
     /// The forced outputs for which the `not-safe` alarms of this snapshot are set. Setting them
     /// visits every device.
     outputs: Option<Vec<(TagPath, Safety)>>,
+}
+
+/// A trip without a quorum ends with the lease, before any report can be committed. The node
+/// therefore keeps sending the unreported switch-offs after this task has ended.
+impl Drop for InterlockTask {
+    fn drop(&mut self) {
+        // The report in flight is sent again as it was, so that it is recognized if it has arrived.
+        let mut reports = vec![self.trips.take_all_switch_offs()];
+        if !self.reports.is_empty() {
+            reports.push(std::mem::take(&mut self.last_switch_offs));
+        }
+        reports.retain(|switch_offs| !switch_offs.is_empty());
+
+        let cluster = &self.segment.context.cluster;
+        let can_report = tokio::runtime::Handle::try_current().is_ok();
+        if reports.is_empty() || !can_report {
+            return;
+        }
+        if cluster.read(Machine::feature_level) < FeatureLevel::Six {
+            return;
+        }
+
+        for switched_off in reports {
+            let report = LogCommand::Interlock(InterlockCommand::Report {
+                node: self.segment.context.me,
+                segment: self.segment.name.clone(),
+                epoch: self.segment.epoch,
+                states: vec![],
+                forced: vec![],
+                finished: vec![],
+                found_on: vec![],
+                switched_off,
+            });
+
+            let cluster = cluster.clone();
+            spawn(async move {
+                if let Err(error) = cluster.propose_with_retry(report, None, |_| true).await {
+                    tracing::warn!(%error, "the switch-offs of a trip could not be reported");
+                }
+            });
+        }
+    }
 }
 
 impl InterlockTask {
@@ -152,6 +199,8 @@ impl InterlockTask {
             } else {
                 vec![]
             };
+
+            self.last_switch_offs.clone_from(&switched_off);
 
             let report = InterlockCommand::Report {
                 node,

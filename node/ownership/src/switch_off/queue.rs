@@ -72,6 +72,12 @@ impl SwitchOffQueue {
             .collect()
     }
 
+    /// Removes all switch-offs, because their owner is about to lose them.
+    pub fn take_all(&mut self) -> Vec<SwitchOff> {
+        let waiting = std::mem::take(&mut self.waiting).into_values();
+        waiting.map(|(switch_off, _)| switch_off).collect()
+    }
+
     /// Removes the switch-offs that are to be reported now.
     pub fn take_due(&mut self, now: Moment) -> Vec<SwitchOff> {
         let gathering = self.gathering_devices(now);

@@ -21,6 +21,15 @@ pub(super) struct InterlockReport {
     pub(super) switched_off: Vec<SwitchOff>,
 }
 
+impl InterlockReport {
+    /// Such a report exists only from feature level 6 on.
+    fn has_only_switch_offs(&self) -> bool {
+        let changes_state =
+            !(self.states.is_empty() && self.forced.is_empty() && self.finished.is_empty());
+        !changes_state && !self.switched_off.is_empty()
+    }
+}
+
 /// Returns whether the owner of this segment evaluates an interlock. All tags of an interlock are
 /// in one segment.
 pub(super) fn is_in_segment(spec: &InterlockSpec, segment: &str) -> bool {
@@ -38,7 +47,11 @@ impl Machine {
         report: InterlockReport,
         effects: &mut Vec<Effect>,
     ) -> Result<Reply, Rejection> {
-        self.require_owner(node, segment, epoch)?;
+        // A switch-off has happened even if its owner has lost the segment before it could say so.
+        let needs_no_owner = report.has_only_switch_offs() && self.nodes.contains_key(&node);
+        if !needs_no_owner {
+            self.require_owner(node, segment, epoch)?;
+        }
 
         let site = Arc::clone(&self.site);
         let mut refused: u32 = 0;

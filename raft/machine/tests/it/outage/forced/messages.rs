@@ -249,3 +249,31 @@ fn resumed_run_does_not_pause_again_for_the_same_loss() {
         assert!(!lab.pauses_at_row(), "{is_tripped}");
     }
 }
+
+#[test]
+fn former_owner_can_report_its_switch_offs_and_nothing_else() {
+    let mut lab = Lab::at_level(FeatureLevel::Six, |_| {});
+    let report = |lab: &Lab, finished| {
+        LogCommand::Interlock(InterlockCommand::Report {
+            node: NODE,
+            segment: "hall".into(),
+            epoch: labkeeper_model::Epoch(lab.machine.ownership("hall").epoch.0 - 1),
+            states: vec![],
+            forced: vec![],
+            finished,
+            found_on: vec![],
+            switched_off: vec![SwitchOff {
+                interlock: name("lid"),
+                tag: path("pump"),
+                cause: SwitchOffCause::Trip,
+                at: lab.now,
+            }],
+        })
+    };
+
+    assert!(lab.apply(report(&lab, vec![path("pump")])).is_err());
+    assert!(lab.messages(OFF).is_empty());
+
+    lab.apply(report(&lab, vec![])).expect("a report");
+    assert_eq!(lab.messages(OFF).len(), 1);
+}
