@@ -26,6 +26,7 @@ export async function untilConfirmed(send: () => Promise<{ unconfirmed: string }
   throw new Refusal(409, {
     code: 'LAB3032',
     message,
-    remedy: 'Assume that it is still moving, and stop it at the device.',
+    remedy:
+      'Assume that it is still moving. Unless an interlock is making it safe, stop it at the device.',
   });
 }

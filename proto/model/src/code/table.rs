@@ -212,7 +212,7 @@ error_codes! {
         "Send the command without a selection.";
     NotStopped = 3032, "not_stopped",
         "The device could not be stopped, or has not shown that it is at rest.",
-        "Assume that it is still moving, and stop it at the device. If the tag has no stop action, add the keys `stop` and `done`.";
+        "Assume that it is still moving. Unless an interlock is making it safe, stop it at the device. If the tag has no stop action, add the keys `stop` and `done`.";
     Deadlock = 3033, "deadlock",
         "An actor has called an actor that is waiting for it, or has called itself.",
         "Send one of the calls with `wait=\"committed\"`. To use the actor's own action, call the method directly.";

@@ -53,7 +53,9 @@ _DEADLOCK_REMEDY = (
     "assign the attribute."
 )
 _ERRORS_BY_CODE: dict[str, type[LabError]] = {_EXPIRED: errors.Expired, _DEADLOCK: errors.Deadlock}
-_STOP_REMEDY = "Assume that it is still moving, and stop it at the device."
+_STOP_REMEDY = (
+    "Assume that it is still moving. Unless an interlock is making it safe, stop it at the device."
+)
 _WITHOUT_CONTROL = ("LAB3040", "LAB3041")
 
 
