@@ -39,7 +39,7 @@ fn warnings_with(keys: &str, segment: &str, device: &str, require: &str) -> Vec<
         {device}"
     );
 
-    let file = SiteFile::parse(&text, "site.toml").unwrap_or_else(|error| panic!("{error}"));
+    let file = SiteFile::parse(&text, "site.toml").expect("the site is valid");
     let messages = safety_warnings(&file.site).into_iter();
     messages
         .map(|warning| warning.message.to_string())

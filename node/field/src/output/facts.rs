@@ -48,6 +48,8 @@ impl Link {
             needs_write: false,
         };
         let position = self.spec.separate_position();
+        let safe = self.spec.safe_value();
+        let effect = safe.and_then(|safe| self.spec.separate_reading(&safe));
 
         let done = self.spec.tag().done.as_ref().map(|done| {
             let reading = self.latest(&done.tag).ok_or("it has no reading".to_owned());
@@ -64,6 +66,7 @@ impl Link {
             is_held,
             readings,
             position: position.and_then(|tag| self.current(tag)),
+            effect: effect.and_then(|tag| self.latest(tag)),
             done: done.unwrap_or_default(),
             is_read: reached.is_some_and(|reached| reached.first_reading_at.is_some()),
             is_polled: self.bus.is_running(),

@@ -50,8 +50,6 @@ pub(super) struct Approach {
     is_continued: bool,
     /// The last step that may have reached the device. It outlasts a restart of the ramp.
     pub(super) last_step: Option<f64>,
-    /// Whether the device stores the steps to its safe value, but its sensor does not follow them.
-    is_sensor_behind: bool,
     /// Whether the step that is due has waited for its device.
     is_late: bool,
     /// Whether the last step may not have reached the device.
@@ -85,7 +83,6 @@ impl Approach {
             tracking: None,
             is_continued: job.is_dispatched(),
             last_step: None,
-            is_sensor_behind: false,
             is_late: false,
             is_unconfirmed: false,
             job,
@@ -114,10 +111,6 @@ impl Approach {
     /// Returns the cause for `not-safe` while the ramp waits for a reading. A pushed value is stale
     /// for a moment after each step.
     pub(super) fn doubt(&self, now: Moment) -> Option<String> {
-        if self.is_sensor_behind {
-            return Some("its position does not follow its ramp".into());
-        }
-
         let since = self.unreadable_since?;
         (now.saturating_since(since) >= START_DELAY_MAX)
             .then(|| "it has no reading from which its ramp can continue".into())
@@ -257,11 +250,6 @@ impl Approach {
             }
             (Comparison::Left, _) if is_harmless => self.start_at(&location, facts),
             (Comparison::Left | Comparison::Stalled, _) => {
-                // A frozen sensor must not keep an output on. The ramp goes on with `not-safe`.
-                self.is_sensor_behind = finding.is_measured
-                    && !self.spec.moves_by_itself()
-                    && self.step_ahead_of(&location).is_some();
-
                 let problem = self.describe(&finding, reached, follows_interruption);
                 self.deviate(problem, follows_interruption, facts)
             }
@@ -285,13 +273,7 @@ impl Approach {
 
         if let Some(location) = Location::of(readings, &self.spec, self.target, self.is_to_safe) {
             self.unreadable_since = None;
-            return Ok(match self.step_ahead_of(&location) {
-                Some(step) if self.is_sensor_behind => Location::at_stored_target(step),
-                _ => {
-                    self.is_sensor_behind = false;
-                    location
-                }
-            });
+            return Ok(location);
         }
 
         // The doubt stays, so the ramp goes on with the alarm `not-safe`.

@@ -155,6 +155,8 @@ pub struct Facts {
     pub readings: OutputState,
     /// The latest reading of [`OutputSpec::separate_position`].
     pub position: Option<Sample>,
+    /// The latest reading of [`OutputSpec::separate_reading`] for the safe value.
+    pub effect: Option<Sample>,
     /// What the latest reading of the `done` tag says.
     pub done: Motion,
     /// Whether the device has been read under this ownership.

@@ -247,7 +247,13 @@ impl Forced {
     }
 
     fn follow_readback(&mut self, facts: &Facts) {
-        let readback = facts.readings.readback.as_ref().and_then(shown_value);
+        // A tag that is its own readback shows the safe value long before the device has arrived.
+        let sample = match &facts.effect {
+            Some(effect) if self.spec.is_own_readback() => Some(effect),
+            _ => facts.readings.readback.as_ref(),
+        };
+
+        let readback = sample.and_then(shown_value);
         if let Some((value, safe)) = readback.and_then(Value::as_f64).zip(self.safe.as_f64()) {
             self.convergence
                 .handle_distance((value - safe).abs(), facts.now);

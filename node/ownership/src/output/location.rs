@@ -65,16 +65,12 @@ impl Location {
 
         // A target that has been reset reads safe, and writing it again would drop the output.
         let stored = number(readings.own.as_ref(), true)?;
-        (stored != safe).then(|| Self::at_stored_target(stored))
-    }
-
-    pub(super) fn at_stored_target(stored: f64) -> Self {
-        Self {
+        (stored != safe).then_some(Self {
             value: stored,
             stored: Some(stored),
             measured: None,
             motion: Motion::Unreported,
-        }
+        })
     }
 
     /// Returns whether the device would stay at this position without a write.

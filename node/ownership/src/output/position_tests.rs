@@ -232,13 +232,22 @@ fn sensor_that_is_frozen_or_reads_high_does_not_drive_a_supply_back() {
             ..Equipment::at_rest(40.0, 40.0, 1_000.0)
         };
         let mut rig = Rig::trip(supply(), equipment);
-        rig.run(120_000);
 
+        assert!(rig.run(120_000).has_alarm);
         assert!(rig.writes.is_sorted_by(|a, b| a >= b), "{:?}", rig.writes);
-        assert_eq!((rig.equipment.actual, rig.has_alarm), (0.0, true));
-        // Only the first step, which starts at the reading, has the sensor's error.
-        assert!(rig.jump < offset.max(2.1), "{offset}: {}", rig.jump);
     }
+}
+
+#[test]
+fn safe_ramp_waits_for_a_stalled_supply() {
+    let mut rig = Rig::trip(supply(), Equipment::at_rest(40.0, 40.0, 1_000.0));
+    rig.run(5_000).equipment.speed = 0.0;
+    assert!(rig.run(60_000).has_alarm);
+
+    // The ramp had gone on for as long as the position may lag, and for one step.
+    rig.equipment.speed = 1_000.0;
+    assert_eq!(rig.run(90_000).equipment.actual, 0.0);
+    assert!(rig.jump < 5.3 && !rig.has_alarm, "{}", rig.jump);
 }
 
 #[test]

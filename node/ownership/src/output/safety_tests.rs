@@ -54,6 +54,17 @@ fn magnet_that_never_starts_is_reported_within_the_time_of_its_first_progress() 
 }
 
 #[test]
+fn position_shows_the_progress_of_a_tag_that_is_its_own_readback() {
+    let mut tag = magnet(None, Some("actual"));
+    tag.verify.as_mut().expect("it has one").readback = name("target");
+
+    let mut rig = Rig::trip(tag, Equipment::at_rest(4.0, 4.0, 0.1));
+    assert_eq!(rig.run(20_000).alarms, 0);
+    rig.equipment.speed = 0.0;
+    assert!(rig.run(10_000).has_alarm);
+}
+
+#[test]
 fn gap_in_the_readings_does_not_excuse_a_later_standstill() {
     let charged = Equipment::at_rest(7.0, 7.0, 0.003);
     let mut rig = Rig::trip(magnet(None, Some("actual")), charged);

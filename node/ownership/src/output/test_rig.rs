@@ -232,6 +232,13 @@ impl Rig {
         self.sample((!self.equipment.is_sensor_dead).then_some(value))
     }
 
+    fn readback(&self) -> Option<Sample> {
+        if self.spec.is_own_readback() {
+            return self.own();
+        }
+        Some(self.actual())
+    }
+
     fn motion(&self) -> Motion {
         match self.equipment.goal {
             _ if self.spec.tag().done.is_none() => Motion::Unreported,
@@ -242,7 +249,8 @@ impl Rig {
 
     fn poll(&mut self) {
         self.polled.readings.output = self.own();
-        self.polled.readings.readback = self.spec.readback().map(|_| self.actual());
+        self.polled.readings.readback = self.readback();
+        self.polled.effect = Some(self.actual());
         self.polled.position = self.spec.separate_position().map(|_| self.actual());
         self.polled.done = self.motion();
     }
