@@ -64,13 +64,13 @@ impl ForcedRamp {
         let device = spec.device();
         let lag_time = spec.verification(safe).and_then(|verify| {
             let poll = device.poll_interval(device.tags.get(&verify.readback)?);
+
             // The timeout of a whole sweep would hide a stall for as long.
-            let lag = match spec.position_source() {
-                Some(PositionSource::Own) => verify.timeout,
-                _ if spec.moves_by_itself() => Duration::ZERO,
-                _ => verify.timeout,
-            };
-            Some(lag.saturating_add(poll))
+            let may_be_position = spec.position_source() != Some(PositionSource::Own);
+            if may_be_position && spec.moves_by_itself() {
+                return Some(poll);
+            }
+            Some(verify.timeout.saturating_add(poll))
         });
 
         Some(Self {

@@ -5,7 +5,6 @@ use super::OutputSpec;
 use super::location::Location;
 use super::position::{Comparison, Digit, Position, Reading};
 use crate::Moment;
-use labkeeper_model::site::PositionSource;
 
 /// The last digits of the two readings. They outlast a restart of the ramp.
 #[derive(Debug, Default)]
@@ -39,7 +38,7 @@ impl Tracking {
     ) -> Self {
         let track = |reading, kind| Position::new(reading, kind, rate_per_s, is_to_safe);
         // An undeclared readback may be a temperature, which need not follow the steps.
-        let measured = location.measured.filter(|_| has_separate_position(spec));
+        let measured = spec.separate_position().and(location.measured);
 
         Self {
             stored: location.stored.map(|value| track(value, Reading::Stored)),
@@ -63,7 +62,7 @@ impl Tracking {
 
     /// Returns whether a sensor that was dead at the start has returned.
     pub(super) fn lacks(&self, location: &Location, spec: &OutputSpec) -> bool {
-        has_separate_position(spec) && location.measured.is_some() && self.measured.is_none()
+        spec.separate_position().is_some() && location.measured.is_some() && self.measured.is_none()
     }
 
     pub(super) fn handle_step(&mut self, step: f64) {
@@ -130,8 +129,4 @@ impl Tracking {
         }
         worst
     }
-}
-
-fn has_separate_position(spec: &OutputSpec) -> bool {
-    matches!(spec.position_source(), Some(PositionSource::Other(_)))
 }
