@@ -106,6 +106,49 @@ async fn protected_output_is_not_reasserted_after_a_planned_stop() -> anyhow::Re
     close_gate_before_takeover("reassert", true).await
 }
 
+#[tokio::test]
+async fn switch_off_without_a_quorum_is_announced_when_the_quorum_returns() -> anyhow::Result<()> {
+    // Without a latch, the next owner finds no sign of the trip.
+    let lab = Lab::empty()
+        .segment("a", "lab-a")
+        .device("a", "plc", "bank", &PUMP_STAND.replace("POLICY", "adopt"))?
+        .text(&VACUUM.replace("protect", "interlock"));
+    let mut cluster = Setup::new(3, lab).with_long_lease().uninitialised().await?;
+    cluster.initialize().await?;
+    cluster.apply().await?;
+
+    let clients = cluster.clients();
+    let plc = cluster.lab().devices()[0];
+    wait_until_healthy(&clients[0]).await?;
+    until_controlled(&clients, GATE, 1, Instant::now()).await?;
+
+    let owner = cluster.owner("a").await?;
+    let others = [(owner + 1) % 3, (owner + 2) % 3];
+    for other in others {
+        cluster.nodes[other].pause()?;
+    }
+    Plant::write_directly(plc, 2, &[500]).await?;
+    wait::until("the gate to close", wait::SOON, || async {
+        ensure!(cluster.plant.read_registers("plc", "holding", 0, 1).await? == [0]);
+        Ok(())
+    })
+    .await?;
+    Plant::write_directly(plc, 2, &[0]).await?;
+
+    let lease_end = cluster.nodes[owner].wait_for_log("no valid lease");
+    lease_end.await?;
+    for other in others {
+        cluster.nodes[other].resume()?;
+    }
+    wait::until("the message about the gate", 4 * wait::SOON, || async {
+        let alarm = alarms::alarm(&clients[owner], "system/switched-off/plc").await?;
+        ensure!(alarm.text.contains(GATE), "{alarm:?}");
+        Ok(())
+    })
+    .await?;
+    cluster.finish()
+}
+
 /// A site whose segment is at its home node `lab-a`. Its interlock reads a
 /// leak sensor that sends only changes.
 struct LeakSite {

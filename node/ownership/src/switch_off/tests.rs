@@ -78,17 +78,47 @@ fn ramp_is_one_switch_off_and_each_switching_on_makes_another() {
 }
 
 #[test]
-fn reading_decides_and_otherwise_the_setpoint() {
+fn output_counts_as_on_unless_a_reading_shows_it_off() {
     for (expectation, own, expected) in [
         (Expectation::On, Some(0.0), false),
         (Expectation::Off, Some(5.0), true),
         (Expectation::On, None, true),
-        (Expectation::Off, None, false),
+        (Expectation::Off, None, true),
         (Expectation::SurelyOn, Some(0.0), true),
     ] {
         let mut watch = watch(expectation, |_| {});
         let found = write_at(&mut watch, own, None);
         assert_eq!(found, expected, "{expectation:?}, {own:?}");
+    }
+}
+
+#[test]
+fn each_gap_in_the_readings_can_hide_one_switch_off() {
+    let mut watch = watch(Expectation::Off, |_| {});
+    let readings = [Some(0.0), None, None, Some(0.0), None];
+    let found = readings.map(|own| write_at(&mut watch, own, None));
+    assert_eq!(found, [false, true, false, false, true]);
+}
+
+#[test]
+fn setpoint_decides_for_an_output_without_a_reading() {
+    for (expectation, expected) in [(Expectation::On, true), (Expectation::Off, false)] {
+        let mut watch = watch(expectation, |tag| tag.access = Access::Write);
+        assert_eq!(write_at(&mut watch, None, None), expected);
+    }
+}
+
+#[test]
+fn missing_position_counts_only_without_an_own_reading() {
+    for (access, own, expected) in [
+        (Access::Write, None, true),
+        (Access::ReadWrite, Some(0.0), false),
+    ] {
+        let mut watch = watch(Expectation::Off, |tag| {
+            with_readback(tag, 2);
+            tag.access = access;
+        });
+        assert_eq!(write_at(&mut watch, own, None), expected, "{access:?}");
     }
 }
 

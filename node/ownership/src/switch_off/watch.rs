@@ -1,5 +1,5 @@
 //! Follows one forced output. It is switched off when its device accepts a write or a stop while a
-//! reading shows it on or moving.
+//! reading shows it on or moving, or while its reading is missing.
 //!
 //! ```text
 //!              on, and a write is accepted
@@ -47,6 +47,8 @@ pub enum Expectation {
 enum Shown {
     On,
     Off,
+    /// The reading is missing or bad, so a person may have switched the output on.
+    Unread,
     Unknown,
 }
 
@@ -60,7 +62,7 @@ struct Evidence {
 impl Evidence {
     fn update(&mut self, shown: Shown) {
         match shown {
-            Shown::On => self.is_on = true,
+            Shown::On | Shown::Unread => self.is_on = true,
             Shown::Off => *self = Self::default(),
             Shown::Unknown => {}
         }
@@ -137,10 +139,12 @@ impl SwitchOffWatch {
     /// off.
     pub fn handle_readings(&mut self, facts: &Facts, measured: Option<&Sample>) -> bool {
         let (stated, measured) = match &self.safe {
-            Some((safe, tolerance)) => (
-                compare(facts.readings.output.as_ref(), safe, *tolerance, 1.0),
-                compare(measured, safe, *tolerance, MEASURED_MARGIN),
-            ),
+            Some((safe, tolerance)) => {
+                let own = facts.readings.output.as_ref();
+                let stated = compare(own, safe, *tolerance, 1.0);
+                let measured = compare(measured, safe, *tolerance, MEASURED_MARGIN);
+                self.without_spare_readings(stated, measured)
+            }
             None => (
                 shown_by_done(&facts.done),
                 self.shown_by_change(measured, facts.now),
@@ -179,6 +183,22 @@ impl SwitchOffWatch {
                 false
             }
             _ => false,
+        }
+    }
+
+    /// Lets only one reading count as missing: the tag's own, or else the one that replaces it.
+    fn without_spare_readings(&self, stated: Shown, measured: Shown) -> (Shown, Shown) {
+        let spare = |shown| match shown {
+            Shown::Unread => Shown::Unknown,
+            shown => shown,
+        };
+
+        if self.spec.own_reading().is_some() {
+            (stated, spare(measured))
+        } else if self.measured_tag().is_some() {
+            (spare(stated), measured)
+        } else {
+            (spare(stated), spare(measured))
         }
     }
 
@@ -227,14 +247,15 @@ const fn shown_by_done(done: &Motion) -> Shown {
 /// The last value of a device that cannot be read shows that it is on, but not that it is off.
 fn compare(sample: Option<&Sample>, safe: &Value, tolerance: f64, margin: f64) -> Shown {
     let Some((sample, value)) = sample.and_then(|it| Some((it, it.value.as_ref()?))) else {
-        return Shown::Unknown;
+        return Shown::Unread;
     };
-    let is_current = shown_value(sample).is_some()
-        && sample.quality != Quality::Uncertain(UncertainReason::Stale);
+    let is_stale = sample.quality == Quality::Uncertain(UncertainReason::Stale);
 
     if !value.within(safe, tolerance * margin) {
         Shown::On
-    } else if is_current && value.within(safe, tolerance) {
+    } else if shown_value(sample).is_none() {
+        Shown::Unread
+    } else if !is_stale && value.within(safe, tolerance) {
         Shown::Off
     } else {
         Shown::Unknown
