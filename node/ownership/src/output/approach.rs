@@ -67,6 +67,8 @@ pub(super) struct Approach {
     distance: Option<f64>,
     /// If it is not zero, the first step is written at once, and covers this time.
     pub(super) head_start: Duration,
+    /// Whether the target is written even if the output already reads it.
+    pub(super) owes_target: bool,
     digits: Digits,
 }
 
@@ -92,6 +94,7 @@ impl Approach {
             unreadable_since: None,
             distance: None,
             head_start: Duration::ZERO,
+            owes_target: false,
             digits: Digits::default(),
         })
     }
@@ -403,8 +406,11 @@ impl Approach {
     /// Starts the ramp at the output's position. A device that has another target gets the first
     /// step at once, because it may be moving there.
     fn start_at(&mut self, location: &Location, facts: &Facts) -> Progress {
-        let needs_write = location.measured.is_some() && !location.is_steady();
-        self.begin(location, needs_write, facts)
+        let has_other_target = location.measured.is_some() && !location.is_steady();
+        let lacks_last_write = self.owes_target
+            && location.value == self.target
+            && self.last_step != Some(self.target);
+        self.begin(location, has_other_target || lacks_last_write, facts)
     }
 
     fn begin(&mut self, location: &Location, needs_write: bool, facts: &Facts) -> Progress {

@@ -240,8 +240,11 @@ fn stored_response_time(spec: &OutputSpec, is_to_safe: bool) -> Duration {
 
 fn measured_response_time(spec: &OutputSpec) -> Duration {
     // A true position responds quickly, however long a whole move takes.
+    // The site can shorten that time, because a supply that stalls makes up for it in one jump.
     if spec.tag().position.is_some() {
-        return verify_timeout(spec).min(POSITION_LAG_MAX);
+        let declared = spec.tag().verify.as_ref().map(|verify| verify.timeout);
+        let response_time = declared.unwrap_or(TagSpec::VERIFY_TIMEOUT_DEFAULT);
+        return response_time.min(POSITION_LAG_MAX);
     }
     verify_timeout(spec)
 }

@@ -298,3 +298,30 @@ fn trip_keeps_the_target_of_a_device_that_already_sweeps_to_its_safe_value() {
     assert_eq!(rig.run(70_000).writes, [0.0]);
     assert_eq!((rig.alarms, rig.is_delivered()), (0, true));
 }
+
+#[test]
+fn ramp_to_the_safe_value_writes_it_after_a_reset_of_a_register_without_a_position() {
+    let supply = Equipment::at_rest(40.0, 40.0, 1_000.0);
+    let mut rig = Rig::set(output(Some(2.0), 0.1, 60), supply, 0.0, Committed);
+    rig.run(5_000).run_to_next_write().run(100).equipment.target = Some(0.0);
+
+    assert_eq!(rig.run(5_000).equipment.actual, 0.0);
+}
+
+#[test]
+fn steps_lead_a_stalled_supply_by_no_more_than_its_declared_response_time() {
+    for timeout_s in [1_u32, 3] {
+        let tag = TagSpec {
+            position: Some(name("actual")),
+            ..output(Some(2.0), 0.1, u64::from(timeout_s))
+        };
+        let mut rig = Rig::trip(tag, Equipment::at_rest(40.0, 40.0, 1_000.0));
+        rig.run(3_000).equipment.speed = 0.0;
+        rig.run(30_000);
+
+        // One more step may be due when the time has passed.
+        let lead = rig.equipment.actual - rig.equipment.target.expect("a step");
+        let lead_max = 2.0 * f64::from(timeout_s) + 1.2;
+        assert!(lead <= lead_max, "{timeout_s} s: {lead}");
+    }
+}

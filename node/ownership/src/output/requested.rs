@@ -13,7 +13,7 @@ use crate::ramp_job::{RampPlan, RampReport};
 use crate::safe_check::{SafeCheck, Safety};
 use crate::safe_write::shown_value;
 use labkeeper_machine::TagCommand;
-use labkeeper_model::site::OnLeaseLoss;
+use labkeeper_model::site::{OnLeaseLoss, PositionSource};
 use labkeeper_model::{CommandState, Epoch, ErrorCode, Timestamp, Value};
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +62,7 @@ impl Requested {
             repetition = Some(Repetition::new(&spec, &record, target.clone(), start.epoch));
         }
 
-        let approach = match profile {
+        let mut approach = match profile {
             Some(profile) if is_unwritten => {
                 let plan = RampPlan {
                     target: target.clone(),
@@ -74,6 +74,13 @@ impl Requested {
             }
             _ => None,
         };
+
+        // A register that is reset reads safe. Without a position, only a write makes that true.
+        if let Some(approach) = &mut approach {
+            let position = spec.position_source();
+            let is_undeclared = matches!(position, Some(PositionSource::Undeclared { .. }));
+            approach.owes_target = is_undeclared && approach.is_to_safe();
+        }
 
         let verify = spec.verification(&target);
         let mut job = SetpointJob::new(&record, target, verify, start.epoch, start.is_inherited);
