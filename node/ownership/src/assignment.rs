@@ -20,7 +20,9 @@
 use crate::takeover::Takeover;
 use labkeeper_machine::{CommandKind, Machine, TagCommand};
 use labkeeper_model::site::Verify;
-use labkeeper_model::{CommandId, CommandState, Epoch, LogIndex, NodeId, SessionId, Timestamp};
+use labkeeper_model::{
+    CommandId, CommandState, Epoch, LogIndex, NodeId, SessionId, TagPath, Timestamp,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -242,6 +244,27 @@ pub fn commands_from(
         }
     }
     ready
+}
+
+/// Returns the tag of a later command for a safe state that has to wait for `record`.
+pub fn delayed_safe_command(machine: &Machine, record: &TagCommand) -> Option<TagPath> {
+    let record = machine.command(&record.id)?;
+    if !is_in_progress(machine, record) {
+        return None;
+    }
+
+    let waits_for_it = |later: &TagCommand| {
+        later.tag.device() == record.tag.device()
+            && (record.kind == CommandKind::Action || later.kind == CommandKind::Action)
+            && later.state() == CommandState::Committed
+            && !machine.is_stop(later)
+    };
+    machine
+        .outstanding_from(record.tag.segment(), record.log_index)
+        .skip_while(|earlier| earlier.id != record.id)
+        .skip(1)
+        .find(|later| waits_for_it(later) && machine.sets_safe_value(later))
+        .map(|later| later.tag.clone())
 }
 
 /// Returns whether a command has waited too long for its turn or its device. Only the owner can end

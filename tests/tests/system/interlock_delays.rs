@@ -253,3 +253,56 @@ async fn repeated_edits_do_not_postpone_the_trip() -> anyhow::Result<()> {
     assert!(began.elapsed() >= DELAY);
     site.cluster.finish()
 }
+
+const STAND: &str = r#"
+speed = { register = "holding:0", type = "u16", access = "rw", safe = 0 }
+start = { register = "holding:1", type = "u16", access = "w", action = true }
+off = { register = "holding:2", type = "u16", access = "w", action = { safe = true } }
+low = { register = "holding:3", type = "u16" }
+"#;
+const OIL: &str = r#"
+[interlocks.oil]
+stage = "interlock"
+require = "a/pump/low < 1"
+tags = ["a/pump/speed", "a/pump/start"]
+delay = "1h"
+"#;
+
+#[tokio::test]
+async fn waiting_command_neither_delays_nor_undoes_a_later_safe_one() -> anyhow::Result<()> {
+    let lab = Lab::empty()
+        .segment("a", "lab-a")
+        .device("a", "pump", "bank", STAND)?
+        .text(OIL);
+    // The cluster never counts as settled, because the actions have no quality.
+    let mut cluster = Setup::new(1, lab).uninitialised().await?;
+    cluster.initialize().await?;
+    cluster.apply().await?;
+
+    let client = &cluster.nodes[0].client;
+    let endpoints = cluster.endpoints();
+    let pump = cluster.lab().devices()[0];
+    let run = async |arguments: &[&str]| cli::run(&endpoints, arguments).await?.with_code(0);
+    wait_for_state(client, "healthy").await?;
+    Plant::write_directly(pump, 3, &[1]).await?;
+    wait_for_state(client, "pending").await?;
+
+    let request = v1::SetSetpointRequest {
+        tag: "a/pump/speed".into(),
+        ..set_current(70, Duration::from_secs(3_600))?
+    };
+    let waiting = client.set(request).await?;
+    run(&["call", "a/pump/off"]).await?;
+    wait_for_command(client, &waiting.id, CommandState::Failed).await?;
+
+    run(&["call", "a/pump/start", "--wait", "committed"]).await?;
+    run(&["set", "a/pump/speed", "0", "--wait", "verified"]).await?;
+    Plant::write_directly(pump, 3, &[0]).await?;
+    wait_for_state(client, "healthy").await?;
+
+    // An action follows all earlier commands of its device.
+    run(&["call", "a/pump/off"]).await?;
+    let starts = cluster.plant.writes_to("pump", "holding", 1).await?;
+    assert!(starts.is_empty(), "the pump was started");
+    cluster.finish()
+}

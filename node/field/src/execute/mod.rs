@@ -70,7 +70,10 @@ impl Execution {
             Self::Action(action_run) => {
                 // An action waits before its intent is committed.
                 while action_must_wait(runner).await {
-                    runner.allow_passing();
+                    // A safe value ends an action that waits for a verdict, and does not pass it.
+                    if !runner.awaits_verdict() {
+                        runner.allow_passing();
+                    }
                     tokio::time::sleep(SUSPENSION_CHECK_INTERVAL).await;
                 }
                 runner.run_action(*action_run).await;

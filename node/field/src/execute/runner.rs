@@ -18,6 +18,7 @@ use labkeeper_machine::log_command::CommandReport;
 use labkeeper_machine::state::TagCommand;
 use labkeeper_model::command::LOG_TARGET;
 use labkeeper_model::{CommandState, ErrorCode, Name, Sample, Timestamp, Value};
+use labkeeper_ownership::assignment::delayed_safe_command;
 use labkeeper_ownership::job::{Event, Timed, current_value};
 use labkeeper_ownership::output::Suspension;
 use std::sync::Arc;
@@ -319,13 +320,23 @@ impl Runner {
             return Some(Event::Refused(code, reason));
         };
 
-        // Right after a takeover, the interlock's verdict is unknown. The command waits instead of
-        // failing.
-        Some(if blocked.is_known {
-            Event::Refused(ErrorCode::InterlockTripped, blocked.reason)
-        } else {
-            Event::NotSent(blocked.reason)
-        })
+        if blocked.is_known {
+            return Some(Event::Refused(ErrorCode::InterlockTripped, blocked.reason));
+        }
+
+        // The command waits for the verdict, unless that keeps its device from becoming safe. If it
+        // were only passed, it could switch the equipment on again afterwards.
+        let cluster = &self.segment.context.cluster;
+        Some(
+            match cluster.read(|machine| delayed_safe_command(machine, &self.record)) {
+                Some(safe) => {
+                    let reason =
+                        format!("{}, and a later command makes {safe} safe", blocked.reason);
+                    Event::Refused(ErrorCode::InterlockTripped, reason)
+                }
+                None => Event::NotSent(blocked.reason),
+            },
+        )
     }
 
     /// Returns whether the command has not started, and an interlock of its tag has no verdict yet.
