@@ -1,6 +1,7 @@
 """A command for the safe value does not expire behind an action, and does not end it."""
 
 import contextlib
+import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -100,6 +101,19 @@ def test_safe_value_is_written_between_two_steps_and_other_values_wait(hall: Hal
     other.wait()
     assert hall.lab.command(earlier.id).state == "superseded"
     assert hall.received == ["PUMP 1", "HEATER 0", "PUMP 0", "FAN 1"]
+
+
+def test_command_line_names_the_action_that_can_undo_the_safe_value(hall: Hall) -> None:
+    def notes() -> str:
+        command = [hall.site.program, "set", HEATER, "0", "--wait", "verified"]
+        result = subprocess.run(command, env=hall.site.env, capture_output=True, check=True)
+        return result.stderr.decode()
+
+    action = hall.start("quick_steps")
+    assert "labkeeper stop hall/fridge/quick_steps" in notes()
+
+    hall.finish(action)
+    assert "labkeeper stop" not in notes()
 
 
 def test_safe_value_outlasts_a_slow_step_and_is_written_at_its_yield(hall: Hall) -> None:

@@ -229,6 +229,10 @@ pub fn command(machine: &Machine, record: &TagCommand) -> v1::Command {
         reason: record.reason.clone(),
         deadline_unix_ms: record.deadline.as_millis(),
         deadline_extension_ms: deadline_extension_ms(machine, record),
+        passed_action: machine
+            .passed_action(record)
+            .map(ToString::to_string)
+            .unwrap_or_default(),
         steps: record.steps.iter().map(Into::into).collect(),
         owner: record
             .owner

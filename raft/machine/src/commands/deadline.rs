@@ -5,7 +5,7 @@
 //! deadline never changes, because a client recognizes its own request by it.
 
 use crate::{FeatureLevel, Machine, TagCommand};
-use labkeeper_model::{CommandState, Timestamp};
+use labkeeper_model::{CommandState, TagPath, Timestamp};
 use std::time::Duration;
 
 impl Machine {
@@ -23,12 +23,37 @@ impl Machine {
         for action in self.commands.actions_before(record) {
             waited_until = waited_until.max(end_of(action).unwrap_or(now));
 
-            // An action starts only after the earlier ones have ended. A stop does not wait.
-            if action.dispatched_epoch.is_some() && !self.is_stop(action) {
+            if self.has_taken_turn(action) {
                 break;
             }
         }
         waited_until.saturating_since(committed_at)
+    }
+
+    /// Returns the tag of an open action that a command for the safe value has passed.
+    pub fn passed_action(&self, record: &TagCommand) -> Option<&TagPath> {
+        let is_written = matches!(
+            record.state(),
+            CommandState::Written | CommandState::Verified
+        );
+        if !is_written || !self.sets_safe_value(record) {
+            return None;
+        }
+
+        for action in self.commands.actions_before(record) {
+            if end_of(action).is_none() {
+                return Some(&action.tag);
+            }
+            if self.has_taken_turn(action) {
+                break;
+            }
+        }
+        None
+    }
+
+    /// An action starts only after the earlier ones have ended. A stop does not wait.
+    fn has_taken_turn(&self, action: &TagCommand) -> bool {
+        action.dispatched_epoch.is_some() && !self.is_stop(action)
     }
 
     /// Returns the time from which the state machine expires a command of a segment without an

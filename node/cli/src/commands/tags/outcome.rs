@@ -220,6 +220,7 @@ pub(crate) async fn send(
     let mut is_long_action_running = false;
     let mut progress = String::new();
     let mut extension_ms = 0;
+    let mut has_named_action = false;
 
     loop {
         let response = client
@@ -266,6 +267,14 @@ pub(crate) async fn send(
             }
             deadline += Duration::from_millis(command.deadline_extension_ms - extension_ms);
             extension_ms = command.deadline_extension_ms;
+        }
+
+        if !command.passed_action.is_empty() && !has_named_action {
+            has_named_action = true;
+            note(format!(
+                "the action {0} has not ended, and can change {1} again; to end it: labkeeper stop {0}",
+                command.passed_action, command.tag
+            ));
         }
 
         if level == WaitLevel::Verified && has_finished_unverified(&command) {
