@@ -2,10 +2,11 @@
 
 from pathlib import Path
 
+import pytest
 from conftest import LONG_LEASE, settled
 from harness import Site, on_free_ports, until
 
-from labkeeper import Lab
+from labkeeper import Lab, LabError
 
 DEVICE = """
 [devices.NAME]
@@ -105,13 +106,56 @@ def test_each_switch_off_of_a_trip_names_its_outputs_and_its_cause(tmp_path: Pat
 
         # The magnet's ramp outlasts the test.
         site.write_register("plc", 3, 1)
-        expect(1, "water has forced hall/plc/magnet, hall/plc/turbo to the safe state: ")
+        expect(1, "water is forcing hall/plc/magnet, hall/plc/turbo to the safe state: ")
 
         until(lambda: lab.read("hall/plc/turbo").value == 0, "the pump is off")
         site.write_register("plc", 0, 1)
-        expect(2, "water has forced hall/plc/turbo to the safe state again")
+        expect(2, "water is forcing hall/plc/turbo to the safe state again")
 
         site.cli("interlocks", "defeat", "water", "--for", "1h", "--reason", "a broken sensor")
         lab.set("hall/plc/turbo", 1, wait="verified")
         site.cli("interlocks", "defeat", "water", "--for", "2s", "--reason", "a broken sensor")
-        expect(3, "defeat of the interlock water has ended, which has forced hall/plc/magnet, ")
+        expect(3, "defeat of the interlock water has ended, so it is forcing hall/plc/magnet, ")
+
+
+def test_not_safe_outlasts_its_trip_while_a_command_for_the_safe_value_has_failed(
+    tmp_path: Path,
+) -> None:
+    valve = """
+[devices.valve]
+segment = "hall"
+driver = "modbus-tcp"
+address = "127.0.0.1:1"
+poll = "100ms"
+timeout = "20s"
+simulate = "bank"
+tags.open = { register = "holding:0", type = "u16", access = "rw", safe = 0 }
+
+[interlocks.flood]
+stage = "interlock"
+require = "hall/plc/leak == 0"
+tags = ["hall/valve/open"]
+max_age = "1m"
+"""
+    with (
+        Site(tmp_path, on_free_ports(TRIP_SITE + valve), nodes=1, node_toml=LONG_LEASE) as site,
+        settled(site) as lab,
+    ):
+
+        def doubts() -> str:
+            alarms = [each for each in lab.alarms() if each.name == "system/not-safe/valve"]
+            return "".join(each.text for each in alarms if each.active)
+
+        until(lambda: site.cli("interlocks").count("healthy") == 2, "the interlocks are healthy")
+        lab.set("hall/valve/open", 1, wait="verified")
+        site.fault("valve", "stuck")
+        site.write_register("plc", 3, 1)
+        until(doubts, "the valve is not safe")
+
+        with pytest.raises(LabError):
+            lab.set("hall/valve/open", 0, wait="verified")
+        site.cli("interlocks", "defeat", "flood", "--for", "1h", "--reason", "a stuck valve")
+        until(lambda: "has not reached its setpoint" in doubts(), "the alarm stays")
+
+        site.fault("valve", None)
+        until(lambda: not doubts(), "the closed valve clears the alarm")

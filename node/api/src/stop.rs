@@ -292,13 +292,13 @@ impl Stop {
     async fn check_not_forced(&self, tag: &TagPath) -> Result<(), Unconfirmed> {
         let cluster = &self.services.cluster;
         let interlock = cluster.read(|machine| machine.forcing_interlock(tag));
-        let (_, spec) = self.spec(tag)?;
+        let (device, spec) = self.spec(tag)?;
         let Some((interlock, safe)) = interlock.zip(spec.safe_value()) else {
             return Ok(());
         };
 
         let own = Name::new(tag.tag()).ok();
-        let position = match spec.position_source(tag.tag()) {
+        let position = match own.as_ref().and_then(|name| device.position_source(name)) {
             Some(PositionSource::Own) => own.as_ref(),
             Some(PositionSource::Other(name) | PositionSource::Undeclared { readback: name }) => {
                 Some(name)

@@ -2,7 +2,7 @@
 
 use crate::segment::Segment;
 use labkeeper_machine::alarms::SystemReport;
-use labkeeper_model::{SystemAlarm, TagPath};
+use labkeeper_model::{CommandState, Name, Quality, SystemAlarm, TagPath};
 use labkeeper_ownership::safe_check::Safety;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,4 +48,70 @@ pub(crate) fn update_alarms(segment: &Segment, outputs: &[(TagPath, Safety)]) {
             segment.owner_alarms.set_report(&report.with_causes(causes));
         }
     }
+}
+
+/// Keeps the outputs in doubt whose demand has ended, although a user still wants them safe. The
+/// end of the alarm would otherwise say that they are. `previous` is the last result of this call,
+/// or `None` at the start of an ownership or a configuration.
+pub(crate) fn add_abandoned_outputs(
+    segment: &Segment,
+    previous: Option<&[(TagPath, Safety)]>,
+    outputs: &mut Vec<(TagPath, Safety)>,
+) {
+    let doubted: Vec<TagPath> = match previous {
+        Some(previous) => previous
+            .iter()
+            .filter(|(_, safety)| matches!(safety, Safety::NotConfirmed(_)))
+            .map(|(tag, _)| tag.clone())
+            .collect(),
+        None => announced_outputs(segment),
+    };
+    if doubted.is_empty() {
+        return;
+    }
+
+    let demanded: BTreeSet<TagPath> = outputs.iter().map(|(tag, _)| tag.clone()).collect();
+    for tag in doubted {
+        if !demanded.contains(&tag) && misses_safe_setpoint(segment, &tag) {
+            let cause = "it has not reached its setpoint, which is the safe value";
+            outputs.push((tag, Safety::NotConfirmed(cause.into())));
+        }
+    }
+}
+
+/// Returns the outputs of the segment that the replicated alarms name.
+fn announced_outputs(segment: &Segment) -> Vec<TagPath> {
+    let devices = segment.site.devices.iter();
+    let own = devices.filter(|(_, device)| device.segment.as_str() == segment.name);
+
+    segment.context.cluster.read(|machine| {
+        own.filter_map(|(name, _)| machine.recorded_report(&SystemAlarm::NotSafe.id(name)))
+            .flat_map(|report| report.causes)
+            .filter_map(|cause| TagPath::parse(&cause).ok())
+            .collect()
+    })
+}
+
+/// Returns whether a tag has an unverified setpoint for its safe value, which its readback lacks.
+fn misses_safe_setpoint(segment: &Segment, tag: &TagPath) -> bool {
+    let cluster = &segment.context.cluster;
+    let unverified = cluster.read(|machine| {
+        let setpoint = machine.setpoint(tag)?;
+        (setpoint.state != CommandState::Verified).then(|| setpoint.value.clone())
+    });
+
+    let (Some(value), Some((_, spec))) = (unverified, segment.site.tag(tag)) else {
+        return false;
+    };
+    let name = Name::new(tag.tag()).ok();
+    let verify = name.and_then(|name| spec.verification(&name, &value));
+    let Some(verify) = verify.filter(|_| spec.is_safe(&value)) else {
+        return false;
+    };
+
+    let readback = tag.sibling(&verify.readback);
+    let reading = readback.and_then(|readback| segment.inputs().timed_input(&readback));
+    let actual =
+        reading.and_then(|(input, _)| input.value.filter(|_| input.quality == Quality::Good));
+    !actual.is_some_and(|actual| actual.within(&value, verify.tolerance))
 }

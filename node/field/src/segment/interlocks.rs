@@ -10,7 +10,7 @@
 //! leader.
 
 use super::Segment;
-use crate::output::alarm::update_alarms;
+use crate::output::alarm::{add_abandoned_outputs, update_alarms};
 use crate::output::trips::{TripReport, Trips};
 use labkeeper_host::clock;
 use labkeeper_host::task::spawn;
@@ -166,6 +166,7 @@ impl InterlockTask {
         let finished = self.trips.update(&self.segment, evaluation.tripped);
 
         let mut outputs = self.segment.outputs.safety(clock::boot());
+        add_abandoned_outputs(&self.segment, self.outputs.as_deref(), &mut outputs);
         let undecided = evaluation.undecided.into_iter();
         outputs.extend(undecided.map(|tag| (tag, Safety::Pending)));
         if self.outputs.as_ref() != Some(&outputs) {

@@ -67,7 +67,7 @@ impl Machine {
         }
 
         let event = self.applied.to_string();
-        let describe = |tags: String| msg!(outputs_switched_off, tags);
+        let describe = |tags: String| msg!(outputs_found_safe, tags);
         self.raise_switched_off(&found_safe, &event, describe, effects);
 
         self.announce_switch_off(
