@@ -35,12 +35,12 @@ tags = ["hall/rack/level"]
 
 
 @contextmanager
-def start_site(folder: Path, nodes: int = 3, **node_env: str) -> Iterator[Site]:
+def start_site(folder: Path, nodes: int = 3, rack: str = RACK, **node_env: str) -> Iterator[Site]:
     code = Code(ROOT / "python/tests/forced")
     env = {"LABKEEPER_DRIVERS": str(folder / "drivers")}
     tool("install", code.folder, **env)
 
-    text = on_free_ports(HEAD + RACK)
+    text = on_free_ports(HEAD + rack)
     for name in ("Curve", "Decay", "Numbered"):
         keys = {
             "segment": "hall",
@@ -147,11 +147,70 @@ def test_value_from_before_the_resume_is_not_recorded(
 def test_run_stores_no_row_after_its_output_has_left_the_setpoint(
     site: Site, lab: Lab, name: str, pauses: bool
 ) -> None:
+    lose_level_in_run(site, lab, name, pauses)
+
+
+def test_procedure_does_not_set_an_output_again_that_has_left_its_setpoint(
+    site: Site, lab: Lab
+) -> None:
+    run = start_to_first_row(lab, "numbered", sets_again=True)
+
+    site.write_register("rack", 0, 0)
+    until(lambda: lab.read(LEVEL).value == 0, "the level has fallen")
+    lab.set("hall/rack/may_continue", True, wait="verified")
+    until(lambda: LEVEL in site.cli("outage"), "the pause names the output")
+    assert lab.measure(LEVEL).value == 0
+
+    site.cli("outage", "resume", "program/numbered")
+    lab.wait_run(run, 60)
+    assert lab.load_run(run)["level"].tolist() == [5, 6]
+
+
+def test_own_discrepancy_alarm_does_not_keep_a_run_going(tmp_path: Path) -> None:
+    alarm = 'alarms = [{ name = "off", type = "discrepancy", tolerance = 1, priority = "high" }]'
+    rack = RACK.replace("safe = 0 }", f"safe = 0, {alarm} }}")
+
+    with (
+        start_site(tmp_path, nodes=1, rack=rack) as site,
+        labkeeper.connect(site.endpoints, timeout=60) as lab,
+    ):
+        lose_level_in_run(site, lab, "curve", pauses=True)
+
+
+def test_run_waits_from_the_first_reading_of_a_position_that_has_left(tmp_path: Path) -> None:
+    keys = 'position = "actual", done = "idle", verify = { readback = "level", tolerance = 0.5 }'
+    sensors = """
+actual = { register = "holding:16", type = "f64", access = "rw", setpoint_alarm = false }
+idle = { register = "coil:1", type = "bool", access = "rw" }"""
+    rack = RACK.replace("safe = 0 }", f"safe = 0, {keys} }}{sensors}")
+
+    with (
+        start_site(tmp_path, nodes=1, rack=rack) as site,
+        labkeeper.connect(site.endpoints, timeout=60) as lab,
+    ):
+        good(lab, "hall/rack/idle")
+        lab.set("hall/rack/idle", True, wait="verified")
+        lab.set("hall/rack/actual", 5, wait="verified")
+        run = start_to_first_row(lab, "curve")
+
+        lab.set("hall/rack/actual", 0, wait="verified")
+        until(lambda: lab.read("hall/rack/actual").value == 0, "the position has fallen")
+        lab.set("hall/rack/may_continue", True, wait="verified")
+        until(lambda: LEVEL in site.cli("outage"), "the pause names the output")
+        assert len(lab.load_run(run)) == 1
+
+
+def start_to_first_row(lab: Lab, name: str, *, sets_again: bool = False) -> RunRecord:
     good(lab, f"hall/{name}/state")
     wait_for_lid(lab, "healthy")
     lab.set("hall/rack/may_continue", False, wait="verified")
-    run = lab.start_run(f"hall/{name}", {"sets_again": False, "reads": False})
+    run = lab.start_run(f"hall/{name}", {"sets_again": sets_again, "reads": False})
     until(lambda: len(lab.load_run(run)) == 1, "the first row is stored")
+    return run
+
+
+def lose_level_in_run(site: Site, lab: Lab, name: str, pauses: bool) -> None:
+    run = start_to_first_row(lab, name)
 
     # The run continues long before the alarm's delay has passed.
     site.write_register("rack", 0, 0)

@@ -115,6 +115,11 @@ def test_error_status_makes_the_value_bad_and_verifies_nothing(site):
     site.lab.run(tag("magnet_finish"), True)
     assert "400: quench" in reading(site.lab, tag("magnet_value"), "bad:device_error").why
     reading(site.lab, tag("magnet_status_text"), value="quench")
+
+    def has_alarm():
+        return any(each.active and "magnet_status/error" in each.name for each in site.lab.alarms())
+
+    until(has_alarm, "the imported alarm is raised")
     assert site.lab.command(command.id).state != "verified"
 
 

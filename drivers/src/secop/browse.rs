@@ -7,7 +7,8 @@ use super::polling::silence_max;
 use crate::driver::DriverError;
 use crate::variable::{self, BrowseRequest, Catalog, Variable};
 use labkeeper_model::site::{
-    Access, ActionSpec, ArraySpec, Done, ElementType, TagSpec, ValueType, VariableSource, Verify,
+    Access, ActionSpec, AlarmKind, AlarmSpec, ArraySpec, Done, ElementType, Guidance, Levels,
+    Priority, TagSpec, ValueType, VariableSource, Verify,
 };
 use labkeeper_model::{Name, Value};
 use serde_json::Value as Json;
@@ -245,6 +246,10 @@ impl Accessible<'_> {
             },
         )?;
 
+        if (self.name, pointer) == ("status", "/0") {
+            tag.alarms.push(self.error_alarm());
+        }
+
         let is_driven =
             is_writable && self.name == "target" && self.parameters.is_drivable(self.module);
         if is_driven || (is_writable && tag.value_type == ValueType::F64) {
@@ -269,6 +274,29 @@ impl Accessible<'_> {
         }
 
         Some(tag)
+    }
+
+    /// Returns the alarm of the status tag. SECoP's codes from 400 on are errors, such as a quench.
+    fn error_alarm(&self) -> AlarmSpec {
+        let levels = Levels {
+            hi: Some(400.0),
+            ..Levels::default()
+        };
+        let guidance = Guidance {
+            action: format!(
+                "The module {} reports an error. Read its status text.",
+                self.module
+            ),
+            ..Guidance::default()
+        };
+
+        AlarmSpec {
+            name: Name::new("error").expect("a valid name"),
+            kind: AlarmKind::Levels(levels),
+            priority: Priority::High,
+            guidance,
+            ..AlarmSpec::default()
+        }
     }
 
     /// Returns the suggested tag name of one of the module's accessibles.

@@ -7,7 +7,7 @@ use crate::services::Services;
 use labkeeper_machine::outage::Work;
 use labkeeper_machine::runs::Run;
 use labkeeper_machine::{Operation, RequestOrigin};
-use labkeeper_model::{ErrorCode, Name};
+use labkeeper_model::{ErrorCode, Name, TagPath};
 use labkeeper_proto::convert::ConvertError;
 use labkeeper_proto::v1;
 use labkeeper_raft::codec::run_records::record_to_wire;
@@ -58,6 +58,23 @@ pub async fn get(
         output.map(ToString::to_string)
     });
 
+    let lost_outputs = services.tags.with_readings(|machine, readings| {
+        let with_safe_value = |tag: &TagPath| {
+            let safe = machine
+                .site()
+                .tag(tag)
+                .and_then(|(_, spec)| spec.safe_value());
+            (
+                tag.to_string(),
+                safe.as_ref().map(v1::Value::from).unwrap_or_default(),
+            )
+        };
+        readings
+            .lost_outputs_of(&device)
+            .map(with_safe_value)
+            .collect()
+    });
+
     // This precedes the steps, so that a run that is shown as resumed has its extended waits.
     let work = [Work::Program(device.clone()), Work::Actor(device.clone())];
     let suspended =
@@ -87,6 +104,7 @@ pub async fn get(
         reassertion_index: reassertion_index.unwrap_or_default(),
         forced_output: forced_output.unwrap_or_default(),
         unconfirmed_output: unconfirmed_output.or(tripping_output).unwrap_or_default(),
+        lost_outputs,
         paused,
         run: found.as_ref().map(|(run, _)| run_to_wire(&device, run)),
         step_count: found.map_or(0, |(_, count)| u32::try_from(count).unwrap_or(u32::MAX)),

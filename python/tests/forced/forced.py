@@ -32,6 +32,8 @@ class Numbered(Procedure):
         self.record(level=self.measure(LEVEL))
 
         self.until("hall/rack/may_continue", bool)
+        if self.sets_again:
+            self.set(LEVEL, 6)
         self.record(level=self.measure(LEVEL))
 
     def cleanup(self) -> None:

@@ -11,7 +11,7 @@ use labkeeper_machine::interlocks::Verdict;
 use labkeeper_machine::{FeatureLevel, Machine, ReconcileOutcome, Setpoint};
 use labkeeper_model::site::{AlarmKind, DeviceSpec, POSITION_LAG_MAX, TagSpec, Takeover, Verify};
 use labkeeper_model::{
-    AlarmId, CommandState, Name, Quality, Sample, SystemAlarm, TagPath, Timestamp, Value,
+    AlarmId, BadReason, CommandState, Name, Quality, Sample, SystemAlarm, TagPath, Timestamp, Value,
 };
 use labkeeper_ownership::job::current_value;
 use std::time::Duration;
@@ -148,8 +148,15 @@ impl<'a> VerifiedSetpoint<'a> {
             return Some(own);
         }
 
+        // After `done`, a distant position is not one that is still on its way.
+        if self.spec.done.is_some()
+            && let Some(position) = self.unverified_position(&sample_of)
+        {
+            return Some(position);
+        }
+
         let readback = sample_of(self.readback())?;
-        let has_left = self.is_contradicted_by(current_value(&readback)?, readback.time);
+        let has_left = self.is_contradicted_by(reported_value(&readback)?, readback.time);
         let is_output = self.is_readback_prompt() || self.distant_position(&sample_of).is_some();
         (has_left && is_output).then_some(readback)
     }
@@ -182,16 +189,21 @@ impl<'a> VerifiedSetpoint<'a> {
             .value
             .as_ref()?
             .within(&self.setpoint.value, tolerance);
-        let is_usable = !matches!(sample.quality, Quality::Bad(_));
+        let is_usable = !matches!(sample.quality, Quality::Bad(_)) || has_device_error(&sample);
         (is_distant && is_usable && sample.time > self.verified_at()).then_some(sample)
     }
 
     /// Returns whether the tag's own discrepancy alarm replaces `setpoint-lost`. It does not after a
-    /// takeover or an interlock has left another value.
+    /// takeover or an interlock has left another value. Nor does it in a run, which it cannot pause.
     pub(crate) fn has_own_alarm(&self) -> bool {
         let mut alarms = self.spec.alarms.iter();
-        alarms.any(|alarm| matches!(alarm.kind, AlarmKind::Discrepancy { .. }))
-            && self.machine.drift(self.path).is_none()
+        if !alarms.any(|alarm| matches!(alarm.kind, AlarmKind::Discrepancy { .. })) {
+            return false;
+        }
+
+        let may_pause_run = self.machine.feature_level() >= FeatureLevel::Six
+            && self.machine.is_set_by_run(self.path);
+        self.machine.drift(self.path).is_none() && !may_pause_run
     }
 
     /// Returns whether the owner will pause the tag's runs if the latest readings last.
@@ -313,6 +325,19 @@ impl<'a> VerifiedSetpoint<'a> {
     }
 }
 
+/// Returns the value of a sample that can show a lost setpoint. A magnet's supply may mark its field
+/// as faulty in a quench, which must not hide that the field is gone.
+fn reported_value(sample: &Sample) -> Option<&Value> {
+    if has_device_error(sample) {
+        return sample.value.as_ref();
+    }
+    current_value(sample)
+}
+
+pub(crate) fn has_device_error(sample: &Sample) -> bool {
+    sample.quality == Quality::Bad(BadReason::DeviceError)
+}
+
 /// Returns whether a tag can raise `setpoint-lost`. A program changes its own tags by design, and the
 /// owner itself writes the heartbeat.
 pub(crate) fn is_checked(device: &DeviceSpec, name: &str, tag: &TagSpec) -> bool {
@@ -337,6 +362,18 @@ impl Readings<'_> {
         self.machine.outputs_set_by(program).find(|tag| {
             VerifiedSetpoint::of(self.machine, tag).is_some_and(|it| it.is_in_doubt(self))
         })
+    }
+
+    /// Returns the outputs of a program's run that have left their setpoints without being forced,
+    /// or seem to have. A new setpoint of the run would recharge a quenched magnet.
+    pub fn lost_outputs_of(&self, program: &Name) -> impl Iterator<Item = &TagPath> {
+        let machine = self.machine;
+        let is_lost = move |tag: &&TagPath| {
+            let is_in_doubt = machine.feature_level() >= FeatureLevel::Six
+                && VerifiedSetpoint::of(machine, tag).is_some_and(|it| it.is_in_doubt(self));
+            is_in_doubt || machine.has_run_lost(program, tag)
+        };
+        machine.outputs_set_by(program).filter(is_lost)
     }
 
     /// Returns how the device differs from a tag's verified setpoint, according to this node's

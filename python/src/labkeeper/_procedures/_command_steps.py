@@ -19,6 +19,7 @@ from .._programs._journal import retry
 from .._programs._open_commands import Origin
 from .._programs._results import to_plain
 from .._programs._run_state import SURELY_RETAINED_S, UNINTERRUPTED_COMMAND_S
+from .._rpc._wire import from_value
 from ..types import Outcome, Wait
 from ._sequence import SequencedRun
 from ._step_log import Entry
@@ -47,7 +48,7 @@ class CommandSteps(SequencedRun):
             _level(wait)
             name = f"{tag} = {json.dumps(plain, ensure_ascii=False)}"
             entry = self._reach("set", name, [tag, plain, unit, to_plain(ramp_per_s)])
-            self._complete(entry, send, wait)
+            self._complete(entry, send, wait, partial(self._await_lost_output, tag, plain))
 
     def run_action(
         self,
@@ -67,11 +68,29 @@ class CommandSteps(SequencedRun):
             entry = self._reach("action", tag, [tag, to_plain(value), to_plain(arguments)])
             return self._complete(entry, send, wait)
 
-    def _complete(self, entry: Entry, send: Callable[..., Outcome], wait: Wait) -> Any:
+    def _await_lost_output(self, tag: str, value: object) -> None:
+        """Pauses the run before it would recharge a quenched magnet."""
+        if not (self._program.pause_when_forced and self._relies_on_outputs()):
+            return
+
+        safe = self.journal.read_lost_outputs().get(tag)
+        if safe is not None and value != from_value(safe):
+            self._await_outputs(self._warn_before_row)
+
+    def _complete(
+        self,
+        entry: Entry,
+        send: Callable[..., Outcome],
+        wait: Wait,
+        prepare: Callable[[], None] | None = None,
+    ) -> Any:
         if entry.state != "running":
             return self._replay(entry)
 
         with self._executing(entry):
+            if prepare and not entry.page:
+                prepare()
+
             call = self._resume(entry, send, wait) if entry.page else self._begin(entry, send)
             self._interruptible_from = self._lab._monotonic() + UNINTERRUPTED_COMMAND_S
             try:

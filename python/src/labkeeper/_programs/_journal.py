@@ -351,6 +351,11 @@ class Journal:
         self.is_suspended = status.suspended
         return status
 
+    def read_lost_outputs(self) -> dict[str, Message]:
+        """Returns the outputs that have left their setpoints unforced, with their safe values."""
+        status = self._read(device=self._identity["device"], limit=1)
+        return dict(status.lost_outputs)
+
     def pause_if_forced(self) -> None:
         with self._lock:
             self._append_or_exit(pause_if_forced=True)

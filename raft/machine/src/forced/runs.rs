@@ -101,6 +101,20 @@ impl Machine {
         sent.into_iter().flat_map(|sent| sent.commands.keys())
     }
 
+    /// Returns whether an output has left its setpoint by itself, and no user has resumed the run
+    /// since.
+    pub fn has_run_lost(&self, program: &Name, tag: &TagPath) -> bool {
+        let sent = self.outages.programs.get(program);
+        let is_marked = sent.is_some_and(|sent| sent.forced.contains(tag));
+        is_marked && self.is_position_lost(tag) && !self.was_driven_safe(tag)
+    }
+
+    /// Returns whether any run has set a tag.
+    pub fn is_set_by_run(&self, tag: &TagPath) -> bool {
+        let mut runs = self.outages.programs.values();
+        runs.any(|sent| sent.commands.contains_key(tag))
+    }
+
     /// Pauses a run that is about to record a row, if one of its outputs has been forced.
     pub(crate) fn pause_forced_run(&mut self, program: &Name, effects: &mut Vec<Effect>) {
         let Some(tag) = self.forced_output_of(program) else {

@@ -4,7 +4,7 @@
 use super::{NAMED_MAX, summary};
 use crate::output::Controllers;
 use crate::telemetry::readings::Readings;
-use crate::telemetry::setpoint_loss::{VerifiedSetpoint, is_checked};
+use crate::telemetry::setpoint_loss::{VerifiedSetpoint, has_device_error, is_checked};
 use labkeeper_detect::Debounce;
 use labkeeper_machine::alarms::{CAUSES_MAX, SystemReport};
 use labkeeper_machine::{FeatureLevel, lost_position_cause};
@@ -262,8 +262,9 @@ impl TagCheck {
             sample.quality,
             Quality::Good | Quality::Uncertain(UncertainReason::OutOfRange)
         );
+        let has_failed_there = is_departure && has_device_error(&sample);
         let differs = match sample.value {
-            Some(value) if is_live => {
+            Some(value) if is_live || has_failed_there => {
                 if verified.is_contradicted_by(&value, sample.time) {
                     self.cause = verified.cause(&value);
                     // The interlock's own alarm covers a forced tag, and a ramp checks its own
