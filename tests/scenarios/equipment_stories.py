@@ -12,6 +12,7 @@ from story import LENGTH_S, Story
 TICKS_PER_S = 4
 VERIFY = {"readback": "actual", "tolerance": 0.1}
 NOT_SAFE = "system/not-safe/d-device"
+LOST = "system/setpoint-lost/d-device"
 TRIPPED = "interlock/d-sensor/tripped"
 
 
@@ -114,6 +115,7 @@ stopped = glitch.act(13.5, Kind.STOP).halts(13.55).replies(15, Claim.AT_REST)
 stalled = tripped.writes(10.1, 1.75, 1.5).local(11.5, Kind.JAM, lasts_s=30)
 warned = stalled.pages(11, NOT_SAFE, route=FULL_ROUTE)
 persistent = charged.local(5.5, Kind.PERSIST, lasts_s=40).senses(9.5, is_met=False)
+fallen = charged.replies(3, Claim.VERIFIED).local(8.5, Kind.QUENCH)
 
 ramp = magnet(ramp=0.5).set(0.5, 7).writes(1.1, 0.5, 1, 1.5, 2, 2.5, 3)
 quenched = ramp.local(6.9, Kind.QUENCH)
@@ -199,6 +201,12 @@ PAIRS = [
         "switch_off_is_told",
         reopened.writes(21.1, 0).tells(21.2, TRIPPED, text="d-device/main is switched off"),
         reopened.writes(21.1, 0),
+    ),
+    ("departure_is_told", fallen.tells(14, LOST, text="d-device/main"), fallen),
+    (
+        "departure_is_told",
+        fallen.tells(14, LOST, text="d-device/main"),
+        fallen.tells(25, LOST, text="d-device/main"),
     ),
     ("arrival_is_true", charged.replies(3, Claim.VERIFIED), charged.replies(1.5, Claim.VERIFIED)),
     (

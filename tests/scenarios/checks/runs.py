@@ -143,13 +143,15 @@ def rows_are_complete(evidence: Evidence) -> Iterator[Verdict]:
 
 
 def forced_run_pauses(evidence: Evidence) -> Iterator[Verdict]:
-    """The row of a point whose level was forced is not stored until a user resumes the run."""
+    """The row of a point whose level was forced or lost waits until a user resumes the run."""
     if not _pauses_when_forced(evidence):
         return
 
     for number, row in enumerate(evidence.run.rows):
         for loss in _losses_of_row(evidence, row):
-            if loss.kind == Logged.TAKEN and evidence.after(loss.time, REACTION_S) < row.time:
+            is_forced = loss.kind == Logged.TAKEN
+            is_seen = _has_owner(evidence, loss.time, evidence.after(loss.time, REACTION_S))
+            if (is_forced or is_seen) and evidence.after(loss.time, REACTION_S) < row.time:
                 pauses = _pauses_after(evidence, loss.time)
                 holds = any(pause.row_count <= number for pause in pauses)
                 yield Verdict(loss.time, holds, f"the run pauses before row {number}")
@@ -177,7 +179,16 @@ def _may_lack_level(evidence: Evidence, row: Row) -> bool:
         elif is_unattended and (ignores_forcing or loss.kind == Logged.DISPLACED):
             return True
 
+        if ignores_forcing and _has_owner(evidence, loss.time, loss.time):
+            return True
+
     return False
+
+
+def _has_owner(evidence: Evidence, start: float, end: float) -> bool:
+    """Whether no takeover was under way. One after which a level is missing has its own rules."""
+    takeovers = [Span(act.time, act.answered) for act in evidence.acts(TAKEOVERS)]
+    return end < free_until(takeovers, start)
 
 
 def _may_have_lost_command(evidence: Evidence) -> bool:
@@ -191,6 +202,7 @@ def _may_have_lost_command(evidence: Evidence) -> bool:
     causes = _possible_trips(evidence)
     causes += [Span(each.time, each.time) for each in evidence.writes(LEVEL) if each.value == 0]
     causes += _takeovers_with_loss(evidence)
+    causes += [Span(each.time, each.time) for each in evidence.entries(LEVEL, [Logged.DISPLACED])]
     return free_until(causes, sent) <= run.ended
 
 

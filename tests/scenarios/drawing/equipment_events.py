@@ -34,6 +34,10 @@ SWEEP_RATES = (0.05, 0.1, 0.2)
 TRIPS_S = (1, 1, 4, 12, 20, 30)
 # The time constants of a furnace.
 LAGS_S = (3, 6)
+# The message about an output that has left its setpoint needs a long time without other events.
+# Every eighth scenario starts with that.
+QUIET_START_EVERY = 8
+QUIET_S = 12
 
 
 def draw_equipment_events(random: Random, layout: Layout, schedule: Schedule) -> list[Event]:
@@ -41,6 +45,10 @@ def draw_equipment_events(random: Random, layout: Layout, schedule: Schedule) ->
     script.install()
 
     script.now = random.uniform(3, 4)
+    if (int(layout.name.removeprefix("e")) + 1) % QUIET_START_EVERY == 0:
+        script.disturb_at_rest(schedule.takeover.at_s - QUIET_S)
+        script.now = schedule.takeover.at_s + random.uniform(10, 14)
+
     while script.now < EVENTS_S:
         script.burst()
         script.now += random.uniform(5, 12)
@@ -109,6 +117,16 @@ class _Script:
         for _ in range(self.random.randint(1, 3)):
             self.now += self.random.choice([0.1, 1, 2, 3, 4, 5]) * self.random.uniform(0.8, 1.2)
             self.random.choice(self.moves)()
+
+    def disturb_at_rest(self, at_s: float) -> None:
+        """The setpoint is near, so that the output has arrived by then."""
+        kind = self.layout.kind
+        safe = AMBIENT if kind == FURNACE else 0
+        near = 1 if kind == STAND else round(safe + 0.15 * SPANS[kind], 1)
+        self.add(Kind.SET, self.layout.output, value=near)
+
+        self.now = at_s
+        self.random.choice(self.local_moves)()
 
     def value(self) -> float:
         if self.layout.kind == STAND:

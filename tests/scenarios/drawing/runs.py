@@ -82,7 +82,8 @@ def draw_run_events(random: Random, site: Keys, name: str, schedule: Schedule) -
     events = [Event(start_s, Kind.START_RUN, device=device_name(name, PROGRAM))]
 
     # The trip is over before the second setpoint, whose refusal would end the run early.
-    if chance(random, 0.5):
+    has_trip = chance(random, 0.5)
+    if has_trip:
         gauge = device_name(name, GAUGE)
         trip_s = round(start_s + random.uniform(1.5, 2.5), 2)
         events.append(Event(trip_s, Kind.INPUT, RUN_GUARD, value=1, device=gauge))
@@ -100,6 +101,11 @@ def draw_run_events(random: Random, site: Keys, name: str, schedule: Schedule) -
         program = device_name(name, PROGRAM)
         cleanup_s = random.choice(CLEANUPS_S)
         events.append(Event(EVENTS_S, Kind.REMOVE_PROGRAM, lasts_s=cleanup_s, device=program))
+
+    # The device loses its level in the first point, as a magnet does in a quench.
+    if not has_trip and chance(random, 0.5):
+        reset_s = round(start_s + random.uniform(2.5, 3.5), 2)
+        events.append(Event(reset_s, Kind.RESET, LEVEL, device=name))
 
     return events
 

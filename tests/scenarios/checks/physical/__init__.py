@@ -7,7 +7,7 @@ exception for how the product works inside.
 from record import Record
 
 from ..evidence import Verdict
-from . import moves, replies, safe_state, switch_offs
+from . import departures, moves, replies, safe_state, switch_offs
 from .truth import Truth
 
 RULES = {
@@ -25,6 +25,7 @@ RULES = {
         switch_offs.switch_off_has_cause,
         switch_offs.switch_off_is_told,
     ],
+    "An output that leaves its setpoint is reported": [departures.departure_is_told],
     "Each reply is true": [
         replies.arrival_is_true,
         replies.rest_is_true,

@@ -104,6 +104,10 @@ class Truth(Evidence):
         """
         if "profile" in self.equipment.device:
             return False
+
+        # Only steps need the position.
+        if all(min(each.rate, each.forced_rate) == math.inf for each in self.true_outputs):
+            return False
         return self.warns([self.equipment.name, r"\bposition\b"])
 
 
