@@ -49,7 +49,7 @@ class Stand(RtuModel):
     gate = turbo = 0
 
     def registers(self) -> dict[int, int]:
-        return float_registers({0: self.pressure}) | {2: self.gate, 3: self.gate}
+        return float_registers({0: self.pressure}) | {2: self.gate, 3: self.gate, 6: self.turbo}
 
     def write_registers(self, address: int, data: bytes) -> None:
         if address == 3:
@@ -165,3 +165,10 @@ def test_pump_stand_stays_safe_during_its_trip(tmp_path: Path) -> None:
             stand.cycle_power()
             stand.turbo = 1
         expect_safe()
+
+        stand.turbo = 1
+        expect(
+            "a start by hand is reported",
+            lambda: "against-pressure" in site.cli("alarms").stdout,
+            extra_s=3,
+        )
