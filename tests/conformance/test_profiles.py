@@ -64,6 +64,12 @@ def test_own_ramp_may_take_days(subject: Subject) -> None:
             assert keys["verify"]["timeout"] == "7d", name
 
 
+def test_each_setpoint_can_be_read_back() -> None:
+    for subject in SUBJECTS:
+        for name, keys in subject.keys["tags"].items():
+            assert keys.get("access") != "w" or "action" in keys, f"{subject.profile}: {name}"
+
+
 def test_released_tags_keep_their_names() -> None:
     tags = {subject.profile: set(subject.keys["tags"]) for subject in SUBJECTS}
     for profile, released in RELEASED_TAGS.items():

@@ -2,8 +2,8 @@
 //! and claim of a device.
 //!
 //! ```text
-//!   write: available? ─► read once? ─► connect, claim ─► caller still waiting? ─► driver: guard and frame ─► response
-//!   read:  available? ───────────────► connect, claim ──────────────────────────► driver ─► sample
+//!   write: available? ─► read once? ─► connect, claim ─► requirements ─► caller still waiting? ─► driver: guard and frame ─► response
+//!   read:  available? ───────────────► connect, claim ──────────────────────────────────────────► driver ─► sample
 //! ```
 //!
 //! The decisions are made elsewhere. The scheduler decides whether a device is available. The
@@ -22,6 +22,7 @@ use crate::driver::{
 use crate::send_permit::SendPermit;
 use labkeeper_model::command::LOG_TARGET;
 use labkeeper_model::{Name, Sample, Timestamp};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tracing::Instrument as _;
@@ -32,7 +33,11 @@ impl BusLoop {
             self.poll_all_due().await;
         }
 
-        let ready = self.prepare_write(job.request.device).await;
+        let mut ready = self.prepare_write(job.request.device).await;
+        if ready.is_ok() {
+            ready = self.check_requirements(&job.request).await;
+        }
+
         // The caller gave up while the write was queued, or while the bus was connecting.
         if job.reply.is_closed() {
             return;
@@ -138,6 +143,59 @@ impl BusLoop {
         }
 
         Ok(self.prepare(device).await?)
+    }
+
+    /// Reads the tags that a write requires, because a person may have changed them since the poll.
+    async fn check_requirements(&mut self, request: &WriteRequest) -> Result<(), NotSentReason> {
+        let WriteRequest { device, tag, .. } = *request;
+        let shared = Arc::clone(&self.shared);
+        let conditions = shared
+            .last_values
+            .lock()
+            .requirements(device)
+            .conditions_of_write(tag);
+        if conditions.is_empty() || self.is_safe_or_stop(request) {
+            return Ok(());
+        }
+
+        self.read_conditions(device, conditions).await?;
+        let refusal = shared.last_values.lock().requirements(device).refusal(tag);
+        refusal.map_or(Ok(()), |message| Err(NotSentReason::Unencodable(message)))
+    }
+
+    /// No unit or mode may keep an output on, or a move going.
+    fn is_safe_or_stop(&self, request: &WriteRequest) -> bool {
+        let Some(device) = self.shared.spec.devices.values().nth(request.device) else {
+            return false;
+        };
+        let Some((name, tag)) = device.tags.iter().nth(request.tag) else {
+            return false;
+        };
+
+        let is_stop =
+            device.is_named_as_stop(name) && tag.stop_value().as_ref() == Some(&request.value);
+        is_stop || tag.is_safe(request.target())
+    }
+
+    /// Reads the tags of requirements. Fails only if the device does not respond.
+    async fn read_conditions(
+        &mut self,
+        device: usize,
+        conditions: BTreeSet<usize>,
+    ) -> Result<(), DriverError> {
+        for condition in conditions {
+            if self.is_ignored(device, condition) {
+                self.shared
+                    .last_values
+                    .lock()
+                    .release_waiting(device, condition);
+            } else if let Err(error) = self.request_only(device, condition).await
+                && !error.device_responded()
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// Sends one write and records it in the write trace. An interruption by a priority write ends
@@ -410,11 +468,30 @@ impl BusLoop {
         self.request_tag(device, tag).await
     }
 
+    /// Requests one tag, and then the tags that its reading requires.
     pub(super) async fn request_tag(
         &mut self,
         device: usize,
         tag: usize,
     ) -> Result<Sample, DriverError> {
+        let is_behind = self.request_only(device, tag).await?;
+        let conditions = self
+            .shared
+            .last_values
+            .lock()
+            .requirements(device)
+            .awaited_by(tag);
+        self.read_conditions(device, conditions).await?;
+
+        Ok(self.shared.last_values.lock().read_back(
+            device,
+            tag,
+            is_behind || self.driver.is_settling(device, tag),
+        ))
+    }
+
+    /// Requests one tag. Returns whether a newer pushed value may still wait.
+    async fn request_only(&mut self, device: usize, tag: usize) -> Result<bool, DriverError> {
         let started = self.line_free_at();
         let request = self.driver.plan(device, &[tag]).pop();
         // A read that has overtaken a backlog does not have the newest pushed value.
@@ -439,11 +516,7 @@ impl BusLoop {
                 .report_pushed(device, &[tag], started);
         }
 
-        Ok(self.shared.last_values.lock().read_back(
-            device,
-            tag,
-            is_behind || self.driver.is_settling(device, tag),
-        ))
+        Ok(is_behind)
     }
 
     /// Performs one read request, and its confirmation if the driver needs one. Also returns when

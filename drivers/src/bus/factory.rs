@@ -212,7 +212,13 @@ impl BusFactory {
             .map(|device| device.timeout)
             .max()
             .unwrap_or_default();
-        CONNECT_TIMEOUT + timeout * 3 + self.extra_timeout + PROGRESS_EVERY
+
+        // Each requirement can add a read and its confirmation to a write or a readback.
+        let devices = self.shared.spec.devices.values();
+        let requirements = devices.map(|device| device.requirements.len()).max();
+        let requirements = u32::try_from(requirements.unwrap_or(0)).unwrap_or(0);
+
+        CONNECT_TIMEOUT + timeout * (3 + 2 * requirements) + self.extra_timeout + PROGRESS_EVERY
     }
 }
 

@@ -15,6 +15,7 @@ use super::liveness::{Liveness, Unchanged, Verdict};
 use super::measure::Measured;
 use super::overtaken::{Place, RecentPolls};
 use super::quality::{DeviceValues, STALE, TagState, ValueStatus, too_old};
+use super::requirements::{Polled, Requirements};
 use super::timer;
 use super::{BusSpec, SampleSink, UnchangedDevices};
 use crate::clock::Clock;
@@ -83,6 +84,7 @@ impl LastValues {
             max_age: device.max_age.unwrap_or(Duration::MAX),
             tags: device.tags.iter().map(|entry| tag(name, entry)).collect(),
             liveness: Liveness::of(device).map(Box::new),
+            requirements: Requirements::of(device),
             unmonitored: None,
             dropped_at: None,
             written_at: BTreeMap::new(),
@@ -261,13 +263,33 @@ impl LastValues {
 
         for (tag, reading) in ordered {
             let state = &mut device.tags[*tag];
-            state.is_outdated = false;
             if let Some(polls) = &mut state.recent_polls {
                 polls.record(&reading);
             }
-            let age = state.unchanged_for(&reading);
-            device.report_reading(&*self.sink, *tag, reading, age, time);
+
+            let polled = Polled {
+                tag: *tag,
+                age: state.unchanged_for(&reading),
+                reading,
+                time,
+            };
+            if let Some(polled) = device.requirements.admit(polled) {
+                device.report_polled(&*self.sink, polled);
+            }
         }
+
+        for tag in tags {
+            device.release_waiting(&*self.sink, *tag);
+        }
+    }
+
+    pub(super) fn requirements(&self, device: usize) -> &Requirements {
+        &self.devices[device].requirements
+    }
+
+    /// Judges the readings that wait for a tag by its last sample, because it is not requested.
+    pub(super) fn release_waiting(&mut self, device: usize, condition: usize) {
+        self.devices[device].release_waiting(&*self.sink, condition);
     }
 
     /// Reports changes between two polls. They may be older than the last write, so their tags
@@ -336,7 +358,9 @@ impl LastValues {
         let now = self.clock.now();
         let message = error.to_string();
 
-        for tag in tags {
+        let tags: Vec<usize> = tags.into_iter().collect();
+        for &tag in &tags {
+            self.devices[device].requirements.discard(tag);
             self.devices[device].tags[tag].count_fault(true);
             // The server may restart with an earlier clock.
             if let Some(polls) = &mut self.devices[device].tags[tag].recent_polls {
@@ -349,6 +373,10 @@ impl LastValues {
                 Some(&message),
                 now,
             );
+        }
+
+        for tag in tags {
+            self.release_waiting(device, tag);
         }
     }
 
@@ -448,7 +476,10 @@ impl LastValues {
     /// pushed before both must not confirm the second command.
     pub(super) fn record_write(&mut self, device: usize, tag: usize, value: &Value) {
         let DeviceValues {
-            tags, written_at, ..
+            tags,
+            written_at,
+            requirements,
+            ..
         } = &mut self.devices[device];
         let readback = tags[tag]
             .readback
@@ -457,6 +488,8 @@ impl LastValues {
             .unwrap_or(tag);
 
         for index in [tag, readback] {
+            requirements.discard(index);
+
             let state = &mut tags[index];
             if state.pushed.is_some() {
                 written_at.insert(index, timer::now());

@@ -73,11 +73,23 @@ impl BusLoop {
             .collect();
         tags.retain(|tag| !self.is_ignored(device, *tag));
 
-        let requests = self
-            .driver
-            .plan(device, &tags.iter().copied().collect::<Vec<_>>());
+        let wanted: Vec<usize> = tags.iter().copied().collect();
+        let mut requests = self.driver.plan(device, &wanted);
         for tag in requests.iter().flat_map(|request| &request.tags) {
             tags.remove(tag);
+        }
+
+        // The readings wait for the tags that they require.
+        let conditions = self
+            .shared
+            .last_values
+            .lock()
+            .requirements(device)
+            .conditions_of(&wanted);
+        for condition in conditions {
+            if !self.is_ignored(device, condition) {
+                requests.extend(self.driver.plan(device, &[condition]));
+            }
         }
 
         Some(Measurement {
@@ -136,7 +148,11 @@ impl BusLoop {
                     }
                 );
                 match self.driver.narrow(device, &request).filter(|_| may_narrow) {
-                    Some(narrower) => measurement.requests.extend(narrower),
+                    Some(narrower) => {
+                        for request in narrower.into_iter().rev() {
+                            measurement.requests.push_front(request);
+                        }
+                    }
                     None => self.shared.last_values.lock().report_failure(
                         device,
                         request.tags,

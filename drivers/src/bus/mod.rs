@@ -46,6 +46,7 @@ mod priority;
 mod priority_queue;
 mod quality;
 mod queues;
+mod requirements;
 mod stats;
 mod task;
 mod timer;

@@ -16,6 +16,7 @@
 //! The content of a request is opaque to this module. The caller passes in the time.
 
 use super::erased_driver::{ErasedDriver, ErasedRequest};
+use super::requirements::Requirements;
 use crate::driver::DriverError;
 use labkeeper_model::site::DeviceSpec;
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,6 +68,8 @@ pub(super) struct PollGroup {
     /// The tags whose values the device pushes.
     pub(super) pushed_tags: Vec<usize>,
     tags: Vec<usize>,
+    /// Decides the order of the requests.
+    requirements: Requirements,
     steps: Vec<PollStep>,
     /// The tags that have been read successfully at least once.
     tags_read_ok: BTreeSet<usize>,
@@ -101,12 +104,14 @@ impl PollGroup {
             by_interval.insert(spec.poll, vec![]);
         }
 
-        let group = |(interval, tags): (Duration, Vec<usize>)| {
-            let steps: Vec<PollStep> = driver
-                .plan(device, &tags)
-                .into_iter()
-                .map(PollStep::from)
-                .collect();
+        let requirements = Requirements::of(spec);
+        let group = |(interval, mut tags): (Duration, Vec<usize>)| {
+            // A reading waits for the tags that it requires, so they join its poll.
+            tags.extend(requirements.conditions_of(&tags));
+            tags.sort_unstable();
+            tags.dedup();
+
+            let steps = plan_steps(driver, device, &tags, &requirements);
             let requested: BTreeSet<&usize> =
                 steps.iter().flat_map(|step| &step.request.tags).collect();
             let pushed_tags = tags
@@ -119,6 +124,7 @@ impl PollGroup {
                 interval,
                 pushed_tags,
                 tags,
+                requirements: requirements.clone(),
                 steps,
                 tags_read_ok: BTreeSet::new(),
                 replan_at: None,
@@ -312,10 +318,17 @@ impl PollGroup {
         }
 
         self.replan_at = None;
-        self.steps = driver
-            .plan(self.device, &self.tags)
-            .into_iter()
-            .map(PollStep::from)
-            .collect();
+        self.steps = plan_steps(driver, self.device, &self.tags, &self.requirements);
     }
+}
+
+fn plan_steps(
+    driver: &dyn ErasedDriver,
+    device: usize,
+    tags: &[usize],
+    requirements: &Requirements,
+) -> Vec<PollStep> {
+    let mut requests = driver.plan(device, tags);
+    requests.sort_by_key(|request| requirements.rank(&request.tags));
+    requests.into_iter().map(PollStep::from).collect()
 }

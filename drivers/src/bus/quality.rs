@@ -3,6 +3,7 @@
 
 use super::liveness::{Liveness, Unchanged, Verdict};
 use super::overtaken::RecentPolls;
+use super::requirements::{Polled, Requirements};
 use super::{SampleSink, timer};
 use crate::driver::{NOT_LIVE, Reading};
 use crate::health::OFFLINE_AFTER;
@@ -22,7 +23,8 @@ pub enum ValueStatus {
     /// It is too early to know.
     Unknown,
     /// Every readable tag has failed several times in a row, or has had no update within `max_age`,
-    /// or the `alive` tag shows that the device has stopped. Holds a message for users.
+    /// or the `alive` tag shows that the device has stopped, or a requirement is not met. Holds a
+    /// message for users.
     Unusable(String),
 }
 
@@ -32,6 +34,7 @@ pub(super) struct DeviceValues {
     pub max_age: Duration,
     pub tags: Vec<TagState>,
     pub liveness: Option<Box<Liveness>>,
+    pub requirements: Requirements,
     /// Why the server does not report the changes of some monitored tags.
     pub unmonitored: Option<String>,
     /// When pushed updates were last lost.
@@ -158,7 +161,9 @@ impl DeviceValues {
                 && (tag.has_been_usable || tag.max_age.unwrap_or(self.max_age) == Duration::MAX)
         });
         if has_usable_tag {
-            ValueStatus::Usable
+            let has_failed = |tag: usize| self.tags[tag].faults >= OFFLINE_AFTER;
+            let fault = self.requirements.fault(has_failed);
+            fault.map_or(ValueStatus::Usable, ValueStatus::Unusable)
         } else if readable().all(|tag| tag.faults >= OFFLINE_AFTER) {
             ValueStatus::Unusable(format!(
                 "no tag has a usable value; {}: {}",
@@ -167,6 +172,24 @@ impl DeviceValues {
             ))
         } else {
             ValueStatus::Unknown
+        }
+    }
+
+    /// Reports a polled reading that its requirements have judged.
+    pub(super) fn report_polled(&mut self, sink: &dyn SampleSink, polled: Polled) {
+        self.tags[polled.tag].is_outdated = false;
+        self.report_reading(sink, polled.tag, polled.reading, polled.age, polled.time);
+    }
+
+    /// Judges the readings that wait for a tag by its last sample, and reports them.
+    pub(super) fn release_waiting(&mut self, sink: &dyn SampleSink, condition: usize) {
+        let state = &self.tags[condition];
+        // The released readings then await the device's liveness themselves.
+        let is_good = state.last.quality == Quality::Good || state.awaits_liveness;
+        let value = state.last.value.as_ref().filter(|_| is_good);
+
+        for polled in self.requirements.handle_sample(condition, value) {
+            self.report_polled(sink, polled);
         }
     }
 

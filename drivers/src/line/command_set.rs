@@ -52,6 +52,7 @@ pub(crate) struct TagLines {
     pub(crate) instead: Option<Alternative>,
     pub(crate) parse: Option<Regex>,
     status: Option<StatusField>,
+    matches: Option<Regex>,
     pub(crate) write: Option<Template>,
     /// The query whose response must match before a write.
     pub(crate) require: Option<CheckQuery>,
@@ -126,7 +127,7 @@ impl CommandSet {
                 .tags
                 .iter()
                 .map(|(name, tag)| TagLines {
-                    stop_value: tag.stop_value().filter(|_| is_stop_action(device, name)),
+                    stop_value: tag.stop_value().filter(|_| device.is_named_as_stop(name)),
                     ..compiler.tag_lines(&format!("tags.{name}"), tag, reply.as_ref())
                 })
                 .collect(),
@@ -143,17 +144,21 @@ impl CommandSet {
     }
 }
 
-fn is_stop_action(device: &DeviceSpec, name: &Name) -> bool {
-    device
-        .tags
-        .iter()
-        .any(|(_, tag)| tag.stop.as_ref() == Some(name))
-}
-
 impl TagLines {
     /// Decodes the tag's reading from a response line.
     pub(super) fn decode(&self, line: &str) -> Reading {
-        response::decode(&self.spec, self.parse.as_ref(), self.status.as_ref(), line)
+        let parse = self.parse.as_ref();
+        let status = self.status.as_ref();
+
+        match &self.matches {
+            Some(pattern) => response::decode_match(&self.spec, parse, status, pattern, line),
+            None => response::decode(&self.spec, parse, status, line),
+        }
+    }
+
+    /// Returns whether the first byte of the response is the tag's number.
+    pub(crate) fn is_byte(&self) -> bool {
+        self.spec.source.line().is_some_and(|source| source.is_byte)
     }
 }
 
@@ -236,6 +241,7 @@ impl Compiler {
                 }
             }),
             parse: self.pattern(&format!("{key}.parse"), query.parse.as_deref()),
+            matches: self.pattern(&format!("{key}.matches"), query.matches.as_deref()),
             status: query.status.and_then(|status| {
                 let ok = self.pattern(
                     &format!("{key}.status.ok"),
@@ -273,7 +279,7 @@ impl Compiler {
 
         let example = query
             .example
-            .filter(|_| self.problems.len() == problems_before);
+            .filter(|_| self.problems.len() == problems_before && !lines.is_byte());
         if let Some(array) = &tag.array {
             // The example of a binary block is a list too.
             if let Some(Err(reason)) = array

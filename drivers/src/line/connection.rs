@@ -29,6 +29,9 @@ const RECEIVE_BYTES_MIN: usize = 2 << 10;
 /// start, and one for it to end.
 const SILENT_AFTER_TIMEOUTS: u32 = 2;
 
+/// XON and XOFF. A serial server without software flow control passes them on.
+const FLOW_CONTROL: [u8; 2] = [0x11, 0x13];
+
 /// A connection to an instrument.
 #[derive(Debug)]
 pub struct LineConnection {
@@ -312,6 +315,7 @@ impl LineConnection {
             }
         };
 
+        let line = without_flow_control(line);
         let Some(data) = framing.strip_checksum(&line) else {
             let problem = format!(
                 "{} responded to {} with {}",
@@ -352,7 +356,7 @@ impl LineConnection {
 
             match timeout_at(deadline, self.receive()).await {
                 Ok(result) => result?,
-                Err(_) if self.received.trim_ascii().is_empty() => {
+                Err(_) if is_blank(&self.received) => {
                     return Err(self.no_response_error(framing, request));
                 }
                 Err(_) => return Err(self.unterminated_error(framing, request)),
@@ -404,7 +408,7 @@ impl LineConnection {
         let deadline = Instant::now() + framing.timeout * SILENT_AFTER_TIMEOUTS;
         let mut was_silent = true;
         loop {
-            was_silent &= self.received.trim_ascii().is_empty();
+            was_silent &= is_blank(&self.received);
             self.received.clear();
             let Ok(result) = timeout(framing.timeout, self.receive()).await else {
                 return Ok(was_silent);
@@ -438,7 +442,7 @@ impl LineConnection {
             _ => return Err(self.closed_error()),
         }
 
-        if !self.received.trim_ascii().is_empty() {
+        if !is_blank(&self.received) {
             return Err(self.unsolicited_error());
         }
 
@@ -490,6 +494,20 @@ impl LineConnection {
             framing.receive_end
         ))
     }
+}
+
+fn is_blank(bytes: &[u8]) -> bool {
+    let is_filler = |byte: &u8| byte.is_ascii_whitespace() || FLOW_CONTROL.contains(byte);
+    bytes.iter().all(is_filler)
+}
+
+/// A line that has nothing else keeps these bytes, because some instruments confirm a command
+/// with them.
+fn without_flow_control(mut line: Vec<u8>) -> Vec<u8> {
+    if !is_blank(&line) {
+        line.retain(|byte| !FLOW_CONTROL.contains(byte));
+    }
+    line
 }
 
 /// Decodes UTF-8, or else Latin-1, which older instruments use for the degree sign.

@@ -9,6 +9,7 @@ use super::command_set::{CommandSet, TagLines};
 use super::connection::LineConnection;
 use super::failed_queries::{FailedQueries, QueryFailure, cause};
 use super::query::{clears_on_read, is_read_only};
+use super::response::decode_byte;
 use super::session::{ERRORS_MAX, LineSession, refusal};
 use super::{array, quoted};
 use crate::bus::{BusSpec, UnchangedDevices};
@@ -88,6 +89,10 @@ fn failed_read(failure: &QueryFailure, tag_count: usize) -> Result<Vec<Reading>,
 /// Decodes the reading of a tag. An array is decoded on a blocking thread, so that it delays no
 /// other bus and no lease renewal.
 async fn decode(tag: &TagLines, query: &str, response: &Arc<Vec<u8>>) -> Reading {
+    if tag.is_byte() {
+        return decode_byte(&tag.spec, response);
+    }
+
     let Some(spec) = tag.spec.array.clone() else {
         return tag.decode(String::from_utf8_lossy(response).trim());
     };
@@ -303,14 +308,15 @@ impl LineDriver {
         }
 
         session.select_and_sync(command_set).await?;
-        let is_array = tags
+        let is_binary = tags
             .iter()
-            .any(|tag| command_set.tags[*tag].spec.array.is_some());
+            .map(|tag| &command_set.tags[*tag])
+            .any(|tag| tag.spec.array.is_some() || tag.is_byte());
         let response =
             if self.has_several_queries && command_set.identify.is_none() && !state.is_in_step {
-                session.query_tag_twice(command_set, query, is_array).await
+                session.query_tag_twice(command_set, query, is_binary).await
             } else {
-                session.query_tag(command_set, query, is_array).await
+                session.query_tag(command_set, query, is_binary).await
             };
 
         state.is_in_step = response

@@ -31,7 +31,31 @@ pub(super) fn decode(
     status: Option<&StatusField>,
     line: &str,
 ) -> Reading {
-    match read_value(tag, parse, status, line) {
+    to_reading(tag, line, read_value(tag, parse, status, line))
+}
+
+/// Like [`decode`], for a `bool` that is true if `pattern` occurs in the selected text.
+pub(super) fn decode_match(
+    tag: &TagSpec,
+    parse: Option<&Regex>,
+    status: Option<&StatusField>,
+    pattern: &Regex,
+    line: &str,
+) -> Reading {
+    let result = read_with(tag, parse, status, line, |text| {
+        listed_word(tag, text).unwrap_or_else(|| Ok(Value::Bool(pattern.is_match(text))))
+    });
+    to_reading(tag, line, result)
+}
+
+/// Decodes the reading of a tag whose number is the first byte of the response.
+pub(super) fn decode_byte(tag: &TagSpec, response: &[u8]) -> Reading {
+    let number = response.first().map(u8::to_string).unwrap_or_default();
+    decode(tag, None, None, &number)
+}
+
+fn to_reading(tag: &TagSpec, line: &str, result: Result<Value, LineValueError>) -> Reading {
+    match result {
         Ok(value) => Reading::Value(value),
         Err((reason, explanation)) => Reading::Bad(
             reason,
@@ -49,6 +73,17 @@ fn read_value(
     parse: Option<&Regex>,
     status: Option<&StatusField>,
     line: &str,
+) -> Result<Value, LineValueError> {
+    read_with(tag, parse, status, line, |text| parse_value(tag, text))
+}
+
+/// Selects the tag's text in a line, and passes it to `convert`.
+fn read_with(
+    tag: &TagSpec,
+    parse: Option<&Regex>,
+    status: Option<&StatusField>,
+    line: &str,
+    convert: impl FnOnce(&str) -> Result<Value, LineValueError>,
 ) -> Result<Value, LineValueError> {
     // A word can replace the whole response, which then has no fields.
     if let Some(result) = listed_word(tag, without_padding(line)) {
@@ -70,7 +105,7 @@ fn read_value(
     }
 
     let text = extract_field(tag, parse, line)?;
-    parse_value(tag, without_padding(text))
+    convert(without_padding(text))
 }
 
 fn without_padding(text: &str) -> &str {
@@ -164,7 +199,11 @@ fn parse_value(tag: &TagSpec, text: &str) -> Result<Value, LineValueError> {
     let source = tag.source.line();
     let is_hex = source.is_some_and(LineSource::reads_hex);
     if let Some(bit) = source.and_then(|source| source.bit) {
-        return parse_bit(&text, bit, is_hex).ok_or_else(wrong_type);
+        let is_set = parse_bit(&text, bit, is_hex).ok_or_else(wrong_type)?;
+        if tag.value_type == ValueType::Bool {
+            return Ok(Value::Bool(is_set));
+        }
+        return to_integer(tag.value_type, None, u8::from(is_set).into()).ok_or_else(wrong_type);
     }
     if let Some(number) = source.and_then(|source| source.value_of_word(&text)) {
         let raw = if tag.value_type.is_integer() {
@@ -213,13 +252,13 @@ fn parse_value(tag: &TagSpec, text: &str) -> Result<Value, LineValueError> {
     }
 }
 
-fn parse_bit(text: &str, bit: u32, is_hex: bool) -> Option<Value> {
+fn parse_bit(text: &str, bit: u32, is_hex: bool) -> Option<bool> {
     let word = if is_hex {
         hex::parse(ValueType::U64, text)?
     } else {
         parse_integer(text)?
     };
-    Some(Value::Bool(word.checked_shr(bit)? & 1 == 1))
+    Some(word.checked_shr(bit)? & 1 == 1)
 }
 
 fn parse_bool(text: &str) -> Option<bool> {
@@ -321,6 +360,34 @@ mod tests {
             };
             assert_eq!(decoded(&quench, line), expected, "{line}");
         }
+    }
+
+    #[test]
+    fn bit_is_read_from_a_byte_that_is_no_character() {
+        let output = TagSpec {
+            source: LineSource {
+                bit: Some(6),
+                ..LineSource::default()
+            }
+            .into(),
+            ..tag(U16, None)
+        };
+
+        for (byte, expected) in [(0x00, 0), (0x11, 0), (b' ', 0), (0x51, 1), (0xC0, 1)] {
+            let reading = decode_byte(&output, &[byte, b'\n']);
+            assert_eq!(reading, Reading::Value(Value::U64(expected)), "{byte}");
+        }
+        assert!(matches!(decode_byte(&output, &[]), Reading::Bad(..)));
+    }
+
+    #[test]
+    fn pattern_gives_a_flag_only_for_a_valid_response() {
+        let [parse, code] = ["^A (.*)", r"\bOPL\b"].map(|text| Regex::new(text).unwrap());
+        let read = |line| decode_match(&tag(Bool, None), Some(&parse), None, &code, line);
+
+        assert_eq!(read("A 1.0 N2 OPL"), Reading::Value(Value::Bool(true)));
+        assert_eq!(read("A 1.0 N2"), Reading::Value(Value::Bool(false)));
+        assert!(matches!(read("?"), Reading::Bad(BadReason::Protocol, _)));
     }
 
     #[test]

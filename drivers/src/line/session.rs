@@ -340,11 +340,11 @@ impl LineSession {
         &mut self,
         device: &CommandSet,
         query: &str,
-        is_array: bool,
+        is_binary: bool,
     ) -> Result<Vec<u8>, DriverError> {
         let started = Instant::now();
         let awaits_silence = self.may_respond_late;
-        let response = if is_array {
+        let response = if is_binary {
             self.query_array(device, query).await?
         } else {
             self.query_selected(device, query).await?.into_bytes()
@@ -362,19 +362,19 @@ impl LineSession {
         &mut self,
         device: &CommandSet,
         query: &str,
-        is_array: bool,
+        is_binary: bool,
     ) -> Result<Vec<u8>, DriverError> {
         self.has_repeated = false;
-        let mut response = self.query_tag(device, query, is_array).await?;
+        let mut response = self.query_tag(device, query, is_binary).await?;
         if !self.has_repeated {
             self.response_time = Duration::ZERO;
-            response = self.query_tag(device, query, is_array).await?;
+            response = self.query_tag(device, query, is_binary).await?;
             self.confirm_order(device).await?;
         }
         Ok(response)
     }
 
-    /// Like [`Self::query_selected`], for the query of an array tag.
+    /// Like [`Self::query_selected`], for a response whose bytes are not text.
     async fn query_array(
         &mut self,
         device: &CommandSet,

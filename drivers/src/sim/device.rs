@@ -10,8 +10,32 @@ use super::plant::PlantError;
 use super::quirk::Quirks;
 use crate::modbus::Exception;
 use crate::modbus::RawData;
+use crate::scale::Scale;
 use labkeeper_model::site::{DeviceSpec, Fencing, Register, ValueType};
 use labkeeper_model::{Epoch, Name, Timestamp, Value};
+
+/// Gives each required register of plain memory its value, so that the other tags can be used.
+fn meet_requirements(image: &mut Image, spec: &DeviceSpec) {
+    if spec
+        .simulate
+        .as_deref()
+        .is_some_and(|model| model != "bank")
+    {
+        return;
+    }
+
+    for requirement in &spec.requirements {
+        if let Some(tag) = spec.tags.get(&requirement.tag)
+            && let Some(source) = tag.source.register().filter(|it| it.bits.is_none())
+            && let Some(Ok(value)) = requirement.equals.first().map(|it| tag.coerce(it))
+        {
+            let mut field = Field::new(source.first.table, source.first.address, tag.value_type);
+            field.layout.word_order = source.word_order;
+            field.layout.scale = Scale::of(tag);
+            image.put(field, value);
+        }
+    }
+}
 
 /// The state of a simulated Modbus device.
 pub(super) struct Device {
@@ -40,6 +64,8 @@ impl Device {
         };
         let model = model(spec.simulate.as_deref(), name.as_str()).ok_or_else(unknown)?;
         let mut image = model.image();
+        meet_requirements(&mut image, spec);
+
         let fence = match spec.fencing {
             Fencing::DeviceToken { register } => {
                 image = image.with(

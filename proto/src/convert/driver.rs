@@ -65,6 +65,8 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
                 example,
                 states,
                 bit,
+                is_byte,
+                matches,
                 instead,
             } = (**line).clone();
             let states = states
@@ -95,6 +97,8 @@ pub(super) fn source_to_wire(source: &Source) -> v1::Tag {
                     response_decimals: response_decimals.map(Into::into),
                     states,
                     bit,
+                    is_byte,
+                    matches,
                     instead: instead.map(alternative_to_wire),
                 }),
                 ..empty
@@ -235,6 +239,8 @@ pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
                 response_decimals,
                 states,
                 bit,
+                is_byte,
+                matches,
                 instead,
             }),
             None,
@@ -256,6 +262,8 @@ pub(super) fn source(tag: &v1::Tag) -> Result<Source, ConvertError> {
             Ok(LineSource {
                 states,
                 bit,
+                is_byte,
+                matches,
                 instead: instead.map(alternative_from_wire),
                 separator,
                 hex,

@@ -10,7 +10,7 @@ use crate::v1;
 use labkeeper_model::Name;
 use labkeeper_model::site::{
     Alive, AliveState, DeviceSpec, DriverKind, Heartbeat, ModbusOptions, MqttOptions, Priority,
-    SegmentSpec, ServerOptions, SinkSpec, SiteSpec, TagSpec,
+    Requirement, SegmentSpec, ServerOptions, SinkSpec, SiteSpec, TagSpec,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -263,6 +263,7 @@ impl From<&DeviceSpec> for v1::Device {
             max_age,
             heartbeat,
             alive,
+            requirements,
             modbus,
             line,
             mqtt,
@@ -310,6 +311,7 @@ impl From<&DeviceSpec> for v1::Device {
                     also: also.iter().map(alive_state_to_wire).collect(),
                 },
             ),
+            requirements: requirements.iter().map(requirement_to_wire).collect(),
             modbus: (*modbus != ModbusOptions::default()).then(|| modbus.into()),
             line: (**line != driver.line_default()).then(|| (&**line).into()),
             mqtt: (**mqtt != MqttOptions::default()).then(|| (&**mqtt).into()),
@@ -360,6 +362,11 @@ impl TryFrom<v1::Device> for DeviceSpec {
             max_age: device.max_age_ms.map(Duration::from_millis),
             heartbeat: device.heartbeat.as_ref().map(heartbeat).transpose()?,
             alive: device.alive.map(alive).transpose()?,
+            requirements: device
+                .requirements
+                .into_iter()
+                .map(requirement)
+                .collect::<Result<_, _>>()?,
             modbus: ModbusOptions::try_from(device.modbus.unwrap_or_default())
                 .map_err(|e| e.within("modbus"))?,
             line: device
@@ -398,6 +405,45 @@ fn alive_state(wire: v1::DeviceState) -> Result<AliveState, ConvertError> {
     Ok(AliveState {
         tag: name("alive.also.tag", &wire.tag)?,
         equals: value_opt(wire.equals).map_err(|e| e.within("alive.also.equals"))?,
+    })
+}
+
+fn requirement_to_wire(requirement: &Requirement) -> v1::DeviceRequirement {
+    let Requirement {
+        tag,
+        equals,
+        tolerance,
+        applies_to,
+        confirms,
+        remedy,
+    } = requirement;
+
+    v1::DeviceRequirement {
+        tag: tag.to_string(),
+        equals: equals.iter().map(Into::into).collect(),
+        tolerance: *tolerance,
+        applies_to: applies_to.iter().map(ToString::to_string).collect(),
+        confirms: confirms.as_ref().map(Into::into),
+        remedy: remedy.clone(),
+    }
+}
+
+fn requirement(wire: v1::DeviceRequirement) -> Result<Requirement, ConvertError> {
+    let mut equals = vec![];
+    for value in wire.equals {
+        equals.extend(value_opt(Some(value)).map_err(|e| e.within("requirements.equals"))?);
+    }
+
+    let applies_to = wire.applies_to.iter();
+    Ok(Requirement {
+        tag: name("requirements.tag", &wire.tag)?,
+        equals,
+        tolerance: wire.tolerance,
+        applies_to: applies_to
+            .map(|tag| name("requirements.applies_to", tag))
+            .collect::<Result<_, _>>()?,
+        confirms: value_opt(wire.confirms).map_err(|e| e.within("requirements.confirms"))?,
+        remedy: wire.remedy,
     })
 }
 

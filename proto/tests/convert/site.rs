@@ -605,6 +605,8 @@ fn keys_for_responses_round_trip() {
             value: 0.5,
         }],
         bit: Some(0),
+        is_byte: true,
+        matches: Some("OPL".into()),
         instead: Some(labkeeper_model::site::LineAlternative {
             ask: "P?".into(),
             when: vec![LineExchange {
@@ -639,4 +641,25 @@ fn keys_for_responses_round_trip() {
         );
         assert_eq!(TagSpec::try_from(wire), Ok(tag));
     }
+}
+
+#[test]
+fn requirements_round_trip() {
+    use labkeeper_model::site::{DeviceSpec, Requirement};
+    use labkeeper_model::{Name, Value};
+
+    let [output, mode] = ["output", "mode"].map(|name| Name::new(name).unwrap());
+    let device = DeviceSpec {
+        requirements: vec![Requirement {
+            tag: output,
+            equals: vec![Value::I64(0), Value::Text("idle".into())],
+            tolerance: 0.5,
+            applies_to: vec![mode],
+            confirms: Some(Value::Text("standby".into())),
+            remedy: "switch it off".into(),
+        }],
+        ..DeviceSpec::default()
+    };
+
+    assert_eq!(DeviceSpec::try_from(v1::Device::from(&device)), Ok(device));
 }

@@ -17,6 +17,8 @@ class Alicat(LineModel):
     # With an analog source, the controller answers a setpoint and does not use it.
     has_analog_source = False
     codes = ""
+    # The flow through a valve that does not close.
+    leak = 0.0
 
     def __init__(self) -> None:
         super().__init__()
@@ -34,7 +36,7 @@ class Alicat(LineModel):
     def advance(self, seconds: float) -> None:
         self.working_setpoint = approach(self.working_setpoint, self.setpoint, self.rate * seconds)
         if not self.is_held:
-            self.flow = self.working_setpoint
+            self.flow = max(self.working_setpoint, self.leak)
 
     def answer(self, line: str) -> str | None:
         match line.split():
@@ -82,11 +84,17 @@ SUBJECT = Subject(
         "temperature_unit": 2,
         "gas": "N2",
         "status": "",
+        "flow_number": 80.25,
+        "converter_fault": False,
+        "overpressure": False,
+        "exhaust": False,
+        "over_range": False,
     },
     setpoints=(Setpoint("setpoint", 80, "setpoint"),),
     safe={"flow": 0},
     after_power_cut={"setpoint": 0},
     ramped="setpoint",
+    for_ramp={"tags": {"setpoint": {"ramp_interval": "1s"}}},
 )
 
 
@@ -124,13 +132,47 @@ def status_codes(device: Device, model: Alicat) -> None:
     device.expect_quality("pressure", "bad_over_range")
     device.expect_quality("temperature", "bad_over_range")
     device.expect_readings(flow=80.25)
+    device.expect_priorities({"over_range/active": "medium"})
+
+
+@SUBJECT.check()
+def faults(device: Device, model: Alicat) -> None:
+    """The flow is true while the pressure is limited, but not after an internal fault."""
+    device.set("setpoint", 80)
+    model.codes = " OPL EXH"
+    device.expect_priorities({"overpressure/active": "high", "exhaust/active": "medium"})
+    device.expect_readings(flow=80.25)
+
+    model.codes = " ADC"
+    device.expect_priorities({"converter_fault/active": "high"})
+    device.expect_unmet("flow", "restart")
+
+
+@SUBJECT.check()
+def memory(device: Device, model: Alicat) -> None:
+    """Labkeeper's ramp takes one write for these 8 s, and not one for each poll."""
+    device.expect_readings(working_setpoint=0)
+    device.send("setpoint", 8, rampPerS=1).expect("verified")
+    assert model.written("setpoint") == [8]
+
+
+@SUBJECT.check(keys={"tags": {"setpoint": {"verify": {"timeout": "3s"}}}})
+def stuck_valve(device: Device, model: Alicat) -> None:
+    """A setpoint of 0 is safe only when the flow has stopped."""
+    device.set("setpoint", 80)
+    model.leak = 30
+    device.trip()
+    device.expect_alarm("system/not-safe")
+
+    model.leak = 0
+    device.expect_alarm("system/not-safe", active=False)
 
 
 @SUBJECT.check()
 def other_unit(device: Device, model: Alicat) -> None:
     """A controller in SLPM does not get a setpoint that is meant in sccm."""
     model.unit = "7 SLPM"
-    device.expect_quality("flow", "uncertain_source")
+    device.expect_unmet("setpoint", "in SCCM")
     device.send("setpoint", 5).expect("failed")
     assert model.writes == []
 
@@ -147,7 +189,7 @@ def units_of_readings(device: Device, model: Alicat) -> None:
     ):
         device.expect_quality(tag, "good")
         model.scales = scales
-        device.expect_quality(tag, "uncertain")
+        device.expect_quality(tag, "bad_no_value")
         model.scales = factory
 
 

@@ -71,12 +71,7 @@ class Device:
     def set_all(self) -> None:
         """Gives each setpoint of the subject its value, which must reach the instrument."""
         for tag, value, attribute in self.subject.setpoints:
-            command = self.send(tag, value)
-            if self.subject.keys["tags"][tag]["access"] == "w":
-                self.expect_state(**{attribute: value})
-                continue
-
-            command.expect("verified")
+            self.set(tag, value)
             assert getattr(self.model, attribute) == pytest.approx(value), f"{tag} is verified"
 
     def trip(self) -> None:
@@ -116,6 +111,19 @@ class Device:
             lambda: self.reading(tag),
             lambda seen: seen.quality.startswith(quality),
         )
+
+    def expect_unmet(self, tag: str, remedy: str) -> None:
+        """Waits until a requirement makes a tag bad, and an alarm says so."""
+        expect(
+            f"{tag} is bad, with the remedy {remedy!r}",
+            lambda: self.reading(tag),
+            lambda seen: seen.quality == "bad_no_value" and remedy in seen.why,
+        )
+        self.expect_alarm("comm-fault")
+
+    def expect_priorities(self, priorities: dict[str, str]) -> None:
+        """Waits for several alarms, which must have these priorities."""
+        assert {name: self.expect_alarm(name)["priority"] for name in priorities} == priorities
 
     def expect_state(self, **values: object) -> None:
         """Waits for the instrument's own state."""

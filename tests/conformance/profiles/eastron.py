@@ -1,17 +1,21 @@
-"""An Eastron SDM630 power meter. It only measures, so it has no modes."""
+"""An Eastron SDM630 power meter."""
 
 from .bench import Device
+from .emulator import Simulator
 from .protocols import RtuModel, float_registers
 from .subject import Subject
 
 
 class Meter(RtuModel):
-    read_function = 4
+    wiring = 3
     currents = (1.5, 2.5, 3.5)
     # The sign is negative while the power is exported.
     direction = 1
 
     def registers(self) -> dict[int, int]:
+        return float_registers({0x0A: self.wiring})
+
+    def input_registers(self) -> dict[int, int]:
         voltages = (229, 230, 231)
         powers = [self.direction * u * i for u, i in zip(voltages, self.currents, strict=True)]
         phases = dict(zip(range(0, 18, 2), [*voltages, *self.currents, *powers], strict=True))
@@ -35,6 +39,7 @@ SUBJECT = Subject(
         "frequency": 49.5,
         "energy_in": 1234.5,
         "energy_out": 6.25,
+        "wiring": 3,
     },
 )
 
@@ -43,3 +48,21 @@ SUBJECT = Subject(
 def export(device: Device, model: Meter) -> None:
     model.direction = -1
     device.expect_readings(power=-1727, current_1=1.5)
+
+
+@SUBJECT.check()
+def three_wires(device: Device, model: Meter) -> None:
+    """Without a neutral wire, the meter has no voltage of a phase."""
+    model.wiring = 2
+    device.expect_unmet("voltage_1", "system type")
+    device.expect_readings(current_2=2.5, power=1727)
+
+
+class Simulated(Simulator):
+    profile = "eastron-sdm630"
+
+
+@SUBJECT.check(Simulated)
+def simulator(device: Device, model: Simulated) -> None:
+    """The meter of `labkeeper sim` meets the requirements."""
+    device.expect_quality("voltage_2", "good")

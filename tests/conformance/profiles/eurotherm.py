@@ -12,6 +12,21 @@ from .subject import Setpoint, Subject
 RUN, STANDBY, CONFIGURATION = range(3)
 MANUAL_BIT, SENSOR_BREAK_BIT, LOOP_BREAK_BIT, OVER_RANGE_BIT, RAMP_BIT = 4, 5, 6, 10, 13
 SETPOINT_MAX = 1200
+# The bit and the priority of each tag with an alarm.
+FLAGS = {
+    "alarm_1": (0, "high"),
+    "alarm_2": (1, "high"),
+    "alarm_3": (2, "high"),
+    "alarm_4": (3, "high"),
+    "manual": (MANUAL_BIT, "medium"),
+    "sensor_break": (SENSOR_BREAK_BIT, "high"),
+    "loop_break": (LOOP_BREAK_BIT, "high"),
+    "low_current": (7, "medium"),
+    "leakage_current": (8, "high"),
+    "over_range": (OVER_RANGE_BIT, "high"),
+    "over_current": (11, "high"),
+    "remote_setpoint_lost": (14, "medium"),
+}
 
 
 def float_address(parameter: int) -> int:
@@ -94,10 +109,7 @@ SUBJECT = Subject(
         "ramp_rate": 10,
         "mode": RUN,
         "ramping": False,
-        "manual": False,
-        "sensor_break": False,
-        "loop_break": False,
-        "over_range": False,
+        **dict.fromkeys(FLAGS, False),
         "display_unit": 0,
         "ramp_unit": 0,
     },
@@ -174,9 +186,35 @@ def sensor_break(device: Device, model: Eurotherm) -> None:
     with model.lock:
         model.status, model.temperature = 1 << SENSOR_BREAK_BIT, 1500
 
-    device.expect_quality("temperature", "uncertain_source")
+    device.expect_unmet("temperature", "check the sensor")
     device.trip()
-    device.expect_state(mode=STANDBY)
+    device.expect_readings(mode=STANDBY)
+
+
+@SUBJECT.check()
+def status_bits(device: Device, model: Eurotherm) -> None:
+    for tag, (bit, priority) in FLAGS.items():
+        model.status = 1 << bit
+        device.expect_readings(**{name: name == tag for name in FLAGS})
+        device.expect_priorities({f"{tag}/active": priority})
+
+
+class WithManualAtOne(Eurotherm):
+    """One source has this meaning of register 199."""
+
+    @property
+    def output(self) -> float:
+        return 60 if self.mode == 1 else super().output
+
+
+@SUBJECT.check(WithManualAtOne)
+def standby_with_output(device: Device, model: Eurotherm) -> None:
+    """Standby is neither verified nor safe while the output is on."""
+    device.send("mode", STANDBY).expect("verify_failed")
+    assert "output is 60" in device.expect_quality("mode", "bad_no_value").why
+
+    device.trip()
+    device.expect_alarm("system/not-safe")
 
 
 @SUBJECT.check()
@@ -186,19 +224,27 @@ def faults_and_units(device: Device, model: Eurotherm) -> None:
     for alarm in ("loop_break/active", "over_range/active", "ramp_unit/wrong"):
         device.expect_alarm(alarm)
 
+    device.send("ramp_rate", 5).expect("failed")
+    assert model.writes == []
     device.send("mode", CONFIGURATION).expect("rejected")
 
 
-@SUBJECT.check(Eurotherm)
+@SUBJECT.check(Eurotherm, keys={"tags": {"setpoint": {"safe": 0}}}, protects=("mode", "setpoint"))
 def fahrenheit(device: Device, model: Eurotherm) -> None:
-    """A temperature in another unit is not good, and a trip still arrives."""
+    """Only the safe values are sent in another unit. Such a temperature is not confirmed safe."""
     device.expect_readings(temperature=21.5)
     model.display_unit = 1
+    device.send("setpoint", 100).expect("failed")
+    assert model.writes == []
 
     device.expect_alarm("display_unit/wrong")
-    device.expect_quality("temperature", "uncertain_source")
+    device.expect_unmet("temperature", "select degC")
     device.trip()
-    device.expect_state(mode=STANDBY)
+    device.expect_state(mode=STANDBY, setpoint=0)
+    device.expect_alarm("system/not-safe")
+
+    model.display_unit = 0
+    device.expect_alarm("system/not-safe", active=False)
 
 
 @SUBJECT.check()

@@ -16,6 +16,7 @@ class Huber(LineModel):
     temperature = 20.48
     process_temperature = -2.5
     error = warning = 0
+    keeps_controlling = False
     # The variables that the model or its licence lacks.
     lacks: frozenset[int] = frozenset()
 
@@ -41,7 +42,7 @@ class Huber(LineModel):
             0x05: self.error,
             0x06: self.warning,
             0x07: self.process_temperature * 100,
-            0x0A: 0x4000 | self.running,
+            0x0A: 0x4000 | self.running | self.keeps_controlling,
             0x14: self.running,
         }
         return f"{{S{address:02X}{round(variables.get(address, NOT_AVAILABLE)) & 0xFFFF:04X}"
@@ -61,6 +62,7 @@ SUBJECT = Subject(
         "process_temperature": -2.5,
         "setpoint": -12.34,
         "running": 1,
+        "controlling": True,
         "error": 0,
         "warning": 0,
     },
@@ -104,3 +106,14 @@ def fault(device: Device, model: Huber) -> None:
     device.expect_alarm("error/active")
     device.expect_alarm("warning/active")
     device.expect_lost("running")
+
+
+@SUBJECT.check()
+def off_without_effect(device: Device, model: Huber) -> None:
+    device.set("running", 1)
+    model.keeps_controlling = True
+    device.trip()
+    device.expect_alarm("system/not-safe")
+
+    model.keeps_controlling = False
+    device.expect_alarm("system/not-safe", active=False)

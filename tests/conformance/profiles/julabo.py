@@ -12,6 +12,7 @@ from .protocols import LineModel
 from .subject import Setpoint, Subject
 
 SETPOINT_MAX = 150
+XON, XOFF = b"\x11", b"\x13"
 
 
 class Julabo(LineModel):
@@ -21,6 +22,8 @@ class Julabo(LineModel):
     alarm = ""
     # It counts from 0. A bath with only one setpoint does not know the query.
     selected_setpoint: int | None = 0
+    # 1 is Fahrenheit. Some baths do not know the query.
+    unit: int | None = 0
 
     def power_on(self) -> None:
         self.running = 0
@@ -31,7 +34,9 @@ class Julabo(LineModel):
             case ["VERSION"]:
                 return "JULABO CF41 VERSION 1.07"
             case ["IN_PV_00"]:
-                return "21.35"
+                return "70.43" if self.unit else "21.35"
+            case ["IN_SP_06"] if self.unit is not None:
+                return str(self.unit)
             case ["IN_SP_00"]:
                 return f"{self.setpoint:.1f}"
             case ["IN_MODE_05"]:
@@ -65,7 +70,33 @@ class Julabo(LineModel):
 
 
 class WithOneSetpoint(Julabo):
-    selected_setpoint = None
+    selected_setpoint = unit = None
+
+
+class WithoutUnit(Julabo):
+    unit = None
+
+
+class WithFlowControl(Julabo):
+    def respond(self, request: bytes) -> bytes:
+        response = super().respond(request)
+        return XOFF + response + XON if response else XOFF + XON
+
+
+class ChangesUnitAtReading(Julabo):
+    """Its unit changes at the worst moments: just before or just after a temperature is read."""
+
+    unit_before: int | None = None
+    unit_after: int | None = None
+
+    def answer(self, line: str) -> str | None:
+        if line != "IN_PV_00":
+            return super().answer(line)
+
+        self.unit = self.unit if self.unit_before is None else self.unit_before
+        response = super().answer(line)
+        self.unit = self.unit if self.unit_after is None else self.unit_after
+        return response
 
 
 class Lewis(Emulator):
@@ -101,7 +132,7 @@ SUBJECT = replace(
     ONE_SETPOINT,
     profile="julabo",
     model=Julabo,
-    readings=ONE_SETPOINT.readings | {"selected_setpoint": 1},
+    readings=ONE_SETPOINT.readings | {"selected_setpoint": 1, "temperature_unit": 0},
     checks=[],
 )
 
@@ -111,7 +142,7 @@ def other_setpoint(device: Device, model: Julabo) -> None:
     """An unused setpoint is neither good nor written. The bath is stopped, but not started."""
     device.set("running", 1)
     model.selected_setpoint = 1
-    device.expect_quality("setpoint", "uncertain_source")
+    device.expect_unmet("setpoint", "select the first setpoint")
 
     device.send("setpoint", 30).expect("failed")
     device.send("running", 1).expect("failed")
@@ -119,6 +150,60 @@ def other_setpoint(device: Device, model: Julabo) -> None:
 
     device.trip()
     device.expect_state(running=0)
+
+
+@SUBJECT.check()
+def fahrenheit(device: Device, model: Julabo) -> None:
+    """A setpoint is refused at once. The bath's alarms and its stop still work."""
+    device.set("running", 1)
+    model.unit = 1
+    device.send("setpoint", 20).expect("failed")
+    assert model.written("setpoint") == []
+    device.expect_unmet("temperature", "select degC")
+
+    model.alarm = "-01 LOW LEVEL ALARM"
+    device.expect_alarm("status_code/fault")
+    device.trip()
+    device.expect_readings(running=0)
+
+    model.unit = 0
+    device.expect_readings(temperature=21.35)
+    device.expect_alarm("comm-fault", active=False)
+
+
+HOT = {"alarms": [{"name": "hot", "type": "hi", "limit": 50, "priority": "high"}]}
+
+
+@SUBJECT.check(ChangesUnitAtReading, keys={"tags": {"temperature": HOT}})
+def unit_changes_within_poll(device: Device, model: ChangesUnitAtReading) -> None:
+    """One good reading in Fahrenheit would raise the alarm."""
+    device.expect_readings(temperature=21.35)
+    model.unit_before = 1
+    device.expect_unmet("temperature", "select degC")
+
+    with model.lock:
+        model.unit_before, model.unit_after = None, 0
+    device.expect_readings(temperature=21.35)
+    device.await_polls()
+    assert device.path("temperature/hot") not in device.alarms()
+
+
+@SUBJECT.check(WithoutUnit, keys={"timeout": "2s"})
+def unknown_unit(device: Device, model: Julabo) -> None:
+    device.expect_unmet("temperature", "without")
+
+
+@SUBJECT.check(WithoutUnit, keys={"without": ["temperature_unit"]})
+def declared_unit(device: Device, model: Julabo) -> None:
+    device.set("setpoint", 25)
+    device.expect_readings(temperature=21.35)
+
+
+@SUBJECT.check(WithFlowControl)
+@ONE_SETPOINT.check(WithFlowControl)
+def xon_and_xoff(device: Device, model: Julabo) -> None:
+    device.set_all()
+    device.expect_readings(**device.subject.readings)
 
 
 @SUBJECT.check()
@@ -139,6 +224,7 @@ def manual_mode(device: Device, model: Julabo) -> None:
     """A setpoint fails. A trip raises an alarm, and arrives when the bath is remote again."""
     model.is_remote, model.running = False, 1
     device.expect_readings(status="01 MANUAL START")
+    device.expect_priorities({"status_code/manual": "low"})
     device.send("setpoint", 30).expect("verify_failed")
 
     device.trip()

@@ -9,10 +9,12 @@ from .subject import Setpoint, Subject
 SAMPLE_OHM = 1e3
 OVERFLOW = 9.9e37
 SWEEP_END_V = 20.0
+OVER_TEMPERATURE, VOLTAGE_PROTECTION = 1 << 12, 1 << 13
 
 
 class Keithley(ScpiModel):
     request_end = response_end = b"\r"
+    condition = 0
 
     def power_on(self) -> None:
         super().power_on()
@@ -83,6 +85,7 @@ class Keithley(ScpiModel):
             "SOUR:VOLT?": f"{self.voltage_setpoint:+E}",
             "SENS:CURR:PROT?": f"{self.current_limit:+E}",
             "SENS:CURR:PROT:TRIP?": "1" if is_limited else "0",
+            "STAT:MEAS:COND?": str(self.condition),
             "OUTP?": str(self.output),
         }
         if header not in responses:
@@ -127,6 +130,8 @@ SUBJECT = Subject(
         "current_limit": 0.01,
         "output": 1,
         "in_compliance": False,
+        "over_temperature": False,
+        "voltage_protection": False,
         "source_mode": 0,
     },
     setpoints=(
@@ -159,11 +164,10 @@ def current_source(device: Device, model: Keithley) -> None:
 
 @SUBJECT.check()
 def mode_changed_at_panel(device: Device, model: Keithley) -> None:
-    """The limit becomes uncertain, and a trip still switches the output off."""
+    """The limit becomes bad, and a trip still switches the output off."""
     device.set_all()
     model.source, model.current_setpoint = "CURR", 0.05
-    device.expect_quality("current_limit", "uncertain_source")
-    device.expect_alarm("comm-fault")
+    device.expect_unmet("current_limit", "select_voltage_source")
 
     device.trip()
     device.expect_state(current=0)
@@ -186,6 +190,17 @@ def compliance(device: Device, model: Keithley) -> None:
     device.set("voltage_setpoint", 5)
     device.set("output", 1)
     device.expect_readings(in_compliance=True, voltage=0.105, current=1.05e-4)
+    device.expect_priorities({"in_compliance/active": "low"})
+
+
+@SUBJECT.check()
+def protections(device: Device, model: Keithley) -> None:
+    model.condition = VOLTAGE_PROTECTION
+    device.expect_priorities({"voltage_protection/active": "medium"})
+    device.expect_readings(over_temperature=False)
+
+    model.condition = OVER_TEMPERATURE
+    device.expect_priorities({"over_temperature/active": "high"})
 
 
 @SUBJECT.check()

@@ -3,17 +3,23 @@
 import re
 
 from .bench import Device
+from .emulator import Simulator
 from .model import Model
 from .subject import Setpoint, Subject
 
 LOAD_OHM = 10
-COMMAND = re.compile(rb"\*IDN\?|[VI](?:SET|OUT)1\?|VSET1:\d\d\.\d\d|ISET1:\d\.\d{3}|OUT[01]")
+COMMAND = re.compile(
+    rb"\*IDN\?|STATUS\?|[VI](?:SET|OUT)1\?|VSET1:\d\d\.\d\d|ISET1:\d\.\d{3}|OUT[01]"
+)
+OUTPUT_BIT = 6
 
 
 class Korad(Model):
     # The supply keeps these without power.
     voltage_setpoint = 0.0
     current_limit = 0.1
+    # The other bits of the status, such as the beeper. With it, the byte can look like XON.
+    settings = 0x10
 
     def power_on(self) -> None:
         self.output = 0
@@ -33,6 +39,10 @@ class Korad(Model):
 
     def respond(self, request: bytes) -> bytes:
         command = request.decode()
+        if command == "STATUS?":
+            is_limited = self.output and self.voltage_setpoint / LOAD_OHM > self.current_limit
+            return bytes([self.settings | self.output << OUTPUT_BIT | (not is_limited)])
+
         if command.startswith("VSET1:"):
             self.store(voltage_setpoint=float(command[6:]))
         elif command.startswith("ISET1:"):
@@ -59,6 +69,8 @@ SUBJECT = Subject(
         "current": 1.25,
         "voltage_setpoint": 12.5,
         "current_limit": 2,
+        "output": 1,
+        "constant_voltage": True,
     },
     setpoints=(
         Setpoint("voltage_setpoint", 12.5, "voltage_setpoint"),
@@ -66,6 +78,7 @@ SUBJECT = Subject(
         Setpoint("output", 1, "output"),
     ),
     safe={"output": 0, "voltage_setpoint": 0},
+    after_power_cut={"output": 0},
     ramped="voltage_setpoint",
 )
 
@@ -74,27 +87,41 @@ SUBJECT = Subject(
 def constant_current(device: Device, model: Korad) -> None:
     device.set_all()
     device.set("current_limit", 0.5)
-    device.expect_readings(voltage=5, current=0.5, voltage_setpoint=12.5)
+    device.expect_readings(voltage=5, current=0.5, voltage_setpoint=12.5, constant_voltage=False)
 
 
 @SUBJECT.check()
-def power_cut(device: Device, model: Korad) -> None:
-    """The output stays off. Only the measurement shows that."""
+def any_status_byte(device: Device, model: Korad) -> None:
+    """These give a control character, the start of a binary block, and a byte beyond ASCII."""
+    for settings in (0x00, 0x0C, 0x22, 0xB0):
+        model.settings = settings
+        device.set("output", 1)
+        device.set("output", 0)
+
+
+@SUBJECT.check()
+def protection(device: Device, model: Korad) -> None:
     device.set_all()
-    device.expect_readings(voltage=12.5)
-    model.cycle_power()
-    device.expect_readings(voltage=0, voltage_setpoint=12.5)
-    device.await_polls()
-    assert model.output == 0
+    model.output = 0
+    device.expect_priorities({"system/setpoint-lost": "medium"})
 
 
 @SUBJECT.check()
 def switched_on_during_trip(device: Device, model: Korad) -> None:
-    """The load gets no voltage, although Labkeeper cannot see the output's state."""
     device.set_all()
     device.trip()
-    device.expect_state(output=0, voltage_setpoint=0)
-    device.expect_readings(voltage_setpoint=0)
+    device.expect_readings(output=0, voltage_setpoint=0)
 
     model.output, model.voltage_setpoint = 1, 5
-    device.expect_state(current=0)
+    device.expect_state(output=0, voltage_setpoint=0)
+
+
+class Simulated(Simulator):
+    profile = "korad-ka3005p"
+
+
+@SUBJECT.check(Simulated)
+def simulator(device: Device, model: Simulated) -> None:
+    """Users can practise with `labkeeper sim`."""
+    device.set("output", 1)
+    device.set("output", 0)

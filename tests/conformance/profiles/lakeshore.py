@@ -19,12 +19,16 @@ class LakeShore(LineModel):
     ramp_rate_1 = ramp_rate_2 = 10.0
     # The sources do not say which setpoint `SETP?` gives during a ramp, so both are checked.
     reports_target = False
+    # The output of a heater that does not follow its range, in percent.
+    stuck_output = 0.0
 
     def __init__(self) -> None:
         super().__init__()
         self.temperatures = {"A": 4.2, "B": 77.35, "C": 1.5, "D": 295.0}
         self.statuses = dict.fromkeys("ABCD", 0)
         self.units = dict.fromkeys("ABCD", KELVIN)
+        self.alarms = dict.fromkeys("ABCD", "0,0")
+        self.heater_errors: dict[str, int] = {}
 
     def power_on(self) -> None:
         self.range_1 = self.range_2 = 0
@@ -58,7 +62,11 @@ class LakeShore(LineModel):
             case ["OUTMODE?", loop]:
                 return {"1": "1,1,0", "2": "3,2,0"}[loop]
             case ["HTR?", loop]:
-                return f"{12.5 * self._get('range', loop):+06.1f}"
+                return f"{self.stuck_output or 12.5 * self._get('range', loop):+06.1f}"
+            case ["HTRST?", loop]:
+                return str(self.heater_errors.pop(loop, 0))
+            case ["ALARMST?", channel]:
+                return self.alarms[channel]
             case ["SETP?", loop]:
                 name = "setpoint" if self.reports_target else "working_setpoint"
                 return f"{self._get(name, loop):+.3f}"
@@ -106,6 +114,10 @@ SUBJECT = Subject(
         "mode_1": 1,
         "mode_2": 3,
         "setpoint_unit": KELVIN,
+        "heater_status_1": 0,
+        "heater_status_2": 0,
+        **{f"input_status_{channel}": 0 for channel in "abcd"},
+        **{f"input_alarm_{channel}": False for channel in "abcd"},
     },
     setpoints=(
         Setpoint("setpoint_1", 10.125, "setpoint_1"),
@@ -159,6 +171,31 @@ def input_status(device: Device, model: LakeShore) -> None:
     device.expect_quality("input_b", "bad_under_range")
     device.expect_quality("input_c", "bad_no_value")
     device.expect_quality("input_d", "bad_no_value")
+    device.expect_priorities({f"input_status_{channel}/fault": "low" for channel in "abcd"})
+
+
+@SUBJECT.check()
+def own_alarms(device: Device, model: LakeShore) -> None:
+    """A heater's error is reported only once, and still raises its alarm."""
+    with model.lock:
+        model.heater_errors = {"1": 1, "2": 2}
+        model.alarms |= {"A": "1,0", "D": "0,1"}
+
+    alarms = ["heater_status_1/fault", "heater_status_2/fault"]
+    alarms += ["input_alarm_a/active", "input_alarm_d/active"]
+    device.expect_priorities(dict.fromkeys(alarms, "high"))
+    device.expect_readings(input_alarm_b=False, input_alarm_c=False)
+
+
+@SUBJECT.check()
+def off_without_effect(device: Device, model: LakeShore) -> None:
+    device.set("range_1", 1)
+    model.stuck_output = 40
+    device.trip()
+    device.expect_alarm("system/not-safe")
+
+    model.stuck_output = 0
+    device.expect_alarm("system/not-safe", active=False)
 
 
 @SUBJECT.check()
@@ -169,6 +206,7 @@ def celsius(device: Device, model: LakeShore) -> None:
     device.send("setpoint_2", 4.2).expect("failed")
     assert model.written("setpoint_2") == []
     device.expect_alarm("setpoint_unit/wrong")
+    device.expect_unmet("setpoint_2", "to kelvin")
 
     device.trip()
     device.expect_state(range_1=0)

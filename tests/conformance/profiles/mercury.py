@@ -14,6 +14,24 @@ ACTIVITIES = ["HOLD", "RTOS", "RTOZ", "CLMP"]
 AMPERE_PER_TESLA = 10
 FIELD_MAX = 9
 QUENCH_DETECTED = 1 << 8
+# The other bits of the status word.
+FAULT_BITS = {
+    "switch_heater_mismatch": 0,
+    "rundown_resistors_hot": 1,
+    "sense_resistor_hot": 2,
+    "board_hot": 3,
+    "calibration_fault": 4,
+    "firmware_fault": 5,
+    "rundown_resistors_fault": 6,
+    "internal_bus_fault": 7,
+    "catch": 9,
+    "sense_amplifier_hot": 12,
+    "amplifier_1_hot": 13,
+    "amplifier_2_hot": 14,
+    "pwm_cutoff": 15,
+    "voltage_converter_fault": 16,
+    "current_converter_fault": 17,
+}
 
 
 class Mercury(LineModel):
@@ -23,6 +41,7 @@ class Mercury(LineModel):
     activity = HOLD
     switch_heater = "ON"
     status = 0
+    board_alarms = ""
 
     def advance(self, seconds: float) -> None:
         if self.activity in (RTOS, RTOZ):
@@ -37,6 +56,8 @@ class Mercury(LineModel):
     def answer(self, line: str) -> str | None:
         if line == "*IDN?":
             return "IDN:OXFORD INSTRUMENTS:MERCURY IPS:123456:2.6.04"
+        if line == "READ:SYS:ALRM":
+            return f"STAT:SYS:ALRM:{self.board_alarms}"
 
         verb, _, path = line.partition(":DEV:GRPZ:PSU:")
         if verb == "SET":
@@ -80,6 +101,9 @@ SUBJECT = Subject(
         "target_field": -0.25,
         "target_readback": -0.25,
         "quench": False,
+        **dict.fromkeys(FAULT_BITS, False),
+        "alarm_text": "",
+        "board_alarm": False,
         "field_rate": 15,
         "activity": CLMP,
         "activity_readback": CLMP,
@@ -212,6 +236,23 @@ def quench(device: Device, model: Mercury) -> None:
 
     assert device.expect_alarm("quench/detected")["priority"] == "critical"
     assert device.expect_alarm("system/setpoint-lost")["priority"] == "medium"
+
+
+@SUBJECT.check()
+def status_bits(device: Device, model: Mercury) -> None:
+    for tag, bit in FAULT_BITS.items():
+        model.status = 1 << bit
+        device.expect_readings(quench=False, **{name: name == tag for name in FAULT_BITS})
+        priority = "medium" if tag == "switch_heater_mismatch" else "high"
+        device.expect_priorities({f"{tag}/active": priority})
+
+
+@SUBJECT.check()
+def board_alarm(device: Device, model: Mercury) -> None:
+    """A list that is longer than the text tag still raises the alarm."""
+    model.board_alarms = "MB1.T1\tOpen Circuit;" * 20
+    device.expect_priorities({"board_alarm/active": "high"})
+    assert device.expect_quality("alarm_text", "good").value.startswith("MB1.T1\tOpen Circuit;")
 
 
 def _make_persistent(device: Device, model: Mercury) -> None:

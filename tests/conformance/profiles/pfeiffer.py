@@ -7,7 +7,7 @@ from .protocols import LineModel
 from .subject import Subject
 
 ENQ, ACK, NAK = "\x05", "\x06", "\x15"
-UNDER_RANGE, OVER_RANGE, SENSOR_OFF, NO_SENSOR = 1, 2, 4, 5
+UNDER_RANGE, OVER_RANGE, SENSOR_ERROR, SENSOR_OFF, NO_SENSOR = 1, 2, 3, 4, 5
 TORR_PER_MBAR = 0.75
 
 
@@ -17,6 +17,9 @@ class Tpg262(LineModel):
     mbar_code, separator = 0, ","
     status = 0
     is_in_torr = False
+    # The query for the errors, with its responses without and with an error of the controller.
+    error_query, other_error, controller_error = "RES", "10,11", "5,9"
+    errors = "0"
     _query = ""
 
     def greeting(self) -> bytes:
@@ -33,7 +36,10 @@ class Tpg262(LineModel):
     def answer(self, line: str) -> str | None:
         if line != ENQ:
             self._query = line
-            return ACK if line == "UNI" or line in self.pressures else NAK
+            return ACK if line in ("UNI", self.error_query, *self.pressures) else NAK
+
+        if self._query == self.error_query:
+            return self.errors
 
         if self._query == "UNI":
             return str(self.mbar_code + self.is_in_torr)
@@ -45,6 +51,8 @@ class Tpg262(LineModel):
 class Tpg300(Tpg262):
     pressures: ClassVar = {"PA1": 3.2e-9, "PA2": 4.5e-2, "PB1": 1e-6, "PB2": 980}
     mbar_code, separator = 1, ", "
+    error_query, other_error, controller_error = "ERR", "0001", "1000"
+    errors = "0000"
 
     def greeting(self) -> bytes:
         return b""
@@ -53,7 +61,14 @@ class Tpg300(Tpg262):
 TPG_26X = Subject(
     "pfeiffer-tpg26x",
     Tpg262,
-    readings={"pressure_1": 3.2e-9, "pressure_2": 4.5e-2, "display_unit": 0},
+    readings={
+        "pressure_1": 3.2e-9,
+        "pressure_2": 4.5e-2,
+        "status_1": 0,
+        "status_2": 0,
+        "display_unit": 0,
+        "controller_error": False,
+    },
 )
 TPG_300 = Subject(
     "pfeiffer-tpg300",
@@ -63,7 +78,9 @@ TPG_300 = Subject(
         "pressure_a2": 4.5e-2,
         "pressure_b1": 1e-6,
         "pressure_b2": 980,
+        **{f"status_{gauge}": 0 for gauge in ("a1", "a2", "b1", "b2")},
         "display_unit": 1,
+        "controller_error": False,
     },
 )
 ALARM = {"alarms": [{"name": "high", "type": "hi", "limit": 1e-5, "priority": "critical"}]}
@@ -99,7 +116,23 @@ def unit_changed_at_panel(device: Device, model: Tpg262) -> None:
     gauge = _gauges(device.subject)[0]
     device.expect_readings(**{gauge: 3.2e-9})
     model.is_in_torr = True
-    device.expect_quality(gauge, "bad")
+    device.expect_unmet(gauge, "select mbar")
 
     model.is_in_torr = False
     device.expect_readings(**{gauge: 3.2e-9})
+
+
+@TPG_26X.check()
+@TPG_300.check()
+def errors(device: Device, model: Tpg262) -> None:
+    """A gauge's error is not taken for one of the controller."""
+    with model.lock:
+        model.status, model.errors = SENSOR_ERROR, model.other_error
+
+    statuses = [tag for tag in device.subject.readings if tag.startswith("status")]
+    device.expect_priorities({f"{tag}/error": "high" for tag in statuses})
+    device.await_polls()
+    device.expect_readings(controller_error=False)
+
+    model.errors = model.controller_error
+    device.expect_priorities({"controller_error/active": "high"})

@@ -6,7 +6,7 @@ from rig.servers.modbus import crc
 
 from .model import Model
 
-WRITE_REGISTER, WRITE_REGISTERS = 6, 16
+READ_HOLDING, READ_INPUT, WRITE_REGISTER, WRITE_REGISTERS = 3, 4, 6, 16
 ILLEGAL_ADDRESS = 2
 
 
@@ -71,10 +71,12 @@ def float_registers(values: dict[int, float]) -> dict[int, int]:
 class RtuModel(Model):
     """A Modbus RTU device, which refuses every address that it does not have."""
 
-    read_function = 3
-
     def registers(self) -> dict[int, int]:
+        """Returns the holding registers."""
         raise NotImplementedError
+
+    def input_registers(self) -> dict[int, int]:
+        return {}
 
     def write_registers(self, address: int, data: bytes) -> None:
         raise KeyError(address)
@@ -100,8 +102,8 @@ class RtuModel(Model):
 
     def _response_data(self, request: bytes) -> bytes:
         function, address, count = struct.unpack_from(">BHH", request, 1)
-        if function == self.read_function:
-            registers = self.registers()
+        if function in (READ_HOLDING, READ_INPUT):
+            registers = self.registers() if function == READ_HOLDING else self.input_registers()
             words = [registers[address + offset] for offset in range(count)]
             return struct.pack(f">B{count}H", 2 * count, *words)
 

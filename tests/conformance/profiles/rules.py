@@ -29,12 +29,7 @@ def verified(device: Device, model: Model) -> None:
 def ignored_write(device: Device, model: Model) -> None:
     """A setpoint fails if the instrument acknowledges and ignores it."""
     model.ignores_writes = True
-    tags = device.subject.keys["tags"]
-    commands = [
-        device.send(tag, value)
-        for tag, value, _ in device.subject.setpoints
-        if tags[tag]["access"] == "rw"
-    ]
+    commands = [device.send(tag, value) for tag, value, _ in device.subject.setpoints]
 
     for command in commands:
         command.expect("verify_failed")
@@ -103,7 +98,6 @@ def power_cut_with_memory(device: Device, model: Model) -> None:
     """An instrument that returns with all of its values gets no write, and shows them again."""
     readings = device.subject.readings
     device.set_all()
-    # A write without a readback may still be in progress, and would rightly be sent again.
     device.await_polls()
     model.disconnect()
     device.expect_quality(next(iter(readings)), "bad")
@@ -118,10 +112,7 @@ def power_cut_with_memory(device: Device, model: Model) -> None:
 def power_on_during_trip(device: Device, model: Model) -> None:
     """The safe values arrive again, whether the instrument starts with its outputs off or on."""
     device.set_all()
-    # Labkeeper cannot see that a write-only output is on again. The profile's own checks cover it.
-    tags = device.subject.keys["tags"]
-    readable = [entry for entry in device.subject.setpoints if tags[entry.tag]["access"] == "rw"]
-    running = {name: getattr(model, name) for _, _, name in readable}
+    running = {name: getattr(model, name) for _, _, name in device.subject.setpoints}
 
     device.trip()
     device.expect_state(**device.subject.safe)
@@ -176,4 +167,8 @@ def cases(subject: Subject) -> list[Case]:
         power_on_during_trip: subject.safe,
         ramp: subject.ramped,
     }
-    return [Case(subject, rule, subject.model) for rule, reason in applies.items() if reason]
+    return [
+        Case(subject, rule, subject.model, subject.for_ramp if rule is ramp else {})
+        for rule, reason in applies.items()
+        if reason
+    ]

@@ -13,6 +13,7 @@ class Supply(ScpiModel):
     # Supplies differ in how they spell the output's state.
     spelling = ("0", "1")
     over_voltage = 33.0
+    questionable = 0
 
     def power_on(self) -> None:
         super().power_on()
@@ -32,6 +33,7 @@ class Supply(ScpiModel):
             "MEAS:CURR?": f"{self.current:+.5E}",
             "VOLT?": f"{self.voltage_setpoint:+.5E}",
             "CURR?": f"{self.current_limit:+.5E}",
+            "STAT:QUES:COND?": f"{self.questionable:+}",
             "OUTP?": self.spelling[self.output],
         }
         match header:
@@ -62,6 +64,9 @@ SUBJECT = Subject(
         "voltage_setpoint": 12.5,
         "current_limit": 2,
         "output": 1,
+        "status": 0,
+        "voltage_questionable": False,
+        "current_questionable": False,
     },
     setpoints=(
         Setpoint("voltage_setpoint", 12.5, "voltage_setpoint"),
@@ -104,3 +109,31 @@ def local_mode(device: Device, model: Supply) -> None:
     device.expect_alarm("system/not-safe")
     model.is_local = False
     device.expect_state(output=0)
+
+
+@SUBJECT.check()
+def status(device: Device, model: Supply) -> None:
+    """The two bits that can mean ordinary regulation raise no alarm."""
+    model.questionable = 0b11
+    device.expect_readings(voltage_questionable=True, current_questionable=True)
+    device.await_polls(8)
+    assert device.alarms() == []
+
+    model.questionable = 1 << 4
+    device.expect_priorities({"status/fault": "high"})
+
+
+class WithWeldedRelay(Supply):
+    @property
+    def current(self) -> float:
+        return 1.25
+
+
+NO_CURRENT = {"tag": "current", "equals": 0, "tolerance": 0.01, "applies_to": ["output"]}
+
+
+@SUBJECT.check(WithWeldedRelay, keys={"requirements": [NO_CURRENT | {"confirms": "off"}]})
+def off_without_effect(device: Device, model: Supply) -> None:
+    """With the key from the profile's comment, the current confirms the output's state."""
+    device.trip()
+    device.expect_alarm("system/not-safe")

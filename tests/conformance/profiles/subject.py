@@ -46,7 +46,7 @@ class Case:
 class Subject:
     """`readings` has every readable tag, after the `setpoints` were set in their order. `safe` has
     the model's attributes after a trip. `after_power_cut` has the setpoints that change then.
-    `ramped` names a setpoint that Labkeeper can ramp.
+    `ramped` names a setpoint that Labkeeper can ramp, on a device with the keys `for_ramp`.
     """
 
     profile: str
@@ -56,6 +56,7 @@ class Subject:
     safe: dict[str, object] = field(default_factory=dict)
     after_power_cut: dict[str, float] = field(default_factory=dict)
     ramped: str = ""
+    for_ramp: Keys = field(default_factory=dict)
     checks: list[Case] = field(default_factory=list, repr=False)
 
     @property

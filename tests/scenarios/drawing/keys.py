@@ -42,7 +42,7 @@ EXCLUSIONS = {
         "devices.fence": "gate register",
         "devices.tags": "bit byte_order word_order encoding of trim read_modify_write block "
         "example field parse status index node method pushed expr x separator hex "
-        "response_decimals require then states instead",
+        "response_decimals require then states instead byte matches",
         "devices.line": "checksum ends enquiry errors lock pause select settle silence start",
         "devices.request": "payload",
         "devices.tags.reply": "json",
@@ -52,6 +52,9 @@ EXCLUSIONS = {
     },
     "It changes the quality of all readings, which the conformance suite tests for each driver": {
         "devices": "alive",
+    },
+    "It concerns an instrument's own units and modes, which the profiles' checks change": {
+        "devices": "requirements",
     },
     "The model's programs take no duration": {"devices.tags": "duration"},
     "It writes a tag that can have no interlock and no hold": {"devices": "heartbeat"},

@@ -275,6 +275,10 @@ fn write_pattern(template: &Template, tag: &TagSpec, unit_id: u8) -> Option<Rege
 
 /// Inserts a value into a response, at the position from which the tag parses it.
 fn insert_value(line: &str, tag: &TagLines, value: &str) -> String {
+    if tag.is_byte() {
+        return insert_into_byte(line, tag, value);
+    }
+
     if let Some(pattern) = &tag.parse {
         return match pattern.captures(line).and_then(|groups| groups.get(1)) {
             Some(old) => format!("{}{value}{}", &line[..old.start()], &line[old.end()..]),
@@ -305,4 +309,18 @@ fn insert_value(line: &str, tag: &TagLines, value: &str) -> String {
     fields.resize(fields.len().max(field), "0");
     fields[field - 1] = value;
     fields.join(separator.unwrap_or(","))
+}
+
+/// Replaces the response of one byte, or the tag's bit in it. The simulated byte has seven bits.
+fn insert_into_byte(line: &str, tag: &TagLines, value: &str) -> String {
+    let old = line.bytes().next().unwrap_or(0);
+    let number: u8 = value.parse().unwrap_or(0);
+    let bit = tag.spec.source.line().and_then(|source| source.bit);
+
+    let byte = match bit.map(|bit| 1_u8.checked_shl(bit).unwrap_or(0)) {
+        Some(mask) if number == 0 => old & !mask,
+        Some(mask) => old | mask,
+        None => number,
+    };
+    char::from(byte & 0x7F).to_string()
 }

@@ -20,11 +20,16 @@ const PROTECTIVE_KEYS: &[&str] = &[
     "offset",
     "ramp",
     "ramp_interval",
+    "requirements",
     "safe",
     "safe_ramp",
     "scale",
     "unit",
 ];
+
+/// The profiles of the releases whose copies can be updated without help. A key that still has its
+/// released value is not the lab's own.
+const RELEASED: &[&str] = &[include_str!("released/0.5.0.toml")];
 
 /// A site file in which a copy was replaced with the built-in profile.
 #[derive(Debug)]
@@ -118,7 +123,7 @@ impl Profile {
         let lost_keys: Vec<&str> = replaced_keys
             .iter()
             .map(String::as_str)
-            .filter(|key| is_loss(key, new_copy))
+            .filter(|key| is_loss(key, new_copy) && !self.is_as_released(key, &copy))
             .collect();
         if !lost_keys.is_empty() {
             return Err(self.would_lose(&lost_keys, file));
@@ -143,6 +148,17 @@ impl Profile {
             (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
         });
         format!("# Based on {}, revision {revision:08x}", self.name)
+    }
+
+    /// Returns whether a key of a copy has the value that a release gave it.
+    fn is_as_released(self, key: &str, copy: &Item) -> bool {
+        let own = item_at(copy, key).and_then(meaning_of);
+
+        RELEASED.iter().any(|text| {
+            let release: DocumentMut = text.parse().expect("a test parses each release");
+            let released = self.copy_in(&release).and_then(|it| item_at(it, key));
+            released.is_some_and(|item| meaning_of(item) == own)
+        })
     }
 
     fn copy_in(self, site: &DocumentMut) -> Option<&Item> {
@@ -210,12 +226,13 @@ impl Profile {
 /// Returns whether replacing a key, such as `tags.field.ramp`, may take a protection away. A key
 /// that the new copy lacks is usually the lab's own.
 fn is_loss(key: &str, new_copy: &Item) -> bool {
-    let new_item = key
-        .split('.')
-        .try_fold(new_copy, |item, part| item.get(part));
     let name = key.rsplit('.').next().unwrap_or(key);
 
-    new_item.is_none() || PROTECTIVE_KEYS.contains(&name)
+    item_at(new_copy, key).is_none() || PROTECTIVE_KEYS.contains(&name)
+}
+
+fn item_at<'i>(table: &'i Item, key: &str) -> Option<&'i Item> {
+    key.split('.').try_fold(table, |item, part| item.get(part))
 }
 
 /// Returns the numbers of the lines whose comment is not in the new text. A `#` in a string counts
@@ -386,6 +403,51 @@ tags.target = { ask = "TEMP?", unit = "K", access = "rw", safe = 0 } # firmware 
             ["poll", "tags.target.limits", "tags.power"]
         );
         assert_eq!(updated.removed_comment_lines, [3, 5]);
+    }
+
+    /// Returns a site file with only this profile of a release.
+    fn released_copy(release: &str, name: &str) -> Option<String> {
+        let mut site: DocumentMut = release.parse().unwrap();
+        let profiles = site["profiles"].as_table_mut().unwrap();
+        profiles.retain(|key, _| key == name);
+
+        let is_released = !profiles.is_empty();
+        is_released.then(|| format!("{SITE}{site}"))
+    }
+
+    #[test]
+    fn every_released_copy_is_updated_and_keeps_its_tags() {
+        for (release, profile) in RELEASED
+            .iter()
+            .flat_map(|it| Profile::ALL.iter().map(move |profile| (it, profile)))
+        {
+            let Some(old) = released_copy(release, profile.name) else {
+                continue;
+            };
+
+            let updated = profile.update_in(&old, "site.toml").expect(profile.name);
+            let new = updated.unwrap().text;
+            assert!(new.ends_with(profile.text), "{}", profile.name);
+
+            let [old, new] = [old, new].map(|text| text.parse::<DocumentMut>().unwrap());
+            for (name, _) in tags_of(profile.copy_in(&old).unwrap()) {
+                let key = format!("tags.{name}");
+                let tag = item_at(profile.copy_in(&new).unwrap(), &key);
+                assert!(tag.is_some(), "{}: {name}", profile.name);
+            }
+        }
+    }
+
+    #[test]
+    fn edit_of_a_key_that_the_profile_has_dropped_is_refused() {
+        let is_alicat = |profile: &&Profile| profile.name == "alicat-mc";
+        let alicat = Profile::ALL.iter().find(is_alicat).unwrap();
+        let edited = released_copy(RELEASED[0], alicat.name)
+            .unwrap()
+            .replace("equals = \"PSIA\"", "equals = \"barA\"");
+
+        let error = alicat.update_in(&edited, "site.toml").unwrap_err();
+        assert!(error.findings[0].message.ends_with(": alive"), "{error}");
     }
 
     #[test]

@@ -153,6 +153,8 @@ const TAGS: &[Column] = &[
     key("line_hex", &["hex"], Toml),
     key("line_response_decimals", &["response_decimals"], Toml),
     key("line_states", &["states"], Toml),
+    key("line_byte", &["byte"], Toml),
+    key("line_matches", &["matches"], Text),
     key("line_instead", &["instead"], Toml),
     key("line_then", &["then"], Text),
     key("require", &["require"], Toml),

@@ -5,6 +5,7 @@ mod devices;
 mod hours;
 mod liveness;
 mod range_bounds;
+mod requirements;
 mod responses;
 mod safe_outputs;
 mod site_files;

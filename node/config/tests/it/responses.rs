@@ -33,6 +33,8 @@ fn keys_are_written_and_exported() {
         ("line", plain_line, "separator = ' '"),
         ("line", plain_line, "response_decimals = 0"),
         ("line", plain_line, "hex = false"),
+        ("line", "ask = 'A', type = 'u16'", "byte = true"),
+        ("line", "ask = 'A', type = 'bool'", "matches = 'OPL'"),
         (
             "line",
             plain_line,
@@ -93,6 +95,16 @@ fn key_that_cannot_work_is_refused() {
             "only to a number",
         ),
         ("line", "ask = 'A', type = 'u16', bit = 3", "type bool"),
+        (
+            "line",
+            "ask = 'A', type = 'f64', byte = true",
+            "only to an integer",
+        ),
+        (
+            "line",
+            "ask = 'A', type = 'u16', matches = 'A'",
+            "only to a bool",
+        ),
         (
             "line",
             "ask = 'A', type = 'u16', instead = { ask = 'B', when = [] }",

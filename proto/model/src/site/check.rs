@@ -23,6 +23,7 @@ mod position;
 mod python;
 mod ramp;
 mod range_bound;
+mod requirement;
 pub(super) mod safeguards;
 mod sink;
 pub(super) mod tag;

@@ -2,8 +2,9 @@
 
 use super::keys::kinds::*;
 use super::{
-    Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, ServerOptions,
-    Sparse, TagMap, TagSpec, check, fencing, line, modbus, mqtt, python, variable,
+    Fencing, LineOptions, ModbusOptions, MqttOptions, Priority, PythonOptions, Requirement,
+    ServerOptions, Sparse, TagMap, TagSpec, check, fencing, line, modbus, mqtt, python,
+    requirement, variable,
 };
 use crate::{LeaseTerms, Name, Value};
 use std::time::Duration;
@@ -216,6 +217,9 @@ keys! {
         pub heartbeat: Option<Heartbeat> => "heartbeat": table(&HEARTBEAT),
         /// The [tag that shows whether the device runs](devices.md#alive-tag).
         pub alive: Option<Alive> => "alive": alive(),
+        /// The [units, modes and effects](devices.md#requirements) on which other tags depend.
+        pub requirements: Vec<Requirement>
+            => "requirements": list(table(&requirement::REQUIREMENT)).drivers(Requirement::is_supported),
         /// The owner's [behaviour when it cannot renew its
         /// lease](../../concepts/fencing.md#behaviour-on-lease-loss). `hold` writes nothing. `safe`
         /// sends each tag's stop action and `safe` value, and each safe action. `stop_polling`

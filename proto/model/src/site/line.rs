@@ -59,8 +59,14 @@ keys! {
         /// The [words that stand for each value](instruments.md#several-words-for-one-state), as in
         /// `[{ words = ["HOLD", "CLMP"], value = 0 }]`.
         pub states: Vec<LineState> => "states": list(table(&STATE)),
-        /// Reads one bit of an integer response into a `bool`. 0 is the lowest bit.
+        /// Reads one bit of an integer response into a `bool`, or into an integer with `labels`. 0
+        /// is the lowest bit.
         pub bit: Option<u32> => "bit": integer(0..=63_u32),
+        /// Whether the first byte of the response is the number itself, and not a character.
+        pub is_byte: bool => "byte": flag(),
+        /// A pattern for a `bool`, which is true if the pattern occurs in the response. `field` and
+        /// `parse` select the text first.
+        pub matches: Option<String> => "matches": text(),
         /// [Another query](instruments.md#a-query-that-depends-on-a-mode) that replaces `ask` in one
         /// mode of the instrument.
         pub instead: Option<LineAlternative> => "instead": table(&INSTEAD),

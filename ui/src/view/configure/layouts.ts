@@ -22,7 +22,8 @@ export const TAG_LAYOUT: Layout = {
     Reading: ['poll', 'max_age', 'deadband', 'monitor', 'pushed', 'measure_needs_operate'],
     Decoding: [
       ...['offset', 'byte_order', 'bit', 'of', 'index', 'encoding', 'trim', 'duration', 'time'],
-      ...['field', 'separator', 'parse', 'hex', 'states', 'instead', 'block', 'example'],
+      ...['field', 'separator', 'parse', 'hex', 'byte', 'states', 'matches', 'instead'],
+      ...['block', 'example'],
     ],
     'Invalid readings': ['valid', 'invalid', 'status', 'over_range', 'under_range'],
     Writing: [
@@ -53,7 +54,10 @@ export const DEVICE_LAYOUT: Layout = {
     ],
     'Identity, errors and checksum': ['line'],
     Protocol: ['unit_id', 'modbus', 'online', 'request', 'partial', 'class', 'settings'],
-    'Alarms and watchdog': ['comm_priority', 'setpoint_alarm', 'alive', 'watchdog', 'heartbeat'],
+    'Alarms and watchdog': [
+      ...['comm_priority', 'setpoint_alarm', 'alive', 'requirements'],
+      ...['watchdog', 'heartbeat'],
+    ],
     Protection: ['on_lease_loss', 'exclusive', 'fence'],
     Simulation: ['simulate', 'quirk'],
   },

@@ -82,15 +82,22 @@ pub(super) fn check_level_5_keys(site: &SiteSpec, level: u32) -> Result<(), CliE
     Ok(())
 }
 
-/// Refuses the line keys of level 6 at a lower level. A node of version 0.5 would drop them silently,
+/// Refuses the instrument keys of level 6 at a lower level. A node of version 0.5 would drop them silently,
 /// and read wrong values.
 ///
 /// # Errors
 /// Fails at the first such key.
-pub(super) fn check_level_6_line_keys(site: &SiteSpec, level: u32) -> Result<(), CliError> {
+pub(super) fn check_level_6_instrument_keys(site: &SiteSpec, level: u32) -> Result<(), CliError> {
     const LEVEL: u32 = 6;
     if level >= LEVEL {
         return Ok(());
+    }
+
+    for (name, device) in &site.devices {
+        if !device.requirements.is_empty() {
+            let message = format!("devices.{name}.requirements requires feature level {LEVEL}");
+            return Err(CliError::failed(ErrorCode::LevelNeeded, message));
+        }
     }
 
     for (path, _, tag) in site.tags() {
@@ -101,6 +108,8 @@ pub(super) fn check_level_6_line_keys(site: &SiteSpec, level: u32) -> Result<(),
         let keys = [
             ("states", !line.states.is_empty()),
             ("bit", line.bit.is_some()),
+            ("byte", line.is_byte),
+            ("matches", line.matches.is_some()),
             ("instead", line.instead.is_some()),
         ];
         if let Some((key, _)) = keys.into_iter().find(|(_, is_given)| *is_given) {
@@ -431,10 +440,22 @@ tags.ready = {{ register = "coil:1", type = "bool" }}
     }
 
     #[test]
+    fn requirements_are_refused_below_level_6() {
+        let site = site_with(
+            "'running'\nrequirements = [{ tag = 'running', equals = true, applies_to = ['ready'] }]",
+        );
+
+        assert!(check_level_6_instrument_keys(&site, 5).is_err());
+        assert!(check_level_6_instrument_keys(&site, 6).is_ok());
+    }
+
+    #[test]
     fn line_keys_of_level_6_are_refused_below_it() {
         for key in [
             "states = [{ words = ['A'], value = 1 }], type = 'u16'",
             "bit = 1, type = 'bool'",
+            "byte = true, type = 'u16'",
+            "matches = 'OPL', type = 'bool'",
             "instead = { ask = 'B', when = [{ ask = 'M', expect = 'P' }] }, type = 'u16'",
         ] {
             let text = format!(
@@ -443,8 +464,8 @@ tags.ready = {{ register = "coil:1", type = "bool" }}
             );
             let site = SiteFile::parse(&text, "site.toml").expect(key).site;
 
-            assert!(check_level_6_line_keys(&site, 5).is_err(), "{key}");
-            assert!(check_level_6_line_keys(&site, 6).is_ok(), "{key}");
+            assert!(check_level_6_instrument_keys(&site, 5).is_err(), "{key}");
+            assert!(check_level_6_instrument_keys(&site, 6).is_ok(), "{key}");
         }
     }
 }

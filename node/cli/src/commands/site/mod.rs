@@ -382,7 +382,7 @@ async fn plan_for_level(
     site: &mut SiteSpec,
 ) -> Result<(v1::PlanSiteResponse, Vec<v1::SiteProblem>), CliError> {
     let mut plan = fetch_plan(args, site).await?;
-    level::check_level_6_line_keys(site, plan.level)?;
+    level::check_level_6_instrument_keys(site, plan.level)?;
     level::check_level_5_keys(site, plan.level)?;
     level::check_interlock_delays(site, plan.level)?;
 

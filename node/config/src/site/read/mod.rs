@@ -152,7 +152,7 @@ fn check_whole_site(source: &TomlSource<'_>, site: &SiteSpec, extra_problems: Ve
         let is_follow_on = match path.iter().map(String::as_str).collect::<Vec<_>>()[..] {
             ["devices", _, "segment"] => is_invalid(&["segments".to_owned()]),
             ["devices", _, "tags", _, "verify", "readback"] => is_invalid(&path[..3]),
-            ["devices", device, "on_lease_loss"]
+            ["devices", device, "on_lease_loss" | "requirements"]
             | ["devices", device, "alive", "also", "tag"]
             | ["devices", device, "heartbeat" | "alive", "tag"] => {
                 is_invalid(&["devices", device, "tags"].map(str::to_owned))

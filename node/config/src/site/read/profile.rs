@@ -10,7 +10,7 @@ use crate::values::{self, InvalidValue};
 use labkeeper_model::Name;
 use labkeeper_model::site::{Severity, TAGS_MAX};
 use std::collections::{BTreeMap, BTreeSet};
-use toml::de::{DeTable, DeValue};
+use toml::de::{DeArray, DeTable, DeValue};
 
 /// Keys that are allowed in a device, but not in a profile.
 const DEVICE_ONLY_KEYS: [&str; 5] = ["segment", "address", "unit_id", "profile", "without"];
@@ -67,6 +67,8 @@ pub(crate) fn expand(source: &mut TomlSource<'_>) -> bool {
                 tags.remove(tag.as_str());
             }
         }
+        omit_from_requirements(&mut profile, &without);
+
         if let Some(device) = table_mut(devices, &device) {
             // A device has one fencing mechanism, so its own `fence` replaces the profile's instead
             // of being merged with it.
@@ -78,6 +80,44 @@ pub(crate) fn expand(source: &mut TomlSource<'_>) -> bool {
     }
 
     true
+}
+
+/// Removes omitted tags from a profile's requirements. A requirement goes with its own tag.
+fn omit_from_requirements(profile: &mut DeTable<'_>, without: &[Name]) {
+    let is_omitted = |value: &DeValue<'_>| {
+        let name = value.as_str();
+        without.iter().any(|omitted| name == Some(omitted.as_str()))
+    };
+
+    let Some(requirements) = array_mut(profile, "requirements") else {
+        return;
+    };
+    retain(requirements, |requirement| {
+        !requirement
+            .get("tag")
+            .is_some_and(|tag| is_omitted(tag.get_ref()))
+    });
+
+    for requirement in requirements.iter_mut() {
+        if let DeValue::Table(requirement) = requirement.get_mut()
+            && let Some(dependents) = array_mut(requirement, "applies_to")
+        {
+            retain(dependents, |name| !is_omitted(name));
+        }
+    }
+}
+
+fn array_mut<'a, 't>(table: &'a mut DeTable<'t>, key: &str) -> Option<&'a mut DeArray<'t>> {
+    if let DeValue::Array(inner) = table.get_mut(key)?.get_mut() {
+        Some(inner)
+    } else {
+        None
+    }
+}
+
+fn retain<'t>(array: &mut DeArray<'t>, keep: impl Fn(&DeValue<'t>) -> bool) {
+    let kept = array.iter().filter(|item| keep(item.get_ref()));
+    *array = kept.cloned().collect();
 }
 
 /// Collects the devices' profile references, and records the errors in them.

@@ -312,6 +312,15 @@ messages! {
     max_age_does_not_apply() "does not apply to a write-only tag, an array or a computed tag";
     unknown_alive_tag(name) "the device has no polled or pushed tag {name}";
     name_alive_tag() "name a flag, a state or a counter";
+    requirements_need_polling_driver() "applies only to Modbus devices and line instruments";
+    too_many_requirements(max) "has more than {max} entries";
+    required_tag_has_requirement(name) "{name} is required by other tags, so no requirement can apply to it";
+    remove_from_applies_to() "remove it from applies_to";
+    requirement_cannot_be_met(name) "no value of {name} meets its requirement";
+    requirement_for_unknown_tag(name) "the device has no tag {name}";
+    impossible_value_in_requirement(name, problem) "{name}: {problem}";
+    matches_needs_bool() "applies only to a bool without bit";
+    byte_needs_number() "applies only to an integer or a bit, without field, parse, status and hex";
     alive_tag_is_heartbeat(name) "{name} is the heartbeat, which the owner writes";
     name_tag_that_device_itself_sets() "name a tag that the device itself sets";
     equals_with_changes_within() "has both equals and changes_within";

@@ -3,7 +3,7 @@
 
 use super::{
     Findings, INTERVAL_MAX, POLL_MIN, UnitSharing, computed, line, liveness, modbus, mqtt, python,
-    variable,
+    requirement, variable,
 };
 use crate::site::{
     DeviceSpec, DriverKind, Fencing, Heartbeat, LineOptions, ModbusOptions, MqttOptions,
@@ -73,6 +73,7 @@ pub(super) fn check_device(
     findings.check_text_len("quirk", "", &device.quirks.join(" "));
     check_effect(findings, site, device);
     liveness::check_device(findings, device);
+    requirement::check_device(findings, device);
     if let Some(heartbeat) = &device.heartbeat {
         check_heartbeat(findings, site, (name, device), heartbeat);
     }

@@ -113,6 +113,8 @@ pub(super) fn check_tag(
         example,
         states,
         bit,
+        is_byte,
+        matches,
         instead,
     } = source;
 
@@ -127,6 +129,8 @@ pub(super) fn check_tag(
         ("response_decimals", response_decimals.is_some()),
         ("states", !states.is_empty()),
         ("bit", bit.is_some()),
+        ("byte", *is_byte),
+        ("matches", matches.is_some()),
         ("instead", instead.is_some()),
     ];
     findings.check_access_keys(
@@ -236,6 +240,8 @@ pub(super) fn check_tag(
     check_number_format(findings, tag, source);
     check_states(findings, tag, source);
     check_bit(findings, tag, source);
+    check_byte(findings, tag, source);
+    check_matches(findings, tag, source);
     check_alternative(findings, device, source);
 }
 
@@ -280,8 +286,33 @@ fn check_bit(findings: &mut Findings, tag: &TagSpec, source: &LineSource) {
         return;
     };
 
-    if bit >= u64::BITS || tag.value_type != ValueType::Bool || tag.array.is_some() {
+    let is_switch = tag.value_type.is_integer() && !tag.labels.0.is_empty();
+    let has_two_states = tag.value_type == ValueType::Bool || is_switch;
+    if bit >= u64::BITS || !has_two_states || tag.array.is_some() {
         findings.error(&["bit"], msg!(invalid_bit), msg!(example_bit));
+    }
+}
+
+fn check_byte(findings: &mut Findings, tag: &TagSpec, source: &LineSource) {
+    let reads_integer = tag.value_type.is_integer() || source.bit.is_some();
+    let reads_text = source.field.is_some()
+        || source.parse.is_some()
+        || source.status.is_some()
+        || source.reads_hex();
+
+    if source.is_byte && (!reads_integer || reads_text || tag.array.is_some()) {
+        findings.error(&["byte"], msg!(byte_needs_number), msg!(remove_it));
+    }
+}
+
+fn check_matches(findings: &mut Findings, tag: &TagSpec, source: &LineSource) {
+    let Some(pattern) = &source.matches else {
+        return;
+    };
+
+    findings.check_text_len("matches", "", pattern);
+    if tag.value_type != ValueType::Bool || source.bit.is_some() || tag.array.is_some() {
+        findings.error(&["matches"], msg!(matches_needs_bool), msg!(remove_it));
     }
 }
 
