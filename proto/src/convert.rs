@@ -13,6 +13,7 @@ mod error;
 mod fencing;
 mod interlock;
 mod map_enum;
+mod notify;
 mod page;
 mod site;
 mod tag;

@@ -228,10 +228,12 @@ def test_simulated_configuration_has_no_original_address_and_keeps_shared_ones_s
     original |= {
         "notify": {"pager": {"webhook": "https://example.org"}},
         "mail": {"server": "mail.example.org:25"},
+        "watchdog": {"url": "https://watchdog.example.org/ping"},
     }
     ports = iter(range(1, 100))
     site = _config.simulate(original, lambda: f"127.0.0.1:{next(ports)}", None).site
-    assert site["devices"]["a"] == site["devices"]["b"] and not {"notify", "mail"} & site.keys()
+    assert site["devices"]["a"] == site["devices"]["b"]
+    assert not {"notify", "mail", "watchdog"} & site.keys()
     assert all(device["address"].startswith("127.0.0.1:") for device in site["devices"].values())
     for unknown in ({"archive": {}}, {"devices": {"a": {"driver": "future"}}}):
         with pytest.raises(ValueError, match="cannot be simulated"):

@@ -56,7 +56,7 @@ pub(crate) fn changed_items(
 fn item_path(line: &str) -> Vec<&str> {
     let mut keys: Vec<&str> = key_of(line).split('.').collect();
     let length = match keys[..] {
-        ["site" | "mail", ..] => 1,
+        ["site" | "mail" | "watchdog", ..] => 1,
         ["devices", _, "tags", _, "alarms", _, ..] => 6,
         ["devices", _, "tags", _, ..] => 4,
         _ => 2,

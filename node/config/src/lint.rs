@@ -4,6 +4,7 @@
 //! Lint findings are never errors: a site with findings can be applied and runs. The checks use
 //! neither files nor live alarm state.
 
+use jiff::tz::TimeZone;
 use labkeeper_model::Name;
 use labkeeper_model::site::{AlarmKind, AlarmSpec, Hours, Priority, SiteSpec, TagSpec};
 
@@ -110,7 +111,7 @@ impl Lint {
         self.findings.push(LintFinding {
             rule: "no-receiver",
             subject: String::new(),
-            message: format!("no route sends a high-priority alarm of {area} on {gap} UTC"),
+            message: format!("no route sends a high-priority alarm of {area} on {gap}"),
             remedy: "add a route, or widen the hours, segments or min_priority of one",
         });
     }
@@ -154,10 +155,36 @@ fn first_time_without_receiver(site: &SiteSpec, segment: Option<&Name>) -> Optio
 
         if takes_segment && route.min_priority != Priority::Critical {
             // A route without hours leaves no gap.
-            covered.push(route.hours.as_ref()?);
+            covered.push((route.hours.as_ref()?, route.has_local_hours()));
         }
     }
-    Hours::first_gap(&covered)
+
+    let (zone, offsets) = if covered.iter().any(|(_, is_local)| *is_local) {
+        (site.timezone.as_str(), seasonal_offsets(&site.timezone))
+    } else {
+        ("UTC", [0; 2])
+    };
+    let gap = offsets.into_iter().find_map(|offset| {
+        let clocks: Vec<(&Hours, i64)> = covered
+            .iter()
+            .map(|(hours, is_local)| (*hours, if *is_local { 0 } else { -offset }))
+            .collect();
+        Hours::first_gap(&clocks)
+    })?;
+    Some(format!("{gap} {zone}"))
+}
+
+/// Returns the minutes by which a zone is ahead of UTC in January and in July. A distant year has
+/// the zone's latest rules.
+fn seasonal_offsets(zone: &str) -> [i64; 2] {
+    const JANUARY_2100: i64 = 4_102_444_800;
+    const HALF_YEAR_S: i64 = 182 * 86_400;
+
+    let zone = TimeZone::get(zone).unwrap_or(TimeZone::UTC);
+    [JANUARY_2100, JANUARY_2100 + HALF_YEAR_S].map(|second| {
+        let time = jiff::Timestamp::from_second(second).unwrap_or_default();
+        i64::from(zone.to_offset(time).seconds() / 60)
+    })
 }
 
 type RuleViolation = (&'static str, String, &'static str);

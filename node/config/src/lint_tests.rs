@@ -1,4 +1,5 @@
 use super::*;
+use labkeeper_model::site::HoursZone;
 use labkeeper_model::site::{DeviceSpec, Guidance, Levels, RouteSpec, SegmentSpec, ValueType};
 use std::time::Duration;
 
@@ -177,6 +178,28 @@ fn too_many_urgent_alarms_are_reported() {
         (lint.announced(), lint.percent(Priority::Critical)),
         (20, 10)
     );
+}
+
+#[test]
+fn gap_between_local_hours_and_hours_in_utc_is_reported() {
+    let route = |hours: &str, hours_zone| RouteSpec {
+        hours: Hours::parse(hours),
+        hours_zone: Some(hours_zone),
+        ..RouteSpec::default()
+    };
+    let mut site = site(&[]);
+    site.timezone = "Europe/Berlin".into();
+    site.routes
+        .insert(name("day"), route("08:00-18:00", HoursZone::Site));
+    site.routes
+        .insert(name("night"), route("18:00-08:00", HoursZone::Site));
+    assert_eq!(rules(&site), [""; 0]);
+
+    // These hours fit only in winter.
+    site.routes
+        .insert(name("night"), route("17:00-07:00", HoursZone::Utc));
+    let message = &Lint::of(&site).findings[0].message;
+    assert!(message.ends_with("on Mon 18:00 Europe/Berlin"), "{message}");
 }
 
 #[test]

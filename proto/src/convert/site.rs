@@ -38,6 +38,7 @@ impl From<&SiteSpec> for v1::Site {
             classes,
             routes,
             mail,
+            watchdog,
             sinks,
             publish,
         } = site;
@@ -79,6 +80,7 @@ impl From<&SiteSpec> for v1::Site {
                 .map(|(name, route)| (name.to_string(), route.into()))
                 .collect(),
             mail: mail.as_deref().map(Into::into),
+            watchdog: watchdog.as_deref().map(Into::into),
             sinks: sinks
                 .iter()
                 .map(|(name, sink)| (name.to_string(), sink.into()))
@@ -129,6 +131,11 @@ impl TryFrom<v1::Site> for SiteSpec {
                 .mail
                 .map(|mail| mail.try_into().map(Box::new))
                 .transpose()?,
+            watchdog: site
+                .watchdog
+                .map(TryInto::try_into)
+                .transpose()?
+                .map(Box::new),
             sinks: named_map("sinks", site.sinks)?,
             publish: named_map("publish", site.publish)?,
         })

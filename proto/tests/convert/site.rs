@@ -2,10 +2,10 @@
 
 use labkeeper_model::site::{
     Access, ActionSpec, AlarmClass, AlarmKind, AlarmSpec, ConditionSpec, DeviceSpec, Fencing,
-    FormerName, Guidance, HeaderSource, Hours, InterlockSpec, InterlockStage, Levels, Limits,
-    LineExchange, LineSource, MailSpec, MqttField, MqttSource, NoValueCodes, OnLeaseLoss, Priority,
-    RangeBound, Recording, Register, RegisterSource, RouteSpec, SafeRamp, SegmentSpec, SinkSpec,
-    SiteSpec, TagSpec, Takeover, ValueType, Verify, WordOrder,
+    FormerName, Guidance, HeaderSource, Hours, HoursZone, InterlockSpec, InterlockStage, Levels,
+    Limits, LineExchange, LineSource, MailSpec, MqttField, MqttSource, NoValueCodes, OnLeaseLoss,
+    Priority, RangeBound, Recording, Register, RegisterSource, RouteSpec, SafeRamp, SegmentSpec,
+    SinkSpec, SiteSpec, TagSpec, Takeover, ValueType, Verify, WatchdogSpec, Webhook, WordOrder,
 };
 use labkeeper_model::{Name, TagPath, Value};
 use labkeeper_proto::convert::ConvertError;
@@ -165,6 +165,11 @@ fn site() -> SiteSpec {
         resume_within: Duration::from_secs(60),
         resume_unattended: true,
         browser_editing: false,
+        watchdog: Some(Box::new(WatchdogSpec {
+            url: Webhook::Secret(name_of("watchdog")),
+            interval: Duration::from_secs(30),
+            success: Some("OK".into()),
+        })),
         segments: BTreeMap::from([
             (name_of("cryo"), cryo),
             (name_of("hall"), SegmentSpec::default()),
@@ -247,6 +252,10 @@ fn route() -> RouteSpec {
         ]
         .into(),
         success: Some("ok".into()),
+        hours_zone: Some(HoursZone::Site),
+        priorities: [("high".into(), "error".into())].into(),
+        states: [("cleared".into(), "resolve".into())].into(),
+        form: true,
     }
 }
 

@@ -272,6 +272,17 @@ fn webhook_headers_success_and_test_response_require_level_3() {
 }
 
 #[test]
+fn offsets_of_a_time_zone_require_level_6() {
+    let table = labkeeper_model::site::ZoneOffsets {
+        zone: "Europe/Berlin".into(),
+        offsets: vec![],
+    };
+    let command = LogCommand::Notification(NotificationCommand::ZoneOffsets(table));
+    let level = required_level(&encode(&command)).map(|requirement| requirement.level);
+    assert_eq!(level, Ok(FeatureLevel::Six));
+}
+
+#[test]
 fn failure_of_one_sender_requires_level_5() {
     let failure = NotificationCommand::NodeFailed(NodeFailure {
         number: 4,

@@ -5,6 +5,7 @@ use labkeeper_machine::notifications::{
     NodeFailure, NotificationCommand, OpenAttempt, Outbox, PendingNotification, Repeat, RouteStats,
 };
 use labkeeper_machine::{LogCommand, Operation, RequestOrigin};
+use labkeeper_model::site::{ZoneOffset, ZoneOffsets};
 use labkeeper_model::{Message, Name, NodeId, Timestamp};
 use labkeeper_proto::convert::{ConvertError, required};
 use labkeeper_proto::v1;
@@ -58,6 +59,7 @@ pub(super) fn command_to_wire(command: &NotificationCommand) -> v1::NoticeComman
                 text: text.clone(),
             })
         }
+        NotificationCommand::ZoneOffsets(table) => Kind::ZoneOffsets(offsets_to_wire(table)),
     };
     v1::NoticeCommandRecord { kind: Some(kind) }
 }
@@ -110,6 +112,9 @@ pub(super) fn command_from_wire(
                 text: response.text,
             })
         }
+        Kind::ZoneOffsets(record) => {
+            LogCommand::Notification(NotificationCommand::ZoneOffsets(offsets_from_wire(record)))
+        }
         Kind::Test(test) => Operation::TestRoute {
             route: name("notice.test.route", &test.route)?,
         }
@@ -132,6 +137,7 @@ pub(super) fn state_to_wire(state: &Outbox) -> v1::NoticeStateRecord {
             .collect(),
         routes: state.routes().iter().map(route_to_wire).collect(),
         repeats: state.repeats.due().iter().map(repeat_to_wire).collect(),
+        zone_offsets: state.zone_offsets.as_ref().map(offsets_to_wire),
     }
 }
 
@@ -164,7 +170,30 @@ pub(super) fn state_from_wire(
         };
         outbox.repeats.set(repeat, Timestamp(timer.due_unix_ns));
     }
+    outbox.zone_offsets = record.zone_offsets.map(offsets_from_wire);
     Ok(outbox)
+}
+
+fn offsets_to_wire(table: &ZoneOffsets) -> v1::ZoneOffsetsRecord {
+    let to_wire = |offset: &ZoneOffset| v1::ZoneOffsetRecord {
+        from_unix_ns: offset.from.0,
+        seconds: offset.seconds,
+    };
+    v1::ZoneOffsetsRecord {
+        zone: table.zone.clone(),
+        offsets: table.offsets.iter().map(to_wire).collect(),
+    }
+}
+
+fn offsets_from_wire(record: v1::ZoneOffsetsRecord) -> ZoneOffsets {
+    let from_wire = |offset: v1::ZoneOffsetRecord| ZoneOffset {
+        from: Timestamp(offset.from_unix_ns),
+        seconds: offset.seconds,
+    };
+    ZoneOffsets {
+        zone: record.zone,
+        offsets: record.offsets.into_iter().map(from_wire).collect(),
+    }
 }
 
 fn repeat_to_wire((repeat, due): (&Repeat, &Timestamp)) -> v1::NoticeRepeatRecord {

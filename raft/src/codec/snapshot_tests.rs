@@ -202,6 +202,13 @@ fn ids_of_messages_round_trip_and_texts_that_resemble_them_stay_texts() {
         .into();
         dump.notifications = Outbox::restore(vec![pending], 0, vec![], routes);
         dump.notifications.repeats.set(repeat, due);
+        dump.notifications.zone_offsets = Some(labkeeper_model::site::ZoneOffsets {
+            zone: "America/Lima".into(),
+            offsets: vec![labkeeper_model::site::ZoneOffset {
+                from: due,
+                seconds: -18_000,
+            }],
+        });
 
         let decoded = decode(&encode(&dump)).expect("the encoded bytes decode");
         assert_eq!(

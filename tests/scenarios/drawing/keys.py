@@ -17,7 +17,7 @@ NAMED = ("segments", "classes", "notify", "conditions", "interlocks", "devices",
 # For each reason, the keys of each table. Excluding a table excludes the keys in it.
 EXCLUSIONS = {
     "It only changes what people read, or what the web UI offers": {
-        "site": "timezone phone_writes browser_editing",
+        "site": "phone_writes browser_editing",
         "segments": "description",
         "classes": "description",
         "conditions": "description",
@@ -75,9 +75,13 @@ EXCLUSIONS = {
     "Its shortest time outlasts every drawn condition": {"devices.tags.alarms": "re_alarm"},
     "It changes how a notification is delivered, and not which alarms are sent": {
         "": "mail",
-        "notify": "email headers success template",
+        "notify": "email headers success template form priorities",
         "notify.webhook": "secret",
     },
+    "It adds messages for a paging service, which the conformance suite tests with a model": {
+        "notify": "states",
+    },
+    "It sends no alarm, and the conformance suite tests when it is called": {"": "watchdog"},
 }
 
 
@@ -91,9 +95,13 @@ class Features(NamedTuple):
     # A tag's `position` and an interlock's `delay`, which version 0.5.0 lacks too.
     has_position: bool
     has_delay: bool
+    # A route's `hours_zone`, which version 0.5.0 lacks too.
+    has_local_hours: bool
 
 
-ALL_FEATURES = Features(has_safe_keys=True, has_alarm_keys=True, has_position=True, has_delay=True)
+ALL_FEATURES = Features(
+    has_safe_keys=True, has_alarm_keys=True, has_position=True, has_delay=True, has_local_hours=True
+)
 
 
 def program_schema() -> Keys:
@@ -107,6 +115,7 @@ def program_features() -> Features:
         has_alarm_keys="notify.repeat" in keys,
         has_position="devices.tags.position" in keys,
         has_delay="interlocks.delay" in keys,
+        has_local_hours="notify.hours_zone" in keys,
     )
 
 

@@ -28,6 +28,8 @@ LONG_ABSENCE_EVERY = 20
 # The times within which the alarm must arrive. A node may be off for five minutes.
 HOST_FAULT_S = 20
 LONG_ABSENCE_S = 330
+# At any time, the weekday in at least one of these zones differs from that in UTC.
+ZONES = ("Pacific/Kiritimati", "Pacific/Pago_Pago")
 
 
 def add_routes(random: Random, site: Keys, seed: int, features: Features) -> None:
@@ -46,6 +48,11 @@ def add_routes(random: Random, site: Keys, seed: int, features: Features) -> Non
     days = random.sample(WEEKDAYS, len(WEEKDAYS))
     for route, shift in zip(SHIFT_ROUTES, (days[:3], days[3:]), strict=True):
         routes[route] = WEBHOOK | {"hours": ",".join(shift)}
+
+    if features.has_local_hours:
+        site["site"]["timezone"] = ZONES[seed // 3 % len(ZONES)]
+        for route in SHIFT_ROUTES:
+            routes[route]["hours_zone"] = "site"
 
 
 def draw_site_faults(random: Random, site: Keys, seed: int, home: str) -> list[Event]:

@@ -7,7 +7,9 @@ import re
 import time
 from collections import defaultdict
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from datetime import datetime
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 from harness import Site, free_port, until
 from plan import (
@@ -100,7 +102,8 @@ class _Run:
         return time.monotonic() - self.origin
 
     async def perform(self) -> dict[str, Record]:
-        first_weekday = _weekday()
+        zone = self.plan.site["site"].get("timezone", "UTC")
+        first_weekday = _weekday(zone)
         await self.listen()
         await asyncio.to_thread(self.commission)
 
@@ -116,7 +119,7 @@ class _Run:
                 await self.act_and_note(event)
                 await asyncio.sleep(event.lasts_s)
 
-        weekdays = {first_weekday, _weekday()}
+        weekdays = {first_weekday, _weekday(zone)}
         whole = SiteRecord(self.acts[""], self.receiver.pages, self.clock(), weekdays)
         records[min(records)].whole = whole
         return records
@@ -335,5 +338,5 @@ def _concerns(page: Page, device: str) -> bool:
     return bool(re.search(rf"/{device}\b", page.alarm)) or "/outage/" in page.alarm
 
 
-def _weekday() -> str:
-    return WEEKDAYS[time.gmtime().tm_wday]
+def _weekday(zone: str) -> str:
+    return WEEKDAYS[datetime.now(ZoneInfo(zone)).weekday()]

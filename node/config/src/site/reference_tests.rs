@@ -75,6 +75,7 @@ fn type_name(format: &Format) -> String {
         Format::Named(_) => "table of tables",
         Format::Disabled(_) => "`false`",
         Format::Failback => "`\"off\"` or duration",
+        Format::Texts => "table of strings",
         Format::Headers => "table of strings or secrets",
         Format::NoValueCodes => "boolean, or list of numbers and strings",
         Format::Poll => "`false` or duration",

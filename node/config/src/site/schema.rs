@@ -289,6 +289,7 @@ fn format(format: &Format, case: &Case, required: Required) -> Value {
         Format::FenceKeyword => keywords(&["lease_only", "single_connection", "device_lock"]),
         Format::FormerName(keys) => either(of(&Format::TagPath), object(keys, case, required)),
         Format::Headers => map(json!({}), either(of(&Format::Text), of(&Format::Secret))),
+        Format::Texts => map(json!({}), of(&Format::Text)),
         Format::Hours => {
             let days = "[A-Za-z]{3}( *(,|-) *[A-Za-z]{3})*";
             let range = "[0-9]+:[0-9]+ *- *[0-9]+:[0-9]+";

@@ -44,6 +44,12 @@ fn hours_start_only_after_a_pause() {
 }
 
 #[test]
+fn whole_day_can_be_written_as_a_range() {
+    assert_eq!(Hours::parse("Sat 00:00-24:00"), Hours::parse("Sat"));
+    assert_eq!(Hours::parse("00:00-24:00"), Hours::parse("Mon-Sun"));
+}
+
+#[test]
 fn malformed_hours_are_refused() {
     let too_many = ["Mon"; 22].join(";");
     for text in [
@@ -54,7 +60,8 @@ fn malformed_hours_are_refused() {
         "Mon Tue",
         "Mon-Tue-Wed",
         "Mon 08:00",
-        "Mon 08:00-24:00",
+        "Mon 08:00-24:01",
+        "Mon 08:00-25:00",
         "08:00-09:00 Mon",
         "Mon 08:00-09:00, Sat",
         too_many.as_str(),
@@ -64,6 +71,16 @@ fn malformed_hours_are_refused() {
 }
 
 proptest! {
+    #[test]
+    fn range_can_end_at_24_00(from in 0..1_440_i64, minute in 0..WEEK_MINUTES) {
+        let hours = Hours::parse(&format!("Thu {}:{:02}-24:00", from / 60, from % 60)).expect("valid hours");
+
+        // The minutes are counted from the start of a Thursday.
+        let time = Timestamp::from_millis(minute * 60_000);
+        prop_assert_eq!(hours.contains(time), (from..1_440).contains(&minute));
+        prop_assert!(!hours.to_string().contains("24:00"), "version 0.5 cannot read {}", hours);
+    }
+
     #[test]
     fn period_agrees_with_the_calendar(
         first_day in 0..7_usize,

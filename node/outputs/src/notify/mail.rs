@@ -9,6 +9,7 @@
 use super::NotifyContext;
 use super::login::Login;
 use super::message::Message;
+use super::quote::one_line;
 use super::recipients::{RecipientStatus, RecipientTracker};
 use labkeeper_api::error::describe_error;
 use labkeeper_host::trust::host_certificates;
@@ -36,6 +37,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for ending the session. It allows for one retransmission.
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The maximum length of an error with the server's reply. A stored error has 500 bytes.
+const ERROR_CHARS_MAX: usize = 400;
 /// The port for implicit TLS (RFC 8314).
 const IMPLICIT_TLS_PORT: u16 = 465;
 /// The reply code for invalid credentials (RFC 4954, 6).
@@ -79,9 +82,10 @@ pub(super) async fn send(
 
     if !remaining.is_empty() {
         let redacted = |error: &Error| {
-            login
+            let text = login
                 .iter()
-                .fold(describe_error(error), |text, login| login.redact(text))
+                .fold(describe_error(error), |text, login| login.redact(text));
+            one_line(&text, ERROR_CHARS_MAX)
         };
         match timeout(
             ATTEMPT_TIMEOUT,

@@ -3,13 +3,6 @@
 
 use serde_json::Value;
 
-/// The maximum number of characters that are quoted from a response. The quote must fit into an
-/// error text of 500 bytes.
-const QUOTE_CHARS_MAX: usize = 200;
-/// The minimum length of a word that is treated as a key. Shorter words of a URL, such as "send",
-/// also occur in error texts.
-const KEY_LEN_MIN: usize = 8;
-
 /// Checks whether the body reports a success. `expected` is the route's `success`: a JSON object
 /// whose members the body must have, or else the whole body. Without it, only the error members
 /// `errcode` and `ok` are recognized.
@@ -38,27 +31,6 @@ fn has_members(actual: &Value, expected: &Value) -> bool {
         }
         _ => actual == expected,
     }
-}
-
-/// Returns the start of the body as one line. Every user can read it, so the keys in `confidential`
-/// are removed in case the server has repeated them.
-pub(super) fn quote(body: &str, confidential: &[&str]) -> String {
-    let words = confidential
-        .iter()
-        .flat_map(|text| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '_'));
-    let mut keys: Vec<&str> = words.filter(|word| word.len() >= KEY_LEN_MIN).collect();
-    // A key may contain a shorter one, so the longest is removed first.
-    keys.sort_by_key(|key| std::cmp::Reverse(key.len()));
-
-    let redacted = keys
-        .into_iter()
-        .fold(body.to_owned(), |body, key| body.replace(key, "…"));
-    redacted
-        .trim()
-        .chars()
-        .map(|c| if c.is_control() { ' ' } else { c })
-        .take(QUOTE_CHARS_MAX)
-        .collect()
 }
 
 #[cfg(test)]
@@ -111,21 +83,6 @@ mod tests {
         }
     }
 
-    #[test]
-    fn quote_omits_the_keys_of_the_request() {
-        let confidential = [
-            "https://chat/send?access_token=0123456789abcdef",
-            "Bearer tk_s3cretword",
-        ];
-        assert_eq!(
-            quote(
-                "cannot send:\n0123456789abcdef, tk_s3cretword\n",
-                &confidential
-            ),
-            "cannot send: …, …"
-        );
-    }
-
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -154,14 +111,6 @@ mod tests {
         fn only_errcode_zero_is_a_success(errcode in prop_oneof![Just(0_i64), any::<i64>()], errmsg in ".{0,20}") {
             let body = serde_json::json!({ "errcode": errcode, "errmsg": errmsg }).to_string();
             prop_assert_eq!(is_success(&body, None), errcode == 0);
-        }
-
-        #[test]
-        fn quote_is_one_short_line_without_the_key(before in "(?s).{0,300}", key in "[a-z0-9]{8,40}") {
-            let url = format!("https://chat/{key}");
-            let quoted = quote(&[before.as_str(), key.as_str()].concat(), &[url.as_str()]);
-            prop_assert!(quoted.chars().count() <= QUOTE_CHARS_MAX);
-            prop_assert!(!quoted.contains(char::is_control) && !quoted.contains(key.as_str()));
         }
     }
 }

@@ -1,10 +1,12 @@
-//! Sends notifications to webhooks as one JSON POST, with the notification's key as the
-//! `Idempotency-Key` header.
+//! Sends the requests to webhooks and to the outside watchdog. A notification is one POST, with its
+//! key as the `Idempotency-Key` header.
 //!
 //! Only a timely 2xx response whose body reports no error is a success. Redirects are failures,
-//! because the user configured that exact URL. `Retry-After` (RFC 9110, 10.2.3) pauses all messages
-//! to the URL, because chat services extend the rate limit for clients that ignore it.
+//! because the user configured that exact URL. Status 429 and `Retry-After` (RFC 9110, 10.2.3)
+//! pause all messages to the URL, because chat services extend the rate limit for clients that
+//! ignore it.
 
+use super::quote::Confidential;
 use super::response;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
@@ -12,6 +14,8 @@ use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
 use labkeeper_api::http_client::{HttpClient, split_login};
 use labkeeper_host::clock;
+use labkeeper_model::site::Webhook;
+use labkeeper_raft::Cluster;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -23,6 +27,8 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 /// The cap on `Retry-After`. It equals the longest retry interval, so that a message is tried
 /// several times regardless of the header's value.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
+/// The pause after a status 429 without `Retry-After`. It ends before the first retry, 5 s later.
+const RATE_LIMIT_PAUSE: Duration = Duration::from_secs(4);
 
 /// A failed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,15 +38,8 @@ pub(super) struct PostError {
     pub(super) is_permanent: bool,
     /// Whether the server has asked for a pause, which other nodes must not evade.
     pub(super) is_rate_limited: bool,
-}
-
-impl PostError {
-    fn rate_limited(reason: String) -> Self {
-        Self {
-            is_rate_limited: true,
-            ..reason.into()
-        }
-    }
+    /// The rest of the pause, if the server has given its length.
+    pub(super) retry_after: Option<Duration>,
 }
 
 impl From<String> for PostError {
@@ -49,7 +48,16 @@ impl From<String> for PostError {
             reason,
             is_permanent: false,
             is_rate_limited: false,
+            retry_after: None,
         }
+    }
+}
+
+/// Returns the URL of a webhook, which may be stored as a secret.
+pub(super) fn decrypt_url(cluster: &Cluster, webhook: &Webhook) -> Result<String, String> {
+    match webhook {
+        Webhook::Url(url) => Ok(url.clone()),
+        Webhook::Secret(name) => crate::secret::decrypt(cluster, name),
     }
 }
 
@@ -63,17 +71,20 @@ pub(super) struct Endpoint {
     pub(super) success: Option<String>,
     /// The route's `template`, which may contain a key.
     pub(super) template: Option<String>,
+    /// Whether the body is a form, and not JSON.
+    pub(super) is_form: bool,
 }
 
 impl Endpoint {
     /// Returns the headers of a request. A configured header replaces a default one.
     fn request_headers(&self, key: &str) -> Result<HeaderMap, String> {
-        let mut headers = HeaderMap::new();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        headers.insert(
-            USER_AGENT,
-            HeaderValue::from_static(concat!("labkeeper/", env!("CARGO_PKG_VERSION"))),
-        );
+        let content_type = if self.is_form {
+            "application/x-www-form-urlencoded"
+        } else {
+            "application/json"
+        };
+        let mut headers = common_headers();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
 
         let configured = self
             .headers
@@ -97,21 +108,33 @@ impl Endpoint {
     /// Returns the start of a response's body, without the credentials that the server may have
     /// repeated.
     fn quote(&self, body: &str) -> String {
-        let login = split_login(&self.url).and_then(|(_, login)| login);
-        let mut confidential = vec![self.url.as_str()];
-        confidential.extend(self.headers.iter().map(|(_, value)| value.as_str()));
-        confidential.extend(self.template.as_deref());
-        confidential.extend(login.as_ref().and_then(|login| login.to_str().ok()));
-        response::quote(body, &confidential)
+        let mut confidential = Confidential::default();
+        confidential.add_url(&self.url);
+        for (_, value) in &self.headers {
+            confidential.add_header(value);
+        }
+        if let Some(template) = &self.template {
+            confidential.add_template(template);
+        }
+        if let Some((_, Some(login))) = split_login(&self.url) {
+            confidential.add_keys(login.to_str().unwrap_or_default());
+        }
+
+        confidential.quote(body)
     }
+}
+
+fn common_headers() -> HeaderMap {
+    let agent = HeaderValue::from_static(concat!("labkeeper/", env!("CARGO_PKG_VERSION")));
+    HeaderMap::from_iter([(USER_AGENT, agent)])
 }
 
 /// A client for any number of webhooks.
 pub(super) struct Webhooks {
     client: HttpClient,
-    /// For each URL that sent `Retry-After`: the end of the pause, and the error. There is at most
-    /// one entry per route. The next request removes expired entries.
-    paused: Mutex<BTreeMap<String, (Instant, String)>>,
+    /// For each URL that has asked for a pause: the end of the pause, and the error. There is at
+    /// most one entry per route. The next request removes expired entries.
+    paused: Mutex<BTreeMap<String, (Instant, PostError)>>,
 }
 
 impl Webhooks {
@@ -134,59 +157,84 @@ impl Webhooks {
         key: &str,
         body: Vec<u8>,
     ) -> Result<String, PostError> {
-        if let Some(reason) = self.pause_reason(&endpoint.url) {
-            return Err(PostError::rate_limited(reason));
+        let headers = endpoint.request_headers(key)?;
+        self.request(Method::POST, endpoint, headers, body).await
+    }
+
+    /// Calls a URL by GET. Its results are those of [`Self::post`].
+    pub(super) async fn get(&self, endpoint: &Endpoint) -> Result<String, PostError> {
+        self.request(Method::GET, endpoint, common_headers(), vec![])
+            .await
+    }
+
+    async fn request(
+        &self,
+        method: Method,
+        endpoint: &Endpoint,
+        headers: HeaderMap,
+        body: Vec<u8>,
+    ) -> Result<String, PostError> {
+        if let Some(error) = self.running_pause(&endpoint.url) {
+            return Err(error);
         }
 
-        let headers = endpoint.request_headers(key)?;
         let response = self
             .client
-            .send(Method::POST, &endpoint.url, headers, body)
+            .send(method, &endpoint.url, headers, body)
             .await?;
+        let status = response.status();
+        let body = String::from_utf8_lossy(response.body());
+        let quote = endpoint.quote(&body);
 
-        let reason = format!("the server answered {}", response.status().as_u16());
-        if response.status().is_success() {
-            let body = String::from_utf8_lossy(response.body());
-            let quote = endpoint.quote(&body);
+        let mut reason = format!("the server answered {}", status.as_u16());
+        if status.is_success() {
             if response::is_success(&body, endpoint.success.as_deref()) {
                 return Ok(quote);
             }
-            return Err(format!(
-                "{reason}, but its response is not a success: {}",
-                if quote.is_empty() {
-                    "(empty)"
-                } else {
-                    quote.as_str()
-                }
-            )
-            .into());
+            let quote = if quote.is_empty() { "(empty)" } else { &quote };
+            return Err(format!("{reason}, but its response is not a success: {quote}").into());
         }
 
         let now = Timestamp::from_nanosecond(clock::now().0.into()).unwrap_or_default();
-        let Some(pause) = retry_after(response.headers(), now) else {
-            return Err(PostError {
-                reason,
-                is_permanent: is_permanent(response.status()),
-                is_rate_limited: false,
-            });
-        };
+        let retry_after = retry_after(response.headers(), now);
+        if let Some(pause) = retry_after {
+            reason = format!("{reason} and asked to retry after {} s", pause.as_secs());
+        }
+        if !quote.is_empty() {
+            reason = format!("{reason}: {quote}");
+        }
 
-        let reason = format!("{reason} and asked to retry after {} s", pause.as_secs());
-        self.paused
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(
-                endpoint.url.clone(),
-                (Instant::now() + pause, reason.clone()),
-            );
-        Err(PostError::rate_limited(reason))
+        let is_too_many = status == StatusCode::TOO_MANY_REQUESTS;
+        let pause = retry_after.or(is_too_many.then_some(RATE_LIMIT_PAUSE));
+        let error = PostError {
+            reason,
+            is_permanent: pause.is_none() && is_permanent(status),
+            is_rate_limited: pause.is_some(),
+            retry_after,
+        };
+        if let Some(pause) = pause {
+            self.paused
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .insert(
+                    endpoint.url.clone(),
+                    (Instant::now() + pause, error.clone()),
+                );
+        }
+        Err(error)
     }
 
-    /// Returns the server's last error if its `Retry-After` pause is still running.
-    fn pause_reason(&self, url: &str) -> Option<String> {
+    /// Returns the server's last error if its pause is still running.
+    fn running_pause(&self, url: &str) -> Option<PostError> {
+        let now = Instant::now();
         let mut paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
-        paused.retain(|_, (until, _)| *until > Instant::now());
-        paused.get(url).map(|(_, reason)| reason.clone())
+        paused.retain(|_, (until, _)| *until > now);
+
+        let (until, error) = paused.get(url)?;
+        Some(PostError {
+            retry_after: error.retry_after.map(|_| *until - now),
+            ..error.clone()
+        })
     }
 }
 
@@ -266,6 +314,39 @@ mod tests {
             webhooks.post(&endpoint, "key", vec![]).await,
             Ok(r#"{"code":0}"#.to_owned())
         );
+        server.abort();
+    }
+
+    #[tokio::test]
+    async fn refusal_has_its_reason_and_a_rate_limit_without_a_header_pauses() {
+        let requests = Arc::new(AtomicUsize::new(0));
+        let count = Arc::clone(&requests);
+        let refuse = move || async move {
+            match count.fetch_add(1, Ordering::SeqCst) {
+                0 => (StatusCode::BAD_REQUEST, "no such\nchat at /k3y"),
+                _ => (StatusCode::TOO_MANY_REQUESTS, "slow down"),
+            }
+        };
+        let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
+        let url = format!("http://{}/k3y", listener.local_addr().expect("an address"));
+        let server = tokio::spawn(async {
+            axum::serve(listener, Router::new().route("/k3y", post(refuse))).await
+        });
+
+        let webhooks = Webhooks::new();
+        for (reason, is_rate_limited) in [
+            ("the server answered 400: no such chat at …", false),
+            ("the server answered 429: slow down", true),
+            ("the server answered 429: slow down", true),
+        ] {
+            let result = webhooks.post(&endpoint(&url), "key", vec![]).await;
+            let error = result.expect_err("a refusal");
+            assert_eq!(
+                (error.reason.as_str(), error.is_rate_limited),
+                (reason, is_rate_limited)
+            );
+        }
+        assert_eq!(requests.load(Ordering::SeqCst), 2);
         server.abort();
     }
 
@@ -364,12 +445,13 @@ mod tests {
         let webhooks = Webhooks::new();
         let started = Instant::now();
         for _ in 0..3 {
+            let result = webhooks.post(&endpoint(&url), "key", vec![]).await;
+            let error = result.expect_err("a pause");
             assert_eq!(
-                webhooks.post(&endpoint(&url), "key", vec![]).await,
-                Err(PostError::rate_limited(
-                    "the server answered 429 and asked to retry after 1 s".to_owned()
-                ))
+                error.reason,
+                "the server answered 429 and asked to retry after 1 s"
             );
+            assert!(error.is_rate_limited && !error.is_permanent && error.retry_after.is_some());
         }
         assert_eq!(requests.load(Ordering::SeqCst), 1);
         tokio::time::sleep_until(started + Duration::from_millis(1_500)).await;

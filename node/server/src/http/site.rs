@@ -128,6 +128,7 @@ fn without_tags(site: &SiteSpec) -> SiteSpec {
         classes: site.classes.clone(),
         routes: site.routes.clone(),
         mail: site.mail.clone(),
+        watchdog: site.watchdog.clone(),
         sinks: site.sinks.clone(),
         publish: site.publish.clone(),
     }

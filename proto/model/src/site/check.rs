@@ -27,6 +27,7 @@ mod requirement;
 pub(super) mod safeguards;
 mod sink;
 pub(super) mod tag;
+mod template;
 mod variable;
 mod words;
 

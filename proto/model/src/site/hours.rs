@@ -4,9 +4,11 @@
 //!   Mon-Fri 18:00-08:00; Sat,Sun        periods, each with weekdays, a range of times, or both
 //! ```
 //!
-//! A weekday is a calendar day in UTC, also for a range that spans midnight. The hours above are
+//! A weekday is a calendar day, also for a range that spans midnight. The hours above are
 //! thus exactly those that `Mon-Fri 08:00-18:00` leaves. If a night belonged to the day on which it
 //! begins, Monday morning would have no receiver.
+//!
+//! This module knows no time zones. [`super::Schedule`] converts a time to the local clock first.
 
 use crate::Timestamp;
 use std::fmt;
@@ -17,6 +19,8 @@ const EVERY_DAY: Weekdays = [true; 7];
 const EPOCH_WEEKDAY: i64 = 3;
 const MINUTE_NS: i64 = 60_000_000_000;
 const DAY_MINUTES: i64 = 24 * 60;
+/// The minute that `24:00` stands for.
+const END_OF_DAY: u16 = 24 * 60;
 /// Maximum number of periods. It allows three different ones on each day.
 const PERIODS_MAX: usize = 21;
 
@@ -71,14 +75,6 @@ impl Hours {
         self.periods.iter().filter_map(|period| period.range)
     }
 
-    /// Returns the first included time from `start` to `end`, in steps of a minute.
-    pub fn first_between(&self, start: Timestamp, end: Timestamp) -> Option<Timestamp> {
-        (0..7 * DAY_MINUTES)
-            .map(|minute| Timestamp(start.0.saturating_add(minute * MINUTE_NS)))
-            .take_while(|time| *time <= end)
-            .find(|time| self.contains(*time))
-    }
-
     /// Returns when the hours next begin after a pause, if that is today or tomorrow.
     pub fn next_start(&self, now: Timestamp) -> Option<Timestamp> {
         let minutes = now.0.div_euclid(MINUTE_NS);
@@ -101,12 +97,18 @@ impl Hours {
     }
 
     /// Returns the first minute of the week that none of these hours include, such as `Sat 08:00`.
-    pub fn first_gap(all: &[&Self]) -> Option<String> {
-        for (weekday, day_name) in DAY_NAMES.iter().enumerate() {
+    /// Each comes with the minutes by which its clock is ahead of the result's clock.
+    pub fn first_gap(all: &[(&Self, i64)]) -> Option<String> {
+        let mut since_1970 = -EPOCH_WEEKDAY * DAY_MINUTES;
+        for day_name in DAY_NAMES {
             for minute in 0..24 * 60 {
-                if !all.iter().any(|hours| hours.includes(weekday, minute)) {
+                let is_covered = all
+                    .iter()
+                    .any(|(hours, ahead)| hours.contains(start_of_minute(since_1970 + ahead)));
+                if !is_covered {
                     return Some(format!("{day_name} {}", format_time(minute)));
                 }
+                since_1970 += 1;
             }
         }
         None
@@ -121,10 +123,6 @@ impl Hours {
         let weekday = usize::try_from((days + EPOCH_WEEKDAY).rem_euclid(7)).unwrap_or(0);
         let minute = u16::try_from(minutes.rem_euclid(DAY_MINUTES)).unwrap_or(0);
 
-        self.includes(weekday, minute)
-    }
-
-    fn includes(&self, weekday: usize, minute: u16) -> bool {
         self.periods
             .iter()
             .any(|period| period.days[weekday] && period.contains_minute(minute))
@@ -135,10 +133,7 @@ impl Period {
     fn parse(text: &str) -> Option<Self> {
         let text = text.trim();
         if !text.starts_with(|c: char| c.is_ascii_alphabetic()) {
-            return Some(Self {
-                days: EVERY_DAY,
-                range: Some(parse_range(text)?),
-            });
+            return Self::with_range(EVERY_DAY, text);
         }
 
         let Some(range_start) = text.find(|c: char| c.is_ascii_digit()) else {
@@ -149,10 +144,16 @@ impl Period {
         };
 
         let (days, range) = text.split_at(range_start);
-        Some(Self {
-            days: parse_days(days)?,
-            range: Some(parse_range(range)?),
-        })
+        Self::with_range(parse_days(days)?, range)
+    }
+
+    /// Parses the range of a period. `24:00` is stored as `00:00`, which every version can read.
+    fn with_range(days: Weekdays, text: &str) -> Option<Self> {
+        let range = match parse_range(text)? {
+            (0, END_OF_DAY) => None,
+            (from, until) => Some((from % END_OF_DAY, until % END_OF_DAY)),
+        };
+        Some(Self { days, range })
     }
 
     fn contains_minute(&self, minute: u16) -> bool {
@@ -201,7 +202,8 @@ fn parse_time(text: &str) -> Option<u16> {
     let (hour, minute) = text.trim().split_once(':')?;
     let hour: u16 = hour.parse().ok()?;
     let minute: u16 = minute.parse().ok()?;
-    (hour < 24 && minute < 60).then(|| hour * 60 + minute)
+    let is_valid = (hour < 24 && minute < 60) || (hour, minute) == (24, 0);
+    is_valid.then(|| hour * 60 + minute)
 }
 
 /// Lists the days, with consecutive ones as a range.

@@ -32,6 +32,7 @@ mod register;
 mod renames;
 mod requirement;
 mod rounded_readback;
+mod schedule;
 mod secret;
 mod select;
 mod signature;
@@ -70,7 +71,9 @@ pub use mqtt::{
     BrokerLogin, MqttField, MqttOnline, MqttOptions, MqttReply, MqttRequest, MqttSource,
     PublishSpec, has_same_reading,
 };
-pub use notify::{HeaderSource, MailSpec, RouteSpec, Webhook};
+pub use notify::{
+    HeaderSource, HoursZone, IncidentState, MailSpec, RouteSpec, WatchdogSpec, Webhook,
+};
 pub use position::{POSITION_LAG_MAX, PositionSource};
 pub use python::{PythonLink, PythonOptions};
 pub use ramp::SafeRamp;
@@ -79,6 +82,7 @@ pub use register::{Register, Table, ValueType, WordOrder};
 pub use renames::{Rename, Renames};
 pub use requirement::Requirement;
 pub use rounded_readback::is_rounded_readback;
+pub use schedule::{Schedule, ZoneOffset, ZoneOffsets};
 pub use signature::{ActionParameter, ParameterType};
 pub use sink::SinkSpec;
 pub use source::Source;
@@ -107,7 +111,7 @@ keys! {
         /// The IANA time zone in which the web UI and `/lite` [show
         /// times](../../guides/web-ui.md#time-zones), such as `"Europe/Berlin"`. `site check` looks
         /// it up in the time zone database of the computer on which it runs. Stored data, JSON, CSV
-        /// files, the command line and notification hours stay in UTC.
+        /// files and the command line stay in UTC. A route's hours follow it with `hours_zone`.
         /// [`--zone site`](../../guides/history.md#choose-a-time-zone) applies it to the arguments
         /// of a command. Default: `"UTC"`
         pub timezone: String => "timezone": text().format(Format::TimeZone),
@@ -139,6 +143,8 @@ keys! {
         /// The mail server, required if any route has an email address. Boxed because the
         /// configuration is part of a log command enum whose other variants are much smaller.
         pub mail: Option<Box<MailSpec>>,
+        /// The outside service that notices the loss of the whole site. Boxed like `mail`.
+        pub watchdog: Option<Box<WatchdogSpec>>,
         /// External systems that receive a copy of the history.
         pub sinks: BTreeMap<Name, SinkSpec>,
         /// The MQTT brokers and EPICS servers through which tags are published.
@@ -231,6 +237,8 @@ keys! {
     "notify": external(Format::Named(&keys::ROUTE.keys)),
     /// The [mail server](outputs.md#mail-server).
     "mail": external(Format::Table(&keys::MAIL.keys)),
+    /// The [outside watchdog](outputs.md#outside-watchdog).
+    "watchdog": external(Format::Table(&keys::WATCHDOG.keys)),
     /// PostgreSQL and NATS [outputs for the history](outputs.md#history-sinks).
     "sinks": external(Format::Named(&keys::SINK.keys)),
     /// [MQTT](outputs.md#mqtt-publishing) and [EPICS](outputs.md#epics-publishing) outputs for live

@@ -1,4 +1,5 @@
-//! The configuration of alarm notifications: routes, webhooks and the mail server.
+//! The configuration of alarm notifications: routes, webhooks, the mail server and the outside
+//! watchdog.
 
 use super::keys::kinds::*;
 use super::{Hours, Priority};
@@ -10,6 +11,51 @@ use std::time::Duration;
 pub(super) const REPEAT_MIN: Duration = Duration::from_secs(1);
 /// The longest interval between repeats, which is that of a daily reminder.
 pub(super) const REPEAT_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+/// The shortest interval between calls of the watchdog. It lets a user try one without waiting.
+pub(super) const WATCHDOG_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// The longest interval between calls of the watchdog, which is that of a daily check.
+pub(super) const WATCHDOG_INTERVAL_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+/// The time zone of a route's hours.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HoursZone {
+    Utc,
+    /// The site's `timezone`.
+    Site,
+}
+
+impl HoursZone {
+    /// Every zone with its keyword.
+    pub const ALL: [(Self, &'static str); 2] = [(Self::Utc, "UTC"), (Self::Site, "site")];
+
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Utc => "UTC",
+            Self::Site => "site",
+        }
+    }
+}
+
+/// The state of an alarm as a paging service sees it. These are the keys of a route's `states`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IncidentState {
+    Active,
+    Acknowledged,
+    Cleared,
+}
+
+impl IncidentState {
+    pub const ALL: [Self; 3] = [Self::Active, Self::Acknowledged, Self::Cleared];
+
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Active => "active",
+            Self::Acknowledged => "acknowledged",
+            Self::Cleared => "cleared",
+        }
+    }
+}
 
 /// The mail server for the site's notifications.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,9 +72,8 @@ pub struct MailSpec {
     pub password: Option<Name>,
 }
 
-/// A URL that receives JSON messages by POST. The URL is a credential, because knowing it is enough
-/// to post.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A URL that Labkeeper calls. The URL is a credential, because knowing it is enough to call it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Webhook {
     /// The URL itself.
     Url(String),
@@ -65,8 +110,11 @@ keys! {
         /// this is set, alarms about nodes and the whole site are not sent. Default: all
         pub segments: Vec<Name> => "segments": list(name()),
         /// The [hours](../../guides/notifications.md#set-hours-and-weekdays) in which the route is
-        /// active, in UTC, such as `"Mon-Fri 18:00-08:00; Sat-Sun"`. Default: always
+        /// active, such as `"Mon-Fri 18:00-08:00; Sat-Sun"`. Default: always
         pub hours: Option<Hours> => "hours": hours(),
+        /// The time zone of `hours`. `"site"` is the site's `timezone`, with its daylight saving
+        /// time. Default: `"UTC"`
+        pub hours_zone: Option<HoursZone> => "hours_zone": keyword(&HoursZone::ALL),
         /// The interval at which an unacknowledged alarm is [sent
         /// again](../../guides/notifications.md#repeat-unacknowledged-alarms). Default: never
         pub repeat: Option<Duration> => "repeat": duration().between(REPEAT_MIN, REPEAT_MAX),
@@ -82,6 +130,38 @@ keys! {
         /// webhook. `Connection`, `Content-Length`, `Host`, `Idempotency-Key` and
         /// `Transfer-Encoding` are refused.
         pub headers: BTreeMap<String, HeaderSource> => "headers": entries(Format::Headers, header()),
+        /// The body of a [successful
+        /// response](../behaviour/notifications.md#detect-errors-in-a-200-response), or a JSON
+        /// object with some of its members. Default: any body that is not a known error
+        pub success: Option<String> => "success": text(),
+        /// The text that `{priority}` [becomes](../behaviour/notifications.md#templates) for each
+        /// of the five priorities, such as `{ critical = "P1", high = "P2", ... }`.
+        pub priorities: BTreeMap<String, String> => "priorities": entries(Format::Texts, text()),
+        /// The text that `{state}` [becomes](../behaviour/notifications.md#templates) for `active`
+        /// and `cleared`. With a text for `acknowledged`, acknowledgements are sent too. It
+        /// requires `resolved`.
+        pub states: BTreeMap<String, String> => "states": entries(Format::Texts, text()),
+        /// Whether the members of `template` are sent as the fields of a
+        /// [form](../../guides/notification-services.md#a-service-that-takes-a-form).
+        pub form: bool => "form": flag(),
+    }
+}
+
+impl RouteSpec {
+    /// Returns whether the route has hours in the site's time zone.
+    pub fn has_local_hours(&self) -> bool {
+        self.hours.is_some() && self.hours_zone == Some(HoursZone::Site)
+    }
+}
+
+keys! {
+    /// An outside service that notices when the site stops calling it.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct WatchdogSpec in pub WATCHDOG {
+        /// The URL that is called by GET.
+        pub url: Webhook = Webhook::Url(String::new()) => "url": webhook().required("\"https://watchdog.example.org/ping/KEY\""),
+        /// The interval between calls.
+        pub interval: Duration = Duration::from_secs(60) => "interval": duration().between(WATCHDOG_INTERVAL_MIN, WATCHDOG_INTERVAL_MAX),
         /// The body of a [successful
         /// response](../behaviour/notifications.md#detect-errors-in-a-200-response), or a JSON
         /// object with some of its members. Default: any body that is not a known error

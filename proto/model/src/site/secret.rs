@@ -14,9 +14,11 @@ impl SiteSpec {
         let webhooks = self
             .routes
             .values()
-            .filter_map(|route| match &route.webhook {
-                Some(Webhook::Secret(name)) => Some(name),
-                _ => None,
+            .filter_map(|route| route.webhook.as_ref())
+            .chain(self.watchdog.iter().map(|watchdog| &watchdog.url))
+            .filter_map(|webhook| match webhook {
+                Webhook::Secret(name) => Some(name),
+                Webhook::Url(_) => None,
             });
         let headers = self
             .routes
@@ -59,9 +61,9 @@ impl SiteSpec {
             .chain(tokens)
     }
 
-    /// Returns the configuration as users without the `configure` permission see it. Webhook URLs
-    /// are reduced to the server. Templates and header values are removed, because paging services
-    /// expect their keys there.
+    /// Returns the configuration as users without the `configure` permission see it. The URLs of
+    /// webhooks and of the watchdog are reduced to the server. Templates and header values are
+    /// removed, because paging services expect their keys there.
     #[must_use]
     pub fn redacted(mut self) -> Self {
         for route in self.routes.values_mut() {
@@ -77,7 +79,19 @@ impl SiteSpec {
                 }
             }
         }
+
+        if let Some(watchdog) = &mut self.watchdog
+            && let Webhook::Url(url) = &mut watchdog.url
+        {
+            *url = redacted_url(url);
+        }
         self
+    }
+
+    /// Returns whether [`Self::redacted`] has shortened the watchdog's URL.
+    pub fn has_redacted_watchdog(&self) -> bool {
+        let url = self.watchdog.as_ref().map(|watchdog| &watchdog.url);
+        matches!(url, Some(Webhook::Url(url)) if url.ends_with(REDACTION_MARK))
     }
 
     /// Returns the routes from which [`Self::redacted`] has removed something.

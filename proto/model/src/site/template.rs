@@ -8,12 +8,18 @@
 //! A template is parsed as JSON when it is configured, and substituted values are escaped as JSON
 //! string content. Text from an alarm or a user therefore stays inside its string and cannot add a
 //! key or end the message. This module knows only the placeholder names, not the alarms.
+//!
+//! If a route maps all priorities to numbers, `{priority}` may also stand outside a string.
 
+use super::RouteSpec;
 use crate::{Message, joined, msg};
 use std::fmt::Write as _;
 
 /// Maximum nesting of arrays and objects. Chat services use three or four levels.
 const DEPTH_MAX: usize = 16;
+
+/// The only placeholder that can be a JSON number.
+const NUMBER_PLACEHOLDER: &str = "{priority}";
 
 /// A parsed template: alternating literal text and placeholders.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +28,8 @@ pub struct Template<'t> {
     parts: Vec<(&'t str, &'static str)>,
     /// The literal text after the last placeholder.
     rest: &'t str,
+    /// Whether the JSON is an object that contains no array or object.
+    is_flat: bool,
 }
 
 impl<'t> Template<'t> {
@@ -49,11 +57,35 @@ impl<'t> Template<'t> {
     /// # Errors
     /// Returns a message if the text is not valid JSON or has an unknown placeholder.
     pub fn parse(text: &'t str) -> Result<Self, Message> {
+        Self::scan(text, false)
+    }
+
+    /// Parses the template of a route, if it has one.
+    ///
+    /// # Errors
+    /// Like [`Self::parse`]. The template of a form must also be an object without nested values.
+    pub fn of_route(route: &'t RouteSpec) -> Result<Option<Self>, Message> {
+        let Some(text) = &route.template else {
+            return Ok(None);
+        };
+
+        let has_numbers =
+            !route.priorities.is_empty() && route.priorities.values().all(|text| is_number(text));
+        let template = Self::scan(text, has_numbers)?;
+        if route.form && !template.is_flat {
+            return Err(msg!(form_is_not_flat));
+        }
+        Ok(Some(template))
+    }
+
+    fn scan(text: &'t str, is_priority_number: bool) -> Result<Self, Message> {
         let mut scanner = JsonScanner {
             text,
             position: 0,
             literal_start: 0,
             parts: vec![],
+            is_priority_number,
+            has_nesting: false,
         };
         scanner.value(0)?;
         scanner.skip_whitespace();
@@ -63,6 +95,7 @@ impl<'t> Template<'t> {
         Ok(Self {
             parts: scanner.parts,
             rest: text.get(scanner.literal_start..).unwrap_or_default(),
+            is_flat: text.trim_start().starts_with('{') && !scanner.has_nesting,
         })
     }
 
@@ -96,6 +129,10 @@ struct JsonScanner<'t> {
     /// The start of the current literal text.
     literal_start: usize,
     parts: Vec<(&'t str, &'static str)>,
+    /// Whether `{priority}` always becomes a number.
+    is_priority_number: bool,
+    /// Whether an array or an object contains another one.
+    has_nesting: bool,
 }
 
 impl<'t> JsonScanner<'t> {
@@ -104,6 +141,13 @@ impl<'t> JsonScanner<'t> {
             return Err(msg!(json_too_deep, DEPTH_MAX));
         }
         self.skip_whitespace();
+
+        let rest = self.text.get(self.position..).unwrap_or_default();
+        if depth > 0 && self.is_priority_number && rest.starts_with(NUMBER_PLACEHOLDER) {
+            return self.placeholder();
+        }
+
+        self.has_nesting |= depth > 0 && rest.starts_with(['{', '[']);
         match self.peek() {
             Some(b'{') => self.elements(b'}', |scanner| {
                 scanner.skip_whitespace();

@@ -446,6 +446,31 @@ system_alarms! {
             expire.",
     }
 
+    /// The leader's calls of the [outside
+    /// watchdog](behaviour/notifications.md#outside-watchdog) fail. The text names the cause.
+    WatchdogFailed {
+        name: "watchdog-failed",
+        subject: Fixed("site"),
+        raised_by: Leader,
+        priority: Medium,
+        level: 6,
+        title: "The outside watchdog cannot be called",
+        remedy: "Check the URL under [watchdog], and the leader's connection to that service.",
+    }
+
+    /// A route has [hours in the site's time zone](behaviour/notifications.md#time-zones), and the
+    /// leader's time zone database lacks that zone.
+    TimeZone {
+        name: "time-zone",
+        subject: Fixed("site"),
+        raised_by: Leader,
+        priority: Medium,
+        level: 6,
+        title: "The site's time zone is unknown",
+        remedy: "Check the site's `timezone`. Install the package tzdata on every node, and \
+            restart the nodes.",
+    }
+
     /// The node's vote [goes to another node](behaviour/failover.md#replacement-of-a-dead-voter),
     /// which the text names.
     VoterReplaced {

@@ -15,7 +15,7 @@ from typing import Any
 Table = dict[str, Any]
 
 _KEPT = {"site", "segments", "devices", "profiles", "classes", "groups", "conditions", "interlocks"}
-_OUTPUTS = {"notify", "mail", "sinks", "publish"}
+_OUTPUTS = {"notify", "mail", "watchdog", "sinks", "publish"}
 _SIMULATED = {"modbus-tcp", "modbus-rtu", "scpi", "line"}
 _NOT_SIMULATED = {"mqtt": "MQTT", "epics": "EPICS", "opcua": "OPC UA", "secop": "SECoP"}
 

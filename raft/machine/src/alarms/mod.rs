@@ -19,6 +19,7 @@
 mod causes;
 mod flood;
 mod health;
+mod incidents;
 mod journal;
 mod lease_loss;
 mod operation;
@@ -261,8 +262,10 @@ impl Machine {
             if row.announced {
                 self.notify(&notification);
             } else {
-                self.notify_resolved_routes(&notification, alarm.raised);
+                self.notify_told_routes(&notification, alarm.raised, |route| route.resolved);
             }
+        } else {
+            self.update_incidents(id, alarm, row.transition, row.occurrence);
         }
 
         if row.announced && row.transition == Transition::Raised {

@@ -144,6 +144,7 @@ impl Machine {
     }
 
     fn remove_alarm(&mut self, id: &AlarmId, alarm: &Alarm, effects: &mut Vec<Effect>) {
+        self.update_incidents(id, alarm, Transition::Removed, alarm.occurrence);
         self.alarms.remove(id);
         if alarm.state() != State::Normal || alarm.condition != Condition::Normal {
             let entry = JournalEntry {

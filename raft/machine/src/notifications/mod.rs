@@ -26,6 +26,7 @@ mod attempt;
 mod outbox;
 mod repeat;
 mod route;
+mod zone;
 
 pub use attempt::{NodeFailure, OpenAttempt};
 pub use outbox::{ATTEMPTS_MAX, GIVEN_UP_MAX, OUTBOX_MAX, Outbox, PendingNotification, RouteStats};
@@ -35,7 +36,7 @@ use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::text::{ACTOR_LEN_MAX, MESSAGE_LEN_MAX, REASON_LEN_MAX, check_len, truncate};
 use crate::{FeatureLevel, Machine};
-use labkeeper_model::site::Priority;
+use labkeeper_model::site::{Priority, RouteSpec, ZoneOffsets};
 use labkeeper_model::{AlarmId, ErrorCode, Message, Name, SystemAlarm, Timestamp, msg};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -81,6 +82,8 @@ pub enum NotificationCommand {
         /// The start of the response's body.
         text: String,
     },
+    /// The leader has looked up the site's time zone. From feature level 6 on.
+    ZoneOffsets(ZoneOffsets),
 }
 
 /// A change of an alarm that routes may have to be notified of.
@@ -100,6 +103,8 @@ pub struct Notification {
 
 /// The prefix of the transitions that mean that an alarm has cleared.
 pub const CLEARED_PREFIX: &str = "CLEARED";
+/// The transition of an acknowledgement.
+pub const ACK_TRANSITION: &str = "ACK";
 /// The transition that marks a test notification.
 pub const TEST_TRANSITION: &str = "TEST";
 /// The transition that marks the repeat of an unacknowledged alarm.
@@ -180,6 +185,7 @@ impl Machine {
                 self.notifications
                     .set_test_response(&route, truncate(text, MESSAGE_LEN_MAX));
             }
+            NotificationCommand::ZoneOffsets(table) => self.record_zone_offsets(table),
             // The route has been removed since.
             NotificationCommand::RecipientsRefused { .. }
             | NotificationCommand::TestResponse { .. } => {}
@@ -247,7 +253,8 @@ impl Machine {
         }
 
         if self.feature_level >= FeatureLevel::Four {
-            self.notifications.mark_sent_and_recover(number, self.time);
+            self.notifications
+                .mark_sent_and_recover(number, self.time, self.feature_level);
         } else {
             self.notifications.mark_sent(number, self.time);
         }
@@ -355,9 +362,9 @@ impl Machine {
         let mut routes = Vec::new();
         for (name, spec) in &self.site.routes {
             let is_fallback = ignores_filters
-                && route::is_in_hours(spec, at)
+                && route::is_in_hours(spec, at, self.zone_offsets())
                 && notification.alarm != AlarmId::notify_failed(name);
-            if is_fallback || route::accepts(spec, notification, at) {
+            if is_fallback || route::accepts(spec, notification, at, self.zone_offsets()) {
                 routes.push(name.clone());
             }
         }
@@ -375,7 +382,9 @@ impl Machine {
         !self.site.routes.iter().any(|(name, spec)| {
             let stats = self.notifications.routes().get(name);
             let is_working = stats.is_none_or(|stats| stats.failing.is_none());
-            is_working && !is_subject(name) && route::accepts(spec, notification, at)
+            is_working
+                && !is_subject(name)
+                && route::accepts(spec, notification, at, self.zone_offsets())
         })
     }
 
@@ -386,20 +395,22 @@ impl Machine {
         }
     }
 
-    /// Queues a notification for each route with `resolved` whose filters matched at `raised_at`,
-    /// when the alarm was raised. A route with `repeat` may also have sent the alarm later.
-    pub(crate) fn notify_resolved_routes(
+    /// Queues a notification for each route that `is_selected` and whose filters matched at
+    /// `raised_at`, when the alarm was raised. A route with `repeat` may also have sent the alarm
+    /// later.
+    pub(crate) fn notify_told_routes(
         &mut self,
         notification: &Notification,
         raised_at: Timestamp,
+        is_selected: fn(&RouteSpec) -> bool,
     ) {
         let site = Arc::clone(&self.site);
-        for (route, spec) in site.routes.iter().filter(|(_, spec)| spec.resolved) {
+        for (route, spec) in site.routes.iter().filter(|(_, spec)| is_selected(spec)) {
             let mut sent_at = raised_at;
             if spec.repeat.is_some()
-                && let Some(hours) = &spec.hours
+                && let Some(schedule) = route::schedule(spec, self.zone_offsets())
             {
-                sent_at = hours
+                sent_at = schedule
                     .first_between(raised_at, self.time)
                     .unwrap_or(self.time);
             }

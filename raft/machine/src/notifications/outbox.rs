@@ -4,8 +4,9 @@
 use super::{Notification, OpenAttempt, RepeatTimers};
 use crate::FeatureLevel;
 use crate::text::{DETAIL_LEN_MAX, stored};
-use labkeeper_model::site::Priority;
+use labkeeper_model::site::{Priority, ZoneOffsets};
 use labkeeper_model::{AlarmId, LogIndex, Message, Name, Timestamp, msg};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -135,6 +136,8 @@ pub struct Outbox {
     dirty_routes: BTreeSet<Name>,
     /// When the unacknowledged alarms are sent again.
     pub repeats: RepeatTimers,
+    /// The offsets of the site's time zone, once a route has needed them.
+    pub zone_offsets: Option<ZoneOffsets>,
 }
 
 impl Outbox {
@@ -179,6 +182,7 @@ impl Outbox {
             routes,
             dirty_routes: BTreeSet::new(),
             repeats: RepeatTimers::default(),
+            zone_offsets: None,
         }
     }
 
@@ -202,8 +206,7 @@ impl Outbox {
         &self.routes
     }
 
-    /// Queues a notification for a route. If the outbox is full, the oldest notification is given
-    /// up.
+    /// Queues a notification for a route. If the outbox is full, one notification is given up.
     pub(super) fn push(
         &mut self,
         route: &Name,
@@ -212,15 +215,6 @@ impl Outbox {
         now: Timestamp,
         level: FeatureLevel,
     ) {
-        if self.pending.len() >= OUTBOX_MAX
-            && let Some((_, oldest)) = self.pending.pop_first()
-        {
-            self.give_up(
-                &oldest,
-                stored(msg!(outbox_full, OUTBOX_MAX), level, DETAIL_LEN_MAX),
-            );
-        }
-
         // The number saturates after 2^64 notifications, which takes half a million years at one
         // per microsecond.
         self.last = self.last.saturating_add(1);
@@ -244,6 +238,25 @@ impl Outbox {
             open_attempt: None,
         };
         self.pending.insert(self.last, Arc::new(pending));
+
+        if self.pending.len() > OUTBOX_MAX
+            && let Some(displaced) = self.least_needed(level)
+        {
+            let error = stored(msg!(outbox_full, OUTBOX_MAX), level, DETAIL_LEN_MAX);
+            self.give_up(&displaced, error);
+        }
+    }
+
+    /// Returns the oldest notification of the lowest priority. Below feature level 6, the priority
+    /// does not count.
+    fn least_needed(&self, level: FeatureLevel) -> Option<Arc<PendingNotification>> {
+        let mut all = self.pending.values();
+        if level < FeatureLevel::Six {
+            return all.next().cloned();
+        }
+
+        all.max_by_key(|pending| (pending.priority, Reverse(pending.number)))
+            .cloned()
     }
 
     /// Stores a changed copy of a pending notification.
@@ -281,8 +294,14 @@ impl Outbox {
 
     /// Like [`Self::mark_sent`], but the route keeps failing while a notification with the alarm's
     /// cause is pending. Otherwise one message that the server always refuses would raise the alarm
-    /// again at each retry. Such notifications become due at once.
-    pub(super) fn mark_sent_and_recover(&mut self, number: u64, now: Timestamp) {
+    /// again at each retry. Such notifications become due at once. From feature level 6 on, all of
+    /// the route's failed ones do, because a server can word each refusal differently.
+    pub(super) fn mark_sent_and_recover(
+        &mut self,
+        number: u64,
+        now: Timestamp,
+        level: FeatureLevel,
+    ) {
         let Some(route) = self
             .pending
             .get(&number)
@@ -307,10 +326,14 @@ impl Outbox {
         for pending in self
             .pending
             .values_mut()
-            .filter(|pending| pending.route == route && pending.error == cause)
+            .filter(|pending| pending.route == route)
         {
-            Arc::make_mut(pending).next = now;
-            is_failing = true;
+            let has_cause = pending.error == cause;
+            let is_waiting = pending.next > now;
+            if has_cause || (is_waiting && level >= FeatureLevel::Six) {
+                Arc::make_mut(pending).next = now;
+            }
+            is_failing |= has_cause;
         }
         if is_failing {
             self.set_failing(&route, cause);

@@ -151,3 +151,26 @@ fn removing_a_route_drops_its_notifications_and_statistics() {
         "the route's alarm must be cleared"
     );
 }
+
+#[test]
+fn full_outbox_abandons_the_lowest_priority_from_level_6() {
+    for (level, abandoned) in [(FeatureLevel::Five, 1), (FeatureLevel::Six, 2)] {
+        let mut outbox = outbox(OUTBOX_MAX);
+        outbox.replace(PendingNotification {
+            priority: Priority::Critical,
+            ..PendingNotification::clone(&outbox.pending()[&1])
+        });
+
+        let notification = Notification {
+            alarm: AlarmId::parse("system/disk/lab-b").expect("an alarm"),
+            occurrence: 1,
+            transition: "RAISED",
+            state: String::new(),
+            priority: Priority::High,
+            segments: BTreeSet::new(),
+            text: Message::default(),
+        };
+        outbox.push(&route(), &notification, 8, Timestamp(0), level);
+        assert_eq!(outbox.given_up()[0].number, abandoned);
+    }
+}

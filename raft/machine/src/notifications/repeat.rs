@@ -4,11 +4,11 @@
 //! Each unacknowledged alarm has one timer for each such route. The route's filters apply when the
 //! timer fires. It also fires when the route's hours begin, so a new shift gets the open alarms.
 
-use super::OUTBOX_MAX;
+use super::{OUTBOX_MAX, route};
 use crate::Machine;
 use crate::cluster::time_correction::TimeStep;
 use labkeeper_alarm::{Ack, Alarm};
-use labkeeper_model::site::RouteSpec;
+use labkeeper_model::site::{RouteSpec, ZoneOffset};
 use labkeeper_model::{AlarmId, Name, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -75,9 +75,9 @@ impl RepeatTimers {
 
 /// Returns when a route next repeats an alarm. The interval alone could miss the route's hours every
 /// time, as a daily repeat of an alarm from the night would.
-fn next_repeat(route: &RouteSpec, now: Timestamp) -> Timestamp {
-    let after_interval = now.saturating_add(route.repeat.unwrap_or_default());
-    let start = route.hours.as_ref().and_then(|hours| hours.next_start(now));
+fn next_repeat(spec: &RouteSpec, now: Timestamp, offsets: &[ZoneOffset]) -> Timestamp {
+    let after_interval = now.saturating_add(spec.repeat.unwrap_or_default());
+    let start = route::schedule(spec, offsets).and_then(|schedule| schedule.next_start(now));
 
     start.map_or(after_interval, |start| start.min(after_interval))
 }
@@ -85,7 +85,6 @@ fn next_repeat(route: &RouteSpec, now: Timestamp) -> Timestamp {
 impl Machine {
     /// Starts or ends the timers of an alarm that has changed. An announcement restarts them.
     pub(crate) fn update_repeats(&mut self, id: &AlarmId, alarm: &Alarm, is_announced: bool) {
-        let timers = &mut self.notifications.repeats;
         for (route, spec) in &self.site.routes {
             if spec.repeat.is_none() {
                 continue;
@@ -96,9 +95,10 @@ impl Machine {
             };
 
             if alarm.ack != Ack::Unacked {
-                timers.remove(&repeat);
-            } else if is_announced || !timers.due.contains_key(&repeat) {
-                timers.set(repeat, next_repeat(spec, self.time));
+                self.notifications.repeats.remove(&repeat);
+            } else if is_announced || !self.notifications.repeats.due.contains_key(&repeat) {
+                let due = next_repeat(spec, self.time, self.zone_offsets());
+                self.notifications.repeats.set(repeat, due);
             }
         }
     }
@@ -139,7 +139,7 @@ impl Machine {
         };
 
         // A timer that is due at once would fire without end.
-        let next = next_repeat(spec, self.time);
+        let next = next_repeat(spec, self.time, self.zone_offsets());
         if alarm.ack != Ack::Unacked || next <= self.time {
             return;
         }

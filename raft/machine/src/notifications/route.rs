@@ -2,22 +2,44 @@
 
 use super::Notification;
 use labkeeper_model::Timestamp;
-use labkeeper_model::site::RouteSpec;
+use labkeeper_model::site::{RouteSpec, Schedule, ZoneOffset};
 
 /// Returns whether a route's filters match this notification at this time. A notification without a
 /// segment matches only routes that have no segment filter.
-pub(super) fn accepts(route: &RouteSpec, notification: &Notification, now: Timestamp) -> bool {
+pub(super) fn accepts(
+    route: &RouteSpec,
+    notification: &Notification,
+    now: Timestamp,
+    offsets: &[ZoneOffset],
+) -> bool {
     let priority_matches = notification.priority <= route.min_priority;
     let segment_matches = route.segments.is_empty()
         || notification
             .segments
             .iter()
             .any(|segment| route.segments.contains(segment));
-    priority_matches && segment_matches && is_in_hours(route, now)
+    priority_matches && segment_matches && is_in_hours(route, now, offsets)
 }
 
-pub(super) fn is_in_hours(route: &RouteSpec, now: Timestamp) -> bool {
-    route.hours.as_ref().is_none_or(|hours| hours.contains(now))
+pub(super) fn is_in_hours(route: &RouteSpec, now: Timestamp, offsets: &[ZoneOffset]) -> bool {
+    schedule(route, offsets).is_none_or(|schedule| schedule.contains(now))
+}
+
+/// Returns when a route is active; `None` for always. `offsets` are those of the site's time zone.
+/// While they are unknown, a route with local hours is always active, so that no alarm is lost.
+pub(super) fn schedule<'a>(
+    route: &'a RouteSpec,
+    offsets: &'a [ZoneOffset],
+) -> Option<Schedule<'a>> {
+    let hours = route.hours.as_ref()?;
+    if !route.has_local_hours() {
+        return Some(Schedule {
+            hours,
+            offsets: &[],
+        });
+    }
+
+    (!offsets.is_empty()).then_some(Schedule { hours, offsets })
 }
 
 #[cfg(test)]
@@ -47,6 +69,10 @@ mod tests {
         Timestamp((1_000 * 24 * 60 + hour * 60 + minute) * 60_000_000_000)
     }
 
+    fn accepts_in_utc(route: &RouteSpec, notification: &Notification, now: Timestamp) -> bool {
+        accepts(route, notification, now, &[])
+    }
+
     #[test]
     fn route_filters_by_minimum_priority() {
         let route = RouteSpec {
@@ -59,7 +85,7 @@ mod tests {
             Priority::Medium,
             Priority::Low,
         ]
-        .map(|priority| accepts(&route, &notification(priority, None), at(0, 0)))
+        .map(|priority| accepts_in_utc(&route, &notification(priority, None), at(0, 0)))
         .to_vec();
         assert_eq!(accepted, [true, true, false, false]);
     }
@@ -71,8 +97,9 @@ mod tests {
             min_priority: Priority::Low,
             ..RouteSpec::default()
         };
-        let accepted = [Some("cryo"), Some("hall"), None]
-            .map(|segment| accepts(&route, &notification(Priority::High, segment), at(0, 0)));
+        let accepted = [Some("cryo"), Some("hall"), None].map(|segment| {
+            accepts_in_utc(&route, &notification(Priority::High, segment), at(0, 0))
+        });
         assert_eq!(accepted, [true, false, false]);
     }
 
@@ -84,7 +111,7 @@ mod tests {
                 min_priority: Priority::Low,
                 ..RouteSpec::default()
             };
-            accepts(&route, &notification(Priority::High, None), now)
+            accepts_in_utc(&route, &notification(Priority::High, None), now)
         };
         let day = (8 * 60, 17 * 60 + 30);
         assert_eq!(

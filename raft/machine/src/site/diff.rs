@@ -86,6 +86,12 @@ pub fn diff(old: &SiteSpec, new: &SiteSpec) -> Vec<String> {
         (Some(old), Some(new)) => plain(&keys::MAIL)("mail", old, new, &mut lines),
         (None, None) => {}
     }
+    match (&old.watchdog, &new.watchdog) {
+        (None, Some(_)) => lines.push("+ watchdog".to_owned()),
+        (Some(_), None) => lines.push("- watchdog".to_owned()),
+        (Some(old), Some(new)) => plain(&keys::WATCHDOG)("watchdog", old, new, &mut lines),
+        (None, None) => {}
+    }
     diff_maps(
         "sinks",
         &old.sinks,
@@ -106,13 +112,13 @@ pub fn diff(old: &SiteSpec, new: &SiteSpec) -> Vec<String> {
     lines
 }
 
-/// Removes the values from a line about a webhook, its template or its headers. They can contain
-/// secrets, and many users can read the audit log.
+/// Removes the values from a line about a webhook, its template, its headers or the watchdog's URL.
+/// They can contain secrets, and many users can read the audit log.
 pub(crate) fn redact_secrets(line: &mut String) {
     let key = line.split(':').next().unwrap_or_default();
-    if key.starts_with("~ notify.")
-        && (key.ends_with(".webhook") || key.ends_with(".template") || key.ends_with(".headers"))
-    {
+    let is_route_secret = key.starts_with("~ notify.")
+        && (key.ends_with(".webhook") || key.ends_with(".template") || key.ends_with(".headers"));
+    if is_route_secret || key == "~ watchdog.url" {
         line.truncate(key.len());
     }
 }

@@ -23,7 +23,15 @@
   const change = new SiteChange(api, page.timer, isNew ? undefined : untrack(() => path));
   const back = { tab: 'routes', subject: '' };
 
-  const WEBHOOK_KEYS = ['template', 'headers', 'success', 'together'];
+  const WEBHOOK_KEYS = [
+    'template',
+    'priorities',
+    'states',
+    'form',
+    'headers',
+    'success',
+    'together',
+  ];
 
   const layout = isMail ? MAIL_LAYOUT : ROUTE_LAYOUT;
   const { site } = $derived(page.config);

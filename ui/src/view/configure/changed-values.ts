@@ -36,7 +36,8 @@ export function reviewedItems(lines: readonly string[], items: readonly Item[]):
 }
 
 function itemPathOf(line: string): string {
-  const pattern = /^(?:site|mail|devices\.[^.]+\.tags\.[^.]+(?:\.alarms\.[^.]+)?|[^.]+\.[^.]+)/;
+  const pattern =
+    /^(?:site|mail|watchdog|devices\.[^.]+\.tags\.[^.]+(?:\.alarms\.[^.]+)?|[^.]+\.[^.]+)/;
   return pattern.exec(keyOf(line))?.[0] ?? '';
 }
 

@@ -59,6 +59,7 @@ const NOUNS: Record<string, string> = {
   segments: 'segment',
   notify: 'route',
   mail: 'mail server',
+  watchdog: 'outside watchdog',
 };
 
 /** Words a line such as `~ devices.oven.tags.power.title: none -> "Power"`. */

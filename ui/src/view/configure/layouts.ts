@@ -83,8 +83,16 @@ export const ALARM_LAYOUT: Layout = {
 export const ROUTE_LAYOUT: Layout = {
   main: ['min_priority', 'email', 'webhook'],
   groups: {
-    'When to send': ['hours', 'repeat', 'segments', 'resolved'],
-    'Format of the webhook': ['template', 'headers', 'success', 'together'],
+    'When to send': ['hours', 'hours_zone', 'repeat', 'segments', 'resolved'],
+    'Format of the webhook': [
+      'template',
+      'priorities',
+      'states',
+      'form',
+      'headers',
+      'success',
+      'together',
+    ],
   },
   elsewhere: [],
 };

@@ -265,13 +265,17 @@ const ROUTE: Record<string, KeyText> = {
   webhook: ['Webhook', 'Its URL, or the secret that holds it.', 'https://chat.example.org/hook'],
   min_priority: ['Lowest priority'],
   segments: ['Only these segments', 'With none, all alarms are sent.', 'cryo'],
-  hours: ['Active hours, in UTC', 'Empty means always.', 'Mon-Fri 18:00-08:00; Sat-Sun'],
+  hours: ['Active hours', 'Empty means always.', 'Mon-Fri 18:00-08:00; Sat-Sun'],
+  hours_zone: ['Time zone of the hours', 'The default is UTC.'],
   repeat: ['Repeat every', 'Until the alarm is acknowledged.', '15min'],
   resolved: ['Also send when an alarm ends'],
   together: ['Send several alarms in one message'],
   template: ['Message template', 'JSON. Empty sends the standard format.', '{"text": "{text}"}'],
   headers: ['HTTP headers', '', 'Priority = high'],
   success: ['Response that means success', '', 'ok'],
+  priorities: ['Texts for {priority}', 'One for each of the five priorities.', 'high = error'],
+  states: ['Texts for {state}', 'For active, acknowledged and cleared.', 'cleared = resolve'],
+  form: ['Send the template as a form'],
 };
 
 const MAIL: Record<string, KeyText> = {
@@ -318,6 +322,7 @@ export const KEYWORDS: Record<string, Record<string, string>> = {
   },
   'alarm.priority': PRIORITIES,
   'route.min_priority': PRIORITIES,
+  'route.hours_zone': { site: 'The site’s time zone' },
   'device.comm_priority': PRIORITIES,
   'device.on_lease_loss': {
     hold: 'Write nothing',

@@ -39,6 +39,39 @@ pub(super) fn check_interlock_delays(site: &SiteSpec, level: u32) -> Result<(), 
     Ok(())
 }
 
+/// Refuses the notification keys of level 6 at a lower level. A node of version 0.5 would drop them
+/// silently, and would notify at other hours or in another format.
+///
+/// # Errors
+/// Fails at the first such key.
+pub(super) fn check_notification_keys(site: &SiteSpec, level: u32) -> Result<(), CliError> {
+    const LEVEL: u32 = 6;
+    if level >= LEVEL {
+        return Ok(());
+    }
+
+    let refuse = |key: &str| {
+        let message = format!("{key} requires feature level {LEVEL}");
+        Err(CliError::failed(ErrorCode::LevelNeeded, message))
+    };
+    if site.watchdog.is_some() {
+        return refuse("watchdog");
+    }
+
+    for (name, route) in &site.routes {
+        let keys = [
+            ("hours_zone", route.hours_zone.is_some()),
+            ("priorities", !route.priorities.is_empty()),
+            ("states", !route.states.is_empty()),
+            ("form", route.form),
+        ];
+        if let Some((key, _)) = keys.into_iter().find(|(_, is_given)| *is_given) {
+            return refuse(&format!("notify.{name}.{key}"));
+        }
+    }
+    Ok(())
+}
+
 /// Refuses the keys of level 5 at a lower level. A node of version 0.4 would drop them silently,
 /// and a trip would then ignore a declared rate.
 ///
@@ -407,6 +440,30 @@ mod tests {
         assert!(error.to_string().contains("interlocks.helium.delay"));
         assert!(check_interlock_delays(&with_delay(10), 6).is_ok());
         assert!(check_interlock_delays(&with_delay(0), 5).is_ok());
+    }
+
+    #[test]
+    fn new_notification_keys_are_refused_below_level_6() {
+        let route = labkeeper_model::site::RouteSpec {
+            form: true,
+            ..Default::default()
+        };
+        let name = labkeeper_model::Name::new("sms").unwrap();
+
+        for site in [
+            SiteSpec {
+                routes: [(name, route)].into(),
+                ..SiteSpec::default()
+            },
+            SiteSpec {
+                watchdog: Some(Box::default()),
+                ..SiteSpec::default()
+            },
+        ] {
+            assert!(check_notification_keys(&site, 5).is_err());
+            assert!(check_notification_keys(&site, 6).is_ok());
+        }
+        assert!(check_notification_keys(&SiteSpec::default(), 5).is_ok());
     }
 
     fn site_with(alive: &str) -> SiteSpec {

@@ -384,6 +384,7 @@ async fn plan_for_level(
     let mut plan = fetch_plan(args, site).await?;
     level::check_level_6_instrument_keys(site, plan.level)?;
     level::check_level_5_keys(site, plan.level)?;
+    level::check_notification_keys(site, plan.level)?;
     level::check_interlock_delays(site, plan.level)?;
 
     let mut warnings = level::remove_declared_types(site, plan.level);

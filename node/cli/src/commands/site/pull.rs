@@ -82,6 +82,14 @@ pub(super) async fn run(args: &PullArgs) -> Result<(), CliError> {
         ));
     }
 
+    if active.has_redacted_watchdog() || base.has_redacted_watchdog() {
+        active.watchdog.clone_from(&own.watchdog);
+        base.watchdog.clone_from(&own.watchdog);
+        note(
+            "watchdog is neither pulled nor compared, because reading its URL needs the configure permission",
+        );
+    }
+
     let pulled = pull((&text, &name), &base, &active)?;
     let is_written = !args.dry_run && pulled.text != text;
     if is_written {

@@ -68,12 +68,13 @@ pub(super) fn parse(format: &Format, value: &DeValue<'_>, case: &Case) -> Parsed
             .as_table()
             .map_or_else(|| tag_path(value), |table| former_name(table, keys)),
         Format::Headers => entries(value, header),
+        Format::Texts => entries(value, |_, value| parse(&Format::Text, value, case)),
         Format::PythonSettings => entries(value, |_, value| parse(&Format::Value, value, case)),
         Format::Hours => word(
             value,
             Hours::parse,
             "a time range",
-            "write it in UTC like \"18:00-08:00\" or \"Mon-Fri 18:00-08:00; Sat-Sun\"",
+            "write it like \"18:00-08:00\" or \"Mon-Fri 18:00-08:00; Sat-Sun\"",
         ),
         Format::Ipv4Address => crate::listen::ipv4_address(value).map(Setting::word),
         Format::Labels => labels(value),

@@ -11,6 +11,7 @@ pub(crate) mod device;
 mod display;
 pub(crate) mod format;
 mod former_names;
+mod hours_zone;
 mod profile;
 pub(crate) mod source;
 mod table;
@@ -144,6 +145,7 @@ fn check_whole_site(source: &TomlSource<'_>, site: &SiteSpec, extra_problems: Ve
         .into_iter()
         .chain(expressions)
         .chain(warnings::warnings(site))
+        .chain(hours_zone::warnings(site))
         .chain(safety_warnings(site))
         .chain(former_names::check(site))
         .chain(extra_problems)
@@ -216,6 +218,10 @@ fn read_site(source: &TomlSource<'_>) -> SiteSpec {
     site.mail = root
         .table("mail")
         .and_then(|table| table::read(table, &keys::MAIL))
+        .map(Box::new);
+    site.watchdog = root
+        .table("watchdog")
+        .and_then(|table| table::read(table, &keys::WATCHDOG))
         .map(Box::new);
     site.sinks = read_named(&root, "sinks", &keys::SINK);
     site.publish = root

@@ -34,6 +34,11 @@ pub(crate) fn to_document(site: &SiteSpec) -> DocumentMut {
         .as_deref()
         .map(plain(&keys::MAIL))
         .map_or(Item::None, Item::Table);
+    document["watchdog"] = site
+        .watchdog
+        .as_deref()
+        .map(plain(&keys::WATCHDOG))
+        .map_or(Item::None, Item::Table);
     document["sinks"] = named_tables(&site.sinks, plain(&keys::SINK));
     document["publish"] = named_tables(&site.publish, |publish| {
         write_keys(

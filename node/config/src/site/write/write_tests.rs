@@ -117,6 +117,7 @@ email = ["ann@example.org", "bob@example.org"]
 min_priority = "high"
 segments = ["cryo"]
 hours = "Mon-Fri 18:00-08:00; Sat-Sun"
+hours_zone = "UTC"
 repeat = "15m"
 resolved = true
 together = true
@@ -237,6 +238,14 @@ fn every_fence_and_safe_value_round_trips() {
     assert_round_trips(&|site| site.resume_within *= 2);
     assert_round_trips(&|site| site.resume_unattended = true);
     assert_round_trips(&|site| site.browser_editing = false);
+    assert_round_trips(&|site| {
+        let watchdog = labkeeper_model::site::WatchdogSpec {
+            url: "https://watchdog.example.org/ping".into(),
+            interval: Duration::from_secs(30),
+            success: Some("OK".into()),
+        };
+        site.watchdog = Some(Box::new(watchdog));
+    });
     for fencing in [
         Fencing::LeaseOnly,
         Fencing::SingleConnection,

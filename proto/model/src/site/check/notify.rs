@@ -1,10 +1,13 @@
-//! Validates notification routes and the mail server. It does not check that a server is reachable.
+//! Validates notification routes, the mail server and the watchdog. It does not check that a server
+//! is reachable.
 
-use super::{Findings, is_host_port};
+use super::{Findings, is_host_port, template};
 use crate::msg;
-use crate::site::notify::{REPEAT_MAX, REPEAT_MIN};
+use crate::site::notify::{REPEAT_MAX, REPEAT_MIN, WATCHDOG_INTERVAL_MAX, WATCHDOG_INTERVAL_MIN};
 use crate::site::secret::REDACTION_MARK;
-use crate::site::{HeaderSource, Hours, MailSpec, RouteSpec, SiteSpec, Template, Webhook};
+use crate::site::{
+    HeaderSource, Hours, HoursZone, MailSpec, RouteSpec, SiteSpec, WatchdogSpec, Webhook,
+};
 use std::collections::BTreeSet;
 
 const MINUTES_PER_DAY: u16 = 24 * 60;
@@ -22,13 +25,49 @@ const RESERVED_HEADERS: [&str; 5] = [
     "transfer-encoding",
 ];
 
-/// Validates all routes and the mail server.
+/// Validates all routes, the mail server and the watchdog.
 pub(super) fn check(findings: &mut Findings, site: &SiteSpec) {
     for (name, route) in &site.routes {
         findings.within(&["notify", name.as_str()], |f| check_route(f, site, route));
     }
     if let Some(mail) = &site.mail {
         findings.within(&["mail"], |f| check_mail(f, mail));
+    }
+    if let Some(watchdog) = &site.watchdog {
+        findings.within(&["watchdog"], |f| check_watchdog(f, watchdog));
+    }
+}
+
+/// Validates the watchdog. No message quotes the URL, because it is a credential.
+fn check_watchdog(findings: &mut Findings, watchdog: &WatchdogSpec) {
+    if let Webhook::Url(url) = &watchdog.url {
+        findings.check_text_len("url", "", url);
+        if url.ends_with(REDACTION_MARK) {
+            findings.error(&["url"], msg!(webhook_is_redacted), msg!(write_whole_url));
+        } else if !is_url(url) {
+            findings.error(&["url"], msg!(is_not_http_url), msg!(example_watchdog));
+        }
+    }
+
+    let (interval, min, max) = (
+        watchdog.interval,
+        WATCHDOG_INTERVAL_MIN,
+        WATCHDOG_INTERVAL_MAX,
+    );
+    if !(min..=max).contains(&interval) {
+        let message = msg!(not_between, interval, min, max);
+        findings.error(&["interval"], message, msg!(choose_time_in_range));
+    }
+
+    check_success(findings, watchdog.success.as_deref());
+}
+
+fn check_success(findings: &mut Findings, success: Option<&str>) {
+    if let Some(success) = success {
+        findings.check_text_len("success", "", success);
+        if success.is_empty() {
+            findings.error(&["success"], msg!(is_empty), msg!(write_success_body));
+        }
     }
 }
 
@@ -135,6 +174,13 @@ fn check_route(findings: &mut Findings, site: &SiteSpec, route: &RouteSpec) {
     }
 
     check_times(findings, route);
+    if route.hours_zone == Some(HoursZone::Site) && site.timezone.is_empty() {
+        findings.error(
+            &["hours_zone"],
+            msg!(site_has_no_time_zone),
+            msg!(add_time_zone),
+        );
+    }
 }
 
 /// Validates the keys that say when a route sends.
@@ -156,20 +202,9 @@ fn check_times(findings: &mut Findings, route: &RouteSpec) {
 
 /// Validates the options that apply only to webhooks.
 fn check_webhook_options(findings: &mut Findings, route: &RouteSpec) {
-    if let Some(template) = &route.template {
-        findings.check_text_len("template", "", template);
-        if let Err(reason) = Template::parse(template) {
-            findings.error(&["template"], reason, msg!(example_template));
-        }
-    }
-
+    template::check(findings, route);
     check_headers(findings, route);
-    if let Some(success) = &route.success {
-        findings.check_text_len("success", "", success);
-        if success.is_empty() {
-            findings.error(&["success"], msg!(is_empty), msg!(write_success_body));
-        }
-    }
+    check_success(findings, route.success.as_deref());
 
     for (key, is_set) in [
         ("template", route.template.is_some()),

@@ -23,7 +23,7 @@ pub use super::alarm::{ALARM, CLASS};
 pub use super::device::DEVICE;
 pub use super::interlock::{CONDITION, INTERLOCK};
 pub use super::mqtt::PUBLISH;
-pub use super::notify::{MAIL, ROUTE};
+pub use super::notify::{MAIL, ROUTE, WATCHDOG};
 pub use super::sink::SINK;
 pub use super::tag::TAG;
 pub use super::{FILE, GROUP, SEGMENT, SITE};

@@ -110,6 +110,8 @@ pub enum Format {
     FenceKeyword,
     FormerName(&'static Keys),
     Headers,
+    /// A table of strings.
+    Texts,
     Hours,
     Ipv4Address,
     Labels,

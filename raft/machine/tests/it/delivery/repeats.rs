@@ -2,8 +2,8 @@
 
 use super::{DISK, Lab};
 use labkeeper_machine::{AlarmOp, FeatureLevel, NotificationCommand, Operation};
-use labkeeper_model::AlarmId;
-use labkeeper_model::site::Hours;
+use labkeeper_model::site::{Hours, HoursZone, SiteSpec, ZoneOffset, ZoneOffsets};
+use labkeeper_model::{AlarmId, Timestamp};
 use std::time::Duration;
 
 /// Returns a site whose route has delivered the disk alarm, and repeats it every minute.
@@ -115,4 +115,41 @@ fn long_interval_does_not_miss_the_hours_of_its_route() {
     assert_eq!(delivered_after(&mut lab, 7 * 3_600), "");
     assert_eq!(delivered_after(&mut lab, 3_600), "REPEATED");
     assert_eq!(delivered_after(&mut lab, 3_600), "");
+}
+
+#[test]
+fn local_hours_use_the_recorded_offsets_and_are_always_active_without_them() {
+    let mut lab = Lab::at_level(FeatureLevel::Six);
+    assert_eq!(delivered_after(&mut lab, 0), "RAISED");
+
+    // No time zone database has this zone.
+    let mut site = SiteSpec::clone(lab.0.site());
+    site.timezone = "Nowhere/Lab".into();
+    lab.operate(Operation::ApplySite {
+        site,
+        expected_version: None,
+    });
+    lab.edit_route("ops", |route| {
+        route.hours = Hours::parse("08:00-18:00");
+        route.hours_zone = Some(HoursZone::Site);
+        route.repeat = Some(Duration::from_secs(60));
+    });
+
+    let record = |lab: &mut Lab, zone: &str| {
+        let offsets = vec![ZoneOffset {
+            from: Timestamp(0),
+            seconds: 2 * 3_600,
+        }];
+        lab.record(NotificationCommand::ZoneOffsets(ZoneOffsets {
+            zone: zone.into(),
+            offsets,
+        }));
+    };
+    record(&mut lab, "Another/Zone");
+    assert_eq!(delivered_after(&mut lab, 60), "REPEATED");
+
+    // The site's time starts in the first hour of a day in UTC.
+    record(&mut lab, "Nowhere/Lab");
+    assert_eq!(delivered_after(&mut lab, 5 * 3_600), "");
+    assert_eq!(delivered_after(&mut lab, 3_600), "REPEATED");
 }

@@ -132,6 +132,10 @@ pub(crate) fn notification() -> BoxedStrategy<LogCommand> {
         1 => number().prop_map(|number| LogCommand::Notification(NotificationCommand::Posted { number })),
         1 => (route.clone(), super::text()).prop_map(|(route, error)| LogCommand::Notification(NotificationCommand::RecipientsRefused { route, error })),
         1 => (route.clone(), super::text()).prop_map(|(route, text)| LogCommand::Notification(NotificationCommand::TestResponse { route, text })),
+        1 => (super::text(), any::<i64>(), any::<i32>()).prop_map(|(zone, from, seconds)| {
+            let offsets = vec![labkeeper_model::site::ZoneOffset { from: labkeeper_model::Timestamp(from), seconds }];
+            LogCommand::Notification(NotificationCommand::ZoneOffsets(labkeeper_model::site::ZoneOffsets { zone, offsets }))
+        }),
         1 => (route, actor(), reason()).prop_map(|(route, actor, reason)| Operation::TestRoute { route }.into_command(RequestOrigin::new(actor, reason))),
     ];
     command.boxed()
