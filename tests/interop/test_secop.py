@@ -123,6 +123,22 @@ def test_error_status_makes_the_value_bad_and_verifies_nothing(site):
     assert site.lab.command(command.id).state != "verified"
 
 
+def test_error_status_does_not_hide_that_the_field_has_left_its_target(site):
+    keys = 'stop = "magnet_stop"'
+    text = site.text.replace(keys, f'{keys}\nposition = "magnet_value"')
+    site.apply(text.replace('readback = "magnet_target"', 'readback = "magnet_value"'))
+
+    command = site.lab.set(tag("magnet_target"), 2, wait="written")
+    site.lab.run(tag("magnet_finish"), False)
+    command.wait()
+    site.lab.run(tag("magnet_quench"))
+
+    def has_alarm():
+        return any(each.active and "setpoint-lost" in each.name for each in site.lab.alarms())
+
+    until(has_alarm, "the lost field is reported")
+
+
 def test_other_equipment_is_neither_read_nor_written(site):
     site.apply(site.text.replace("cryo.lab", "oven.lab"))
     until(

@@ -74,6 +74,12 @@ class Magnet(Drivable):
         self.value = self.target
         self.status = (ERROR, "quench") if has_quenched else (IDLE, "")
 
+    @Command
+    def quench(self):
+        """Loses the field, and keeps the target"""
+        self.status = ERROR, "quench"
+        self.value = 0
+
     def stop(self):
         """Stays at the present field"""
         self.target, self.status = self.value, (IDLE, "")
