@@ -147,6 +147,28 @@ def test_incident_follows_its_alarm(tmp_path: Path) -> None:
             expect_incident("resolve")
 
 
+def test_pagerduty_calls_again_when_an_acknowledged_alarm_gets_worse(tmp_path: Path) -> None:
+    pagerduty = services.PagerDuty()
+
+    def expect_calls(count: int) -> None:
+        expect(f"it has called {count} times", lambda: len(pagerduty.shown) == count)
+
+    with serving(pagerduty) as url:
+        route = service_recipe("PagerDuty", url)
+        with running(tmp_path, route, ["high"]) as (site, sensors):
+            text = (site.dir / "site.toml").read_text()
+            apply(
+                site,
+                re.sub(r'type = "hi", limit = (\d+)', r'type = "levels", hi = \1, hihi = 90', text),
+            )
+
+            sensors.values[0] = 80
+            expect_calls(1)
+            site.must("alarms", "ack", ALARM)
+            sensors.values[0] = 95
+            expect_calls(2)
+
+
 @pytest.mark.parametrize(
     "refusal",
     [

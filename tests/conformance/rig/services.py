@@ -173,8 +173,11 @@ class PagerDuty(Service):
             require(1 <= len(payload["summary"]) <= 1024 and payload["source"], "invalid payload")
             require(payload["severity"] in ("critical", "error", "warning", "info"), "severity")
             datetime.fromisoformat(payload["timestamp"])
-            self.incidents[key] = action, payload["severity"]
-            self.shown.append(payload["summary"])
+
+            # An open incident only logs a further trigger.
+            if status == "resolve":
+                self.incidents[key] = action, payload["severity"]
+                self.shown.append(payload["summary"])
         elif status != "resolve":
             self.incidents[key] = action, severity
 

@@ -85,10 +85,18 @@ impl Senders {
         let _permit = limit.acquire().await;
 
         let endpoint = self.endpoint(webhook, spec)?;
+        let replacing = message.replacing_body(spec)?;
         let body = message.body(spec)?;
         let key = message.key.clone();
         let webhooks = Arc::clone(&self.webhooks);
-        let request = async move { webhooks.post(&endpoint, &key, body).await };
+        let request = async move {
+            if let Some(replacing) = replacing {
+                webhooks
+                    .post(&endpoint, &format!("{key}#replaced"), replacing)
+                    .await?;
+            }
+            webhooks.post(&endpoint, &key, body).await
+        };
 
         let response = self
             .post_uplink

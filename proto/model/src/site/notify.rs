@@ -43,16 +43,24 @@ pub enum IncidentState {
     Active,
     Acknowledged,
     Cleared,
+    /// The incident is about to be opened again, because its alarm is announced anew.
+    Replaced,
 }
 
 impl IncidentState {
-    pub const ALL: [Self; 3] = [Self::Active, Self::Acknowledged, Self::Cleared];
+    pub const ALL: [Self; 4] = [
+        Self::Active,
+        Self::Acknowledged,
+        Self::Cleared,
+        Self::Replaced,
+    ];
 
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Active => "active",
             Self::Acknowledged => "acknowledged",
             Self::Cleared => "cleared",
+            Self::Replaced => "replaced",
         }
     }
 }
@@ -138,8 +146,8 @@ keys! {
         /// of the five priorities, such as `{ critical = "P1", high = "P2", ... }`.
         pub priorities: BTreeMap<String, String> => "priorities": entries(Format::Texts, text()),
         /// The text that `{state}` [becomes](../behaviour/notifications.md#templates) for `active`
-        /// and `cleared`. With a text for `acknowledged`, acknowledgements are sent too. It
-        /// requires `resolved`.
+        /// and `cleared`. With a text for `acknowledged`, acknowledgements are sent too. One for
+        /// `replaced` ends an incident before its alarm is announced again. It requires `resolved`.
         pub states: BTreeMap<String, String> => "states": entries(Format::Texts, text()),
         /// Whether the members of `template` are sent as the fields of a
         /// [form](../../guides/notification-services.md#a-service-that-takes-a-form).

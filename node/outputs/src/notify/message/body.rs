@@ -1,7 +1,7 @@
 //! Renders a message as the body of a webhook request.
 
 use super::{GuidanceJson, Message};
-use labkeeper_machine::notifications::ACK_TRANSITION;
+use labkeeper_machine::notifications::{ACK_TRANSITION, REPEAT_TRANSITION};
 use labkeeper_model::site::{IncidentState, RouteSpec, Template};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value};
@@ -9,12 +9,36 @@ use serde_json::{Map, Value};
 /// The characters that are escaped in the names and values of a form.
 const FORM_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
+const RAISE_TRANSITION: &str = "RAISED";
+
 impl Message {
     /// Renders the body, with the route's template if it has one.
     ///
     /// # Errors
     /// Fails if the template is invalid, which the validation of the site prevents.
     pub(in crate::notify) fn body(&self, route: &RouteSpec) -> Result<Vec<u8>, String> {
+        self.body_in_state(route, self.incident_state())
+    }
+
+    /// Renders the request that ends the alarm's open incident, if one must precede this message. A
+    /// paging service only logs a message about an open incident, and calls nobody.
+    pub(in crate::notify) fn replacing_body(
+        &self,
+        route: &RouteSpec,
+    ) -> Result<Option<Vec<u8>>, String> {
+        let replaced = IncidentState::Replaced;
+        let is_first = self.occurrence <= 1 && self.transition == RAISE_TRANSITION;
+        let is_news = self.incident_state() == IncidentState::Active
+            && self.transition != REPEAT_TRANSITION
+            && !self.is_test();
+
+        if is_first || !is_news || !route.states.contains_key(replaced.as_str()) {
+            return Ok(None);
+        }
+        self.body_in_state(route, replaced).map(Some)
+    }
+
+    fn body_in_state(&self, route: &RouteSpec, state: IncidentState) -> Result<Vec<u8>, String> {
         let Some(template) = Template::of_route(route)? else {
             // Serializing strings and numbers under string keys cannot fail.
             return Ok(serde_json::to_vec(self).unwrap_or_default());
@@ -23,7 +47,7 @@ impl Message {
         let json = template.render(|name| {
             let mapped = match name {
                 "priority" => route.priorities.get(self.priority),
-                "state" => route.states.get(self.incident_state().as_str()),
+                "state" => route.states.get(state.as_str()),
                 _ => None,
             };
             mapped
