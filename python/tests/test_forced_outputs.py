@@ -180,7 +180,7 @@ def test_own_discrepancy_alarm_does_not_keep_a_run_going(tmp_path: Path) -> None
 def test_run_waits_from_the_first_reading_of_a_position_that_has_left(tmp_path: Path) -> None:
     keys = 'position = "actual", done = "idle", verify = { readback = "level", tolerance = 0.5 }'
     sensors = """
-actual = { register = "holding:16", type = "f64", access = "rw", setpoint_alarm = false }
+actual = { register = "holding:16", type = "f64", access = "rw", invalid = [-1], setpoint_alarm = false }
 idle = { register = "coil:1", type = "bool", access = "rw" }"""
     rack = RACK.replace("safe = 0 }", f"safe = 0, {keys} }}{sensors}")
 
@@ -193,9 +193,13 @@ idle = { register = "coil:1", type = "bool", access = "rw" }"""
         lab.set("hall/rack/actual", 5, wait="verified")
         run = start_to_first_row(lab, "curve")
 
-        lab.set("hall/rack/actual", 0, wait="verified")
-        until(lambda: lab.read("hall/rack/actual").value == 0, "the position has fallen")
+        # A position without a value may hide a quench, so the row waits for its next reading.
+        lab.set("hall/rack/actual", -1, wait="written")
+        until(lambda: not lab.read("hall/rack/actual").is_good, "the position is bad")
         lab.set("hall/rack/may_continue", True, wait="verified")
+        until(lambda: LEVEL in str(lab.read("hall/curve/step").value), "the run waits for it")
+
+        lab.set("hall/rack/actual", 0, wait="verified")
         until(lambda: LEVEL in site.cli("outage"), "the pause names the output")
         assert len(lab.load_run(run)) == 1
 

@@ -132,6 +132,8 @@ def test_error_status_does_not_hide_that_the_field_has_left_its_target(site):
     site.lab.run(tag("magnet_finish"), False)
     command.wait()
     site.lab.run(tag("magnet_quench"))
+    reading(site.lab, tag("magnet_value"), value=0)
+    site.lab.run(tag("magnet_fail"))
 
     def has_alarm():
         return any(each.active and "setpoint-lost" in each.name for each in site.lab.alarms())

@@ -77,8 +77,12 @@ class Magnet(Drivable):
     @Command
     def quench(self):
         """Loses the field, and keeps the target"""
-        self.status = ERROR, "quench"
         self.value = 0
+
+    @Command
+    def fail(self):
+        """Reports the quench"""
+        self.status = ERROR, "quench"
 
     def stop(self):
         """Stays at the present field"""

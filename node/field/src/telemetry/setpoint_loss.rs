@@ -206,7 +206,14 @@ impl<'a> VerifiedSetpoint<'a> {
         self.machine.drift(self.path).is_none() && !may_pause_run
     }
 
-    /// Returns whether the owner will pause the tag's runs if the latest readings last.
+    /// Returns whether the site has declared a position, which now has a bad reading.
+    fn lacks_position(&self, sample_of: impl Fn(&TagPath) -> Option<Sample>) -> bool {
+        let position = self.spec.position.as_ref();
+        let sample = position.and_then(|name| sample_of(&self.path.sibling(name)?));
+        sample.is_some_and(|sample| matches!(sample.quality, Quality::Bad(_)))
+    }
+
+    /// Returns whether the output may have left its setpoint, and the runs have not been told.
     fn is_in_doubt(&self, readings: &Readings<'_>) -> bool {
         let readback = self.device.tags.get(&self.verify.readback);
         let poll = readback.map_or(self.device.poll, |tag| self.device.poll_interval(tag));
@@ -220,7 +227,7 @@ impl<'a> VerifiedSetpoint<'a> {
         let sample_of = |tag: &TagPath| Some(readings.sample(tag, self.device));
 
         is_judged_soon
-            && self.departure(sample_of).is_some()
+            && (self.departure(sample_of).is_some() || self.lacks_position(sample_of))
             && self.machine.would_loss_pause_runs(self.path)
             && !self.is_forced()
     }
