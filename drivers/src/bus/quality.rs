@@ -20,11 +20,12 @@ pub(super) const STALE: Quality = Quality::Uncertain(UncertainReason::Stale);
 pub enum ValueStatus {
     /// At least one tag shows no fault, or the device has no readable tag.
     Usable,
+    /// Some tags are usable, but a requirement is not met. Holds a message for users.
+    Restricted(String),
     /// It is too early to know.
     Unknown,
     /// Every readable tag has failed several times in a row, or has had no update within `max_age`,
-    /// or the `alive` tag shows that the device has stopped, or a requirement is not met. Holds a
-    /// message for users.
+    /// or the `alive` tag shows that the device has stopped. Holds a message for users.
     Unusable(String),
 }
 
@@ -163,7 +164,7 @@ impl DeviceValues {
         if has_usable_tag {
             let has_failed = |tag: usize| self.tags[tag].faults >= OFFLINE_AFTER;
             let fault = self.requirements.fault(has_failed);
-            fault.map_or(ValueStatus::Usable, ValueStatus::Unusable)
+            fault.map_or(ValueStatus::Usable, ValueStatus::Restricted)
         } else if readable().all(|tag| tag.faults >= OFFLINE_AFTER) {
             ValueStatus::Unusable(format!(
                 "no tag has a usable value; {}: {}",

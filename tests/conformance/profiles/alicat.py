@@ -78,6 +78,7 @@ SUBJECT = Subject(
         "temperature": 21.89,
         "setpoint": 80,
         "working_setpoint": 80,
+        "setpoint_readback": 80,
         "setpoint_unit": "SCCM",
         "flow_unit": "SCCM",
         "pressure_unit": "PSIA",
@@ -166,6 +167,14 @@ def stuck_valve(device: Device, model: Alicat) -> None:
 
     model.leak = 0
     device.expect_alarm("system/not-safe", active=False)
+
+
+@SUBJECT.check()
+def zero_offset(device: Device, model: Alicat) -> None:
+    """A ramp starts at 0, although the flow does not confirm that value."""
+    model.leak = 2
+    device.expect_quality("setpoint_readback", "bad_no_value")
+    device.send("setpoint", 8, rampPerS=4).expect("verified")
 
 
 @SUBJECT.check()

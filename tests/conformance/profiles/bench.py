@@ -119,7 +119,8 @@ class Device:
             lambda: self.reading(tag),
             lambda seen: seen.quality == "bad_no_value" and remedy in seen.why,
         )
-        self.expect_alarm("comm-fault")
+        self.expect_alarm("system/requirement")
+        assert self.path("comm-fault") not in self.alarms()
 
     def expect_priorities(self, priorities: dict[str, str]) -> None:
         """Waits for several alarms, which must have these priorities."""

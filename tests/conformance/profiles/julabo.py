@@ -168,7 +168,7 @@ def fahrenheit(device: Device, model: Julabo) -> None:
 
     model.unit = 0
     device.expect_readings(temperature=21.35)
-    device.expect_alarm("comm-fault", active=False)
+    device.expect_alarm("system/requirement", active=False)
 
 
 HOT = {"alarms": [{"name": "hot", "type": "hi", "limit": 50, "priority": "high"}]}

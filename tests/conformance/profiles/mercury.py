@@ -42,6 +42,7 @@ class Mercury(LineModel):
     switch_heater = "ON"
     status = 0
     board_alarms = ""
+    alarm_prefix = "STAT"
 
     def advance(self, seconds: float) -> None:
         if self.activity in (RTOS, RTOZ):
@@ -57,7 +58,7 @@ class Mercury(LineModel):
         if line == "*IDN?":
             return "IDN:OXFORD INSTRUMENTS:MERCURY IPS:123456:2.6.04"
         if line == "READ:SYS:ALRM":
-            return f"STAT:SYS:ALRM:{self.board_alarms}"
+            return f"{self.alarm_prefix}:SYS:ALRM:{self.board_alarms}"
 
         verb, _, path = line.partition(":DEV:GRPZ:PSU:")
         if verb == "SET":
@@ -250,6 +251,7 @@ def status_bits(device: Device, model: Mercury) -> None:
 @SUBJECT.check()
 def board_alarm(device: Device, model: Mercury) -> None:
     """A list that is longer than the text tag still raises the alarm."""
+    model.alarm_prefix = "READ"
     model.board_alarms = "MB1.T1\tOpen Circuit;" * 20
     device.expect_priorities({"board_alarm/active": "high"})
     assert device.expect_quality("alarm_text", "good").value.startswith("MB1.T1\tOpen Circuit;")

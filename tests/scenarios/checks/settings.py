@@ -19,8 +19,9 @@ def is_same(one: float, other: float | None) -> bool:
 
 
 def seconds(duration: str) -> float:
-    number = duration.rstrip("msh")
-    return float(number) * {"ms": 0.001, "s": 1, "m": 60, "h": 3600}[duration[len(number) :]]
+    number = duration.rstrip("mshd")
+    units_s = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
+    return float(number) * units_s[duration[len(number) :]]
 
 
 class Pace(NamedTuple):

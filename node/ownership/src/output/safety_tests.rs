@@ -1,7 +1,8 @@
 //! Tests that a trip reaches its equipment, and raises `not-safe` only if it does not.
 
 use super::test_rig::{Equipment, Rig, magnet, name, output};
-use labkeeper_model::site::{Access, ActionSpec, TagSpec, ValueType};
+use labkeeper_model::Value;
+use labkeeper_model::site::{Access, ActionSpec, Requirement, TagSpec, ValueType};
 
 #[test]
 fn each_standstill_raises_the_alarm_and_a_healthy_sweep_does_not() {
@@ -89,6 +90,29 @@ fn cooling_furnace_has_no_alarm_and_one_that_stays_hot_has() {
 
     let mut hot = Rig::trip(furnace, Equipment::at_rest(800.0, 800.0, 0.0));
     assert!(hot.run(61_000).has_alarm);
+}
+
+#[test]
+fn effect_that_confirms_a_safe_value_gets_the_time_of_the_first_progress() {
+    let effect = Requirement {
+        tag: name("target"),
+        equals: vec![Value::F64(0.0)],
+        tolerance: 0.0,
+        applies_to: vec![name("actual")],
+        confirms: Some(Value::F64(0.0)),
+        remedy: String::new(),
+    };
+
+    for (requirements, is_early_alarm) in [(vec![effect], false), (vec![], true)] {
+        let unconfirmed = Equipment {
+            is_sensor_dead: true,
+            ..Equipment::at_rest(80.0, 80.0, 100.0)
+        };
+        let mut rig = Rig::trip_with(output(None, 0.1, 10), requirements, unconfirmed);
+
+        assert_eq!(rig.run(8_000).has_alarm, is_early_alarm);
+        assert!(rig.run(3_000).has_alarm);
+    }
 }
 
 #[test]

@@ -102,6 +102,16 @@ impl OutputSpec {
         self.has_long_setters && self.tag().done.is_some()
     }
 
+    /// Returns whether a requirement confirms the readback by an effect.
+    pub(super) fn is_confirmed_by_effect(&self) -> bool {
+        let Some(readback) = self.readback() else {
+            return false;
+        };
+
+        let mut requirements = self.device().requirements.iter();
+        requirements.any(|it| it.confirms.is_some() && it.applies_to.contains(readback))
+    }
+
     pub(super) fn is_own_readback(&self) -> bool {
         self.readback().is_none_or(|name| *name == self.name)
     }

@@ -10,7 +10,7 @@ use crate::job::Event;
 use crate::safe_check::Safety;
 use labkeeper_machine::TagCommand;
 use labkeeper_model::site::{
-    Access, DeviceSpec, Done, SafeRamp, SiteSpec, TagSpec, ValueType, Verify,
+    Access, DeviceSpec, Done, Requirement, SafeRamp, SiteSpec, TagSpec, ValueType, Verify,
 };
 use labkeeper_model::{
     BadReason, CommandState, Epoch, Name, Quality, Sample, TagPath, Timestamp, Value,
@@ -125,7 +125,15 @@ pub(super) struct Rig {
 
 impl Rig {
     pub(super) fn trip(tag: TagSpec, equipment: Equipment) -> Self {
-        let spec = spec_of(tag);
+        Self::trip_with(tag, vec![], equipment)
+    }
+
+    pub(super) fn trip_with(
+        tag: TagSpec,
+        requirements: Vec<Requirement>,
+        equipment: Equipment,
+    ) -> Self {
+        let spec = spec_of(tag, requirements);
         let forcing = Forcing {
             cause: Cause::Trip,
             applied: 0,
@@ -139,7 +147,7 @@ impl Rig {
 
     /// Starts a command. One that is `Dispatched` was started by an earlier owner.
     pub(super) fn set(tag: TagSpec, equipment: Equipment, to: f64, state: CommandState) -> Self {
-        let spec = spec_of(tag);
+        let spec = spec_of(tag, vec![]);
         let record = TagCommand {
             steps: vec![(state, Timestamp(0))],
             ..spec.local_command(&Value::F64(to))
@@ -330,7 +338,7 @@ impl Rig {
     }
 }
 
-fn spec_of(tag: TagSpec) -> OutputSpec {
+fn spec_of(tag: TagSpec, requirements: Vec<Requirement>) -> OutputSpec {
     let has_stop = tag.stop.is_some();
     let sensor = TagSpec {
         value_type: ValueType::F64,
@@ -338,6 +346,7 @@ fn spec_of(tag: TagSpec) -> OutputSpec {
     };
     let device = DeviceSpec {
         segment: name("lab"),
+        requirements,
         poll: Duration::from_millis(POLL_MS),
         tags: [(name("target"), tag), (name("actual"), sensor)]
             .into_iter()

@@ -76,6 +76,18 @@ system_alarms! {
             necessary.",
     }
 
+    /// A [requirement](behaviour/reading.md#requirements) of the device is not met, such as a unit.
+    /// The text names it, with its remedy.
+    Requirement {
+        name: "requirement",
+        subject: Device,
+        raised_by: Owner,
+        priority: Medium,
+        level: 6,
+        title: "The instrument has a wrong setting or state",
+        remedy: "Follow the remedy in the text.",
+    }
+
     /// The owner's lease is too short for the device's `effect`, so writes are refused.
     NotWritable {
         name: "not-writable",

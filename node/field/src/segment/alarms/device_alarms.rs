@@ -10,6 +10,7 @@ use crate::segment::Segment;
 use crate::telemetry::readers::evaluated_inputs;
 use crate::telemetry::readings::Readings;
 use labkeeper_detect::{Now, SegmentDetectors};
+use labkeeper_drivers::ValueStatus;
 use labkeeper_drivers::bus::MissedChanges;
 use labkeeper_machine::alarms::SystemReport;
 use labkeeper_model::site::{Priority, SiteSpec};
@@ -195,6 +196,19 @@ pub(super) fn not_subscribed(device: &Name, missed: MissedChanges) -> SystemRepo
 
     SystemReport::of_text(SystemAlarm::NotSubscribed.id(device), text)
         .with_causes(missed.into_keys().map(str::to_owned))
+}
+
+/// Returns the state of a device's alarm `requirement`, or `None` if its values do not show it.
+pub(super) fn unmet_requirement(device: &Name, values: &ValueStatus) -> Option<SystemReport> {
+    let text = match values {
+        ValueStatus::Usable => None,
+        ValueStatus::Restricted(reason) => Some(format!("{device}: {reason}")),
+        ValueStatus::Unknown | ValueStatus::Unusable(_) => return None,
+    };
+    Some(SystemReport::of_text(
+        SystemAlarm::Requirement.id(device),
+        text,
+    ))
 }
 
 fn samples_lost(segment: &Segment, device: &Name, now: Moment) -> SystemReport {

@@ -195,6 +195,10 @@ impl AlarmTask {
                 if responding == Responding::Yes {
                     let report = device_alarms::not_subscribed(&device, missed.unwrap_or_default());
                     self.segment.owner_alarms.set_report(&report);
+
+                    if let Some(report) = device_alarms::unmet_requirement(&device, &values) {
+                        self.segment.owner_alarms.set_report(&report);
+                    }
                 }
 
                 let is_quarantined = self

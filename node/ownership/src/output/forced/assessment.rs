@@ -112,8 +112,13 @@ impl Forced {
     /// Returns whether the device has accepted the safe value, and its readback only needs time.
     fn is_getting_there(&self, state: &OutputState, facts: &Facts) -> bool {
         let is_readable = state.readback.as_ref().and_then(shown_value).is_some();
-        if self.proof.has_failed() || !is_readable {
+        if self.proof.has_failed() {
             return false;
+        }
+        if !is_readable {
+            // Such a readback is bad until the effect shows, as while a flow decays.
+            let awaits_effect = self.spec.is_confirmed_by_effect() && self.last_write.is_accepted();
+            return awaits_effect && self.convergence.may_start_yet(facts.now);
         }
         if !self.last_write.is_accepted() {
             return self.is_sweeping_there(state, facts);
