@@ -274,7 +274,11 @@ const ROUTE: Record<string, KeyText> = {
   headers: ['HTTP headers', '', 'Priority = high'],
   success: ['Response that means success', '', 'ok'],
   priorities: ['Texts for {priority}', 'One for each of the five priorities.', 'high = error'],
-  states: ['Texts for {state}', 'For active, acknowledged, cleared and replaced.', 'cleared = resolve'],
+  states: [
+    'Texts for {state}',
+    'For active, acknowledged, cleared and replaced.',
+    'cleared = resolve',
+  ],
   form: ['Send the template as a form'],
 };
 
