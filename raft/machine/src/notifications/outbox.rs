@@ -247,16 +247,26 @@ impl Outbox {
         }
     }
 
-    /// Returns the oldest notification of the lowest priority. Below feature level 6, the priority
-    /// does not count.
+    /// Returns the oldest notification of the lowest priority in the longest backlog. The urgent
+    /// notifications of a broken route must not displace those of a route that works. Below feature
+    /// level 6, only the age counts.
     fn least_needed(&self, level: FeatureLevel) -> Option<Arc<PendingNotification>> {
         let mut all = self.pending.values();
         if level < FeatureLevel::Six {
             return all.next().cloned();
         }
 
-        all.max_by_key(|pending| (pending.priority, Reverse(pending.number)))
-            .cloned()
+        let mut backlogs: BTreeMap<&Name, usize> = BTreeMap::new();
+        for pending in all.clone() {
+            let backlog = backlogs.entry(&pending.route).or_default();
+            *backlog = backlog.saturating_add(1);
+        }
+
+        all.max_by_key(|pending| {
+            let backlog = backlogs.get(&pending.route);
+            (backlog, pending.priority, Reverse(pending.number))
+        })
+        .cloned()
     }
 
     /// Stores a changed copy of a pending notification.

@@ -174,3 +174,21 @@ fn full_outbox_abandons_the_lowest_priority_from_level_6() {
         assert_eq!(outbox.given_up()[0].number, abandoned);
     }
 }
+
+#[test]
+fn backlog_of_one_route_displaces_no_notification_of_another() {
+    let mut outbox = outbox(OUTBOX_MAX);
+    let working = Name::new("working").expect("a name");
+
+    let notification = Notification {
+        alarm: AlarmId::parse("system/disk/lab-b").expect("an alarm"),
+        occurrence: 1,
+        transition: "RAISED",
+        state: String::new(),
+        priority: Priority::Low,
+        segments: BTreeSet::new(),
+        text: Message::default(),
+    };
+    outbox.push(&working, &notification, 8, Timestamp(0), FeatureLevel::Six);
+    assert_eq!(outbox.given_up()[0].number, 1);
+}
