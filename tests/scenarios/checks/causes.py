@@ -1,7 +1,7 @@
 """Works out which demands can explain a write, and how fast they may move the output."""
 
 from plan import Kind
-from record import Entry
+from record import Entry, Logged
 
 from .evidence import ACKNOWLEDGED, PATIENCE_S, REACTION_S, Evidence, free_until
 from .settings import EPSILON, Output, Pace, is_same
@@ -66,7 +66,13 @@ def allowed_pace(evidence: Evidence, output: Output, write: Entry) -> Pace:
 
 
 def _last_release(evidence: Evidence, output: Output, time: float) -> float:
-    """A forcing goes on after its cause has ended, until a setpoint has another value."""
+    """A forcing goes on after its cause has ended, until another setpoint reaches the device."""
     known = evidence.before(time, REACTION_S)
-    setpoints = [act for act in evidence.accepted(Kind.SET, output.name) if act.answered < known]
-    return max((act.time for act in setpoints if not output.is_safe(act.event.value)), default=0)
+
+    releases = [0.0]
+    for act in evidence.accepted(Kind.SET, output.name):
+        first_write = evidence.writes(output.name, act.time)[:1]
+        is_refused = any(write.kind == Logged.REFUSED for write in first_write)
+        if act.answered < known and not (is_refused or output.is_safe(act.event.value)):
+            releases.append(act.time)
+    return max(releases)
