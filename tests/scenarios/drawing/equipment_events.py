@@ -37,7 +37,7 @@ LAGS_S = (3, 6)
 # The message about an output that has left its setpoint needs a long time without other events.
 # Every eighth scenario starts with that.
 QUIET_START_EVERY = 8
-QUIET_S = 12
+QUIET_S = 14
 
 
 def draw_equipment_events(random: Random, layout: Layout, schedule: Schedule) -> list[Event]:

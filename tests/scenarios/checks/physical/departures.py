@@ -39,21 +39,23 @@ def _departure(truth: Truth, output: Output, reply: Reply) -> Span | None:
     if request.event.kind != Kind.SET or not acts:
         return None
 
-    is_at_rest = truth.after(reply.time, REACTION_S) < acts[0].time
-    if not is_at_rest or not _shows_in_position(truth, output, acts[0]):
-        return None
-
     def is_away(level: float) -> bool:
         return abs(level - request.event.value) > TOLERANCES * output.tolerance
+
+    settled = truth.before(acts[0].time, REACTION_S)
+    earlier = output.during(reply.time, acts[0].time)
+    is_at_rest = reply.time < settled and not any(is_away(state.level) for state in earlier)
+    if not is_at_rest or not _shows_in_position(truth, output, acts[0]):
+        return None
 
     later = output.during(acts[0].time, truth.end)
     left = min((state.time for state in later if is_away(state.level)), default=truth.end)
     due = truth.after(left, DUE_S)
 
     others = [act for act in truth.acts([Kind.SET, Kind.STOP]) if act.time != request.time]
-    causes = [truth.commit_span(act) for act in others] + possible_trips(truth)
-    causes += truth.interruptions + truth.disobedience(output)
-    if free_until(causes, request.time) <= due:
+    is_replaced = free_until(map(truth.commit_span, others), request.time) <= due
+    causes = possible_trips(truth) + truth.interruptions + truth.disobedience(output)
+    if is_replaced or free_until(causes, settled) <= due:
         return None
 
     stays_away = all(is_away(state.level) for state in output.during(left, due))
