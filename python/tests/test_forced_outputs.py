@@ -180,7 +180,7 @@ def test_own_discrepancy_alarm_does_not_keep_a_run_going(tmp_path: Path) -> None
 def test_run_waits_from_the_first_reading_of_a_position_that_has_left(tmp_path: Path) -> None:
     keys = 'position = "actual", done = "idle", verify = { readback = "level", tolerance = 0.5 }'
     sensors = """
-actual = { register = "holding:16", type = "f64", access = "rw", invalid = [-1], setpoint_alarm = false }
+actual = { register = "holding:16", type = "f64", access = "rw", invalid = [-1] }
 idle = { register = "coil:1", type = "bool", access = "rw" }"""
     rack = RACK.replace("safe = 0 }", f"safe = 0, {keys} }}{sensors}")
 
