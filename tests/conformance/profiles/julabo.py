@@ -119,6 +119,7 @@ ONE_SETPOINT = Subject(
         "running": 1,
         "status": "03 REMOTE START",
         "status_code": 3,
+        "has_alarm": False,
     },
     setpoints=(
         Setpoint("setpoint", -10.5, "setpoint"),
@@ -224,7 +225,7 @@ def manual_mode(device: Device, model: Julabo) -> None:
     """A setpoint fails. A trip raises an alarm, and arrives when the bath is remote again."""
     model.is_remote, model.running = False, 1
     device.expect_readings(status="01 MANUAL START")
-    device.expect_priorities({"status_code/manual": "low"})
+    device.expect_priorities({"status_code/manual": "medium"})
     device.send("setpoint", 30).expect("verify_failed")
 
     device.trip()
@@ -240,6 +241,7 @@ def low_level(device: Device, model: Julabo) -> None:
     model.alarm, model.running = "-01 LOW LEVEL ALARM", 0
     device.expect_alarm("status_code/fault")
     device.expect_readings(status="-01 LOW LEVEL ALARM")
+    device.expect_priorities({"has_alarm/active": "high"})
     device.expect_lost("running")
 
 

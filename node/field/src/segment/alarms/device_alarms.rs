@@ -200,15 +200,16 @@ pub(super) fn not_subscribed(device: &Name, missed: MissedChanges) -> SystemRepo
 
 /// Returns the state of a device's alarm `requirement`, or `None` if its values do not show it.
 pub(super) fn unmet_requirement(device: &Name, values: &ValueStatus) -> Option<SystemReport> {
-    let text = match values {
+    let reason = match values {
         ValueStatus::Usable => None,
-        ValueStatus::Restricted(reason) => Some(format!("{device}: {reason}")),
+        ValueStatus::Restricted(reason) => Some(reason),
         ValueStatus::Unknown | ValueStatus::Unusable(_) => return None,
     };
-    Some(SystemReport::of_text(
-        SystemAlarm::Requirement.id(device),
-        text,
-    ))
+
+    // Each reason has its own remedy, so each is announced.
+    let text = reason.map(|reason| format!("{device}: {reason}"));
+    let report = SystemReport::of_text(SystemAlarm::Requirement.id(device), text);
+    Some(report.with_causes(reason.cloned()))
 }
 
 fn samples_lost(segment: &Segment, device: &Name, now: Moment) -> SystemReport {
@@ -325,5 +326,17 @@ mod tests {
         let report = not_subscribed(&device, missed.into());
         assert_eq!(report.text, "plc: a; b");
         assert_eq!(report.causes.len(), 2);
+    }
+
+    #[test]
+    fn each_unmet_requirement_is_a_cause_of_its_own() {
+        let device = Name::new("bath").expect("a name");
+        let causes = |reason: &str| {
+            let values = ValueStatus::Restricted(reason.into());
+            unmet_requirement(&device, &values).map(|report| report.causes)
+        };
+
+        assert_ne!(causes("the unit is degF"), causes("the mode is manual"));
+        assert_eq!(unmet_requirement(&device, &ValueStatus::Unknown), None);
     }
 }
