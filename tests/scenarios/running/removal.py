@@ -5,7 +5,7 @@ from pathlib import Path
 
 from harness import until
 from plan import HELD_LEVEL, LEVEL, PARKED_LEVEL, PROGRAM, Keys, site_text
-from record import Logged, Removal, RunRecord
+from record import Logged, Outcome, Removal, RunRecord
 from rigging import good
 
 import labkeeper
@@ -37,6 +37,13 @@ class Remover:
     def perform(self, name: str, keys: Keys, source: Device) -> Removal:
         path = f"{keys['segment']}/{name}"
         self._apply(self._tables | {"devices": self._tables["devices"] | {name: keys}})
+
+        # A long outage can have left a hold on the source, which would refuse the run's first step.
+        confirmation = {"tag": keys["settings"]["source"], "actor": requests.ACTOR}
+        outcome, error, _ = requests.exchange(
+            self._nodes.entry.http_port, "holds/confirm", confirmation
+        )
+        assert outcome == Outcome.ACCEPTED, error
 
         with labkeeper.connect(self._nodes.entry.endpoint, actor=requests.ACTOR, timeout=60) as lab:
             good(lab, f"{path}/state")
