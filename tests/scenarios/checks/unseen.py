@@ -114,7 +114,8 @@ def exempt_tag_is_quiet(evidence: Evidence) -> Iterator[Verdict]:
 def _resembles_unreported_trip(evidence: Evidence, page: Page) -> bool:
     """Whether a new owner may have found a protected output at its safe value, and left it there.
 
-    A reset of the device or a lost lease leaves the same signs as a trip that was not reported.
+    A reset of the device, an ignored write and a lost lease leave the same signs as a trip that was
+    not reported.
     """
     for output in evidence.outputs.values():
         is_latching = any(each.latches and output.name in each.tags for each in evidence.interlocks)
@@ -128,6 +129,12 @@ def _resembles_unreported_trip(evidence: Evidence, page: Page) -> bool:
 
         for reset in evidence.entries(output.name, [Logged.DISPLACED], end=page.time):
             if output.is_safe(reset.value) and not evidence.is_controlled(reset.time, page.time):
+                return True
+
+        for write in evidence.entries(output.name, [Logged.IGNORED], end=page.time):
+            reads = evidence.reads(output.name, end=page.time)
+            is_left_safe = output.is_safe(reads[-1].value) and not output.is_safe(write.value)
+            if is_left_safe and not evidence.is_controlled(write.time, page.time):
                 return True
 
     return False
