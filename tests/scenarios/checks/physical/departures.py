@@ -6,14 +6,11 @@ from plan import MAGNET, PUMP, SUPPLY, Kind, role_of
 from record import Act, Claim, Page, Reply
 
 from ..evidence import REACTION_S, Span, Verdict, free_until
-from ..settings import seconds
 from ..unseen import DUE_S, LOST
 from .causes import possible_trips
 from .output import Output
 from .truth import Truth
 
-# Without the key `position`, a readback with a longer timeout is not the position.
-POSITION_LAG_S_MAX = 10
 # The manual allows twice the tolerance. The third covers the rounding of a reading.
 TOLERANCES = 3
 
@@ -67,8 +64,7 @@ def _shows_in_position(truth: Truth, output: Output, act: Act) -> bool:
     if act.event.kind == Kind.PANEL or role_of(truth.equipment.name) not in (MAGNET, SUPPLY):
         return True
 
-    timeout_s = seconds(output.keys.get("verify", {}).get("timeout", "0s"))
-    return "position" in output.keys or timeout_s <= POSITION_LAG_S_MAX
+    return not output.has_slow_readback
 
 
 def _is_acknowledged(truth: Truth, page: Page, by: float) -> bool:

@@ -8,7 +8,10 @@ from functools import cached_property
 from plan import PUMP, Keys
 from record import Cause, State
 
-from ..settings import EPSILON
+from ..settings import EPSILON, seconds
+
+# Without the key `position`, a readback with a longer timeout is not the position.
+POSITION_LAG_S_MAX = 10
 
 
 @dataclass(frozen=True, eq=False)
@@ -24,6 +27,12 @@ class Output:
     @property
     def tolerance(self) -> float:
         return self.keys.get("verify", {}).get("tolerance", 0) + EPSILON
+
+    @property
+    def has_slow_readback(self) -> bool:
+        """Whether the configuration leaves open that the readback is a lagging temperature."""
+        timeout_s = seconds(self.keys.get("verify", {}).get("timeout", "0s"))
+        return "position" not in self.keys and timeout_s > POSITION_LAG_S_MAX
 
     @property
     def rate(self) -> float:

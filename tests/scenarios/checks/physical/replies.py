@@ -15,6 +15,8 @@ from .truth import Truth
 
 # The site stamps its replies with the wall clock, in whole milliseconds.
 CLOCK_ERROR_S = 0.05
+# The manual gives a slow readback this long for its first progress.
+SLOW_START_S = 60
 
 
 def arrival_is_true(truth: Truth) -> Iterator[Verdict]:
@@ -108,6 +110,14 @@ def _standstills(truth: Truth, output: Output, span: Span) -> Iterator[Span]:
         distances = [output.distance(output.shown(state)) for state in output.during(start, end)]
         closest = min(distances)
         is_stuck = closest > 2 * output.tolerance and max(distances) - closest <= output.tolerance
+
+        first = max(
+            output.distance(output.shown(state)) for state in output.during(span.start, end)
+        )
+        may_start_yet = output.has_slow_readback and start < truth.after(span.start, SLOW_START_S)
+        if may_start_yet and first - closest <= 2 * output.tolerance:
+            continue
+
         if is_stuck and not is_reported:
             yield Span(start, end)
         is_reported = is_stuck
