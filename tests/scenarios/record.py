@@ -147,13 +147,14 @@ class Cause(StrEnum):
 
 
 class State(NamedTuple):
-    """The true state of an output. `equipment.Model` describes the three values."""
+    """The true state of an output. `equipment.Model` describes the values."""
 
     time: float
     cause: Cause
     level: float
     goal: float
     effect: float
+    bypass: float = 0
 
 
 class Condition(NamedTuple):
@@ -203,8 +204,9 @@ class EquipmentRecord:
     def lines(self) -> list[tuple[float, str]]:
         lines = [(0.0, f"check  {warning}") for warning in self.warnings]
         for name, states in self.states.items():
-            for time, cause, level, goal, effect in states:
+            for time, cause, level, goal, effect, bypass in states:
                 values = f"level {level:.4g} goal {goal:.4g} effect {effect:.4g}"
+                values += f" bypass {bypass:.4g}" if bypass else ""
                 lines.append((time, f"truth  {name} {cause}: {values}"))
 
         lines += [(time, "device is polled") for time in self.polls]

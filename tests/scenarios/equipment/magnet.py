@@ -25,6 +25,10 @@ class Magnet(Model):
         return self._goal
 
     @property
+    def bypass(self) -> float:
+        return self.leads if self.is_persistent else 0
+
+    @property
     def is_at_rest(self) -> bool:
         return self.leads == self._goal
 

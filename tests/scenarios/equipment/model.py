@@ -22,6 +22,11 @@ class Model:
         return self.level
 
     @property
+    def bypass(self) -> float:
+        """What the supply drives while it is not connected to the level. Otherwise 0."""
+        return 0
+
+    @property
     def is_at_rest(self) -> bool:
         """What the device says about its own move."""
         return True

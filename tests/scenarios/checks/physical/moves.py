@@ -25,7 +25,11 @@ def safe_move_never_retreats(truth: Truth) -> Iterator[Verdict]:
 
             demands = open_demands(truth, output, write.time)
             if any(is_same(demand.target, output.safe) for demand in demands):
-                furthest = max(output.distance(s.level) for s in truth.recent(output, write.time))
+                # The leads of a persistent magnet come down from their own current.
+                recent = truth.recent(output, write.time)
+                values = [state.level for state in recent]
+                values += [state.bypass for state in recent if state.bypass]
+                furthest = max(map(output.distance, values))
                 holds = output.distance(write.goal) <= furthest + output.tolerance
                 text = f"{output.name} = {write.goal:g} is at most {furthest:g} from its safe value"
                 yield Verdict(write.time, holds, text)

@@ -28,7 +28,8 @@ class Plant:
         now = self._clock()
         for name, model in self.models.items():
             model.advance(now - self._advanced)
-            if abs(model.effect - self.states[name][-1].effect) > RESOLUTION:
+            last = self.states[name][-1]
+            if max(abs(model.effect - last.effect), abs(model.bypass - last.bypass)) > RESOLUTION:
                 self.states[name].append(_state(now, Cause.TIME, model))
         self._advanced = now
 
@@ -45,4 +46,4 @@ class Plant:
 
 
 def _state(time: float, cause: Cause, model: Model) -> State:
-    return State(time, cause, model.level, model.goal, model.effect)
+    return State(time, cause, model.level, model.goal, model.effect, model.bypass)
