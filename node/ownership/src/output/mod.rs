@@ -69,6 +69,8 @@ struct Entry {
     /// Whether a higher demand has arrived since the last request. That demand may have moved the
     /// output, even if it has ended by now.
     is_overtaken: bool,
+    /// Whether a newer command has replaced the demand's. A ramp notices that only at its next step.
+    is_superseded: bool,
     is_withdrawn: bool,
     /// Whether the demand must not write. It then keeps no other demand from moving the output.
     is_held: bool,
@@ -96,6 +98,9 @@ impl Controller {
         }
         for entry in self.entries.values_mut() {
             entry.is_overtaken |= demand.outranks(&entry.demand);
+            entry.is_superseded |= demand.cause == Cause::Command
+                && matches!(entry.demand.movement, Move::Requested(_))
+                && entry.demand.since < demand.since;
             if let Move::Forced(forced) = &mut entry.demand.movement
                 && demand.ramp_target().is_some()
             {
@@ -108,6 +113,7 @@ impl Controller {
         let entry = Entry {
             demand,
             is_overtaken: false,
+            is_superseded: false,
             is_withdrawn: false,
             is_held: false,
         };
@@ -257,7 +263,11 @@ impl Controller {
 
     /// Returns the last step of the ramp that moves the output.
     pub fn ramp_position(&self) -> Option<f64> {
-        let positions = self.demands().filter_map(|demand| {
+        let entries = self.entries.values();
+        let moving =
+            entries.filter(|entry| !(entry.is_withdrawn || entry.is_held || entry.is_superseded));
+
+        let positions = moving.filter_map(|Entry { demand, .. }| {
             let position = demand.movement.approach()?.position()?;
             Some((demand.cause, position))
         });

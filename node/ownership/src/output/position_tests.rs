@@ -325,3 +325,14 @@ fn steps_lead_a_stalled_supply_by_no_more_than_its_declared_response_time() {
         assert!(lead <= lead_max, "{timeout_s} s: {lead}");
     }
 }
+
+#[test]
+fn superseded_ramp_has_no_position_for_a_deviation_alarm() {
+    let tag = magnet(Some(0.05), Some("actual"));
+    let equipment = Equipment::at_rest(1.0, 1.0, 0.1);
+    let mut rig = Rig::set(tag, equipment, 5.0, Committed);
+    assert!(rig.run(3_000).ramp_position().is_some());
+
+    rig.supersede(0.0);
+    assert_eq!(rig.ramp_position(), None);
+}

@@ -161,6 +161,27 @@ impl Rig {
         Self::new(spec, demand.expect("a value"), equipment)
     }
 
+    /// Adds a newer command, which ends at once. The first demand has not noticed it yet.
+    pub(super) fn supersede(&mut self, to: f64) {
+        let record = TagCommand {
+            log_index: 1_000,
+            ..self.spec.local_command(&Value::F64(to))
+        };
+        let start = CommandStart {
+            epoch: Epoch(1),
+            is_inherited: false,
+            has_kept_owner: false,
+        };
+
+        let demand = Demand::command(self.spec.clone(), Arc::new(record), start);
+        let id = self.controller.add(demand.expect("a value"));
+        self.controller.remove(id);
+    }
+
+    pub(super) fn ramp_position(&self) -> Option<f64> {
+        self.controller.ramp_position()
+    }
+
     fn new(spec: OutputSpec, demand: Demand, equipment: Equipment) -> Self {
         let mut controller = Controller::default();
         Self {
