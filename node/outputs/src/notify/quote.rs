@@ -2,6 +2,7 @@
 //! credential that the server has repeated. Does no I/O.
 
 use percent_encoding::percent_decode_str;
+use std::collections::BTreeSet;
 
 /// The maximum number of characters that are quoted from a response. The quote must fit into an
 /// error text of 500 bytes.
@@ -65,6 +66,13 @@ impl Confidential {
             self.add_value(part);
             self.add_value(&percent_decode_str(part).decode_utf8_lossy());
         }
+
+        // A server may repeat one part of the path, or escape its slashes. A short word in lower
+        // case, such as "send", stays readable.
+        let is_word = |part: &&str| part.bytes().all(|byte| byte.is_ascii_lowercase());
+        for part in path.split('/').filter(|part| !is_word(part)) {
+            self.add_value(part);
+        }
     }
 
     /// Adds the values of a JSON template. The names of its members stay readable, because a server
@@ -88,21 +96,42 @@ impl Confidential {
         // A credential may contain a shorter one, so the longest is removed first.
         self.values
             .sort_by_key(|value| std::cmp::Reverse(value.len()));
-        self.keys.sort_by_key(|key| std::cmp::Reverse(key.len()));
 
         let mut text = body.to_owned();
         for value in &self.values {
             text = remove_whole(&text, value);
         }
-        for key in &self.keys {
-            text = text.replace(key, MARK);
-        }
+        text = remove_pieces(&text, &self.keys);
 
         if text.trim_start().starts_with('<') {
             text = without_markup(&text);
         }
         one_line(&text, QUOTE_CHARS_MAX)
     }
+}
+
+/// Removes every piece of a key that is as long as a key itself, because a server may shorten what
+/// it repeats. Keys have only ASCII characters.
+fn remove_pieces(text: &str, keys: &[String]) -> String {
+    let pieces: BTreeSet<&[u8]> = keys
+        .iter()
+        .flat_map(|key| key.as_bytes().windows(KEY_LEN_MIN))
+        .collect();
+
+    let mut result = String::new();
+    let mut hidden_until = None;
+    for (at, character) in text.char_indices() {
+        let piece = text.as_bytes().get(at..at + KEY_LEN_MIN);
+        if piece.is_some_and(|piece| pieces.contains(piece)) {
+            if hidden_until.is_none_or(|end| end < at) {
+                result.push_str(MARK);
+            }
+            hidden_until = Some(at + KEY_LEN_MIN);
+        } else if hidden_until.is_none_or(|end| end <= at) {
+            result.push(character);
+        }
+    }
+    result
 }
 
 /// Removes each occurrence of a value that is not part of a longer word.
@@ -114,7 +143,9 @@ fn remove_whole(text: &str, value: &str) -> String {
     let mut rest = text;
     while let Some((before, after)) = rest.split_once(value) {
         result.push_str(before);
-        let is_in_word = (starts_with_word && result.ends_with(char::is_alphanumeric))
+        let follows_encoded_slash = result.ends_with("%2F") || result.ends_with("%2f");
+        let follows_word = result.ends_with(char::is_alphanumeric) && !follows_encoded_slash;
+        let is_in_word = (starts_with_word && follows_word)
             || (ends_with_word && after.starts_with(char::is_alphanumeric));
         result.push_str(if is_in_word { value } else { MARK });
         rest = after;
@@ -179,6 +210,20 @@ mod tests {
         let body = "no route /a/b1 for p@ss, k3y or t0k; passed";
         let quoted = quote(body, "https://lab:p%40ss@chat/a/b1?key=k3y", "Bearer t0k");
         assert_eq!(quoted, "no route … for …, … or …; passed");
+    }
+
+    #[test]
+    fn quote_omits_a_path_that_is_escaped_shortened_or_split() {
+        let url = "https://chat/hooks/k7Qx2Zp/B3sEcReTcccc3333zzzz9999";
+
+        for (body, quoted) in [
+            ("unknown hook k7Qx2Zp", "unknown hook …"),
+            (r"\/hooks\/k7Qx2Zp\/", r"\/hooks\/…\/"),
+            ("no route B3sEcReTcccc3333zzzz9...", "no route …..."),
+            ("%2Fhooks%2Fk7Qx2Zp%2F", "%2Fhooks%2F…%2F"),
+        ] {
+            assert_eq!(quote(body, url, ""), quoted);
+        }
     }
 
     #[test]
