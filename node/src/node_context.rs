@@ -472,6 +472,7 @@ impl NodeContext {
             // The first check after a pause should already know of it.
             biased;
             () = measurement => Ok(()),
+            () = self.status.watch_leader() => Ok(()),
             result = checks => result,
         }
     }

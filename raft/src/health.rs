@@ -5,10 +5,44 @@
 //! hangs while it holds the lock.
 
 use crate::cluster::Cluster;
-use labkeeper_model::{NodeId, Progress};
+use labkeeper_model::{LogIndex, NodeId, Progress};
 use openraft_rt::WatchReceiver as _;
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// The least time that an election gets before clients are refused. With the default timing, it
+/// allows two split votes on a busy host.
+const ELECTION_GRACE_MIN: Duration = Duration::from_secs(2);
+
+/// What a node sees of the leader and of the other voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaderSight {
+    Leader,
+    /// There is no leader, but enough voters respond to elect one.
+    Majority,
+    Minority,
+}
+
+/// A time in which this node has seen no leader.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LeaderAbsence {
+    since: Instant,
+    sight: LeaderSight,
+    /// The applied index at the last check. Any later entry shows a leader before the next check.
+    applied: LogIndex,
+}
+
+impl LeaderAbsence {
+    /// A node with a minority waits for one election timeout, in which it may find its peers.
+    fn outlasts_election(&self, now: Instant, election_max: Duration) -> bool {
+        let grace = if self.sight == LeaderSight::Minority {
+            election_max
+        } else {
+            ELECTION_GRACE_MIN.max(2 * election_max)
+        };
+        now.saturating_duration_since(self.since) >= grace
+    }
+}
 
 /// The results of the health check that concern consensus.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -72,6 +106,29 @@ impl Cluster {
         }
     }
 
+    /// Records the result of a periodic check for [`Cluster::lacks_quorum`].
+    pub fn set_leader_sight(&self, sight: LeaderSight) {
+        let applied = *self.applied().borrow();
+        let mut absence = self.shared.leader_absence.lock();
+
+        let since = absence.map_or_else(Instant::now, |absence| absence.since);
+        *absence = (sight != LeaderSight::Leader).then_some(LeaderAbsence {
+            since,
+            sight,
+            applied,
+        });
+    }
+
+    /// Returns whether this node has been without a leader for longer than an election takes.
+    pub fn lacks_quorum(&self) -> bool {
+        let Some(absence) = *self.shared.leader_absence.lock() else {
+            return false;
+        };
+
+        absence.applied == *self.applied().borrow()
+            && absence.outlasts_election(Instant::now(), self.shared.options.timing.election_max)
+    }
+
     /// Sets the value of [`Cluster::unreported_outage`].
     pub fn set_unreported_outage(&self, duration: Option<Duration>) {
         *self.shared.unreported_outage.lock() = duration;
@@ -87,5 +144,30 @@ impl Cluster {
     /// message. While a reason is set, the node's replicated state is out of date.
     pub fn blocked(&self) -> Option<String> {
         self.shared.findings.lock().blocked.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn election_of_normal_length_is_no_loss_of_the_quorum() {
+        let since = Instant::now();
+        let is_lost = |sight, after_ms, election_ms| {
+            let absence = LeaderAbsence {
+                since,
+                sight,
+                applied: 0,
+            };
+            let [after, election] = [after_ms, election_ms].map(Duration::from_millis);
+            absence.outlasts_election(since + after, election)
+        };
+
+        assert!(!is_lost(LeaderSight::Majority, 1_900, 400));
+        assert!(is_lost(LeaderSight::Majority, 2_000, 400));
+        assert!(!is_lost(LeaderSight::Majority, 3_900, 2_000));
+        assert!(!is_lost(LeaderSight::Minority, 300, 400));
+        assert!(is_lost(LeaderSight::Minority, 400, 400));
     }
 }

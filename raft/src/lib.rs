@@ -72,7 +72,7 @@ pub use cluster::Cluster;
 pub use compare::StateAgreement;
 pub use error::{ClusterError, OpenError, ProposeError};
 pub use fault::Fault;
-pub use health::HealthFindings;
+pub use health::{HealthFindings, LeaderSight};
 pub use membership::{JoinStage, readiness, voters};
 pub use metrics::ConsensusMetrics;
 pub use options::{Options, Timing};

@@ -56,9 +56,15 @@ impl Proposals {
     /// dropped.
     ///
     /// # Errors
-    /// Fails if too many requests are pending, or if this node has stopped following the log.
+    /// Fails if too many requests are pending, or if this node has stopped following the log or has
+    /// no quorum.
     pub(super) fn admit(&self) -> Result<ProposalSlot<'_>, ApiError> {
         refuse_if_blocked(self)?;
+        if self.lacks_quorum() {
+            let message = "this node reaches no quorum and no leader, so it has not accepted the request; use another node";
+            return Err(ApiError::new(ErrorCode::NoLeader, message));
+        }
+
         self.admit_even_if_blocked()
     }
 

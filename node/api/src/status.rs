@@ -19,15 +19,17 @@ use labkeeper_machine::FeatureLevel;
 use labkeeper_machine::log_command::NodeInfo;
 use labkeeper_model::{CommandId, ErrorCode, NodeId, Timestamp};
 use labkeeper_proto::v1;
-use labkeeper_raft::{Cluster, RaftStatus, Role};
+use labkeeper_raft::{Cluster, LeaderSight, RaftStatus, Role};
 use labkeeper_recorder::Recorder;
 use labkeeper_supervision::System;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+/// How often the node checks whether it has a leader. It is a quarter of an election timeout.
+const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
 /// How many entries a node may lag behind the leader's last reported index and still relay live
 /// data. Catching up on them takes a fraction of a second.
 const LAG_MAX: u64 = 1_000;
@@ -87,6 +89,30 @@ impl StatusSource {
             }
         };
         is_leading.then_some(leader)
+    }
+
+    /// Keeps [`Cluster::lacks_quorum`] up to date. It never returns.
+    pub async fn watch_leader(&self) {
+        loop {
+            self.cluster.set_leader_sight(self.leader_sight());
+            tokio::time::sleep(LEADER_CHECK_EVERY).await;
+        }
+    }
+
+    fn leader_sight(&self) -> LeaderSight {
+        let raft = self.cluster.status();
+        // A node without a site has its own refusal.
+        if raft.node_id.is_none() || self.leader().is_some() {
+            return LeaderSight::Leader;
+        }
+
+        let voters = raft.voters.iter();
+        let responding = voters.filter(|id| self.peers.is_reachable(**id, raft.node_id));
+        if 2 * responding.count() > raft.voters.len() {
+            LeaderSight::Majority
+        } else {
+            LeaderSight::Minority
+        }
     }
 
     /// Checks that there is a leader and that this node is nearly up to date with it.
