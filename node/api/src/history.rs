@@ -3,6 +3,7 @@
 //! Queries run on a small number of blocking threads, so that a query over a year never delays
 //! devices, commands or live values.
 
+pub mod any_node;
 pub(crate) mod check;
 pub mod export;
 pub mod follow;

@@ -64,6 +64,17 @@ pub(crate) async fn resolve_target(
         ));
     }
 
+    let client = TreeServiceClient::new(connect(source, node).await?);
+    Ok(TargetNode::Remote(
+        client.max_decoding_message_size(TREE_BYTES_MAX),
+    ))
+}
+
+/// Connects to another node of the site.
+///
+/// # Errors
+/// Fails if the node does not exist or is unreachable.
+pub(crate) async fn connect(source: &StatusSource, node: &str) -> Result<Channel, ApiError> {
     let address = source.cluster.read(|machine| {
         machine
             .node_by_name(node)
@@ -82,14 +93,7 @@ pub(crate) async fn resolve_target(
             format!("{node} at {address}: {error}"),
         )
     };
-    let channel = source
-        .cluster
-        .channel(&address)
-        .await
-        .map_err(unreachable)?;
-    Ok(TargetNode::Remote(
-        TreeServiceClient::new(channel).max_decoding_message_size(TREE_BYTES_MAX),
-    ))
+    source.cluster.channel(&address).await.map_err(unreachable)
 }
 
 /// Waits for the response to a forwarded request.

@@ -211,6 +211,15 @@ fn parse(
     let parsed = definition()
         .try_get_matches_from(&words)
         .and_then(|matches| {
+            let has_new_default = needs_default_endpoint(&matches)
+                && client::dev_node::prefer_installed(find_installed_node);
+            if has_new_default {
+                definition().try_get_matches_from(&words)
+            } else {
+                Ok(matches)
+            }
+        })
+        .and_then(|matches| {
             let mut arguments = Arguments::from_arg_matches(&matches)?;
             arguments.named_tags = commands::tags::suggest::NamedTags::of(&matches);
             if let (Command::Set(args), Some(matches)) =
@@ -242,6 +251,36 @@ fn parse(
         }
         Err(error) => Err(unknown_command::explain(error, &definition(), &words)),
     }
+}
+
+/// Returns whether the command may call a node, and the user has named none.
+fn needs_default_endpoint(matches: &clap::ArgMatches) -> bool {
+    // These commands run a server, or concern the login at a node's port.
+    const EXCEPTIONS: [&str; 7] = ["node", "gate", "sim", "demo", "dev", "login", "logout"];
+    if matches
+        .subcommand_name()
+        .is_none_or(|name| EXCEPTIONS.contains(&name))
+    {
+        return false;
+    }
+
+    std::iter::successors(Some(matches), |matches| Some(matches.subcommand()?.1)).all(|matches| {
+        matches
+            .value_source("endpoint")
+            .is_none_or(|source| source == clap::parser::ValueSource::DefaultValue)
+    })
+}
+
+fn find_installed_node() -> Option<String> {
+    let installed = std::path::Path::new(commands::host::node::INSTALLED_CONFIG);
+    // Unit tests must not use the developer's own node.
+    if cfg!(test) || !installed.exists() {
+        return None;
+    }
+
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().build().ok()?;
+    runtime.block_on(client::local_node::default_endpoint(installed))
 }
 
 fn run(arguments: Arguments, node: NodeProgram, build: Build) -> Result<(), CliError> {

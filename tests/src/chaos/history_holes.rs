@@ -9,7 +9,10 @@ use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 /// neither a sample nor a gap.
 pub async fn ensure_none_unexplained(cluster: &Cluster) -> anyhow::Result<()> {
     for node in cluster.nodes.iter().filter(|node| node.is_running()) {
-        let request = v1::CheckHistoryRequest { read: true };
+        let request = v1::CheckHistoryRequest {
+            read: true,
+            node: String::new(),
+        };
         let mut responses = HistoryServiceClient::new(node.client.channel())
             .check_history(request)
             .await?

@@ -67,6 +67,72 @@ impl Host {
 }
 
 #[tokio::test]
+async fn setup_with_the_other_hosts_never_founds_a_second_site() -> anyhow::Result<()> {
+    let [first, second, reinstalled] = [Host::new()?, Host::new()?, Host::new()?];
+    let [at_first, at_second] = [&first, &second].map(|host| host.ports[0].address());
+    let mut nodes = vec![];
+    for (host, name) in [(&first, "a"), (&second, "b"), (&reinstalled, "b")] {
+        let line = format!("setup --config-only --name {name} --hosts {at_first},{at_second}");
+        host.setup(&line).await?.with_code(0)?;
+    }
+    let has_site = async |host: &Host| {
+        let socket = host.file("data/admin.sock");
+        let status = cli::run(&socket, &["cluster", "status", "--json"]).await?;
+        anyhow::Ok(status.json()?["initialised"] == true)
+    };
+    let invite = async || {
+        let socket = first.file("data/admin.sock");
+        cli::run(&socket, &["cluster", "invite", "--json"])
+            .await?
+            .text("code")
+    };
+
+    let found = format!("setup --found --admin ann --hosts {at_second}");
+    nodes.push(first.start().await?);
+    first.setup(&found).await?.expect_error("may have one")?;
+    assert!(!has_site(&first).await?);
+
+    nodes.push(second.start().await?);
+    second.setup("setup --no-join").await?.with_code(0)?;
+    for _ in 0..2 {
+        first.setup(&found).await?.with_code(0)?;
+    }
+
+    let join = format!("setup --found --hosts {at_first}");
+    let without_code = second.setup(&join).await?.with_code(2)?.err;
+    assert!(without_code.contains("needs a code"), "{without_code}");
+    let with_code = format!("{join} --join {}", invite().await?);
+    for line in [&with_code, &with_code, &join] {
+        second.setup(line).await?.with_code(0)?;
+    }
+
+    // Root has no login here, and verifies the history of the other node too.
+    let socket = second.file("data/admin.sock");
+    wait::until("the histories", wait::SOON, || async {
+        let verified = cli::run(&socket, &["history", "verify"]).await?.out;
+        ensure!(
+            verified.matches("files are intact").count() == 2,
+            "{verified}"
+        );
+        Ok(())
+    })
+    .await?;
+
+    nodes.pop();
+    nodes.push(reinstalled.start().await?);
+    let line = format!("{join} --join {}", invite().await?);
+    let refusal = reinstalled.setup(&line).await?.with_code(1)?.err;
+    assert!(!has_site(&reinstalled).await?);
+    let printed = refusal.split('`').nth(1).context("no command")?;
+    let words: Vec<&str> = printed.split_whitespace().skip(1).collect();
+    assert_eq!(words[..3], ["cluster", "replace", "b"], "{refusal}");
+
+    cli::run("", &words).await?.with_code(0)?;
+    reinstalled.setup(&join).await?.with_code(0)?;
+    Ok(())
+}
+
+#[tokio::test]
 async fn setup_prints_the_join_command_for_the_next_host() -> anyhow::Result<()> {
     let hosts = [Host::new()?, Host::new()?, Host::new()?];
     let mut line = "setup --found --admin ann".to_owned();

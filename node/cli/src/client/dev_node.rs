@@ -10,12 +10,26 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 const PORT_FILE: &str = ".labkeeper/port";
 
 /// Takes the place of the default endpoint if that would lead to another directory's instruments.
 pub(super) const STOPPED: &str = "(labkeeper dev is stopped)";
+
+/// The endpoint of the node that is installed on this host, once it has been chosen.
+static INSTALLED: OnceLock<String> = OnceLock::new();
+
+/// Makes an installed node the default, and returns whether that changes the default. The node of
+/// `labkeeper dev` comes first.
+pub(crate) fn prefer_installed(find: impl FnOnce() -> Option<String>) -> bool {
+    if default_endpoint() != ENDPOINT_DEFAULT {
+        return false;
+    }
+
+    let endpoint = find().filter(|endpoint| endpoint != ENDPOINT_DEFAULT);
+    endpoint.is_some_and(|endpoint| INSTALLED.set(endpoint).is_ok())
+}
 
 /// Returns the endpoint to use if the user has named none.
 pub(super) fn default_endpoint() -> &'static str {
@@ -23,7 +37,7 @@ pub(super) fn default_endpoint() -> &'static str {
         Ok(directory) => endpoint_for(&directory, ENDPOINT_DEFAULT),
         Err(_) => ENDPOINT_DEFAULT.to_owned(),
     });
-    &ENDPOINT
+    INSTALLED.get().unwrap_or(&ENDPOINT)
 }
 
 fn endpoint_for(directory: &Path, fallback: &str) -> String {

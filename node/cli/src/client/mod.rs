@@ -12,7 +12,7 @@
 
 pub(crate) mod connection;
 pub(crate) mod credentials;
-mod dev_node;
+pub(crate) mod dev_node;
 pub(crate) mod failure;
 #[cfg(test)]
 pub(crate) mod fake;
@@ -67,7 +67,7 @@ pub(super) const ENDPOINT_DEFAULT: &str = "127.0.0.1:7600";
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct ClientArgs {
     /// Nodes to connect to, tried in order. On a node's own host, the path of its admin.sock works
-    /// without a login
+    /// without a login, and is root's default
     #[arg(long, env = "LABKEEPER_ENDPOINTS", value_name = "HOST:PORT", value_delimiter = ',', default_value = dev_node::default_endpoint())]
     pub(super) endpoint: Vec<String>,
     /// How long to keep retrying before giving up

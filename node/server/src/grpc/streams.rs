@@ -77,8 +77,8 @@ pub(crate) async fn export_history(
 pub(crate) async fn check_history(
     services: &Services,
     request: v1::CheckHistoryRequest,
-) -> Result<impl Stream<Item = Result<v1::CheckHistoryResponse, Status>> + use<>, ApiError> {
-    Ok(ReceiverStream::new(services.history.check(request.read).await?).map(Ok))
+) -> Result<impl Stream<Item = Result<v1::CheckHistoryResponse, Status>> + use<>, Status> {
+    labkeeper_api::history::any_node::check(services, request).await
 }
 
 /// Returns the method of `IngestHistory`, whose requests are a stream too.

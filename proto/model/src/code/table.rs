@@ -297,7 +297,7 @@ error_codes! {
         "Nothing to do, or give the node an empty data_dir to start over.";
     DuplicateNodeName = 4004, "duplicate_node_name",
         "Another node of the site has this name.",
-        "Change [node] name in node.toml, or remove the old node with `labkeeper cluster leave`.";
+        "If this machine replaces that node, run `labkeeper cluster replace NAME` instead. Otherwise, change [node] name in node.toml.";
     UnknownNode = 4005, "unknown_node",
         "The site has no node with that name.",
         "See `labkeeper cluster status`.";
@@ -436,7 +436,7 @@ error_codes! {
 
     ProofNeeded = 8001, "proof_needed",
         "Authentication is required.",
-        "Run `labkeeper login` (version 0.2 or later), or set LABKEEPER_TOKEN to a token; programs send the token over TLS as `authorization: Bearer`.";
+        "Run `labkeeper login` (version 0.2 or later), or set LABKEEPER_TOKEN to a token; programs send the token over TLS as `authorization: Bearer`. On a node's host, root can use its admin.sock.";
     BadToken = 8002, "bad_token",
         "The token is not valid for this site.",
         "Check that the token was copied completely and belongs to this site; otherwise log in again or create a new token.";

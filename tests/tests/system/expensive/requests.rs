@@ -214,7 +214,11 @@ pub(super) fn most_expensive(call: Call, site: &v1::Site) -> Option<Request> {
         })
         .succeeds(),
         IngestHistory => samples().succeeds(),
-        CheckHistory => request!(CheckHistoryRequest { read: true }).succeeds(),
+        CheckHistory => request!(CheckHistoryRequest {
+            read: true,
+            node: String::new()
+        })
+        .succeeds(),
         PlanSite => request!(PlanSiteRequest {
             site: slow_to_validate(site)
         })

@@ -216,6 +216,28 @@ async fn init(args: &ClientArgs) -> Result<(), CliError> {
     ))
 }
 
+/// Runs `join` for the node at a local endpoint.
+pub(crate) async fn join_local_node(
+    endpoint: &str,
+    to: &str,
+    code: Option<String>,
+) -> Result<(), CliError> {
+    /// The default of `--timeout`. It limits only the connection, and not the join.
+    const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+    let client = ClientArgs {
+        endpoint: vec![endpoint.to_owned()],
+        timeout: CONNECT_TIMEOUT,
+        json: false,
+        actor: None,
+    };
+    let codes = JoinCodeArgs {
+        code,
+        setup_code: None,
+    };
+    join(&client, Some(to), None, &codes).await
+}
+
 /// Runs `join` or `replace`, and prints each stage. A repeated join resumes where the last one
 /// stopped, so a broken stream loses no progress.
 async fn join(

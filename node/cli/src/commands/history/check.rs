@@ -2,6 +2,7 @@
 //! whether its files are intact.
 
 use super::{stream_error, time};
+use crate::client::connection::is_socket;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::commands::cluster::status;
 use crate::error::CliError;
@@ -11,6 +12,9 @@ use labkeeper_proto::v1;
 use labkeeper_proto::v1::history_service_client::HistoryServiceClient;
 use serde::Serialize;
 use std::time::Duration;
+
+/// A node that supports this feature level can check the history of another.
+const FORWARDING_LEVEL: u32 = 6;
 
 /// The history status of one node. Its keys are stable.
 #[derive(Debug, Serialize)]
@@ -113,9 +117,19 @@ pub(super) async fn run(args: &ClientArgs, read: bool) -> Result<(), CliError> {
     let client = Client::new(args)?;
     let output = Output { json: args.json };
 
+    let status = status::fetch(&client).await?;
+    // The socket's user has no credential for the other nodes, so its node asks them.
+    let is_forwarded = status.newest_level >= FORWARDING_LEVEL
+        && matches!(&args.endpoint[..], [only] if is_socket(only));
+
     let mut nodes = vec![];
-    for node in status::fetch(&client).await?.nodes {
-        let response = match Client::with_endpoints(vec![node.grpc], client.timeout()) {
+    for node in status.nodes {
+        let endpoints = if is_forwarded {
+            args.endpoint.clone()
+        } else {
+            vec![node.grpc]
+        };
+        let response = match Client::with_endpoints(endpoints, client.timeout()) {
             Ok(node_client) => check_node(&node_client, &node.name, read).await,
             Err(error) => Err(error),
         };
@@ -154,10 +168,13 @@ async fn check_node(
     name: &str,
     read: bool,
 ) -> Result<v1::CheckHistoryResponse, CliError> {
-    let request = v1::CheckHistoryRequest { read };
+    let request = v1::CheckHistoryRequest {
+        read,
+        node: name.to_owned(),
+    };
     let call = async |channel, _| {
         HistoryServiceClient::new(channel)
-            .check_history(request)
+            .check_history(request.clone())
             .await
             .map(tonic::Response::into_inner)
     };

@@ -18,6 +18,7 @@ use crate::commands::cluster::status;
 use crate::commands::cluster::voters::may_vote;
 use crate::error::CliError;
 use crate::output::{JsonLayout, Output, note};
+use labkeeper_host::VERSION;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::cluster_service_client::ClusterServiceClient;
@@ -48,6 +49,9 @@ pub(crate) struct RestartArgs {
         default_value = "systemctl restart labkeeper"
     )]
     with: String,
+    /// Do nothing if the node already runs the version of this program
+    #[arg(long)]
+    if_outdated: bool,
     #[command(flatten)]
     node: LocalNodeArgs,
     #[command(flatten)]
@@ -77,6 +81,16 @@ pub(crate) async fn run(args: RestartArgs) -> Result<(), CliError> {
         name,
     };
 
+    let output = Output {
+        json: args.client.json,
+    };
+    if args.if_outdated {
+        let status = status::fetch(&restart.client).await?;
+        if let Some(node) = node_status(&status, name).filter(|node| node.version == VERSION) {
+            return report(output, name, VERSION, node.draining, false);
+        }
+    }
+
     let before = restart.wait_until_allowed().await?;
     let was_drained = node_status(&before, name).is_some_and(|node| node.draining);
     announce_interruptions(&restart.client, name).await?;
@@ -95,16 +109,36 @@ pub(crate) async fn run(args: RestartArgs) -> Result<(), CliError> {
     }
     let version = restarted?;
 
-    let output = Output {
-        json: args.client.json,
-    };
-    if output.json {
-        return output.json(
-            &json!({ "node": name, "version": version, "draining": was_drained }),
-            JsonLayout::Document,
-        );
+    if args.if_outdated && version != VERSION {
+        return Err(CliError::failed_with(
+            ErrorCode::RestartFailed,
+            format!("{name} has restarted, but runs version {version} and not {VERSION}"),
+            "check which program its service starts",
+        ));
     }
-    output.line(format!("{name} is ready again and runs version {version}"))
+    report(output, name, &version, was_drained, true)
+}
+
+fn report(
+    output: Output,
+    name: &str,
+    version: &str,
+    is_drained: bool,
+    has_restarted: bool,
+) -> Result<(), CliError> {
+    if output.json {
+        let result = json!({
+            "node": name,
+            "version": version,
+            "draining": is_drained,
+            "restarted": has_restarted,
+        });
+        output.json(&result, JsonLayout::Document)
+    } else if has_restarted {
+        output.line(format!("{name} is ready again and runs version {version}"))
+    } else {
+        output.line(format!("{name} already runs version {version}"))
+    }
 }
 
 fn node_status<'a>(status: &'a Status, name: &str) -> Option<&'a v1::NodeStatus> {

@@ -48,7 +48,7 @@ async fn call_at_most_once<T>(
         .await
 }
 
-async fn who_am_i(client: &Client) -> Result<v1::WhoAmIResponse, Failure> {
+pub(crate) async fn who_am_i(client: &Client) -> Result<v1::WhoAmIResponse, Failure> {
     call_idempotent(client, async |mut node| {
         node.who_am_i(v1::WhoAmIRequest {}).await
     })

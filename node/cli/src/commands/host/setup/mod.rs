@@ -4,17 +4,21 @@
 //! three questions ─► doctor ─► node.toml ─► start ─► initialize or join ─► print the command for the next host
 //! ```
 //!
-//! It overwrites nothing. If it is run again, it continues with the first unfinished step.
+//! It overwrites nothing. If it is run again, it continues with the first unfinished step. With
+//! `--hosts`, the other hosts' answers decide whether it initializes or joins.
+
+mod other_hosts;
 
 use super::doctor;
 use crate::client::local_node;
-use crate::commands::cluster::status;
+use crate::commands::cluster::{self, status};
 use crate::error::CliError;
 use crate::output::prompt::{self, ask_yes_no, can_prompt};
 use crate::output::{Output, note};
 use labkeeper_config::NodeConfig;
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
+use other_hosts::Step;
 use std::io::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -29,6 +33,7 @@ const OUTPUT: Output = Output { json: false };
 
 /// Set up this host as a node: write node.toml, start the node, and initialize or join a site
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("site").args(["to", "hosts"]))]
 pub(crate) struct SetupArgs {
     /// Name of this node, such as cryo-a
     #[arg(long)]
@@ -40,15 +45,26 @@ pub(crate) struct SetupArgs {
     /// witness node
     #[arg(long, value_name = "SEGMENTS")]
     reach: Option<String>,
-    /// Initialize a new site without prompting for confirmation
+    /// Initialize a new site without prompting for confirmation; with --hosts, only if none of
+    /// them has one
     #[arg(long, conflicts_with = "to")]
     found: bool,
     /// Join code, printed by `setup` on the previous host or by `cluster invite`
-    #[arg(long, value_name = "CODE", requires = "to", conflicts_with = "open")]
+    #[arg(long, value_name = "CODE", requires = "site", conflicts_with = "open")]
     join: Option<String>,
     /// Address of a node of the site to join
     #[arg(long, value_name = "HOST:PORT")]
     to: Option<String>,
+    /// The other hosts. Their site is joined if they have one. A new site needs an answer from
+    /// each of them
+    #[arg(long, value_name = "HOST[:PORT]", value_delimiter = ',')]
+    hosts: Option<Vec<String>>,
+    /// Only write node.toml, for example before a restore
+    #[arg(long, conflicts_with_all = ["found", "to", "join", "no_join"])]
+    config_only: bool,
+    /// Start the node, but leave it without a site, so that it can answer another host's --hosts
+    #[arg(long, conflicts_with_all = ["found", "to", "join"])]
+    no_join: bool,
     /// Run without authentication: any client that can reach a node can control its devices
     #[arg(long)]
     open: bool,
@@ -78,7 +94,7 @@ struct NodeSettings<'a> {
     ports: [u16; 2],
     data_dir: &'a str,
     closed: bool,
-    seed: Option<&'a str>,
+    seeds: Vec<String>,
 }
 
 impl NodeSettings<'_> {
@@ -131,7 +147,7 @@ impl NodeSettings<'_> {
             ),
             format!(
                 "[cluster]\nseeds = {}\n",
-                toml::Value::from(Vec::from_iter(self.seed))
+                toml::Value::from(self.seeds.clone())
             ),
         ]
         .join("\n")
@@ -148,7 +164,7 @@ pub(crate) fn default_config() -> Result<NodeConfig, CliError> {
         ports: PORTS,
         data_dir: DATA_DIR,
         closed: true,
-        seed: None,
+        seeds: Vec::new(),
     };
     Ok(NodeConfig::parse(&settings.to_toml(), "node.toml")?)
 }
@@ -177,15 +193,62 @@ pub(crate) async fn run(args: SetupArgs) -> Result<(), CliError> {
         ));
     }
 
-    if !start_and_wait(&args, &config).await?.initialised {
-        run_step(
-            local_node::command(&config, &join_or_init_args(&args)?).stdout(Stdio::inherit()),
-        )?;
+    if args.config_only {
+        return OUTPUT.line(format!("{} is ready; no node was started", path.display()));
     }
 
+    let status = start_and_wait(&args, &config).await?;
+    if args.no_join {
+        return OUTPUT.line(format!("{} is running", config.name));
+    }
+    if status.removed {
+        let message = format!("{} was removed from its site", config.name);
+        return Err(CliError::failed(ErrorCode::NodeRemoved, message));
+    }
+
+    if let Some(hosts) = &args.hosts {
+        return follow_other_hosts(&args, &config, &status, hosts).await;
+    }
+    match &args.to {
+        Some(to) if !is_member(&status) => join(&args, &config, to).await?,
+        None if !status.initialised => found(&args, &config)?,
+        _ => {}
+    }
+    print_next_command(&config)
+}
+
+/// Returns whether a node has finished its join. Until then, its own state does not list it.
+fn is_member(status: &v1::GetClusterStatusResponse) -> bool {
+    let mut nodes = status.nodes.iter();
+    status.initialised && nodes.any(|node| node.name == status.answered_by)
+}
+
+async fn follow_other_hosts(
+    args: &SetupArgs,
+    config: &NodeConfig,
+    status: &v1::GetClusterStatusResponse,
+    hosts: &[String],
+) -> Result<(), CliError> {
+    let name = config.name.as_str();
+    let answers = other_hosts::ask(hosts, config.listen_grpc.port()).await?;
+
+    if status.initialised {
+        other_hosts::check_one_site(&answers, name, &status.site_id)?;
+    }
+    if !is_member(status) {
+        match other_hosts::next_step(&answers)? {
+            Step::Join(to) => join(args, config, to).await?,
+            Step::Found => found(args, config)?,
+        }
+    }
+
+    OUTPUT.line(format!("{name} is a node of the site"))
+}
+
+fn print_next_command(config: &NodeConfig) -> Result<(), CliError> {
     let join_flag = if config.closed {
         let invite = run_step(&mut local_node::command(
-            &config,
+            config,
             &["cluster", "invite", "--json"],
         ))?;
         let invite: serde_json::Value = serde_json::from_slice(&invite)
@@ -221,7 +284,10 @@ impl SetupArgs {
             ports,
             data_dir: &self.data_dir,
             closed: !self.open,
-            seed: self.to.as_deref(),
+            seeds: match &self.hosts {
+                Some(hosts) => other_hosts::addresses(hosts, ports[0]),
+                None => Vec::from_iter(self.to.clone()),
+            },
         }
     }
 }
@@ -250,10 +316,12 @@ fn configure(args: &SetupArgs) -> Result<(), CliError> {
     let path = &args.config;
     let text = args.settings(&name, &address, &reach).to_toml();
     OUTPUT.lines(format!("# {}\n{text}", path.display()))?;
-    doctor::print_findings(
-        OUTPUT,
-        &doctor::before_setup(&NodeConfig::parse_at(&text, path)?),
-    )?;
+    let mut checked = NodeConfig::parse_at(&text, path)?;
+    // The other hosts may not run a node yet. They are asked when their answers matter.
+    if args.hosts.is_some() {
+        checked.seeds.clear();
+    }
+    doctor::print_findings(OUTPUT, &doctor::before_setup(&checked))?;
 
     let write = || {
         path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
@@ -361,16 +429,34 @@ async fn start_and_wait(
     }
 }
 
-/// Returns the arguments of the `cluster join` or `cluster init` command that adds the node to a
-/// site.
-fn join_or_init_args(args: &SetupArgs) -> Result<Vec<&str>, CliError> {
-    if let Some(to) = &args.to {
-        return Ok(["cluster", "join", "--to", to]
-            .into_iter()
-            .chain(args.join.iter().flat_map(|code| ["--code", code]))
-            .collect());
+async fn join(args: &SetupArgs, config: &NodeConfig, to: &str) -> Result<(), CliError> {
+    if config.closed && args.join.is_none() {
+        return Err(usage(
+            &format!("{to} has a site, and joining it needs a code"),
+            "run `labkeeper cluster invite` there, and run this again with --join CODE",
+        ));
     }
 
+    let endpoint = local_node::endpoint(config);
+    match cluster::join_local_node(&endpoint, to, args.join.clone()).await {
+        Err(error) if error.has_code(ErrorCode::DuplicateNodeName) => {}
+        result => return result,
+    }
+
+    // Only a person knows whether the old node is lost for good, or two hosts have one name.
+    let name = &config.name;
+    let code = args.join.iter().map(|code| format!(" --code {code}"));
+    Err(CliError::failed_with(
+        ErrorCode::DuplicateNodeName,
+        format!("the site already has a node {name}, with another data directory"),
+        &format!(
+            "if this host replaces that node, run `labkeeper cluster replace {name} --to {to}{} --endpoint {endpoint}`",
+            code.collect::<String>()
+        ),
+    ))
+}
+
+fn found(args: &SetupArgs, config: &NodeConfig) -> Result<(), CliError> {
     if !(args.found
         || can_prompt() && ask_yes_no("Initialize a new site with this host as its first node?")?)
     {
@@ -381,11 +467,12 @@ fn join_or_init_args(args: &SetupArgs) -> Result<Vec<&str>, CliError> {
     }
 
     let admin = args.admin.iter().flat_map(|name| ["--admin", name]);
-    Ok(["cluster", "init"]
+    let words: Vec<&str> = ["cluster", "init"]
         .into_iter()
         .chain((!args.open).then_some("--closed"))
         .chain(admin)
-        .collect())
+        .collect();
+    run_step(local_node::command(config, &words).stdout(Stdio::inherit())).map(drop)
 }
 
 /// Runs a subprocess and returns its standard output. The subprocess prints its own errors.
@@ -428,7 +515,7 @@ mod tests {
                     ports: PORTS,
                     data_dir: DATA_DIR,
                     closed: true,
-                    seed: None,
+                    seeds: Vec::new(),
                 }
                 .to_toml(),
                 "f",
