@@ -96,6 +96,10 @@ impl BusShared {
     /// that its lease has ended. MQTT is exempt, because a node without a lease uses a separate
     /// client id.
     pub(super) fn may_connect(&self) -> Result<(), WriteDenied> {
+        if let Some(rule) = &self.options.address_rule {
+            rule()?;
+        }
+
         let evicts_owner = |device: &DeviceSpec| {
             device.fencing == Fencing::SingleConnection
                 && !crate::capabilities(device).allows_other_connections

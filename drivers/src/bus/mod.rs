@@ -59,7 +59,7 @@ pub use handle::BusHandle;
 pub use last_values::MissedChanges;
 pub use measure::Measured;
 pub use milestones::Milestones;
-pub use options::{BusOptions, LeaseCheck, ProgressCallback};
+pub use options::{AddressRule, BusOptions, LeaseCheck, ProgressCallback};
 pub use quality::ValueStatus;
 pub use queues::{QUEUE_LEN, WriteReceipt};
 pub use stats::{BusStats, DeviceStats, ErrorCounts, QueueStats};

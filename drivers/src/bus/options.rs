@@ -15,6 +15,10 @@ use std::time::Duration;
 /// with no await in between. It must not block.
 pub type LeaseCheck = Arc<dyn Fn() -> Result<(), WriteDenied> + Send + Sync>;
 
+/// Returns why this node may not open the address of the bus. It may take as long as a visit of all
+/// devices.
+pub type AddressRule = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+
 /// Called at each step of a bus, so that its supervisor can detect a hang.
 pub type ProgressCallback = Arc<dyn Fn() + Send + Sync>;
 
@@ -33,6 +37,8 @@ pub struct BusOptions {
     /// T_io: how long a write that was sent may still take effect.
     pub write_timeout: Duration,
     pub lease_check: LeaseCheck,
+    /// Checked before each connection, and every second while one is open. `None` allows all.
+    pub address_rule: Option<AddressRule>,
     /// Used only to log late writes.
     pub has_lease: HasLease,
     /// The epoch, holds and interlocks that every write must pass.
@@ -57,6 +63,7 @@ impl Default for BusOptions {
             source: None,
             write_timeout: Self::WRITE_TIMEOUT_DEFAULT,
             lease_check: Arc::new(|| Ok(())),
+            address_rule: None,
             has_lease: Arc::new(|| true),
             rules: Arc::new(NoRules),
             protocols: ProtocolSettings::default(),

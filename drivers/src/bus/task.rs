@@ -31,6 +31,10 @@ use std::time::{Duration, Instant};
 /// request. At 10 ms each, a value is read every 0.33 s even during a flood of commands.
 const COMMANDS_IN_A_ROW_MAX: u32 = 32;
 
+/// How often an open connection is compared with the address rule. The rule changes only with the
+/// configuration or the feature level, which allowed the connection until then.
+const ADDRESS_RULE_EVERY: Duration = Duration::from_secs(1);
+
 /// The state of one device during one run of the bus.
 pub(super) struct BusDevice {
     pub(super) name: Name,
@@ -64,6 +68,7 @@ pub(super) struct BusLoop {
     pub(super) interruption: Option<String>,
     pub(super) address_check: AddressCheck,
     pub(super) is_serving_priority_job: bool,
+    address_rule_due: Instant,
     is_fast: bool,
     priority_jobs_in_a_row: u32,
     commands_in_a_row: u32,
@@ -153,6 +158,7 @@ impl BusLoop {
             interruption: None,
             address_check: AddressCheck::default(),
             is_serving_priority_job: false,
+            address_rule_due: at,
             is_fast,
             priority_jobs_in_a_row: 0,
             commands_in_a_row: 0,
@@ -179,6 +185,7 @@ impl BusLoop {
 
         while self.shared.queues.is_newest(generation) && !self.shared.ending.begun.is_cancelled() {
             self.close_if_address_is_outdated();
+            self.close_if_address_is_refused();
 
             for heartbeat in 0..self.heartbeats.len() {
                 if self.heartbeats[heartbeat].due <= now() {
@@ -353,6 +360,23 @@ impl BusLoop {
             self.discard_closed_connection();
         }
         is_outdated
+    }
+
+    /// Closes a connection to an address that this node may not open any more.
+    fn close_if_address_is_refused(&mut self) {
+        let Some(rule) = &self.shared.options.address_rule else {
+            return;
+        };
+        if !self.driver.is_connected() || now() < self.address_rule_due {
+            return;
+        }
+
+        self.address_rule_due = now() + ADDRESS_RULE_EVERY;
+        if let Err(reason) = rule() {
+            tracing::warn!(devices = ?self.names(), reason, "closing a connection");
+            self.held.clear();
+            self.discard_closed_connection();
+        }
     }
 
     /// Returns whether the connection has ended while it was idle, and discards it if so. This is

@@ -44,9 +44,10 @@ pub async fn probe(
     request: v1::ProbeDeviceRequest,
 ) -> Result<v1::ProbeDeviceResponse, Status> {
     let site = services.cluster.read(|machine| machine.site().clone());
-    let Some((name, device)) = find_device_at(&site, &request.address).await else {
+    let Some(found) = find_device_at(&site, &request.address).await else {
         return Ok(Default::default());
     };
+    let (name, device) = services.choose_area(&site, found)?;
     services
         .authorize_probe(&site, name, device, &request)
         .await?;
@@ -61,8 +62,18 @@ pub async fn probe(
             .map(|node| (node.name.to_string(), node.grpc.clone()))
     });
 
+    let unopened = services.cluster.read(|machine| {
+        machine
+            .unopened_by_owner(device.segment.as_str())
+            .remove(name)
+    });
     let answers = match &owner {
         _ if request.question.is_empty() => vec![],
+        // At that owner, the address may lead to another instrument.
+        _ if let Some(reason) = unopened => {
+            let message = format!("{name} is not controlled: {reason}");
+            return Err(ApiError::new(ErrorCode::NotOwner, message).into());
+        }
         Some((node, address)) if node != services.status.me.name.as_str() && !request.passed_on => {
             let unreachable = |error| {
                 ApiError::new(
@@ -113,6 +124,32 @@ pub(crate) fn refuse_in_rehearsal(cluster: &Cluster) -> Result<(), ApiError> {
 }
 
 impl Services {
+    /// If several areas use the address of a device, returns the device in this node's area.
+    fn choose_area<'a>(
+        &self,
+        site: &'a SiteSpec,
+        (name, device): (&'a Name, &'a DeviceSpec),
+    ) -> Result<(&'a Name, &'a DeviceSpec), ApiError> {
+        let mut reused = site.reused_addresses_of(device.segment.as_str());
+        let Some(users) = reused.remove(device.address.as_str()) else {
+            return Ok((name, device));
+        };
+
+        let own = self.cluster.read(|machine| {
+            let (id, me) = machine.node_by_name(self.status.me.name.as_str())?;
+            users.into_iter().find(|(_, user)| {
+                machine.is_host_of(site, me, user) && machine.opening_refusal(id, user).is_none()
+            })
+        });
+        own.ok_or_else(|| {
+            let message = format!(
+                "several segments use {}; send the request to a node that reaches only the instrument that you mean",
+                device.address
+            );
+            ApiError::new(ErrorCode::BadRequest, message)
+        })
+    }
+
     /// Authorizes a probe. A different unit id at the same address is a different device. Probing a
     /// unit that is not configured requires the permission on the whole site.
     async fn authorize_probe(

@@ -308,9 +308,19 @@ pub(crate) fn stuck_reason(machine: &Machine, node: NodeId, segment: &str) -> Op
         .into_iter()
         .filter(|candidate| candidate.node != node)
         .collect();
+    let is_useless = |reason| {
+        matches!(
+            reason,
+            PlacementReason::PoorReach { .. }
+                | PlacementReason::CannotOpen {
+                    is_essential: true,
+                    ..
+                }
+        )
+    };
     if others
         .iter()
-        .any(|other| other.eligible && !matches!(other.reason, PlacementReason::PoorReach { .. }))
+        .any(|other| other.eligible && !is_useless(other.reason))
     {
         return None;
     }

@@ -14,8 +14,11 @@ use crate::tree;
 use labkeeper_config::{ConfigError, parse_device, tag_keys};
 use labkeeper_field::explore::{Catalog, ControlledDevice, Exploration, Reading, Variable};
 use labkeeper_field::segment::bus_registry::BusKey;
+use labkeeper_machine::Machine;
+use labkeeper_machine::ownership::reaches;
 use labkeeper_model::access::Permission;
-use labkeeper_model::{ErrorCode, Value};
+use labkeeper_model::site::{DeviceSpec, SiteSpec};
+use labkeeper_model::{ErrorCode, Name, Value};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::site_edit_service_client::SiteEditServiceClient;
 use std::collections::BTreeMap;
@@ -67,8 +70,12 @@ pub async fn explore(
     services.cluster.read(check_editable)?;
 
     let site = services.cluster.read(|machine| machine.site().clone());
-    let controlled = find_device_at(&site, &device.address)
-        .await
+    let found = find_device_at(&site, &device.address).await;
+    let controlled = found
+        .and_then(|found| {
+            let cluster = &services.cluster;
+            cluster.read(|machine| user_in_area(machine, &site, found, &device.segment))
+        })
         .map(|(name, spec)| {
             let key = BusKey {
                 segment: spec.segment.to_string(),
@@ -155,6 +162,33 @@ pub async fn explore(
             .unwrap_or_default(),
         ..to_wire(&catalog)
     })
+}
+
+/// Returns the device that the address of `found` leads to from a segment. A private address leads
+/// to another instrument in an area that shares no node with it.
+fn user_in_area<'a>(
+    machine: &Machine,
+    site: &'a SiteSpec,
+    found: (&'a Name, &'a DeviceSpec),
+    segment: &Name,
+) -> Option<(&'a Name, &'a DeviceSpec)> {
+    let (_, first) = found;
+    if !first.is_address_reusable() || !site.segments.contains_key(segment) {
+        return Some(found);
+    }
+
+    let users = || {
+        let devices = site.devices.iter();
+        devices.filter(|(_, device)| device.address == first.address)
+    };
+    let shares_node = |device: &DeviceSpec| {
+        let mut nodes = machine.nodes().values();
+        nodes.any(|node| reaches(node, segment) && machine.is_host_of(site, node, device))
+    };
+
+    users()
+        .find(|(_, device)| device.segment == *segment)
+        .or_else(|| users().find(|(_, device)| shares_node(device)))
 }
 
 /// Authorizes the request through the log, unless it repeats a recent one that cannot change the

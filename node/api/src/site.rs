@@ -193,6 +193,12 @@ pub(crate) async fn plan_parsed(
             let stopped = machine.runs_stopped_by(&site);
             let stopped_programs = stopped.iter().map(|run| run.program.to_string()).collect();
 
+            let standbys = site.segments.keys().filter_map(|segment| {
+                let standbys = crate::wire::standbys(machine, &site, segment)?;
+                Some((segment.to_string(), standbys))
+            });
+            let standbys = standbys.collect();
+
             let mut plan = machine.plan_site(&site);
             plan.problems.extend(trips);
             plan.problems.extend(needs_level);
@@ -220,6 +226,7 @@ pub(crate) async fn plan_parsed(
                 undone_edits: vec![],
                 stopped_programs,
                 replaced_edits: vec![],
+                standbys,
             };
             (
                 plan,

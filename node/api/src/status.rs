@@ -218,6 +218,11 @@ impl StatusSource {
                 demonstration: self.demo_address.clone(),
                 rehearsal: self.cluster.is_rehearsal(),
                 other_site: self.cluster.other_site().unwrap_or_default(),
+                raise_effects: if why {
+                    machine.attachment_effects_of_raise()
+                } else {
+                    Vec::new()
+                },
                 time: Some(crate::site_time::status(&self.cluster, machine)),
                 keys: keys::status(machine, self.cluster.keyring()),
             }

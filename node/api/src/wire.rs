@@ -10,10 +10,27 @@ use labkeeper_machine::Machine;
 use labkeeper_machine::state::{
     CommandKind, Drift, Hold, HoldReason, ReconcileOutcome, Setpoint, TagCommand, TakeoverCause,
 };
-use labkeeper_model::site::{Access, DeviceSpec, TagDisplay, TagSpec};
-use labkeeper_model::{CommandState, ErrorCode, Sample, TagPath, Timestamp, WaitLevel};
+use labkeeper_model::site::{Access, DeviceSpec, SiteSpec, TagDisplay, TagSpec};
+use labkeeper_model::{CommandState, ErrorCode, Name, Sample, TagPath, Timestamp, WaitLevel};
 use labkeeper_proto::v1;
 use labkeeper_raft::{ClusterError, ProposeError};
+
+/// Returns the standbys of a segment of `site`, or `None` if there is only one node.
+pub fn standbys(machine: &Machine, site: &SiteSpec, segment: &Name) -> Option<v1::Standbys> {
+    if machine.nodes().len() < 2 {
+        return None;
+    }
+
+    let standbys = machine.standbys(site, segment);
+    Some(v1::Standbys {
+        nodes: standbys.nodes.iter().map(Name::to_string).collect(),
+        devices_without: standbys
+            .devices_without
+            .iter()
+            .map(Name::to_string)
+            .collect(),
+    })
+}
 
 /// Converts a tag's access mode.
 pub fn access(access: Access) -> v1::Access {

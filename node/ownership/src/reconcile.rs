@@ -92,7 +92,8 @@ pub fn differing_outputs(
         .get(segment)
         .and_then(|spec| spec.home.as_ref());
     let home = home.and_then(|name| machine.node_by_name(name.as_str()));
-    if home.is_none_or(|(node, _)| machine.ownership(segment).owner == Some(node)) {
+    let is_at_home = home.is_none_or(|(node, _)| machine.ownership(segment).owner == Some(node));
+    if is_at_home && machine.unopened_by_owner(segment).is_empty() {
         return outputs;
     }
 

@@ -271,6 +271,7 @@ impl From<&DeviceSpec> for v1::Device {
             heartbeat,
             alive,
             requirements,
+            attached_to,
             modbus,
             line,
             mqtt,
@@ -318,6 +319,7 @@ impl From<&DeviceSpec> for v1::Device {
                     also: also.iter().map(alive_state_to_wire).collect(),
                 },
             ),
+            attached_to: attached_to.iter().map(ToString::to_string).collect(),
             requirements: requirements.iter().map(requirement_to_wire).collect(),
             modbus: (*modbus != ModbusOptions::default()).then(|| modbus.into()),
             line: (**line != driver.line_default()).then(|| (&**line).into()),
@@ -369,6 +371,11 @@ impl TryFrom<v1::Device> for DeviceSpec {
             max_age: device.max_age_ms.map(Duration::from_millis),
             heartbeat: device.heartbeat.as_ref().map(heartbeat).transpose()?,
             alive: device.alive.map(alive).transpose()?,
+            attached_to: device
+                .attached_to
+                .iter()
+                .map(|node| name("attached_to", node))
+                .collect::<Result<_, _>>()?,
             requirements: device
                 .requirements
                 .into_iter()

@@ -50,6 +50,8 @@ pub struct Dump {
     pub reach_reports: BTreeMap<String, BTreeMap<NodeId, ReachReport>>,
     /// The devices to which each node has no path.
     pub path_reports: crate::PathReports,
+    /// The node that opens the local ports of each segment, unless a device names others.
+    pub port_hosts: BTreeMap<Name, Name>,
     /// The segments that moved because their owner could not reach the devices.
     pub cooldowns: BTreeMap<String, Cooldown>,
     /// The latest takeovers, oldest first.

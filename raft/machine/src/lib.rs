@@ -91,12 +91,14 @@ pub use interlocks::{InterlockCommand, InterlockOp};
 pub use invariant::{Invariant, InvariantViolation, ViolationLog};
 pub use log_command::{CommandReport, EntryStamp, LogCommand, NodeInfo, SetpointRequest};
 pub use notifications::NotificationCommand;
+pub use ownership::attachment::Unopened;
 pub use ownership::device_moves::DeviceMoves;
 pub use ownership::disturbance::Disturbance;
 pub use ownership::failover::NoFailover;
 pub use ownership::paths::{PathReport, PathReports, PathUpdate, PathView};
 pub use ownership::placement::{Candidate, Placement, PlacementReason};
 pub use ownership::reach_view::ReachView;
+pub use ownership::standbys::Standbys;
 pub use ownership::takeover::TAKEOVERS_MAX;
 pub use ownership::timing::write_timing_problem;
 pub use reply::{ApplyResult, Effect, Rejection, Reply};
@@ -148,6 +150,8 @@ pub struct Machine {
     /// The latest reports of how many devices a node can reach, by segment and node.
     reach_reports: BTreeMap<String, BTreeMap<NodeId, ReachReport>>,
     path_reports: PathReports,
+    /// The node that opens the local ports of each segment, unless a device names others.
+    port_hosts: BTreeMap<Name, Name>,
     /// Segments that moved because their owner could not reach the devices.
     cooldowns: BTreeMap<String, Cooldown>,
     /// Oldest first.
@@ -207,6 +211,7 @@ impl Machine {
             self.record_quorum_loss(since, &mut effects);
         }
 
+        self.record_port_hosts(&effects);
         self.update_restores(&mut effects);
         self.update_run_queues(&mut effects);
         self.update_outages(&mut effects);

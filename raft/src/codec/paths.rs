@@ -1,10 +1,26 @@
-//! Converts the reports of the devices to which a node has no path.
+//! Converts the records of which node has a path to which devices.
 
 use labkeeper_machine::{PathReport, PathReports, PathUpdate};
 use labkeeper_model::{Epoch, Name, NodeId, SessionId, TagPath};
 use labkeeper_proto::convert::{ConvertError, name, tag_path};
 use labkeeper_proto::v1;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) fn port_hosts_to_wire(hosts: &BTreeMap<Name, Name>) -> BTreeMap<String, String> {
+    hosts
+        .iter()
+        .map(|(segment, node)| (segment.to_string(), node.to_string()))
+        .collect()
+}
+
+pub(super) fn port_hosts_from_wire(
+    hosts: BTreeMap<String, String>,
+) -> Result<BTreeMap<Name, Name>, ConvertError> {
+    hosts
+        .into_iter()
+        .map(|(segment, node)| Ok((name("port_hosts", &segment)?, name("port_hosts", &node)?)))
+        .collect()
+}
 
 pub(super) fn update_to_wire(update: &PathUpdate) -> v1::ReportPaths {
     v1::ReportPaths {

@@ -194,6 +194,7 @@ fn encode_tail(dump: &Dump) -> Vec<u8> {
         draining_ids: dump.draining.iter().map(|id| id.0).collect(),
         reach: reach_reports_to_wire(&dump.reach_reports),
         paths: super::paths::reports_to_wire(&dump.path_reports),
+        port_hosts: super::paths::port_hosts_to_wire(&dump.port_hosts),
         cooldowns: dump
             .cooldowns
             .iter()
@@ -299,6 +300,7 @@ pub fn decode(bytes: &[u8]) -> Result<Dump, CodecError> {
         draining: snapshot.draining_ids.into_iter().map(NodeId).collect(),
         reach_reports: reach_reports_from_wire(snapshot.reach),
         path_reports: super::paths::reports_from_wire(snapshot.paths)?,
+        port_hosts: super::paths::port_hosts_from_wire(snapshot.port_hosts)?,
         cooldowns: snapshot
             .cooldowns
             .into_iter()

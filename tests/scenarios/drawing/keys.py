@@ -30,6 +30,9 @@ EXCLUSIONS = {
         "": "sinks",
         "devices.tags.record": "every deadband",
     },
+    "It only chooses the node that connects, which the state machine's properties draw": {
+        "devices": "attached_to",
+    },
     "It offers the same commands through another protocol": {"": "publish"},
     "It is expanded into the other keys when the file is read": {
         "": "profiles",

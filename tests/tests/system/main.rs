@@ -49,6 +49,7 @@ mod interlocks;
 mod isolation;
 mod join_codes;
 mod keys;
+mod lab_areas;
 mod lease_clock;
 mod linearizable;
 mod live_alarms;

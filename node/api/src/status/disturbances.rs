@@ -22,6 +22,11 @@ fn describe(disturbance: &Disturbance) -> String {
         Disturbance::Trip { interlock, input } => format!(
             "the interlock {interlock}, which can trip before a new owner has a reading of {input}"
         ),
+        Disturbance::Unopened(device) => {
+            format!(
+                "the control of {device}: the next owner can neither read it nor make it safe, so its outputs stay as they are"
+            )
+        }
         Disturbance::Run(program) => format!("the run of {program}"),
         Disturbance::OtherRun(program) => format!("the run of {program}, which may read its tags"),
         Disturbance::ClientRun(id) => {

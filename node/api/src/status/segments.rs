@@ -47,6 +47,11 @@ pub(super) fn statuses(
             } else {
                 Vec::new()
             },
+            standbys: machine
+                .site()
+                .segments
+                .get_key_value(name)
+                .and_then(|(segment, _)| wire::standbys(machine, machine.site(), segment)),
             no_failover: without_failover
                 .get(name)
                 .map(|found| format!("{}; {}", found.cause, found.remedy))

@@ -40,7 +40,7 @@ use crate::telemetry::raw_readings::RawReadings;
 use crate::telemetry::sink::{BusSink, Listeners};
 use labkeeper_drivers::WriteDenied;
 use labkeeper_drivers::bus::{
-    BusFactory, BusHandle, BusOptions, BusSpec, LeaseCheck, WriteRules, buses,
+    AddressRule, BusFactory, BusHandle, BusOptions, BusSpec, LeaseCheck, WriteRules, buses,
 };
 use labkeeper_drivers::computed::Calculator;
 use labkeeper_host::task::spawn;
@@ -110,6 +110,13 @@ pub(crate) fn open_buses(
     (lease_check, rules): (impl Fn(&BusSpec) -> LeaseCheck, Arc<dyn WriteRules>),
 ) -> Buses {
     let calculator: Option<Arc<dyn Calculator>> = Some(calculator);
+    let unopened = match devices.first() {
+        Some((_, device)) => context
+            .cluster
+            .read(|machine| machine.unopened_devices(context.me, device.segment.as_str())),
+        None => BTreeMap::new(),
+    };
+
     let open = |spec: BusSpec| {
         let OwnerContext {
             source,
@@ -140,6 +147,11 @@ pub(crate) fn open_buses(
             write_timeout,
             rules,
             lease_check: lease_check(&spec),
+            address_rule: spec
+                .devices
+                .iter()
+                .find(|(name, device)| device.is_attached() || unopened.contains_key(*name))
+                .map(|(_, device)| address_rule(context, device)),
             has_lease: Arc::new(move || !lease_handle.remaining_of(session).is_zero()),
         };
 
@@ -157,6 +169,19 @@ pub(crate) fn open_buses(
     };
 
     buses(devices.into_iter()).into_iter().map(open).collect()
+}
+
+/// Returns the rule of an address that only some nodes may open. Other addresses need none: the site
+/// refuses a configuration that makes one ambiguous, and a node's `reach` changes only at its start.
+fn address_rule(context: &OwnerContext, device: &DeviceSpec) -> AddressRule {
+    let cluster = context.cluster.clone();
+    let me = context.me;
+    let device = device.clone();
+
+    Arc::new(move || {
+        let refusal = cluster.read(|machine| machine.opening_refusal(me, &device));
+        refusal.map_or(Ok(()), |reason| Err(reason.to_string()))
+    })
 }
 
 impl Segment {

@@ -29,6 +29,9 @@ use tokio::time::{Instant, sleep};
 
 /// The timeout of a report. A lost report is repeated after this time at the latest.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the unopened devices are found again without a new configuration. They also change with
+/// the feature level and with this node's `reach`. It is the interval of routine checks.
+const UNOPENED_EVERY: Duration = Duration::from_secs(5);
 
 /// The node's resources that the checks need.
 #[derive(Clone)]
@@ -57,6 +60,8 @@ pub async fn run(context: ProbeContext, ctx: Context) -> Result<(), ChildError> 
     let mut probes = Probes {
         context,
         site: Arc::default(),
+        unopened: BTreeSet::new(),
+        unopened_due: Instant::now(),
         segments: BTreeMap::new(),
         checks: JoinSet::new(),
         outputs: DifferingOutputs::default(),
@@ -84,6 +89,9 @@ pub async fn run(context: ProbeContext, ctx: Context) -> Result<(), ChildError> 
 struct Probes {
     context: ProbeContext,
     site: Arc<SiteSpec>,
+    /// The devices that this node may not open. Placement knows them without a check.
+    unopened: BTreeSet<Name>,
+    unopened_due: Instant,
     segments: BTreeMap<Name, (SegmentReach, Vec<Instrument>)>,
     /// The running checks. Each ends within 3 s, so a segment has a few at most.
     checks: JoinSet<(Name, CheckId, Answers)>,
@@ -97,15 +105,25 @@ impl Probes {
             .context
             .cluster
             .read(|machine| Arc::clone(machine.site()));
-        if Arc::ptr_eq(&site, &self.site) {
+        let is_same_site = Arc::ptr_eq(&site, &self.site);
+        if is_same_site && Instant::now() < self.unopened_due {
             return;
         }
+
+        let unopened = self.find_unopened(&site);
+        self.unopened_due = Instant::now() + UNOPENED_EVERY;
+        if is_same_site && unopened == self.unopened {
+            return;
+        }
+        self.unopened = unopened;
 
         self.segments
             .retain(|segment, _| site.segments.contains_key(segment));
         for segment in site.segments.keys() {
-            let devices = site.devices.iter().filter(|(_, device)| {
-                device.segment == *segment && capabilities(device).has_instrument
+            let devices = site.devices.iter().filter(|(name, device)| {
+                device.segment == *segment
+                    && capabilities(device).has_instrument
+                    && !self.unopened.contains(*name)
             });
             let instruments = devices.map(|(name, device)| {
                 let coverage = if self.context.check_paths {
@@ -126,6 +144,18 @@ impl Probes {
 
         self.inputs = RetainedInputs::new(&site);
         self.site = site;
+    }
+
+    fn find_unopened(&self, site: &SiteSpec) -> BTreeSet<Name> {
+        let ProbeContext { cluster, me, .. } = &self.context;
+
+        let unopened_in = |segment: &Name| {
+            cluster.read(|machine| machine.unopened_devices(*me, segment.as_str()))
+        };
+        site.segments
+            .keys()
+            .flat_map(|segment| unopened_in(segment).into_keys())
+            .collect()
     }
 
     fn update(&mut self) {

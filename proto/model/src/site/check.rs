@@ -5,6 +5,7 @@
 
 pub(super) mod alarm;
 mod array;
+mod attachment;
 mod codes;
 mod computed;
 mod display;
@@ -34,7 +35,7 @@ mod words;
 pub use fencing::ELECTION_DEFAULT;
 use findings::Findings;
 
-use super::{DeviceSpec, SiteSpec};
+use super::{DeviceSpec, DevicesByAddress, SiteSpec, reused_addresses};
 use crate::message::Argument;
 use crate::{Message, Name, joined, msg};
 use std::fmt;
@@ -95,6 +96,9 @@ pub enum UnitSharing {
     /// Devices may share an address and unit id if they are in the same segment and no register bit
     /// has two writers.
     Shared,
+    /// Like [`Self::Shared`]. Also, a local or private address may mean another instrument in
+    /// another segment. This is the rule from feature level 6 on.
+    SharedOrReused,
 }
 
 /// Whether a tag's `limits` apply to its safe value.
@@ -109,7 +113,7 @@ pub enum SafeLimits {
 
 /// Returns all errors and warnings of a configuration, in key order.
 pub fn check(site: &SiteSpec) -> Vec<Problem> {
-    check_with(site, UnitSharing::Shared, true, SafeLimits::Exempt)
+    check_with(site, UnitSharing::SharedOrReused, true, SafeLimits::Exempt)
 }
 
 /// Like [`check`], with the rules that depend on the feature level. With `has_stops`, a stop action
@@ -172,7 +176,13 @@ pub fn check_with(
             check_device(f, site, name, device)
         });
     }
-    driver::check_endpoints(&mut findings, site, sharing);
+    let reused = if sharing == UnitSharing::SharedOrReused {
+        reused_addresses(&site.devices)
+    } else {
+        DevicesByAddress::new()
+    };
+    driver::check_endpoints(&mut findings, site, sharing, &reused);
+    attachment::check(&mut findings, site, &reused);
     mqtt::check_site(&mut findings, site);
     variable::check_site(&mut findings, site);
     epics::check(&mut findings, site);
@@ -184,7 +194,7 @@ pub fn check_with(
             alarm::check_class(f, class)
         });
     }
-    fencing::check_shared(&mut findings, site);
+    fencing::check_shared(&mut findings, site, &reused);
     findings.into_problems()
 }
 

@@ -251,6 +251,15 @@ fn unit_is_shared_only_within_a_segment_and_from_level_2() {
             ..second_device
         },
     );
+    let below_level_6 = check_with(&site, UnitSharing::Shared, true, SafeLimits::Exempt);
+    assert_eq!(below_level_6[0].path, ["devices", "chiller-3", "address"]);
+    assert_eq!(below_level_6[0].severity, Severity::Error);
+
+    // From level 6, the private address can be another instrument, but not at the same node.
+    assert_eq!(errors(&site), [""; 0]);
+    for segment in site.segments.values_mut() {
+        segment.home = Some(name("lab-a"));
+    }
     assert_eq!(errors(&site), ["devices.chiller-3.address"]);
 }
 

@@ -196,6 +196,11 @@ keys! {
         pub python: Option<PythonOptions>
             => "..": group(&python::PYTHON_DEVICE).on_whole_struct().when(|case| case.driver == Some(DriverKind::Python)),
         pub address: String => "..": group(&ADDRESS),
+        /// The [nodes whose hosts the instrument is wired to](../../guides/lab-areas.md). No other
+        /// node opens its address. Default for a serial port, a GPIB card or a USB device: the
+        /// segment's `home`, or else its recorded owner. Otherwise: every node that reaches the
+        /// segment
+        pub attached_to: Vec<Name> => "attached_to": list(name()).drivers(|driver| driver != DriverKind::Computed),
         /// Free text.
         pub description: String => "description": text(),
         // Most devices respond to unit id 1. Devices that are not behind a gateway ignore the id.

@@ -8,6 +8,7 @@ mod accept;
 mod ageing;
 mod alarm;
 mod array;
+mod attachment;
 mod check;
 mod codes;
 mod device;
@@ -50,6 +51,7 @@ pub use accept::TagValueError;
 pub use ageing::Ageing;
 pub use alarm::{AlarmClass, AlarmKind, AlarmSpec, Guidance, Levels, Priority};
 pub use array::{ArraySpec, ElementType};
+pub use attachment::{DevicesByAddress, reused_addresses};
 pub use check::{
     ELECTION_DEFAULT, Problem, SafeLimits, Severity, TAGS_MAX, UnitSharing, check, check_with,
 };

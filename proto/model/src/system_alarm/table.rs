@@ -88,6 +88,19 @@ system_alarms! {
         remedy: "Follow the remedy in the text.",
     }
 
+    /// For five seconds, the segment's owner has been a node that [may not
+    /// open](../guides/lab-areas.md) the device's address. The device is neither read nor written.
+    NotAttached {
+        name: "not-attached",
+        subject: Device,
+        raised_by: Machine,
+        priority: High,
+        level: 6,
+        title: "The device is attached to another host",
+        remedy: "Check the instrument by hand, and bring its node back.",
+        on_delay: START_DELAY,
+    }
+
     /// The owner's lease is too short for the device's `effect`, so writes are refused.
     NotWritable {
         name: "not-writable",
@@ -523,6 +536,18 @@ system_alarms! {
         on_delay: START_DELAY,
     }
 
+    /// Tags of the segment are [held](../guides/backup.md#confirm-held-tags) since the site was
+    /// restored. Not even an interlock writes to them.
+    RestoreHold {
+        name: "restore-hold",
+        subject: Segment,
+        raised_by: Machine,
+        priority: High,
+        level: 6,
+        title: "Outputs are held after a restore",
+        remedy: "Check the devices, and confirm their tags with `labkeeper cluster confirm`.",
+    }
+
     /// For five seconds, several nodes have reached the segment, but at most one has had its
     /// [Python drivers](../guides/python-drivers.md#install-a-driver-on-every-node), or no standby
     /// has had a [path to its devices](behaviour/failover.md#path-checks).
@@ -749,7 +774,7 @@ system_alarms! {
     }
 
     /// A token [expires soon](behaviour/system-alarm-remedies.md#systemtoken-ends). The alarm lasts
-    /// until the token is revoked or expires.
+    /// until the token is revoked or expires. From feature level 6 on, its priority is medium.
     TokenEnds {
         name: "token-ends",
         subject: Token,

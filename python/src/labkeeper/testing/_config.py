@@ -69,6 +69,7 @@ def simulate(
     for table in (*site.get("profiles", {}).values(), *site.get("devices", {}).values()):
         for key in (
             "link",
+            "attached_to",
             "settings",
             "fence",
             "user",
@@ -94,7 +95,10 @@ def simulate(
                     None,
                 )
         elif keys["driver"] in _SIMULATED | _NOT_SIMULATED.keys():
-            device["address"] = local(keys["address"])
+            # Two segments can have one private address for two instruments, but not one gate.
+            has_gate = isinstance(fence, dict) and "gate" in fence
+            area = "" if has_gate or keys["driver"] in _NOT_SIMULATED else f"{keys['segment']} "
+            device["address"] = local(area + keys["address"])
             if protocol := _NOT_SIMULATED.get(keys["driver"]):
                 result.unsimulated[name] = f"there is no simulator for {protocol} devices"
             if keys["driver"] == "opcua":

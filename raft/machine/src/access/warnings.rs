@@ -1,8 +1,9 @@
 //! Raises the alarms about access: a site without authentication, and tokens that expire soon.
 
 use super::Credential;
-use crate::Machine;
 use crate::reply::Effect;
+use crate::{FeatureLevel, Machine};
+use labkeeper_model::site::Priority;
 use labkeeper_model::{AlarmId, Message, NodeId, SystemAlarm, Timestamp, msg};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -75,14 +76,21 @@ impl Machine {
         {
             self.set_internal_alarm(alarm, false, SystemAlarm::TokenEnds.priority(), "", effects);
         }
+
+        // The end of a token can stop a control loop, so a route with the default filters must send
+        // the warning.
+        let priority = if self.feature_level >= FeatureLevel::Six {
+            Priority::Medium
+        } else {
+            SystemAlarm::TokenEnds.priority()
+        };
         for (alarm, text) in expiring {
-            self.set_internal_alarm(
-                &alarm,
-                true,
-                SystemAlarm::TokenEnds.priority(),
-                text,
-                effects,
-            );
+            // A warning from before the level was raised starts again, so that it is sent.
+            let stored = self.alarm(&alarm).map(|stored| stored.priority);
+            if let Some(before) = stored.filter(|before| *before != priority) {
+                self.set_internal_alarm(&alarm, false, before, "", effects);
+            }
+            self.set_internal_alarm(&alarm, true, priority, text, effects);
         }
     }
 }

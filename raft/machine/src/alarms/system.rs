@@ -193,12 +193,18 @@ impl Machine {
         if (site_changed || nodes_changed) && self.feature_level >= FeatureLevel::Four {
             self.clear_orphaned_publisher_alarms(effects);
         }
+        if site_changed || nodes_changed {
+            self.update_restore_hold_alarms(effects);
+        }
         if nodes_changed {
             self.clear_orphaned_alarms(SystemAlarm::NodeLost, effects);
             self.update_exposure_alarm(effects);
         }
         if owners_changed && !self.is_sessionless() {
             self.update_no_owner_alarms(effects);
+        }
+        if owners_changed && self.feature_level.has_alarm(SystemAlarm::NotAttached) {
+            self.update_attachment_alarms(effects);
         }
 
         let reach_changed = effects

@@ -120,6 +120,9 @@ impl Machine {
 
         self.feature_level = level;
         effects.push(Effect::NodesChanged);
+        if level >= FeatureLevel::Six {
+            self.update_token_alarms(effects);
+        }
         Ok(Reply::Done)
     }
 

@@ -131,6 +131,8 @@ impl Machine {
         });
 
         let effects = &mut vec![Effect::NodesChanged];
+        // If this raises the level, the former owners still show where the local ports are.
+        self.record_port_hosts(effects);
         self.remove_all_nodes(effects);
         self.nodes.insert(NodeId(self.applied), node);
         self.reset_keys(authority);

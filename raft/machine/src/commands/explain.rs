@@ -6,7 +6,7 @@
 use crate::outage::{OutageState, Work};
 use crate::{Machine, RampState, text};
 use labkeeper_model::site::{DeviceSpec, TagSpec};
-use labkeeper_model::{ErrorCode, TagPath};
+use labkeeper_model::{ErrorCode, TagPath, msg};
 
 /// The effect that a condition has on a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -232,6 +232,11 @@ impl Machine {
         if let Some(quarantine) = self.quarantined.get(tag.device()) {
             let message = format!("{} is quarantined: {}", tag.device(), quarantine.reason);
             explanations.push(Explanation::delays("device", message));
+        }
+
+        if let Some(cause) = self.unopened_by_owner(tag.segment()).remove(tag.device()) {
+            let message = msg!(device_not_opened, tag.device(), cause);
+            explanations.push(Explanation::delays("device", message.to_string()));
         }
 
         if self.ownership(tag.segment()).owner.is_none() {

@@ -2,10 +2,11 @@
 //! the home node waits until there is nothing. A drain names it, and goes ahead.
 
 use super::NodeLoads;
-use super::placement::{PlacementInput, optional_return};
+use super::placement::{PlacementInput, optional_return, suitable_successor};
 use crate::outage::Work;
 use crate::runs::is_program;
 use crate::{CommandKind, FeatureLevel, Machine, TagCommand};
+use labkeeper_expression::interlock_inputs;
 use labkeeper_model::site::{TagSpec, Takeover};
 use labkeeper_model::{CommandState, Name, TagPath};
 use std::collections::BTreeSet;
@@ -15,6 +16,8 @@ use std::collections::BTreeSet;
 pub enum Disturbance {
     /// This interlock could trip before a new owner has a reading of this input.
     Trip { interlock: Name, input: TagPath },
+    /// No standby may open this device.
+    Unopened(Name),
     /// This program runs in the segment, or has sent commands to it.
     Run(Name),
     /// This program runs elsewhere. Reads leave no trace in the state, so it may use the segment.
@@ -37,10 +40,74 @@ pub enum Disturbance {
     NoPath(Name),
 }
 
+impl Disturbance {
+    const fn tag(&self) -> Option<&TagPath> {
+        match self {
+            Self::Trip { input: tag, .. }
+            | Self::Action(tag)
+            | Self::Move(tag)
+            | Self::SafeValue(tag)
+            | Self::Reassertion(tag)
+            | Self::Hold(tag) => Some(tag),
+            Self::Unopened(_)
+            | Self::Run(_)
+            | Self::OtherRun(_)
+            | Self::ClientRun(_)
+            | Self::Restore(_)
+            | Self::NoPath(_) => None,
+        }
+    }
+}
+
 impl Machine {
     /// Returns what a handover to any node would disturb. Visits the segment's tags.
     pub fn disturbances(&self, segment: &str) -> BTreeSet<Disturbance> {
-        self.find_disturbances(segment).collect()
+        let mut disturbances: BTreeSet<_> = self.find_disturbances(segment).collect();
+
+        let lost = self.devices_lost_at_handover(segment);
+        for (interlock, spec) in &self.site.interlocks {
+            let is_listed = || self.tripping_input(interlock, segment).is_some();
+            if lost.is_empty() || is_listed() {
+                continue;
+            }
+
+            let inputs = interlock_inputs(&self.site, spec).into_iter();
+            let mut inputs = inputs.map(|input| input.path);
+            if let Some(input) = inputs.find(|input| lost.contains(input.device())) {
+                let interlock = interlock.clone();
+                disturbances.insert(Disturbance::Trip { interlock, input });
+            }
+        }
+
+        // No takeover policy applies to those devices. Their outputs stay as they are.
+        disturbances.retain(|found| {
+            let is_lost = found.tag().is_some_and(|tag| lost.contains(tag.device()));
+            !is_lost || matches!(found, Disturbance::Trip { .. })
+        });
+        disturbances.extend(lost.into_iter().map(Disturbance::Unopened));
+        disturbances
+    }
+
+    /// Returns the devices that the owner opens, and that the node which would follow it may not.
+    fn devices_lost_at_handover(&self, segment: &str) -> BTreeSet<Name> {
+        let ownership = self.stored_ownership(segment);
+        let Some((name, _)) = self.site.segments.get_key_value(segment) else {
+            return BTreeSet::new();
+        };
+
+        let input = self.placement_input_for(&self.site, name, ownership, &NodeLoads::of(self));
+        let successor = ownership
+            .owner
+            .and_then(|owner| suitable_successor(&input, owner));
+        let Some(successor) = successor else {
+            return BTreeSet::new();
+        };
+
+        let by_owner = self.unopened_by_owner(segment);
+        let by_successor = self.unopened_devices(successor, segment).into_keys();
+        by_successor
+            .filter(|device| !by_owner.contains_key(device))
+            .collect()
     }
 
     /// Returns what keeps a segment from a home node that could own it, apart from `failback`.
@@ -71,7 +138,15 @@ impl Machine {
         let missed_by_owner = self.missed_by(segment, owner);
         let lost = self.missed_by(segment, home).difference(missed_by_owner);
         let paths = lost.cloned().map(Disturbance::NoPath);
-        Box::new(paths.chain(self.find_disturbances(segment)))
+
+        // The owner does nothing for a device that it may not open, so nothing there is disturbed.
+        let unopened = self.unopened_devices(owner, segment);
+        let others = self.find_disturbances(segment).filter(move |found| {
+            found
+                .tag()
+                .is_none_or(|tag| !unopened.contains_key(tag.device()))
+        });
+        Box::new(paths.chain(others))
     }
 
     fn find_disturbances<'a>(&'a self, segment: &'a str) -> impl Iterator<Item = Disturbance> + 'a {

@@ -91,7 +91,8 @@ impl Machine {
         })
     }
 
-    /// Returns a warning for each segment of `site` that would have no failover.
+    /// Returns the warnings about the nodes that could own the segments of `site`, and open their
+    /// devices.
     pub fn failover_warnings(&self, site: &SiteSpec) -> Vec<Problem> {
         let warning = |(segment, no_failover): (Name, NoFailover)| Problem {
             severity: Severity::Warning,
@@ -103,6 +104,8 @@ impl Machine {
         self.segments_without_failover(site)
             .into_iter()
             .map(warning)
+            .chain(self.reach_warnings(site))
+            .chain(self.attachment_warnings(site))
             .collect()
     }
 

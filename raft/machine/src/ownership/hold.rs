@@ -29,7 +29,10 @@ use crate::text::{ACTOR_LEN_MAX, REASON_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::message::Wording;
 use labkeeper_model::site::{DeviceSpec, FencingLevel, TagSpec, Takeover};
-use labkeeper_model::{CommandState, Epoch, ErrorCode, Message, TagPath, Value, joined, msg};
+use labkeeper_model::{
+    CommandState, Epoch, ErrorCode, Message, SystemAlarm, TagPath, Value, joined, msg,
+};
+use std::ops::Bound;
 use std::sync::Arc;
 
 impl Machine {
@@ -154,6 +157,7 @@ impl Machine {
         };
         if hold.reason == HoldReason::Restored {
             self.start_held_forcings(tag);
+            self.update_restore_hold_alarm(tag.segment(), effects);
         }
 
         let actual = hold.actual.as_ref().map_or_else(
@@ -176,6 +180,43 @@ impl Machine {
         });
         effects.push(Effect::TagChanged { tag: tag.clone() });
         Ok(Reply::Done)
+    }
+
+    /// Updates the alarms of all segments, and ends those of removed ones.
+    pub(crate) fn update_restore_hold_alarms(&mut self, effects: &mut Vec<Effect>) {
+        let raised = self.alarms.ids_of_kind(SystemAlarm::RestoreHold);
+        let raised = raised
+            .iter()
+            .filter_map(|alarm| SystemAlarm::parse(alarm.as_str()));
+        let configured = self.site.segments.keys().map(ToString::to_string);
+        let segments: Vec<String> = raised
+            .map(|(_, segment)| segment.to_owned())
+            .chain(configured)
+            .collect();
+
+        for segment in segments {
+            self.update_restore_hold_alarm(&segment, effects);
+        }
+    }
+
+    fn update_restore_hold_alarm(&mut self, segment: &str, effects: &mut Vec<Effect>) {
+        let kind = SystemAlarm::RestoreHold;
+        let Some(alarm) = kind
+            .try_id(segment)
+            .filter(|_| self.feature_level.has_alarm(kind))
+        else {
+            return;
+        };
+
+        let prefix = format!("{segment}/");
+        let is_held = self
+            .holds
+            .range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded))
+            .take_while(|(tag, _)| tag.segment() == segment)
+            .any(|(_, hold)| hold.reason == HoldReason::Restored);
+
+        let text = msg!(tags_held_after_restore, segment);
+        self.set_internal_alarm(&alarm, is_held, kind.priority(), text, effects);
     }
 
     /// Replaces a tag's existing setpoint with a reading. No command is created, so nothing is

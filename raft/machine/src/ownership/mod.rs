@@ -24,6 +24,8 @@
 //! `placement` decides which node should own a segment. Before a site's first session,
 //! `sessionless` decides.
 
+pub(crate) mod attachment;
+mod attachment_problems;
 pub(crate) mod device_moves;
 pub(crate) mod disturbance;
 pub(crate) mod drain;
@@ -40,19 +42,22 @@ pub(crate) mod reach_view;
 pub(crate) mod reconcile;
 pub(crate) mod session;
 pub(crate) mod sessionless;
+pub(crate) mod standbys;
 pub(crate) mod takeover;
 pub(crate) mod timing;
 
 use crate::Machine;
 use crate::audit::{AuditEvent, SYSTEM_ACTOR};
 use crate::cluster::feature_level::FeatureLevel;
+use crate::cluster::nodes::missing_driver;
 use crate::invariant::Invariant;
 use crate::log_command::NodeInfo;
 use crate::ownership::placement::{NodeView, PlacementDecision, PlacementInput, decide};
 use crate::reply::{Effect, Rejection, Reply};
 use crate::state::{Ownership, TakeoverCause, Vacancy};
+use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{Epoch, ErrorCode, Message, Name, NodeId, SessionId, Timestamp, msg};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The start of 2020, UTC.
 const YEAR_2020: Timestamp = Timestamp(1_577_836_800_000_000_000);
@@ -379,13 +384,31 @@ impl Machine {
         ownership: Ownership,
         loads: &NodeLoads,
     ) -> PlacementInput {
-        let home = self
-            .site
+        let mut input = self.placement_input_for(&self.site, segment, ownership, loads);
+
+        let mut disturbances = self.disturbances_of_return(segment.as_str(), &input);
+        input.is_return_deferred = disturbances.next().is_some();
+        input
+    }
+
+    /// Collects that input for any configuration, as if nothing deferred a return.
+    fn placement_input_for(
+        &self,
+        site: &SiteSpec,
+        segment: &Name,
+        ownership: Ownership,
+        loads: &NodeLoads,
+    ) -> PlacementInput {
+        let home = site
             .segments
             .get(segment)
             .and_then(|spec| spec.home.as_ref());
         let reports = self.reach_reports.get(segment.as_str());
         let next = ownership.successor.or(ownership.owner);
+
+        let unopened = self.unopened_by_node(site, segment.as_str());
+        let unopened_by = |node: NodeId| unopened.get(&node).into_iter().flat_map(BTreeMap::keys);
+        let by_owner: BTreeSet<&Name> = ownership.owner.into_iter().flat_map(unopened_by).collect();
 
         let nodes = self.nodes.iter().map(|(id, node)| NodeView {
             id: *id,
@@ -394,11 +417,13 @@ impl Machine {
             draining: self.draining.contains(id),
             is_stalled: self.stall_cause(*id).is_some(),
             in_reach: reaches(node, segment),
-            has_drivers: self.missing_driver(*id, segment.as_str()).is_none(),
+            has_drivers: missing_driver(site, node, segment.as_str()).is_none(),
+            unopened: self.unopened_share(site, segment, unopened.get(id)),
             reach: reports.and_then(|reports| reports.get(id)).copied(),
-            reaches_forced_output: ownership
-                .owner
-                .is_some_and(|owner| self.reaches_forced_output(segment.as_str(), owner, *id)),
+            reaches_forced_output: ownership.owner.is_some_and(|owner| {
+                self.reaches_forced_output(segment.as_str(), owner, *id)
+                    && unopened_by(*id).all(|device| by_owner.contains(device))
+            }),
             skips_cooldown: self.skips_cooldown(segment.as_str(), *id),
             // The loads include this segment, which must not count against the node that has it.
             segments: loads
@@ -406,19 +431,15 @@ impl Machine {
                 .saturating_sub(usize::from(next == Some(*id))),
         });
 
-        let mut input = PlacementInput {
+        PlacementInput {
             now: self.time,
-            failback: self.site.failback,
+            failback: site.failback,
             owner: ownership.owner,
             successor: ownership.successor,
             cooldown_until: self.cooldown_until(segment.as_str()),
             nodes: nodes.collect(),
             is_return_deferred: false,
-        };
-
-        let mut disturbances = self.disturbances_of_return(segment.as_str(), &input);
-        input.is_return_deferred = disturbances.next().is_some();
-        input
+        }
     }
 
     fn plan_move(&mut self, segment: &str, successor: Option<NodeId>, effects: &mut Vec<Effect>) {

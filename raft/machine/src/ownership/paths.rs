@@ -209,7 +209,7 @@ impl Machine {
     }
 
     /// A trip is known at once. The alarm follows later, and also covers `takeover = "safe"`.
-    fn has_forced_output(&self, device: &Name) -> bool {
+    pub(super) fn has_forced_output(&self, device: &Name) -> bool {
         let mut unfinished = self.interlocks.unfinished.keys();
 
         unfinished.any(|tag| tag.device() == device.as_str())

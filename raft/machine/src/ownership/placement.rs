@@ -3,13 +3,17 @@
 //!
 //! ```text
 //!   no owner                any usable node may get it; the order of preference is:
-//!                             no poor reach reported, not stalled, the home node, fewest segments, smallest id
+//!                             no poor reach reported, not stalled, fewest unopened devices, the home node, fewest segments, smallest id
 //!   the owner must leave    (removed, not configured to reach it, lacks a driver, being drained, stalled)
 //!                             the successor that was chosen before, while it is suitable; else a suitable node, in the order above;
 //!                             if no node is suitable, the segment stays
 //!   the owner has no path   a suitable node that reaches this output and all that the owner reaches; the cooldown applies
 //!     to a forced output
-//!   the home node is back   (suitable, and alive without poor reach for `failback`): the home node, once that disturbs nothing
+//!   the owner may not open  a usable node that may, once it has been alive for 5 s; no stall and no poor reach moves the segment
+//!     a forced output or      away from such a node, and no drain does if that would abandon a forced output or every instrument
+//!     most devices
+//!   the home node is back   (suitable, and alive without poor reach for `failback`): the home node, once that disturbs nothing;
+//!                             a node that opens more devices than the owner comes before the home node
 //!   the owner reaches       a node that has probed and reaches at least half and more devices than the owner, once the cooldown
 //!     less than half        after the last move for this reason is over or does not apply to that node
 //!   otherwise               the segment stays
@@ -20,8 +24,8 @@
 //!
 //! **Why placement converges.** An owned segment moves only for the reasons above, and none of them
 //! applies to the node that it moves to. That node is suitable, so it is not removed, drained or
-//! stalled, and its reach is not poor. Failback never moves a segment that is already on its home
-//! node. A node that lost a segment because of poor reach is unsuitable until it reports otherwise,
+//! stalled, and its reach is not poor. A return only goes to a node that opens more devices, or
+//! as many and is the home. A node that lost a segment because of poor reach is unsuitable until it reports otherwise,
 //! and then still waits for `failback`. Loads are considered only for segments that must move
 //! anyway, so segments do not trade places. A segment could still flap if a node's field network
 //! comes and goes, so the cooldown grows with each such move.
@@ -39,6 +43,10 @@ use labkeeper_model::{Message, NodeId, Timestamp, msg};
 use std::cmp::Reverse;
 use std::fmt;
 use std::time::Duration;
+
+/// How long a node must have been alive before an urgent return. A node that crashes at each start
+/// then does not interrupt the other devices.
+const URGENT_RETURN_AFTER: Duration = Duration::from_secs(5);
 
 /// The input of the placement decision for one segment.
 #[derive(Clone, Debug)]
@@ -75,6 +83,7 @@ pub(crate) struct NodeView {
     pub(crate) in_reach: bool,
     /// Whether the node has all Python drivers of the segment.
     pub(crate) has_drivers: bool,
+    pub(crate) unopened: UnopenedShare,
     /// The node's latest reach report for the segment.
     pub(crate) reach: Option<ReachReport>,
     /// Whether it reaches a forced output that the owner misses, and all that the owner reaches.
@@ -83,6 +92,30 @@ pub(crate) struct NodeView {
     pub(crate) skips_cooldown: bool,
     /// The number of other segments that the node owns or will be granted.
     pub(crate) segments: usize,
+}
+
+/// The part of a segment that a node may not open.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct UnopenedShare {
+    pub(crate) devices: usize,
+    /// Whether they are more than half of the segment's instruments.
+    pub(crate) is_most: bool,
+    pub(crate) is_all: bool,
+    /// Whether one of them has an output that must be safe.
+    pub(crate) has_forced_output: bool,
+}
+
+impl UnopenedShare {
+    /// Returns whether a move from a node with the share `owner` would leave a forced output
+    /// without control, or every instrument. Not even a drain does that.
+    const fn abandons(self, owner: Self) -> bool {
+        (self.has_forced_output && !owner.has_forced_output) || (self.is_all && !owner.is_all)
+    }
+
+    /// Returns whether the segment would urgently return from this node to the one with `other`.
+    const fn is_much_worse_than(self, other: Self) -> bool {
+        self.abandons(other) || (self.is_most && !other.is_most)
+    }
 }
 
 /// The result of the placement decision for one segment.
@@ -163,6 +196,11 @@ impl NodeView {
         self.is_usable() && !self.is_stalled && !self.has_poor_reach()
     }
 
+    /// A segment returns to the node with the smallest rank.
+    const fn return_rank(&self) -> (usize, bool) {
+        (self.unopened.devices, !self.is_home)
+    }
+
     fn has_poor_reach(&self) -> bool {
         self.reach.is_some_and(|report| report.is_poor())
     }
@@ -175,7 +213,7 @@ fn best_candidate<'a>(nodes: impl Iterator<Item = &'a NodeView>) -> Option<NodeI
             (
                 node.has_poor_reach(),
                 node.is_stalled,
-                Reverse(node.is_home),
+                node.return_rank(),
                 node.segments,
                 node.id,
             )
@@ -196,12 +234,18 @@ fn forced_move_cause(input: &PlacementInput, owner: NodeId) -> Option<TakeoverCa
 
 /// Returns the successor of an owner that must leave. An earlier choice is kept, because the owner
 /// may already be releasing the segment.
-fn suitable_successor(input: &PlacementInput, owner: NodeId) -> Option<NodeId> {
+pub(super) fn suitable_successor(input: &PlacementInput, owner: NodeId) -> Option<NodeId> {
+    let kept = unopened_by(input, owner);
+    let loses_too_much = |node: &NodeView| match forced_move_cause(input, owner) {
+        Some(TakeoverCause::Stalled) => node.unopened.is_much_worse_than(kept),
+        Some(TakeoverCause::Drained) | None => node.unopened.abandons(kept),
+        Some(_) => false,
+    };
     let suitable = || {
         input
             .nodes
             .iter()
-            .filter(|node| node.id != owner && node.is_suitable())
+            .filter(|node| node.id != owner && node.is_suitable() && !loses_too_much(node))
     };
 
     suitable()
@@ -210,19 +254,40 @@ fn suitable_successor(input: &PlacementInput, owner: NodeId) -> Option<NodeId> {
         .or_else(|| best_candidate(suitable()))
 }
 
-/// Returns the home node to which the segment should return, and when. The node must have been
-/// alive, without poor reach, for `failback`.
+fn unopened_by(input: &PlacementInput, id: NodeId) -> UnopenedShare {
+    let node = input.nodes.iter().find(|node| node.id == id);
+    node.map(|node| node.unopened).unwrap_or_default()
+}
+
+/// Returns the node to which the segment should return, and when: its home, or a node that opens
+/// more of its devices. The node must have been alive, without poor reach, for `failback`.
 fn home_return(input: &PlacementInput, owner: NodeId) -> Option<(NodeId, Timestamp)> {
+    let owner = input.nodes.iter().find(|node| node.id == owner)?;
     let home = input
         .nodes
         .iter()
-        .find(|node| node.is_home && node.id != owner && node.is_suitable())?;
+        .filter(|node| node.return_rank() < owner.return_rank())
+        .filter(|node| node.is_suitable() || is_urgent(owner, node))
+        .min_by_key(|node| (!node.is_suitable(), node.return_rank(), node.id))?;
+
+    let wait = if is_urgent(owner, home) {
+        URGENT_RETURN_AFTER
+    } else {
+        input.failback?
+    };
 
     let alive_since = home.alive_since?;
     let since = home
         .reach
         .map_or(alive_since, |report| report.since.max(alive_since));
-    Some((home.id, since.saturating_add(input.failback?)))
+    Some((home.id, since.saturating_add(wait)))
+}
+
+/// A poor report does not count here. It may be from a time when the attached instruments were
+/// switched off, and a standby cannot check them again. A stalled node may still make an output safe.
+fn is_urgent(owner: &NodeView, home: &NodeView) -> bool {
+    let can_work = home.is_usable() && (!home.is_stalled || owner.unopened.has_forced_output);
+    can_work && owner.unopened.is_much_worse_than(home.unopened)
 }
 
 /// Returns the home node, if the segment is to return there and that can wait. It cannot wait if the
@@ -233,9 +298,11 @@ pub(super) fn optional_return(input: &PlacementInput) -> Option<NodeId> {
         .iter()
         .find(|node| Some(node.id) == input.owner)?;
     let (home, _) = home_return(input, owner.id)?;
+    let home = input.nodes.iter().find(|node| node.id == home)?;
 
-    let can_wait = owner.is_suitable() && input.successor != Some(home);
-    can_wait.then_some(home)
+    let can_wait =
+        owner.is_suitable() && input.successor != Some(home.id) && !is_urgent(owner, home);
+    can_wait.then_some(home.id)
 }
 
 /// Returns a node that can make an output safe to which the owner has no path, and the time from
@@ -258,10 +325,10 @@ fn better_reach(input: &PlacementInput, owner: NodeId) -> Option<(NodeId, Timest
         .reach
         .filter(ReachReport::is_poor)?;
 
-    let others = input
-        .nodes
-        .iter()
-        .filter(|node| node.id != owner && node.is_suitable());
+    let kept = unopened_by(input, owner);
+    let others = input.nodes.iter().filter(|node| {
+        node.id != owner && node.is_suitable() && !node.unopened.is_much_worse_than(kept)
+    });
     // A report from before the owner lost its devices does not show whether this node still
     // reaches them.
     let better_nodes = others.filter(|node| {
@@ -344,6 +411,15 @@ pub enum PlacementReason {
     Stalled,
     /// The node owns the segment.
     Owner,
+    /// The node may not open some devices, because they are attached to other hosts.
+    CannotOpen {
+        /// The number of those devices.
+        devices: usize,
+        /// Whether the segment therefore stays with an owner that is drained.
+        is_essential: bool,
+    },
+    /// The node is not the home, but may open more devices than the owner.
+    OpensMore,
     /// The node is the segment's home.
     Home,
     /// The node is the segment's home, but has not been back for long enough.
@@ -387,6 +463,8 @@ impl Argument for PlacementReason {
             Self::PoorReach { reached, total } => msg!(node_reaches, reached, total),
             Self::Stalled => msg!(node_stalled),
             Self::Owner => msg!(node_is_owner),
+            Self::CannotOpen { devices, .. } => msg!(node_cannot_open, devices),
+            Self::OpensMore => msg!(node_opens_more),
             Self::Home => msg!(node_is_home),
             Self::FailbackPending { .. } => msg!(node_awaits_failback),
             Self::ReturnDeferred => msg!(node_awaits_idle_segment),
@@ -425,6 +503,11 @@ fn candidate_reason(input: &PlacementInput, node: &NodeView) -> PlacementReason 
         })
     };
 
+    let is_return_target = || {
+        let target = input.owner.and_then(|owner| home_return(input, owner));
+        target.is_some_and(|(target, _)| target == node.id)
+    };
+
     match node.reach {
         _ if node.alive_since.is_none() => PlacementReason::NotAlive,
         _ if !node.in_reach => PlacementReason::DoesNotReach,
@@ -436,7 +519,14 @@ fn candidate_reason(input: &PlacementInput, node: &NodeView) -> PlacementReason 
         },
         _ if node.is_stalled => PlacementReason::Stalled,
         _ if input.owner == Some(node.id) => PlacementReason::Owner,
+        _ if node.unopened.devices > 0 => PlacementReason::CannotOpen {
+            devices: node.unopened.devices,
+            is_essential: input
+                .owner
+                .is_some_and(|owner| node.unopened.abandons(unopened_by(input, owner))),
+        },
         _ if node.is_home => home_reason(input),
+        _ if is_return_target() => PlacementReason::OpensMore,
         _ => reaches_more().unwrap_or(PlacementReason::Available {
             segments: node.segments,
         }),

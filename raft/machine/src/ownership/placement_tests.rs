@@ -11,6 +11,7 @@ fn placement_input(change: impl FnOnce(&mut PlacementInput)) -> PlacementInput {
         is_stalled: false,
         in_reach: true,
         has_drivers: true,
+        unopened: UnopenedShare::default(),
         reach: None,
         reaches_forced_output: false,
         skips_cooldown: false,
@@ -471,4 +472,70 @@ fn move_for_a_forced_output_waits_for_the_cooldown_but_not_for_work() {
         Some(TakeoverCause::PoorReach),
         None,
     );
+}
+
+/// Gives the segment to a node. Only node 3 may open all its devices.
+fn attach_to_home(input: &mut PlacementInput, owner: u64, others: UnopenedShare) {
+    input.owner = Some(NodeId(owner));
+    for other in [1, 2, 4] {
+        node(input, NodeId(other)).unopened = others;
+    }
+}
+
+const ONE: UnopenedShare = UnopenedShare {
+    devices: 1,
+    is_most: false,
+    is_all: false,
+    has_forced_output: false,
+};
+const FORCED: UnopenedShare = UnopenedShare {
+    has_forced_output: true,
+    ..ONE
+};
+const MOST: UnopenedShare = UnopenedShare {
+    is_most: true,
+    ..ONE
+};
+const ALL: UnopenedShare = UnopenedShare {
+    is_all: true,
+    ..MOST
+};
+
+#[test]
+fn faulty_host_keeps_the_devices_that_only_it_can_serve() {
+    let faults: [fn(&mut PlacementInput); 3] = [
+        |input| {
+            node(input, NodeId(3)).reach = report(1, 3, 900);
+            node(input, NodeId(1)).reach = report(2, 2, 950);
+        },
+        |input| node(input, NodeId(3)).is_stalled = true,
+        |input| node(input, NodeId(3)).draining = true,
+    ];
+
+    // The next owner after poor reach, a stall and a drain.
+    for (others, owners) in [
+        (ONE, [1, 1, 1]),
+        (MOST, [3, 3, 1]),
+        (ALL, [3, 3, 3]),
+        (FORCED, [3, 3, 3]),
+    ] {
+        let next = faults.map(|fault| {
+            let mut input = placement_input(|input| attach_to_home(input, 3, others));
+            fault(&mut input);
+            decide(&input).choice
+        });
+        assert_eq!(next, owners.map(|id| Some(NodeId(id))), "{others:?}");
+    }
+}
+
+#[test]
+fn urgent_return_ignores_a_poor_report_and_failback() {
+    for (others, owner) in [(ONE, 1), (MOST, 3), (FORCED, 3)] {
+        let input = placement_input(|input| {
+            attach_to_home(input, 1, others);
+            input.failback = None;
+            node(input, NodeId(3)).reach = report(0, 1, 900);
+        });
+        assert_eq!(decide(&input).choice, Some(NodeId(owner)), "{others:?}");
+    }
 }

@@ -2,7 +2,6 @@
 
 use super::NodeLoads;
 use super::placement::{PlacementInput, decide};
-use crate::cluster::nodes::missing_driver;
 use crate::reply::Effect;
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::SiteSpec;
@@ -38,29 +37,25 @@ impl Machine {
         }
     }
 
-    /// Returns the node to which a segment would move because of the `home`, the `failback` or the
-    /// drivers in `next`.
+    /// Returns the node to which a segment would move because of the `home`, the `failback`, the
+    /// drivers or the attached devices in `next`.
     pub fn successor_under(&self, next: &SiteSpec, segment: &Name) -> Option<NodeId> {
         let ownership = self.stored_ownership(segment.as_str());
-        let home = next.segments.get(segment)?.home.as_ref();
-        let owner = ownership.owner?;
+        let owner = ownership
+            .owner
+            .filter(|_| next.segments.contains_key(segment))?;
 
-        // The latest possible time includes the moves that wait for `failback`.
-        let mut input = PlacementInput {
-            now: Timestamp(i64::MAX),
-            is_return_deferred: false,
-            ..self.placement_input(segment, ownership, &NodeLoads::of(self))
+        let loads = NodeLoads::of(self);
+        let choice_under = |site| {
+            // The latest possible time includes the moves that wait for `failback`.
+            let input = PlacementInput {
+                now: Timestamp(i64::MAX),
+                ..self.placement_input_for(site, segment, ownership, &loads)
+            };
+            decide(&input).choice
         };
-        let unedited = decide(&input).choice;
 
-        input.failback = next.failback;
-        for (view, node) in input.nodes.iter_mut().zip(self.nodes.values()) {
-            view.is_home = home == Some(&node.name);
-            view.has_drivers = missing_driver(next, node, segment.as_str()).is_none();
-        }
-
-        decide(&input)
-            .choice
-            .filter(|choice| *choice != owner && Some(*choice) != unedited)
+        let unedited = choice_under(&self.site);
+        choice_under(next).filter(|choice| *choice != owner && Some(*choice) != unedited)
     }
 }

@@ -47,7 +47,7 @@ impl Machine {
     /// Returns what applying a configuration would do. Changes nothing.
     pub fn plan_site(&self, site: &SiteSpec) -> SitePlan {
         let problems = [
-            find_problems(site, self.feature_level()),
+            self.site_problems(site),
             self.failover_warnings(site),
             self.timing_warnings(site),
             self.edit_warnings(site),
@@ -76,8 +76,22 @@ impl Machine {
             return Err(Rejection::new(ErrorCode::SiteConflict, message));
         }
 
-        check_site(site, self.feature_level())?;
+        reject_errors(self.site_problems(site))?;
         self.check_secrets(site)
+    }
+
+    /// An address is compared with the nodes only if the configuration is valid by itself, so that
+    /// no mistake is reported twice.
+    fn site_problems(&self, site: &SiteSpec) -> Vec<Problem> {
+        let mut problems = find_problems(site, self.feature_level());
+
+        let is_valid = problems
+            .iter()
+            .all(|problem| problem.severity != Severity::Error);
+        if is_valid {
+            problems.extend(self.address_errors(site));
+        }
+        problems
     }
 
     pub(crate) fn apply_site(
@@ -288,8 +302,7 @@ impl Machine {
     }
 }
 
-fn check_site(site: &SiteSpec, level: FeatureLevel) -> Result<(), Rejection> {
-    let problems = find_problems(site, level);
+fn reject_errors(problems: Vec<Problem>) -> Result<(), Rejection> {
     let errors = problems
         .iter()
         .filter(|problem| problem.severity == Severity::Error)
@@ -334,7 +347,9 @@ fn find_problems(site: &SiteSpec, level: FeatureLevel) -> Vec<Problem> {
         return problems;
     }
 
-    let units = if level >= FeatureLevel::Two {
+    let units = if level >= FeatureLevel::Six {
+        UnitSharing::SharedOrReused
+    } else if level >= FeatureLevel::Two {
         UnitSharing::Shared
     } else {
         UnitSharing::Exclusive

@@ -3,6 +3,7 @@
 mod access;
 mod actors;
 mod alarms;
+mod attachment;
 mod bounds;
 mod delivery;
 mod documents;

@@ -166,6 +166,7 @@ const DEVICE: Record<string, KeyText> = {
   'alive.also': ['Further conditions'],
   'alive.also.tag': ['Further tag to watch', '', 'unit'],
   'alive.also.equals': ['Value of the further tag', 'Empty means on.', '1'],
+  attached_to: ['Nodes that are wired to it', 'No other node opens its address.', 'lab-a'],
   requirements: ['Required units and modes'],
   'requirements.tag': ['Tag with the unit or mode', '', 'unit'],
   'requirements.equals': ['Values that it may have', '', '0'],

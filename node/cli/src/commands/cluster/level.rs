@@ -5,10 +5,13 @@ use super::long_timeout_client;
 use super::status;
 use crate::client::{Client, ClientArgs, Retry};
 use crate::error::CliError;
-use crate::output::{JsonLayout, Output, columns, row};
+use crate::output::{JsonLayout, Output, columns, note, prompt, row};
+use labkeeper_machine::FeatureLevel;
+use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::cluster_service_client::ClusterServiceClient;
 use serde_json::json;
+use std::io::IsTerminal as _;
 use tonic::Response;
 
 /// Arguments of `level`.
@@ -26,7 +29,16 @@ pub(crate) struct LevelArgs {
 enum LevelCommand {
     /// Raise the feature level to the newest that the leader supports; older versions can then not
     /// open the nodes' data
-    Raise(ClientArgs),
+    Raise(RaiseArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct RaiseArgs {
+    /// Do not ask for confirmation if the raise changes something for a device or a program
+    #[arg(long, short)]
+    yes: bool,
+    #[command(flatten)]
+    client: ClientArgs,
 }
 
 /// Runs the command.
@@ -35,12 +47,35 @@ enum LevelCommand {
 /// Fails if no node responds. `raise` also fails if any node of the site is unreachable or too old.
 pub(crate) async fn run(args: &LevelArgs) -> Result<(), CliError> {
     match &args.command {
-        Some(LevelCommand::Raise(client)) => raise(client).await,
+        Some(LevelCommand::Raise(args)) => raise(args).await,
         None => show(&args.client).await,
     }
 }
 
-async fn raise(args: &ClientArgs) -> Result<(), CliError> {
+async fn raise(RaiseArgs { yes, client: args }: &RaiseArgs) -> Result<(), CliError> {
+    let before = status::request_status(&Client::new(args)?, true).await?;
+    let newest = FeatureLevel::NEWEST.number();
+    // An older node reports success at the newest level that it knows, and cannot list the effects.
+    if before.level < newest && before.newest_level < newest {
+        let message = format!(
+            "{} runs an older version, which does not support feature level {newest}",
+            before.answered_by
+        );
+        return Err(CliError::failed(ErrorCode::NodeTooOld, message));
+    }
+
+    note_effects(&before);
+    let should_prompt =
+        !before.raise_effects.is_empty() && !yes && !args.json && std::io::stdin().is_terminal();
+    if should_prompt && !prompt::ask_yes_no("raise the level?")? {
+        let message = format!("the site stays at feature level {}", before.level);
+        return Err(CliError::failed_with(
+            ErrorCode::Cancelled,
+            message,
+            "repeat the command when you are ready",
+        ));
+    }
+
     let request = v1::RaiseLevelRequest {
         actor: args.actor(),
     };
@@ -52,6 +87,13 @@ async fn raise(args: &ClientArgs) -> Result<(), CliError> {
                 .map(Response::into_inner)
         })
         .await?;
+    if raised.level < newest {
+        let message = format!(
+            "the site has feature level {}, not {newest}: a node runs an older version",
+            raised.level
+        );
+        return Err(CliError::failed(ErrorCode::NodeTooOld, message));
+    }
 
     let output = Output { json: args.json };
     if output.json {
@@ -63,8 +105,16 @@ async fn raise(args: &ClientArgs) -> Result<(), CliError> {
     ))
 }
 
+fn note_effects(status: &v1::GetClusterStatusResponse) {
+    for effect in &status.raise_effects {
+        note(format!("warning: at the new level: {effect}"));
+    }
+}
+
 async fn show(args: &ClientArgs) -> Result<(), CliError> {
-    let status = status::fetch(&Client::new(args)?).await?;
+    let status = status::request_status(&Client::new(args)?, true).await?;
+    note_effects(&status);
+
     let level = status.level.max(1);
     let newest = status.newest_level.max(1);
 

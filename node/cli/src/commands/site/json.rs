@@ -1,10 +1,12 @@
 //! The JSON output of the `site` commands. Its keys are stable.
 
+use crate::commands::cluster::status::standbys::StandbysJson;
 use crate::error::{CliError, ErrorJson};
 use labkeeper_config::{ConfigError, Finding, SiteFile, to_toml};
 use labkeeper_model::site::SiteSpec;
 use labkeeper_proto::v1;
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::path::Path;
 
 /// An error or a warning about a site configuration.
@@ -111,6 +113,9 @@ pub(crate) struct PlanJson {
     /// The programs whose runs are stopped first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     stopped_programs: Vec<String>,
+    /// By segment. Absent if the site has one node.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    standbys: BTreeMap<String, StandbysJson>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -146,6 +151,11 @@ impl From<v1::PlanSiteResponse> for PlanJson {
     fn from(plan: v1::PlanSiteResponse) -> Self {
         Self {
             base_version: plan.base_version,
+            standbys: plan
+                .standbys
+                .into_iter()
+                .map(|(segment, standbys)| (segment, standbys.into()))
+                .collect(),
             stopped_programs: plan.stopped_programs,
             undone_edits: plan
                 .undone_edits

@@ -39,6 +39,23 @@ pub(super) fn check_interlock_delays(site: &SiteSpec, level: u32) -> Result<(), 
     Ok(())
 }
 
+/// Refuses `attached_to` below its level. A node of version 0.5 would drop it silently, and any node
+/// would then open the address.
+///
+/// # Errors
+/// Fails at the first such key.
+pub(super) fn check_attachments(site: &SiteSpec, level: u32) -> Result<(), CliError> {
+    const LEVEL: u32 = 6;
+
+    for (name, device) in &site.devices {
+        if level < LEVEL && !device.attached_to.is_empty() {
+            let message = format!("devices.{name}.attached_to requires feature level {LEVEL}");
+            return Err(CliError::failed(ErrorCode::LevelNeeded, message));
+        }
+    }
+    Ok(())
+}
+
 /// Refuses the notification keys of level 6 at a lower level. A node of version 0.5 would drop them
 /// silently, and would notify at other hours or in another format.
 ///

@@ -19,6 +19,7 @@ mod variables;
 
 use crate::client::failure::FailureKind;
 use crate::client::{Client, ClientArgs, PAGE_SIZE, RESPONSE_BYTES_MAX, Retry};
+use crate::commands::cluster::status::standbys;
 use crate::error::CliError;
 use crate::output::reading::bad_response;
 use crate::output::{JsonLayout, Output, note, value};
@@ -203,6 +204,14 @@ async fn plan(args: &FileArgs) -> Result<(), CliError> {
     if output.json {
         return output.json(&PlanJson::from(plan), JsonLayout::Document);
     }
+
+    // Scripts expect only the changes on standard output.
+    for (segment, nodes) in &plan.standbys {
+        note(format!(
+            "standbys of {segment}: {}",
+            standbys::describe(nodes)
+        ));
+    }
     print_plan(output, &plan, &file.site, &args.client.actor())
 }
 
@@ -386,6 +395,7 @@ async fn plan_for_level(
     level::check_level_5_keys(site, plan.level)?;
     level::check_notification_keys(site, plan.level)?;
     level::check_interlock_delays(site, plan.level)?;
+    level::check_attachments(site, plan.level)?;
 
     let mut warnings = level::remove_declared_types(site, plan.level);
     warnings.extend(level::remove_positions(site, plan.level));

@@ -13,6 +13,15 @@ messages! {
     value_not_duration() "it is not a duration; write it like 90s, 1.5h or 1h 30min";
     value_has_separator() "a semicolon or a control character would begin another command";
 
+    // attachment
+    device_has_no_instrument() "the device has no instrument";
+    too_many_hosts(max) "has more than {max} names";
+    name_wired_nodes() "name the nodes whose hosts are wired to the instrument";
+    address_opened_twice(node, address, other) "{node} would open {address} for this device, and also for {other} in another segment";
+    separate_areas() "if these are two instruments, give each its own nodes with `attached_to`; if they are one, put both devices into one segment";
+    address_is_reused(other, segment) "{other} in the segment {segment} has the same address, so the two count as different instruments, and no node may reach both";
+    confirm_reuse() "if that is right, name the nodes of each with `attached_to`; if they are one instrument, put both devices into one segment";
+
     // alarm
     tag_is_never_read() "the tag is never read";
     put_alarm_on_readable_tag() "put the alarm on a tag that is read";

@@ -6,8 +6,8 @@ use super::{
     requirement, variable,
 };
 use crate::site::{
-    DeviceSpec, DriverKind, Fencing, Heartbeat, LineOptions, ModbusOptions, MqttOptions,
-    OnLeaseLoss, SiteSpec, Source, TagSpec, ValueType,
+    DeviceSpec, DevicesByAddress, DriverKind, Fencing, Heartbeat, LineOptions, ModbusOptions,
+    MqttOptions, OnLeaseLoss, SiteSpec, Source, TagSpec, ValueType,
 };
 use crate::{LeaseTerms, Name, TagPath, msg};
 use std::collections::BTreeMap;
@@ -200,15 +200,27 @@ fn check_heartbeat(
 /// Validates devices that share an address. A unit that is configured in two segments would be
 /// controlled by two nodes. A broker or a server of named variables is not a unit, and may serve
 /// any number of segments.
-pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing: UnitSharing) {
-    let mut units: BTreeMap<(&str, u8), Vec<(&Name, &DeviceSpec)>> = BTreeMap::new();
+pub(super) fn check_endpoints(
+    findings: &mut Findings,
+    site: &SiteSpec,
+    sharing: UnitSharing,
+    reused: &DevicesByAddress<'_>,
+) {
+    let mut units: BTreeMap<_, Vec<(&Name, &DeviceSpec)>> = BTreeMap::new();
     let mut connections = BTreeMap::new();
     let mut lines = BTreeMap::new();
     let mut links = BTreeMap::new();
 
     for (name, device) in &site.devices {
+        // A reused address is another endpoint in each segment.
+        let address = device.address.as_str();
+        let endpoint = (
+            address,
+            reused.contains_key(address).then_some(&device.segment),
+        );
+
         findings.within(&["devices", name.as_str()], |findings| {
-            let (first_name, first) = *links.entry(&device.address).or_insert((name, device));
+            let (first_name, first) = *links.entry(endpoint).or_insert((name, device));
             if first_name != name && [first.driver, device.driver].contains(&DriverKind::Python) {
                 return python::check_shared_link(findings, device, (first_name, first));
             }
@@ -221,9 +233,7 @@ pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing:
             );
 
             if device.driver == DriverKind::ModbusRtu || device.driver.is_line() {
-                let (other, segment) = *lines
-                    .entry(&device.address)
-                    .or_insert((name, &device.segment));
+                let (other, segment) = *lines.entry(endpoint).or_insert((name, &device.segment));
                 if *segment != device.segment {
                     let message = msg!(line_in_two_segments, other, segment);
                     findings.error(&["segment"], message, msg!(put_both_into_one_segment));
@@ -231,7 +241,7 @@ pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing:
             }
 
             if !device.driver.serves_many_segments() {
-                let unit = units.entry((&device.address, device.unit_id)).or_default();
+                let unit = units.entry((endpoint, device.unit_id)).or_default();
                 if let Some(other) = unit.last() {
                     check_unit(findings, device, *other, sharing);
                 }
@@ -240,7 +250,7 @@ pub(super) fn check_endpoints(findings: &mut Findings, site: &SiteSpec, sharing:
         });
     }
 
-    if sharing == UnitSharing::Shared {
+    if sharing != UnitSharing::Exclusive {
         for unit in units.values() {
             modbus::check_writers(findings, unit);
         }

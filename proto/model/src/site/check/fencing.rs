@@ -5,8 +5,8 @@
 
 use super::{Findings, INTERVAL_MAX, is_host_port, modbus};
 use crate::site::{
-    DeviceSpec, DriverKind, Fencing, FencingLevel, OnLeaseLoss, Register, SiteSpec, Table,
-    TakeoverTime,
+    DeviceSpec, DevicesByAddress, DriverKind, Fencing, FencingLevel, OnLeaseLoss, Register,
+    SiteSpec, Table, TakeoverTime,
 };
 use crate::{LeaseTerms, Name, msg};
 use std::collections::BTreeMap;
@@ -178,14 +178,17 @@ fn check_dangerous_tags(findings: &mut Findings, device: &DeviceSpec) {
 
 /// Checks that devices with the same address have the same connection-level fencing, because they
 /// share one connection.
-pub(super) fn check_shared(findings: &mut Findings, site: &SiteSpec) {
+pub(super) fn check_shared(
+    findings: &mut Findings,
+    site: &SiteSpec,
+    reused: &DevicesByAddress<'_>,
+) {
     let mut connections = BTreeMap::new();
     let mut gates: BTreeMap<&str, (&Name, &DeviceSpec)> = BTreeMap::new();
     for (name, device) in &site.devices {
-        let segment = device
-            .driver
-            .serves_many_segments()
-            .then_some(&device.segment);
+        let has_own_connection =
+            device.driver.serves_many_segments() || reused.contains_key(device.address.as_str());
+        let segment = has_own_connection.then_some(&device.segment);
         let (other, first) = *connections
             .entry((&device.address, segment))
             .or_insert((name, device));

@@ -38,8 +38,9 @@ pub(crate) fn valid() -> BoxedStrategy<SiteSpec> {
         devices,
         failback(),
         prop::bool::weighted(0.2),
+        home(),
     )
-        .prop_map(|(cryo, hall, tags, failback, moved)| {
+        .prop_map(|(cryo, hall, tags, failback, moved, host)| {
             let segment = |home| SegmentSpec {
                 description: String::new(),
                 home,
@@ -62,6 +63,9 @@ pub(crate) fn valid() -> BoxedStrategy<SiteSpec> {
                 .values_mut()
                 .take(1)
                 .for_each(|device| device.exclusive = failback.is_none());
+            for device in devices.values_mut() {
+                device.attached_to.extend(host.clone());
+            }
             let groups = [(name("both"), devices.keys().cloned().collect())].into();
             let interlocks = interlocks(&devices, failback);
             let vital = AlarmClass {

@@ -3,6 +3,7 @@
 
 use super::enum_text;
 use super::keys::KeysJson;
+use super::standbys::StandbysJson;
 use crate::commands::tags::drift_and_hold::{Drift, DriftJson, Hold, HoldJson};
 use crate::error::CliError;
 use crate::output::reading::bad_response;
@@ -88,6 +89,9 @@ struct SegmentJson {
     held: Vec<HeldJson>,
     drifting: Vec<DriftingJson>,
     quarantined: Vec<QuarantinedJson>,
+    /// Absent if the site has one node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    standbys: Option<StandbysJson>,
     /// Present only if a missing driver leaves the segment without failover.
     #[serde(skip_serializing_if = "Option::is_none")]
     no_failover: Option<String>,
@@ -275,6 +279,7 @@ impl TryFrom<v1::SegmentStatus> for SegmentJson {
                 .map(TryInto::try_into)
                 .collect::<Result<_, _>>()?,
             quarantined: segment.quarantined.into_iter().map(Into::into).collect(),
+            standbys: segment.standbys.map(Into::into),
             no_failover: non_empty(segment.no_failover),
             return_waits_for: segment.return_waits_for,
             handover_interrupts: segment.handover_interrupts,

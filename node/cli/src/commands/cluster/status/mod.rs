@@ -4,6 +4,7 @@
 pub(crate) mod enum_text;
 mod json;
 pub(crate) mod keys;
+pub(crate) mod standbys;
 mod text;
 
 pub(crate) use json::TakeoverJson;
@@ -213,6 +214,7 @@ pub(crate) mod sample {
             time: None,
             rehearsal: false,
             other_site: String::new(),
+            raise_effects: vec![],
             term: 4,
             nodes: vec![
                 node("lab-a", 1, v1::NodeRole::Leader),

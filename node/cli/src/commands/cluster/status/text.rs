@@ -4,7 +4,7 @@
 //! Empty sections are omitted, so a healthy lab shows only a table of nodes and a table of
 //! segments.
 
-use super::enum_text;
+use super::{enum_text, standbys};
 use crate::output::value;
 use crate::output::{columns, printable, row};
 use labkeeper_config::as_clause;
@@ -115,12 +115,17 @@ fn fault_tolerance(status: &v1::GetClusterStatusResponse) -> Option<String> {
         (_, more) => format!("can tolerate {more} failures"),
     };
 
-    let without_failover: Vec<&str> = status
-        .segments
-        .iter()
-        .filter(|segment| !segment.no_failover.is_empty())
-        .map(|segment| segment.name.as_str())
-        .collect();
+    let mut without_failover = Vec::new();
+    for segment in &status.segments {
+        let standbys = segment.standbys.as_ref();
+        if !segment.no_failover.is_empty() || standbys.is_some_and(|found| found.nodes.is_empty()) {
+            without_failover.push(segment.name.clone());
+            continue;
+        }
+
+        let devices = standbys.iter().flat_map(|found| &found.devices_without);
+        without_failover.extend(devices.map(|device| format!("{}/{device}", segment.name)));
+    }
     let except = if without_failover.is_empty() {
         String::new()
     } else {
@@ -205,7 +210,7 @@ fn has_lease_but_is_unreachable(node: &v1::NodeStatus) -> bool {
 
 fn segments(status: &v1::GetClusterStatusResponse, now: Timestamp) -> Vec<Vec<String>> {
     let header = row([
-        "SEGMENT", "OWNER", "EPOCH", "LEASE", "SINCE", "HOME", "DEVICES", "FENCING",
+        "SEGMENT", "OWNER", "EPOCH", "LEASE", "SINCE", "HOME", "DEVICES", "FENCING", "STANDBYS",
     ]);
     let to_row = |segment: &v1::SegmentStatus| {
         let handover = if segment.successor.is_empty() {
@@ -238,6 +243,13 @@ fn segments(status: &v1::GetClusterStatusResponse, now: Timestamp) -> Vec<Vec<St
             &or_dash(&segment.home),
             &devices,
             &or_dash(&fencing.join(", ")),
+            &or_dash(
+                &segment
+                    .standbys
+                    .as_ref()
+                    .map(standbys::describe)
+                    .unwrap_or_default(),
+            ),
         ])
     };
 
@@ -269,12 +281,17 @@ fn site_warnings(status: &v1::GetClusterStatusResponse, now: Timestamp) -> Vec<S
         format!("! {} has no connection to {}, whose lease session is still recorded as open: {outlook}", status.answered_by, node.name)
     });
 
+    let unknown_reach = standbys::unknown_reach(status)
+        .into_iter()
+        .map(|line| format!("! {line}; {}", standbys::REACH_REMEDY));
+
     let other_site = (!status.other_site.is_empty()).then(|| format!("! {}", status.other_site));
     let site = other_site
         .into_iter()
         .chain(leaderless)
         .chain(open_sessions)
         .chain(stalls)
+        .chain(unknown_reach)
         .chain(raise_hint);
     site.chain(
         status
@@ -325,10 +342,15 @@ fn segment_warnings(segment: &v1::SegmentStatus, now: Timestamp) -> Vec<String> 
             segment.name, segment.no_failover
         )
     });
+    let destination = if segment.home.is_empty() || segment.home == segment.owner {
+        "the host of its devices"
+    } else {
+        &segment.home
+    };
     let waits = segment.return_waits_for.iter().map(|cause| {
         format!(
-            "the return of {} to {} waits for {cause}",
-            segment.name, segment.home
+            "the return of {} to {destination} waits for {cause}",
+            segment.name
         )
     });
 
@@ -455,8 +477,8 @@ mod tests {
             "lab-a  1   leader, draining  alive 60 s      127.0.0.1:7601  http://127.0.0.1:7681  *      100        42",
             "lab-b  5   unreachable       ended 60 s ago  127.0.0.1:7605  http://127.0.0.1:7685  *      100        42",
             "",
-            "SEGMENT  OWNER           EPOCH  LEASE    SINCE  HOME  DEVICES     FENCING",
-            "cryo     lab-a -> lab-b  2      1240 ms  30 s   -     2/3 online  2 x F1, 1 x F5",
+            "SEGMENT  OWNER           EPOCH  LEASE    SINCE  HOME  DEVICES     FENCING         STANDBYS",
+            "cryo     lab-a -> lab-b  2      1240 ms  30 s   -     2/3 online  2 x F1, 1 x F5  -",
             "",
             "! cryo/valve-1/open: held after a takeover: the tag is dangerous, and its device cannot reject a late write from a previous owner; check the device, then run `labkeeper cluster confirm cryo/valve-1/open`",
             "! cryo/chiller-1/temperature_setpoint: the setpoint is 12.5, the device had 20 (adopted)",

@@ -3,6 +3,7 @@
 
 use super::Finding;
 use crate::commands::cluster::health::{STARVATION_REMEDY, stall_remedy};
+use crate::commands::cluster::status::standbys;
 use labkeeper_host::VERSION;
 use labkeeper_model::{ErrorCode, LeaseTerms, SystemAlarm};
 use labkeeper_proto::v1::{self, GetClusterStatusResponse as Status, NodeStatus};
@@ -115,6 +116,7 @@ pub(super) fn findings(status: &Status, now_ms: i64) -> Vec<Finding> {
                 problems
             }
         })
+        .chain(standby_findings(status))
         .chain(timing(status))
         .collect()
 }
@@ -429,6 +431,32 @@ fn devices(segment: &v1::SegmentStatus) -> Option<Finding> {
             format!("`labkeeper get '{name}/**'` shows why"),
         )
     })
+}
+
+fn standby_findings(status: &Status) -> Vec<Finding> {
+    let mut findings: Vec<Finding> = standbys::unknown_reach(status)
+        .into_iter()
+        .map(|text| Finding::warning("standbys", text, standbys::REACH_REMEDY))
+        .collect();
+
+    for segment in &status.segments {
+        let Some(nodes) = &segment.standbys else {
+            continue;
+        };
+
+        let name = &segment.name;
+        let text = format!("standbys of {name}: {}", standbys::describe(nodes));
+        findings.push(if nodes.nodes.is_empty() {
+            let remedy = "`labkeeper cluster status --why` shows why no other node can take it";
+            Finding::warning("standbys", format!("{name} has no standby"), remedy)
+        } else if standbys::is_incomplete(nodes) {
+            let remedy = "put a gate before those devices, or name a second host in `attached_to`";
+            Finding::warning("standbys", text, remedy)
+        } else {
+            Finding::ok("standbys", text)
+        });
+    }
+    findings
 }
 
 fn failover(segment: &v1::SegmentStatus) -> Option<Finding> {
