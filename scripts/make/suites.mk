@@ -100,7 +100,7 @@ scenarios-quick: build-node python-package interop-peers ## run the generated sc
 quiet-day: build-node python-package interop-peers ## test that a day of ordinary work in the demo's lab, with noisy sensors, sends no notification
 	@$(STEP) "quiet day" $(WITH_NODE) $(SCENARIO_PYTHON) -m quiet_day
 
-python: build-node python-package $(if $(ONLY),,lint-python) ## check the Python package: lints, tests with real nodes, the wheel, Qt, the manual's examples
+python: build-node python-package browser-setup $(if $(ONLY),,lint-python) ## check the Python package: lints, tests with real nodes, the wheel, Qt, the manual's examples
 	@$(STEP) "Python: tests, with PySide6" $(WITH_NODE) $(PYTEST) --durations 20 -k '$(ONLY)'
 	@$(if $(ONLY),,$(MAKE) python-pyqt)
 

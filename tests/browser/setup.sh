@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Installs the missing dependencies of the browser tests: Debian's Chromium (apt needs root) and the npm packages.
+# The test of the gRPC guide uses those packages too.
 # It is idempotent.
 set -euo pipefail
 cd "$(dirname "$0")"
