@@ -57,9 +57,10 @@ def trip_stops_move(evidence: Evidence) -> Iterator[Verdict]:
 
         is_moving = any(done.value == 0 for done in evidence.reads("done", trip.start)[:1])
         is_needed = is_moving or _stays_on(evidence, output, trip)
-        # A device whose target was reset is bound for the safe value. That move is not stopped.
+        # A device whose target is the safe value is on its way there. That move is not stopped.
         resets = evidence.entries(output.name, [Logged.DISPLACED], trip.start, trip.settled)
-        is_needed &= not any(output.is_safe(reset.value) for reset in resets)
+        targets = [evidence.value(output.name, trip.start), *(reset.value for reset in resets)]
+        is_needed &= not any(map(output.is_safe, targets))
 
         if is_needed and _is_only_cause(evidence, output, trip):
             holds = bool(evidence.writes("halt", trip.start, deadline))
