@@ -78,6 +78,8 @@ pub(super) struct Position {
     farthest: f64,
     /// The smallest distance from that step while the device lags, and when it was read.
     closest: Option<(f64, Moment)>,
+    /// Whether the device has been further from that step than it may lag.
+    has_fallen_behind: bool,
     /// The reading after its last change by more than the tolerance, and the step at that time.
     moved_to: f64,
     step_at_move: f64,
@@ -96,6 +98,7 @@ impl Position {
             distance: None,
             farthest: 0.0,
             closest: None,
+            has_fallen_behind: false,
             moved_to: reading,
             step_at_move: reading,
             turns_until: None,
@@ -112,6 +115,7 @@ impl Position {
         self.distance = None;
         self.farthest = 0.0;
         self.closest = None;
+        self.has_fallen_behind = false;
     }
 
     pub(super) fn allow_turn(&mut self, spec: &OutputSpec, now: Moment) {
@@ -167,19 +171,22 @@ impl Position {
         let is_responding = unanswered <= tolerance + allowance(silence_max);
 
         // A measured value may lag for as long as `verify` declares. One that does not move at all
-        // may belong to a device that ignores the steps.
-        let lag_max = if is_measured && is_responding {
+        // may belong to a device that ignores the steps. After a stall, a device catches up at its
+        // own speed, and further steps would keep it at that speed.
+        let is_true_position = is_measured && response_time <= POSITION_LAG_MAX;
+        let is_catching_up = is_true_position && self.has_fallen_behind;
+        let lag_max = if is_measured && is_responding && !is_catching_up {
             allowance(response_time)
         } else {
             margin
         };
+        let distance = (reading - step).abs();
+        self.has_fallen_behind |= distance > lag_max;
 
         // A position that falls back slowly must not take the allowed way with it. A temperature,
         // which stands in for the position of a write-only tag, may drift.
-        let distance = (reading - step).abs();
-        let keeps_progress = is_measured && response_time <= POSITION_LAG_MAX;
         let has_fallen_back = distance > (self.reading - step).abs();
-        if self.step.is_some() && !(keeps_progress && has_fallen_back) {
+        if self.step.is_some() && !(is_true_position && has_fallen_back) {
             self.reading = reading;
         }
 
@@ -264,12 +271,16 @@ mod tests {
     use labkeeper_model::{Name, TagPath};
 
     fn output() -> OutputSpec {
+        output_with_timeout(Duration::from_secs(300))
+    }
+
+    fn output_with_timeout(timeout: Duration) -> OutputSpec {
         let name = Name::new("x").expect("a name");
         let tag = TagSpec {
             access: Access::ReadWrite,
             verify: Some(Verify {
                 readback: name.clone(),
-                timeout: Duration::from_secs(300),
+                timeout,
                 ..Verify::default()
             }),
             ..TagSpec::default()
@@ -299,6 +310,20 @@ mod tests {
                 expected
             );
         }
+    }
+
+    #[test]
+    fn ramp_goes_on_after_a_stall_only_when_the_device_has_caught_up() {
+        let output = output_with_timeout(Duration::from_secs(2));
+        let mut position = Position::new(30.0, Reading::Measured, 2.0, true);
+        position.handle_step(25.0);
+
+        let comparisons = [30.0, 28.5, 26.5]
+            .map(|read| position.compare(read, 0.0, &Motion::Unreported, &output, Moment(0)));
+        assert_eq!(
+            comparisons,
+            [Comparison::Lags, Comparison::Lags, Comparison::Follows]
+        );
     }
 
     #[test]
