@@ -500,6 +500,15 @@ impl<Rt: AsyncRuntime> RaftStateMachine<Types<Rt>> for StateMachine<Rt> {
         Ok(())
     }
 
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotEncoder> {
+        if force || self.snapshots.make_room().await {
+            return Some(self.get_snapshot_builder().await);
+        }
+
+        tracing::warn!("the disk is full, so the snapshot waits and the log uses the reserve");
+        None
+    }
+
     async fn get_snapshot_builder(&mut self) -> SnapshotEncoder {
         // No entry is applied during the dump. It increments a few reference counts per record,
         // which takes about 10 ms for 100,000 commands, 10,000 audit entries and 10,000 setpoints.

@@ -9,6 +9,7 @@
 //!     log-end         the last known end of the log, to detect truncation                           (end_mark.rs)
 //!     closed          present while the site requires authentication; never moved aside             (data_dir.rs)
 //!     snapshot/       one file per snapshot; only the one that the log names is current             (snapshots.rs)
+//!     spare/          empty files that hold disk space for the entries                              (reserve.rs)
 //!     damaged-<s>/    corrupt data that was moved aside for inspection
 //!
 //!   append, save_vote, truncate, purge                                (log.rs)
@@ -35,6 +36,7 @@ pub mod log;
 #[cfg(test)]
 mod memory_disk;
 mod recover;
+pub mod reserve;
 pub mod sled;
 pub mod snapshots;
 pub mod writer;

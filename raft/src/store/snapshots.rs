@@ -11,6 +11,7 @@
 use crate::codec::log::{decode_meta, encode_meta};
 use crate::store::disk::{Corruption, DiskOp, SNAPSHOT};
 use crate::store::log::write;
+use crate::store::reserve::Reserve;
 use crate::store::writer::Writer;
 use crate::types::SnapshotMeta;
 use bytes::Bytes;
@@ -26,6 +27,9 @@ use std::time::Instant;
 const MAGIC: &[u8; 8] = b"labsnap1";
 /// The size of the header, which holds the magic bytes, the checksum and the metadata length.
 const HEADER_BYTES: usize = 16;
+/// A snapshot is expected to be at most twice as large as the last one, plus this. It covers the
+/// commands and audit entries of 20,000 typical log entries.
+const GROWTH_BYTES: u64 = 16 << 20;
 
 /// Storage for snapshot files, with a way to run slow work without blocking consensus.
 pub trait SnapshotDisk: Send + Sync + 'static {
@@ -38,6 +42,11 @@ pub trait SnapshotDisk: Send + Sync + 'static {
     /// Drops a file from the operating system's cache, so that the next read shows what is on the
     /// disk.
     fn evict(&self, _name: &str) {}
+
+    /// Returns whether there is space for another snapshot.
+    fn make_room(&self) -> bool {
+        true
+    }
 
     /// Removes all files except the named one.
     fn keep_only(&self, name: &str) -> io::Result<()>;
@@ -201,6 +210,13 @@ impl Snapshots {
         }
     }
 
+    /// Returns whether a snapshot that is due should be written now. One that fails ends the node.
+    pub(crate) async fn make_room(&self) -> bool {
+        let disk = self.disk.clone();
+        let has_room = self.run_offloaded(move || Ok(disk.make_room())).await;
+        self.needs_repair() || has_room.unwrap_or(true)
+    }
+
     pub(crate) fn damage(&self) -> Option<Damage> {
         self.damage.lock().clone()
     }
@@ -319,6 +335,10 @@ impl SnapshotDir {
         *self.is_open.lock() = false;
     }
 
+    fn reserve(&self) -> Reserve {
+        Reserve::of(self.path.parent().unwrap_or(&self.path))
+    }
+
     fn change(&self, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let is_open = self.is_open.lock();
         if *is_open {
@@ -332,6 +352,10 @@ impl SnapshotDir {
 impl SnapshotDisk for SnapshotDir {
     fn save(&self, name: &str, pieces: &[&[u8]]) -> io::Result<()> {
         self.change(|| {
+            // A snapshot from the leader cannot be put off.
+            let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
+            self.reserve().release_until_free(bytes as u64);
+
             files::write(&self.path.join(name), pieces).inspect_err(|error| (self.on_error)(error))
         })
     }
@@ -345,6 +369,14 @@ impl SnapshotDisk for SnapshotDir {
             // If this fails, the cached copy is verified instead.
             let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
         }
+    }
+
+    fn make_room(&self) -> bool {
+        let files = std::fs::read_dir(&self.path).into_iter().flatten();
+        let sizes = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
+        let expected = 2 * sizes.max().unwrap_or(0) + GROWTH_BYTES;
+
+        self.reserve().make_room_for_snapshot(expected)
     }
 
     fn keep_only(&self, name: &str) -> io::Result<()> {

@@ -259,8 +259,8 @@ impl Nemesis {
         let data_dir = cluster.nodes[index].data_dir();
         let saved = data_dir.with_extension("kept");
         std::fs::rename(&data_dir, &saved)?;
-        // The reserve file would not fit. A node that has only just started has none.
-        let _ = std::fs::remove_file(saved.join("reserve"));
+        // A node that has only just started has no reserve.
+        let _ = std::fs::remove_dir_all(saved.join("spare"));
         self.small_disks
             .insert(index, SmallDisk::mount(&data_dir, mib)?);
         crate::harness::disk::run(

@@ -2,7 +2,7 @@
 //! of them need root.
 
 use anyhow::{Context as _, bail, ensure};
-use rustix::fs::{major, minor, stat, statvfs};
+use rustix::fs::{FallocateFlags, fallocate, major, minor, stat, statvfs};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -14,6 +14,9 @@ const FREE_AFTER_FILL_BYTES: u64 = 256 << 10;
 /// The free space that is left when a disk is shrunk. It exceeds the amount that a node writes in
 /// the meantime, because the kernel refuses to shrink a file system below the space in use.
 const SLACK_BYTES: u64 = 16 << 20;
+
+/// The space after the end of a log file that stays, because the node may be writing to it.
+const UNTOUCHED_BYTES: u64 = 256 << 10;
 
 /// An in-memory file system that is unmounted on drop.
 #[derive(Debug)]
@@ -45,6 +48,8 @@ impl SmallDisk {
 
     /// Fills all but 256 KiB of the disk with a file of zeros.
     pub fn fill(&self) -> anyhow::Result<()> {
+        self.use_up_reserve()?;
+
         let free = statvfs(&self.mount_point)?;
         let bytes = (free.f_bavail * free.f_frsize).saturating_sub(FREE_AFTER_FILL_BYTES);
         std::fs::write(
@@ -57,6 +62,8 @@ impl SmallDisk {
     /// Fills the disk completely, whatever its size: shrinks it to slightly more than its contents,
     /// then fills the rest.
     pub fn exhaust(&self) -> anyhow::Result<()> {
+        self.use_up_reserve()?;
+
         let disk = statvfs(&self.mount_point)?;
         let bytes = (disk.f_blocks - disk.f_bfree) * disk.f_frsize + SLACK_BYTES;
         if bytes < disk.f_blocks * disk.f_frsize {
@@ -77,6 +84,31 @@ impl SmallDisk {
             Err(error) if error.kind() == std::io::ErrorKind::StorageFull => Ok(()),
             other => bail!("filling {}: {other:?}", self.mount_point.display()),
         }
+    }
+
+    /// Takes the space that the node keeps for its log, as hours on a full disk would.
+    fn use_up_reserve(&self) -> anyhow::Result<()> {
+        // The node may use or remove any of these files at the same time.
+        let files_in = |folder: &str| {
+            let entries = std::fs::read_dir(self.mount_point.join(folder));
+            entries
+                .into_iter()
+                .flatten()
+                .flatten()
+                .map(|file| file.path())
+        };
+        for path in files_in("spare") {
+            let _ = std::fs::remove_file(path);
+        }
+
+        for path in files_in("entries") {
+            if let Ok(file) = std::fs::File::options().write(true).open(path) {
+                let unused_from = file.metadata()?.len() + UNTOUCHED_BYTES;
+                let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+                fallocate(&file, flags, unused_from, u64::from(self.mib) << 20)?;
+            }
+        }
+        Ok(())
     }
 
     /// Grows the disk to ten times its original size.

@@ -185,7 +185,7 @@ fn corrupt_largest_file(data_dir: &Path) -> anyhow::Result<std::path::PathBuf> {
             let entry = entry?;
             if entry.file_type()?.is_dir() {
                 dirs.push(entry.path());
-            } else if entry.file_name() != "reserve" {
+            } else {
                 files.push((entry.metadata()?.len(), entry.path()));
             }
         }

@@ -14,6 +14,7 @@ use labkeeper_tests::harness::{cli, released, wait};
 use labkeeper_tests::{Client, Cluster, Lab, Nemesis, Node, Oracle, Setup, Step, repo};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::os::unix::fs::MetadataExt as _;
 use tokio::sync::watch;
 
 const ALL_NODES: [&str; 3] = ["lab-a", "lab-b", "lab-c"];
@@ -426,16 +427,18 @@ async fn control_continues_when_all_disks_fill_at_once() -> anyhow::Result<()> {
     let mut nemesis = Nemesis::default();
     for index in 0..3 {
         cluster.nodes[index].kill9()?;
-        nemesis.move_to_small_disk(&cluster, index, 150)?;
+        nemesis.move_to_small_disk(&cluster, index, 180)?;
     }
     nemesis
         .run(&mut cluster, &[Step::Restart, Step::Settle])
         .await?;
     let reserve = |node: &Node| {
-        node.data_dir()
-            .join("reserve")
-            .metadata()
-            .map_or(0, |file| file.len())
+        let files = std::fs::read_dir(node.data_dir().join("spare"))
+            .into_iter()
+            .flatten();
+        files
+            .filter_map(|file| Some(file.ok()?.metadata().ok()?.blocks() * 512))
+            .sum::<u64>()
     };
     wait::until("the reserve files", 2 * wait::SOON, || async {
         cluster
@@ -447,8 +450,8 @@ async fn control_continues_when_all_disks_fill_at_once() -> anyhow::Result<()> {
     })
     .await?;
     // Fill each disk to the last byte while the nodes are down, so that none can react first.
-    let fill = |node: &Node, name| {
-        assert!(std::fs::write(node.data_dir().join(name), vec![0; 150 << 20]).is_err())
+    let fill = |node: &Node, name: &str| {
+        assert!(std::fs::write(node.data_dir().join(name), vec![0; 180 << 20]).is_err())
     };
     cluster.nodes.iter_mut().try_for_each(Node::kill9)?;
     cluster.nodes.iter().for_each(|node| fill(node, "first"));
@@ -462,6 +465,7 @@ async fn control_continues_when_all_disks_fill_at_once() -> anyhow::Result<()> {
     // When the reserve is used up too, the node waits and resumes automatically once there is
     // space.
     cluster.nodes[0].kill9()?;
+    std::fs::remove_dir_all(cluster.nodes[0].data_dir().join("spare"))?;
     fill(&cluster.nodes[0], "second");
     cluster.nodes[0].launch()?;
     cluster.nodes[0]
@@ -470,23 +474,19 @@ async fn control_continues_when_all_disks_fill_at_once() -> anyhow::Result<()> {
     std::fs::remove_file(cluster.nodes[0].data_dir().join("first"))?;
     wait_for_transition(&clients[0], "system/disk/lab-a", "CLEARED").await?;
 
-    // The reserve file grows back. A running node also releases it when the disk fills.
+    // The reserve grows back. A program that takes every free byte cannot take it.
     wait::until("a reserve", wait::SOON, || async {
         (reserve(&cluster.nodes[0]) > 1 << 20)
             .then_some(())
             .context("none")
     })
     .await?;
-    std::fs::write(
-        cluster.nodes[0].data_dir().join("third"),
-        vec![0; 100 << 20],
-    )?;
-    wait::until("no reserve", wait::SOON, || async {
-        (reserve(&cluster.nodes[0]) == 0)
-            .then_some(())
-            .context("the reserve file is not empty")
-    })
-    .await?;
-    set_and_verify_each(&clients[..1], CRYO, 10..12).await?;
+    for value in 10..30 {
+        for node in &cluster.nodes {
+            fill(node, &format!("log-{value}"));
+        }
+        set_and_verify_each(&clients[..1], CRYO, value..value + 1).await?;
+    }
+    assert!(reserve(&cluster.nodes[0]) > 1 << 20);
     cluster.finish()
 }

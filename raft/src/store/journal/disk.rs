@@ -24,6 +24,7 @@ use super::LogJournal;
 use super::record::JournalRecord;
 use crate::store::disk::{COMMITTED, Corruption, Disk, DiskOp};
 use crate::store::recover::{RecoveredLog, recover};
+use crate::store::reserve::ReservedFolder;
 use crate::store::sled::SledDisk;
 use bytes::Bytes;
 use labkeeper_disk::{Directory, Folder, files};
@@ -77,7 +78,7 @@ impl JournaledDisk {
             }
         }
 
-        Self::open_migrated(marks, Box::new(Directory::open(entries.to_owned())?))
+        Self::open_migrated(marks, Box::new(ReservedFolder::open(entries)?))
     }
 
     pub(super) fn open_migrated(marks: SledDisk, folder: Box<dyn Folder>) -> io::Result<Self> {

@@ -35,7 +35,7 @@ use std::sync::Arc;
 /// A file that has reached this size gets no more rounds. A purge deletes only whole files, so up
 /// to this much purged data remains. That is a third of the size of 20,000 typical entries. Unit
 /// tests use a smaller size, so that they span several files.
-const FILE_BYTES: u64 = if cfg!(test) { 10_000 } else { 8 * 1024 * 1024 };
+pub(super) const FILE_BYTES: u64 = if cfg!(test) { 10_000 } else { 8 * 1024 * 1024 };
 /// Files are preallocated with zeros up to the next multiple of this size. With entries of 300
 /// bytes, one sync in 1,700 changes the file's size. At 2.5 MB/s, five syncs a second change it,
 /// and each of them spends a millisecond on writing zeros.
