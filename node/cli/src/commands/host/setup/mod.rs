@@ -409,13 +409,13 @@ async fn start_and_wait(
     args: &SetupArgs,
     config: &NodeConfig,
 ) -> Result<v1::GetClusterStatusResponse, CliError> {
-    if args.no_start || !Path::new("/run/systemd/system").exists() {
+    if !args.no_start && Path::new("/run/systemd/system").exists() {
+        run_step(Command::new("systemctl").args(["enable", "--now", "labkeeper.service"]))?;
+    } else if status::fetch(&local_node::client(config)?).await.is_err() {
         note(format!(
             "waiting for the node; start it with: labkeeper node --config {}",
             args.config.display()
         ));
-    } else {
-        run_step(Command::new("systemctl").args(["enable", "--now", "labkeeper.service"]))?;
     }
 
     let started = Instant::now();
