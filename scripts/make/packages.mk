@@ -5,16 +5,18 @@ package: ui docs ## build the .deb, tarball and container image into target/pack
 	@$(STEP) "build the packages" scripts/package/all.sh target/manual target/package
 
 NATIVE_PACKAGE = target/package/*_$$(dpkg --print-architecture)
-package-test: ## test the packages: the .deb and its systemd units on a clean Debian 12, the image with deploy/compose, the tarball and the alert rules (needs root)
-	@$(STEP) "system packages" scripts/setup-server.sh ip iproute2 lintian lintian debootstrap debootstrap systemd-nspawn systemd-container umoci umoci promtool prometheus ansible-playbook ansible-core
+package-test: ## test the packages: the .deb, its systemd units and the playbook on a clean Debian 12, the image with deploy/compose, the tarball and the alert rules (needs root)
+	@$(STEP) "system packages" scripts/setup-server.sh ip iproute2 lintian lintian debootstrap debootstrap systemd-nspawn systemd-container umoci umoci promtool prometheus ansible-playbook ansible-core ssh openssh-client
 	@$(STEP) "lintian" lintian --allow-root --fail-on error,warning target/package/*.deb
 	@$(STEP) ".deb" tests/deploy/deb.sh $(NATIVE_PACKAGE).deb
 	@$(STEP) "image" unshare --net --pid --fork --mount-proc /usr/bin/python3 tests/deploy/image.py $(NATIVE_PACKAGE).oci.tar
+	@$(STEP) "image, site with authentication" unshare --net --pid --fork --mount-proc /usr/bin/python3 tests/deploy/image_site.py $(NATIVE_PACKAGE).oci.tar
 	@mkdir -p target/unpacked && tar -C target/unpacked --strip-components=1 -xf $(NATIVE_PACKAGE).tar.gz
 	@$(STEP) "tarball" tests/deploy/demo.sh target/unpacked/bin
 	@$(STEP) "manual in the tarball" tests/deploy/manual.sh target/unpacked/share/doc/labkeeper/html
 	@$(STEP) "alerts" promtool test rules tests/deploy/alerts_test.yml
-	@$(STEP) "Ansible" ansible-playbook --syntax-check deploy/ansible/site.yml
+	@$(STEP) "previous release" scripts/build-released.sh 0.5.0
+	@$(STEP) "Ansible" tests/deploy/playbook.sh $(NATIVE_PACKAGE).deb target/released/labkeeper-0.5.0
 
 target-test: ui ## run the packaged programs for x86-64 and aarch64 on glibc 2.28, alone and in one site (needs micromamba)
 	@$(STEP) "release build, x86-64" env TARGET=x86-64 scripts/package/build.sh
