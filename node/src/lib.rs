@@ -22,6 +22,7 @@ mod host_names;
 mod node_context;
 pub mod observe;
 pub mod offline_data;
+mod program_credentials;
 mod python;
 mod reserve;
 mod start;

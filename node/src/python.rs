@@ -2,12 +2,12 @@
 //! segment is assigned to a node that cannot control it. Also gives Python programs their
 //! connection settings.
 
+use crate::program_credentials::{CredentialIssuer, report_token_file};
 use labkeeper_config::NodeConfig;
-use labkeeper_drivers::python::{InstalledDrivers, ProgramCredentials, PythonAccess, TokensInUse};
+use labkeeper_drivers::python::{InstalledDrivers, PythonAccess, TokensInUse};
 use labkeeper_field::segment::context::OwnerContext;
 use labkeeper_host::task::spawn_blocking;
 use labkeeper_machine::{DRIVER_DIGESTS_MAX, FeatureLevel, LogCommand, NodeInfo};
-use labkeeper_outputs::secret;
 use labkeeper_raft::Cluster;
 use labkeeper_supervision::{ChildError, Context};
 use std::sync::Arc;
@@ -22,36 +22,15 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Returns the node's settings for Python drivers. `lease_remaining` is a placeholder that is
 /// replaced for each ownership.
 pub(crate) fn access(config: &NodeConfig, cluster: Cluster) -> PythonAccess {
-    let endpoint = config.advertise_grpc.clone();
-    let token_file = config.drivers.token_file.clone();
-    let state = cluster.clone();
+    let issuer = CredentialIssuer::new(config, cluster.clone());
+    let reader = issuer.clone();
 
     PythonAccess {
-        host_login: Arc::new(move |address| labkeeper_api::driver_hosts::login(&state, address)),
+        host_login: Arc::new(move |address| labkeeper_api::driver_hosts::login(&cluster, address)),
         installed: InstalledDrivers::at(config.drivers.dir.clone()),
         launcher: config.drivers.launcher.clone(),
-        credentials: Arc::new(move || {
-            let authority = cluster
-                .keyring()
-                .ca()
-                .map(|ca| ca.pem())
-                .unwrap_or_default();
-            let mut credentials = ProgramCredentials {
-                endpoint: endpoint.clone(),
-                authority,
-                token: String::new(),
-            };
-
-            let token_file = token_file.clone();
-            Box::pin(async move {
-                if let Some(file) = token_file {
-                    credentials.token = secret::run_blocking(&file, secret::read_password)
-                        .await
-                        .map_err(|reason| format!("drivers.token_file: {reason}"))?;
-                }
-                Ok(credentials)
-            })
-        }),
+        credentials: Arc::new(move |device| Box::pin(issuer.clone().issue(device.clone()))),
+        read_token_file: Arc::new(move || Box::pin(reader.clone().read_token_file())),
         tokens_in_use: TokensInUse::default(),
         lease_remaining: Arc::new(|| Duration::ZERO),
     }
@@ -66,8 +45,8 @@ pub(crate) fn drivers_dir(config: &NodeConfig) -> String {
         .unwrap_or_default()
 }
 
-/// Keeps the site's record of this node's installed drivers in sync with the disk, until the task
-/// is cancelled.
+/// Keeps the site's record of this node's installed drivers and of its `token_file` in sync with the
+/// disk, until the task is cancelled.
 pub(crate) async fn report_installed_code(
     context: OwnerContext,
     ctx: Context,
@@ -90,7 +69,7 @@ pub(crate) async fn report_installed_code(
         if last_error.is_some() && last_error != previous_error {
             tracing::warn!(
                 why = last_error,
-                "cannot report this node's installed Python drivers to the site"
+                "cannot report this node's installed Python drivers or its token_file to the site"
             );
         }
 
@@ -99,6 +78,17 @@ pub(crate) async fn report_installed_code(
 }
 
 async fn report_if_changed(context: &OwnerContext) -> Result<(), ChildError> {
+    let token = report_token(context).await;
+    report_digests(context).await.and(token)
+}
+
+/// A file that cannot be read may be in the middle of a change, so the last report stays.
+async fn report_token(context: &OwnerContext) -> Result<(), ChildError> {
+    let token = (context.python.read_token_file)().await?;
+    Ok(report_token_file(&context.cluster, &token).await?)
+}
+
+async fn report_digests(context: &OwnerContext) -> Result<(), ChildError> {
     let installed = context.python.installed.clone();
     let digests = spawn_blocking(move || installed.digests()).await??;
     if digests.len() > DRIVER_DIGESTS_MAX {

@@ -125,64 +125,23 @@ def test_wrapped_class_reaches_a_verified_setpoint_on_three_nodes_in_two_command
         assert "has version 2, not 1" in stale
 
 
-def test_access_close_refuses_until_the_process_of_a_program_has_its_token(tmp_path):
-    program = tmp_path / "soak.py"
-    program.write_text(
-        "from labkeeper.program import Program\nclass Soak(Program):\n"
-        "    def run(self, lab): pass\n"
-    )
-    env = {"LABKEEPER_PYTHON": sys.executable, "LABKEEPER_DRIVERS": str(tmp_path / "drivers")}
-    token = tmp_path / "token"
-    token.touch(0o600)
-
-    with Site(tmp_path, HEAD, nodes=1, node_toml=LONG_LEASE, env=env, closed=True) as site:
-        node = site.leader()
-        site.cli("access", "open", "--reason", "test")
-        site.cli("driver", "deploy", program, "--segment", "hall")
-        with pytest.raises(AssertionError, match=r"LAB4019.*hall/soak.*no valid token"):
-            site.cli("access", "close")
-
-        site.cli("access", "close", "--accept-loss")
-        site.cli("access", "open", "--reason", "test")
-
-        token.write_text(site.json("token", "create", "screen", "viewer", "--site")["token"])
-        node.kill()
-        with (node.dir / "node.toml").open("a") as file:
-            file.write(f'[drivers]\ntoken_file = "{token}"\n')
-        node.start()
-        with labkeeper.Lab(site.endpoints, timeout=60) as lab:
-            good(lab, "hall/soak/state")
-        with pytest.raises(AssertionError, match="may not operate soak"):
-            site.cli("access", "close")
-
-        # The running process keeps the token with which it started.
-        token.write_text(site.json("token", "create", "programs", "operator", "--site")["token"])
-        with pytest.raises(AssertionError, match="tree restart"):
-            site.cli("access", "close")
-
-        node.kill()
-        node.start()
-        assert site.json("access", "close")["closed"]
-
-
-def test_program_without_a_token_is_not_reported_as_deployed(tmp_path):
+def test_program_is_reported_as_deployed_only_when_it_has_started(tmp_path):
+    recipe = tmp_path / "recipe.txt"
     (program := tmp_path / "soak.py").write_text(
         "from labkeeper.program import Program\nclass Soak(Program):\n"
+        f"    def __init__(self): open({str(recipe)!r}).close()\n"
         "    def run(self, lab): pass\n"
     )
     env = {"LABKEEPER_PYTHON": sys.executable, "LABKEEPER_DRIVERS": str(tmp_path / "drivers")}
-    token = tmp_path / "token"
     with Site(tmp_path, HEAD, nodes=1, node_toml=LONG_LEASE, env=env, closed=True) as site:
         with pytest.raises(
-            AssertionError, match=r"(?s)hall/soak is configured, but does not start: .*token_file"
+            AssertionError, match=r"(?s)hall/soak is configured, but does not start: .*recipe.txt"
         ):
             site.cli("driver", "deploy", program, "--segment", "hall")
-        token.write_text(site.json("token", "create", "programs", "operator", "--site")["token"])
-        token.chmod(0o600)
+
+        recipe.touch()
         node = site.leader()
         node.kill()
-        with (node.dir / "node.toml").open("a") as file:
-            file.write(f'[drivers]\ntoken_file = "{token}"\n')
         node.start()
         # Without the program `labkeeper`, the command uses the API.
         again = subprocess.run(

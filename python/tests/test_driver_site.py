@@ -549,27 +549,14 @@ def test_program_authenticates_with_its_token_even_after_a_rekey(
         steps=("Steps", "none"),
         sums=("Sums", "none", {"timeout": "1s"}),
     )
-    (token := tmp_path / "token").touch(0o600)
-    token.write_text("lk_wrong")
-    with Site(
-        tmp_path,
-        text,
-        nodes=1,
-        env=env,
-        closed=True,
-        node_toml=f'{LONG_LEASE}\n[drivers]\ntoken_file = "../token"',
-    ) as site:
+    with Site(tmp_path, text, nodes=1, env=env, closed=True, node_toml=LONG_LEASE) as site:
         monkeypatch.setenv("LABKEEPER_CREDENTIALS", site.env["LABKEEPER_CREDENTIALS"])
         with labkeeper.connect(site.endpoints) as lab:
-            seen(lab, "hall/steps/state", lambda reading: "token_file" in reading.why)
-            token.write_text(
-                site.cli("token", "create", "programs", "operator@segment/hall", "--site")
-            )
             good(lab, "hall/steps/state")
             good(lab, "hall/valve/pid")
             lab.set("hall/steps/running", True)
             assert wait_for_final_state(lab) == "done"
-            assert "programs" in lab.read("hall/valve/level").setpoint.actor
+            assert lab.read("hall/valve/level").setpoint.actor == "program hall/steps"
         site.cli("cluster", "rekey")
         with labkeeper.connect(site.endpoints) as lab:
             lab.set("hall/valve/level", 4, wait="verified")

@@ -30,13 +30,15 @@ pub use host::{
 pub use process::{InstalledDrivers, run_driver_process};
 pub use tokens_in_use::TokensInUse;
 
+use crate::DriverError;
 use futures::future::BoxFuture;
+use labkeeper_model::Name;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The endpoint and credentials with which a Python program connects to the site's API.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub struct ProgramCredentials {
     /// This node's `host:port`.
     pub endpoint: String,
@@ -44,7 +46,13 @@ pub struct ProgramCredentials {
     pub token: String,
     /// The site's CA certificate as PEM, or empty if there is none.
     pub authority: String,
+    /// Returns whether the site refuses this token, and a new process would get one that it accepts.
+    pub is_outdated: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }
+
+/// Returns the credentials of a device's process.
+pub type CredentialSource =
+    Arc<dyn Fn(&Name) -> BoxFuture<'static, Result<ProgramCredentials, DriverError>> + Send + Sync>;
 
 /// Returns what a node presents to the driver host at an address, or why it cannot connect. It must
 /// not block.
@@ -58,9 +66,10 @@ pub struct PythonAccess {
     /// The socket of the service that starts processes for the node. If `None`, the node starts
     /// them itself.
     pub launcher: Option<PathBuf>,
-    /// Returns the credentials of a program. Called each time a program starts.
-    pub credentials:
-        Arc<dyn Fn() -> BoxFuture<'static, Result<ProgramCredentials, String>> + Send + Sync>,
+    /// Called each time a program starts, and when a driver starts to watch tags.
+    pub credentials: CredentialSource,
+    /// Reads the node's `token_file`. Returns an empty text if the node has none.
+    pub read_token_file: Arc<dyn Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync>,
     /// The tokens that the running processes have received.
     pub tokens_in_use: TokensInUse,
     /// Called at each connection to a driver host.
@@ -75,7 +84,8 @@ impl Default for PythonAccess {
         Self {
             installed: InstalledDrivers::at(None),
             launcher: None,
-            credentials: Arc::new(|| Box::pin(async { Ok(ProgramCredentials::default()) })),
+            credentials: Arc::new(|_| Box::pin(async { Ok(ProgramCredentials::default()) })),
+            read_token_file: Arc::new(|| Box::pin(async { Ok(String::new()) })),
             tokens_in_use: TokensInUse::default(),
             host_login: Arc::new(|_| Ok(HostLogin::default())),
             lease_remaining: Arc::new(|| Duration::MAX),

@@ -219,7 +219,8 @@ impl StatusSource {
                 rehearsal: self.cluster.is_rehearsal(),
                 other_site: self.cluster.other_site().unwrap_or_default(),
                 raise_effects: if why {
-                    machine.attachment_effects_of_raise()
+                    let of_programs = machine.program_effects_of_raise();
+                    [machine.attachment_effects_of_raise(), of_programs].concat()
                 } else {
                     Vec::new()
                 },

@@ -13,8 +13,7 @@ pub struct DriversConfig {
     /// The socket of `labkeeper-drivers`. If `None`, the node starts the processes itself, as its
     /// own user.
     pub launcher: Option<PathBuf>,
-    /// The file with the token that Python programs authenticate with. It is read each time a
-    /// program starts.
+    /// The file with a token whose grants the Python programs without `operates` have.
     pub token_file: Option<PathBuf>,
 }
 

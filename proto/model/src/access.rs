@@ -170,6 +170,14 @@ impl Grant {
         })
     }
 
+    /// Returns the role `operator` on a scope, or on the whole site for `None`.
+    pub const fn operator(scope: Option<Scope>) -> Self {
+        Self {
+            kind: GrantKind::Role(Role::Operator),
+            scope,
+        }
+    }
+
     /// Returns the scope that the grant is limited to, or `None` for the whole site.
     pub const fn scope(&self) -> Option<&Scope> {
         self.scope.as_ref()

@@ -530,6 +530,7 @@ impl From<&PythonOptions> for v1::PythonOptions {
             link_options,
             settings,
             open_timeout,
+            operates,
         } = options.clone();
         let settings = settings
             .into_iter()
@@ -544,6 +545,7 @@ impl From<&PythonOptions> for v1::PythonOptions {
             link_options,
             settings,
             open_timeout_ms,
+            operates: operates.map(|entries| v1::OperatedScopes { entries }),
         }
     }
 }
@@ -559,6 +561,7 @@ impl TryFrom<v1::PythonOptions> for PythonOptions {
             link_options,
             settings,
             open_timeout_ms,
+            operates,
         } = options;
         let link = PythonLink::parse(&link).ok_or_else(|| {
             ConvertError::new("python.link", format!("{link:?} is not a valid link"))
@@ -577,6 +580,7 @@ impl TryFrom<v1::PythonOptions> for PythonOptions {
             link_options,
             settings,
             open_timeout,
+            operates: operates.map(|scopes| scopes.entries),
         })
     }
 }

@@ -112,8 +112,8 @@ class Actor(Driver):
             )
         except Rejected as error:
             raise ConfigError(
-                f"{error.code} {error.message}; a program authenticates with [drivers] token_file "
-                "in node.toml"
+                f"{error.code} {error.message}; below feature level 6, a program authenticates "
+                "with [drivers] token_file in node.toml"
             ) from None
         own_tags = {reading.tag: reading for reading in found.tags}
         for name, member in members(type(self)).items():

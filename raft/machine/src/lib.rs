@@ -115,7 +115,6 @@ pub use state::{
 
 use labkeeper_model::site::SiteSpec;
 use labkeeper_model::{ErrorCode, LogIndex, Name, NodeId, SessionId, TagPath, Timestamp, msg};
-use ownership::hold_exemption::PROGRAM_PREFIX;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -178,8 +177,8 @@ pub struct Machine {
     access: access::AccessState,
     /// The authenticated caller of the command that is being applied; `None` between commands.
     audit_identity: Option<audit::AuditIdentity>,
-    /// Whether the command that is being applied claims to come from a program or an actor; false
-    /// between commands. Authentication replaces the name that shows this.
+    /// Whether the command that is being applied has the credential of a program or an actor, or
+    /// claims to come from one; false between commands.
     is_program_request: bool,
     dedup_table: dedup::DedupTable,
     keys: cluster::keys::KeyState,
@@ -265,7 +264,8 @@ impl Machine {
                     return Ok(Reply::Done);
                 }
 
-                self.is_program_request = request.origin.actor.starts_with(PROGRAM_PREFIX);
+                self.is_program_request = request.program_device().is_some()
+                    || request.origin.actor.starts_with(access::PROGRAM_PREFIX);
                 let handled = self.handle_request(*request, effects);
                 self.is_program_request = false;
 

@@ -2,7 +2,7 @@
 //! nodes' own commands are in `log_command`.
 
 use crate::Machine;
-use crate::access::{AccessOp, AuthenticatedCaller, Credential};
+use crate::access::{AccessOp, AuthenticatedCaller, Authentication};
 use crate::alarms::AlarmOp;
 use crate::audit::{AuditIdentity, RequestSummary};
 use crate::cluster::feature_level::FeatureLevel;
@@ -23,6 +23,16 @@ pub struct ClientRequest {
     pub caller: Option<AuthenticatedCaller>,
     pub origin: RequestOrigin,
     pub operation: Operation,
+}
+
+impl ClientRequest {
+    /// Returns the device whose process has made the request with its own credential.
+    pub(crate) fn program_device(&self) -> Option<&Name> {
+        match &self.caller.as_ref()?.authentication {
+            Authentication::Program(device) => Some(device),
+            Authentication::Credential(_) | Authentication::Local(_) => None,
+        }
+    }
 }
 
 /// The request id, actor, client and reason of a request. Fields that an operation does not use are
@@ -219,10 +229,7 @@ impl Machine {
             .take()
             .map(|caller| caller.from)
             .unwrap_or_default();
-        let audit_identity = AuditIdentity {
-            credential: caller.credential.map(Credential::id),
-            ..AuditIdentity::new(&caller.name, &caller.auth_method(), &from)
-        };
+        let audit_identity = AuditIdentity::of(&caller, &from);
         request.origin.actor.clone_from(&audit_identity.actor);
 
         // The web UI renews control automatically, even when no user is present. So a renewal does

@@ -33,6 +33,9 @@ EXCLUSIONS = {
     "It only chooses the node that connects, which the state machine's properties draw": {
         "devices": "attached_to",
     },
+    "It only decides whose commands are accepted, and the scenarios have no authentication": {
+        "devices": "operates",
+    },
     "It offers the same commands through another protocol": {"": "publish"},
     "It is expanded into the other keys when the file is read": {
         "": "profiles",

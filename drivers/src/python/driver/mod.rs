@@ -273,17 +273,22 @@ impl PythonDriver {
             .ok_or_else(not_running_error)?
             .send_lease();
 
-        let pending_credentials = (self.options.protocols.python.credentials)();
+        let pending_credentials =
+            (self.options.protocols.python.credentials)(&self.permissions.name);
         let ProgramCredentials {
             endpoint,
             token,
             authority,
-        } = pending_credentials.await.map_err(DriverError::permanent)?;
+            is_outdated,
+        } = pending_credentials.await?;
         // A driver host never gets a node's credentials, so it must have its own token.
         let token = if self.python.link == PythonLink::Host {
             String::new()
         } else {
             self.register_token(&token);
+            if let (Some(port), Some(is_outdated)) = (&self.port, is_outdated) {
+                port.close_when(is_outdated);
+            }
             token
         };
 
@@ -390,10 +395,9 @@ impl PythonDriver {
             endpoint,
             token,
             authority,
+            is_outdated,
         } = if link == PythonLink::None {
-            (self.options.protocols.python.credentials)()
-                .await
-                .map_err(DriverError::permanent)?
+            (self.options.protocols.python.credentials)(&self.permissions.name).await?
         } else {
             ProgramCredentials::default()
         };
@@ -403,6 +407,9 @@ impl PythonDriver {
         } else {
             self.start_process().await?
         };
+        if let Some(is_outdated) = is_outdated {
+            port.close_when(is_outdated);
+        }
         self.end_process();
         self.port = Some(port);
         if link == PythonLink::None {

@@ -7,8 +7,8 @@ use labkeeper_machine::outage::Work;
 use labkeeper_machine::ownership::reaches;
 use labkeeper_machine::restores::RestoreState;
 use labkeeper_machine::run_records::{CLIENT_SILENCE_MAX, RunState};
-use labkeeper_machine::{Machine, NodeInfo};
-use labkeeper_model::access::{AccessTarget, Permission};
+use labkeeper_machine::{FeatureLevel, Machine, NodeInfo};
+use labkeeper_model::access::{AccessTarget, Permission, allows};
 use labkeeper_model::loss::Loss;
 use labkeeper_model::site::DeviceSpec;
 use labkeeper_model::{Name, Scope, Timestamp};
@@ -20,7 +20,7 @@ use std::time::Duration;
 const VALIDITY_MIN: Duration = Duration::from_secs(24 * 3_600);
 
 /// Checks the Python processes that a node runs, and the programs that it would run after a
-/// takeover. A new process gets `next_token`, which is empty if the node has none.
+/// takeover. `next_token` is the content of its `token_file`, or empty.
 pub(super) fn of_processes(
     machine: &Machine,
     node: &NodeInfo,
@@ -40,7 +40,13 @@ pub(super) fn of_processes(
         let operated = operated_devices(machine, name, device);
         let problem_of = |token: &str| token_problem(machine, token, &operated, now);
 
-        if let Some(problem) = problem_of(next_token) {
+        let has_own_credential = machine.feature_level() >= FeatureLevel::Six;
+        if has_own_credential
+            && let Some(other) = first_refused(machine, node, name, &operated, now)
+        {
+            let remedy = format!("it may not operate {other}; add that to devices.{name}.operates");
+            losses.push(Loss::new(&what, &remedy));
+        } else if !has_own_credential && let Some(problem) = problem_of(next_token) {
             let remedy = format!("that node has {problem} in its [drivers] token_file");
             losses.push(Loss::new(&what, &remedy));
         } else if let Some(problem) = in_use.as_deref().and_then(problem_of) {
@@ -129,6 +135,24 @@ fn operated_devices(machine: &Machine, name: &Name, device: &DeviceSpec) -> BTre
         devices.insert(name.clone());
     }
     devices
+}
+
+/// Returns a device that a program's own credential may not operate on a node.
+fn first_refused<'a>(
+    machine: &Machine,
+    node: &NodeInfo,
+    program: &Name,
+    operated: &'a BTreeSet<Name>,
+    now: Timestamp,
+) -> Option<&'a Name> {
+    let mut nodes = machine.nodes().iter();
+    let id = nodes.find_map(|(id, other)| (other.name == node.name).then_some(*id));
+    let grants = machine.program_grants(program, id, now);
+
+    operated.iter().find(|device| {
+        let target = AccessTarget::Scope(Scope::Device((*device).clone()));
+        !allows(&grants, Permission::Operate, &target, machine.site())
+    })
 }
 
 /// Describes a token that is not sufficient. The text completes "it has ...".

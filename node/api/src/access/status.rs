@@ -59,18 +59,14 @@ pub(super) async fn node_status(services: &Services) -> v1::GetAccessStatusRespo
 /// Returns the access that this node's Python processes would lose.
 async fn local_losses(services: &Services) -> Vec<Loss> {
     // An unreadable token file gives a program no token.
-    let next = (services.python.credentials)().await.unwrap_or_default();
+    let next = (services.python.read_token_file)()
+        .await
+        .unwrap_or_default();
     let token_in_use = |device: &Name| services.python.tokens_in_use.of(device);
     let now = clock::now();
 
     services.cluster.read(|machine| {
-        lockout::of_processes(
-            machine,
-            &services.status.me,
-            &token_in_use,
-            &next.token,
-            now,
-        )
+        lockout::of_processes(machine, &services.status.me, &token_in_use, &next, now)
     })
 }
 

@@ -143,7 +143,7 @@ impl Caller {
     pub(crate) fn credential_id(&self) -> Option<CredentialId> {
         match self.identity.as_ref()?.credential {
             Authentication::Credential(id) => Some(id),
-            Authentication::Local(_) => None,
+            Authentication::Local(_) | Authentication::Program(_) => None,
         }
     }
 

@@ -37,6 +37,7 @@ pub use delegated::DelegatedCaller;
 pub use limiter::{ConcurrencyLimiter, LimiterSlot};
 pub use origin::check_origin;
 pub use policy::{AccessRequirement, CallPolicy};
+pub use secret::ProgramTokens;
 
 use crate::auth::host_names::host_of;
 use crate::auth::login::Logins;

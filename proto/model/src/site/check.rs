@@ -19,6 +19,7 @@ pub(super) mod modbus;
 mod motion;
 mod mqtt;
 mod notify;
+mod operates;
 mod placeholders;
 mod position;
 mod python;
@@ -183,6 +184,7 @@ pub fn check_with(
     };
     driver::check_endpoints(&mut findings, site, sharing, &reused);
     attachment::check(&mut findings, site, &reused);
+    operates::check_programs(&mut findings, site);
     mqtt::check_site(&mut findings, site);
     variable::check_site(&mut findings, site);
     epics::check(&mut findings, site);

@@ -3,7 +3,8 @@
 
 use super::DeviceSpec;
 use super::keys::kinds::*;
-use crate::{Name, Value};
+use crate::access::Grant;
+use crate::{Name, Scope, Value};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -94,6 +95,10 @@ keys! {
         pub settings: BTreeMap<String, Value> => "settings": entries(Format::PythonSettings, value()),
         /// How long the class's `open()` may take. Default: 10 s more than the device's `timeout`
         pub open_timeout: Option<Duration> => "open_timeout": duration().between(MILLISECOND, INTERVAL_MAX),
+        /// What a [program or an actor](../../guides/python-programs.md#authenticate-programs) may
+        /// operate besides itself: `"segment/NAME"`, `"device/NAME"`, `"group/NAME"` or `"site"`.
+        /// Default: its own segment
+        pub operates: Option<Vec<String>> => "operates": list(text()),
         pub link: PythonLink,
         /// The part of the link after its `?`, such as `baud=9600&format=8N1`.
         pub link_options: String,
@@ -109,6 +114,14 @@ impl PythonOptions {
     pub fn open_time_max(&self, device_timeout: Duration) -> Duration {
         self.open_timeout
             .unwrap_or(Self::OPEN_MAX.saturating_add(device_timeout))
+    }
+
+    /// Returns the grant that an entry of `operates` stands for, or `None` if it is not valid.
+    pub fn grant_to_operate(entry: &str) -> Option<Grant> {
+        match entry {
+            "site" => Some(Grant::operator(None)),
+            scope => Some(Grant::operator(Some(Scope::parse(scope)?))),
+        }
     }
 
     /// The number of hexadecimal digits in a digest, which is the first 128 bits of a SHA-256.

@@ -24,10 +24,10 @@ from ..driver._site_file import (
     is_equivalent,
 )
 
-# These keys come from the class and the command line.
+# These keys come from the class and the command line. `operates` has no effect on an open site.
 _DEPLOYED_DEVICE_KEYS = {
     *("segment", "driver", "code", "digest", "class"),
-    *("link", "settings", "open_timeout", "tags"),
+    *("link", "settings", "open_timeout", "operates", "tags"),
 }
 _DEPLOYED_TAG_KEYS = {"type", "unit", "pushed"}
 # The default values that `site show` writes: of a device, and of the tables of a tag.

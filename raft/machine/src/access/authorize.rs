@@ -357,7 +357,7 @@ impl Machine {
         let admins = self.access.users.iter().filter(|(_, user)| {
             !user.disabled && user.oidc.is_none() && user.grants.contains(&Role::Admin.into())
         });
-        if caller.credential.is_some() && admins.map(|(admin, _)| admin).eq([name]) {
+        if !caller.is_root() && admins.map(|(admin, _)| admin).eq([name]) {
             return Err(Rejection::new(ErrorCode::LastAdmin, msg!(only_admin, name)));
         }
         Ok(())

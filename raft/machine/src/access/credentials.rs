@@ -345,7 +345,7 @@ impl Machine {
             .chain(of_restores)
             .filter_map(|caller| match caller.authentication {
                 Authentication::Credential(id) => Some(id),
-                Authentication::Local(_) => None,
+                Authentication::Local(_) | Authentication::Program(_) => None,
             })
             .collect()
     }

@@ -1,12 +1,13 @@
 //! Resolves a token to a name and its permissions. `now` is the node's estimate of the site time.
 //! It is used only if it is later than the time in the state.
 
-use super::{Credential, Digest, User};
+use super::caller_kind::PROGRAM_PREFIX;
+use super::{CallerKind, Credential, Digest, ProgramIdentity, User};
 use crate::Machine;
 use crate::reply::Rejection;
 use labkeeper_model::access::{AccessTarget, CredentialId, Grant, Permission, Role, allows};
 use labkeeper_model::site::SiteSpec;
-use labkeeper_model::{ErrorCode, Message, Timestamp, joined, msg};
+use labkeeper_model::{ErrorCode, Message, Name, Timestamp, joined, msg};
 
 /// A client that has authenticated to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,23 +24,51 @@ pub enum Authentication {
     Credential(CredentialId),
     /// As `user@node`, by opening the local admin socket.
     Local(String),
+    /// As the process of this device, with the credential that its node gave it.
+    Program(Name),
 }
 
 /// The name and the permissions of an authenticated caller in the current state.
 #[derive(Clone, Debug)]
 pub struct Identity<'a> {
-    /// A user's name, `token:LABEL` or `local:USER@NODE`. A user's name never contains a colon.
+    /// A user's name, `token:LABEL`, `local:USER@NODE` or `program SEGMENT/DEVICE`. A user's name
+    /// never contains a colon or a space.
     pub name: String,
+    pub kind: CallerKind,
     /// The user who owns the credential, if there is one.
     pub user: Option<&'a User>,
-    /// `None` for a caller on the admin socket.
+    /// The token or login session. A caller on the admin socket and a program have none.
     pub credential: Option<&'a Credential>,
+    pub program: Option<ProgramIdentity>,
     site: &'a SiteSpec,
 }
 
-impl Identity<'_> {
+impl<'a> Identity<'a> {
+    pub(super) fn of_program(segment: &Name, program: ProgramIdentity, site: &'a SiteSpec) -> Self {
+        Self {
+            name: format!("{PROGRAM_PREFIX}{segment}/{}", program.device),
+            kind: CallerKind::Program,
+            user: None,
+            credential: None,
+            program: Some(program),
+            site,
+        }
+    }
+
+    /// Returns whether the caller has used the admin socket.
+    pub(super) const fn is_root(&self) -> bool {
+        self.credential.is_none() && self.program.is_none()
+    }
+
     /// Returns how the caller authenticated, as the audit log shows it.
     pub fn auth_method(&self) -> String {
+        if let Some(program) = &self.program {
+            return match &program.run {
+                Some((id, user)) => format!("program, in run {id} of {user}"),
+                None => "program".to_owned(),
+            };
+        }
+
         match self.credential {
             None => "local".to_owned(),
             Some(credential) if credential.is_session() => {
@@ -53,6 +82,10 @@ impl Identity<'_> {
     /// permissions than its user.
     pub fn has_permission(&self, permission: Permission, target: &AccessTarget) -> bool {
         let allowed_by = |grants| allows(grants, permission, target, self.site);
+        if let Some(program) = &self.program {
+            return allowed_by(&program.grants);
+        }
+
         match (self.credential, self.user) {
             (None, _) => true,
             (Some(token), None) => allowed_by(&token.grants),
@@ -79,14 +112,21 @@ impl Identity<'_> {
             AccessTarget::Anywhere => Message::default(),
             AccessTarget::Scope(scope) => msg!(on_scope, scope),
         };
-        Err(Rejection::new(
-            ErrorCode::Forbidden,
-            msg!(permission_missing, caller, permission, target),
-        ))
+        let mut message = msg!(permission_missing, caller, permission, target);
+        if let Some(program) = &self.program
+            && Role::Operator.has(permission)
+        {
+            message = joined!(message, msg!(extend_operates, program.device));
+        }
+        Err(Rejection::new(ErrorCode::Forbidden, message))
     }
 
     /// Returns the effective grants, for display.
     pub fn grants(&self) -> Vec<Grant> {
+        if let Some(program) = &self.program {
+            return program.grants.clone();
+        }
+
         match (self.credential, self.user) {
             (None, _) => vec![Role::Admin.into()],
             (Some(token), None) => token.grants.clone(),
@@ -111,12 +151,11 @@ impl Machine {
         now: Timestamp,
     ) -> Result<Authentication, Rejection> {
         let id = CredentialId::from_digest(digest);
-        let credential = self
-            .access
-            .credentials
-            .get(&id)
-            .filter(|stored| stored.digest == *digest)
-            .ok_or_else(unknown_token)?;
+        let stored = self.access.credentials.get(&id);
+        let Some(credential) = stored.filter(|stored| stored.digest == *digest) else {
+            return self.authenticate_program(digest).ok_or_else(unknown_token);
+        };
+
         check_valid(credential, now.max(self.time))?;
         Ok(Authentication::Credential(id))
     }
@@ -153,11 +192,14 @@ impl Machine {
             Authentication::Local(local_user) => {
                 return Ok(Identity {
                     name: format!("local:{local_user}"),
+                    kind: CallerKind::Person,
                     user: None,
                     credential: None,
+                    program: None,
                     site,
                 });
             }
+            Authentication::Program(device) => return self.identify_program(device, now),
             Authentication::Credential(id) => {
                 self.access.credentials.get(id).ok_or_else(unknown_token)?
             }
@@ -177,10 +219,18 @@ impl Machine {
             (None, Some(label)) => (format!("token:{label}"), None),
             (None, None) => return Err(unknown_token()),
         };
+        let kind = if user.is_some() {
+            CallerKind::Person
+        } else {
+            CallerKind::Program
+        };
+
         Ok(Identity {
             name,
+            kind,
             user,
             credential: Some(credential),
+            program: None,
             site: &self.site,
         })
     }

@@ -14,17 +14,21 @@
 
 mod approval;
 mod authorize;
+mod caller_kind;
 mod credentials;
 mod identity;
 mod oidc;
 mod operation;
 mod presets;
+mod programs;
 mod refusals;
 mod secrets;
 mod users;
 mod warnings;
 
 pub use approval::APPROVAL_CODE_LEN;
+pub use caller_kind::CallerKind;
+pub(crate) use caller_kind::PROGRAM_PREFIX;
 pub use credentials::{
     Credential, Digest, ENDED_CREDENTIALS_MAX, SESSION_IDLE_TIMEOUT, SESSION_LIFETIME_MAX,
     SESSIONS_MAX, TOKEN_LIFETIME_DEFAULT, TOKEN_LIFETIME_MAX, TOKENS_MAX, digest,
@@ -34,6 +38,7 @@ pub use oidc::{
     GroupSource, OIDC_GROUPS_MAX, OIDC_USERS_MAX, OidcAccount, OidcLogin, OidcProvider,
 };
 pub use operation::AccessOp;
+pub use programs::{ImplicitGrants, ProgramAccess, ProgramCredential, ProgramIdentity};
 pub use refusals::{RefusalWindow, RefusedRequest};
 pub use secrets::{ENCRYPTED_LEN_MAX, SECRETS_MAX, Secret};
 pub use users::{USERS_MAX, User};
@@ -41,7 +46,7 @@ pub use users::{USERS_MAX, User};
 use crate::Machine;
 use crate::reply::{Effect, Rejection, Reply};
 use labkeeper_model::access::{CredentialId, Grant};
-use labkeeper_model::{ErrorCode, Message, Name, NodeId, Timestamp, msg};
+use labkeeper_model::{ErrorCode, Message, Name, NodeId, SessionId, Timestamp, msg};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -67,6 +72,7 @@ pub struct AccessState {
     pub oidc_provider: Option<Arc<OidcProvider>>,
     /// The grants of the provider's groups. Each group has at least one.
     pub oidc_groups: BTreeMap<String, Vec<Grant>>,
+    pub programs: ProgramAccess,
 }
 
 impl AccessState {
@@ -123,6 +129,15 @@ pub enum AccessCommand {
         /// Whether other hosts can connect to the node.
         beyond_loopback: bool,
     },
+    /// Replaces the credential of a Python device's process.
+    IssueProgramCredential {
+        device: Name,
+        credential: ProgramCredential,
+        /// The session in which the node owns the device.
+        session: SessionId,
+    },
+    /// Reports the hash of the token in a node's `token_file`, or that it has none.
+    ReportTokenFile { node: NodeId, token: Option<Digest> },
 }
 
 impl Machine {
@@ -159,6 +174,12 @@ impl Machine {
                 node,
                 beyond_loopback,
             } => self.set_node_exposed(node, beyond_loopback, effects),
+            AccessCommand::IssueProgramCredential {
+                device,
+                credential,
+                session,
+            } => self.issue_program_credential(device, credential, session, effects)?,
+            AccessCommand::ReportTokenFile { node, token } => self.set_token_file(node, token),
         }
         Ok(Reply::Done)
     }

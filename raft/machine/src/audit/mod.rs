@@ -11,11 +11,13 @@ mod refusal;
 
 pub(crate) use refusal::{RequestSummary, TARGET_LEN_MAX};
 
+use crate::access::{CallerKind, Credential, Identity};
 use crate::invariant::Invariant;
 use crate::state::AuditEntry;
 use crate::text::{ACTOR_LEN_MAX, DETAIL_LEN_MAX, truncate};
 use crate::{FeatureLevel, Machine, state::TagCommand};
 use chain::{GENESIS, Hash, hash_of};
+use labkeeper_model::Name;
 use labkeeper_model::access::CredentialId;
 use labkeeper_model::message::catalog;
 use labkeeper_model::{CommandState, ErrorCode, Message, Value, joined, msg};
@@ -67,6 +69,9 @@ pub(crate) struct AuditIdentity {
     pub(crate) auth_method: String,
     pub(crate) from: String,
     pub(crate) credential: Option<CredentialId>,
+    /// The device whose process has used its own credential.
+    pub(crate) program: Option<Name>,
+    pub(crate) kind: CallerKind,
 }
 
 impl AuditIdentity {
@@ -78,6 +83,17 @@ impl AuditIdentity {
             auth_method,
             from,
             credential: None,
+            program: None,
+            kind: CallerKind::Person,
+        }
+    }
+
+    pub(crate) fn of(caller: &Identity<'_>, from: &str) -> Self {
+        Self {
+            credential: caller.credential.map(Credential::id),
+            program: caller.program.as_ref().map(|it| it.device.clone()),
+            kind: caller.kind,
+            ..Self::new(&caller.name, &caller.auth_method(), from)
         }
     }
 }

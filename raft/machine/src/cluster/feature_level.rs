@@ -118,10 +118,13 @@ impl Machine {
             reason: "",
         });
 
-        self.feature_level = level;
+        let before = std::mem::replace(&mut self.feature_level, level);
         effects.push(Effect::NodesChanged);
         if level >= FeatureLevel::Six {
             self.update_token_alarms(effects);
+        }
+        if before < FeatureLevel::Six && level >= FeatureLevel::Six {
+            self.start_program_inheritance();
         }
         Ok(Reply::Done)
     }

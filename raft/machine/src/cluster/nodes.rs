@@ -141,6 +141,7 @@ impl Machine {
         self.nodes.remove(&id);
         self.draining.remove(&id);
         self.remove_node_key(id);
+        self.access.programs.forget_node(id);
         self.drop_unconfigured_paths();
         for reports in self.reach_reports.values_mut() {
             reports.remove(&id);

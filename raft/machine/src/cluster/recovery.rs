@@ -108,7 +108,8 @@ impl Machine {
         );
 
         self.advance(stamp);
-        self.feature_level = self.feature_level.max(level);
+        let level_before = self.feature_level;
+        self.feature_level = level_before.max(level);
         if self.feature_level >= FeatureLevel::Two {
             let addresses = self.nodes.values().map(|node| node.grpc.clone()).collect();
             self.previous_clusters.push(PreviousCluster {
@@ -135,6 +136,9 @@ impl Machine {
         self.record_port_hosts(effects);
         self.remove_all_nodes(effects);
         self.nodes.insert(NodeId(self.applied), node);
+        if level_before < FeatureLevel::Six && level >= FeatureLevel::Six {
+            self.start_program_inheritance();
+        }
         self.reset_keys(authority);
         self.review_placement(effects);
         self.fail_restores_after_recovery(effects);
@@ -163,7 +167,9 @@ impl Machine {
     /// Removes all nodes as if they were lost, because any of them may have been in the middle of a
     /// write.
     fn remove_all_nodes(&mut self, effects: &mut Vec<Effect>) {
-        self.nodes.clear();
+        for node in std::mem::take(&mut self.nodes).into_keys() {
+            self.access.programs.forget_node(node);
+        }
         self.draining.clear();
         self.allowed_voters.clear();
         self.reach_reports.clear();

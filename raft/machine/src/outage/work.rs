@@ -1,7 +1,7 @@
 //! Gives ramps, restores, runs and actors one interface: whether they are in progress, which tags
 //! they use, and which commands they have sent.
 
-use crate::ownership::hold_exemption::PROGRAM_PREFIX;
+use crate::access::PROGRAM_PREFIX;
 use crate::restores::RestoreRow;
 use crate::{ClientRequest, CommandKind, FeatureLevel, Machine, Operation, RampState, TagCommand};
 use labkeeper_model::{
@@ -328,15 +328,15 @@ impl Machine {
             .is_some_and(|record| record.log_index > after)
     }
 
-    /// Returns the program that a new command claims to come from. Programs of every version use
-    /// the actor `program SEGMENT/DEVICE`. With authentication, the caller must also be allowed to
+    /// Returns the program that a new command comes from. One without a credential of its own
+    /// claims the actor `program SEGMENT/DEVICE`. With authentication, the caller must also be allowed to
     /// operate that program.
     pub(crate) fn sending_program(&self, request: &ClientRequest) -> Option<(Name, CommandId)> {
-        let (_, device) = request
-            .origin
-            .actor
-            .strip_prefix(PROGRAM_PREFIX)?
-            .split_once('/')?;
+        let claimed = request.origin.actor.strip_prefix(PROGRAM_PREFIX);
+        let device = match request.program_device() {
+            Some(device) => device.as_str(),
+            None => claimed?.split_once('/')?.1,
+        };
 
         let id = match &request.operation {
             Operation::Setpoint(setpoint) => setpoint.id,

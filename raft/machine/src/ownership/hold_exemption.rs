@@ -4,13 +4,9 @@
 //! After a restore from a backup, the safe value may be outdated, so only a person may set it. The
 //! restore has ended all earlier commands. An open command under such a hold is thus a person's.
 
+use crate::access::CallerKind;
 use crate::{FeatureLevel, Machine, TagCommand};
 use labkeeper_model::{Message, TagPath, Value};
-
-/// Programs and actors of every version send their requests as `program SEGMENT/DEVICE`.
-pub(crate) const PROGRAM_PREFIX: &str = "program ";
-/// The start of the name of a token that belongs to no user.
-const SERVICE_TOKEN_PREFIX: &str = "token:";
 
 impl Machine {
     /// Returns whether a command's tag has no hold, or the command passes it.
@@ -52,9 +48,7 @@ impl Machine {
     ) -> Option<Message> {
         let description = self.describe_hold(tag)?;
 
-        let is_person = !self.is_program_request
-            && !actor.starts_with(PROGRAM_PREFIX)
-            && !actor.starts_with(SERVICE_TOKEN_PREFIX);
+        let is_person = self.caller_kind(actor) == CallerKind::Person;
         let passes = self.feature_level >= FeatureLevel::Five
             && self.is_safe_value(tag, value)
             && (is_person || !self.has_restore_hold(tag));

@@ -4,7 +4,7 @@
 //! twice.
 
 use super::{Restore, RestoreState, RowResult};
-use crate::access::{AuthenticatedCaller, Authentication, Credential, Identity};
+use crate::access::{AuthenticatedCaller, Authentication, Identity};
 use crate::audit::{AuditIdentity, SYSTEM_ACTOR};
 use crate::outage::Work;
 use crate::reply::{Effect, Rejection};
@@ -271,12 +271,7 @@ impl Machine {
 
         let identity = self.identify_starter(&caller.authentication)?;
         self.authorize_operation(&identity, &Operation::Setpoint(request.clone()), self.time)?;
-        let audit_identity =
-            AuditIdentity::new(&identity.name, &identity.auth_method(), &caller.from);
-        Ok(Some(AuditIdentity {
-            credential: identity.credential.map(Credential::id),
-            ..audit_identity
-        }))
+        Ok(Some(AuditIdentity::of(&identity, &caller.from)))
     }
 
     /// Identifies the user who started a restore or queued a run. A login session still counts after

@@ -356,9 +356,10 @@ impl Machine {
 /// Returns the caller of the request that is being applied. A caller without a credential has used
 /// the admin socket.
 pub(crate) fn caller_of(identity: &AuditIdentity) -> AuthenticatedCaller {
-    let authentication = match identity.credential {
-        Some(id) => Authentication::Credential(id),
-        None => {
+    let authentication = match (identity.credential, &identity.program) {
+        (Some(id), _) => Authentication::Credential(id),
+        (None, Some(device)) => Authentication::Program(device.clone()),
+        (None, None) => {
             let name = identity
                 .actor
                 .strip_prefix("local:")

@@ -78,7 +78,7 @@ impl Machine {
             .filter(|record| record.state == RunState::Running)
     }
 
-    fn current_run(&self, program: &Name) -> Option<&Arc<RunRecord>> {
+    pub(crate) fn current_run(&self, program: &Name) -> Option<&Arc<RunRecord>> {
         self.run_record(self.run_records.queues.get(program)?.current?)
     }
 

@@ -108,6 +108,10 @@ impl Machine {
             return Ok(Reply::SiteVersion(self.site_version));
         }
         self.check_runs_are_stopped(&site)?;
+        let deployer = self.deployer_grants();
+        if let Some(deployer) = &deployer {
+            self.check_declared_grants(&site, deployer)?;
+        }
 
         let mut changes = diff(&self.site, &site);
         if self.feature_level() >= FeatureLevel::Two {
@@ -153,6 +157,7 @@ impl Machine {
         self.drop_unconfigured_records();
         self.drop_unconfigured_locks(effects);
         self.apply_config_to_interlocks(&previous, effects);
+        self.apply_config_to_programs(&previous, deployer.as_deref(), actor);
 
         self.reindex_written_commands(&previous);
         self.raise_epochs_after_moves(&moved, effects);

@@ -20,6 +20,7 @@ mod operate;
 mod outage;
 mod owner_alarms;
 mod path_failover;
+mod program_access;
 mod properties;
 mod restores;
 mod run_records;

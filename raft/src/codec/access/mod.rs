@@ -2,6 +2,7 @@
 //! snapshot records.
 
 mod oidc;
+mod programs;
 mod state;
 
 pub(super) use state::{state_from_wire, state_to_wire};
@@ -12,7 +13,7 @@ use labkeeper_machine::access::{
 };
 use labkeeper_machine::{LogCommand, Operation, RequestOrigin};
 use labkeeper_model::access::{AccessTarget, CredentialId, Grant, Permission};
-use labkeeper_model::{Name, NodeId};
+use labkeeper_model::{Name, NodeId, SessionId};
 use labkeeper_proto::convert::{ConvertError, name, required};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::access_command_record::Kind as RecordKind;
@@ -23,6 +24,7 @@ pub(super) fn caller_to_wire(caller: &AuthenticatedCaller) -> v1::WhoRecord {
     let authentication = match &caller.authentication {
         Authentication::Credential(id) => v1::who_record::Proof::CredentialId(id.0),
         Authentication::Local(user) => v1::who_record::Proof::Local(user.clone()),
+        Authentication::Program(device) => v1::who_record::Proof::Program(device.to_string()),
     };
     v1::WhoRecord {
         from: caller.from.clone(),
@@ -34,6 +36,9 @@ pub(super) fn caller_from_wire(record: v1::WhoRecord) -> Result<AuthenticatedCal
     let authentication = match required("who.proof", record.proof)? {
         v1::who_record::Proof::CredentialId(id) => Authentication::Credential(CredentialId(id)),
         v1::who_record::Proof::Local(user) => Authentication::Local(user),
+        v1::who_record::Proof::Program(device) => {
+            Authentication::Program(name("who.program", &device)?)
+        }
     };
     Ok(AuthenticatedCaller {
         authentication,
@@ -230,6 +235,17 @@ pub(super) fn command_to_wire(command: &AccessCommand) -> v1::AccessCommandRecor
             node_id: node.0,
             beyond_loopback,
         }),
+        AccessCommand::IssueProgramCredential {
+            device,
+            credential,
+            session,
+        } => RecordKind::ProgramCredential(v1::ProgramCredentialRecord {
+            session: session.0,
+            ..programs::credential_to_wire(&device, &credential)
+        }),
+        AccessCommand::ReportTokenFile { node, token } => {
+            RecordKind::TokenFile(programs::token_file_to_wire(node, token.as_ref()))
+        }
     };
     v1::AccessCommandRecord { kind: Some(kind) }
 }
@@ -282,6 +298,19 @@ pub(super) fn command_from_wire(
         RecordKind::Listens(listens) => AccessCommand::ReportListener {
             node: NodeId(listens.node_id),
             beyond_loopback: listens.beyond_loopback,
+        },
+        RecordKind::ProgramCredential(record) => {
+            let session = SessionId(record.session);
+            let (device, credential) = programs::credential_from_wire(record)?;
+            AccessCommand::IssueProgramCredential {
+                device,
+                credential,
+                session,
+            }
+        }
+        RecordKind::TokenFile(record) => AccessCommand::ReportTokenFile {
+            node: NodeId(record.node_id),
+            token: record.digest.as_deref().map(digest).transpose()?,
         },
     })
 }

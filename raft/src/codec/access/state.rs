@@ -1,8 +1,10 @@
 //! Encodes and decodes the snapshot records of users, tokens and secrets.
 
-use super::{digest, grants_from_wire, grants_to_wire, oidc};
+use super::{digest, grants_from_wire, grants_to_wire, oidc, programs};
 use crate::codec::snapshot::convert_all;
-use labkeeper_machine::access::{AccessState, Credential, RefusalWindow, Secret, User};
+use labkeeper_machine::access::{
+    AccessState, Credential, ProgramAccess, RefusalWindow, Secret, User,
+};
 use labkeeper_model::access::CredentialId;
 use labkeeper_model::{Name, NodeId, Timestamp};
 use labkeeper_proto::convert::{ConvertError, name};
@@ -50,6 +52,18 @@ pub(in crate::codec) fn state_to_wire(access: &AccessState) -> Option<v1::Access
             .iter()
             .map(|(name, grants)| oidc::group_to_wire(name, grants))
             .collect(),
+        program_credentials: (access.programs.credentials.iter())
+            .map(|(device, credential)| programs::credential_to_wire(device, credential))
+            .collect(),
+        program_grants: (access.programs.grants.iter())
+            .map(|(device, implicit)| programs::implicit_to_wire(device, implicit))
+            .collect(),
+        token_files: (access.programs.token_files.iter())
+            .map(|(node, token)| programs::token_file_to_wire(*node, Some(token)))
+            .collect(),
+        awaited_token_files: (access.programs.awaited_token_files.iter())
+            .map(|node| node.0)
+            .collect(),
     })
 }
 
@@ -77,6 +91,12 @@ pub(in crate::codec) fn state_from_wire(
         next_token_warning: record.warning_unix_ns.map(Timestamp),
         oidc_provider: record.oidc_provider.map(oidc::provider_from_wire),
         oidc_groups: convert_all(record.oidc_groups, oidc::group_from_wire)?,
+        programs: ProgramAccess {
+            credentials: convert_all(record.program_credentials, programs::credential_from_wire)?,
+            grants: convert_all(record.program_grants, programs::implicit_from_wire)?,
+            token_files: convert_all(record.token_files, programs::token_file_from_wire)?,
+            awaited_token_files: record.awaited_token_files.into_iter().map(NodeId).collect(),
+        },
     })
 }
 

@@ -58,7 +58,7 @@ export const DEVICE_LAYOUT: Layout = {
       ...['comm_priority', 'setpoint_alarm', 'alive', 'requirements'],
       ...['watchdog', 'heartbeat'],
     ],
-    Protection: ['attached_to', 'on_lease_loss', 'exclusive', 'fence'],
+    Protection: ['attached_to', 'operates', 'on_lease_loss', 'exclusive', 'fence'],
     Simulation: ['simulate', 'quirk'],
   },
   // The site has already applied a profile and a base to the tags. A deployment sets the code.

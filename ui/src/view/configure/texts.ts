@@ -229,6 +229,7 @@ const DEVICE: Record<string, KeyText> = {
   class: ['Python class'],
   link: ['Link to the instrument', '', 'tcp://10.1.0.41:5025'],
   settings: ['Settings of the driver', 'Every viewer can see them.', 'channel = 2'],
+  operates: ['What the program may operate', 'By default, its own segment.', 'segment/cryo'],
   open_timeout: ['Time to open the instrument', '', '30s'],
 };
 

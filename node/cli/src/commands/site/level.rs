@@ -39,17 +39,25 @@ pub(super) fn check_interlock_delays(site: &SiteSpec, level: u32) -> Result<(), 
     Ok(())
 }
 
-/// Refuses `attached_to` below its level. A node of version 0.5 would drop it silently, and any node
-/// would then open the address.
+/// Refuses `attached_to` and `operates` below their level. A node of version 0.5 would drop them
+/// silently. Any node would then open the address, and a program would have other grants.
 ///
 /// # Errors
 /// Fails at the first such key.
-pub(super) fn check_attachments(site: &SiteSpec, level: u32) -> Result<(), CliError> {
+pub(super) fn check_access_keys(site: &SiteSpec, level: u32) -> Result<(), CliError> {
     const LEVEL: u32 = 6;
 
     for (name, device) in &site.devices {
-        if level < LEVEL && !device.attached_to.is_empty() {
-            let message = format!("devices.{name}.attached_to requires feature level {LEVEL}");
+        let has_operates = device
+            .python
+            .as_ref()
+            .is_some_and(|it| it.operates.is_some());
+        let keys = [
+            ("attached_to", !device.attached_to.is_empty()),
+            ("operates", has_operates),
+        ];
+        if let Some((key, _)) = keys.iter().find(|(_, is_set)| level < LEVEL && *is_set) {
+            let message = format!("devices.{name}.{key} requires feature level {LEVEL}");
             return Err(CliError::failed(ErrorCode::LevelNeeded, message));
         }
     }

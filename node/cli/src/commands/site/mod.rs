@@ -395,7 +395,7 @@ async fn plan_for_level(
     level::check_level_5_keys(site, plan.level)?;
     level::check_notification_keys(site, plan.level)?;
     level::check_interlock_delays(site, plan.level)?;
-    level::check_attachments(site, plan.level)?;
+    level::check_access_keys(site, plan.level)?;
 
     let mut warnings = level::remove_declared_types(site, plan.level);
     warnings.extend(level::remove_positions(site, plan.level));

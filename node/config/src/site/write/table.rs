@@ -16,7 +16,7 @@ const ORDERS: [(&str, &str); 9] = [
     (
         "DEVICE",
         "segment description driver address attached_to unit_id poll timeout effect fence watchdog heartbeat alive requirements on_lease_loss \
-         simulate quirk setpoint_alarm exclusive comm_priority code digest class link settings max_age fingerprint user equipment_id security \
+         simulate quirk setpoint_alarm exclusive comm_priority code digest class link settings operates max_age fingerprint user equipment_id security \
          certificate password tls online request partial",
     ),
     (

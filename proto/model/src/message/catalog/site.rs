@@ -18,6 +18,11 @@ messages! {
     too_many_hosts(max) "has more than {max} names";
     name_wired_nodes() "name the nodes whose hosts are wired to the instrument";
     address_opened_twice(node, address, other) "{node} would open {address} for this device, and also for {other} in another segment";
+    only_programs_operate() "is only for programs and actors; a driver with a link can only watch other devices";
+    operates_too_much(count, max) "has {count} entries, but the limit is {max}";
+    operate_a_group() "put the devices into a group, and name that";
+    operates_unknown(entry) "{entry} is not a segment, a device or a group of this site";
+    example_operates() "write \"segment/NAME\", \"device/NAME\", \"group/NAME\" or \"site\"";
     separate_areas() "if these are two instruments, give each its own nodes with `attached_to`; if they are one, put both devices into one segment";
     address_is_reused(other, segment) "{other} in the segment {segment} has the same address, so the two count as different instruments, and no node may reach both";
     confirm_reuse() "if that is right, name the nodes of each with `attached_to`; if they are one instrument, put both devices into one segment";

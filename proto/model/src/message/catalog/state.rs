@@ -28,6 +28,12 @@ messages! {
     on_whole_site() " on the whole site";
     on_scope(scope) " on {scope}";
     permission_missing(caller, permission, target) "{caller} lacks the permission `{permission}`{target}";
+    extend_operates(program) "; add that to devices.{program}.operates";
+    not_a_python_device(device) "{device} is not a Python device of the site";
+    not_the_owner_of_program(device) "only the owner of {device} can give it a credential";
+    deployer_lacks_grant(program, grant) "{program} would get {grant}, which you do not have; change its `operates`, or let an engineer deploy it";
+    program_limited_to_deployer(grants) "has only what its deployer may operate: {grants}";
+    program_inherited(node, grants) "keeps the grants of the token_file of {node}: {grants}";
     unknown_token() "the token is not known to the site";
     credential_revoked() "was revoked";
     credential_idle() "was idle for too long";

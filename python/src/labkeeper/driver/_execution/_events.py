@@ -171,7 +171,8 @@ class Events:
                     selector,
                     problem
                     + (
-                        "; set [drivers] token_file in node.toml, and restart the driver"
+                        "; restart the driver. A driver host needs LABKEEPER_TOKEN, and a site "
+                        "below feature level 6 needs [drivers] token_file in node.toml"
                         if needs_token
                         else ""
                     ),
