@@ -8,7 +8,7 @@ declare -A ADDRESS=([lab-a]=10.1.0.5 [lab-b]=10.1.0.6 [lab-c]=10.1.0.7)
 # Runs outside the namespace, because it downloads.
 prepare_clean_host() {
     [ ! -d "$CLEAN_HOST" ] || return 0
-    debootstrap --variant=minbase --include=systemd,dbus,iproute2,openssh-server,python3,python3-apt bookworm "$CLEAN_HOST.new" >/dev/null
+    debootstrap --variant=minbase --include=systemd,dbus,iproute2,openssh-server,sudo,python3,python3-apt bookworm "$CLEAN_HOST.new" >/dev/null
     mv "$CLEAN_HOST.new" "$CLEAN_HOST"
 }
 
@@ -30,6 +30,7 @@ start_network() {
         ip link add "$name" master lab up type veth peer eth0 netns "$name"
         ip -n "$name" address add "${ADDRESS[$name]}/24" dev eth0
         ip -n "$name" link set eth0 up
+        ip -n "$name" link set lo up
         ip -n "$name" route add default via 10.1.0.1
     done
 }
@@ -81,6 +82,7 @@ install_host() {
     rm -rf --one-file-system "${HOSTS:?}/$1"
     cp -a "$CLEAN_HOST" "$HOSTS/$1"
     echo "$1" >"$HOSTS/$1/etc/hostname"
+    printf '127.0.0.1 localhost\n127.0.1.1 %s\n' "$1" >"$HOSTS/$1/etc/hosts"
     : >"$HOSTS/$1/etc/machine-id"
     env -C "$HOSTS/$1" install -D -m 600 "$HOSTS/key.pub" root/.ssh/authorized_keys
     boot "$1"

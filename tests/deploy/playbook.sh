@@ -32,7 +32,7 @@ step() { echo "--- $1"; }
 status_field() { on "$1" labkeeper cluster status --json | python3 -c "import json, sys; status = json.load(sys.stdin); print($2)"; }
 expect_one_site() {
     for name in "${names[@]}"; do
-        [ "$(status_field "$name" 'status["site_id"], len(status["nodes"])')" = "$site 3" ]
+        [ "$(status_field "$name" 'status["site"]["id"], len(status["nodes"])')" = "$site 3" ]
         on "$name" labkeeper health
     done
 }
@@ -46,7 +46,7 @@ grep -q LAB4009 "$HOSTS/log"
 step "The first day"
 install_host lab-c
 play -e labkeeper_admin=ann
-site=$(status_field lab-a 'status["site_id"]')
+site=$(status_field lab-a 'status["site"]["id"]')
 expect_one_site
 
 step "A repetition changes nothing"
@@ -78,7 +78,7 @@ step "An upgrade that was interrupted after one installation restarts every node
 cp "$deb" "$HOSTS/lab-b/srv/new.deb"
 on lab-b apt-get install -y --no-install-recommends /srv/new.deb
 play
-site=$(status_field lab-a 'status["site_id"]')
+site=$(status_field lab-a 'status["site"]["id"]')
 expect_one_site
 for name in "${names[@]}"; do
     on "$name" 'cmp "/proc/$(systemctl show --value --property MainPID labkeeper)/exe" /usr/bin/labkeeper'
