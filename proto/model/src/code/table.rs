@@ -521,7 +521,7 @@ error_codes! {
         "Use the client services from programs. To add a host as a node, run `labkeeper cluster invite`.";
     JoinCodeNeeded = 8102, "join_code_needed",
         "The site authenticates its nodes, so a new node needs a join code.",
-        "Run `labkeeper cluster invite` at the site, then run the command that it prints on the new host.";
+        "Run `labkeeper cluster invite` at the site, then run the command that it prints on the new host. To replace a node, add its `--code` to `cluster replace`.";
     JoinCodeGarbled = 8103, "join_code_garbled",
         "The code is truncated or contains a typing error.",
         "Copy the complete code again. It has not been used up.";

@@ -24,7 +24,7 @@ messages! {
     operates_unknown(entry) "{entry} is not a segment, a device or a group of this site";
     example_operates() "write \"segment/NAME\", \"device/NAME\", \"group/NAME\" or \"site\"";
     separate_areas() "if these are two instruments, give each its own nodes with `attached_to`; if they are one, put both devices into one segment";
-    address_is_reused(other, segment) "{other} in the segment {segment} has the same address, so the two count as different instruments, and no node may reach both";
+    address_is_reused(other, segment) "{other} in the segment {segment} has the same address, so the two count as different instruments, and no node may open both";
     confirm_reuse() "if that is right, name the nodes of each with `attached_to`; if they are one instrument, put both devices into one segment";
 
     // alarm

@@ -424,7 +424,7 @@ messages! {
     port_changes_host(address, old, new) "{address} will be opened on {new} instead of {old}, where it is another port";
     name_host_of_port() "name the node that is wired to the instrument with `attached_to`";
     host_cannot_own(node, segment) "{node} is not a node that reaches {segment}";
-    correct_host_or_reach() "correct the name, or the `reach` in that node's node.toml";
+    correct_host_or_reach() "name the device's host with `attached_to`, or correct the `reach` in that node's node.toml";
     loopback_differs_by_host(address) "{address} is another server on each host that can own the segment";
     unknown_segment_in_reach(node, segment) "the `reach` of {node} lists {segment}, which is not a segment";
     correct_reach() "correct its node.toml and restart it, or add the segment";

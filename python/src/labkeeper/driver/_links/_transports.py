@@ -193,7 +193,8 @@ class Transport(Link):
             attributes = termios.tcgetattr(descriptor)
         except FileNotFoundError:
             raise OSError(
-                "there is no such port; check the cable, and see /dev/serial/by-id"
+                "there is no such port; check the cable, and see /dev/serial/by-id. Under systemd, "
+                "a driver sees ports only if node.toml has `launcher`"
             ) from None
         except PermissionError:
             raise OSError(
