@@ -32,6 +32,7 @@ pub(crate) fn access(config: &NodeConfig, cluster: Cluster) -> PythonAccess {
         credentials: Arc::new(move |device| Box::pin(issuer.clone().issue(device.clone()))),
         read_token_file: Arc::new(move || Box::pin(reader.clone().read_token_file())),
         tokens_in_use: TokensInUse::default(),
+        crashed_programs: Arc::default(),
         lease_remaining: Arc::new(|| Duration::ZERO),
     }
 }

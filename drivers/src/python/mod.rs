@@ -33,6 +33,8 @@ pub use tokens_in_use::TokensInUse;
 use crate::DriverError;
 use futures::future::BoxFuture;
 use labkeeper_model::Name;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,6 +74,8 @@ pub struct PythonAccess {
     pub read_token_file: Arc<dyn Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync>,
     /// The tokens that the running processes have received.
     pub tokens_in_use: TokensInUse,
+    /// The programs whose last process on this node has crashed or hung.
+    pub crashed_programs: Arc<Mutex<BTreeSet<Name>>>,
     /// Called at each connection to a driver host.
     pub host_login: HostLoginSource,
     /// Returns the remaining time of the owner's lease if it is not renewed. It must not block.
@@ -87,6 +91,7 @@ impl Default for PythonAccess {
             credentials: Arc::new(|_| Box::pin(async { Ok(ProgramCredentials::default()) })),
             read_token_file: Arc::new(|| Box::pin(async { Ok(String::new()) })),
             tokens_in_use: TokensInUse::default(),
+            crashed_programs: Arc::default(),
             host_login: Arc::new(|_| Ok(HostLogin::default())),
             lease_remaining: Arc::new(|| Duration::MAX),
         }

@@ -76,9 +76,8 @@ impl InstalledDrivers {
             .filter(|python| python.exists())
     }
 
-    /// Builds a command that runs a module in the environment of this digest. Python runs in
-    /// isolated mode, so it ignores the caller's `PYTHON*` variables and does not import from the
-    /// working directory.
+    /// Builds a command that runs a module in the environment of this digest. Python gets none of
+    /// the caller's `PYTHON*` variables, and does not import from the working directory.
     ///
     /// # Errors
     /// Fails if the code is not installed.
@@ -94,8 +93,17 @@ impl InstalledDrivers {
             self.python(digest)
                 .ok_or_else(|| io::Error::other(missing()))?,
         );
+        for (name, _) in std::env::vars_os() {
+            if name.as_encoded_bytes().starts_with(b"PYTHON") {
+                command.env_remove(name);
+            }
+        }
+
+        // A replay must get the items of a set in the same order. Python's isolated mode would
+        // ignore the seed.
         command
-            .args(["-I", "-u", "-m", module])
+            .env("PYTHONHASHSEED", "0")
+            .args(["-P", "-u", "-m", module])
             .arg(self.0.join(digest).join("code"))
             .env_remove("NOTIFY_SOCKET")
             .kill_on_drop(true);

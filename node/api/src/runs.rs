@@ -3,6 +3,8 @@
 use crate::commit::{Proposals, commit_and_wait};
 use crate::error::ApiError;
 use crate::pagination::PageBudget;
+use crate::run_records::describe;
+use crate::run_records::outputs::{changed_outputs, claim_result};
 use crate::services::Services;
 use labkeeper_machine::outage::Work;
 use labkeeper_machine::runs::Run;
@@ -10,7 +12,6 @@ use labkeeper_machine::{Operation, RequestOrigin};
 use labkeeper_model::{ErrorCode, Name, TagPath};
 use labkeeper_proto::convert::ConvertError;
 use labkeeper_proto::v1;
-use labkeeper_raft::codec::run_records::record_to_wire;
 use labkeeper_raft::codec::runs::{append_from_wire, device_from_wire, run_to_wire};
 use std::sync::Arc;
 
@@ -92,7 +93,9 @@ pub async fn get(
             .filter(|queue| queue.current.is_none());
         (
             found,
-            machine.record_of_journal(&device).cloned(),
+            machine
+                .record_of_journal(&device)
+                .map(|record| describe(machine, record)),
             idle_queue.and_then(|queue| queue.last_start),
         )
     });
@@ -100,7 +103,12 @@ pub async fn get(
     let forced_output =
         cluster.read(|machine| machine.forced_output_of(&device).map(ToString::to_string));
     let reassertion_index = cluster.read(|machine| machine.last_reassertion_of(&device));
+    let run = record.as_ref().map_or(0, |record| record.id);
     Ok(v1::GetRunResponse {
+        changed_outputs: cluster
+            .read(|machine| changed_outputs(machine, run).into_iter().collect()),
+        inner_runs: cluster.read(|machine| machine.inner_runs(run).collect()),
+        feature_level: cluster.read(|machine| machine.feature_level().number()),
         reassertion_index: reassertion_index.unwrap_or_default(),
         forced_output: forced_output.unwrap_or_default(),
         unconfirmed_output: unconfirmed_output.or(tripping_output).unwrap_or_default(),
@@ -109,7 +117,7 @@ pub async fn get(
         run: found.as_ref().map(|(run, _)| run_to_wire(&device, run)),
         step_count: found.map_or(0, |(_, count)| u32::try_from(count).unwrap_or(u32::MAX)),
         suspended,
-        record: record.map(|record| record_to_wire(&record)),
+        record,
         finished_start: finished_start.map(|id| id.to_string()).unwrap_or_default(),
     })
 }
@@ -168,6 +176,7 @@ pub async fn append(
     let (change, actor) = append_from_wire(request).map_err(|error| bad_request(&error))?;
     change.check()?;
     let device = change.device.clone();
+    let claim = change.claim.clone();
 
     commit_and_wait(
         cluster,
@@ -178,5 +187,8 @@ pub async fn append(
         time_unix_ns: machine.time().0,
         suspended: machine.suspension(&Work::Program(device.clone())).is_some(),
         full: machine.program_run(&device).is_some_and(|run| run.is_full),
+        claim: claim
+            .as_ref()
+            .map(|claim| claim_result(machine, &machine.claim_state(&device, claim))),
     }))
 }

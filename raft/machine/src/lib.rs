@@ -266,12 +266,15 @@ impl Machine {
 
                 self.is_program_request = request.program_device().is_some()
                     || request.origin.actor.starts_with(access::PROGRAM_PREFIX);
+                let is_start = matches!(request.operation, Operation::Run(_));
                 let handled = self.handle_request(*request, effects);
                 self.is_program_request = false;
 
                 let reply = handled?;
-                if let Some((program, command)) = sender {
-                    self.record_program_command(program, command, &[]);
+                match sender {
+                    Some((program, id)) if is_start => self.record_inner_run(&program, &id),
+                    Some((program, id)) => self.record_program_command(program, id, &[]),
+                    None => {}
                 }
                 Ok(reply)
             }

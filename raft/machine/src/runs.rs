@@ -7,6 +7,7 @@
 
 use crate::cluster::time_correction::TimeStep;
 use crate::reply::{Effect, Rejection, Reply};
+use crate::run_records::OutputClaim;
 use crate::text::{ACTOR_LEN_MAX, DETAIL_LEN_MAX, check_len};
 use crate::{FeatureLevel, Machine};
 use labkeeper_model::site::{PythonLink, SiteSpec};
@@ -172,7 +173,7 @@ impl Run {
 }
 
 /// A change to a run journal. `AppendRunRequest` in `run.proto` describes the fields.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct RunAppend {
     pub device: Name,
     pub run: String,
@@ -182,6 +183,7 @@ pub struct RunAppend {
     pub step: Option<RunStep>,
     pub end: Option<RunEnd>,
     pub pause_if_forced: bool,
+    pub claim: Option<OutputClaim>,
 }
 
 impl RunAppend {
@@ -284,6 +286,7 @@ impl Machine {
             step,
             end,
             pause_if_forced,
+            claim,
         } = append;
         let now = self.time;
         let stored = self.runs.remove(&device).filter(|run| run.id == id);
@@ -327,6 +330,9 @@ impl Machine {
         }
         if pause_if_forced && !is_new {
             self.pause_forced_run(&device, effects);
+        }
+        if let Some(claim) = claim {
+            self.claim_outputs(&device, &claim);
         }
         if let Some(end) = new_end {
             self.record_journal_end(&device, &end, effects);

@@ -267,6 +267,15 @@ impl StateChecker<'_> {
             format!("run of {unconfigured:?}")
         });
 
+        let has_ended = |id: &&u64| {
+            let record = machine.run_record(**id);
+            record.is_none_or(|record| record.state.has_ended())
+        };
+        let ended = machine.run_records.outputs.keys().find(has_ended);
+        self.check(ended.is_none(), Invariant::MemoryBounded, || {
+            format!("outputs of the ended run {ended:?}")
+        });
+
         let logbook_bytes = machine.logbook.bytes();
         self.check(
             logbook_bytes <= crate::logbook::LOGBOOK_BYTES_MAX,

@@ -32,6 +32,7 @@ pub(crate) mod pieces;
 pub mod reply;
 mod restores;
 pub mod rpc;
+mod run_outputs;
 pub mod run_records;
 pub mod runs;
 pub mod site;

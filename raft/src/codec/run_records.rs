@@ -2,6 +2,7 @@
 //! snapshots use the same messages.
 
 use super::access::{caller_from_wire, caller_to_wire};
+use super::run_outputs::{outputs_from_stored, outputs_to_stored};
 use super::runs::device_from_wire;
 use labkeeper_machine::RequestOrigin;
 use labkeeper_machine::run_records::{
@@ -12,6 +13,7 @@ use labkeeper_model::{CommandId, Message, Name, Timestamp, Value};
 use labkeeper_proto::convert::{ConvertError, command_id, name, required, uuid_parse};
 use labkeeper_proto::v1;
 use labkeeper_proto::v1::run_op_record::Kind;
+use std::collections::BTreeMap;
 
 pub(super) fn op_to_wire(op: &RunOp, actor: String, reason: String) -> v1::RunOpRecord {
     let kind = match op {
@@ -226,6 +228,7 @@ pub fn record_to_wire(record: &RunRecord) -> v1::RunRecord {
         edited_by: record.edited_by.clone(),
         changes: record.changes.iter().map(change_to_wire).collect(),
         paused_because: String::new(),
+        waiting_for: String::new(),
     }
 }
 
@@ -262,6 +265,7 @@ pub(super) fn records_to_stored(records: &RunRecords) -> impl Iterator<Item = v1
         request_hash: record.request_hash,
         caller: record.caller.as_ref().map(caller_to_wire),
         deadline_unix_ns: records.deadlines.get(&record.id).map(|deadline| deadline.0),
+        outputs: records.outputs.get(&record.id).map(outputs_to_stored),
     })
 }
 
@@ -294,6 +298,14 @@ pub(super) fn state_from_stored(
             ))
         })
         .collect();
+
+    let mut outputs = BTreeMap::new();
+    for stored in &records {
+        if let Some((record, of_run)) = stored.record.as_ref().zip(stored.outputs.clone()) {
+            outputs.insert(record.id, outputs_from_stored(of_run)?);
+        }
+    }
+
     let mut table = RunRecords::new(
         last_id,
         records
@@ -302,6 +314,7 @@ pub(super) fn state_from_stored(
             .collect::<Result<Vec<RunRecord>, _>>()?,
     );
     table.deadlines = deadlines;
+    table.outputs = outputs;
     for v1::RunQueueRecord {
         program,
         current,

@@ -2,6 +2,7 @@
 //! messages.
 
 use super::pieces::{Sink, take_fields_below, write_repeated};
+use super::run_outputs::{claim_from_wire, claim_to_wire};
 use labkeeper_machine::runs::{Run, RunAppend, RunEnd, RunStep};
 use labkeeper_model::{Name, Timestamp};
 use labkeeper_proto::convert::{ConvertError, name};
@@ -20,6 +21,7 @@ pub(super) fn append_to_wire(append: &RunAppend, actor: String) -> v1::AppendRun
         end: append.end.as_ref().map(end_to_wire),
         actor,
         pause_if_forced: append.pause_if_forced,
+        claim: append.claim.as_ref().map(claim_to_wire),
     }
 }
 
@@ -37,6 +39,7 @@ pub fn append_from_wire(
         end,
         actor,
         pause_if_forced,
+        claim,
     } = request;
     let step = step.map(step_from_wire);
     Ok((
@@ -49,6 +52,7 @@ pub fn append_from_wire(
             step,
             end: end.map(end_from_wire),
             pause_if_forced,
+            claim: claim.map(claim_from_wire).transpose()?,
         },
         actor,
     ))
@@ -223,6 +227,7 @@ mod tests {
             step: Some(step()),
             end: end(),
             pause_if_forced: false,
+            claim: None,
         };
         let original = Operation::AppendRun(append).into_command(RequestOrigin::new("ann", ""));
         let bytes = command::encode(&original);

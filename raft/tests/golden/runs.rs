@@ -55,6 +55,7 @@ fn append_matches_golden_bytes() {
         step,
         end,
         pause_if_forced: false,
+        claim: None,
     };
     let request = Operation::AppendRun(append).into_command(RequestOrigin::new("ann", ""));
     let decode = |bytes: Vec<u8>| command::decode(&bytes).expect("a command");

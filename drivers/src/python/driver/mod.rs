@@ -417,7 +417,10 @@ impl PythonDriver {
         }
 
         let needs_link_support = link.is_opened_by_runtime() || !link_options.is_empty();
+        let crashed_programs = &self.options.protocols.python.crashed_programs;
+        let follows_crash = crashed_programs.lock().remove(&self.permissions.name);
         let hello = pb::to_driver::Hello {
+            follows_crash,
             protocol: PROTOCOL,
             device: self.path.clone(),
             link: link.as_str().to_owned(),
@@ -596,6 +599,13 @@ impl PythonDriver {
 
         let error = error(reason.lines().next().unwrap_or_default().to_owned());
         self.fault = is_fault.then_some(reason);
+
+        // Without a lease, its timer has ended the process.
+        let access = &self.options.protocols.python;
+        if self.python.link == PythonLink::None && !(access.lease_remaining)().is_zero() {
+            let name = self.permissions.name.clone();
+            access.crashed_programs.lock().insert(name);
+        }
         error
     }
 

@@ -53,6 +53,23 @@ impl Run {
         Ok(run)
     }
 
+    fn with_replay_table(self, is_wanted: bool) -> Self {
+        if !is_wanted {
+            return self;
+        }
+
+        // The record counts only the rows for users.
+        let record = RunRecord {
+            rows: 0,
+            ..RunRecord::clone(&self.record)
+        };
+        Self {
+            key: self.key.replay_table(),
+            record: Arc::new(record),
+            files: self.files,
+        }
+    }
+
     fn segment(&self) -> Option<&str> {
         self.record.segment.as_ref().map(Name::as_str)
     }
@@ -63,7 +80,7 @@ impl Run {
             io::ErrorKind::InvalidInput => ErrorCode::RunDataRefused,
             _ => ErrorCode::RunDataUnavailable,
         };
-        ApiError::new(code, format!("run {}: {error}", self.key.id))
+        ApiError::new(code, format!("run {}: {error}", self.record.id))
     }
 }
 

@@ -31,6 +31,7 @@ pub async fn rows(
     request: v1::ReadRunRowsRequest,
 ) -> Result<v1::ReadRunRowsResponse, ApiError> {
     let run = Run::find(services, request.run).await?;
+    let run = run.with_replay_table(request.replay_table);
     run.read_rows(&request)
         .await
         .map_err(|error| run.error(&error))

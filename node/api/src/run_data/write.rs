@@ -9,6 +9,7 @@ use labkeeper_history::runs::files::{
     Content, RunFile, is_document_name, last_rows, newest_document,
 };
 use labkeeper_history::runs::table::Table;
+use labkeeper_machine::{FeatureLevel, Machine};
 use labkeeper_model::ErrorCode;
 use labkeeper_proto::v1;
 use labkeeper_raft::run_blocking;
@@ -34,6 +35,13 @@ pub async fn append(
     mut request: v1::AppendRunRowsRequest,
 ) -> Result<v1::AppendRunRowsResponse, ApiError> {
     let run = Run::find_for_writing(services, request.run).await?;
+    let run = run.with_replay_table(request.replay_table);
+
+    // An older node would never delete such a table.
+    if request.replay_table && services.cluster.read(Machine::feature_level) < FeatureLevel::Six {
+        let message = "a replay table needs feature level 6";
+        return Err(ApiError::new(ErrorCode::LevelNeeded, message));
+    }
     if request.position.len() > POSITION_BYTES_MAX || request.first_row > ROW_MAX {
         return Err(ApiError::new(
             ErrorCode::BadRequest,

@@ -1,5 +1,6 @@
 //! API for the records of runs and the queues of programs.
 
+pub(crate) mod outputs;
 mod programs;
 mod search;
 
@@ -58,6 +59,10 @@ pub(crate) fn describe(machine: &Machine, record: &RunRecord) -> v1::RunRecord {
     else {
         return v1::RunRecord {
             paused_because: pause_of_run(machine, record).unwrap_or_default(),
+            waiting_for: machine
+                .awaited_output(record.id)
+                .map(|conflict| outputs::describe_conflict(machine, &conflict))
+                .unwrap_or_default(),
             ..record_to_wire(record)
         };
     };

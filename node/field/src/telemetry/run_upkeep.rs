@@ -36,8 +36,10 @@ enum Listing {
     Future,
 }
 
-fn listing(machine: &Machine, run: RunKey) -> Listing {
+fn listing(machine: &Machine, key: RunKey) -> Listing {
+    let run = key.of_record();
     match machine.run_record(run.id) {
+        Some(record) if key.is_replay_table() && record.state.has_ended() => Listing::Deleted,
         Some(record) if RunKey::new(record.id, record.request_id) == run => Listing::Listed {
             segment: record.segment.as_ref().map(ToString::to_string),
             has_ended: record.state.has_ended(),
@@ -211,7 +213,13 @@ impl Tidying {
                     }
                 },
                 Listing::Future => true,
-                Listing::Deleted | Listing::Taken => false,
+                Listing::Deleted | Listing::Taken => {
+                    // The end of a run frees its replay table, and changes no number of records.
+                    if run.is_replay_table() && !store.files(*run).is_empty() {
+                        self.records = None;
+                    }
+                    false
+                }
             },
         );
         result

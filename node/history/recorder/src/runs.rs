@@ -327,7 +327,9 @@ impl RunStore {
         dir: &Path,
         should_pause: impl Fn() -> bool,
     ) -> io::Result<bool> {
-        let runs = self.runs();
+        // A restore fails the runs in progress, so it needs no replay table.
+        let mut runs = self.runs();
+        runs.retain(|run| !run.is_replay_table());
         if runs.is_empty() {
             return Ok(true);
         }

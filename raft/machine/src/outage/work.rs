@@ -3,6 +3,7 @@
 
 use crate::access::PROGRAM_PREFIX;
 use crate::restores::RestoreRow;
+use crate::run_records::RunOp;
 use crate::{ClientRequest, CommandKind, FeatureLevel, Machine, Operation, RampState, TagCommand};
 use labkeeper_model::{
     CommandId, CommandState, LogIndex, Name, TagPath, Timestamp, Value, text_arguments,
@@ -328,7 +329,7 @@ impl Machine {
             .is_some_and(|record| record.log_index > after)
     }
 
-    /// Returns the program that a new command comes from. One without a credential of its own
+    /// Returns the program that a new command or start comes from. One without a credential of its own
     /// claims the actor `program SEGMENT/DEVICE`. With authentication, the caller must also be allowed to
     /// operate that program.
     pub(crate) fn sending_program(&self, request: &ClientRequest) -> Option<(Name, CommandId)> {
@@ -342,6 +343,7 @@ impl Machine {
             Operation::Setpoint(setpoint) => setpoint.id,
             Operation::Action(action) => action.id,
             Operation::StartRestore(restore) => restore.id,
+            Operation::Run(RunOp::Start(start)) => start.request_id,
             _ => return None,
         };
         let device = Name::new(device).ok()?;
@@ -390,5 +392,6 @@ impl Machine {
         }
 
         self.record_needed_values(&device, id, equal_rows);
+        self.record_output_values(&device, id, equal_rows);
     }
 }

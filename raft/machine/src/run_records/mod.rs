@@ -9,15 +9,18 @@
 //!
 //! A start through the tag `running`, and a run that a client executes itself, begin at `running`.
 //! This file has the records and their table. `operation` executes the requests of users, and
-//! `queue` follows the programs. Rows are not part of the state.
+//! `queue` follows the programs. `outputs` keeps two runs from using one output.
+//! Rows are not part of the state.
 
 mod changes;
 mod operation;
+mod outputs;
 mod parameters;
 mod queue;
 
 pub use changes::RunChange;
 pub use operation::{CLIENT_SILENCE_MAX, DELETED_RUNS_MAX, RunEdit, RunOp, RunReport, RunStart};
+pub use outputs::{ClaimState, Conflict, OutputClaim, RunOutputs};
 pub use parameters::{Parameter, Parameters};
 
 use crate::Machine;
@@ -213,6 +216,8 @@ pub struct RunRecords {
     pub queues: BTreeMap<Name, RunQueue>,
     /// When each unfinished run of a client fails, unless the client reports again.
     pub deadlines: BTreeMap<u64, Timestamp>,
+    /// By the id of an unfinished run of a program.
+    pub outputs: BTreeMap<u64, RunOutputs>,
 }
 
 impl RunRecords {
@@ -368,6 +373,7 @@ impl Machine {
             }
         }
         self.run_records.deadlines.remove(&id);
+        self.run_records.outputs.remove(&id);
 
         let message = self.stored(message, DETAIL_LEN_MAX);
         let now = self.time;

@@ -166,6 +166,7 @@ impl Lab {
             step,
             end: None,
             pause_if_forced: false,
+            claim: None,
         };
         lab.request(Operation::AppendRun(run)).expect("a run");
         lab.set("pump", "program hall/anneal");
@@ -796,6 +797,7 @@ fn only_safe_values_and_cleanups_pass_the_fault_of_another_device() {
         step,
         end: None,
         pause_if_forced: false,
+        claim: None,
     };
     lab.request(Operation::AppendRun(run)).expect("a step");
     assert!(lab.is_blocked("gas"), "it was sent before the cleanup");
@@ -924,6 +926,7 @@ fn start_that_was_accepted_before_a_long_outage_is_paused() {
                 step: None,
                 end,
                 pause_if_forced: false,
+                claim: None,
             })
         };
         lab.request(append("1", 1, Some(RunEnd::default())))
@@ -1031,6 +1034,7 @@ fn cleanup_reaches_a_device_that_returns_in_time() {
             step,
             end: None,
             pause_if_forced: false,
+            claim: None,
         };
         lab.request(Operation::AppendRun(run)).expect("a step");
         lab.set("voltage", "program hall/anneal");

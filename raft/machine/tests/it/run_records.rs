@@ -1,6 +1,8 @@
 //! Tests the records of runs and the queues of programs, with every event that can happen while a
 //! run waits or is in progress.
 
+mod outputs;
+
 use labkeeper_machine::access::{
     AccessCommand, AccessOp, AuthenticatedCaller, Authentication, ENDED_CREDENTIALS_MAX,
     SESSIONS_MAX, digest,
@@ -282,6 +284,7 @@ impl Lab {
             step: None,
             end,
             pause_if_forced: false,
+            claim: None,
         };
         self.request(Operation::AppendRun(append))
     }

@@ -36,6 +36,7 @@ fn claim(attempt: u64, writer: &str) -> RunAppend {
         step: None,
         end: None,
         pause_if_forced: false,
+        claim: None,
     }
 }
 

@@ -171,6 +171,7 @@ fn decode(value: Option<&v1::Value>) -> Option<Value> {
 pub(super) fn state(run: &v1::RunRecord) -> String {
     match (run.position, run.pause_cause.is_empty()) {
         (0, _) if !run.paused_because.is_empty() => "paused".to_owned(),
+        (0, _) if !run.waiting_for.is_empty() => "waiting for an output".to_owned(),
         (0, _) => run.state.clone(),
         (position, true) => format!("queued at position {position}"),
         (position, false) => format!("queued at position {position} (paused)"),
@@ -232,6 +233,7 @@ pub(super) fn to_json(run: &v1::RunRecord) -> serde_json::Value {
         "position": run.position,
         "pause_cause": run.pause_cause,
         "paused_because": run.paused_because,
+        "waiting_for": run.waiting_for,
         "changes": run.changes.iter().map(change_to_json).collect::<Vec<_>>(),
     })
 }
@@ -287,6 +289,7 @@ pub(super) fn show(args: &ClientArgs, run: &v1::RunRecord) -> Result<(), CliErro
         ("state", state(run)),
         ("paused", run.pause_cause.clone()),
         ("paused", run.paused_because.clone()),
+        ("waits for", run.waiting_for.clone()),
         ("message", run.message.clone()),
         ("warning", warning),
         ("parameters", parameters(run)),

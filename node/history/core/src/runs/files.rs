@@ -23,6 +23,8 @@ pub const MERGED_BYTES_MAX: u64 = 8 << 20;
 /// The small files of a run in progress are merged once there are this many. A reader opens each of
 /// them.
 const MERGE_FILES_MIN: usize = 32;
+/// Marks the id of a replay table. No site reaches so many runs.
+const REPLAY_TABLE_BIT: u64 = 1 << 63;
 
 /// Identifies a run. The nonce tells it from a run that had the same id before a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +39,28 @@ impl RunKey {
         Self {
             id,
             nonce: crc32fast::hash(&request.0),
+        }
+    }
+
+    /// Returns the key of this run's replay table, which is stored like the rows of another run.
+    #[must_use]
+    pub const fn replay_table(self) -> Self {
+        Self {
+            id: self.id | REPLAY_TABLE_BIT,
+            ..self
+        }
+    }
+
+    pub const fn is_replay_table(self) -> bool {
+        self.id & REPLAY_TABLE_BIT != 0
+    }
+
+    /// Returns the key of the run that these files belong to.
+    #[must_use]
+    pub const fn of_record(self) -> Self {
+        Self {
+            id: self.id & !REPLAY_TABLE_BIT,
+            ..self
         }
     }
 }

@@ -62,6 +62,7 @@ pub(crate) fn command() -> BoxedStrategy<LogCommand> {
                 step,
                 end,
                 pause_if_forced: false,
+                claim: None,
             };
             Operation::AppendRun(append).into_command(RequestOrigin::new(actor, ""))
         })

@@ -118,6 +118,7 @@ impl Lab {
             step,
             end: None,
             pause_if_forced,
+            claim: None,
         };
         self.request(Operation::AppendRun(append)).expect("a run");
     }

@@ -58,6 +58,7 @@ impl Lab {
             step: None,
             end: Some(end),
             pause_if_forced: false,
+            claim: None,
         };
         self.request(Operation::AppendRun(last)).expect("the end");
     }
